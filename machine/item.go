@@ -19,6 +19,8 @@ type Item struct {
 	PastHorizon bool
 	// FirstAttempt reports that no earlier attempt can have reached the provider.
 	FirstAttempt bool
+	// TakenOver reports that the claim found an expired lease: the attempt before has no recorded outcome.
+	TakenOver bool
 	// ClaimedAt is the time of the claim, by the database's clock. Exporters compare the item's timestamps with it.
 	ClaimedAt time.Time
 

@@ -30,6 +30,7 @@ var (
 	descAttention     = desc("attention_items", "Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.", "exporter", "state")
 	descWindow        = desc("lane_concurrency_limit", "Limit on concurrent calls to the provider, as adapted by the lane, by exporter.", "exporter")
 	descPaused        = desc("lane_paused", "1 while the lane has paused its claims, else 0, by exporter and reason: unreachable, unauthorized, rate_limited, halted.", "exporter", "reason")
+	descHalting       = desc("lane_halting_item", "The id of the item behind which a lane with stop_the_line stands still, by exporter; absent if there is none.", "exporter")
 	descIsolated      = desc("isolated_keys", "Keys, such as one customer on one meter, whose items wait because the provider fails on them, by exporter.", "exporter")
 	descElsewhere     = desc("sent_elsewhere_total", "Items that the provider had before any relay of this database sent them, by exporter. Above 0, a copy of the database is alive and bills too.", "exporter")
 	descUnserved      = desc("unserved_lanes", "Lanes, up to 100, that have open items and no relay on this database.")
@@ -55,7 +56,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descTrouble, descItems, descOldest, descAttention, descWindow, descPaused, descIsolated, descElsewhere, descUnserved, descAway, descHalves, descHeld, descQueue, descSweeping, descStreaming,
+	for _, d := range []*prometheus.Desc{descTrouble, descItems, descOldest, descAttention, descWindow, descPaused, descHalting, descIsolated, descElsewhere, descUnserved, descAway, descHalves, descHeld, descQueue, descSweeping, descStreaming,
 		descLagBytes, descLagSeconds, descReconnects, descRecreations, descSlotActive, descSlotStatus, descSlotRetained, descForgotten, descSlotSafe,
 		descCheckpointAge, descCheckpointLag, descDrift} {
 		out <- d
@@ -92,6 +93,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		gauge(descWindow, float64(l.Window), l.Name)
 		for _, reason := range []string{schedule.Unreachable, schedule.Unauthorized, schedule.RateLimited, Halted} {
 			gauge(descPaused, flag(l.Paused == reason), l.Name, reason)
+		}
+		if l.HaltedBy != 0 {
+			gauge(descHalting, float64(l.HaltedBy), l.Name)
 		}
 		gauge(descIsolated, float64(l.Isolated), l.Name)
 		counter(descElsewhere, float64(l.Elsewhere), l.Name)

@@ -17,6 +17,7 @@ import (
 func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
+	l.metrics.takenOver(c.items, l.store.Policy())
 	if c.probe {
 		c.items = l.probe(c.items, now)
 	}

@@ -143,6 +143,7 @@ weir_stale_writes_total{exporter}
 weir_state_count_drift
 weir_streaming
 weir_sweeps_total{exporter}
+weir_takeovers_total{exporter,result}
 weir_trouble{exporter,step}
 weir_unserved_lanes
 weir_wakes_missed_total{exporter}

@@ -16,6 +16,7 @@ import (
 type metrics struct {
 	wakes        *prometheus.CounterVec   // source
 	claims       *prometheus.CounterVec   // exporter, source
+	takeovers    *prometheus.CounterVec   // exporter, result
 	batch        *prometheus.HistogramVec // exporter
 	unseen       *prometheus.CounterVec   // exporter
 	sweeps       *prometheus.CounterVec   // exporter
@@ -41,6 +42,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		wakes:        counter("wakes_total", "Wakes that lanes received, one an item, by source: insert, update.", "source"),
 		claims:       counter("claims_total", "Items claimed, by exporter and by source: wake, sweep.", "exporter", "source"),
+		takeovers:    counter("takeovers_total", "Items claimed after their lease had expired, by exporter and result: requeued to be sent again, or given_up as uncertain, since their attempts or their horizon had run out.", "exporter", "result"),
 		batch:        histogram("claim_batch_size", "Items in one claim, over claims that found any, by exporter.", prometheus.ExponentialBuckets(1, 2, 11), "exporter"),
 		unseen:       counter("wakes_missed_total", "Wakes whose item could not be claimed yet: not visible, locked, or behind another item. Each is retried. By exporter.", "exporter"),
 		sweeps:       counter("sweeps_total", "Completed sweeps of the table, by exporter.", "exporter"),
@@ -52,7 +54,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		stale:        counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or settled, by exporter.", "exporter"),
 		rateWait:     counter("rate_limit_wait_seconds_total", "Seconds that the lane has waited for its own rate limit, by exporter.", "exporter"),
 	}
-	for _, c := range []prometheus.Collector{m.wakes, m.claims, m.batch, m.unseen, m.sweeps, m.commitToSend, m.deliveries, m.codes,
+	for _, c := range []prometheus.Collector{m.wakes, m.claims, m.takeovers, m.batch, m.unseen, m.sweeps, m.commitToSend, m.deliveries, m.codes,
 		m.duration, m.settled, m.stale, m.rateWait} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
@@ -67,6 +69,8 @@ type laneMetrics struct {
 	all          *metrics
 	woken        prometheus.Counter
 	swept        prometheus.Counter
+	requeued     prometheus.Counter
+	givenUp      prometheus.Counter
 	batch        prometheus.Observer
 	unseen       prometheus.Counter
 	sweeps       prometheus.Counter
@@ -87,6 +91,8 @@ func (m *metrics) lane(name string, e exporter.Exporter) *laneMetrics {
 		all:          m,
 		woken:        m.claims.WithLabelValues(name, "wake"),
 		swept:        m.claims.WithLabelValues(name, "sweep"),
+		requeued:     m.takeovers.WithLabelValues(name, "requeued"),
+		givenUp:      m.takeovers.WithLabelValues(name, "given_up"),
 		batch:        m.batch.WithLabelValues(name),
 		unseen:       m.unseen.WithLabelValues(name),
 		sweeps:       m.sweeps.WithLabelValues(name),
@@ -114,6 +120,19 @@ func (l *laneMetrics) claimed(source prometheus.Counter, n int) {
 	if n > 0 {
 		source.Add(float64(n))
 		l.batch.Observe(float64(n))
+	}
+}
+
+// takenOver counts those of the claimed items whose lease had expired.
+func (l *laneMetrics) takenOver(items []machine.Item, p machine.Policy) {
+	for i := range items {
+		switch it := &items[i]; {
+		case !it.TakenOver:
+		case it.Exhausted(p) == "":
+			l.requeued.Inc()
+		default:
+			l.givenUp.Inc()
+		}
 	}
 }
 

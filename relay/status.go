@@ -119,8 +119,8 @@ func (l *lane) status() LaneStatus {
 	if seen := l.checked(); seen != nil {
 		age := seen.oldest.Seconds()
 		s.OldestSeconds, s.Attention = &age, seen.attention
-		if seen.halts != 0 && s.Paused == "" {
-			s.Paused, s.HaltedBy = Halted, seen.halts
+		if seen.halts != 0 { // before any other pause: that would end with a probe, for which there is no item
+			s.Paused, s.HaltedBy, s.NextProbe = Halted, seen.halts, nil
 		}
 	}
 	return s

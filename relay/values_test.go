@@ -107,6 +107,7 @@ func TestMetricValues(t *testing.T) {
 			`settled_items_total{exporter="stripe",state="rejected"}`: 1, `wakes_total{source="insert"}`: 5, `claims_total{exporter="stripe",source="wake"}`: some,
 			`claim_batch_size{exporter="stripe"}`: some, `commit_to_send_seconds{exporter="stripe"}`: 5, `delivery_duration_seconds{exporter="stripe"}`: 5,
 			`lane_queue_items{exporter="stripe",kind="timer"}`: 1, `oldest_open_age_seconds{exporter="stripe"}`: some, `checkpoint_age_seconds`: some,
+			`takeovers_total{exporter="stripe",result="requeued"}`: 0,
 		}, nil},
 		{"a call under way", func() {
 			var blocked interface{ Load() int32 }
