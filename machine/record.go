@@ -53,6 +53,8 @@ func (r *Record) Reason() string {
 	switch {
 	case r.AbandonReason != nil:
 		return "abandoned: " + *r.AbandonReason
+	case r.State == Leased && r.LeaseExpiresAt != nil && r.LeaseExpiresAt.Before(r.Now):
+		return "the lease of " + *r.LeaseOwner + " has expired"
 	case r.LastError != nil:
 		return *r.LastError
 	case r.QuarantineReason != nil:
@@ -93,11 +95,17 @@ type Filter struct {
 	IDs         []int64 // nil for any
 	States      []State // nil for any
 	Attention   bool    // only those that wait for a person
+	Expired     bool    // only leased ones whose lease has expired: the next claim takes them over
 	Abandoned   bool    // abandoned items too; IDs always selects them
 	Exporter    string  // "" for any
 	Tenant      string  // "" for any
+	Kind        string  // subject_kind; "" for any
+	Subject     string  // subject_ref; "" for any
+	Source      string  // "" for any
+	OrderKey    string  // "" for any
 	Mapping     string  // mapping_version; "" for any
 	Customer    string  // in the payload; "" for any
+	Contains    string  // a JSON object that the payload contains, as with the operator @>; "" for any
 	Reason      string  // quarantine_reason; "" for any
 	Error       string  // the beginning of last_error; "" for any
 	After       int64   // only higher ids
@@ -126,6 +134,12 @@ SELECT i.id, i.state, i.exporter, i.tenant_key, i.subject_kind, i.subject_ref, i
    AND ($9 = '' OR d.quarantine_reason = $9)
    AND ($10 = '' OR starts_with(d.last_error, $10))
    AND ($14 = '' OR i.payload ->> 'customer' = $14)
+   AND ($15 = '' OR i.subject_kind = $15)
+   AND ($16 = '' OR i.subject_ref = $16)
+   AND ($17 = '' OR i.source = $17)
+   AND ($18 = '' OR i.order_key = $18)
+   AND ($19 = '' OR i.payload @> nullif($19, '')::jsonb)
+   AND (NOT $20 OR d.state = 'leased' AND d.lease_expires_at < clock_timestamp())
    AND d.id > $11
    AND ($12 = 0 OR d.id < $12)
  ORDER BY d.id %s
@@ -146,8 +160,9 @@ func EachRecord(ctx context.Context, db DB, f Filter, do func(*Record) error) er
 	if f.OldestFirst {
 		direction = "ASC"
 	}
-	rows, err := db.Query(ctx, fmt.Sprintf(recordsSQL, payload, direction), f.Attention || f.waiting(), f.open(), f.IDs, f.States,
-		f.Abandoned || f.IDs != nil, f.Exporter, f.Tenant, f.Mapping, f.Reason, f.Error, f.After, f.Before, f.Limit, f.Customer)
+	rows, err := db.Query(ctx, fmt.Sprintf(recordsSQL, payload, direction), f.Attention || f.waiting(), f.Expired || f.open(), f.IDs, f.States,
+		f.Abandoned || f.IDs != nil, f.Exporter, f.Tenant, f.Mapping, f.Reason, f.Error, f.After, f.Before, f.Limit, f.Customer,
+		f.Kind, f.Subject, f.Source, f.OrderKey, f.Contains, f.Expired)
 	if err != nil {
 		return fmt.Errorf("read items: %w", err)
 	}
@@ -166,7 +181,7 @@ func EachRecord(ctx context.Context, db DB, f Filter, do func(*Record) error) er
 
 // Narrowed reports whether f selects by more than state.
 func (f *Filter) Narrowed() bool {
-	return f.Exporter+f.Tenant+f.Customer+f.Mapping+f.Reason+f.Error != ""
+	return f.Exporter+f.Tenant+f.Kind+f.Subject+f.Source+f.OrderKey+f.Contains+f.Customer+f.Mapping+f.Reason+f.Error != ""
 }
 
 // open reports whether f selects only open items.

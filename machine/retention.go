@@ -109,3 +109,22 @@ func (s *Store) Removable(ctx context.Context, r Retention, after, upTo int64) (
 	rows, err := s.db.Query(ctx, removableSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at())
 	return Collect("count finished items", rows, err, pgx.RowToStructByPos[Removable])
 }
+
+const removableIDsSQL = `
+SELECT c.id
+  FROM weir.deliveries c
+ WHERE c.id > $1
+   AND ` + finished + `
+   AND EXISTS (SELECT FROM weir.outbox o WHERE o.id = c.id) -- or rows with nothing to show would fill the page
+ ORDER BY c.id
+ LIMIT $2`
+
+// RemovableRecords returns up to limit of the items that Remove would remove, oldest first, from the one after the item
+// after on.
+func (s *Store) RemovableRecords(ctx context.Context, r Retention, after int64, limit int) ([]*Record, error) {
+	ids, err := s.changed(ctx, "find finished items", removableIDsSQL, after, limit, toSeconds(r.Keep), r.Accepted, r.at())
+	if err != nil || len(ids) == 0 {
+		return nil, err
+	}
+	return Records(ctx, s.db, Filter{IDs: ids, OldestFirst: true, Limit: limit})
+}

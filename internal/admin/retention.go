@@ -20,14 +20,7 @@ import (
 // records of weir's own consumers and of the given ones. Without a token, it only counts them. With the token of such a
 // count, it removes exactly these: because items finish all the time, the token contains the time of the count.
 func (db *Database) Remove(ctx context.Context, r machine.Retention, consumers []string, token string) (out *Removal, err error) {
-	if token == "" {
-		r.At, err = machine.Now(ctx, db)
-	} else if at, bad := strconv.ParseInt(strings.SplitN(token, "-", 2)[0], 36, 64); bad != nil {
-		err = inputf("--token %q: must be a token that weir gc has printed", token)
-	} else {
-		r.At = time.UnixMicro(at)
-	}
-	if err != nil {
+	if r.At, err = db.previewedAt(ctx, token); err != nil {
 		return nil, err
 	}
 	store := machine.NewStore(db, db.Settings.Policy)
@@ -40,7 +33,7 @@ func (db *Database) Remove(ctx context.Context, r machine.Retention, consumers [
 	if out.Consumers, err = db.handled(ctx, before, consumers); err != nil {
 		return nil, err
 	}
-	out.Token = strconv.FormatInt(r.At.UnixMicro(), 36) + "-" + Token("gc", r.Keep, r.Accepted, out.Detail, out.Consumers)
+	out.Token = timedToken(r.At, "gc", r.Keep, r.Accepted, out.Detail, out.Consumers)
 	if token != "" {
 		if err := Check(token, out.Token); err != nil {
 			return nil, err
@@ -55,6 +48,39 @@ func (db *Database) Remove(ctx context.Context, r machine.Retention, consumers [
 		out.Messages += h.Messages
 	}
 	return out, nil
+}
+
+// Removable calls show with the items that Remove would remove now, a page at a time, oldest first.
+func (db *Database) Removable(ctx context.Context, r machine.Retention, show func([]*machine.Record) error) error {
+	store := machine.NewStore(db, db.Settings.Policy)
+	for after := int64(0); ; {
+		page, err := store.RemovableRecords(ctx, r, after, pageSize)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		if err := show(page); err != nil {
+			return err
+		}
+		after = page[len(page)-1].ID
+	}
+}
+
+// timedToken is Token for a preview that depends on its time.
+func timedToken(at time.Time, shown ...any) string {
+	return strconv.FormatInt(at.UnixMicro(), 36) + "-" + Token(at.UnixMicro(), shown)
+}
+
+// previewedAt returns the time in a token of timedToken, or without a token, the database's time.
+func (db *Database) previewedAt(ctx context.Context, token string) (time.Time, error) {
+	if token == "" {
+		return machine.Now(ctx, db)
+	}
+	text, _, _ := strings.Cut(token, "-")
+	at, err := strconv.ParseInt(text, 36, 64)
+	if err != nil {
+		return time.Time{}, inputf("--token %q: must be a token that the preview has printed", token)
+	}
+	return time.UnixMicro(at), nil
 }
 
 // LeastKeep is the time for which Stripe accepts events, plus a day. Until then a producer may enqueue an item again, and only its

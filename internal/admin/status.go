@@ -27,11 +27,13 @@ import (
 type Status struct {
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
-	Stale     bool                               `json:"stale"`       // the checkpoint is old, because no relay is streaming
-	States    map[string]map[machine.State]int64 `json:"states"`      // by exporter
-	Oldest    map[string]float64                 `json:"oldest_open"` // seconds, by exporter; without those that have no open items
-	Attention int64                              `json:"attention"`   // items that wait for a person
-	Reconcile map[string]reconcile.Unresolved    `json:"reconcile"`   // by exporter; without those that have nothing unresolved
+	Stale     bool                               `json:"stale"`                    // the checkpoint is old, because no relay is streaming
+	States    map[string]map[machine.State]int64 `json:"states"`                   // by exporter
+	Oldest    map[string]float64                 `json:"oldest_open"`              // seconds, by exporter; without those that have no open items
+	Attention int64                              `json:"attention"`                // items that wait for a person
+	Halted    map[string]int64                   `json:"halted_by,omitempty"`      // the item behind which a lane stands still, by exporter
+	Unserved  []string                           `json:"unserved_lanes,omitempty"` // they have open items, and neither these settings nor a relay has them
+	Reconcile map[string]reconcile.Unresolved    `json:"reconcile"`                // by exporter; without those that have nothing unresolved
 	Slot      *Slot                              `json:"slot"`
 	Relays    []home.Relay                       `json:"relays"` // those that are alive
 	Meters    []count.Difference                 `json:"meter_differences"`
@@ -86,6 +88,9 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 	if s.Relays, err = home.Relays(ctx, db); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
+	if err := db.standstills(ctx, s); err != nil {
+		return nil, err
+	}
 	if s.Meters, err = doctor.Differences(ctx, db); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
@@ -94,6 +99,35 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 	}
 	s.Stale = s.Counted == "checkpoint" && !s.Slot.Active
 	return s, nil
+}
+
+// standstills adds the lanes whose items go nowhere. It asks the database, since the relays may be out of reach.
+func (db *Database) standstills(ctx context.Context, s *Status) (err error) {
+	stops := map[string]bool{} // of every known lane, whether it has machine.StopTheLine
+	for name, lane := range db.Settings.Lanes {
+		stops[name] = lane.Order == machine.StopTheLine
+	}
+	for _, r := range s.Relays {
+		for name, lane := range r.Lanes {
+			stops[name] = stops[name] || lane.Order == machine.StopTheLine
+		}
+	}
+	store := machine.NewStore(db, db.Settings.Policy)
+	s.Halted = map[string]int64{}
+	for name := range stops {
+		if !stops[name] {
+			continue
+		}
+		id, err := store.Halts(ctx, name)
+		if err != nil {
+			return err
+		}
+		if id != 0 {
+			s.Halted[name] = id
+		}
+	}
+	s.Unserved, err = store.Unserved(ctx, slices.Collect(maps.Keys(stops)))
+	return err
 }
 
 // RelayReport holds the parts of a running relay's /status that a person needs.

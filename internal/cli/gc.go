@@ -16,7 +16,7 @@ import (
 // gcCommand returns weir gc, which removes items that finished long ago.
 func (a *app) gcCommand() *cobra.Command {
 	var keep string
-	var force bool
+	var force, list bool
 	var r machine.Retention
 	var consumers []string
 	var f fence
@@ -35,8 +35,11 @@ error reports, which Stripe can send again for 30 days, and those of your own co
 name with --consumer. Name a consumer only if its sender repeats no message after --keep.
 
 The preview counts the items and prints a token. --yes --token removes exactly these, and none
-that have finished since. In a script: weir gc --yes --token "$(weir gc --json | jq -r .token)".`,
+that have finished since. In a script: weir gc --yes --token "$(weir gc --json | jq -r .token)".
+
+--list prints the items themselves, oldest first, as weir list does, and removes nothing.`,
 		Example: `  weir gc --keep 40d
+  weir gc --list
   weir gc --keep 90d --include-accepted`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
@@ -50,10 +53,16 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 				return usagef("--keep %s: Stripe accepts events that are up to 35 days old, so an item that a producer enqueues again would be billed twice: "+
 					"use 36d or more, or add --force if no producer does that", keep)
 			}
+			if list && f.yes {
+				return usagef("--list removes nothing: use either --list or --yes")
+			}
 			if err := f.confirmed("gc"); err != nil {
 				return err
 			}
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				if list {
+					return a.listRemovable(ctx, db, r)
+				}
 				found, err := db.Remove(ctx, r, consumers, f.token)
 				if err != nil {
 					return err
@@ -65,10 +74,32 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 	flags := c.Flags()
 	flags.StringVar(&keep, "keep", "40d", "how long to keep finished items")
 	flags.BoolVar(&r.Accepted, "include-accepted", false, "also remove accepted items, for databases in which nothing confirms them")
+	flags.BoolVar(&list, "list", false, "list the items that would be removed")
 	flags.BoolVar(&force, "force", false, "allow --keep below 36 days")
 	flags.StringSliceVar(&consumers, "consumer", nil, "also remove the handled messages of this `consumer` from weir.inbox")
 	f.flags(flags)
 	return c
+}
+
+func (a *app) listRemovable(ctx context.Context, db *admin.Database, r machine.Retention) error {
+	listed := 0
+	err := db.Removable(ctx, r, func(page []*machine.Record) error {
+		listed += len(page)
+		if !a.json {
+			a.printItems(page)
+			return nil
+		}
+		for _, item := range page {
+			if err := a.line(item); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil && !a.json {
+		fmt.Fprintf(a.stderr, "Would remove %s. Nothing was changed.\n", units.Plural(listed, "item"))
+	}
+	return err
 }
 
 func printRemoval(w io.Writer, r *admin.Removal, keep, again string) {

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -23,6 +25,9 @@ func (a *app) listCommand() *cobra.Command {
 		Long:  "List items, newest first. With --json, print one line of JSON for each item.",
 		Example: `  weir list --attention
   weir list --state rejected --error customer_not_found
+  weir list --expired
+  weir list --source orders --order-key sub_42 --oldest-first
+  weir list --payload-contains '{"meter": "tokens"}'
   weir list --tenant t_42 --limit 10`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
@@ -43,6 +48,7 @@ func (a *app) listCommand() *cobra.Command {
 	flags := c.Flags()
 	flags.StringSliceVar(&states, "state", nil, "only items in these `states`, separated by commas")
 	flags.BoolVar(&f.Attention, "attention", false, "only items that wait for a person")
+	flags.BoolVar(&f.Expired, "expired", false, "only items whose lease has expired, which a relay will take over")
 	flags.BoolVar(&f.Abandoned, "include-abandoned", false, "also list abandoned items")
 	filterFlags(flags, &f)
 	flags.Int64Var(&f.After, "after", 0, "only items with an `id` above this one")
@@ -74,6 +80,18 @@ func (a *app) list(ctx context.Context, db *admin.Database, f machine.Filter) er
 func filterFlags(flags *pflag.FlagSet, f *machine.Filter) {
 	flags.StringVar(&f.Exporter, "exporter", "", "only items of this `lane`")
 	flags.StringVar(&f.Tenant, "tenant", "", "only items with this `tenant_key`")
+	flags.StringVar(&f.Kind, "subject-kind", "", "only items with this `subject_kind`")
+	flags.StringVar(&f.Subject, "subject", "", "only items with this `subject_ref`")
+	flags.StringVar(&f.Source, "source", "", "only items of this `source`")
+	flags.StringVar(&f.OrderKey, "order-key", "", "only items with this `order_key`")
+	flags.Func("payload-contains", "only items whose payload contains this `JSON` object", func(text string) error {
+		var object map[string]json.RawMessage
+		if json.Unmarshal([]byte(text), &object) != nil || len(object) == 0 {
+			return errors.New(`write a JSON object with at least one key, such as {"meter": "tokens"}`)
+		}
+		f.Contains = text
+		return nil
+	})
 	flags.StringVar(&f.Customer, "customer", "", "only items for this Stripe `customer`")
 	flags.StringVar(&f.Mapping, "mapping-version", "", "only items with this mapping `version`")
 	flags.StringVar(&f.Reason, "quarantine-reason", "", "only items quarantined for this `reason`")

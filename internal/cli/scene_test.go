@@ -39,6 +39,11 @@ func old(s *scene) map[string]string {
 	return nil
 }
 
+func expired(s *scene) map[string]string {
+	strand(s.t, s.db, "documented")
+	return nil
+}
+
 func copied(s *scene) map[string]string {
 	s.db.Exec(s.t, `UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', '1'), seen_at = clock_timestamp()`)
 	var found admin.Home

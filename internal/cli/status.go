@@ -105,7 +105,23 @@ func printStatus(w io.Writer, s *admin.Status) {
 	for _, d := range s.Meters {
 		fmt.Fprintf(w, "METERS DIFFER: %s\n", sanitize.Line(d.String()))
 	}
+	printStandstills(w, s)
 	printRelay(w, s.Relay)
+}
+
+// printStandstills prints the lanes whose items go nowhere.
+func printStandstills(w io.Writer, s *admin.Status) {
+	for _, name := range slices.Sorted(maps.Keys(s.Halted)) {
+		lane := relay.LaneStatus{HaltedBy: s.Halted[name]}
+		fmt.Fprintf(w, "%s %s\n", sanitize.Line(name), lane.Standstill())
+	}
+	unserved := s.Unserved
+	if s.Relay != nil { // it also names the lanes that only this command's settings have
+		unserved = slices.Concat(unserved, s.Relay.Unserved)
+	}
+	for _, lane := range slices.Compact(slices.Sorted(slices.Values(unserved))) {
+		fmt.Fprintf(w, "NOBODY SENDS the items of lane %s: no relay has it in its configuration\n", sanitize.Line(lane))
+	}
 }
 
 func waiting(n int64) string {
@@ -138,9 +154,6 @@ func printRelay(w io.Writer, r *admin.RelayReport) {
 		fmt.Fprintf(w, "TROUBLE: %s\n", sanitize.Line(t.String()))
 	}
 	printLanes(w, r.Lanes)
-	for _, lane := range r.Unserved {
-		fmt.Fprintf(w, "NOBODY SENDS the items of lane %s: no relay has it in its configuration\n", sanitize.Line(lane))
-	}
 	for _, l := range r.Lanes {
 		if l.Elsewhere > 0 {
 			fmt.Fprintf(w, "A COPY OF THIS DATABASE ALSO BILLS: the provider already had %d items of lane %s before a relay here sent them. "+
@@ -174,9 +187,6 @@ func printLanes(w io.Writer, lanes []relay.LaneStatus) {
 		}
 		if f := l.LastFailure; f != nil {
 			fmt.Fprintf(w, "%s: the last failure was %s ago: item %d, %s, %s\n", l.Name, units.Age(time.Since(f.At)), f.Item, f.Outcome, sanitize.Line(f.Code))
-		}
-		if l.HaltedBy != 0 {
-			fmt.Fprintf(w, "%s %s\n", l.Name, l.Standstill())
 		}
 		if l.NextProbe != nil {
 			fmt.Fprintf(w, "%s: the next attempt is at %s UTC\n", l.Name, l.NextProbe.UTC().Format(time.TimeOnly))
