@@ -26,4 +26,9 @@
 //
 // This doesn't cover effects outside the database, such as a mail: the transaction may still roll back after it.
 // Enqueue such an effect in an outbox instead.
+//
+// # Privileges
+//
+// First needs USAGE on schema weir, and INSERT on the columns consumer and message_id of weir.inbox. Functions that read
+// need SELECT on the table, and those that forget also DELETE.
 package inbox

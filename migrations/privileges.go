@@ -68,7 +68,7 @@ func Privileges(ctx context.Context, db Queryer) ([]Privilege, error) {
 var documented string
 
 // Excess returns the privileges that roles have beyond those that docs/operation.md grants: to a relay's role those of
-// all its roles, to others those of producers and readers.
+// all its roles, to others those of producers, consumers and readers.
 func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	granted := map[string][]string{} // by object and documented role
 	for line := range strings.Lines(documented) {
@@ -80,7 +80,7 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	}
 	all, err := Privileges(ctx, db)
 	for _, p := range all {
-		roles := []string{"app", "weir_reader"}
+		roles := []string{"app", "weir_consumer", "weir_reader"}
 		if p.Relay {
 			roles = append(roles, "weir_relay")
 		}

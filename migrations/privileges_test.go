@@ -23,7 +23,7 @@ import (
 var update = flag.Bool("update", false, "rewrite privileges.txt")
 
 // documented are the roles of docs/operation.md.
-var documented = []string{"weir_relay", "weir_stream", "weir_reader", "app"}
+var documented = []string{"weir_relay", "weir_stream", "weir_reader", "weir_consumer", "app"}
 
 // asDocumented runs the privileges of docs/operation.md as they stand there, but for the roles' names, which are the
 // server's. It returns the name of each role.
@@ -156,16 +156,20 @@ func TestDocumentedRoles(t *testing.T) {
 		happens  = `INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES ('t', 'm', 1, now(), '{}', 'k')`
 		backdate = `INSERT INTO weir.usage (tenant_key, meter, xact) VALUES ('t', 'm', '3')`
 		rewrites = `UPDATE weir.usage SET value = 0`
+		handles  = `INSERT INTO weir.inbox (consumer, message_id) VALUES ('c', 'm') ON CONFLICT DO NOTHING`
+		ages     = `INSERT INTO weir.inbox (consumer, message_id, received_at) VALUES ('c', 'm', '2000-01-01')`
+		prunes   = `DELETE FROM weir.inbox`
 		peeks    = `SELECT value FROM weir.usage; SELECT total FROM weir.windows`
 	)
 
 	all := []string{columns + `('t', 'new', 'test', '1', '{}') ON CONFLICT DO NOTHING`, enqueue, claims, retains, looks, notes, forges, changes, ddl, creates, disables,
-		once, claimsID, forgets, happens, backdate, rewrites, peeks}
+		once, claimsID, forgets, happens, backdate, rewrites, peeks, handles, ages, prunes}
 	may := map[string][]string{
-		"weir_relay":  {all[0], claims, retains, looks, notes, forgets, peeks},
-		"weir_stream": nil,
-		"weir_reader": {looks, peeks},
-		"app":         {all[0], enqueue, once, happens},
+		"weir_relay":    {all[0], claims, retains, looks, notes, forgets, peeks, handles, ages, prunes},
+		"weir_consumer": {handles},
+		"weir_stream":   nil,
+		"weir_reader":   {looks, peeks},
+		"app":           {all[0], enqueue, once, happens},
 	}
 	for _, name := range documented {
 		t.Run(name, func(t *testing.T) {

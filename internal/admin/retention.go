@@ -17,9 +17,9 @@ import (
 )
 
 // Remove does what weir gc asks for: it removes the items that finished longer than r.Keep ago, and the old weir.inbox
-// records of weir's own consumers and of the given ones. Without a token, it only counts them. With the token of such a
+// records of weir's own consumers. Without a token, it only counts them. With the token of such a
 // count, it removes exactly these: because items finish all the time, the token contains the time of the count.
-func (db *Database) Remove(ctx context.Context, r machine.Retention, consumers []string, token string) (out *Removal, err error) {
+func (db *Database) Remove(ctx context.Context, r machine.Retention, token string) (out *Removal, err error) {
 	if r.At, err = db.previewedAt(ctx, token); err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func (db *Database) Remove(ctx context.Context, r machine.Retention, consumers [
 	}
 	// Without its record, a message would be handled again, and Stripe sends a report again for up to 30 days.
 	before := r.At.Add(-max(r.Keep, LeastKeep))
-	if out.Consumers, err = db.handled(ctx, before, consumers); err != nil {
+	if out.Consumers, err = db.handled(ctx, before); err != nil {
 		return nil, err
 	}
 	out.Token = timedToken(r.At, "gc", r.Keep, r.Accepted, out.Detail, out.Consumers)
@@ -106,18 +106,18 @@ type Removal struct {
 	Token     string              `json:"token,omitempty"`
 }
 
-// handled counts the old records of weir's own consumers, and of the named ones.
-func (db *Database) handled(ctx context.Context, before time.Time, named []string) (found []Handled, err error) {
-	consumers := slices.Clone(named)
+// handled counts the old records of weir's own consumers.
+func (db *Database) handled(ctx context.Context, before time.Time) (found []Handled, err error) {
+	var consumers []string
 	for name, lane := range db.Settings.Lanes {
 		if lane.Type == "stripe" {
 			consumers = append(consumers, reports.Consumer(name))
 		}
 	}
 	slices.Sort(consumers)
-	for _, name := range slices.Compact(consumers) {
+	for _, name := range consumers {
 		n, err := inbox.CountBefore(ctx, db, name, before)
-		if pgerr.Missing(err) && len(named) == 0 {
+		if pgerr.Missing(err) {
 			return nil, nil // a role that handles no reports needs no right to read weir.inbox
 		}
 		if err != nil {

@@ -64,7 +64,7 @@ var siblings = []struct {
 	{"internal/crash", nil, "whatever runs may panic"},
 	{"internal/wait", nil, "whatever runs may wait"},
 	{"internal/pgerr", nil, "it explains errors of Postgres, whoever met them"},
-	{"internal/daemon", []string{"checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/reports", "internal/config", "internal/connect", "internal/crash", "internal/doctor", "internal/lanes", "internal/sanitize", "machine", "reconcile", "relay", "replication", "usage/count", "usage/ingest"},
+	{"internal/daemon", []string{"checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/reports", "inbox", "internal/config", "internal/connect", "internal/crash", "internal/doctor", "internal/lanes", "internal/sanitize", "machine", "reconcile", "relay", "replication", "usage/count", "usage/ingest"},
 		"it joins what runs together, and knows no command line"},
 	{"internal/admin", []string{"checkpoint", "exporter/stripe/payload", "exporter/stripe/reports", "home", "inbox", "internal/config", "internal/connect", "internal/doctor", "internal/lanes", "internal/pgerr", "internal/sanitize", "internal/strict", "internal/units", "machine", "migrations", "outbox", "reconcile", "relay", "replication", "usage/attach", "usage/count"},
 		"it does what operators ask for, whoever asks: it knows no command line and no page"},

@@ -151,7 +151,7 @@ func TestGCForgetsHandledMessages(t *testing.T) {
 	c.yes("gc").wants(exitOK, "Removed 1 handled message")
 	c.yes("gc", "--keep", "0s", "--force").wants(exitOK, "Removed 1 handled message")
 	left("app 1, app 31, app 37, app 50, stripe:stripe 1, stripe:stripe 31")
-	c.yes("gc", "--consumer", "app").wants(exitOK, "Removed 1 handled message")
+	c.yes("inbox", "prune", "app", "--keep", "40d").wants(exitOK, "Removed 1 handled message")
 	left("app 1, app 31, app 37, stripe:stripe 1, stripe:stripe 31")
 	var others int
 	if err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.inbox WHERE consumer = 'other'`).Scan(&others); err != nil || others != 4 {

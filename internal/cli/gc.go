@@ -18,7 +18,6 @@ func (a *app) gcCommand() *cobra.Command {
 	var keep string
 	var force, list bool
 	var r machine.Retention
-	var consumers []string
 	var f fence
 	c := &cobra.Command{
 		Use:   "gc",
@@ -30,9 +29,8 @@ While an item exists, weir recognises it if a producer enqueues it again. After 
 would count as new and be billed again. Stripe accepts events that are up to 35 days old, so
 --keep must be at least 36 days.
 
-gc also removes weir.inbox records of handled messages, after at least 36 days: those of Stripe's
-error reports, which Stripe can send again for 30 days, and those of your own consumers that you
-name with --consumer. Name a consumer only if its sender repeats no message after --keep.
+gc also removes the records of Stripe's error reports from weir.inbox, after at least 36 days:
+Stripe can send them again for 30. For your own consumers, see weir inbox prune.
 
 The preview counts the items and prints a token. --yes --token removes exactly these, and none
 that have finished since. In a script: weir gc --yes --token "$(weir gc --json | jq -r .token)".
@@ -63,7 +61,7 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 				if list {
 					return a.listRemovable(ctx, db, r)
 				}
-				found, err := db.Remove(ctx, r, consumers, f.token)
+				found, err := db.Remove(ctx, r, f.token)
 				if err != nil {
 					return err
 				}
@@ -76,7 +74,6 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 	flags.BoolVar(&r.Accepted, "include-accepted", false, "also remove accepted items, for databases in which nothing confirms them")
 	flags.BoolVar(&list, "list", false, "list the items that would be removed")
 	flags.BoolVar(&force, "force", false, "allow --keep below 36 days")
-	flags.StringSliceVar(&consumers, "consumer", nil, "also remove the handled messages of this `consumer` from weir.inbox")
 	f.flags(flags)
 	return c
 }

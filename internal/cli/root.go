@@ -90,7 +90,7 @@ Exit codes:
 		groupSetUp: {a.migrateCommand(), a.configCommand(), a.doctorCommand(), a.slotCommand()},
 		groupRun:   {a.runCommand(), a.enqueueCommand(), a.healthcheckCommand()},
 		groupLook:  {a.statusCommand(), a.listCommand(), a.showCommand(), a.usageCommand(), a.versionCommand()},
-		groupAct:   append(a.actionCommands(), a.recoverCommand(), a.replaceCommand(), a.reconcileCommand(), a.gcCommand(), a.mendCommand(), a.adoptCommand()),
+		groupAct:   append(a.actionCommands(), a.recoverCommand(), a.replaceCommand(), a.reconcileCommand(), a.gcCommand(), a.inboxCommand(), a.mendCommand(), a.adoptCommand()),
 	} {
 		for _, c := range commands {
 			c.GroupID = group

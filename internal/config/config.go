@@ -25,6 +25,7 @@ type Config struct {
 	Lanes       map[string]*Lane `yaml:"lanes"`
 	Usage       Usage            `yaml:"usage"`
 	Reconcile   Reconcile        `yaml:"reconcile"`
+	Inbox       Inbox            `yaml:"inbox"`
 	HTTP        HTTP             `yaml:"http"`
 	Log         Log              `yaml:"log"`
 

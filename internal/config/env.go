@@ -37,11 +37,11 @@ var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT(_\d+_(TCP|UDP|S
 var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]*$`)
 
 // variables returns the names of the variables that set a path: WEIR_ and the path in capitals. Those of a lane omit its type,
-// and those of the lane stripe may also omit LANES_. Settings below meters have none, because event names may contain any
-// character.
+// and those of the lane stripe may also omit LANES_. Settings below meters and consumers have none, because their names may
+// contain any character.
 func variables(path string) []string {
 	parts := strings.Split(path, ".")
-	if strings.HasPrefix(path, "usage.meters.") {
+	if strings.HasPrefix(path, "usage.meters.") || strings.HasPrefix(path, "inbox.consumers.") {
 		return nil
 	}
 	if parts[0] != "lanes" {

@@ -36,6 +36,7 @@ func (c *Config) validate() (errs []error) {
 		}
 		c.validateUsage(&wrong)
 		c.validateIngest(&wrong)
+		c.validateInbox(&wrong)
 		c.validateHTTP(&wrong)
 	}
 	for _, problem := range wrong {

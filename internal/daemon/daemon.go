@@ -111,6 +111,7 @@ func Run(ctx context.Context, with Config) error {
 	var beside crash.Group
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
+	beside.Go(func() { pruneInbox(watching, pool, c.Inbox, log) })
 	beside.Go(func() { forgetEvents(watching, pool, c.Usage.DedupeWindow, log) })
 	beside.Go(func() { countUsage(watching) })
 	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })

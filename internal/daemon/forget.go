@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/weir-relay/weir/inbox"
+	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/connect"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -12,9 +14,7 @@ import (
 // forgetEvents is the part of weir run that removes the ids of events that are older than window: now and every hour,
 // until ctx ends.
 func forgetEvents(ctx context.Context, pool *connect.Pool, window time.Duration, log *slog.Logger) {
-	tick := time.NewTicker(time.Hour)
-	defer tick.Stop()
-	for {
+	hourly(ctx, func() {
 		n, err := ingest.Forget(ctx, pool, window)
 		switch {
 		case ctx.Err() != nil:
@@ -24,6 +24,32 @@ func forgetEvents(ctx context.Context, pool *connect.Pool, window time.Duration,
 		case n > 0:
 			log.Debug("forgot old events", "events", n)
 		}
+	})
+}
+
+// pruneInbox is the part of weir run that removes old records of the consumers in c: now and every hour, until ctx ends.
+func pruneInbox(ctx context.Context, pool *connect.Pool, c config.Inbox, log *slog.Logger) {
+	hourly(ctx, func() {
+		for name, consumer := range c.Consumers {
+			n, err := inbox.Forget(ctx, pool, name, consumer.Keep)
+			switch {
+			case ctx.Err() != nil:
+				return
+			case err != nil:
+				log.Warn("the inbox is not pruned; trying again in an hour", "consumer", name, "error", err)
+			case n > 0:
+				log.Info("pruned the inbox", "consumer", name, "messages", n)
+			}
+		}
+	})
+}
+
+// hourly calls do now and every hour, until ctx ends.
+func hourly(ctx context.Context, do func()) {
+	tick := time.NewTicker(time.Hour)
+	defer tick.Stop()
+	for {
+		do()
 		select {
 		case <-ctx.Done():
 			return

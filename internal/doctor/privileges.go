@@ -35,6 +35,11 @@ func (d *Doctor) privileges(ctx context.Context) {
 		more, err = d.lacks(ctx, needsIngest)
 		missing = append(missing, more...)
 	}
+	if err == nil && len(d.Config.Inbox.Consumers) > 0 {
+		var more []string
+		more, err = d.lacks(ctx, needsPruning)
+		missing = append(missing, more...)
+	}
 	var commands []string
 	if err == nil {
 		commands, err = d.lacks(ctx, commandNeeds)
@@ -89,6 +94,12 @@ SELECT n.object || ' ' || p.privilege
 const needsIngest = `
 SELECT 'EXECUTE ON FUNCTION weir.record_events'
  WHERE NOT has_function_privilege('weir.record_events(jsonb)', 'EXECUTE')`
+
+// needsPruning are those of inbox.consumers.
+const needsPruning = `
+SELECT 'weir.inbox ' || privilege
+  FROM unnest('{SELECT,DELETE}'::text[]) privilege
+ WHERE NOT has_table_privilege('weir.inbox', privilege)`
 
 // producers looks for roles that may set columns of weir.outbox and weir.usage that producers must not set.
 func (d *Doctor) producers(ctx context.Context) {

@@ -1,0 +1,20 @@
+package daemon
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestHourly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Minute)
+		defer cancel()
+		calls := 0
+		hourly(ctx, func() { calls++ })
+		if calls != 3 {
+			t.Errorf("%d calls in two and a half hours, want 3", calls)
+		}
+	})
+}
