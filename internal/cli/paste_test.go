@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	lab "github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -61,15 +62,14 @@ func (s *shell) paste(script string, codes ...int) string {
 	return output.String()
 }
 
-// freePort is one that nobody listens on just now.
+// freePort is one that nobody listens on, and that no outgoing connection can take.
 func freePort(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := lab.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	_, port, _ := net.SplitHostPort(l.Addr().String())
+	_, port, _ := net.SplitHostPort(address)
 	return port
 }
 

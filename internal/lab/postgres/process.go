@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // process is a process of a private Postgres: it ends with this one.
@@ -118,15 +119,25 @@ func environment() []string {
 // restart.
 const firstPort, lastPort = 20_000, 32_000
 
-// FreePort returns a TCP port on 127.0.0.1 on which nobody listens.
+// FreePort returns a TCP port on 127.0.0.1 on which nobody listens, and that no process has got from FreePort lately.
 func FreePort() (int, error) {
 	for range 100 {
 		port := firstPort + rand.IntN(lastPort-firstPort)
-		if portIsFree(port) {
+		if portIsFree(port) && reserve(port) {
 			return port, nil
 		}
 	}
 	return 0, errors.New("no free TCP port on 127.0.0.1 from 20000 to 32000: stop what is using them")
+}
+
+// reserve holds the UDP port of the same number for ten minutes. Without that, a port could be given out again while its
+// server hasn't started yet, or restarts.
+func reserve(port int) bool {
+	mark, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
+	if err == nil {
+		time.AfterFunc(10*time.Minute, func() { mark.Close() })
+	}
+	return err == nil
 }
 
 func portIsFree(port int) bool {
