@@ -314,3 +314,21 @@ groups:
         annotations:
           summary: '{{ $value }} windows of usage are held'
           description: '`weir usage status` says why; docs/usage.md what to do.'
+
+  - name: weir-subscriptions
+    rules:
+      - alert: WeirSubscriptionFails
+        expr: max by (subscription) (weir_subscription_failing) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: 'the rows of the subscription {{ $labels.subscription }} don''t become items'
+          description: 'The relay''s log says why, and `weir doctor` how to fix it.'
+
+      - alert: WeirSubscriptionHoldsRows
+        expr: max by (subscription) (weir_subscription_held_rows) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
+          description: '`weir subscriptions` names them, with the reason. Correct the rows or the view.'

@@ -51,6 +51,8 @@ var situations = []struct {
 	{"WeirSlotAtRisk", 2, `weir_slot_wal_status{status="unreserved"}`, "1x10"},
 	{"WeirSlotRecreated", 5, `weir_slot_recreations_total{reason="slot_lost"}`, "0x2 1x10"},
 	{"WeirDrift", 1445, `weir_reconcile_drift_hours{exporter="stripe",side="weir"}`, "1x1500"},
+	{"WeirSubscriptionFails", 7, `weir_subscription_failing{subscription="orders"}`, "1x10"},
+	{"WeirSubscriptionHoldsRows", 7, `weir_subscription_held_rows{subscription="orders"}`, "2x10"},
 	{"WeirUsageFails", 7, `weir_usage_failing`, "1x10"},
 	{"WeirMetersDiffer", 32, `weir_usage_meter_differences`, "1x40"},
 	{"WeirUsageHeld", 32, `weir_usage_held_windows`, "2x40"},
@@ -76,6 +78,8 @@ weir_isolated_keys{exporter="stripe"} 0
 weir_sent_elsewhere_total{exporter="stripe"} 2
 weir_stale_writes_total{exporter="stripe"} 7
 weir_state_count_drift 0
+weir_subscription_failing{subscription="orders"} 0
+weir_subscription_held_rows{subscription="orders"} 0
 weir_usage_failing 0
 weir_usage_held_windows 0
 weir_usage_meter_differences 0

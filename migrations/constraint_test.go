@@ -45,9 +45,11 @@ var rows = map[string]map[string]string{
 	"flushes":      {"tenant_key": "'t'"},
 	"strays": {"source": "'usage'", "tenant_key": "'t'", "meter": "'m'", "from_at": "'2026-11-30T10:00:00Z'", "to_at": "'2026-11-30T11:00:00Z'",
 		"dimensions": "'{}'", "key": "''", "rows": "1", "value": "1", "count": "1", "max": "1", "last": "1", "last_at": "'2026-11-30T10:20:30Z'"},
-	"usage_events": {"source": "'s'", "event_id": "'e'", "content": "1", "at": "now()"},
-	"usage_memory": {"since": "now()"},
-	"relays":       {"owner": "'w'", "version": "'1'", "started_at": "now()", "lanes": "'{}'"},
+	"usage_events":  {"source": "'s'", "event_id": "'e'", "content": "1", "at": "now()"},
+	"subscriptions": {"name": "'orders'", "snapshot": "'3:3:'"},
+	"staged_rows":   {"subscription": "'orders'", "key": "'1'", "xact": "'3'"},
+	"usage_memory":  {"since": "now()"},
+	"relays":        {"owner": "'w'", "version": "'1'", "started_at": "now()", "lanes": "'{}'"},
 }
 
 // insert is a valid row of table with some columns set otherwise: "column = SQL".
@@ -65,6 +67,9 @@ func insert(table string, set ...string) string {
 	room := ""
 	if table == "home" || table == "usage_memory" { // has one row already, and no room for a second
 		room = "DELETE FROM weir." + table + "; "
+	}
+	if table == "staged_rows" {
+		room = insert("subscriptions") + " ON CONFLICT DO NOTHING; "
 	}
 	return room + "INSERT INTO weir." + table + " (" + strings.Join(columns, ", ") + ") OVERRIDING SYSTEM VALUE VALUES (" + strings.Join(values, ", ") + ")"
 }
@@ -239,6 +244,12 @@ var violations = map[string][]string{
 
 	"flushes_pkey":       {twice(insert("flushes", "id = 7"))},
 	"flushes_done_check": {insert("flushes", "done_at = now()"), insert("flushes", "held = 0")},
+
+	"subscriptions_pkey":                     {twice(insert("subscriptions"))},
+	"subscriptions_name_is_a_lowercase_word": {insert("subscriptions", "name = 'Orders'"), insert("subscriptions", "name = 'xact'")},
+	"staged_rows_pkey":                       {twice(insert("staged_rows", "position = 7"))},
+	"staged_rows_subscription_fkey":          {insert("staged_rows", "subscription = 'other'")},
+	"staged_rows_error_check":                {insert("staged_rows", "error = 'e'"), insert("staged_rows", "retry_at = now()")},
 
 	"seen_pkey":   {twice(insert("seen"))},
 	"strays_pkey": {twice(insert("strays"))},

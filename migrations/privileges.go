@@ -19,7 +19,8 @@ type Privilege struct {
 	Relay  bool     // the role is a relay's
 }
 
-// privilegesSQL finds out who is a relay by what producers have and relays don't: the column order_key.
+// privilegesSQL finds out who is a relay by what producers have and relays don't: the column order_key. A relay that
+// follows subscriptions has that too, and also a grant on single columns of weir.subscriptions.
 const privilegesSQL = `
 WITH objects (kind, name, owner, acl) AS (
     SELECT CASE relkind WHEN 'v' THEN 'view' WHEN 'S' THEN 'sequence' ELSE 'table' END,
@@ -44,7 +45,9 @@ WITH objects (kind, name, owner, acl) AS (
 )
 SELECT concat(o.kind, ' ', o.name) COLLATE "C" AS object, CASE h.grantee WHEN 0 THEN 'PUBLIC' ELSE coalesce(quote_ident(pg_get_userbyid(h.grantee)), '') END COLLATE "C", coalesce(h.may, '{}'),
        coalesce(pg_get_userbyid(h.grantee) = current_user
-                OR h.grantee <> 0 AND has_table_privilege(h.grantee, 'weir.deliveries', 'UPDATE') AND NOT has_column_privilege(h.grantee, 'weir.outbox', 'order_key', 'INSERT'), false)
+                OR h.grantee <> 0 AND has_table_privilege(h.grantee, 'weir.deliveries', 'UPDATE')
+                   AND (NOT has_column_privilege(h.grantee, 'weir.outbox', 'order_key', 'INSERT')
+                        OR h.grantee IN (SELECT grantee FROM held WHERE name = 'weir.subscriptions.snapshot')), false)
   FROM objects o
   LEFT JOIN held h USING (kind, name)
  ORDER BY object, 2`

@@ -46,6 +46,9 @@ type Config struct {
 	BackoffMin, BackoffMax time.Duration
 	// FlushTimeout bounds the last checkpoint and status update at shutdown. Defaults to 5 seconds.
 	FlushTimeout time.Duration
+	// OnForeign, if set, is called for each row that is inserted into a table of the publication that isn't weir's. It must
+	// return at once.
+	OnForeign func()
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 }

@@ -2,7 +2,9 @@ package replication
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -27,4 +29,21 @@ func TestBusyDatabaseBesideAnIdleOne(t *testing.T) {
 		t.Errorf("%d changes, want none", n)
 	}
 	r.stop()
+}
+
+// Inserts into an application's table are announced if it is in the publication, and are no changes of items.
+func TestForeignInserts(t *testing.T) {
+	r := setUp(t)
+	var announced atomic.Int32
+	r.config.OnForeign = func() { announced.Add(1) }
+	r.start().streaming()
+	r.exec(`CREATE TABLE public.orders (id int PRIMARY KEY, note text); INSERT INTO public.orders VALUES (0)`)
+	r.exec(`ALTER PUBLICATION weir ADD TABLE public.orders (id)`)
+	r.exec(`INSERT INTO public.orders VALUES (1), (2); UPDATE public.orders SET note = ''; DELETE FROM public.orders`)
+	r.insert("stripe", "a", 1)
+	pgtest.Eventually(t, time.Minute, func() bool { return r.log.count() > 0 })
+	r.stop()
+	if announced.Load() != 2 || r.log.count() != 1 {
+		t.Errorf("%d rows announced and %d changes, want 2 and 1", announced.Load(), r.log.count())
+	}
 }

@@ -130,6 +130,11 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 	switch e.Kind {
 	case pgoutput.NoEvent:
 		return nil
+	case pgoutput.ForeignEvent:
+		if r.config.OnForeign != nil {
+			r.config.OnForeign()
+		}
+		return nil
 	case pgoutput.ChangeEvent:
 		for i := range e.Changes {
 			r.handler.Change(&e.Changes[i])

@@ -89,7 +89,7 @@ Exit codes:
 		groupTry:   {a.demoCommand(), a.sandboxCommand(), a.benchCommand()},
 		groupSetUp: {a.migrateCommand(), a.configCommand(), a.doctorCommand(), a.slotCommand()},
 		groupRun:   {a.runCommand(), a.enqueueCommand(), a.healthcheckCommand()},
-		groupLook:  {a.statusCommand(), a.listCommand(), a.showCommand(), a.usageCommand(), a.versionCommand()},
+		groupLook:  {a.statusCommand(), a.listCommand(), a.showCommand(), a.usageCommand(), a.subscriptionsCommand(), a.versionCommand()},
 		groupAct:   append(a.actionCommands(), a.recoverCommand(), a.replaceCommand(), a.reconcileCommand(), a.gcCommand(), a.inboxCommand(), a.mendCommand(), a.adoptCommand()),
 	} {
 		for _, c := range commands {

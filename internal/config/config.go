@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
+	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -17,17 +18,18 @@ import (
 type Config struct {
 	// Name of this deployment, such as production. Relays send nothing from a database that belongs to another name, so a copy
 	// that staging uses can't bill production's customers. Empty: any database.
-	Home        string           `yaml:"home"`
-	Database    Database         `yaml:"database"`
-	Replication Replication      `yaml:"replication"`
-	Policy      machine.Policy   `yaml:"policy"`
-	Relay       Relay            `yaml:"relay"`
-	Lanes       map[string]*Lane `yaml:"lanes"`
-	Usage       Usage            `yaml:"usage"`
-	Reconcile   Reconcile        `yaml:"reconcile"`
-	Inbox       Inbox            `yaml:"inbox"`
-	HTTP        HTTP             `yaml:"http"`
-	Log         Log              `yaml:"log"`
+	Home          string                         `yaml:"home"`
+	Database      Database                       `yaml:"database"`
+	Replication   Replication                    `yaml:"replication"`
+	Policy        machine.Policy                 `yaml:"policy"`
+	Relay         Relay                          `yaml:"relay"`
+	Lanes         map[string]*Lane               `yaml:"lanes"`
+	Usage         Usage                          `yaml:"usage"`
+	Subscriptions map[string]subscription.Config `yaml:"subscriptions"`
+	Reconcile     Reconcile                      `yaml:"reconcile"`
+	Inbox         Inbox                          `yaml:"inbox"`
+	HTTP          HTTP                           `yaml:"http"`
+	Log           Log                            `yaml:"log"`
 
 	types    []exporter.Type
 	settings []leaf            // in the order of the fields

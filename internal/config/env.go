@@ -38,10 +38,10 @@ var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]*$`)
 
 // variables returns the names of the variables that set a path: WEIR_ and the path in capitals. Those of a lane omit its type,
 // and those of the lane stripe may also omit LANES_. Settings below meters and consumers have none, because their names may
-// contain any character.
+// contain any character; nor have those of subscriptions, which only a file can name.
 func variables(path string) []string {
 	parts := strings.Split(path, ".")
-	if strings.HasPrefix(path, "usage.meters.") || strings.HasPrefix(path, "inbox.consumers.") {
+	if strings.HasPrefix(path, "usage.meters.") || strings.HasPrefix(path, "inbox.consumers.") || parts[0] == "subscriptions" {
 		return nil
 	}
 	if parts[0] != "lanes" {

@@ -17,7 +17,7 @@ import (
 
 // Table lists all settings, as they are if nobody sets them.
 func Table(t *testing.T, types []exporter.Type) string {
-	text := "inbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}}\nlanes:\n"
+	text := "inbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
 	for i, lane := range types {
 		text += fmt.Sprintf("  lane%d: {type: %q, %q: %s}\n", i, lane.Name, lane.Name, example(reflect.TypeOf(lane.Settings()).Elem()))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -37,6 +38,7 @@ func (c *Config) validate() (errs []error) {
 		c.validateUsage(&wrong)
 		c.validateIngest(&wrong)
 		c.validateInbox(&wrong)
+		wrong = append(wrong, subscription.Validate(c.Subscriptions)...)
 		c.validateHTTP(&wrong)
 	}
 	for _, problem := range wrong {

@@ -50,9 +50,12 @@ func Run(ctx context.Context, with Config) error {
 	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c) > 0, log); err != nil {
 		return err
 	}
+	subscribed := newSubscriptions(c.Subscriptions, pool, log)
+	registry.MustRegister(subscribed)
 	var stream *replication.Config // nil if switched off
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
+		config.OnForeign = subscribed.wake
 		stream = &config
 	}
 	if err := accounts.inspect(ctx); err != nil {
@@ -114,6 +117,7 @@ func Run(ctx context.Context, with Config) error {
 	beside.Go(func() { pruneInbox(watching, pool, c.Inbox, log) })
 	beside.Go(func() { forgetEvents(watching, pool, c.Usage.DedupeWindow, log) })
 	beside.Go(func() { countUsage(watching) })
+	beside.Go(func() { subscribed.run(watching, r.Position) })
 	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })
 	beside.Go(func() { serve(webhooks, c.HTTP.Webhooks, stop) })
 	beside.Go(func() { serve(&events.listener, c.Usage.Ingest.Listen, stop) })

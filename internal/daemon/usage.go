@@ -94,12 +94,14 @@ func usageFails(fails func() bool) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "weir", Subsystem: "usage", Name: "failing",
 		Help: "Whether raw usage isn't counted, because of an error or because no relay has meters: 1 or 0.",
-	}, func() float64 {
-		if fails() {
-			return 1
-		}
-		return 0
-	})
+	}, func() float64 { return oneIf(fails()) })
+}
+
+func oneIf(yes bool) float64 {
+	if yes {
+		return 1
+	}
+	return 0
 }
 
 // meters returns what the configuration says about the meters of raw usage.

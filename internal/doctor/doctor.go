@@ -20,6 +20,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).halves,
 	(*Doctor).forgotten,
 	(*Doctor).usage,
+	(*Doctor).subscriptions,
 }
 
 // Examine runs all checks that are possible, and returns their findings.

@@ -31,7 +31,7 @@ func Afterwards(c *config.Config) int {
 
 // Connections returns how many connections the relay's pool needs besides those of the lanes.
 func Connections(c *config.Config) int {
-	n := Afterwards(c)
+	n := Afterwards(c) + len(c.Subscriptions)
 	if len(c.Usage.Meters) > 0 {
 		n++
 	}

@@ -38,10 +38,11 @@ type EventKind uint8
 
 // The kinds of events.
 const (
-	NoEvent EventKind = iota // nothing for the handler: Relation, Type, Origin, Message, or another table's change
+	NoEvent EventKind = iota // nothing for the handler: Relation, Type, Origin, Message, or another table's update or delete
 	BeginEvent
 	ChangeEvent
 	CommitEvent
+	ForeignEvent // an insert into a table that isn't weir's
 )
 
 // Event is the content of a message. It is valid until the next Decode.
@@ -112,7 +113,9 @@ func (d *Decoder) message(c *reader, kind byte) Event {
 	case 'C':
 		return d.commit(c)
 	case 'I':
-		d.insert(c)
+		if d.insert(c) {
+			return Event{Kind: ForeignEvent}
+		}
 	case 'U':
 		d.update(c)
 	case 'D':

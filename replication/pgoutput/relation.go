@@ -101,7 +101,8 @@ func (r *relation) columnOf(name string) int {
 	return slices.Index(columns, name) // -1 is colOther
 }
 
-func (d *Decoder) insert(c *reader) {
+// insert reports whether the row is of a table that isn't weir's.
+func (d *Decoder) insert(c *reader) (foreign bool) {
 	switch r := d.known(c); {
 	case c.err != nil:
 	case r.removals:
@@ -111,7 +112,10 @@ func (d *Decoder) insert(c *reader) {
 		c.marker('N')
 		complete(c, d.tuple(c, r, d.add(Insert), 0))
 		c.end()
+	default:
+		return true
 	}
+	return false
 }
 
 func (d *Decoder) update(c *reader) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/catalog"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -63,7 +64,7 @@ const partsSQL = `SELECT c.* FROM weir.usage_partitions p JOIN pg_class c ON c.r
 func read(ctx context.Context, tx pgx.Tx, source string) (c cursor, now snapshot, err error) {
 	tables := partsSQL
 	if source != Own {
-		tables = fmt.Sprintf(behindSQL, "'"+relation(source)+"'")
+		tables = catalog.Behind("'" + relation(source) + "'")
 	}
 	c.source = source
 	var counted, current, was string

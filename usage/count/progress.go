@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/catalog"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -56,18 +57,11 @@ SELECT source, rows, cut_at, ` + copiedSQL + `,
 
 // problemSQL finds out what somebody has done to an attached table that keeps cuts from finding its new rows.
 var problemSQL = `
-WITH behind AS (` + fmt.Sprintf(behindSQL, "$1") + `
-), marked AS (
-    SELECT b.oid, b.relkind, b.relispartition, a.attnum, a.atthasdef
-      FROM behind b
-      JOIN pg_attribute a ON a.attrelid = b.oid AND a.attname = 'weir_xact' AND b.relkind IN ('r', 'p')
-)
+WITH marked AS (` + catalog.Marked("$1", "'weir_xact'") + `)
 SELECT CASE WHEN to_regclass($1) IS NULL THEN 'the view is gone: create it again, or detach the table'
             WHEN NOT has_table_privilege(to_regclass($1), 'SELECT') THEN 'the role lacks SELECT on it: grant it to the role of the relays'
-            WHEN EXISTS (SELECT FROM marked WHERE NOT atthasdef AND NOT relispartition) THEN 'weir_xact has no default, so new rows don''t count: detach the table, or set the default pg_current_xact_id()'
-            WHEN EXISTS (SELECT FROM marked m
-                          WHERE relkind = 'r' AND NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = m.oid AND i.indisvalid AND i.indkey[0] = m.attnum))
-            THEN 'weir_xact has no valid index, so each cut reads the whole table: create one'
+            WHEN EXISTS (SELECT FROM marked WHERE NOT filled) THEN 'weir_xact has no default, so new rows don''t count: detach the table, or set the default pg_current_xact_id()'
+            WHEN EXISTS (SELECT FROM marked WHERE NOT indexed) THEN 'weir_xact has no valid index, so each cut reads the whole table: create one'
             ELSE '' END`
 
 const doubtSQL = `

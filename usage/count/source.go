@@ -71,20 +71,3 @@ func rowsSQL(source, condition string) string {
 	}
 	return fmt.Sprintf(attachedSQL, relation(source), condition)
 }
-
-// behindSQL is the tables behind a view, with their partitions.
-const behindSQL = `
-WITH RECURSIVE behind (id) AS (
-    SELECT to_regclass(%s)::oid
-     UNION
-    SELECT n.id
-      FROM behind b
-     CROSS JOIN LATERAL (
-           SELECT d.refobjid
-             FROM pg_rewrite w
-             JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
-            WHERE w.ev_class = b.id
-            UNION ALL
-           SELECT inhrelid FROM pg_inherits WHERE inhparent = b.id) n (id)
-)
-SELECT c.* FROM behind b JOIN pg_class c ON c.oid = b.id`

@@ -1,0 +1,35 @@
+package subscription
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/setting"
+)
+
+// Config says how a relay follows a subscription.
+type Config struct {
+	// How often the relay looks for new rows, at most 1m. If their table is in the publication, the log wakes it at once.
+	Interval time.Duration `yaml:"interval"`
+}
+
+// SetDefaults sets the defaults of a subscription in a file.
+func (c *Config) SetDefaults() { c.Interval = time.Second }
+
+// heartbeat is how often a relay cuts although there are no new rows. That shows that somebody follows the subscription.
+const heartbeat = time.Minute
+
+// word matches the names of subscriptions. weir.subscriptions checks the same.
+var word = regexp.MustCompile(`^[a-z][a-z0-9_]{0,49}$`)
+
+// Validate checks the section subscriptions.
+func Validate(all map[string]Config) setting.Problems {
+	var wrong setting.Problems
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		wrong.Check(word.MatchString(name), "subscriptions", "%s is no name of a subscription: use up to 50 small letters, digits and _", name)
+		wrong.Check(all[name].Interval <= heartbeat, setting.Path("subscriptions."+name+".interval"), "%v: must be at most 1m", all[name].Interval)
+	}
+	return wrong
+}

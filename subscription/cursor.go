@@ -1,0 +1,94 @@
+package subscription
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// cursor is a row of weir.subscriptions. New rows are those of the transactions that were running at its snapshot, and
+// of all from xmax on.
+type cursor struct {
+	name    string
+	xmax    string
+	running string // an array of xid8
+	due     bool   // there are staged rows to enqueue, or it is time for the heartbeat
+}
+
+var (
+	errUnknown = errors.New("the database doesn't have it: create its view and call weir.subscribe(), as docs/subscriptions.md shows")
+	errCopied  = errors.New("its rows carry transaction ids of another server, as after a dump: subscribe again, as docs/subscriptions.md shows under Copies")
+)
+
+const readSQL = `
+SELECT pg_snapshot_xmax(snapshot)::text, ARRAY(SELECT pg_snapshot_xip(snapshot))::text,
+       cut_at NOT BETWEEN now() - make_interval(secs => $2) AND clock_timestamp()
+       OR EXISTS (SELECT FROM weir.staged_rows WHERE subscription = $1 AND retry_at <= now()),
+       copied OR pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())
+  FROM weir.subscriptions
+ WHERE name = $1`
+
+// readCursor reads a subscription's cursor.
+func readCursor(ctx context.Context, tx pgx.Tx, name string) (cursor, error) {
+	c := cursor{name: name}
+	var copied bool
+	err := tx.QueryRow(ctx, readSQL, name, heartbeat.Seconds()).Scan(&c.xmax, &c.running, &c.due, &copied)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return c, errUnknown
+	case copied:
+		return c, errCopied
+	}
+	return c, err
+}
+
+// newSQL is the new rows of the view %[1]s. The first condition lets a partial index serve.
+const newSQL = `
+    SELECT key, xact FROM %[1]s WHERE xact > '0' AND xact >= $1::text::xid8
+     UNION ALL
+    SELECT key, xact FROM %[1]s WHERE xact > '0' AND xact = ANY ($2::text::xid8[])`
+
+// No transaction of this server can have written a visible row with an id that the snapshot takes for running.
+const behindSQL = `
+SELECT EXISTS (` + newSQL + `),
+       EXISTS (SELECT FROM %[1]s WHERE xact > '0' AND xact >= pg_snapshot_xmax(pg_current_snapshot()))`
+
+// behind reports whether there are new rows. It also locks the view, whose shape then stays as it is.
+func (c cursor) behind(ctx context.Context, tx pgx.Tx) (behind bool, err error) {
+	var foreign bool
+	err = tx.QueryRow(ctx, fmt.Sprintf(behindSQL, viewName(c.name)), c.xmax, c.running).Scan(&behind, &foreign)
+	if foreign {
+		return false, errCopied
+	}
+	return behind, err
+}
+
+// lock keeps other cuts out until the transaction ends. It reports false if one is under way.
+func lock(ctx context.Context, tx pgx.Tx, name string) (bool, error) {
+	tag, err := tx.Exec(ctx, `SELECT FROM weir.subscriptions WHERE name = $1 FOR NO KEY UPDATE SKIP LOCKED`, name)
+	return tag.RowsAffected() == 1, err
+}
+
+// stageSQL is ONE STATEMENT, so that the snapshot that it stores is the one by which it has read the rows.
+const stageSQL = `
+WITH staged AS (
+    INSERT INTO weir.staged_rows (subscription, key, xact)
+    SELECT $3, n.key::text, n.xact
+      FROM (SELECT DISTINCT key, xact FROM (` + newSQL + `) n) n
+     ORDER BY n.key
+)
+UPDATE weir.subscriptions
+   SET snapshot = pg_current_snapshot(), cut_at = now()
+ WHERE name = $3`
+
+// stage records the keys of the new rows, and moves the cursor past them.
+func (c cursor) stage(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, fmt.Sprintf(stageSQL, viewName(c.name)), c.xmax, c.running, c.name)
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "23502" && pg.ColumnName == "key" { // not_null_violation
+		return errors.New("the column key of its view is NULL in a row: select the table's primary key")
+	}
+	return err
+}

@@ -1,0 +1,28 @@
+// Package subscription turns the new rows of an application's table into items of the outbox, each once, without a
+// trigger and without a change in the code that writes them. It is part of the engine: its API may change in any
+// release.
+//
+// A column's default marks each row with the transaction that wrote it. The view weir.subscription_NAME says which item
+// a row becomes. A cut is one transaction with two steps:
+//
+//	weir.subscription_NAME ──── stage ───▶ weir.staged_rows ──── enqueue ───▶ weir.outbox
+//	                              │
+//	                      weir.subscriptions
+//
+// The cursor is a snapshot, as in package count: a row is new if the cut's snapshot shows it and the cursor's didn't.
+// So a transaction may take as long as it likes. Staging reads only the keys of the rows. That keeps a row whose mapping
+// fails from stopping the cursor, and lets a large transaction become items page by page.
+//
+// # Invariants
+//
+//   - Each row that the cursor has passed is staged, or enqueued, or counted as skipped.
+//   - Of several relays, one cuts: it holds the lock on the cursor's row from before it reads the cursor until it commits.
+//   - Rows become items in the order of the cuts that staged them, and within a cut in the order of their keys. Only a
+//     row that is held comes later.
+//
+// # Failure
+//
+// A cut that dies is rolled back, and the next one finds the same rows. If a failover loses a cut, its items come again
+// with the same identities. A row that can't become an item is held with the server's error, and tried again every
+// minute. After a dump, the transaction ids of the rows mean something else: there a cut refuses to work.
+package subscription

@@ -1,0 +1,115 @@
+package subscription
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/internal/pgerr"
+)
+
+// Follower cuts a subscription whenever it may have new rows. Several relays may follow the same one.
+type Follower struct {
+	// Items and Skipped are the sums of its cuts.
+	Items, Skipped atomic.Int64
+	// Failing is whether its latest cut has failed.
+	Failing atomic.Bool
+
+	cut      func(context.Context) (Result, error)
+	interval time.Duration
+	log      *slog.Logger
+	wakes    chan struct{}
+	failure  string    // that was logged last
+	busy     time.Time // since when each cut has found the cursor locked
+}
+
+// NewFollower returns a follower of the named subscription.
+func NewFollower(db DB, name string, config Config, log *slog.Logger) *Follower {
+	return &Follower{
+		cut:      func(ctx context.Context) (Result, error) { return Cut(ctx, db, name) },
+		interval: config.Interval, log: log.With("subscription", name), wakes: make(chan struct{}, 1),
+	}
+}
+
+// Wake makes the follower look now. It returns at once.
+func (f *Follower) Wake() {
+	select {
+	case f.wakes <- struct{}{}:
+	default: // it will look anyway
+	}
+}
+
+// Run follows until ctx ends. position returns how far the server has written its log, or 0 if that isn't known.
+//
+// A commit is in the log before its rows are visible, with a synchronous standby long before. So while the log stands
+// still the follower goes on looking, each time after twice as long.
+func (f *Follower) Run(ctx context.Context, position func() uint64) {
+	var seen uint64
+	var pause time.Duration
+	var next time.Time
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		wakes := f.wakes
+		if f.Failing.Load() {
+			wakes = nil // an error for each row would fill the server's log
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-wakes:
+			pause, next = 0, time.Time{}
+		case <-timer.C:
+		}
+		if at := position(); at == 0 || at != seen || f.Failing.Load() {
+			seen, pause, next = at, min(pause, f.interval), time.Time{}
+		}
+		if !time.Now().Before(next) {
+			_ = f.Drain(ctx) // it has logged the error
+			pause = min(max(2*pause, 2*time.Millisecond), heartbeat)
+			next = time.Now().Add(pause)
+		}
+		timer.Reset(min(time.Until(next), f.interval))
+	}
+}
+
+// Drain cuts until nothing is left, or until another relay is at it. It must not be called while Run runs.
+func (f *Follower) Drain(ctx context.Context) error {
+	for {
+		done, err := f.cut(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if !errors.Is(err, ErrBusy) {
+			f.busy = time.Time{}
+		} else if f.busy.IsZero() {
+			f.busy = time.Now()
+		}
+		if errors.Is(err, ErrBusy) && time.Since(f.busy) < 5*heartbeat {
+			return nil
+		}
+		f.note(done, err)
+		if !done.More {
+			return err
+		}
+	}
+}
+
+// note records what a cut has done, and logs what is new.
+func (f *Follower) note(done Result, err error) {
+	f.Items.Add(done.Items)
+	f.Skipped.Add(done.Skipped)
+	switch failed := f.Failing.Swap(err != nil); {
+	case err != nil && (!failed || err.Error() != f.failure):
+		f.failure = err.Error()
+		f.log.Error("the subscription's rows wait", "error", pgerr.Text(err), "hint", "run weir doctor")
+	case err == nil && failed:
+		f.log.Info("the subscription's rows become items again")
+	}
+	if len(done.Held) > 0 {
+		f.log.Warn("rows can't become items, and are held; all others go on", "rows", len(done.Held), "row", done.Held[0].Key,
+			"error", done.Held[0].Error, "hint", "correct the rows or the view; weir subscriptions lists them")
+	}
+}

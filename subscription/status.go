@@ -1,0 +1,75 @@
+package subscription
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/catalog"
+)
+
+// Status is what has become of the rows of a subscription.
+type Status struct {
+	Name    string    `json:"name"`
+	Items   int64     `json:"items"`   // enqueued in all
+	Skipped int64     `json:"skipped"` // rows that mapped to nothing
+	Waiting int64     `json:"waiting"` // staged rows that aren't tried yet
+	Held    int64     `json:"held"`    // rows that can't become items
+	Sample  []Row     `json:"sample"`  // the first ten of those
+	CutAt   time.Time `json:"cut_at"`
+	// Problem says why new rows don't become items, or not quickly, and after a colon what to do. "" if they do.
+	Problem string `json:"problem,omitempty"`
+}
+
+var statusSQL = `
+SELECT s.name, s.items, s.skipped, r.waiting, r.held,
+       (SELECT coalesce(json_agg(h), '[]')
+          FROM (SELECT left(key, 200) AS key, error FROM weir.staged_rows
+                 WHERE subscription = s.name AND retry_at > '-infinity' ORDER BY position LIMIT 10) h),
+       s.cut_at,
+       CASE WHEN m.filled IS NULL THEN format('no table of its view has the column weir_%s: add it, as docs/subscriptions.md shows', s.name)
+            WHEN NOT m.filled THEN format('new rows aren''t marked: give weir_%s the default pg_current_xact_id(), and set it to DEFAULT in the rows that were missed', s.name)
+            WHEN NOT m.indexed THEN format('each cut reads the whole table: create an index on weir_%s', s.name)
+            WHEN s.cut_at < now() - interval '5 minutes'
+            THEN format('no relay has followed it for five minutes: add subscriptions.%s to the configuration of a relay; if one has it, its log says why', s.name)
+            ELSE '' END
+  FROM weir.subscriptions s
+ CROSS JOIN LATERAL (
+       SELECT count(*) - count(error) AS waiting, count(error) AS held FROM weir.staged_rows WHERE subscription = s.name) r
+ CROSS JOIN LATERAL (
+       SELECT bool_and(filled) AS filled, bool_and(indexed) AS indexed
+         FROM (` + catalog.Marked(`'weir.subscription_' || s.name`, `'weir_' || s.name`) + `) m) m
+ ORDER BY s.name`
+
+// ReadStatus returns the status of each subscription of the database. It reads no rows of their views.
+func ReadStatus(ctx context.Context, db DB) ([]Status, error) {
+	all, err := readStatus(ctx, db)
+	if err != nil {
+		return nil, fmt.Errorf("subscriptions: %w", err)
+	}
+	return all, nil
+}
+
+func readStatus(ctx context.Context, db DB) ([]Status, error) {
+	tx, err := begin(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
+	rows, err := tx.Query(ctx, statusSQL)
+	if err != nil {
+		return nil, err
+	}
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Status])
+	for i, s := range all {
+		if _, err := readCursor(ctx, tx, s.Name); errors.Is(err, errCopied) {
+			all[i].Problem = err.Error()
+		} else if _, err := readView(ctx, tx, s.Name); err != nil {
+			all[i].Problem = err.Error()
+		}
+	}
+	return all, err
+}
