@@ -24,11 +24,13 @@ type cursor struct {
 // THE ORDER MATTERS: the lock comes before the transaction's snapshot. A cut that waited for a rewriting ALTER TABLE
 // under an older snapshot would see an empty table, and move the cursor past its rows.
 //
-// A commit that isn't durable could be lost in a crash after its items were sent.
+// A commit that isn't durable could be lost in a crash after its items were sent. A relay that freezes in a cut loses its
+// lock, so that another one counts.
 const beginSQL = `
 SET LOCAL lock_timeout = '2s';
 LOCK TABLE ONLY %s IN ACCESS SHARE MODE;
 SET LOCAL synchronous_commit = on;
+SET LOCAL idle_in_transaction_session_timeout = '30s';
 SET LOCAL plan_cache_mode = auto;
 SET LOCAL enable_seqscan = off;
 SET LOCAL enable_indexscan = on;

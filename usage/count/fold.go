@@ -14,24 +14,6 @@ const settingsSQL = `
     SELECT *, lead(valid_from, 1, 'infinity') OVER (PARTITION BY meter ORDER BY valid_from) AS valid_to
       FROM weir.meters`
 
-// groupSQL adds up rows by their meter's windows, and rows of unknown meters by hours. Each aggregate is computed for
-// the meters that need it; an unknown meter may become any. It runs for each row, so it is all that matters for the
-// speed of a cut.
-const groupSQL = `
-    SELECT r.part, r.tenant_key, r.meter,
-           date_bin(coalesce(s.width, '1 hour'), r.at, '2000-01-01Z') AS from_at,
-           CASE WHEN s.flat THEN NULL ELSE r.dimensions END AS dimensions,
-           CASE WHEN s.uniques IS NOT FALSE THEN r.key END AS key,
-           count(*) AS rows,
-           sum(r.value) AS value,
-           sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE s.counts IS NOT FALSE) AS count,
-           max(r.value) FILTER (WHERE s.maxima IS NOT FALSE) AS max,
-           max(ARRAY[extract(epoch FROM r.at), r.value]) FILTER (WHERE s.lasts IS NOT FALSE) AS last,
-           min(r.at) AS first_at,
-           max(r.at) AS last_at
-      FROM rows r
-      LEFT JOIN settings s ON s.meter = r.meter AND r.at >= s.valid_from AND r.at < s.valid_to`
-
 // dimensionsSQL is the series of p, which has the dimensions of a row and the names of those that its meter knows.
 const dimensionsSQL = `
            SELECT coalesce(jsonb_object_agg(name, CASE jsonb_typeof(p.dimensions -> name)
@@ -41,20 +23,21 @@ const dimensionsSQL = `
             WHERE p.dimensions ->> name IS NOT NULL`
 
 // foldSQL counts the rows of the query %[1]s, which belong to the source %[2]s. %[3]t is whether strays have a meter
-// now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock windows. It returns the rows that were
-// counted, and those that the partitions have taken down.
+// now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock windows. %[5]s, %[6]s and %[7]s come from
+// a grouping. It returns the rows that were counted, and those that the partitions have taken down.
 const foldSQL = `
 WITH rows AS NOT MATERIALIZED (%[1]s
-), settings AS MATERIALIZED (
-    SELECT *, dimensions = '{}' AS flat, aggregate = 'unique' AS uniques, aggregate = 'count' AS counts,
-           aggregate = 'max' AS maxima, aggregate = 'last' AS lasts
-      FROM (` + settingsSQL + `) m
-), grouped AS MATERIALIZED (` + groupSQL + `
+), settings AS MATERIALIZED (` + settingsSQL + `
+), grouped AS MATERIALIZED (%[5]s
      GROUP BY 1, 2, 3, 4, 5, 6
-), torn AS MATERIALIZED ( -- groups with an edge inside: their rows are counted one by one
-    SELECT DISTINCT tenant_key, meter, from_at
-      FROM grouped g
-     WHERE (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = g.tenant_key AND e.at > g.first_at) <= g.last_at
+), again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown meters, and those that an edge tears apart
+    SELECT tenant_key, meter, from_at, bool_or(torn) AS torn
+      FROM (SELECT g.tenant_key, g.meter, g.from_at, s.meter IS NULL AS unknown,
+                   (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = g.tenant_key AND e.at > g.first_at) <= g.last_at AS torn
+              FROM grouped g
+              LEFT JOIN settings s ON s.meter = g.meter AND g.from_at >= s.valid_from AND g.from_at < s.valid_to) g
+     WHERE unknown OR torn
+     GROUP BY 1, 2, 3
 ), known AS ( -- strays whose meter has been configured
     DELETE FROM weir.strays t
      USING settings s
@@ -67,14 +50,14 @@ WITH rows AS NOT MATERIALIZED (%[1]s
 ), pieces AS (
     SELECT tenant_key, meter, from_at, NULL::timestamptz AS to_at, dimensions, key, rows, value, count, max, last, first_at, last_at
       FROM grouped
-      LEFT JOIN torn t USING (tenant_key, meter, from_at)
+      LEFT JOIN again t USING (tenant_key, meter, from_at)
      WHERE t.tenant_key IS NULL
      UNION ALL
     SELECT tenant_key, meter, from_at, NULL, dimensions, key, rows, value, count, max, last, first_at, last_at
-      FROM (` + groupSQL + `
-              JOIN torn t ON t.tenant_key = r.tenant_key AND t.meter = r.meter
-                         AND t.from_at = date_bin(coalesce(s.width, '1 hour'), r.at, '2000-01-01Z')
-             GROUP BY 1, 2, 3, 4, 5, 6, r.at) apart
+      FROM (%[6]s
+              JOIN again t ON t.tenant_key = r.tenant_key AND t.meter = r.meter AND t.from_at = %[7]s
+             WHERE EXISTS (SELECT FROM again)
+             GROUP BY 1, 2, 3, 4, 5, 6, CASE WHEN t.torn THEN r.at END) apart
      UNION ALL
     SELECT tenant_key, meter, from_at, to_at, dimensions::jsonb, key, rows, value, count, max,
            ARRAY[extract(epoch FROM last_at), last], from_at, last_at
@@ -178,8 +161,13 @@ func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, stra
 	if locks {
 		apart = fmt.Sprintf(lockedWindowsSQL, source)
 	}
+	g, err := readGrouping(ctx, tx)
+	if err != nil {
+		return 0, fmt.Errorf("meters: %w", err)
+	}
+	sql := fmt.Sprintf(foldSQL, read, source, strays, apart, g.sql(), g.whole().sql(), g.window())
 	var listed int64
-	if err := tx.QueryRow(ctx, fmt.Sprintf(foldSQL, read, source, strays, apart), pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed); err != nil {
+	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed); err != nil {
 		return 0, fmt.Errorf("count: %w", err)
 	}
 	if source == Own && rows != listed {
