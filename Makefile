@@ -90,8 +90,8 @@ chaos: build need-tests ## Check the README's promises through failovers, restor
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
 	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 30m -v ./internal/lab/torture
 
-peers: need-go ## Compare weir's speed with River, watermill-sql and a poller (minutes)
-	cd internal/lab/peers && $(GO) run .
+peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
+	cd internal/lab/peers && $(GO) run . && $(GO) run . -counters
 
 cover: need-tests ## Run all tests, and report their coverage
 	@mkdir -p bin

@@ -56,7 +56,7 @@ type backlog struct {
 }
 
 // batch is how many items of a backlog are committed at once.
-const batch = 1000
+const batch = 10_000
 
 func (t *turn) enqueue(ctx context.Context, n int) error {
 	for first := 1; first <= n; first += batch {

@@ -37,17 +37,24 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.StringVar(&o.weir, "weir", "", "weir's `executable` (default: compile this checkout)")
 	flags.StringVar(&o.postgresDir, "dir", "", "`folder` for the private Postgres (default: in memory, where an fsync costs nothing)")
 	flags.Float64Var(&o.rate, "rate", 200, "latency: items a `second`")
-	flags.DurationVar(&o.slice, "slice", 5*time.Second, "latency: length of a turn")
+	flags.DurationVar(&o.slice, "slice", 5*time.Second, "latency and counters: length of a turn")
 	flags.IntVar(&o.items, "items", 20_000, "drain: `items` of a backlog")
 	flags.DurationVar(&o.delay, "delay", 50*time.Millisecond, "calls: how long the receiver takes for each response")
 	flags.IntVar(&o.calls, "calls", 500, "calls: `items` of a backlog")
 	flags.IntVar(&o.rounds, "rounds", 3, "number of turns for each peer")
 	flags.StringVar(&o.only, "only", "", "measure weir and the peers whose name and settings match this `expression`")
+	ofCounters := flags.Bool("counters", false, "compare ways to add up raw usage instead")
 	asJSON := flags.Bool("json", false, "print JSON")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	result, err := measure(ctx, o)
+	var result interface{ print(io.Writer) error }
+	var err error
+	if *ofCounters {
+		result, err = measureCounters(ctx, o)
+	} else {
+		result, err = measure(ctx, o)
+	}
 	if err != nil {
 		if log.Len() > 0 {
 			fmt.Fprintf(stderr, "Output of the peers:\n%s\n", log.String())

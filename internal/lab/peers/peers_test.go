@@ -72,3 +72,16 @@ func TestFinish(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// Only the job over a time loses usage: that of the transactions that are open when it runs.
+func TestCounters(t *testing.T) {
+	all, err := measureCounters(t.Context(), options{slice: 3 * time.Second, rounds: 1, log: t.Output(), progress: func(step string) { t.Log(step) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, c := range all {
+		if c.Committed == 0 || c.Lost < 0 || (c.Lost > 0) != (counters()[i].job != "") {
+			t.Errorf("got %+v", c)
+		}
+	}
+}

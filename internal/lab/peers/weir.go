@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -43,8 +44,9 @@ func enqueueWeir(ctx context.Context, tx pgx.Tx, items []item) error {
 	return err
 }
 
-// startWeir starts a relay whose lane sends to the receiver at url, or accepts everything if url is "".
-func startWeir(o options, database, url string) (*process.Relay, error) {
+// startWeir starts a relay whose lane sends to the receiver at url, or accepts everything if url is "". more are
+// further lines of its configuration.
+func startWeir(o options, database, url string, more ...string) (*process.Relay, error) {
 	listen, err := process.FreeAddress()
 	if err != nil {
 		return nil, err
@@ -55,7 +57,7 @@ func startWeir(o options, database, url string) (*process.Relay, error) {
 	}
 	config := filepath.Join(o.dir, "weir.yaml")
 	text := fmt.Sprintf("database:\n  url: %s\nhttp:\n  listen: %s\nlanes:\n  stripe:\n    %s\n", database, listen, lane)
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(config, []byte(text+strings.Join(more, "\n")), 0o600); err != nil {
 		return nil, err
 	}
 	return process.Start(process.Options{Program: o.weir, Config: config, Home: o.dir, Listen: listen, Log: o.log})
