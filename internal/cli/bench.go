@@ -146,9 +146,9 @@ func (a *app) benchUsage(o *bench.Options) *cobra.Command {
 		Use:   "usage",
 		Short: "Measure how fast raw usage is inserted and counted",
 		Long: `Measure how fast a relay counts a backlog of raw usage against a bare GROUP BY, how much it slows
-down producers that insert as fast as they can, how long a row takes into its window, and how
-much memory the relay needs for many series. The command fails if the windows differ from the
-rows at the end.`,
+down producers that insert as fast as they can, how long a row takes into its window, how much
+later items leave meanwhile, and how much memory the relay needs for many series. The command
+fails if the windows differ from the rows at the end.`,
 	})
 	c.Flags().IntVar(&u.Rounds, "rounds", 2, "number of rounds; each inserts usage alone and while a relay counts")
 	c.Flags().DurationVar(&u.Slice, "slice", 2*time.Second, "duration of one measurement")

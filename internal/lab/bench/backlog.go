@@ -57,7 +57,7 @@ DO $$
 BEGIN
     FOR n IN 0..%d BY 100 LOOP
         INSERT INTO weir.usage (tenant_key, meter, value)
-        SELECT 'cus_' || lpad((i * 617 %% %d)::text, 3, '0'), 'requests', 0.25
+        SELECT 'cus_' || lpad((i::bigint * 617 %% %d)::text, 3, '0'), 'requests', 0.25
           FROM generate_series(n, least(n + 99, %[1]d)) i;
         COMMIT;
     END LOOP;
@@ -82,10 +82,10 @@ func (r *usageRig) groupBy(ctx context.Context) (float64, error) {
 	var rows float64
 	began := time.Now()
 	err = conn.QueryRow(ctx, `
-SELECT sum(n)::float8
-  FROM (SELECT tenant_key, meter, date_bin('1 hour', at, '2000-01-01Z'), count(*) AS n, sum(value)
+SELECT sum(n)::float8, sum(total) -- the planner drops a sum that nobody reads
+  FROM (SELECT tenant_key, meter, date_bin('1 hour', at, '2000-01-01Z'), count(*) AS n, sum(value) AS total
           FROM weir.usage
-         GROUP BY 1, 2, 3) g`).Scan(&rows)
+         GROUP BY 1, 2, 3) g`).Scan(&rows, nil)
 	if err != nil {
 		return 0, fmt.Errorf("add up the usage: %w", err)
 	}

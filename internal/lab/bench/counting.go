@@ -26,13 +26,14 @@ var usageRelay = relay{lane: nullLane(), usage: `
     probe: {lane: bench, grace: 720h}
     series: {lane: bench, grace: 1ms}`}
 
-// counted waits until a relay has counted all usage.
+// counted waits until a relay has counted all usage. It asks in a way that reads only the index, whatever the planner
+// expects: a scan of the rows would take its time from what is measured.
 func (r *usageRig) counted(ctx context.Context, relay *process.Relay) error {
 	return relay.Await(ctx, func() (done bool, err error) {
 		err = r.pool.QueryRow(ctx, `
-SELECT NOT EXISTS (SELECT FROM weir.usage
-                    WHERE xact >= pg_snapshot_xmax(snapshot)::text::xid8
-                       OR xact = ANY (ARRAY(SELECT id::text::xid8 FROM pg_snapshot_xip(snapshot) id)))
+SELECT coalesce((SELECT xact FROM weir.usage ORDER BY xact DESC LIMIT 1) < pg_snapshot_xmax(snapshot), true)
+   AND (SELECT count(*) FROM pg_snapshot_xip(snapshot) id
+         WHERE id = (SELECT xact FROM weir.usage WHERE xact >= id ORDER BY xact LIMIT 1)) = 0
   FROM weir.cursors
  WHERE source = 'usage'`).Scan(&done)
 		return done, err
@@ -41,11 +42,11 @@ SELECT NOT EXISTS (SELECT FROM weir.usage
 
 // whileCounting runs f while a relay has nothing to count but what f inserts. The relay's slot is new, so it doesn't
 // read the log of earlier turns.
-func (r *usageRig) whileCounting(ctx context.Context, f func(*process.Relay) error) (err error) {
+func (r *usageRig) whileCounting(ctx context.Context, settings relay, f func(*process.Relay) error) (err error) {
 	if err := r.dropSlot(ctx); err != nil {
 		return err
 	}
-	relay, err := r.start(ctx, usageRelay)
+	relay, err := r.start(ctx, settings)
 	if err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ SELECT extract(epoch FROM pg_xact_commit_timestamp(w.xmin) - pg_xact_commit_time
 // and bill it.
 func (r *usageRig) billSeries(ctx context.Context, n int) (memory int64, err error) {
 	r.step(fmt.Sprintf("billing %d series at once", n))
-	err = r.whileCounting(ctx, func(relay *process.Relay) error {
+	err = r.whileCounting(ctx, usageRelay, func(relay *process.Relay) error {
 		_, err := r.pool.Exec(ctx, `
 INSERT INTO weir.usage (tenant_key, meter, at)
 SELECT 'series ' || i, 'series', now() - interval '2 hours' FROM generate_series(1, $1) i`, n)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-relay/weir/internal/wait"
 )
 
 // Ingest is how fast producers insert raw usage in one way.
@@ -51,9 +53,9 @@ var ways = []way{
 	}},
 }
 
-// ingest inserts usage of a thousand tenants for d, as fast as the server takes it. It returns the number of rows a
-// second.
-func (r *usageRig) ingest(ctx context.Context, w way, d time.Duration) (float64, error) {
+// ingest inserts usage of a thousand tenants for d, as fast as the server takes it, up to limit rows a second. It
+// returns the number of rows a second.
+func (r *usageRig) ingest(ctx context.Context, w way, d time.Duration, limit float64) (float64, error) {
 	var rows atomic.Int64
 	tenants := make([]string, customers+w.rows)
 	for i := range tenants {
@@ -72,7 +74,12 @@ func (r *usageRig) ingest(ctx context.Context, w way, d time.Duration) (float64,
 				if err := w.write(ctx, conn, tenants[at:at+w.rows]); err != nil {
 					return fmt.Errorf("insert usage: %w", err)
 				}
-				rows.Add(int64(w.rows))
+				due := time.Duration(float64(rows.Add(int64(w.rows))) / limit * float64(time.Second))
+				if early := due - time.Since(began); early > 0 {
+					if err := wait.For(ctx, early); err != nil {
+						return err
+					}
+				}
 			}
 			return nil
 		})

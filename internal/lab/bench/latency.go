@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/process"
 )
 
 // MeasureLatency measures the time from the commit to the request, in turns with weir and with a minimal loop (the
@@ -172,16 +174,10 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, relay.Stop()) }()
-	settled := func(ctx context.Context) error {
-		return relay.Await(ctx, func() (bool, error) {
-			n, err := m.openItems(ctx, weirLane)
-			return n == 0, err
-		})
-	}
 	if err := m.load(ctx, weirLane, name+":warm", warmUp, nil); err != nil {
 		return err
 	}
-	if err := settled(ctx); err != nil {
+	if err := m.settled(ctx, relay); err != nil {
 		return err
 	}
 	before, err := relay.Cost()
@@ -194,7 +190,7 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 	if err := m.load(ctx, weirLane, name, m.items(), nil); err != nil {
 		return err
 	}
-	if err := settled(ctx); err != nil {
+	if err := m.settled(ctx, relay); err != nil {
 		return err
 	}
 	after, err := relay.Cost()
@@ -214,6 +210,14 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 		return err
 	}
 	return m.collect(ctx, name, &m.weir)
+}
+
+// settled waits until the relay has settled all items.
+func (m *latencies) settled(ctx context.Context, relay *process.Relay) error {
+	return relay.Await(ctx, func() (bool, error) {
+		n, err := m.openItems(ctx, weirLane)
+		return n == 0, err
+	})
 }
 
 func (m *latencies) collect(ctx context.Context, name string, t *turns) error {

@@ -173,6 +173,8 @@ func (u *Usage) Rows() [][]string {
 	return append(rows,
 		[]string{fmt.Sprintf("backlog of %d rows", u.CatchUp.Rows), "GROUP BY", "weir", "ratio"},
 		[]string{"counted", perSecond(u.CatchUp.GroupBy), perSecond(u.CatchUp.Weir), fmt.Sprintf("%.2f", u.CatchUp.Ratio), goal("≥", u.Goal.CatchUp, u.CatchUp.Ratio >= u.Goal.CatchUp), goal("≥", u.Goal.Rate, u.CatchUp.Weir >= u.Goal.Rate) + " (rows/s)"},
+		[]string{fmt.Sprintf("%d items/s", besideItems), "alone", "beside " + perSecond(u.Beside.Rate), "ratio"},
+		[]string{"commit → provider, p50", fmt.Sprintf("%.2f ms", u.Beside.Alone.P50), fmt.Sprintf("%.2f ms", u.Beside.Counted.P50), fmt.Sprintf("%.2f", u.Beside.Ratio), goal("≤", u.Goal.Beside, u.Beside.Ratio <= u.Goal.Beside)},
 		[]string{"", "p50", "p99", "max"},
 		[]string{"commit → window", fmt.Sprintf("%.0f ms", u.Lag.P50), fmt.Sprintf("%.0f ms", u.Lag.P99), fmt.Sprintf("%.0f ms", u.Lag.Max), goal("≤", u.Goal.LagP99, u.Lag.P99 <= u.Goal.LagP99) + " (p99)"},
 		[]string{fmt.Sprintf("memory of the relay, %d series", u.Series), "", mebibytes(u.Memory), "", goal("≤", float64(u.Goal.Memory>>20), u.Memory <= u.Goal.Memory) + " (MiB)"},

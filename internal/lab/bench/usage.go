@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/process"
@@ -31,6 +32,9 @@ func MeasureUsage(ctx context.Context, o UsageOptions) (_ *Usage, err error) {
 	if u.Memory, err = r.billSeries(ctx, o.Series); err != nil {
 		return nil, err
 	}
+	if u.Beside, err = r.beside(ctx, o); err != nil {
+		return nil, err
+	}
 	if u.Lag, err = r.lag(ctx); err != nil {
 		return nil, err
 	}
@@ -56,6 +60,7 @@ type Usage struct {
 	Rounds  int      `json:"rounds"`
 	Ingest  []Ingest `json:"ingest"`
 	CatchUp CatchUp  `json:"catch_up"`
+	Beside  Beside   `json:"delivery"`
 	// Lag is from a row's commit to that of the cut that has counted it, during the ingest.
 	Lag Distribution `json:"commit_to_window"`
 	// Memory is the most that a relay needs to count and bill so many series at once, in bytes.
@@ -73,12 +78,13 @@ type Usage struct {
 type UsageGoal struct {
 	Ingest  float64 `json:"ingest_ratio"`
 	CatchUp float64 `json:"catch_up_ratio"`
+	Beside  float64 `json:"delivery_ratio"`
 	Rate    float64 `json:"catch_up_rate"`
 	LagP99  float64 `json:"commit_to_window_p99_ms"` // two cuts
 	Memory  int64   `json:"memory_bytes"`
 }
 
-var usageGoal = UsageGoal{Ingest: 0.85, CatchUp: 0.5, Rate: 500_000, LagP99: 2000, Memory: memoryGoal}
+var usageGoal = UsageGoal{Ingest: 0.85, CatchUp: 0.5, Beside: 2, Rate: 500_000, LagP99: 2000, Memory: memoryGoal}
 
 // Err returns an error if usage was lost or counted twice.
 func (u *Usage) Err() error {
@@ -95,7 +101,7 @@ func (u *Usage) met() bool {
 		}
 	}
 	return u.CatchUp.Ratio >= u.Goal.CatchUp && u.CatchUp.Weir >= u.Goal.Rate && u.Lag.P99 <= u.Goal.LagP99 &&
-		u.Memory <= u.Goal.Memory && u.Err() == nil
+		u.Beside.Ratio <= u.Goal.Beside && u.Memory <= u.Goal.Memory && u.Err() == nil
 }
 
 // ingestRounds measures all ways to insert usage, alone and with a relay in turns.
@@ -103,7 +109,7 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 	found := make([]Ingest, len(ways))
 	turn := func(rates func(*Ingest) *[]float64) error {
 		for i, w := range ways {
-			rate, err := r.ingest(ctx, w, o.Slice)
+			rate, err := r.ingest(ctx, w, o.Slice, math.Inf(1))
 			if err != nil {
 				return err
 			}
@@ -114,7 +120,7 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 	}
 	alone := func() error { return turn(func(i *Ingest) *[]float64 { return &i.AloneRates }) }
 	counted := func() error {
-		return r.whileCounting(ctx, func(*process.Relay) error {
+		return r.whileCounting(ctx, usageRelay, func(*process.Relay) error {
 			return r.probing(ctx, func() error { return turn(func(i *Ingest) *[]float64 { return &i.CountedRates }) })
 		})
 	}
