@@ -299,6 +299,21 @@ groups:
           summary: 'raw usage isn''t counted, and isn''t billed'
           description: 'The relay''s log says why, and `weir doctor` how to fix it. No row is lost meanwhile.'
 
+      - alert: WeirUsageLags
+        expr: min(weir_usage_lag_seconds) > 300
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: 'raw usage waits for more than five minutes before it is counted'
+          description: 'Rows come faster than the database counts them, or a cut hangs. See `weir usage status`.'
+
+      - alert: WeirUsageDrifts
+        expr: max(weir_usage_drift) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: 'the rows of raw usage differ from what was counted'
+          description: '`weir usage audit` names the meters. No rows are removed until this is settled.'
+
       - alert: WeirMetersDiffer
         expr: max(weir_usage_meter_differences) > 0
         for: 30m

@@ -53,6 +53,8 @@ var situations = []struct {
 	{"WeirDrift", 1445, `weir_reconcile_drift_hours{exporter="stripe",side="weir"}`, "1x1500"},
 	{"WeirSubscriptionFails", 7, `weir_subscription_failing{subscription="orders"}`, "1x10"},
 	{"WeirSubscriptionHoldsRows", 7, `weir_subscription_held_rows{subscription="orders"}`, "2x10"},
+	{"WeirUsageLags", 7, `weir_usage_lag_seconds`, "400x10"},
+	{"WeirUsageDrifts", 2, `weir_usage_drift`, "1x10"},
 	{"WeirUsageFails", 7, `weir_usage_failing`, "1x10"},
 	{"WeirMetersDiffer", 32, `weir_usage_meter_differences`, "1x40"},
 	{"WeirUsageHeld", 32, `weir_usage_held_windows`, "2x40"},
@@ -80,6 +82,8 @@ weir_stale_writes_total{exporter="stripe"} 7
 weir_state_count_drift 0
 weir_subscription_failing{subscription="orders"} 0
 weir_subscription_held_rows{subscription="orders"} 0
+weir_usage_drift 0
+weir_usage_lag_seconds 1
 weir_usage_failing 0
 weir_usage_held_windows 0
 weir_usage_meter_differences 0

@@ -41,7 +41,7 @@ func (s *stripeLanes) usage(ctx context.Context, c *config.Config, pool *connect
 		Cutter: count.Cutter{DB: pool, Modes: modes}, Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Position: r.Position, Logger: s.log,
 	}
-	registry.MustRegister(usageMetrics(counter)...)
+	registry.MustRegister(usageMetrics(counter.Status)...)
 	return counter.Run, nil
 }
 
@@ -156,32 +156,45 @@ func (l *stripeLane) takesWindows(ctx context.Context, c *config.Config) error {
 }
 
 // usageMetrics returns the metrics of a counter.
-func usageMetrics(c *count.Counter) []prometheus.Collector {
+func usageMetrics(status func() count.Status) []prometheus.Collector {
+	started := time.Now()
 	return []prometheus.Collector{
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "rows_total",
 			Help: "Rows of weir.usage that this relay has counted.",
-		}, func() float64 { return float64(c.Status().Rows) }),
+		}, func() float64 { return float64(status().Rows) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "items_total",
 			Help: "Items that this relay has enqueued for windows.",
-		}, func() float64 { return float64(c.Status().Items) }),
+		}, func() float64 { return float64(status().Items) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "held_windows",
 			Help: "Windows that aren't billed for a reason that a person can fix. weir usage status says which.",
-		}, func() float64 { return float64(c.Status().Held) }),
+		}, func() float64 { return float64(status().Held) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "items_in_doubt",
 			Help: "Items of windows that the provider has from before a failover, perhaps with other values. weir compares its sums, and bills the difference.",
-		}, func() float64 { return float64(c.Status().InDoubt) }),
+		}, func() float64 { return float64(status().InDoubt) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "meter_differences",
 			Help: "Meters for which a living relay has other settings than those in force, counted for each relay. weir usage status names them.",
-		}, func() float64 { return float64(len(c.Status().Differences)) }),
+		}, func() float64 { return float64(len(status().Differences)) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "cut_seconds",
 			Help: "Duration of the latest cut that found something to do.",
-		}, func() float64 { return c.Status().Took.Seconds() }),
-		usageFails(func() bool { return c.Status().Error != "" }),
+		}, func() float64 { return status().Took.Seconds() }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "weir", Subsystem: "usage", Name: "lag_seconds",
+			Help: "Time since this relay last knew all usage to be counted, or since its start. Take the minimum over relays.",
+		}, func() float64 { return min(time.Since(status().CountedAt), time.Since(started)).Seconds() }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "weir", Subsystem: "usage", Name: "open_windows",
+			Help: "Windows that have usage to bill later: one for each series that is in use.",
+		}, func() float64 { return float64(status().Open) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "weir", Subsystem: "usage", Name: "drift",
+			Help: "Whether the rows of a full partition differ from what was counted of it: 1 or 0. weir usage audit names the meters.",
+		}, func() float64 { return oneIf(status().Drift) }),
+		usageFails(func() bool { return status().Error != "" }),
 	}
 }

@@ -3,8 +3,13 @@ package daemon
 import (
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
@@ -36,4 +41,27 @@ func TestUncountedUsage(t *testing.T) {
 	if n := strings.Count(said.String(), "no relay counts it"); n != 1 {
 		t.Errorf("said %d times:\n%s", n, &said)
 	}
+}
+
+func TestUsageMetrics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := count.Status{Rows: 2, Items: 3, Held: 4, Open: 5, InDoubt: 6, Took: 7 * time.Second, Drift: true, Differences: make([]count.Difference, 8)}
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(usageMetrics(func() count.Status { return s })...)
+		<-time.After(time.Minute)
+		want := map[string]float64{"rows_total": 2, "items_total": 3, "held_windows": 4, "open_windows": 5, "items_in_doubt": 6,
+			"cut_seconds": 7, "meter_differences": 8, "drift": 1, "failing": 0, "lag_seconds": 60}
+		for range 2 {
+			families, err := registry.Gather()
+			got := map[string]float64{}
+			for _, f := range families {
+				got[strings.TrimPrefix(f.GetName(), "weir_usage_")] = f.Metric[0].Gauge.GetValue() + f.Metric[0].Counter.GetValue()
+			}
+			if err != nil || !maps.Equal(got, want) {
+				t.Errorf("want %v, got %v, %v", want, got, err)
+			}
+			s.CountedAt, s.Drift, s.Error = time.Now().Add(-9*time.Second), false, "broken"
+			want["lag_seconds"], want["drift"], want["failing"] = 9, 0, 1
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -54,11 +55,16 @@ type Status struct {
 	// Held is how many windows were held when the counter last looked, at most a minute before its latest cut. Strays
 	// count as such.
 	Held int64 `json:"held"`
+	// Open is how many other windows had something to emit then: one for each series that is in use.
+	Open int64 `json:"open"`
+	// Drift reports that the rows of a full partition differ from what was counted of it.
+	Drift bool `json:"drift"`
 	// InDoubt is Progress.InDoubt, from then.
 	InDoubt int64 `json:"in_doubt"`
 	// Took is how long the latest of the cuts took.
 	Took time.Duration `json:"took"`
-	// CountedAt is when everything was counted last; the usage before it is in windows.
+	// CountedAt is when the latest cut began that left nothing to do, or when the log was last seen to stand still after
+	// it: the usage before it is in windows.
 	CountedAt time.Time `json:"counted_at"`
 	// Differences are the meters for which this relay or another one has other settings than those in force.
 	Differences []Difference `json:"differences,omitempty"`
@@ -73,6 +79,12 @@ func (c *Counter) Status() Status {
 	return c.status
 }
 
+func (c *Counter) change(f func(*Status)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f(&c.status)
+}
+
 // Run counts until ctx ends.
 func (c *Counter) Run(ctx context.Context) {
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
@@ -83,6 +95,8 @@ func (c *Counter) Run(ctx context.Context) {
 		}
 		if position := c.position(); c.due(position, time.Now()) {
 			c.count(ctx, position)
+		} else {
+			c.change(func(s *Status) { s.CountedAt = time.Now() })
 		}
 		select {
 		case <-ctx.Done():
@@ -174,7 +188,7 @@ func (c *Counter) note(done Cut, err error, took time.Duration) {
 	}
 	c.locker = done.Locked
 	if !done.More {
-		c.status.CountedAt = time.Now()
+		c.status.CountedAt = time.Now().Add(-took)
 	}
 }
 
@@ -205,15 +219,17 @@ func (c *Counter) countHeld(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	var held int64
+	var held, open int64
 	for _, w := range p.Waiting {
 		if w.Held != "" {
 			held += w.Windows
+		} else {
+			open += w.Windows
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.status.Held, c.status.InDoubt = held, p.InDoubt
+	c.status.Held, c.status.Open, c.status.InDoubt = held, open, p.InDoubt
 }
 
 // upkeepEvery is how often partitions are made and removed. Those that are there last for a day.
@@ -228,7 +244,7 @@ func (c *Counter) upkeep(ctx context.Context) {
 	// Without a partition, rows go into the default one and are counted all the same.
 	err := c.run(ctx, `SELECT weir.extend_usage()`)
 	if c.Keep > 0 {
-		err = errors.Join(err, c.run(ctx, `SELECT weir.trim_usage($1::text::interval)`, seconds(c.Keep)))
+		err = errors.Join(err, c.trim(ctx))
 	}
 	if c.KeepWindows > 0 {
 		err = errors.Join(err, c.run(ctx, `SELECT weir.trim_windows($1::text::interval) FROM generate_series(1, 10)`, seconds(c.KeepWindows)))
@@ -236,6 +252,15 @@ func (c *Counter) upkeep(ctx context.Context) {
 	if err != nil && ctx.Err() == nil {
 		c.log().Warn("old usage stays, and partitions of weir.usage as they are; trying again", "retry_in", upkeepEvery, "error", err)
 	}
+}
+
+// trim compares the rows of full partitions with what was counted of them, and removes old ones.
+func (c *Counter) trim(ctx context.Context) error {
+	err := c.run(ctx, `SELECT weir.trim_usage($1::text::interval)`, seconds(c.Keep))
+	if pg, ok := errors.AsType[*pgconn.PgError](err); err == nil || ok && pg.Code == "WE002" {
+		c.change(func(s *Status) { s.Drift = err != nil })
+	}
+	return err
 }
 
 // run runs a statement in a transaction of its own.

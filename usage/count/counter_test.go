@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // asked counts the transactions of a DB.
@@ -24,11 +25,17 @@ func (a *asked) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, err
 
 // While the log stands still the database is asked nothing, unless a window is due or a transaction is still running.
 func TestCounterAsksNothingInVain(t *testing.T) {
-	db := pgtest.Migrated(t)
-	db.Exec(t, api)
+	// Any other transaction on the server, also one of autovacuum, is a reason to look again.
+	server := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"autovacuum": "off"}})
+	if err := pgtest.Migrate(t.Context(), server.URL("postgres")); err != nil {
+		t.Fatal(err)
+	}
+	db := at(t, server, "postgres")
+	db.exec(t, api)
+	db.use(t, 0, 1)
 	var position atomic.Uint64
 	position.Store(1)
-	counting := &asked{DB: cutter(t, db.URL()).DB}
+	counting := &asked{DB: db.DB}
 	ticks := make(chan struct{})
 	c := &Counter{Cutter: Cutter{DB: counting}, Interval: time.Millisecond, Position: func() uint64 {
 		select {
@@ -43,10 +50,8 @@ func TestCounterAsksNothingInVain(t *testing.T) {
 	defer func() { stop(); <-done }()
 
 	rows := func(n int64) func() bool { return func() bool { return c.Status().Rows == n } }
-	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
-	position.Add(1)
 	pgtest.Eventually(t, time.Minute, rows(1))
-	settled := func() bool { // no other test's transaction is running any more, so it is quiet
+	settled := func() bool {
 		before := counting.n.Load()
 		for range 100 {
 			<-ticks
@@ -54,7 +59,7 @@ func TestCounterAsksNothingInVain(t *testing.T) {
 		return counting.n.Load() == before
 	}
 	pgtest.Eventually(t, time.Minute, settled)
-	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	db.use(t, 0, 1)
 	if !settled() {
 		t.Error("it has looked though the log stood still")
 	}
@@ -63,7 +68,7 @@ func TestCounterAsksNothingInVain(t *testing.T) {
 	if s := c.Status(); s.Items != 2 || s.Error != "" || s.Cuts < 2 || s.CountedAt.IsZero() {
 		t.Errorf("got %+v", s)
 	}
-	if n := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage_partitions`); n == "1" {
+	if n := text(t, db.Pool, `SELECT count(*)::text FROM weir.usage_partitions`); n == "1" {
 		t.Error("no partitions were made")
 	}
 }

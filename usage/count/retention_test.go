@@ -3,6 +3,7 @@ package count
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -96,6 +97,10 @@ func TestRetentionProvesFirst(t *testing.T) {
 	}
 	if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`); got != "2" {
 		t.Errorf("want both rows there, got %s", got)
+	}
+	counter := &Counter{Cutter: *c, Keep: time.Hour}
+	if counter.upkeep(t.Context()); !counter.Status().Drift {
+		t.Error("a relay doesn't report the drift")
 	}
 }
 
