@@ -20,7 +20,7 @@ import (
 // docs/subscriptions.md leads from a table to a bill as its steps stand there, with the roles of docs/operation.md.
 func TestSubscriptionSteps(t *testing.T) {
 	t.Parallel()
-	const page = repository + "/docs/subscriptions.md"
+	page := repository + "/docs/subscriptions.md"
 	server := pgtest.Cluster(t, postgres.Options{})
 	if err := migrations.Up(t.Context(), server.URL("postgres")); err != nil {
 		t.Fatal(err)
