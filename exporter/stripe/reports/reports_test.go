@@ -133,7 +133,7 @@ func (r *rig) send(customer string, n int) machine.Item {
 
 func (r *rig) state(item machine.Item, want machine.State) {
 	r.Helper()
-	sights, err := r.store.Lookup(r.Context(), machine.Claimer{Exporter: "stripe"}, []int64{item.ID})
+	sights, err := r.store.Lookup(r.Context(), machine.Claimer{Exporter: item.Exporter}, []int64{item.ID})
 	if err != nil || len(sights) != 1 || sights[0].State != want {
 		r.Errorf("item %d: want %s, got %+v, %v", item.ID, want, sights, err)
 	}
