@@ -46,6 +46,7 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 
 test: need-tests ## Run all tests on a real Postgres (installs one if it is missing, on Debian and Ubuntu as root)
 	@test -e /usr/lib/rabbitmq/bin/rabbitmq-server || .ci/postgres rabbitmq-server || echo "going on without the tests that need RabbitMQ"
+	@.ci/producers || echo "going on without the producers whose drivers are missing"
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m -p $(PARALLEL) $(TESTFLAGS) $(PKG)
 
 poolers: need-tests ## Run all tests through a real PgBouncer, once in each of MODES

@@ -21,6 +21,7 @@ var siblings = []struct {
 	why  string // it may import no others
 }{
 	{"outbox", []string{"exporter/stripe/payload", "internal/strict"}, "a producer imports it: it brings nothing of the relay along but the rules for payloads and JSON"},
+	{"outbox/gormoutbox", []string{"outbox"}, "it finds GORM's transaction, and leaves the rest to outbox"},
 	{"usage", []string{"internal/strict"}, "a producer imports it: it brings nothing of the relay along but the rule for JSON"},
 	{"usage/ingest", []string{"internal/crash", "internal/setting", "internal/strict", "usage"}, "it does what producers do, for those who can't reach the database"},
 	{"inbox", nil, "a consumer imports it: it brings nothing of the relay along"},
@@ -116,12 +117,16 @@ var homes = []struct {
 	{"github.com/rabbitmq/amqp091-go", []string{"exporter/rabbitmq", "internal/lab/rabbit"}, "one exporter speaks AMQP"},
 	{"github.com/go-json-experiment/json", []string{"internal/strict"}, "one package knows which JSON is read in one way only"},
 	{"go.yaml.in/yaml", []string{"internal/config"}, "one package reads the settings"},
+	{"gorm.io", []string{"outbox/gormoutbox"}, "only those who use GORM are linked with it"},
+	{"github.com/uptrace/bun", nil, "tests show that its transactions do"},
+	{"github.com/jmoiron/sqlx", nil, "tests show that its transactions do"},
+	{"github.com/lib/pq", nil, "a producer chooses its driver"},
 	{"github.com/pressly/goose", []string{"migrations"}, "one package changes the schema"},
 	{"github.com/prometheus", []string{"relay", "reconcile", "internal/daemon"}, "what is counted below those two is answered to them, so the packages there need no registry"},
 	{"github.com/jackc/pglogrepl", []string{"replication", "replication/pgoutput", "checkpoint", "internal/lab/bench", "internal/lab/torture"},
 		"the replication protocol is spoken in one place; the others take its LSN, and what measures and checks weir speaks it bare"},
 	{"github.com/testcontainers", []string{"internal/lab/pgtest"}, "it starts containers for tests"},
-	{"database/sql", []string{"internal/connect", "migrations", "outbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
+	{"database/sql", []string{"internal/connect", "migrations", "outbox", "outbox/gormoutbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
 	{"math/rand", []string{"machine", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/chaos"},
 		"it is for jitter and made-up data: nothing that identifies an item is random"},
 }
@@ -136,6 +141,7 @@ var binary = []struct{ imported, why string }{
 	{"github.com/cloudevents", "it panics at some events"},
 	{"github.com/nats-io/nats-server", "it is a server for tests"},
 	{"github.com/lib/pq", "one driver speaks to Postgres"},
+	{"gorm.io", "it is for producers"},
 	{"net/http/pprof", "it shows memory to whoever asks"},
 	{"plugin", "the program is static"},
 	{"C", "the program is static"},

@@ -1,0 +1,86 @@
+package producers
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// program runs a section of the page. Its commands are for a shell, and name Debian's interpreters: others on the PATH
+// don't see Debian's packages.
+type program struct {
+	file  string // in testdata
+	run   string // is followed by the file and the arguments
+	probe string // fails if something isn't installed
+}
+
+const (
+	python = "/usr/bin/python3"
+	node   = "NODE_PATH=/usr/share/nodejs:${XDG_CACHE_HOME:-$HOME/.cache}/weir/node-pg/usr/share/nodejs node"
+	jars   = "/usr/share/java/{postgresql,commons-logging,spring3-{core,beans,jdbc,transaction}}.jar"
+)
+
+// programs has the page's sections in other languages than Go, by their headings.
+var programs = map[string]program{
+	"psql":          {"psql.sh", "bash", "psql --version"},
+	"psycopg":       {"with_psycopg.py", python, python + " -c 'import psycopg'"},
+	"Django":        {"with_django.py", python, python + " -c 'import django, psycopg2'"},
+	"SQLAlchemy":    {"with_sqlalchemy.py", python, python + " -c 'import sqlalchemy, psycopg2'"},
+	"Ruby pg":       {"pg.rb", "/usr/bin/ruby", "/usr/bin/ruby -rpg -e 1"},
+	"Rails":         {"rails.rb", "/usr/bin/ruby", "/usr/bin/ruby -rpg -ractive_record -e 1"},
+	"node-postgres": {"pg.cjs", node, node + " -r pg -e 1"},
+	"PDO":           {"pdo.php", "/usr/bin/php", "/usr/bin/php --ri pdo_pgsql"},
+	"Laravel":       {"laravel.php", "/usr/bin/php", "/usr/bin/php --ri pdo_pgsql && ls /usr/share/php/Illuminate/Database"},
+	"DBI":           {"dbi.pl", "/usr/bin/perl -CA", "/usr/bin/perl -MDBD::Pg -e 1"},
+	"Spring":        {"Main.java", "java -Xlog:disable -cp $(printf %s: " + jars + ")", "ls " + jars + " && javac --version"},
+}
+
+// try runs code in the program, and returns what is wrong with the result.
+func (p program) try(t *testing.T, code string) error {
+	if out, err := exec.CommandContext(t.Context(), "bash", "-c", p.probe).CombinedOutput(); err != nil {
+		t.Skipf("needs packages of Debian, which .ci/producers installs: %s: %s", p.probe, out)
+	}
+	file := filepath.Join(t.TempDir(), p.file)
+	if err := os.WriteFile(file, []byte(strings.Replace(read(t, "testdata/"+p.file), "SNIPPET", code, 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	db, u := application(t)
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", p.run+` "$@"`, "bash", file)
+	for _, c := range calls(t) {
+		cmd.Args = append(cmd.Args, tenant, c.id, c.payload)
+	}
+	password, _ := u.User.Password()
+	cmd.Env = append(cmd.Environ(), "LC_ALL=C.UTF-8", "PGHOST="+u.Hostname(), "PGPORT="+u.Port(), "PGDATABASE="+db.Name(),
+		"PGUSER="+u.User.Username(), "PGPASSWORD="+password)
+	var said strings.Builder
+	cmd.Stderr = &said
+	out, err := cmd.Output()
+	if err == nil {
+		err = check(t, db, strings.Fields(string(out)))
+	}
+	if err != nil {
+		return fmt.Errorf("%w\n%s%s", err, out, &said)
+	}
+	return nil
+}
+
+func TestLanguages(t *testing.T) {
+	for heading, p := range programs {
+		t.Run(heading, func(t *testing.T) {
+			if err := p.try(t, snippet(t, "producers.md", heading)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// The check notices the mistake that the page is there to prevent.
+func TestProducerWithoutATransactionFails(t *testing.T) {
+	err := programs["psql"].try(t, strings.Replace(snippet(t, "producers.md", "psql"), "BEGIN;", "", 1))
+	if err == nil || !strings.Contains(err.Error(), "together: \n") {
+		t.Errorf("got %v", err)
+	}
+}
