@@ -48,7 +48,7 @@ type Keyed interface {
 // some versions. The relay leaves the others to relays on the same database that can send them.
 type Scoped interface {
 	Exporter
-	// Scope returns which items it can send. The relay calls it once.
+	// Scope returns which items it can send. It never changes. Raw usage for the lane is billed in its mode.
 	Scope() machine.Scope
 }
 

@@ -91,7 +91,11 @@ func cure(r *machine.Record) []string {
 	case "meter_unknown", "meter_inactive", "meter_preaggregated", "meter_keys", "customer_not_found":
 		return []string{"Stripe can't accept it at the moment. Correct the meter or the customer in Stripe:", command("checks the meters", "doctor"), requeue}
 	case "timestamp_window", "adjustment_window":
-		return []string{"It is too old for Stripe. Bill it outside of weir, or replace it with an item whose timestamp Stripe accepts."}
+		return []string{"It is too old for the provider. Bill it outside of weir, or replace it with an item whose timestamp the provider accepts."}
+	case "cancel_unsupported":
+		return []string{"The provider can't cancel an event. Enqueue the same usage with a negative value instead."}
+	case "original_unchecked":
+		return []string{"Look whether the item that it corrects was billed.", command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
 	case "attribution_unresolved", "original_ineligible":
 		return []string{"Its producer marked it as not billable, and enqueues another item when it can be billed."}
 	}

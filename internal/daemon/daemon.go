@@ -68,7 +68,7 @@ func Run(ctx context.Context, with Config) error {
 		Lanes:         sending,
 		Home:          c.Home,
 		Version:       with.Version,
-		Meters:        accounts.meters(c),
+		Meters:        accounts.meters(c, laneModes(sending)),
 		Missing:       func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
 		Owner:         c.Relay.Owner,
 		PollInterval:  c.Relay.PollInterval,
@@ -86,7 +86,7 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
-	countUsage, err := accounts.usage(ctx, c, pool, r, registry)
+	countUsage, err := accounts.usage(ctx, c, laneModes(sending), pool, r, registry)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/connect"
@@ -23,16 +24,14 @@ import (
 
 // usage returns the part of weir run that counts what producers insert into weir.usage. Without meters, it only watches
 // for usage that no relay counts. usage returns an error if the account has a meter that would bill windows wrongly.
-func (s *stripeLanes) usage(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (run func(context.Context), err error) {
+func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[string]string, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (run func(context.Context), err error) {
 	plans := func() []count.Plan { return doctor.Plans(r.Relays()) }
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: pool, plans: plans, log: s.log}
 		registry.MustRegister(usageFails(u.found.Load))
 		return u.run, nil
 	}
-	modes := map[string]string{}
 	for _, l := range s.lanes {
-		modes[l.name] = string(l.exporter.Mode())
 		if err := l.takesWindows(ctx, c); err != nil {
 			return nil, err
 		}
@@ -104,11 +103,24 @@ func oneIf(yes bool) float64 {
 	return 0
 }
 
+// laneModes returns live or test for each lane that sends the items of one mode only.
+func laneModes(sending []relay.LaneConfig) map[string]string {
+	modes := map[string]string{}
+	for _, l := range sending {
+		if e, ok := l.Exporter.(exporter.Scoped); ok {
+			if mode := e.Scope().Mode; mode != "" {
+				modes[l.Name] = mode
+			}
+		}
+	}
+	return modes
+}
+
 // meters returns what the configuration says about the meters of raw usage.
-func (s *stripeLanes) meters(c *config.Config) json.RawMessage {
+func (s *stripeLanes) meters(c *config.Config, modes map[string]string) json.RawMessage {
 	addresses := map[string]count.Address{}
-	for name := range c.Lanes { // those that aren't Stripe's take any
-		addresses[name] = count.Address{Mode: "test", MappingVersion: "1"}
+	for name := range c.Lanes { // those without a mode take any
+		addresses[name] = count.Address{Mode: cmp.Or(modes[name], "test"), MappingVersion: "1"}
 	}
 	for _, l := range s.lanes {
 		addresses[l.name] = count.Address{Account: l.settings.Account, Mode: string(l.exporter.Mode()), MappingVersion: cmp.Or(l.settings.Mapping.Version, "1")}

@@ -3,6 +3,7 @@ package lanes
 import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/kafka"
+	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/nats"
 	"github.com/weir-relay/weir/exporter/null"
 	"github.com/weir-relay/weir/exporter/rabbitmq"
@@ -14,6 +15,7 @@ import (
 func Types() []exporter.Type {
 	return []exporter.Type{
 		stripe.Type(),
+		metronome.Type(),
 		webhook.Type(),
 		kafka.Type(),
 		nats.Type(),

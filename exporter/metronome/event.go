@@ -1,0 +1,76 @@
+package metronome
+
+import (
+	"maps"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/machine"
+)
+
+// event is usage as Metronome takes it. Properties are strings, so that no digit is lost.
+type event struct {
+	TransactionID string            `json:"transaction_id"`
+	CustomerID    string            `json:"customer_id"`
+	EventType     string            `json:"event_type"`
+	Timestamp     string            `json:"timestamp"`
+	Properties    map[string]string `json:"properties"`
+}
+
+// Metronome takes usage from 34 days ago to 24 hours ahead. An hour of each is left for clocks that differ.
+const (
+	past  = 34*24*time.Hour - time.Hour
+	ahead = 24*time.Hour - time.Hour
+)
+
+// read returns an item's event, or why the item can't be sent as it is.
+func (e *Exporter) read(item *machine.Item) (event, *payload.Problem) {
+	f, p := payload.Parse(item.Payload)
+	if p != nil {
+		return event{}, p
+	}
+	if p := e.admit(item, f); p != nil {
+		return event{}, p
+	}
+	meter, p := f.Text("meter")
+	if p != nil {
+		return event{}, p
+	}
+	u, p := f.Usage()
+	if p != nil {
+		return event{}, p
+	}
+	if _, taken := u.Dimensions["value"]; taken {
+		return event{}, payload.Problemf("dimensions_invalid", "dimensions has the key value, which is the property for the usage itself: rename it")
+	}
+	at := time.Unix(u.Timestamp, 0).UTC()
+	if age := item.ClaimedAt.Sub(at); age > past || age < -ahead {
+		return event{}, payload.Problemf("timestamp_window",
+			"the usage is of %s: Metronome takes it for less than 34 days, and less than a day ahead", at.Format(time.RFC3339))
+	}
+	properties := map[string]string{"value": u.Value}
+	maps.Copy(properties, u.Dimensions)
+	return event{item.Identifier(), u.Customer, meter, at.Format(time.RFC3339), properties}, nil
+}
+
+// admit refuses items that aren't meant for this lane, and those that ask for something that only Stripe lanes do.
+func (e *Exporter) admit(item *machine.Item, f payload.Fields) *payload.Problem {
+	if p := f.Verdict(); p != nil {
+		return p
+	}
+	switch {
+	case item.Mode != e.settings.Mode:
+		return payload.Problemf("mode_mismatch", "the item is for mode %q, the lane is for %q", item.Mode, e.settings.Mode)
+	case item.Account != "":
+		return payload.Problemf("account_mismatch", "the item is for %s, and the lane only knows its token's account: replace it with one that names none", item.Account)
+	case item.SubjectKind == payload.Adjustment || f.Get("cancel") != nil:
+		return payload.Problemf("cancel_unsupported", "Metronome can't cancel an event: abandon the item, and enqueue a negative value")
+	case f.Get("original") != nil && f.Get("original_state") == nil:
+		return payload.Problemf("original_unchecked", "the lane doesn't look whether the original was billed: if it was, replace the item with one whose original_state is billed")
+	case f.Get("meter") == nil:
+		return payload.Problemf("no_meter", "meter is missing: need the event type; the lane maps no features")
+	case f.Get("customer") == nil:
+		return payload.Problemf("no_customer", "customer is missing: need the id of Metronome's customer, or an ingest alias")
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package metronome
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/transmit"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Exporter sends usage to one environment of Metronome. It is safe for concurrent use.
+type Exporter struct {
+	settings  Settings
+	transport *http.Transport
+}
+
+var (
+	_ exporter.Scoped  = (*Exporter)(nil)
+	_ exporter.Placed  = (*Exporter)(nil)
+	_ exporter.Coded   = (*Exporter)(nil)
+	_ exporter.Checked = (*Exporter)(nil)
+)
+
+const (
+	batch    = 100              // Metronome's limit
+	keepIdle = 30 * time.Second // load balancers close idle connections after a minute
+)
+
+// New returns an Exporter. It connects to nothing.
+func New(s Settings) (*Exporter, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	if !s.Token.IsSet() {
+		return nil, errors.New("no Metronome token: set WEIR_LANES_<LANE>_TOKEN, metronome.token_file or metronome.token")
+	}
+	s.URL = strings.ToLower(strings.TrimSuffix(s.URL, "/"))
+	return &Exporter{settings: s, transport: transmit.NewTransport(s.Concurrency, keepIdle)}, nil
+}
+
+// Limits implements exporter.Exporter.
+func (e *Exporter) Limits() exporter.Limits {
+	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: batch, Timeout: e.settings.Timeout}
+}
+
+// Scope implements exporter.Scoped.
+func (e *Exporter) Scope() machine.Scope { return machine.Scope{Mode: e.settings.Mode} }
+
+// Place implements exporter.Placed.
+func (e *Exporter) Place() map[string]string { return map[string]string{"url": e.settings.URL} }
+
+// Close closes the idle connections.
+func (e *Exporter) Close() error {
+	e.transport.CloseIdleConnections()
+	return nil
+}
+
+// Deliver implements exporter.Exporter.
+func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
+	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
+	defer cancel()
+	outcomes := make([]exporter.Outcome, len(items))
+	var events []event
+	var places []int // of the events in items
+	for i := range items {
+		v, p := e.read(&items[i])
+		if p != nil {
+			outcomes[i] = exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: sanitize.Detail(p.Detail)}
+			continue
+		}
+		events, places = append(events, v), append(places, i)
+	}
+	for k, o := range e.ingest(ctx, events) {
+		outcomes[places[k]] = o
+	}
+	for i, o := range outcomes {
+		// Both say that the item isn't billed, and a person who then replaces it would bill it twice.
+		if (o.Kind == exporter.Rejected || o.Kind == exporter.Quarantined) && !items[i].FirstAttempt {
+			outcomes[i].Kind = exporter.Uncertain
+			outcomes[i].Detail = sanitize.Detail("Metronome may have taken an earlier attempt; this one: " + o.Detail)
+		}
+	}
+	return outcomes
+}
+
+// ingest sends events, and returns an outcome for each. A refusal doesn't say which event it is for, so ingest halves the
+// call until that event is alone. Any other failure ends the search.
+func (e *Exporter) ingest(ctx context.Context, events []event) (outcomes []exporter.Outcome) {
+	searching := false
+	for n := len(events); len(events) > 0; {
+		o := e.classify(e.post(ctx, events[:n]))
+		if o.Kind == exporter.Rejected && n > 1 {
+			n, searching = n/2, true
+			continue
+		}
+		if o.Kind == exporter.Retry {
+			n = len(events)
+			if searching && o.Cost == machine.Unsent {
+				o.Cost = machine.Waived // they have all left with the first call
+			}
+		}
+		outcomes = append(outcomes, slices.Repeat([]exporter.Outcome{o}, n)...)
+		events = events[n:]
+		n = min(2*n, len(events))
+	}
+	return outcomes
+}
+
+// post makes one call.
+func (e *Exporter) post(ctx context.Context, events []event) transmit.Response {
+	body, err := json.Marshal(events)
+	if err != nil {
+		return transmit.Response{Err: err}
+	}
+	token := e.settings.Token.Reveal()
+	r, err := e.request(ctx, http.MethodPost, "/v1/ingest", token, bytes.NewReader(body))
+	if err != nil {
+		return transmit.Response{Err: err}
+	}
+	a := transmit.Do(e.transport, r)
+	a.Body = bytes.ReplaceAll(a.Body, []byte(token), []byte(sanitize.Redacted)) // gateways quote a token that they can't read
+	return a
+}
+
+func (e *Exporter) request(ctx context.Context, method, path, token string, body io.Reader) (*http.Request, error) {
+	r, err := http.NewRequestWithContext(ctx, method, e.settings.URL+path, body)
+	if err != nil {
+		return nil, err
+	}
+	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": {"application/json"}, "User-Agent": {"weir"}}
+	return r, nil
+}

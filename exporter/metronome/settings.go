@@ -1,0 +1,78 @@
+package metronome
+
+import (
+	"errors"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/setting"
+)
+
+// Type makes lanes of type metronome.
+func Type() exporter.Type {
+	return exporter.Type{Name: "metronome", Settings: func() exporter.Settings { return Defaults() }}
+}
+
+// Settings describe an environment of Metronome to which a lane reports usage.
+type Settings struct {
+	// API token. Required. Better set it in the environment or in token_file.
+	Token exporter.Secret `yaml:"token"`
+	// Mode of the items that the lane sends: live if the token is for production, test if it is for a sandbox. Required, since
+	// a token doesn't show which it is for.
+	Mode string `yaml:"mode"`
+	// Address of Metronome's API.
+	URL string `yaml:"url"`
+	// Maximum number of calls in flight, each with up to 100 events.
+	Concurrency int `yaml:"concurrency"`
+	// How long one call may take.
+	Timeout time.Duration `yaml:"timeout"`
+	// How long the lane waits if Metronome asks for fewer calls and doesn't say for how long.
+	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
+}
+
+var (
+	_ exporter.Doubtful  = (*Settings)(nil)
+	_ exporter.Forgetful = (*Settings)(nil)
+)
+
+// Defaults returns settings that lack only the token and its mode.
+func Defaults() *Settings {
+	return &Settings{URL: "https://api.metronome.com", Concurrency: 8, Timeout: 30 * time.Second, RateLimitDelay: 30 * time.Second}
+}
+
+// Validate implements exporter.Settings. The token may be missing: commands that send nothing don't need it.
+func (s *Settings) Validate() error {
+	var wrong setting.Problems
+	err := s.Token.Require(checkToken)
+	wrong.Check(err == nil, "token", "%v", err)
+	wrong.Check(s.Mode == "live" || s.Mode == "test", "mode", "must be live, if the token is for production, or test, if it is for a sandbox")
+	u, err := url.Parse(s.URL)
+	bare := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http") && strings.TrimSuffix(s.URL, "/") == u.Scheme+"://"+u.Host
+	wrong.Check(bare, "url", "is not the address of an API: write https://host, without a path")
+	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
+	return wrong.Err()
+}
+
+func checkToken(text string) error {
+	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return errors.New("is not a token: write it without Bearer, spaces or line ends")
+	}
+	return nil
+}
+
+// Warnings implements exporter.Doubtful.
+func (s *Settings) Warnings() error {
+	var doubts setting.Problems
+	if u, err := url.Parse(s.URL); err == nil {
+		doubts.Check(u.Scheme == "https" || setting.Loopback(u.Hostname()), "url", "the token is sent to %s unencrypted: use https", setting.Text(u.Host))
+	}
+	return doubts.Err()
+}
+
+// Remembers implements exporter.Forgetful.
+func (*Settings) Remembers() time.Duration { return 34 * 24 * time.Hour }
+
+// New implements exporter.Settings.
+func (s *Settings) New(exporter.Lane) (exporter.Exporter, error) { return New(*s) }
