@@ -57,7 +57,7 @@ func (e *Exporter) body(item *machine.Item) ([]byte, http.Header, error) {
 	header := http.Header{"Content-Type": {"application/json"}}
 	switch e.settings.Format {
 	case CloudEvents:
-		header.Set("Content-Type", "application/cloudevents+json; charset=UTF-8")
+		header.Set("Content-Type", "application/cloudevents+json") // OpenMeter refuses it with a charset
 		text, err := json.Marshal(struct {
 			event
 			Data json.RawMessage `json:"data"`
