@@ -56,11 +56,14 @@ type Config struct {
 	Registerer prometheus.Registerer
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-	// OnReady is called once, after every lane has claimed items or found none: so the database has responded.
+	// OnReady is called once by Run, after every lane has claimed items, found none, or left them to another relay: so
+	// the database has responded.
 	OnReady func()
-	// OnShutdown is called once, after the last outcome is written and the last position confirmed. It isn't called if
+	// OnShutdown is called once by Run, after the last outcome is written and the stream has ended. It isn't called if
 	// outcomes were given up: see UnsettledError.
 	OnShutdown func()
+	// Hooks are called for each item.
+	Hooks Hooks
 }
 
 // LaneConfig configures a lane: an exporter, and the order of its items.
@@ -190,12 +193,14 @@ type Relay struct {
 	stream  *replication.Stream // nil if the relay polls
 	lanes   []*lane
 
+	draining sync.Mutex // held by Drain
+
 	mu        sync.Mutex
 	halves    HalvesStatus
 	forgotten []checkpoint.ForgottenSlot
 }
 
-// New returns a relay. It does nothing before Run or Pass.
+// New returns a relay. It does nothing before Run, Drain or Pass.
 func New(c Config) (*Relay, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -218,7 +223,7 @@ func New(c Config) (*Relay, error) {
 	r.waker = &waker{lanes: make(map[string]*lane), metrics: m}
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, m.lane(lc.Name, lc.Exporter))
-		l.peers, l.trouble = r.peers, r.trouble
+		l.peers, l.trouble, l.hooks = r.peers, r.trouble, newObserver(c.Hooks)
 		r.lanes = append(r.lanes, l)
 		r.waker.lanes[lc.Name] = l
 	}

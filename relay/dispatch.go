@@ -18,6 +18,7 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
 	l.metrics.takenOver(c.items, l.store.Policy())
+	l.hooks.claimed(c.items, Interval{c.until.Add(-l.store.Policy().Lease), now})
 	if c.probe {
 		c.items = l.probe(c.items, now)
 	}
@@ -64,6 +65,7 @@ func (l *lane) probe(items []machine.Item, now time.Time) []machine.Item {
 	}
 	for i := range items {
 		if i != chosen {
+			l.deferred = max(l.deferred, schedule.FirstPause)
 			l.handBack(items[i], false, schedule.FirstPause, "the provider is in trouble")
 		}
 	}
@@ -100,6 +102,7 @@ func (l *lane) sendKeyed(ctx context.Context, h claimedItem) {
 		l.token(ctx)
 		crash.Go(func() { l.sendQueue(ctx, key, h) })
 	case back > 0:
+		l.deferred = max(l.deferred, back)
 		l.handBack(h.item, h.probe, back, "others with its key are in flight")
 	default:
 		l.token(ctx)

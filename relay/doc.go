@@ -9,6 +9,8 @@
 //	})
 //	err = r.Run(ctx)
 //
+// A scheduled job calls Drain instead of Run, and a test Pass. Parked and Item read items, and Hooks tell of each.
+//
 // The item's id and lease_token identify a claim. The tables are authoritative for everything. In memory a relay only
 // has ids that may be due, and it may lose them at any moment.
 //

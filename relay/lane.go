@@ -32,9 +32,11 @@ type lane struct {
 	trouble *troubles                  // the steps that fail
 	log     *slog.Logger
 	metrics *laneMetrics
+	hooks   *observer // nil without hooks
 
 	queue         *schedule.Queue       // which items to claim
 	wakesWentLast bool                  // the last claim was by wakes, not by a sweep; only for claimLoop
+	deferred      time.Duration         // the longest delay of items that went back only to wait their turn; only for claims
 	flow          *schedule.Flow        // how many items to claim
 	waiting       keyQueues             // claimed items that wait for others with their keys
 	settling      settleQueue           // outcomes that wait to be written
@@ -53,7 +55,7 @@ type lane struct {
 	taken     atomic.Int64  // when a claim last returned items, in Unix nanoseconds
 	sent      atomic.Int64  // when the last call with outcomes began, in Unix nanoseconds
 	progress  atomic.Int64  // when run began, or the lane last made progress, in Unix nanoseconds
-	passing   sync.Mutex    // held by Pass
+	passing   sync.Mutex    // held by Pass and Drain
 }
 
 func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, log *slog.Logger, metrics *laneMetrics) *lane {

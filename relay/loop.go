@@ -12,7 +12,10 @@ import (
 
 // run is the main loop of a lane: it delivers until ctx ends. Then it hands back unsent items, waits for calls in
 // flight, at most for grace, and writes their outcomes.
-func (l *lane) run(ctx context.Context, grace time.Duration) {
+func (l *lane) run(ctx context.Context, grace time.Duration) { l.work(ctx, grace, l.claimLoop) }
+
+// work is run with any loop of claims. ctx must have ended when that returns.
+func (l *lane) work(ctx context.Context, grace time.Duration, claims func(ctx, sending context.Context)) {
 	l.progress.Store(time.Now().UnixNano())
 	// Claims and calls may outlive ctx by grace, and settles by twice that. A claim that is cancelled could have leased
 	// items that no relay knows about.
@@ -29,7 +32,7 @@ func (l *lane) run(ctx context.Context, grace time.Duration) {
 		stopSettling()
 	})
 
-	l.claimLoop(ctx, sending)
+	claims(ctx, sending)
 	l.handBackWaiting()
 	l.waitIdle(settling)
 	close(idle)
@@ -58,7 +61,7 @@ func (l *lane) claimLoop(ctx, sending context.Context) {
 			}
 			continue
 		}
-		more, err := l.claimAndSend(sending, store, room)
+		_, more, err := l.claimAndSend(sending, store, room)
 		if err != nil {
 			if ctx.Err() != nil {
 				return
@@ -79,7 +82,7 @@ func (l *lane) claimLoop(ctx, sending context.Context) {
 
 // claimAndSend claims as many items as room allows, and sends them. more reports whether there may be more to do at
 // once.
-func (l *lane) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (more bool, err error) {
+func (l *lane) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (items int, more bool, err error) {
 	claimed, err := l.claim(ctx, store, room.Items)
 	claimed.probe = room.Probe
 	if room.Probe && len(claimed.items) == 0 {
@@ -89,7 +92,7 @@ func (l *lane) claimAndSend(ctx context.Context, store *machine.Store, room sche
 		l.taken.Store(time.Now().UnixNano())
 	}
 	l.dispatch(ctx, claimed)
-	return claimed.more, err
+	return len(claimed.items), claimed.more, err
 }
 
 // claimStep returns the step that the last claim was.

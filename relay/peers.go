@@ -22,9 +22,8 @@ import (
 // glanceEvery is the time between two checks of a relay that may not send, or that couldn't report that it is alive.
 const glanceEvery = time.Second
 
-// run reports to weir.relays that the relay is alive, until ctx ends. Then it removes the relay.
-func (p *presence) run(ctx context.Context, lanes []*lane) {
-	var next time.Time
+// run reports to weir.relays that the relay is alive, from next until ctx ends. Then it removes the relay.
+func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 	for ctx.Err() == nil {
 		if now := time.Now(); !now.Before(next) || p.free(ctx) {
 			next = now.Add(home.PresentEvery)

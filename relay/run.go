@@ -33,7 +33,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	var stream, lanes crash.Group
 	stream.Go(func() { _ = r.counter.Run(streaming) })
 	// Until all calls have ended, no other relay may take over.
-	stream.Go(func() { r.peers.run(streaming, r.lanes) })
+	stream.Go(func() { r.peers.run(streaming, r.lanes, time.Time{}) })
 	if r.stream != nil {
 		stream.Go(func() {
 			if err := r.follow(streaming); err != nil {
@@ -148,7 +148,7 @@ func (r *Relay) tick(ctx context.Context) {
 	}
 }
 
-// PassResult has the numbers of items that a Pass has handled.
+// PassResult has the numbers of items that Pass or Drain has handled. An item counts once for each claim.
 type PassResult struct {
 	Claimed     int
 	Accepted    int
@@ -157,6 +157,16 @@ type PassResult struct {
 	Rejected    int
 	Quarantined int
 	Stale       int // claimed again or settled by somebody else meanwhile
+}
+
+func (p *PassResult) add(o PassResult) {
+	p.Claimed += o.Claimed
+	p.Accepted += o.Accepted
+	p.Retried += o.Retried
+	p.Uncertain += o.Uncertain
+	p.Rejected += o.Rejected
+	p.Quarantined += o.Quarantined
+	p.Stale += o.Stale
 }
 
 // Pass claims up to limit items of a lane, sends them once, and returns when all outcomes are written. It needs neither
@@ -194,7 +204,6 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	if c.items, err = store.Sweep(ctx, l.claimer(), 0, n); err != nil {
 		return PassResult{}, err
 	}
-	p := PassResult{Claimed: len(c.items)}
 	l.dispatch(ctx, c)
 	// The items may have been sent, so their outcomes are written even if ctx has ended.
 	ctx = context.WithoutCancel(ctx)
@@ -205,6 +214,12 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	close(idle)
 	clear(l.settled)
 	l.settle(ctx, idle)
+	return l.tally(len(c.items))
+}
+
+// tally returns what became of so many claimed items, after settle has ended.
+func (l *lane) tally(claimed int) (PassResult, error) {
+	p := PassResult{Claimed: claimed}
 	p.Accepted, p.Retried, p.Uncertain, p.Rejected, p.Quarantined =
 		l.settled[machine.Accepted], l.settled[machine.Pending], l.settled[machine.Uncertain], l.settled[machine.Rejected], l.settled[machine.Quarantined]
 	if left := l.unsettled.Swap(0); left > 0 {

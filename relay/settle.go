@@ -30,16 +30,20 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 		}
 		batch := l.settling.take()
 		if len(l.parked.waiting) > 0 && (last || !time.Now().Before(l.parked.again)) {
+			locked, now := l.parked.waiting, time.Now()
 			l.unpark(ctx)
+			l.hooks.ended(locked, l.parked.waiting, now)
 		}
 		if len(batch) > 0 {
 			began = time.Now()
 			l.write(ctx, batch)
+			l.hooks.ended(batch, l.parked.waiting, began)
 			l.flow.Free() // the claim loop may be waiting for room
 			continue
 		}
 		if last || ctx.Err() != nil {
 			l.abandon(len(l.parked.waiting), "their rows are locked")
+			l.hooks.ended(l.parked.waiting, nil, time.Now())
 			l.parked.waiting = nil
 			return
 		}
@@ -162,6 +166,7 @@ func (l *lane) attempt(ctx context.Context, store *machine.Store, rest *settleBa
 	err = rest.run(ctx, store, func(state machine.State, ids []int64) {
 		changed += len(ids)
 		l.settled[state] += len(ids)
+		l.hooks.wrote(state, ids)
 		l.metrics.settled(state, len(ids))
 		if state != machine.Accepted && state != machine.Pending { // they wait for a person
 			for _, id := range ids {

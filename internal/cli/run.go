@@ -13,7 +13,8 @@ import (
 
 // runCommand returns weir run, which runs the relay.
 func (a *app) runCommand() *cobra.Command {
-	return &cobra.Command{
+	var once bool
+	c := &cobra.Command{
 		Use:   "run",
 		Short: "Run the relay until stopped",
 		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
@@ -25,13 +26,18 @@ On a signal, the relay finishes the calls in flight, saves their outcomes, and r
 items. A second signal stops it at once, and loses nothing either.
 
 The exit code is 0 if all outcomes are saved. It is 3 if the relay couldn't save some in time:
-those items are sent again, with the same identifiers.`,
+those items are sent again, with the same identifiers.
+
+With --once, for a scheduled job, the relay counts raw usage, reads subscriptions, sends items
+until none is due, and ends. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.deliver(c.Context()) },
+		RunE: func(c *cobra.Command, _ []string) error { return a.deliver(c.Context(), once) },
 	}
+	c.Flags().BoolVar(&once, "once", false, "send what is due, and end")
+	return c
 }
 
-func (a *app) deliver(ctx context.Context) error {
+func (a *app) deliver(ctx context.Context, once bool) error {
 	a.console.lines.Through(func(file io.Writer) io.Writer {
 		if _, blocks := file.(*os.File); !blocks {
 			return file
@@ -51,5 +57,6 @@ func (a *app) deliver(ctx context.Context) error {
 		Version:  readBuild().Version,
 		Logger:   a.logger(a.loaded),
 		Guard:    a.withoutSecrets,
+		Once:     once,
 	})
 }

@@ -32,6 +32,7 @@ type Config struct {
 	Version  string        // of this program
 	Logger   *slog.Logger
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
+	Once     bool                            // send what is due and return, without reconcilers and listeners
 }
 
 // Run runs a relay, its reconcilers and its listeners until ctx ends.
@@ -90,6 +91,15 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
+	prune := func(ctx context.Context) {
+		pruneInbox(ctx, pool, c.Inbox, log)
+		forgetEvents(ctx, pool, c.Usage.DedupeWindow, log)
+	}
+	if with.Once {
+		defer closeLanes(sending, log)
+		defer prune(ctx)
+		return once(ctx, r, pool, log, countUsage.Once, subscribed.once)
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	listener, err := listen(c.HTTP.Listen, r, registry, log)
@@ -114,19 +124,14 @@ func Run(ctx context.Context, with Config) error {
 	var beside crash.Group
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
-	beside.Go(func() { pruneInbox(watching, pool, c.Inbox, log) })
-	beside.Go(func() { forgetEvents(watching, pool, c.Usage.DedupeWindow, log) })
-	beside.Go(func() { countUsage(watching) })
+	beside.Go(func() { hourly(watching, prune) })
+	beside.Go(func() { countUsage.Run(watching) })
 	beside.Go(func() { subscribed.run(watching, r.Position) })
 	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })
 	beside.Go(func() { serve(webhooks, c.HTTP.Webhooks, stop) })
 	beside.Go(func() { serve(&events.listener, c.Usage.Ingest.Listen, stop) })
 	err = r.Run(ctx)
-	for _, lane := range sending {
-		if err := exporter.Close(lane.Exporter); err != nil {
-			log.Warn("the lane's connections couldn't be closed in order", "lane", lane.Name, "error", err)
-		}
-	}
+	closeLanes(sending, log)
 	endWatch()
 	events.close()
 	webhooks.close()

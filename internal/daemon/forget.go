@@ -11,45 +11,40 @@ import (
 	"github.com/weir-relay/weir/usage/ingest"
 )
 
-// forgetEvents is the part of weir run that removes the ids of events that are older than window: now and every hour,
-// until ctx ends.
+// forgetEvents removes the ids of events that are older than window.
 func forgetEvents(ctx context.Context, pool *connect.Pool, window time.Duration, log *slog.Logger) {
-	hourly(ctx, func() {
-		n, err := ingest.Forget(ctx, pool, window)
+	n, err := ingest.Forget(ctx, pool, window)
+	switch {
+	case ctx.Err() != nil:
+		return
+	case err != nil:
+		log.Warn("old events are not forgotten; trying again later", "error", err)
+	case n > 0:
+		log.Debug("forgot old events", "events", n)
+	}
+}
+
+// pruneInbox removes old records of the consumers in c.
+func pruneInbox(ctx context.Context, pool *connect.Pool, c config.Inbox, log *slog.Logger) {
+	for name, consumer := range c.Consumers {
+		n, err := inbox.Forget(ctx, pool, name, consumer.Keep)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			log.Warn("old events are not forgotten; trying again in an hour", "error", err)
+			log.Warn("the inbox is not pruned; trying again later", "consumer", name, "error", err)
 		case n > 0:
-			log.Debug("forgot old events", "events", n)
+			log.Info("pruned the inbox", "consumer", name, "messages", n)
 		}
-	})
-}
-
-// pruneInbox is the part of weir run that removes old records of the consumers in c: now and every hour, until ctx ends.
-func pruneInbox(ctx context.Context, pool *connect.Pool, c config.Inbox, log *slog.Logger) {
-	hourly(ctx, func() {
-		for name, consumer := range c.Consumers {
-			n, err := inbox.Forget(ctx, pool, name, consumer.Keep)
-			switch {
-			case ctx.Err() != nil:
-				return
-			case err != nil:
-				log.Warn("the inbox is not pruned; trying again in an hour", "consumer", name, "error", err)
-			case n > 0:
-				log.Info("pruned the inbox", "consumer", name, "messages", n)
-			}
-		}
-	})
+	}
 }
 
 // hourly calls do now and every hour, until ctx ends.
-func hourly(ctx context.Context, do func()) {
+func hourly(ctx context.Context, do func(context.Context)) {
 	tick := time.NewTicker(time.Hour)
 	defer tick.Stop()
 	for {
-		do()
+		do(ctx)
 		select {
 		case <-ctx.Done():
 			return

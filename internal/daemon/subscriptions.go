@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,15 @@ func (s *subscriptions) run(ctx context.Context, position func() uint64) {
 	for wait.For(ctx, every) == nil {
 		s.look(ctx)
 	}
+}
+
+// once enqueues the items of the rows that are there.
+func (s *subscriptions) once(ctx context.Context) (err error) {
+	for _, f := range s.followers {
+		err = errors.Join(err, f.Drain(ctx))
+	}
+	s.look(ctx)
+	return err
 }
 
 // look reads the status, and logs problems that are new.

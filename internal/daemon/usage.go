@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -24,12 +25,12 @@ import (
 
 // usage returns the part of weir run that counts what producers insert into weir.usage. Without meters, it only watches
 // for usage that no relay counts. usage returns an error if the account has a meter that would bill windows wrongly.
-func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[string]string, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (run func(context.Context), err error) {
+func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[string]string, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (worker, error) {
 	plans := func() []count.Plan { return doctor.Plans(r.Relays()) }
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: pool, plans: plans, log: s.log}
 		registry.MustRegister(usageFails(u.found.Load))
-		return u.run, nil
+		return u, nil
 	}
 	for _, l := range s.lanes {
 		if err := l.takesWindows(ctx, c); err != nil {
@@ -41,7 +42,7 @@ func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[str
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Position: r.Position, Logger: s.log,
 	}
 	registry.MustRegister(usageMetrics(counter.Status)...)
-	return counter.Run, nil
+	return counter, nil
 }
 
 // uncounted watches for usage that no relay counts: a deploy may have lost the section usage.meters.
@@ -58,8 +59,8 @@ const (
 	uncountedEvery = 5 * time.Minute
 )
 
-// run looks until ctx ends.
-func (u *uncounted) run(ctx context.Context) {
+// Run looks until ctx ends.
+func (u *uncounted) Run(ctx context.Context) {
 	next := time.NewTimer(uncountedFirst)
 	defer next.Stop()
 	for {
@@ -71,6 +72,14 @@ func (u *uncounted) run(ctx context.Context) {
 			u.look(ctx)
 		}
 	}
+}
+
+// Once looks now, and returns an error if it finds any.
+func (u *uncounted) Once(ctx context.Context) error {
+	if u.look(ctx); u.found.Load() {
+		return errors.New("raw usage isn't billed: add usage.meters to the configuration")
+	}
+	return nil
 }
 
 func (u *uncounted) look(ctx context.Context) {

@@ -158,8 +158,8 @@ func remember(keys *map[string]struct{}, key string, most int) {
 	}
 }
 
-// succeeded returns when the provider last worked.
-func (b *breaker) succeeded() time.Time {
+// Succeeded returns when the provider last worked.
+func (b *breaker) Succeeded() time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.lastSuccess

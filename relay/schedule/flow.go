@@ -230,7 +230,7 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 func (f *Flow) attribute(c Call, o *exporter.Outcome, now time.Time) (ofAll, ofKey exporter.Outcome) {
 	ofAll, ofKey = *o, *o
 	switch {
-	case c.Hung, f.isolation.concernsKey(c.Key, o, f.breaker.succeeded(), now):
+	case c.Hung, f.isolation.concernsKey(c.Key, o, f.breaker.Succeeded(), now):
 		ofAll.Health, ofKey.Health = exporter.NotCalled, exporter.Unreachable
 	case o.Health == exporter.Busy:
 		ofAll.Health, ofKey.Health = exporter.Healthy, exporter.Unreachable

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+)
+
+// One run counts raw usage, sends its windows and the other items, and ends. The next one bills nothing again.
+func TestRunOnce(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
+	configure(t, c, "usage: {meters: {api: {event: tokens}}}\n")
+	happens(t, db, time.Now().UTC().Truncate(time.Hour).Add(-2*time.Hour), "api", "1.5", "2.5")
+	happens(t, db, time.Now().Add(time.Minute), "api", "100") // its window is still open
+	enqueueUsage(t, db, "a", `{"meter": "tokens"}`)
+	c.run("run", "--once").wants(exitOK, "accepted=2 retried=0")
+	c.run("run", "--once").wants(exitOK, "accepted=0 retried=0")
+	if u := s.Usage(); len(u) != 1 || u[0].Value.String() != "5" || u[0].Events != 2 {
+		t.Errorf("Stripe bills %+v", u)
+	}
+}
+
+// A scheduled job fails if usage isn't billed, and still sends what it can.
+func TestRunOnceFails(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
+	happens(t, db, time.Now().Add(-2*time.Hour), "api", "1")
+	enqueueUsage(t, db, "a", `{"meter": "tokens"}`)
+	c.run("run", "--once").wants(exitFailed, "accepted=1", "add usage.meters")
+
+	configure(t, c, "usage: {meters: {api: {event: tokens}}}\n")
+	db.Exec(t, `ALTER TABLE weir.windows ADD CONSTRAINT never CHECK (false)`)
+	c.run("run", "--once").wants(exitFailed, "weir: usage isn't counted", "never")
+}
+
+func TestRunOnceReadsSubscriptions(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	configure(t, c, "lanes: {stripe: {type: null}}\nsubscriptions: {orders: {}}\n")
+	db.Exec(t, `
+CREATE TABLE public.orders (id int PRIMARY KEY, weir_orders xid8 NOT NULL DEFAULT pg_current_xact_id());
+CREATE INDEX ON public.orders (weir_orders) WHERE weir_orders > '0';
+CREATE VIEW weir.subscription_orders AS
+SELECT id AS key, weir_orders AS xact, 't' AS tenant_key, 'order:' || id AS subject_ref, 'test' AS mode, '1' AS mapping_version, '{}'::jsonb AS payload
+  FROM public.orders;
+SELECT weir.subscribe('orders')`)
+	db.Exec(t, `INSERT INTO public.orders VALUES (1), (2)`)
+	c.run("run", "--once").wants(exitOK, "accepted=2")
+}

@@ -1,0 +1,167 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/crash"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Drain sends the items of all lanes until none is due, and returns when their outcomes are written. It is Run for a
+// scheduled job: limits, orders and the breaker hold, and other relays may run meanwhile. It doesn't read the log, and
+// doesn't wait for retries that are due later. Don't call it while Run is running.
+//
+// The functions in first may enqueue items. Drain calls them before it claims, once it knows that it may send from this
+// database, and which other relays there are.
+//
+// After an error, items may still be due: ctx has ended, the database or one of first has failed, or a lane stands
+// still. The other lanes are drained all the same. The error has an *UnsettledError if outcomes were given up.
+func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error) (PassResult, error) {
+	r.draining.Lock()
+	defer r.draining.Unlock()
+	if _, err := r.home.now(ctx); err != nil {
+		return PassResult{}, err
+	}
+	if err := r.peers.report(ctx, r.lanes); err != nil {
+		return PassResult{}, fmt.Errorf("relay: %w", err)
+	}
+	// Until all calls have ended, no other relay may take over.
+	present, leave := context.WithCancel(context.WithoutCancel(ctx))
+	var beside, lanes crash.Group
+	defer beside.Wait()
+	defer leave()
+	beside.Go(func() { r.peers.run(present, r.lanes, time.Now().Add(home.PresentEvery)) })
+	beside.Go(func() { r.home.run(present, r.worked()) })
+
+	errs := []error{r.store.Staging(ctx)}
+	for _, enqueue := range first {
+		errs = append(errs, enqueue(ctx))
+	}
+	drains := make([]drain, len(r.lanes))
+	for i, l := range r.lanes {
+		drains[i].lane = l
+		lanes.Go(func() { drains[i].run(ctx, r.config.Grace) })
+	}
+	lanes.Wait()
+	var total PassResult
+	for _, d := range drains {
+		total.add(d.result)
+		errs = append(errs, machine.Wrap("relay: lane "+d.name, d.err))
+	}
+	return total, errors.Join(errs...)
+}
+
+// drain is a lane during one call of Drain.
+type drain struct {
+	*lane
+	items  int       // claimed so far
+	paused time.Time // when it last began to wait for the provider
+	result PassResult
+	err    error
+}
+
+// run drains the lane, and sets result and err.
+func (d *drain) run(ctx context.Context, grace time.Duration) {
+	d.passing.Lock()
+	defer d.passing.Unlock()
+	clear(d.settled)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	d.work(ctx, grace, func(ctx, sending context.Context) {
+		d.err = d.rounds(ctx, sending)
+		stop()
+	})
+	result, err := d.tally(d.items)
+	d.result, d.err = result, errors.Join(d.err, err)
+}
+
+// rounds sweeps until a whole sweep finds nothing. It returns an error if the lane stands still then.
+func (d *drain) rounds(ctx, sending context.Context) (err error) {
+	for before := -1; d.items > before; {
+		before, d.deferred = d.items, 0
+		if err := d.round(ctx, sending); err != nil {
+			return err
+		}
+		if why, _ := d.flow.Paused(time.Now()); why != "" { // no item would do as a probe
+			break
+		}
+		wait(ctx, d.deferred)
+	}
+	s := d.status()
+	if d.order == machine.StopTheLine {
+		if s.HaltedBy, err = d.store.Halts(ctx, d.name); err != nil {
+			return err
+		}
+	}
+	if s.HaltedBy != 0 || s.Paused != "" && d.items > 0 {
+		return errors.New(s.Standstill())
+	}
+	return nil
+}
+
+// round sends what a sweep finds, and what is next in line after that, until all is settled.
+func (d *drain) round(ctx, sending context.Context) error {
+	d.queue.RequestSweep()
+	for ctx.Err() == nil {
+		store, err := d.permitted(ctx)
+		if err != nil {
+			return err
+		}
+		// ORDER: an item is among those that settle before it is no longer held, and wakes its successor before it has
+		// settled. So if the lane is idle here, the claim below sees all wakes.
+		held, _ := d.flow.Held()
+		idle := held == 0 && d.settling.depth() == 0
+		room := d.room(time.Now())
+		if room.Items == 0 {
+			d.wait(ctx, time.Now().Add(settlePause), false)
+			continue
+		}
+		n, more, err := d.claimAndSend(sending, store, room)
+		d.items += n
+		switch {
+		case err != nil:
+			return err
+		case more:
+		case idle && !d.queue.Waits():
+			return nil
+		default:
+			d.wait(ctx, time.Now().Add(settlePause), true)
+		}
+	}
+	return fmt.Errorf("stopped, and items may still be due: %w", ctx.Err())
+}
+
+// drainPause is the longest pause of a lane that Drain waits for.
+const drainPause = 2 * time.Minute
+
+// permitted returns the store with which to claim, or why the lane can't go on. It waits for the end of a pause, unless
+// the provider has taken nothing since the last one.
+func (d *drain) permitted(ctx context.Context) (*machine.Store, error) {
+	now := time.Now()
+	if why, next := d.flow.Paused(now); next != nil && next.After(now) {
+		if d.flow.Succeeded().Before(d.paused) || next.Sub(now) > drainPause {
+			s := d.status()
+			s.Paused = why
+			return nil, fmt.Errorf("%s: its items wait for the next run", s.Standstill())
+		}
+		d.paused = now
+		if wait(ctx, next.Sub(now)); ctx.Err() != nil {
+			return nil, fmt.Errorf("stopped during a pause (%s): %w", why, ctx.Err())
+		}
+	}
+	if why, _ := d.peers.holds(d.name); why != "" {
+		return nil, errors.New(why)
+	}
+	if d.trouble.fails(d.name, StepSettle) {
+		return nil, errors.New("outcomes can't be written: see the log")
+	}
+	store := d.within(d.home.current())
+	if store == nil {
+		return nil, fmt.Errorf("nothing is sent: %v", d.home.latest())
+	}
+	return store, nil
+}

@@ -1,0 +1,160 @@
+package relay
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Hooks tell a program about each item, for its own logs, metrics and traces. Each may be nil. If all are, the relay
+// keeps no record of attempts.
+//
+// After OnClaimed comes either OnSettled or OnUnsettled, once, unless the process dies or the exporter never returns. So
+// don't use them for what must happen: that is an exporter's work. The relay calls them from several goroutines, and
+// the lane waits until they return.
+type Hooks struct {
+	// OnClaimed is called after an item's claim has committed, and before the item is sent. Don't change the payload.
+	OnClaimed func(machine.Item)
+	// OnSettled is called after an item's outcome has committed.
+	OnSettled func(Attempt)
+	// OnUnsettled is called if the relay gives up an outcome: somebody else has claimed or settled the item meanwhile,
+	// or the database hasn't confirmed the write.
+	OnUnsettled func(Attempt)
+}
+
+// Attempt is what became of one claim of an item.
+type Attempt struct {
+	// Item is the item as it was claimed, without its payload.
+	Item machine.Item
+	// Outcome is the exporter's, or the relay's own if it didn't send the item.
+	Outcome exporter.Outcome
+	// State is the state that the outcome has led to: a retry that may not be made leads to uncertain. It is "" in
+	// OnUnsettled.
+	State machine.State
+	// Claim, Call and Settle are the times of the three steps, which the items of a batch share. Call is zero if the
+	// exporter wasn't called.
+	Claim, Call, Settle Interval
+}
+
+// Interval is when a step began and ended, by the relay's clock.
+type Interval struct{ Began, Ended time.Time }
+
+// Duration returns how long the step took.
+func (i Interval) Duration() time.Duration { return i.Ended.Sub(i.Began) }
+
+// observer follows a lane's items from the claim to the settle, and calls the hooks. A nil observer does nothing.
+type observer struct {
+	hooks   Hooks
+	written map[int64]machine.State // by the current settle; only for settle
+
+	mu   sync.Mutex
+	open map[claimKey]steps
+}
+
+// claimKey identifies a claim. Another history of the database may give out the same token again.
+type claimKey struct {
+	machine.Ref
+	history string
+}
+
+func keyOfClaim(it *machine.Item) claimKey { return claimKey{it.Ref(), it.History} }
+
+// steps are the times of an attempt that isn't settled yet.
+type steps struct{ claim, call Interval }
+
+func newObserver(h Hooks) *observer {
+	if h.OnClaimed == nil && h.OnSettled == nil && h.OnUnsettled == nil {
+		return nil
+	}
+	return &observer{hooks: h, written: map[int64]machine.State{}, open: map[claimKey]steps{}}
+}
+
+// claimed records a claim, and calls OnClaimed.
+func (o *observer) claimed(items []machine.Item, during Interval) {
+	if o == nil {
+		return
+	}
+	o.mu.Lock()
+	for i := range items {
+		o.open[keyOfClaim(&items[i])] = steps{claim: during}
+	}
+	o.mu.Unlock()
+	if o.hooks.OnClaimed != nil {
+		for _, it := range items {
+			o.hooks.OnClaimed(it)
+		}
+	}
+}
+
+// called records a call of the exporter.
+func (o *observer) called(items []machine.Item, during Interval) {
+	if o == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for i := range items {
+		key := keyOfClaim(&items[i])
+		o.open[key] = steps{o.open[key].claim, during}
+	}
+}
+
+// wrote records the items that a statement has moved to state.
+func (o *observer) wrote(state machine.State, ids []int64) {
+	if o == nil {
+		return
+	}
+	for _, id := range ids {
+		o.written[id] = state
+	}
+}
+
+// ended calls OnSettled or OnUnsettled for the items of a batch, except for those whose outcomes still wait.
+func (o *observer) ended(batch, waiting []settlement, began time.Time) {
+	if o == nil {
+		return
+	}
+	attempts := o.take(batch, waiting, Interval{began, time.Now()})
+	// A batch may have several claims of one item. Only the latest can have passed the fence.
+	latest := make(map[int64]*Attempt, len(attempts))
+	for i := range attempts {
+		a := &attempts[i]
+		if known := latest[a.Item.ID]; known == nil || a.Claim.Began.After(known.Claim.Began) {
+			latest[a.Item.ID] = a
+		}
+	}
+	for id, a := range latest {
+		a.State = o.written[id]
+	}
+	clear(o.written)
+	for _, a := range attempts {
+		hook := o.hooks.OnSettled
+		if a.State == "" {
+			hook = o.hooks.OnUnsettled
+		}
+		if hook != nil {
+			hook(a)
+		}
+	}
+}
+
+// take removes and returns the attempts of a batch that aren't in waiting.
+func (o *observer) take(batch, waiting []settlement, settle Interval) []Attempt {
+	waits := make(map[claimKey]bool, len(waiting))
+	for i := range waiting {
+		waits[keyOfClaim(&waiting[i].item)] = true
+	}
+	attempts := make([]Attempt, 0, len(batch))
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, s := range batch {
+		key := keyOfClaim(&s.item)
+		if times, open := o.open[key]; open && (!waits[key] || o.written[key.ID] != "") {
+			delete(o.open, key)
+			attempts = append(attempts, Attempt{Item: s.item, Outcome: s.outcome, Claim: times.claim, Call: times.call, Settle: settle})
+		}
+	}
+	return attempts
+}

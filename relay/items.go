@@ -1,0 +1,36 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Parked returns up to limit items that wait for a person, oldest first: those of any lane that are uncertain, rejected
+// or quarantined, and that nobody has abandoned. Record.Reason says why. No relay sends them by itself, so alert if
+// there are any.
+func (r *Relay) Parked(ctx context.Context, limit int) ([]*machine.Record, error) {
+	if limit <= 0 {
+		return nil, fmt.Errorf("relay: parked items: the limit is %d: it must be above zero", limit)
+	}
+	return machine.Records(ctx, r.config.Pool, machine.Filter{Attention: true, OldestFirst: true, Limit: limit})
+}
+
+// Item returns an item in any state. name is its identifier, or its id in decimal digits: outbox.Receipt has both.
+//
+// Errors: machine.ErrNotFound, *machine.NameError.
+func (r *Relay) Item(ctx context.Context, name string) (*machine.Record, error) {
+	id, err := machine.FindID(ctx, r.config.Pool, name)
+	if err != nil {
+		return nil, err
+	}
+	found, err := machine.Records(ctx, r.config.Pool, machine.Filter{IDs: []int64{id}, Limit: 1})
+	if err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, machine.ErrNotFound)
+	}
+	return found[0], nil
+}

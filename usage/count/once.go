@@ -1,0 +1,58 @@
+package count
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Once counts all usage that is there, enqueues the items of the windows that are due, and returns. If another relay is
+// counting, it waits for its turn, for up to a minute. Don't call it while Run is running.
+func (c *Counter) Once(ctx context.Context) error {
+	if err := c.countAll(ctx); err != nil {
+		return err
+	}
+	if err := c.run(ctx, endedSQL); err != nil {
+		return fmt.Errorf("find windows that have ended: %w", err)
+	}
+	return c.countAll(ctx)
+}
+
+// endedSQL makes the windows due whose grace has passed. A cut takes their usage for late, and has it wait for more;
+// here it would wait until the next run.
+const endedSQL = `
+WITH settings AS MATERIALIZED (` + settingsSQL + `
+), ended AS MATERIALIZED (
+    SELECT w.source, w.tenant_key, w.meter, w.from_at, w.dimensions
+      FROM weir.windows w
+      JOIN settings s ON s.meter = w.meter AND w.from_at >= s.valid_from AND w.from_at < s.valid_to
+     WHERE w.next_at > now()
+       AND w.to_at + s.grace <= now()
+       FOR UPDATE OF w SKIP LOCKED
+)
+UPDATE weir.windows w
+   SET next_at = now()
+  FROM ended e
+ WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (e.source, e.tenant_key, e.meter, e.from_at, e.dimensions)`
+
+// countAll counts until nothing is left, and waits while another relay does.
+func (c *Counter) countAll(ctx context.Context) error {
+	for {
+		c.count(ctx, 0)
+		switch s := c.Status(); {
+		case ctx.Err() != nil:
+			return fmt.Errorf("count usage: %w", ctx.Err())
+		case !c.rival.IsZero():
+		case s.Error != "":
+			return errors.New("usage isn't counted: " + s.Error)
+		default:
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(min(cmp.Or(c.Interval, time.Second), time.Second)):
+		}
+	}
+}
