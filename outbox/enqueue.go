@@ -21,7 +21,7 @@ import (
 // means that nothing was sent to Postgres. An error from Postgres has aborted tx. It is an ErrPayloadMismatch too if
 // another transaction enqueued the item at the same moment: repeat the transaction to learn which item it is.
 func Enqueue(ctx context.Context, tx pgx.Tx, items ...Item) ([]Receipt, error) {
-	return enqueue(items, func(given string, each func(scan) error) error {
+	return enqueue(ctx, items, func(given string, each func(scan) error) error {
 		rows, err := tx.Query(ctx, insert, given)
 		if err != nil {
 			return err
@@ -45,7 +45,7 @@ type Receipt struct {
 
 // EnqueueSQL is Enqueue for database/sql, with any Postgres driver.
 func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, error) {
-	return enqueue(items, func(given string, each func(scan) error) error {
+	return enqueue(ctx, items, func(given string, each func(scan) error) error {
 		rows, err := tx.QueryContext(ctx, insert, given)
 		if err != nil {
 			return err
@@ -116,7 +116,9 @@ type line struct {
 }
 
 // enqueue runs insert until each item has its id.
-func enqueue(items []Item, run func(given string, each func(scan) error) error) ([]Receipt, error) {
+func enqueue(ctx context.Context, items []Item, run func(given string, each func(scan) error) error) (_ []Receipt, err error) {
+	items, end := traced(ctx, items)
+	defer func() { end(err) }()
 	lines, err := encode(items)
 	if err != nil {
 		return nil, err

@@ -252,7 +252,7 @@ func TestPayloadIsExact(t *testing.T) {
 // A run without results must not repeat for ever.
 func TestRunsAreBounded(t *testing.T) {
 	n := 0
-	_, err := enqueue([]Item{usage("usage:1")}, func(string, func(scan) error) error { n++; return nil })
+	_, err := enqueue(t.Context(), []Item{usage("usage:1")}, func(string, func(scan) error) error { n++; return nil })
 	if err == nil || n != runs || !strings.Contains(err.Error(), "item 0 (usage:1)") {
 		t.Errorf("want an error that names the item after %d runs, got %v after %d", runs, err, n)
 	}

@@ -39,7 +39,8 @@ type Item struct {
 	OrderKey string `json:"order_key,omitempty"`
 	// Source is the context that produced the item, for lanes that order by it. "" is none.
 	Source string `json:"source,omitempty"`
-	// Traceparent is the W3C trace context of the producer. "" is none.
+	// Traceparent is the W3C trace context of the producer. Defaults to that of the OpenTelemetry span in the
+	// context, if there is one. The relay ignores a value that isn't valid.
 	Traceparent string `json:"traceparent,omitempty"`
 	// QuarantineReason, a word such as "attribution_unresolved", stages the item without sending it, if the producer
 	// already knows that a person has to check it first. "" sends the item.

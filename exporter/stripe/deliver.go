@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"runtime/debug"
 	"strconv"
 	"sync"
@@ -117,6 +118,7 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item, ev *payload.Eve
 	}
 	params.SetIdempotencyKey(e.generations.key(item, identifier))
 	e.api.SetAccount(params)
+	params.Headers = traceHeader(item)
 	return e.ask(ctx, request{reporting, item.ID, identifier}, func(ctx context.Context) (ack, error) {
 		made, err := e.api.V1BillingMeterEvents.Create(ctx, params)
 		return ack{err == nil && made.Object == "billing.meter_event" && made.Identifier == identifier, made.Livemode}, err
@@ -133,12 +135,21 @@ func (e *Exporter) cancelEvent(ctx context.Context, item *machine.Item, ev *payl
 	}
 	params.SetIdempotencyKey(e.generations.key(item, identifier))
 	e.api.SetAccount(params)
+	params.Headers = traceHeader(item)
 	return e.ask(ctx, request{kind: cancelling, item: item.ID, identifier: identifier}, func(ctx context.Context) (ack, error) {
 		made, err := e.api.V1BillingMeterEventAdjustments.Create(ctx, params)
 		ours := err == nil && made.Object == "billing.meter_event_adjustment" && made.Cancel != nil &&
 			made.Cancel.Identifier == ev.Cancel.Identifier
 		return ack{ours, made.Livemode}, err
 	})
+}
+
+// traceHeader returns the header with the item's trace context, or nil if it has none.
+func traceHeader(item *machine.Item) http.Header {
+	if parent := exporter.Traceparent(item); parent != "" {
+		return http.Header{"Traceparent": {parent}}
+	}
+	return nil
 }
 
 // ask makes a call. A panic in the SDK counts as an error: the HTTP layer still knows whether the request had left.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/crash"
+	"github.com/weir-relay/weir/internal/otlp"
 )
 
 // Main runs weir with the process's arguments and returns its exit code. Lanes can be of weir's own types, and of these.
@@ -26,6 +27,7 @@ func process(stderr io.Writer, types ...exporter.Type) int {
 	slog.SetDefault(slog.New(current{a}))
 	log.SetFlags(0)
 	log.SetOutput(foreign{a})
+	otlp.LogTo(slog.Default())
 	quit := make(chan os.Signal, 1)
 	signal.Notify(quit, syscall.SIGQUIT)
 	crash.Go(func() {

@@ -29,6 +29,7 @@ type Config struct {
 	Reconcile     Reconcile                      `yaml:"reconcile"`
 	Inbox         Inbox                          `yaml:"inbox"`
 	HTTP          HTTP                           `yaml:"http"`
+	Tracing       Tracing                        `yaml:"tracing"`
 	Log           Log                            `yaml:"log"`
 
 	types    []exporter.Type
@@ -140,6 +141,7 @@ func defaults() *Config {
 		Usage:       Usage{Interval: time.Second, Keep: 7 * 24 * time.Hour, KeepWindows: 400 * 24 * time.Hour, DedupeWindow: 7 * 24 * time.Hour, Ingest: Ingest{Listen: "off", Config: ingest.Defaults()}},
 		Reconcile:   Reconcile{Config: reconcile.Defaults()},
 		HTTP:        HTTP{Listen: "127.0.0.1:9464", Webhooks: "off"},
+		Tracing:     Tracing{Service: "weir", Sample: 1},
 		Log:         Log{Level: "info", Format: "text"},
 	}
 	c.Replication.MaxRetainedWAL = 8 << 30

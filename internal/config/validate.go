@@ -40,6 +40,7 @@ func (c *Config) validate() (errs []error) {
 		c.validateInbox(&wrong)
 		wrong = append(wrong, subscription.Validate(c.Subscriptions)...)
 		c.validateHTTP(&wrong)
+		c.validateTracing(&wrong)
 	}
 	for _, problem := range wrong {
 		errs = append(errs, &Error{c.Origin(string(problem.Path)), string(problem.Path), problem.String()})

@@ -26,6 +26,7 @@ func (c *Config) Warnings() []string {
 		warn("database.replication_url", "%s looks like a pooler, which doesn't pass on replication: use the server's own address", pooled)
 	}
 	c.warnConnections(warn)
+	c.warnTracing(warn)
 	if c.Replication.MaxRetainedWAL == 0 {
 		warn("replication.max_retained_wal", "is off: while nobody reads the slot, the server keeps all its WAL, until its disk is full, unless max_slot_wal_keep_size is set")
 	}

@@ -62,6 +62,11 @@ func Run(ctx context.Context, with Config) error {
 	if err := accounts.inspect(ctx); err != nil {
 		return err
 	}
+	hooks, stopTracing, err := startTracing(with)
+	if err != nil {
+		return err
+	}
+	defer stopTracing()
 	r, err := relay.New(relay.Config{
 		Pool:          pool,
 		Replication:   stream,
@@ -77,6 +82,7 @@ func Run(ctx context.Context, with Config) error {
 		Grace:         c.Relay.ShutdownGrace,
 		Registerer:    registry,
 		Logger:        log,
+		Hooks:         hooks,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", with.Version) },
 		OnShutdown:    func() { log.Info("stopped: everything sent is settled") },
 	})
