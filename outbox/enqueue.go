@@ -170,7 +170,8 @@ func enqueue(ctx context.Context, items []Item, run func(given string, each func
 // another payload at the same moment.
 func mismatchAtOnce(err error) error {
 	var state interface{ SQLState() string }
-	if errors.As(err, &state) && state.SQLState() == "WE001" {
+	var fields interface{ Field(byte) string } // Bun's driver has only the protocol's fields
+	if errors.As(err, &state) && state.SQLState() == "WE001" || errors.As(err, &fields) && fields.Field('C') == "WE001" {
 		return fmt.Errorf("%w: %w", ErrPayloadMismatch, err)
 	}
 	return err
