@@ -46,7 +46,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a wake dropped because its row is not visible yet",
-		edits: []edit{{"relay/schedule/sweep.go", "	for _, w := range wakes {\n		q.requeue(w, now, hiddenLongest)\n	}\n",
+		edits: []edit{{"relay/schedule/sweep.go", "	for _, w := range wakes {\n		q.requeue(w, now)\n	}\n",
 			""}},
 		strikes: []string{"late-visibility"},
 		relays:  1,
