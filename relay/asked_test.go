@@ -45,10 +45,10 @@ func TestOneCustomerIsRefused(t *testing.T) {
 					return err == nil && left == 0
 				})
 			}
-			if n := log.with("the lane pauses"); n > 2 {
-				t.Errorf("the log says %d times that the lane pauses", n)
-			}
 			if o.Pause > 0 {
+				if n := log.with("lane paused"); n == 0 || n > 2 {
+					t.Errorf("the log says %d times that the lane pauses", n)
+				}
 				if _, n := p.most(); n > 80+1 {
 					t.Errorf("%d items were sent, want one of the customer that is to wait", n)
 				}

@@ -102,6 +102,7 @@ func TestChaos(t *testing.T) {
 			relay := func() *rig {
 				return start(t, db.URL(), e, func(c *Config) {
 					c.Policy = hasty()
+					c.Policy.Lease = patience
 					if keys {
 						// Two relays don't know of each other's keys.
 						c.Replication.Slot += "k"
@@ -159,6 +160,14 @@ func TestChaos(t *testing.T) {
 			m.mu.Lock()
 			m.calm = true
 			m.mu.Unlock()
+			// If a connection was cut between a claim's commit and its reply, the items wait until their leases end.
+			pgtest.Eventually(t, 2*patience, func() error {
+				got, err := states(t.Context(), db.Pool())
+				if err == nil && got[machine.Leased] > 0 {
+					err = fmt.Errorf("still leased: %v", got)
+				}
+				return err
+			})
 			eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: committed})
 			m.mu.Lock()
 			defer m.mu.Unlock()

@@ -55,6 +55,7 @@ func TestNothingIsClaimedWhileCommitsWait(t *testing.T) {
 	db := pgtest.Migrated(t)
 	r := start(t, db.URL(), newProvider(), func(c *Config) { c.Replication.StatusInterval = time.Hour })
 	r.streams(t)
+	pgtest.Eventually(t, patience, func() bool { return r.lanes[0].checked() != nil }) // that check would end the trouble
 	r.trouble.failed(quiet(), "", StepCommit, "", &machine.UnacknowledgedError{})
 	r.lanes[0].queue.Notify() // it may be waiting within a turn that began before
 	enqueue(t, db.Pool(), "a", 1)

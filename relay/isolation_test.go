@@ -35,7 +35,7 @@ func TestWhateverHappensToSomeCustomers(t *testing.T) {
 			p.limits.Batch, p.limits.Concurrency, p.limits.Timeout = 1, 16, time.Hour
 			r := start(t, db.URL(), poisonedProvider{keyedProvider{p}, meet}, func(c *Config) {
 				c.Policy = machine.DefaultPolicy()
-				c.Policy.Lease, c.Grace = 2*time.Hour, time.Second
+				c.Policy.Lease = 2 * time.Hour
 			})
 			r.streams(t)
 			insert := func(name string, customers, each int) {

@@ -198,11 +198,14 @@ func lateOutcome(t *testing.T, before func(*pgtest.DB)) {
 		again.Store(true)
 		return exporter.Outcome{Kind: exporter.Accepted, Ref: "second"}
 	})
-	policy := hasty()
-	policy.Lease = time.Second
-	r := start(t, db.URL(), p, func(c *Config) { c.Policy = policy })
+	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)
+	r := start(t, db.URL(), p, nil)
 	r.streams(t)
 	enqueue(t, db.Pool(), "", 1)
+	// Only the first lease ends. With short ones, the second outcome could be late too.
+	pgtest.Eventually(t, patience, func() bool { return calls.Load() == 1 })
+	db.Exec(t, `UPDATE weir.deliveries SET from_state = state, lease_expires_at = clock_timestamp()`)
+	r.lanes[0].queue.RequestSweep()
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 1})
 	before(db)
 	close(release)
@@ -223,7 +226,7 @@ func lateOutcome(t *testing.T, before func(*pgtest.DB)) {
 func TestExhaustedItemsAreDoubted(t *testing.T) {
 	db := pgtest.Migrated(t)
 	policy := hasty()
-	policy.Lease, policy.MaxAttempts = 2*time.Second, 2
+	policy.MaxAttempts = 2
 	enqueue(t, db.Pool(), "", 4)
 	db.Exec(t, `UPDATE weir.deliveries SET from_state = state, state = 'leased', attempts = 2, lease_token = 2, lease_owner = 'crashed',
 		first_attempt_at = clock_timestamp() - interval '2 seconds', lease_expires_at = clock_timestamp() - interval '1 second' WHERE id IN (1, 2)`)
@@ -269,6 +272,7 @@ func TestDatabaseOutage(t *testing.T) {
 	r.streams(t)
 	enqueue(t, pool, "", 100)
 	<-inCall
+	pgtest.Eventually(t, patience, func() bool { _, items := p.most(); return items == 100 }) // no claim loses its reply
 	if err := server.Crash(); err != nil {
 		t.Fatal(err)
 	}

@@ -166,11 +166,18 @@ func TestAbandonedLeases(t *testing.T) {
 	}
 	enqueue(t, db.Pool(), "before", 5) // leased when the relay comes: no change in the log says so
 	claim(5)
-	r := start(t, db.URL(), p, func(c *Config) { c.Policy, c.PollInterval = policy, time.Hour })
-	r.streams(t)
-	if _, items := p.most(); items != 0 {
-		t.Errorf("%d items were sent under somebody else's lease", items)
+	var expires time.Time
+	if err := db.Pool().QueryRow(t.Context(), `SELECT min(lease_expires_at) FROM weir.deliveries`).Scan(&expires); err != nil {
+		t.Fatal(err)
 	}
+	p.say(func(it *machine.Item) exporter.Outcome {
+		if it.ClaimedAt.Before(expires) {
+			t.Errorf("item %d was sent under somebody else's lease", it.ID)
+		}
+		return exporter.Outcome{Kind: exporter.Accepted}
+	})
+	r := start(t, db.URL(), p, func(c *Config) { c.PollInterval = time.Hour })
+	r.streams(t)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 5})
 
 	// And one that is leased while it streams.

@@ -172,6 +172,7 @@ func TestCredentialsWithdrawn(t *testing.T) {
 func TestTwoLanes(t *testing.T) {
 	db := pgtest.Migrated(t)
 	stuck, works := newProvider(), newProvider()
+	stuck.limits.Timeout = 2 * patience
 	release, _ := blocking(stuck)
 	r := start(t, db.URL(), works, func(c *Config) {
 		c.Lanes = append(c.Lanes, LaneConfig{Name: "webhook", Exporter: stuck})
@@ -179,7 +180,7 @@ func TestTwoLanes(t *testing.T) {
 	r.streams(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, exporter)
 		SELECT 't', g::text, 'test', '1', '{}', (ARRAY['stripe', 'webhook', 'nobodys'])[1 + g % 3] FROM generate_series(1, 300) g`)
-	pgtest.Eventually(t, 9*time.Second, func() error { // the stuck provider's calls end after 10
+	pgtest.Eventually(t, patience, func() error {
 		var done, held int
 		err := db.Pool().QueryRow(t.Context(), `
 SELECT count(*) FILTER (WHERE exporter = 'stripe'), count(*) FILTER (WHERE exporter <> 'stripe')

@@ -29,7 +29,10 @@ func TestItemsOutliveTheSlot(t *testing.T) {
 				t.Fatal(err)
 			}
 			enqueue(t, db.Pool(), "while away", n)
-			db.Exec(t, harm, slot)
+			pgtest.Eventually(t, patience, func() error { // the server's process may still have the slot
+				_, err := db.Pool().Exec(t.Context(), harm, slot)
+				return err
+			})
 			r = start(t, db.URL(), p, nil)
 			eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 2 * n})
 			r.streams(t)

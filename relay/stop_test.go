@@ -18,6 +18,8 @@ import (
 // blocking makes p's calls wait for release, and counts them.
 func blocking(p *provider) (release chan struct{}, blocked *atomic.Int32) {
 	release, blocked = make(chan struct{}), new(atomic.Int32)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.during = func(ctx context.Context, _ []machine.Item) {
 		blocked.Add(1)
 		select {
@@ -75,21 +77,25 @@ func TestStopFinishesWhatIsInFlightAndHandsBackTheRest(t *testing.T) {
 	if view.LSN != view.Confirmed {
 		t.Errorf("want a checkpoint at %v, got %v", view.LSN, view.Confirmed)
 	}
-	var behind bool
-	if err := db.Pool().QueryRow(t.Context(), `SELECT confirmed_flush_lsn < $1 FROM pg_replication_slots WHERE database = $2`, view.Confirmed, db.Name()).Scan(&behind); err != nil || behind {
-		t.Errorf("want %v confirmed to the server, got less: %v, %v", view.Confirmed, behind, err)
-	}
+	pgtest.Eventually(t, patience, func() error { // the server reads the last message when it gets to it
+		var behind bool
+		if err := db.Pool().QueryRow(t.Context(), `SELECT confirmed_flush_lsn < $1 FROM pg_replication_slots WHERE database = $2`, view.Confirmed, db.Name()).Scan(&behind); err != nil || behind {
+			return fmt.Errorf("want %v confirmed to the server, got less: %v, %v", view.Confirmed, behind, err)
+		}
+		return nil
+	})
 }
 
 // Calls that outlast the grace are cut off; their outcomes are written all the same.
 func TestStopAfterTheGrace(t *testing.T) {
 	db := pgtest.Migrated(t)
 	p := newProvider()
+	p.limits.Timeout = time.Minute
 	_, blocked := blocking(p)
 	p.say(func(*machine.Item) exporter.Outcome {
 		return exporter.Outcome{Kind: exporter.Retry, Health: exporter.Unreachable, Code: "cut_off"}
 	})
-	r := start(t, db.URL(), p, func(c *Config) { c.Grace = 100 * time.Millisecond })
+	r := start(t, db.URL(), p, nil) // with a grace that is long enough for the settle, too
 	r.streams(t)
 	enqueue(t, db.Pool(), "", 1)
 	pgtest.Eventually(t, patience, func() bool { return blocked.Load() == 1 })
@@ -97,7 +103,7 @@ func TestStopAfterTheGrace(t *testing.T) {
 	if err := r.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(begin); took < 100*time.Millisecond || took > p.limits.Timeout/2 {
+	if took := time.Since(begin); took < r.config.Grace || took > 2*r.config.Grace {
 		t.Errorf("want it to take the grace and little more, took %v", took)
 	}
 	eventually(t, db.Pool(), map[machine.State]int{machine.Pending: 1})
@@ -133,14 +139,14 @@ func (r *rig) leaves(t *testing.T, items int64) {
 func TestStopWithoutADatabase(t *testing.T) {
 	server, pool := private(t, nil)
 	p := newProvider()
-	release, blocked := blocking(p)
+	release, _ := blocking(p)
 	var shut atomic.Int32
 	r := start(t, server.URL("postgres"), p, func(c *Config) {
 		c.Grace, c.OnShutdown = 200*time.Millisecond, func() { shut.Add(1) }
 	})
 	r.streams(t)
 	enqueue(t, pool, "", 3)
-	pgtest.Eventually(t, patience, func() bool { return blocked.Load() > 0 })
+	pgtest.Eventually(t, patience, func() bool { _, items := p.most(); return items == 3 })
 	eventually(t, pool, map[machine.State]int{machine.Leased: 3}) // the first claim may have found one
 	if err := server.Stop(); err != nil {
 		t.Fatal(err)

@@ -32,9 +32,11 @@ func claimN(t *testing.T, l *lane, n, want int) []machine.Item {
 
 // What is asked for while a pass is under way may lie where the pass has been: it makes another.
 func TestSweepAskedForDuringASweep(t *testing.T) {
-	db := pgtest.Migrated(t)
-	l := overDatabase(t, db)
-	enqueue(t, db.Pool(), "", 25)
+	// Any other transaction on the server, such as an ANALYZE, would leave the sweep owed.
+	_, pool := private(t, map[string]string{"autovacuum": "off"})
+	l := loose(t, newProvider())
+	l.name, l.store = "stripe", machine.NewStore(pool, hasty())
+	enqueue(t, pool, "", 25)
 	l.queue.RequestSweep()
 	claimN(t, l, 10, 10)
 	l.queue.RequestSweep()

@@ -141,8 +141,8 @@ func TestMetricValues(t *testing.T) {
 			insertFor(t, pool, "twin", "twin", "stripe")
 		}, map[string]float64{`sent_elsewhere_total{exporter="stripe"}`: some}, nil},
 		{"a slot that somebody dropped", func() {
-			alter(t, pool, `SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots`)
-			pgtest.Eventually(t, patience, func() error {
+			pgtest.Eventually(t, patience, func() error { // the relay may be back before the slot is dropped
+				alter(t, pool, `SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots`)
 				_, err := pool.Exec(t.Context(), `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots`)
 				return err
 			})

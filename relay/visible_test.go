@@ -3,9 +3,11 @@ package relay
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
@@ -33,6 +35,7 @@ func TestWakesBeforeTheRowsAreVisible(t *testing.T) {
 			if err := server.Set(t.Context(), "synchronous_standby_names", "nobody"); err != nil {
 				t.Fatal(err)
 			}
+			commitsWait(t, pool)
 			committed := make(chan error, 1)
 			go func() {
 				_, err := pool.Exec(t.Context(), insertSQL, "", n)
@@ -87,6 +90,7 @@ func TestRequeuedBeforeItIsVisible(t *testing.T) {
 	if err := server.Set(t.Context(), "synchronous_standby_names", "nobody"); err != nil {
 		t.Fatal(err)
 	}
+	commitsWait(t, pool)
 	committed := make(chan error, 1)
 	go func() {
 		_, err := pool.Exec(t.Context(), `UPDATE weir.deliveries
@@ -109,4 +113,19 @@ func TestRequeuedBeforeItIsVisible(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, pool, map[machine.State]int{machine.Accepted: 2})
+}
+
+// commitsWait returns when commits wait for a standby. They only do once the checkpointer has read the setting too.
+func commitsWait(t *testing.T, pool *pgxpool.Pool) {
+	t.Helper()
+	var seen atomic.Bool
+	defer seen.Store(true)
+	go func() {
+		for !seen.Load() {
+			_, _ = pool.Exec(t.Context(), `CREATE TABLE public.probe (); DROP TABLE public.probe`)
+		}
+	}()
+	pgtest.Eventually(t, patience, func() error {
+		return pool.QueryRow(t.Context(), `SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'`).Scan()
+	})
 }
