@@ -20,7 +20,7 @@ type cursor struct {
 
 var (
 	errUnknown = errors.New("the database doesn't have it: create its view and call weir.subscribe(), as docs/subscriptions.md shows")
-	errCopied  = errors.New("its rows carry transaction ids of another server, as after a dump: subscribe again, as docs/subscriptions.md shows under Copies")
+	errCopied  = errors.New("its rows carry transaction ids that this server hasn't given out, as after a dump: subscribe again, as docs/subscriptions.md shows under Copies")
 )
 
 const readSQL = `

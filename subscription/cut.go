@@ -20,7 +20,7 @@ func Cut(ctx context.Context, db DB, name string) (Result, error) {
 	if work, err := look(ctx, tx, name); err != nil || !work {
 		return Result{}, err
 	}
-	done, err := cut(ctx, tx, name)
+	done, err := cut(ctx, tx, name, pageSize)
 	if err == nil {
 		err = tx.Commit(ctx)
 	}
@@ -38,17 +38,20 @@ type DB interface {
 	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 }
 
-// Rehearse cuts as a relay does, and rolls that back. It returns what would stop a relay.
+// Rehearse cuts as a relay does, but maps no rows, and rolls that back. It returns what would stop a relay.
 func Rehearse(ctx context.Context, db DB, name string) error {
 	tx, err := begin(ctx, db)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // nothing is to be kept
+	if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '20s'`); err != nil { // a person waits
+		return err
+	}
 	if _, err := look(ctx, tx, name); err != nil {
 		return err
 	}
-	if _, err := cut(ctx, tx, name); !errors.Is(err, ErrBusy) {
+	if _, err := cut(ctx, tx, name, 0); !errors.Is(err, ErrBusy) {
 		return err
 	}
 	return nil
@@ -91,7 +94,7 @@ func look(ctx context.Context, tx pgx.Tx, name string) (bool, error) {
 }
 
 // cut does the work, after look. THE ORDER MATTERS: the cursor is read again after it is locked.
-func cut(ctx context.Context, tx pgx.Tx, name string) (Result, error) {
+func cut(ctx context.Context, tx pgx.Tx, name string, limit int) (Result, error) {
 	locked, err := lock(ctx, tx, name)
 	if err != nil {
 		return Result{}, err
@@ -110,6 +113,6 @@ func cut(ctx context.Context, tx pgx.Tx, name string) (Result, error) {
 	if err := c.stage(ctx, tx); err != nil {
 		return Result{}, err
 	}
-	err = e.run(ctx)
+	err = e.run(ctx, limit)
 	return e.Result, err
 }

@@ -212,3 +212,16 @@ func TestRivalsThatDie(t *testing.T) {
 		t.Errorf("%d rows have become %d items, or other ones", len(want), len(got))
 	}
 }
+
+func TestHangingRowWaitsAlone(t *testing.T) {
+	t.Parallel()
+	w := subscribed(t)
+	w.exec(`CREATE FUNCTION public.slow(seconds int) RETURNS jsonb STABLE LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(seconds); RETURN '{}'; END $$`)
+	w.exec(mapping(`id AS key, public.slow(labels - 1) AS payload FROM public.orders`))
+	w.exec(`INSERT INTO public.orders (account, labels) VALUES ('a', 999)`)
+	if done := w.cut(); len(done.Held) != 1 || !strings.Contains(done.Held[0].Error, "statement timeout") {
+		t.Errorf("got %+v", done)
+	}
+	w.exec(order)
+	w.yields("3")
+}

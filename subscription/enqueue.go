@@ -53,9 +53,9 @@ SELECT ctid::text, key, xact::text, error IS NOT NULL
  LIMIT $2
    FOR UPDATE SKIP LOCKED`
 
-// run enqueues the staged rows that are next.
-func (e *enqueuer) run(ctx context.Context) error {
-	rows, err := e.tx.Query(ctx, pageSQL, e.name, pageSize)
+// run enqueues the staged rows that are next, up to limit.
+func (e *enqueuer) run(ctx context.Context, limit int) error {
+	rows, err := e.tx.Query(ctx, pageSQL, e.name, limit)
 	if err != nil {
 		return err
 	}
@@ -67,11 +67,11 @@ func (e *enqueuer) run(ctx context.Context) error {
 	if err := e.try(ctx, nil); err != nil || len(page) == 0 {
 		return err
 	}
-	// From here on a lock is that of an open transaction that has enqueued the same item.
-	if _, err := e.tx.Exec(ctx, `SET LOCAL lock_timeout = '100ms'`); err != nil {
+	// From here on a lock is that of an open transaction that has enqueued the same item. A view may also hang on a row.
+	if _, err := e.tx.Exec(ctx, `SET LOCAL lock_timeout = '100ms'; SET LOCAL statement_timeout = '10s'`); err != nil {
 		return err
 	}
-	e.More, e.until = len(page) == pageSize, time.Now().Add(pageTime)
+	e.More, e.until = len(page) == limit, time.Now().Add(pageTime)
 	return e.bisect(ctx, page)
 }
 
@@ -79,7 +79,7 @@ func (e *enqueuer) run(ctx context.Context) error {
 func (e *enqueuer) bisect(ctx context.Context, rows []staged) error {
 	err := e.try(ctx, rows)
 	pg, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || slices.Contains(serverTrouble, pg.Code[:2]) {
+	if !ok || slices.Contains(serverTrouble, pg.Code[:2]) && pg.Code != "57014" { // query_canceled
 		return err
 	}
 	if len(rows) == 1 {

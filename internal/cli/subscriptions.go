@@ -24,7 +24,7 @@ reason. It exits with 3 if a subscription or a row needs a person.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				all, err := subscription.ReadStatus(ctx, db)
+				all, err := db.Subscriptions(ctx)
 				if err != nil {
 					return err
 				}

@@ -77,4 +77,8 @@ func TestSubscriptionSteps(t *testing.T) {
 			t.Errorf("want %q in\n%s", want, output)
 		}
 	}
+	output = s.paste(psql(`INSERT INTO orders (account, labels, weir_orders) VALUES ('a', 1, '999999999999')`)+`weir subscriptions`, exitFindings)
+	if !strings.Contains(output, "hasn't given out") {
+		t.Errorf("a stopped subscription doesn't say why:\n%s", output)
+	}
 }
