@@ -25,7 +25,7 @@ SELECT c.* FROM behind b JOIN pg_class c ON c.oid = b.id`
 // it is indexed.
 func Marked(view, column string) string {
 	return `
-SELECT coalesce(pg_get_expr(d.adbin, d.adrelid) = 'pg_current_xact_id()', b.relispartition) AS filled,
+SELECT coalesce(pg_get_expr(d.adbin, d.adrelid) = 'pg_current_xact_id()', b.relispartition AND a.attnotnull) AS filled,
        b.relkind = 'p' OR EXISTS (SELECT FROM pg_index i WHERE i.indrelid = b.oid AND i.indisvalid AND i.indkey[0] = a.attnum) AS indexed
   FROM (` + Behind(view) + `) b
   JOIN pg_attribute a ON a.attrelid = b.oid AND a.attname = ` + column + `

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -43,7 +44,7 @@ func (d *Doctor) usage(ctx context.Context) {
 	var held []string
 	for _, w := range p.Waiting {
 		if w.Held != "" {
-			held = append(held, fmt.Sprintf("%s of %s (%s)", units.Plural(int(w.Windows), "window"), w.Meter, w.Held))
+			held = append(held, fmt.Sprintf("%s of %s (%s)", units.Plural(int(w.Windows), "window"), cmp.Or(w.Meter, w.Source), w.Held))
 		}
 	}
 	if len(held) > 0 {

@@ -127,9 +127,11 @@ func TestAttach(t *testing.T) {
 	if n := text(t, db, `SELECT count(*)::text FROM pg_attribute WHERE attname = 'weir_xact' AND attrelid = '"The App"."Calls"'::regclass`); n != "0" {
 		t.Error("the column is still there")
 	}
-	if _, err := Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "calls", mapping); err != nil {
-		t.Error(err)
+	if _, err := Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "calls", mapping); err == nil || !strings.Contains(err.Error(), "another name") {
+		t.Errorf("want its old name refused before anything is changed, got %v", err)
 	}
+	plan, err = Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "again", mapping)
+	apply(t, db, plan, err)
 }
 
 // A row that can't be counted is held, and keeps no other one from being counted.
@@ -241,5 +243,45 @@ func TestAttachRefuses(t *testing.T) {
 	}
 	if _, err := Detach(t.Context(), fresh(t, db), "usage; x", false); err == nil {
 		t.Error("a name that isn't one is taken")
+	}
+}
+
+// A row for which the view fails keeps only its own transaction waiting. That counts once when the row is corrected, though
+// another relay still takes it for bad.
+func TestFailingRowsWaitAlone(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('facts', 'sum', 'test')`)
+	db.Exec(t, `CREATE TABLE public.facts (bytes text, tenant_key text DEFAULT 't', at timestamptz DEFAULT '2026-03-10Z')`)
+	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", map[string]string{"value": "bytes::bigint / 1e9"})
+	apply(t, db, plan, err)
+	counts := func(c *count.Cutter, total, failure string) {
+		t.Helper()
+		done, err := c.Cut(t.Context())
+		p, unread := count.ReadProgress(t.Context(), db.Pool())
+		audits, unaudited := count.ReadAudit(t.Context(), db.Pool())
+		if err := errors.Join(err, unread, unaudited); err != nil {
+			t.Fatal(err)
+		}
+		if audits[0].Total != total || audits[0].Drift() || !strings.Contains(done.Failure, failure) || (done.Failure == "") != (failure == "") || p.Sources[0].Problem != done.Failure {
+			t.Errorf("want %s and %q, got %+v, %+v, %+v", total, failure, done, p, audits)
+		}
+	}
+	for _, rows := range []string{"('1')", "('n/a'), ('2')", "('4')", "('')", "('8')"} {
+		db.Exec(t, `INSERT INTO facts VALUES `+rows)
+	}
+	one, other := &count.Cutter{DB: fresh(t, db), Source: "facts"}, &count.Cutter{DB: fresh(t, db), Source: "facts"}
+	counts(one, "0.000000013", `"n/a"), and the rows of such transactions wait, 2 in all`)
+	db.Exec(t, `INSERT INTO facts VALUES ('16')`)
+	counts(one, "0.000000029", "2 in all")
+	counts(one, "0.000000029", "2 in all")
+	db.Exec(t, `UPDATE facts SET bytes = '32' WHERE bytes = 'n/a'`)
+	counts(other, "0.000000063", "1 in all")
+	db.Exec(t, `DELETE FROM facts WHERE bytes = ''`)
+	counts(one, "0.000000063", "")
+	db.Exec(t, `INSERT INTO facts VALUES ('1')`)
+	counts(other, "0.000000064", "")
+
+	if _, err := db.Pool().Exec(t.Context(), `INSERT INTO facts (bytes, weir_xact) VALUES ('1', NULL)`); err == nil {
+		t.Error("the table takes a row that no cut would find")
 	}
 }

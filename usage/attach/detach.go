@@ -42,7 +42,7 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		}
 		p.Table, p.Lacks = t.name, t.lacks
 		if t.filled {
-			p.Steps = append(p.Steps, transaction("ALTER TABLE "+name+" ALTER COLUMN weir_xact DROP DEFAULT;"))
+			p.Steps = append(p.Steps, transaction("ALTER TABLE "+name+" ALTER COLUMN weir_xact SET DEFAULT '0';"))
 		}
 		last = append(last, "ALTER TABLE "+name+" DROP COLUMN weir_xact;")
 	}

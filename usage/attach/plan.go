@@ -46,6 +46,12 @@ func Attach(ctx context.Context, db Queryer, name, source string, mapping map[st
 	case t.kind == "v" && !t.column:
 		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, as docs/usage.md shows, or attach the table", t.name)
 	}
+	if len(t.lacks) == 0 { // the last step checks it too, but by then the table is changed
+		var used bool
+		if err := db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.windows WHERE source = $1)`, source).Scan(&used); err == nil && used {
+			return nil, fmt.Errorf("usage was counted as %s before: choose another name with --name, and keep the meter with --map \"meter='%[1]s'\"", source)
+		}
+	}
 	lines, err := columnsSQL(ctx, db, t, source, mapping)
 	if err != nil {
 		return nil, err
@@ -59,7 +65,7 @@ func Attach(ctx context.Context, db Queryer, name, source string, mapping map[st
 	var last []string
 	if t.kind != "v" {
 		if !t.column {
-			p.Steps = append(p.Steps, transaction("ALTER TABLE "+t.name+" ADD COLUMN weir_xact xid8;"))
+			p.Steps = append(p.Steps, transaction("ALTER TABLE "+t.name+" ADD COLUMN weir_xact xid8 NOT NULL DEFAULT '0';"))
 		}
 		indexes, err := indexes(ctx, db, t)
 		if err != nil {
@@ -118,7 +124,7 @@ SELECT t.name, t.isleaf, quote_ident(t.index), t.path, coalesce(p.path, ''),
   LEFT JOIN pg_index i ON i.indrelid = t.relid AND i.indexrelid = to_regclass(t.path)
  ORDER BY t.level, t.name`
 
-// indexes returns the steps that make the indexes by which cuts find new rows. Old rows aren't in them.
+// indexes returns the steps that make the indexes by which cuts find new rows.
 func indexes(ctx context.Context, db Queryer, t table) (steps []string, err error) {
 	rows, err := db.Query(ctx, indexesSQL, t.name)
 	if err != nil {
@@ -128,7 +134,7 @@ func indexes(ctx context.Context, db Queryer, t table) (steps []string, err erro
 	var leaf, exists, valid, complete bool
 	var joins []string
 	_, err = pgx.ForEachRow(rows, []any{&on, &leaf, &index, &path, &parent, &exists, &valid, &complete}, func() error {
-		const what = " (weir_xact) WHERE weir_xact IS NOT NULL;"
+		const what = " (weir_xact);"
 		switch {
 		case valid:
 		case !leaf && !exists:

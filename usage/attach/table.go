@@ -21,14 +21,15 @@ type table struct {
 	plain    string
 	kind     string   // as in pg_class.relkind
 	column   bool     // it has weir_xact,
-	filled   bool     // whose default is set
+	filled   bool     // whose default is the transaction
 	lacks    []string // privileges of the role for attaching it
 	attached []string // the sources that read it
 }
 
 const tableSQL = `
 SELECT format('%I.%I', n.nspname, c.relname), c.relname, c.relkind::text,
-       a.attname IS NOT NULL, coalesce(a.atthasdef, false),
+       a.attname IS NOT NULL,
+       EXISTS (SELECT FROM pg_attrdef d WHERE d.adrelid = c.oid AND d.adnum = a.attnum AND pg_get_expr(d.adbin, d.adrelid) = 'pg_current_xact_id()'),
        array_remove(ARRAY[
            CASE WHEN NOT pg_has_role(c.relowner, 'USAGE') THEN format('it needs to be a member of %s, which owns the table', pg_get_userbyid(c.relowner)) END,
            CASE WHEN NOT has_schema_privilege('weir', 'CREATE') THEN 'it needs CREATE on schema weir' END,

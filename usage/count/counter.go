@@ -143,13 +143,14 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		if done.More {
 			continue
 		}
+		c.countHeld(ctx)
 		if err != nil {
+			c.seen = 0
 			return // the next tick tries again
 		}
 		if position != c.seen {
 			c.patience = 0
 		}
-		c.countHeld(ctx)
 		c.seen, c.next, c.again = position, done.Next, time.Time{}
 		if done.Running {
 			c.patience = min(max(2*c.patience, cmp.Or(c.Interval, time.Second)), maxPatience)

@@ -16,6 +16,7 @@ type cursor struct {
 	cut      int64
 	snapshot snapshot // what has been counted
 	history  string   // the one that the cut runs in
+	failure  string   // why it lists committed transactions as running
 	moved    bool     // it isn't the one of the cut before
 }
 
@@ -53,7 +54,7 @@ const copiedSQL = `(copied OR pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_c
 // readSQL takes the transaction's snapshot. Through a pooler it was taken before the lock; the files of the tables %s
 // tell whether one was rewritten in between.
 const readSQL = `
-SELECT cut, snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
+SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid)),
        ` + copiedSQL + `
   FROM weir.cursors
@@ -71,7 +72,7 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c cursor, now snapshot
 	c.source = source
 	var counted, current, was string
 	var rewritten, copied bool
-	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &counted, &current, &was, &c.history, &rewritten, &copied); err != nil {
+	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &counted, &current, &was, &c.history, &rewritten, &copied); err != nil {
 		return c, now, fmt.Errorf("cursor: %w", err)
 	}
 	if rewritten {
@@ -109,13 +110,14 @@ func (c cursor) lock(ctx context.Context, tx pgx.Tx) error {
 
 const moveSQL = `
 UPDATE weir.cursors
-   SET cut = cut + 1, snapshot = $3::text::pg_snapshot, rows = rows + $4, history = $5, cut_at = now(), written_at = now()
+   SET cut = cut + 1, snapshot = $3::text::pg_snapshot, rows = rows + $4, history = $5, failure = nullif($6, ''),
+       cut_at = now(), written_at = now()
  WHERE source = $1
    AND cut = $2`
 
 // move records that the transactions of to are counted, and rows of them.
-func (c cursor) move(ctx context.Context, tx pgx.Tx, to snapshot, rows int64) error {
-	tag, err := tx.Exec(ctx, moveSQL, c.source, c.cut, to.String(), rows, c.history)
+func (c cursor) move(ctx context.Context, tx pgx.Tx, to snapshot, rows int64, failure string) error {
+	tag, err := tx.Exec(ctx, moveSQL, c.source, c.cut, to.String(), rows, c.history, failure)
 	if err != nil {
 		return fmt.Errorf("move the cursor: %w", err)
 	}

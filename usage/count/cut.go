@@ -33,9 +33,10 @@ type Cutter struct {
 	// other mode to other relays. It emits those of lanes that aren't named.
 	Modes map[string]string
 
-	part  int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
-	locks time.Time // until when windows may be locked
-	span  uint64    // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
+	unmapped unmapped
+	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
+	locks    time.Time // until when windows may be locked
+	span     uint64    // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 }
 
 // Cut is what a cut has done.
@@ -49,6 +50,8 @@ type Cut struct {
 	Next time.Time
 	// Locked is who has locked windows, whose usage is set aside. "" if nobody has.
 	Locked string
+	// Failure says why some rows of an attached table wait, while the others are counted. "" if none do.
+	Failure string
 	// Running reports that transactions were running. One whose commit is in the log already may become visible only
 	// now.
 	Running bool
@@ -87,14 +90,15 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 	if err != nil {
 		return done, err
 	}
-	work, err := look(ctx, tx, source, c.modes(), cursor.snapshot, now)
+	c.unmapped = c.unmapped.still(cursor.snapshot, began)
+	work, err := look(ctx, tx, source, c.modes(), cursor.snapshot.ending(c.unmapped.ids), now)
 	if err != nil {
 		return done, err
 	}
 	locks := began.Before(c.locks)
 	work.strays = work.strays && !locks
-	if !work.any() && !cursor.moved {
-		return Cut{Next: work.next, Running: work.others}, tx.Rollback(ctx)
+	if !work.any() && !cursor.moved && (cursor.failure == "" || len(c.unmapped.ids) > 0) {
+		return Cut{Next: work.next, Running: work.others, Failure: cursor.failure}, tx.Rollback(ctx)
 	}
 	if err := cursor.lock(ctx, tx); err != nil {
 		return done, err
@@ -104,7 +108,11 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		to = now.before(work.first + cmp.Or(c.span, firstSpan))
 	}
 	done.Running = work.others
-	if done.Rows, err = fold(ctx, tx, source, cursor.snapshot, to, work.strays, locks); err != nil {
+	err = c.unmapped.around(ctx, tx, source, cursor.snapshot, to, func(except []uint64) (err error) {
+		done.Rows, err = fold(ctx, tx, source, cursor.snapshot, to, except, work.strays, locks)
+		return err
+	})
+	if err != nil {
 		if machine.IsLocked(err) {
 			c.locks = time.Now().Add(locksLast)
 		}
@@ -119,7 +127,8 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 			return done, err
 		}
 	}
-	if err := cursor.move(ctx, tx, to, done.Rows); err != nil {
+	done.Failure = c.unmapped.failure()
+	if err := cursor.move(ctx, tx, to.keeping(c.unmapped.ids), done.Rows, done.Failure); err != nil {
 		return done, err
 	}
 	if err := tx.Commit(ctx); err != nil {

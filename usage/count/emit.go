@@ -19,8 +19,9 @@ const emitPlanSQL = `SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin
 // A provider takes 15 digits, 12 of them decimals. What a value has besides stays in the window, which emits it at once
 // in another item if it is 1e-12 or more. Nothing here may fail because of one window: weir.outbox would refuse the
 // whole cut.
-const emitSQL = `
+var emitSQL = `
 WITH settings AS MATERIALIZED (` + settingsSQL + `
+), sources AS MATERIALIZED (` + sourcesSQL + `
 ), due AS MATERIALIZED (
     SELECT *
       FROM weir.windows
@@ -38,19 +39,24 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
               FROM (SELECT FROM weir.windows w
                      WHERE w.source = d.source AND w.tenant_key = d.tenant_key AND w.meter = d.meter AND w.from_at = d.from_at
                      LIMIT d.max_series + 1) w) > d.max_series
+), gained AS ( -- of the windows of one period, the latest emits for all
+    SELECT d.*, p.torn,
+           CASE WHEN p.owed IS NOT NULL
+                THEN CASE WHEN row_number() OVER (PARTITION BY d.tenant_key, d.meter, d.aggregate, d.dimensions, p.begins ORDER BY d.from_at DESC, d.source) = 1 THEN p.owed END
+                WHEN d.aggregate <> 'last' THEN d.total - d.emitted
+                WHEN d.revision = 0 OR d.total <> d.emitted THEN d.total END AS change
+      FROM due d
+      LEFT JOIN LATERAL (` + owedSQL + `) p ON true
 ), valued AS (
-    SELECT d.*, s.exporter, s.account, s.mode, s.mapping_version, s.payload, s.needs_customer, c.customer, v.change,
-           trunc(v.change, greatest(0, least(12, 15 - length(trunc(abs(v.change))::text)))) AS item,
+    SELECT d.*, s.exporter, s.account, s.mode, s.mapping_version, s.payload, s.needs_customer, c.customer,
+           trunc(d.change, greatest(0, least(12, 15 - length(trunc(abs(d.change))::text)))) AS item,
            concat_ws('/', d.source, d.meter, to_char(d.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),
                      CASE WHEN isfinite(d.to_at) THEN to_char(d.to_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') END,
                      CASE WHEN d.dimensions <> '{}' THEN encode(sha256(convert_to(d.dimensions, 'UTF8')), 'hex') END,
                      d.revision + 1) AS subject_ref
-      FROM due d
+      FROM gained d
       LEFT JOIN settings s ON s.meter = d.meter AND d.from_at >= s.valid_from AND d.from_at < s.valid_to
       LEFT JOIN weir.customers c ON c.tenant_key = d.tenant_key AND c.exporter = s.exporter
-     CROSS JOIN LATERAL (
-           SELECT CASE WHEN d.aggregate <> 'last' THEN d.total - d.emitted
-                       WHEN d.revision = 0 OR d.total <> d.emitted THEN d.total END AS change) v
 ), judged AS MATERIALIZED (
     SELECT v.*,
            CASE WHEN v.change IS NULL OR v.item = 0 AND v.aggregate <> 'last' THEN 'nothing'
@@ -61,6 +67,7 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
                 WHEN weir.flaw(v.tenant_key) IS NOT NULL THEN 'tenant_key_invalid'
                 -- An edge that came after the usage around it: the window holds usage of both sides.
                 WHEN (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = v.tenant_key AND e.at > v.from_at) <= v.last_at THEN 'late_edge'
+                WHEN v.torn THEN 'late_edge'
                 WHEN (SELECT o.id FROM weir.outbox o
                        WHERE o.identity = weir.identity(v.tenant_key, 'window', v.subject_ref, v.exporter, v.account, v.mode, v.mapping_version)
                        LIMIT 1) IS NOT NULL THEN 'item_exists' END AS verdict
@@ -80,6 +87,7 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
     UPDATE weir.windows w
        SET emitted = CASE WHEN j.verdict IS NOT NULL THEN w.emitted WHEN w.aggregate = 'last' THEN j.item ELSE w.emitted + j.item END,
            revision = w.revision + (j.verdict IS NULL)::int,
+           billed_at = CASE WHEN j.verdict IS NULL THEN w.last_at ELSE w.billed_at END,
            held = nullif(j.verdict, 'nothing'),
            next_at = CASE WHEN j.verdict = 'nothing' THEN NULL
                           WHEN j.verdict IS NOT NULL THEN now() + interval '1 minute'

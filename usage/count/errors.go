@@ -18,7 +18,7 @@ type CopiedError struct{ Source string }
 func (e *CopiedError) Error() string {
 	mend := "run weir usage adopt, which lets the copy go on counting"
 	if e.Source != Own {
-		mend = "run weir usage detach " + e.Source + " --lose-uncounted, and attach the table again"
+		mend = "run weir usage detach " + e.Source + " --lose-uncounted, and attach the table again under another name"
 	}
 	return "nothing is counted, since this is a copy by a dump or a subscription, and the transaction ids of its rows mean nothing here: " + mend
 }

@@ -52,11 +52,12 @@ SELECT o.id, coalesce(o.payload ->> 'value', ''), w.source, w.tenant_key, w.mete
 
 // windowRowsSQL finds the rows of a window among those of the query %s, which has the rows that the source $1 has
 // counted.
-const windowRowsSQL = `
+var windowRowsSQL = `
+WITH settings AS (` + settingsSQL + `)
 SELECT p.at, trim_scale(p.value)::text, p.dimensions::text, coalesce(p.key, ''), count(*) OVER ()
-  FROM (SELECT r.*, s.dimensions AS names
+  FROM (SELECT r.*, ` + namesSQL("r.tenant_key", "r.at") + ` AS names
           FROM (%s) r
-          LEFT JOIN (` + settingsSQL + `) s ON s.meter = r.meter AND r.at >= s.valid_from AND r.at < s.valid_to
+          LEFT JOIN settings s ON s.meter = r.meter AND r.at >= s.valid_from AND r.at < s.valid_to
          WHERE r.tenant_key = $2 AND r.meter = $3 AND r.at >= $4 AND r.at < coalesce($5::timestamptz, 'infinity')) p
  CROSS JOIN LATERAL (` + dimensionsSQL + `) d
  WHERE d.dimensions = $6

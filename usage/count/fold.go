@@ -25,7 +25,7 @@ const dimensionsSQL = `
 // foldSQL counts the rows of the query %[1]s, which belong to the source %[2]s. %[3]t is whether strays have a meter
 // now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock windows. %[5]s, %[6]s and %[7]s come from
 // a grouping. It returns the rows that were counted, and those that the partitions have taken down.
-const foldSQL = `
+var foldSQL = `
 WITH rows AS NOT MATERIALIZED (%[1]s
 ), settings AS MATERIALIZED (` + settingsSQL + `
 ), grouped AS MATERIALIZED (%[5]s
@@ -68,7 +68,8 @@ WITH rows AS NOT MATERIALIZED (%[1]s
            p.rows, p.value, p.count, p.max, p.last, p.first_at, p.last_at,
            (SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = p.tenant_key AND e.at <= p.first_at) AS since,
            (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = p.tenant_key AND e.at > p.first_at) AS until,
-           s.aggregate, s.every, s.grace, s.dimensions AS names, s.valid_from, s.valid_to
+           s.aggregate, s.every, s.grace, s.valid_from, s.valid_to,
+           ` + namesSQL("p.tenant_key", "p.first_at") + ` AS names
       FROM pieces p
       LEFT JOIN settings s ON s.meter = p.meter AND p.from_at >= s.valid_from AND p.from_at < s.valid_to
 ), located AS MATERIALIZED ( -- in a window of the meter
@@ -149,14 +150,18 @@ WITH rows AS NOT MATERIALIZED (%[1]s
 )
 SELECT (SELECT coalesce(sum(rows), 0) FROM grouped)::bigint, (SELECT coalesce(sum(rows), 0) FROM partitions)::bigint`
 
-// fold counts the rows of a source that became visible between two snapshots, and returns their number. With locks, the
-// usage of windows that somebody else has locked becomes strays.
+// fold counts the rows of a source that became visible between two snapshots, except those of some transactions, and
+// returns their number. With locks, the usage of windows that somebody else has locked becomes strays.
 //
 // A visible row of the first range began after the older snapshot, and one of the second had not ended then: so each is
 // counted once. The ids are written out, since the planner finds the partitions by them.
-func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, strays, locks bool) (rows int64, err error) {
-	read := rowsSQL(source, fmt.Sprintf("xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)) +
-		"\n     UNION ALL\n" + rowsSQL(source, fmt.Sprintf("xact = ANY ('{%s}'::xid8[])", list(from.running)))
+func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
+	others := ""
+	if len(except) > 0 {
+		others = " AND xact <> ALL ('{" + list(except) + "}'::xid8[])"
+	}
+	read := rowsSQL(source, fmt.Sprintf("xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+others) +
+		"\n     UNION ALL\n" + rowsSQL(source, fmt.Sprintf("xact = ANY ('{%s}'::xid8[])", list(from.running))+others)
 	apart := noneLockedSQL
 	if locks {
 		apart = fmt.Sprintf(lockedWindowsSQL, source)

@@ -62,7 +62,7 @@ SELECT CASE WHEN to_regclass($1) IS NULL THEN 'the view is gone: create it again
             WHEN NOT has_table_privilege(to_regclass($1), 'SELECT') THEN 'the role lacks SELECT on it: grant it to the role of the relays'
             WHEN EXISTS (SELECT FROM marked WHERE NOT filled) THEN 'weir_xact has no default, so new rows don''t count: detach the table, or set the default pg_current_xact_id()'
             WHEN EXISTS (SELECT FROM marked WHERE NOT indexed) THEN 'weir_xact has no valid index, so each cut reads the whole table: create one'
-            ELSE '' END`
+            ELSE coalesce((SELECT failure FROM weir.cursors WHERE 'weir.source_' || source = $1), '') END`
 
 const doubtSQL = `
 SELECT count(*)

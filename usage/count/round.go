@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -33,8 +34,11 @@ func (c *Counter) cut(ctx context.Context) (Cut, error) {
 		if !done.Next.IsZero() {
 			all.Next = done.Next // that of weir.usage, which comes last, knows of the windows of all
 		}
+		if done.Failure != "" {
+			err = errors.New(done.Failure)
+		}
 		if err != nil {
-			failed = append(failed, err)
+			failed = append(failed, fmt.Errorf("%s: %w", relation(cmp.Or(cutter.Source, Own)), err))
 		}
 	}
 	return all, errors.Join(failed...)

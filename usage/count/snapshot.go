@@ -45,6 +45,19 @@ func (s snapshot) before(x uint64) snapshot {
 	return snapshot{slices.Min(append([]uint64{x}, running...)), x, running}
 }
 
+// ending returns s with those transactions ended.
+func (s snapshot) ending(ids []uint64) snapshot {
+	s.running = slices.DeleteFunc(slices.Clone(s.running), func(id uint64) bool { return slices.Contains(ids, id) })
+	return s
+}
+
+// keeping returns s with those transactions still running. They are below xmax, and have ended.
+func (s snapshot) keeping(ids []uint64) snapshot {
+	s.running = slices.Sorted(slices.Values(slices.Concat(s.running, ids)))
+	s.xmin = slices.Min(append([]uint64{s.xmin}, ids...))
+	return s
+}
+
 // list writes ids as Postgres reads them in arrays and snapshots.
 func list(ids []uint64) string {
 	texts := make([]string, len(ids))

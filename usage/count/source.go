@@ -44,19 +44,20 @@ func relation(source string) string {
 
 // attachedSQL is the rows of the view %[1]s that meet the condition %[2]s. No constraint keeps a row out of a table
 // that isn't weir's, and one that can't be counted would stop all others. So such rows count as usage of a meter
-// without a name, which is held like that of every unknown meter. OFFSET has sound computed once a row.
+// without a name, which is held like that of every unknown meter. A quotient may have any number of decimals, of
+// which 20 count. OFFSET has sound computed once a row.
 const attachedSQL = `
     SELECT NULL::oid AS part,
            CASE WHEN sound THEN tenant_key ELSE '' END COLLATE "C" AS tenant_key,
            CASE WHEN sound THEN meter ELSE '' END COLLATE "C" AS meter,
-           CASE WHEN sound THEN value ELSE 0 END AS value,
+           CASE WHEN sound THEN round(value, least(scale(value), 20)) ELSE 0 END AS value,
            CASE WHEN sound THEN at ELSE now() END AS at,
            CASE WHEN sound THEN dimensions ELSE '{}' END AS dimensions,
            CASE WHEN sound THEN key END COLLATE "C" AS key
       FROM (SELECT tenant_key, meter, value, at, coalesce(dimensions, '{}') AS dimensions, key,
                    (octet_length(tenant_key) BETWEEN 1 AND 255
                     AND octet_length(meter) BETWEEN 1 AND 100
-                    AND abs(value) < 1e30 AND scale(value) <= 20
+                    AND abs(value) < 1e30
                     AND at >= '2000-01-01Z' AND at < '2200-01-01Z'
                     AND (dimensions IS NULL OR jsonb_typeof(dimensions) = 'object' AND octet_length(dimensions::text) <= 800)
                     AND (key IS NULL OR octet_length(key) <= 255)) IS TRUE AS sound

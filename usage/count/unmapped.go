@@ -1,0 +1,96 @@
+package count
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// unmapped are the transactions for whose rows the view of an attached table fails, as by a cast or a division by zero.
+// The cursor lists them as running. So the others are counted, and these once the view or the rows are corrected.
+type unmapped struct {
+	ids   []uint64
+	cause string    // of the first
+	until time.Time // cuts leave them out until then
+}
+
+const (
+	unmappedFor  = 10 * time.Second
+	unmappedMost = 1000 // more are the view's fault
+)
+
+// still returns those that a cut from s leaves out. ONLY THOSE THAT s LISTS: another relay may have counted the others.
+func (u unmapped) still(s snapshot, now time.Time) unmapped {
+	if now.After(u.until) || slices.ContainsFunc(u.ids, func(id uint64) bool { return !slices.Contains(s.running, id) }) {
+		return unmapped{}
+	}
+	return u
+}
+
+// failure says what waits, and after a colon what to do. It is "" if nothing does.
+func (u unmapped) failure() string {
+	if len(u.ids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the view fails for a row with weir_xact = '%d' (%s), and the rows of such transactions wait, %d in all: correct the rows or the view",
+		u.ids[0], strings.ReplaceAll(u.cause, ": ", " "), len(u.ids))
+}
+
+// around runs fold. If the data makes that fail, it finds the transactions that do, and runs fold again without them.
+func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, fold func(except []uint64) error) error {
+	if source == Own { // its constraints keep such rows out
+		return fold(nil)
+	}
+	err := pgx.BeginFunc(ctx, tx, func(pgx.Tx) error { return fold(u.ids) })
+	if dataError(err) == "" {
+		return err
+	}
+	var ids []uint64
+	sql := fmt.Sprintf(`SELECT array_agg(DISTINCT xact::text::bigint) FROM %s WHERE xact >= '%d' AND xact < '%d'`, relation(source), from.xmax, to.xmax)
+	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&ids); err != nil {
+		return err
+	}
+	if err := u.bisect(ctx, tx, source, append(from.ending(u.ids).running, ids...)); err != nil {
+		return err
+	}
+	if u.until.IsZero() {
+		u.until = time.Now().Add(unmappedFor)
+	}
+	return fold(u.ids)
+}
+
+// bisect adds those of the transactions for which the view fails.
+func (u *unmapped) bisect(ctx context.Context, tx pgx.Tx, source string, ids []uint64) error {
+	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, `SELECT count(r) FROM (`+rowsSQL(source, "xact = ANY ('{"+list(ids)+"}'::xid8[])")+`) r`)
+		return err
+	})
+	switch cause := dataError(err); {
+	case cause == "" || len(ids) == 0 || len(u.ids) == unmappedMost:
+		return err
+	case len(ids) == 1:
+		if u.ids = append(u.ids, ids[0]); u.cause == "" {
+			u.cause = cause
+		}
+		return nil
+	}
+	if err := u.bisect(ctx, tx, source, ids[:len(ids)/2]); err != nil {
+		return err
+	}
+	return u.bisect(ctx, tx, source, ids[len(ids)/2:])
+}
+
+// dataError returns the message of an error that a row can cause, and "" for others.
+func dataError(err error) string {
+	// cardinality violation, data exception, constraint of a domain, program limit, raised by a function
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && slices.Contains([]string{"21", "22", "23", "54", "P0"}, pg.Code[:2]) {
+		return fmt.Sprintf("%.200s", pg.Message)
+	}
+	return ""
+}
