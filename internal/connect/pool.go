@@ -61,6 +61,20 @@ func (p *Pool) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 // Query runs a statement. The connection stays busy until the rows are read or closed. Only then is it known whether
 // the statement was committed.
 func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	return awake(func() (pgx.Rows, error) { return p.query(ctx, sql, args) })
+}
+
+// awake repeats what has met a session that idle_session_timeout had ended, and so has never run. Between transactions,
+// a pooler's sessions have the role's own settings.
+func awake[T any](try func() (T, error)) (T, error) {
+	result, err := try()
+	for tries := 0; tries < patience && code(err) == "57P05"; tries++ {
+		result, err = try()
+	}
+	return result, err
+}
+
+func (p *Pool) query(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 	conn, err := p.acquire(ctx)
 	if err != nil {
 		return failed{err: err}, err
@@ -102,7 +116,7 @@ func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) { return p.BeginTx(ctx
 // BeginTx begins a transaction.
 func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (begun pgx.Tx, err error) {
 	err = patiently(ctx, func() (err error) {
-		begun, err = p.begin(ctx, options)
+		begun, err = awake(func() (pgx.Tx, error) { return p.begin(ctx, options) })
 		return err
 	})
 	return begun, err
