@@ -129,6 +129,10 @@ func usurped(claim, v *version, calls []call) string {
 			return ""
 		}
 	}
+	// The call's time was over before its turn in the rate limit. No request has left, so it can't have cost an attempt.
+	if strings.HasPrefix(cause, "paced") && v.state == machine.Pending && v.attempts < claim.attempts {
+		return ""
+	}
 	// If a relay was frozen before its request left, it wakes up to a timeout that the provider knows nothing about.
 	// But such a timeout takes its full time, under the claim that it settles.
 	if strings.HasPrefix(cause, "timeout") && v.state != machine.Accepted && v.commit.Sub(claim.commit) >= callTimeout {
