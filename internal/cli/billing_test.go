@@ -142,3 +142,8 @@ func freeAddress(t *testing.T) string {
 	defer s.Close()
 	return strings.TrimPrefix(s.URL, "http://")
 }
+
+// withinOneHour waits for the next hour if this one is nearly over: what commands say of usage changes when its hour ends.
+func withinOneHour(t *testing.T) {
+	pgtest.Eventually(t, 3*time.Minute, func() bool { return time.Now().UTC().Minute() < 58 })
+}

@@ -114,6 +114,7 @@ var masks = []struct{ pattern, by string }{
 // What the commands print is read by people and by scripts: a change of it is seen here. It runs alone, since doctor would name
 // the transactions of other tests.
 func TestOutput(t *testing.T) {
+	withinOneHour(t)
 	b := newBilling(t, sandbox.Config{})
 	ids := []string{"TOKEN", "none"}
 	for _, state := range []machine.State{machine.Pending, machine.Accepted, machine.Confirmed, machine.Uncertain, machine.Rejected, machine.Quarantined} {

@@ -89,6 +89,7 @@ func TestRecoverLeavesMixedHours(t *testing.T) {
 func TestRecoverSaysUntilWhen(t *testing.T) {
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
+	withinOneHour(t)
 	b.hour = time.Now().UTC().Truncate(time.Hour)
 	b.uncertain("cus_1", "3", true)
 	b.run("recover").wants(exitOK, "try again after "+b.hour.Add(time.Hour).Format("2006-01-02T15:"))
