@@ -65,6 +65,7 @@ SET LOCAL idle_in_transaction_session_timeout = '30s';
 SET LOCAL synchronous_commit = on;
 SET LOCAL plan_cache_mode = auto;
 SET LOCAL enable_seqscan = off;
+SET LOCAL jit = off;
 SET LOCAL enable_hashjoin = on;
 SET LOCAL seq_page_cost = 1;
 SET LOCAL random_page_cost = 1.1;

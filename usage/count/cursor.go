@@ -34,6 +34,7 @@ SET LOCAL synchronous_commit = on;
 SET LOCAL idle_in_transaction_session_timeout = '30s';
 SET LOCAL plan_cache_mode = auto;
 SET LOCAL enable_seqscan = off;
+SET LOCAL jit = off;
 SET LOCAL enable_indexscan = on;
 SET LOCAL enable_bitmapscan = on;
 SET LOCAL enable_nestloop = on;
