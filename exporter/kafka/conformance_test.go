@@ -23,6 +23,11 @@ const (
 // cluster is a broker in this process with one topic, and what is in it.
 type cluster struct {
 	*kfake.Cluster
+	*contents
+}
+
+// contents are the records that have been read from a topic.
+type contents struct {
 	mu      sync.Mutex
 	records map[string][]*kgo.Record // by identifier
 }
@@ -34,8 +39,17 @@ func newCluster(t *testing.T, options ...kfake.Opt) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{Cluster: broker, records: map[string][]*kgo.Record{}}
-	reader, err := kgo.NewClient(kgo.SeedBrokers(broker.ListenAddrs()...), kgo.SASL(c.settings().mechanism()), kgo.ConsumeTopics(topic))
+	t.Cleanup(broker.Close)
+	c := &cluster{Cluster: broker}
+	c.contents = follow(t, kgo.SeedBrokers(broker.ListenAddrs()...), kgo.SASL(c.settings().mechanism()), kgo.ConsumeTopics(topic))
+	return c
+}
+
+// follow reads a topic until the test ends.
+func follow(t *testing.T, options ...kgo.Opt) *contents {
+	t.Helper()
+	c := &contents{records: map[string][]*kgo.Record{}}
+	reader, err := kgo.NewClient(options...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +71,6 @@ func newCluster(t *testing.T, options ...kfake.Opt) *cluster {
 	t.Cleanup(func() {
 		reader.Close()
 		reading.Wait()
-		broker.Close()
 	})
 	return c
 }
@@ -72,13 +85,13 @@ func header(r *kgo.Record, name string) string {
 }
 
 // read returns the records that have arrived with an identifier.
-func (c *cluster) read(identifier string) []*kgo.Record {
+func (c *contents) read(identifier string) []*kgo.Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.records[identifier])
 }
 
-func (c *cluster) count(identifier string) int { return len(c.read(identifier)) }
+func (c *contents) count(identifier string) int { return len(c.read(identifier)) }
 
 func (c *cluster) settings() *Settings {
 	s := Defaults()

@@ -32,7 +32,7 @@ func deliver(t *testing.T, e *Exporter, items ...machine.Item) []exporter.Outcom
 }
 
 // arrived waits for the record of an item, and checks that there are n.
-func (c *cluster) arrived(t *testing.T, item machine.Item, n int) {
+func (c *contents) arrived(t *testing.T, item machine.Item, n int) {
 	t.Helper()
 	err := wait.Until(t.Context(), 10*time.Millisecond, func() (bool, error) { return c.count(item.Identifier()) >= n, nil })
 	if got := c.count(item.Identifier()); err != nil || got != n {
@@ -70,6 +70,11 @@ func TestRecords(t *testing.T) {
 // The brokers refuse a whole batch for one record. Only that one is rejected, and all others arrive once.
 func TestOneBadRecord(t *testing.T) {
 	c := newCluster(t, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "5000"}))
+	oneBadRecord(t, connect(t, c.settings()), c.contents)
+}
+
+// oneBadRecord needs a topic that takes 5000 bytes at once.
+func oneBadRecord(t *testing.T, e *Exporter, c *contents) {
 	items := make([]machine.Item, 20)
 	for i := range items {
 		items[i] = newItem(fmt.Sprintf(`{"n": %d}`, i))
@@ -81,7 +86,7 @@ func TestOneBadRecord(t *testing.T) {
 	}
 	const bad = 13
 	items[bad] = newItem(fmt.Sprintf(`{"noise": %q}`, hex.EncodeToString(noise)))
-	outcomes := deliver(t, connect(t, c.settings()), items...)
+	outcomes := deliver(t, e, items...)
 	for i, o := range outcomes {
 		switch {
 		case i == bad:
