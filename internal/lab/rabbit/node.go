@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -134,6 +135,26 @@ func (n *Node) await(ctx context.Context) error {
 func (n *Node) stop() {
 	n.shell.Close()
 	<-n.ended
+}
+
+// Restart stops the broker and starts it again, as rabbitmqctl stop_app and start_app do: it forgets all that isn't durable.
+func (n *Node) Restart(t testing.TB) {
+	t.Helper()
+	done := filepath.Join(t.TempDir(), "restarted")
+	n.Run(t, fmt.Sprintf(`ok = rabbit:stop(), ok = rabbit:start(), file:write_file(%q, "")`, done))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	err := wait.Until(ctx, 50*time.Millisecond, func() (bool, error) {
+		_, err := os.Stat(done)
+		return err == nil, nil
+	})
+	if err == nil {
+		err = n.await(ctx)
+	}
+	if err != nil {
+		n.stop()
+		t.Fatalf("restart RabbitMQ: %v:\n%s", err, n.output.Bytes())
+	}
 }
 
 // Run makes the server evaluate an expression of Erlang, and doesn't wait for that.
