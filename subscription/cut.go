@@ -45,7 +45,8 @@ func Rehearse(ctx context.Context, db DB, name string) error {
 		return err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // nothing is to be kept
-	if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '20s'`); err != nil { // a person waits
+	// A person waits for it.
+	if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '20s'`); err != nil {
 		return err
 	}
 	if _, err := look(ctx, tx, name); err != nil {
