@@ -129,8 +129,9 @@ func usurped(claim, v *version, calls []call) string {
 			return ""
 		}
 	}
-	// The call's time was over before its turn in the rate limit. No request has left, so it can't have cost an attempt.
-	if strings.HasPrefix(cause, "paced") && v.state == machine.Pending && v.attempts < claim.attempts {
+	// The stream had no time left, or no session. No request with the item has left, so it can't have cost an attempt.
+	withheld := strings.HasPrefix(cause, "paced") || strings.Contains(cause, ": no session of the stream")
+	if withheld && v.state == machine.Pending && v.attempts < claim.attempts {
 		return ""
 	}
 	// If a relay was frozen before its request left, it wakes up to a timeout that the provider knows nothing about.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/internal/wait"
@@ -17,6 +18,8 @@ import (
 // Harm to a direction applies to existing connections and to new ones.
 type link struct {
 	listener net.Listener
+	// gate, if set, is called before each response goes on to the relay, which waits for it.
+	gate atomic.Pointer[func()]
 
 	mu     sync.Mutex
 	server string            // the server's address
@@ -119,6 +122,9 @@ func (l *link) pump(from, to net.Conn, d direction, gone <-chan struct{}) {
 		n, err := from.Read(buffer)
 		if err != nil {
 			return
+		}
+		if gate := l.gate.Load(); gate != nil && d == toRelay {
+			(*gate)()
 		}
 		h, change := l.now(d)
 		for h.hold {

@@ -34,10 +34,11 @@ SELECT pg_terminate_backend(pid)
 	return unlessDown(err)
 }
 
-// unlessDown marks the error of a server that another strike has stopped as errMissed.
+// unlessDown marks the error of a server that another strike has stopped, or a database that it has closed, as errMissed.
 func unlessDown(err error) error {
 	var pg *pgconn.PgError
-	if err != nil && (!errors.As(err, &pg) || pg.Code[:2] == "57" || pg.Code[:2] == "08") {
+	_, refused := errors.AsType[*pgconn.ConnectError](err)
+	if refused || err != nil && (!errors.As(err, &pg) || pg.Code[:2] == "57" || pg.Code[:2] == "08") {
 		return missed(err)
 	}
 	return err

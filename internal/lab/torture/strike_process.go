@@ -151,18 +151,8 @@ func (w *world) killAfterEnqueue(ctx context.Context, r *relay) error {
 
 // killAfterClaim kills a relay whose claim has committed before the relay knows it.
 func (w *world) killAfterClaim(ctx context.Context) error {
-	// Behind a pooler, the first claim of a connection needs a response before it commits.
-	first := w.aim()
-	if _, err := w.enqueueOne(ctx, first); err != nil {
-		return err
-	}
-	if err := w.reaches(ctx, first, machine.Accepted); err != nil {
-		return err
-	}
-	for _, r := range w.relays {
-		defer r.pool.put(harm{hold: true}, toRelay)()
-	}
 	it := w.aim()
+	defer w.conceal(ctx, it, machine.Leased)()
 	if _, err := w.enqueueOne(ctx, it); err != nil {
 		return err
 	}
@@ -176,6 +166,26 @@ func (w *world) killAfterClaim(ctx context.Context) error {
 	}
 	r := w.relays[ownerIndex(owner)]
 	return w.again(ctx, r, 20*time.Millisecond, r.kill)
+}
+
+// conceal holds the server's responses back from all relays as soon as an item is in a state, until off. So the relay that
+// moves it there never learns of it, whatever it has asked before.
+func (w *world) conceal(ctx context.Context, it Item, state machine.State) (off func()) {
+	over := make(chan struct{})
+	gate := func() {
+		if _, now := w.token(ctx, it); now == string(state) {
+			<-over
+		}
+	}
+	for _, r := range w.relays {
+		r.pool.gate.Store(&gate)
+	}
+	return func() {
+		for _, r := range w.relays {
+			r.pool.gate.Store(nil)
+		}
+		close(over)
+	}
 }
 
 // ownerIndex returns the relay in a lease_owner, such as r1.3.
@@ -218,8 +228,8 @@ func (w *world) killAtSettle(ctx context.Context, d direction) error {
 		return err
 	}
 	r := w.relays[c.relay]
-	defer r.pool.put(harm{hold: true}, d)()
 	if d == toServer {
+		defer r.pool.put(harm{hold: true}, d)()
 		if _, err := w.caught(ctx, it, func(c call) bool { return !c.ended.IsZero() }); err != nil {
 			return err
 		}
@@ -227,11 +237,8 @@ func (w *world) killAtSettle(ctx context.Context, d direction) error {
 			return err
 		}
 	} else {
-		err := until(ctx, func(ctx context.Context) bool {
-			_, state := w.token(ctx, it)
-			return state == "accepted"
-		})
-		if err != nil {
+		defer w.conceal(ctx, it, machine.Accepted)()
+		if err := w.reaches(ctx, it, machine.Accepted); err != nil {
 			return err
 		}
 	}

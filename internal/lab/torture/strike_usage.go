@@ -25,7 +25,8 @@ func (w *world) killInCut(ctx context.Context, step int) error {
 			}
 		}
 		err := until(ctx, func(ctx context.Context) (waits bool) {
-			err := tx.QueryRow(ctx, `
+			// Not in tx: a transaction sees the sessions as they were at its first look.
+			err := w.db().QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
                 WHERE NOT l.granted AND a.datname = current_database() AND a.usename = $1
                   AND l.relation IN ('weir.usage'::regclass, 'weir.windows'::regclass, 'weir.outbox'::regclass, 'weir.cursors'::regclass))`, relayRole).Scan(&waits)
