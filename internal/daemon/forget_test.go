@@ -12,7 +12,7 @@ func TestHourly(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Minute)
 		defer cancel()
 		calls := 0
-		hourly(ctx, func() { calls++ })
+		hourly(ctx, func(context.Context) { calls++ })
 		if calls != 3 {
 			t.Errorf("%d calls in two and a half hours, want 3", calls)
 		}
