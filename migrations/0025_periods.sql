@@ -4,10 +4,13 @@ SET LOCAL lock_timeout = '10s';
 -- Why the cursor lists committed transactions as running: the view of an attached table fails for one of their rows.
 ALTER TABLE weir.cursors ADD COLUMN failure text;
 
--- The timestamp of the window's latest item: it says in which billing period the provider has billed that.
-ALTER TABLE weir.windows ADD COLUMN billed_at timestamptz;
+-- Edges and meters may change after a window was made. These say to which billing period it belongs then.
+ALTER TABLE weir.windows
+    ADD COLUMN first_at  timestamptz,                        -- when the earliest of its usage happened; NULL: from_at or later
+    ADD COLUMN billed_at timestamptz,                        -- the timestamp of its latest item
+    ADD COLUMN names     text[];                             -- the meter's dimensions when it was made
 UPDATE weir.windows SET billed_at = last_at WHERE revision > 0 AND aggregate IN ('max', 'unique');
 
 -- +goose Down
 ALTER TABLE weir.cursors DROP COLUMN failure;
-ALTER TABLE weir.windows DROP COLUMN billed_at;
+ALTER TABLE weir.windows DROP COLUMN first_at, DROP COLUMN billed_at, DROP COLUMN names;

@@ -252,7 +252,7 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('facts', 'sum', 'test')`)
 	db.Exec(t, `CREATE TABLE public.facts (bytes text, tenant_key text DEFAULT 't', at timestamptz DEFAULT '2026-03-10Z')`)
-	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", map[string]string{"value": "bytes::bigint / 1e9"})
+	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", map[string]string{"value": "numnode(bytes::tsquery) * bytes::bigint / 1e9"})
 	apply(t, db, plan, err)
 	counts := func(c *count.Cutter, total, failure string) {
 		t.Helper()
@@ -266,7 +266,7 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 			t.Errorf("want %s and %q, got %+v, %+v, %+v", total, failure, done, p, audits)
 		}
 	}
-	for _, rows := range []string{"('1')", "('n/a'), ('2')", "('4')", "('')", "('8')"} {
+	for _, rows := range []string{"('1')", "('n/a'), ('2')", "('4')", "('a b')", "('8')"} {
 		db.Exec(t, `INSERT INTO facts VALUES `+rows)
 	}
 	one, other := &count.Cutter{DB: fresh(t, db), Source: "facts"}, &count.Cutter{DB: fresh(t, db), Source: "facts"}
@@ -276,7 +276,7 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 	counts(one, "0.000000029", "2 in all")
 	db.Exec(t, `UPDATE facts SET bytes = '32' WHERE bytes = 'n/a'`)
 	counts(other, "0.000000063", "1 in all")
-	db.Exec(t, `DELETE FROM facts WHERE bytes = ''`)
+	db.Exec(t, `DELETE FROM facts WHERE bytes = 'a b'`)
 	counts(one, "0.000000063", "")
 	db.Exec(t, `INSERT INTO facts VALUES ('1')`)
 	counts(other, "0.000000064", "")

@@ -40,13 +40,14 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
                      WHERE w.source = d.source AND w.tenant_key = d.tenant_key AND w.meter = d.meter AND w.from_at = d.from_at
                      LIMIT d.max_series + 1) w) > d.max_series
 ), gained AS ( -- of the windows of one period, the latest emits for all
-    SELECT d.*, p.torn,
+    SELECT d.*, p.begins, p.ends, p.torn,
            CASE WHEN p.owed IS NOT NULL
                 THEN CASE WHEN row_number() OVER (PARTITION BY d.tenant_key, d.meter, d.aggregate, d.dimensions, p.begins ORDER BY d.from_at DESC, d.source) = 1 THEN p.owed END
                 WHEN d.aggregate <> 'last' THEN d.total - d.emitted
                 WHEN d.revision = 0 OR d.total <> d.emitted THEN d.total END AS change
       FROM due d
       LEFT JOIN LATERAL (` + owedSQL + `) p ON true
+), mixed AS MATERIALIZED (` + mixedSQL + `
 ), valued AS (
     SELECT d.*, s.exporter, s.account, s.mode, s.mapping_version, s.payload, s.needs_customer, c.customer,
            trunc(d.change, greatest(0, least(12, 15 - length(trunc(abs(d.change))::text)))) AS item,
@@ -66,8 +67,9 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
                 WHEN abs(v.change) >= 1e15 OR v.aggregate = 'last' AND v.item <> v.change THEN 'too_many_digits'
                 WHEN weir.flaw(v.tenant_key) IS NOT NULL THEN 'tenant_key_invalid'
                 -- An edge that came after the usage around it: the window holds usage of both sides.
-                WHEN (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = v.tenant_key AND e.at > v.from_at) <= v.last_at THEN 'late_edge'
+                WHEN (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = v.tenant_key AND e.at > coalesce(v.first_at, v.from_at)) <= v.last_at THEN 'late_edge'
                 WHEN v.torn THEN 'late_edge'
+                WHEN (v.tenant_key, v.meter, v.begins) IN (SELECT * FROM mixed) THEN 'mixed_dimensions'
                 WHEN (SELECT o.id FROM weir.outbox o
                        WHERE o.identity = weir.identity(v.tenant_key, 'window', v.subject_ref, v.exporter, v.account, v.mode, v.mapping_version)
                        LIMIT 1) IS NOT NULL THEN 'item_exists' END AS verdict

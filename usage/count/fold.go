@@ -74,7 +74,7 @@ WITH rows AS NOT MATERIALIZED (%[1]s
       LEFT JOIN settings s ON s.meter = p.meter AND p.from_at >= s.valid_from AND p.from_at < s.valid_to
 ), located AS MATERIALIZED ( -- in a window of the meter
     SELECT p.tenant_key, p.meter, p.aggregate, p.every, p.grace, w.from_at, w.to_at, d.dimensions,
-           p.key, p.rows, p.value, p.count, p.max, p.last, p.last_at,
+           p.key, p.rows, p.value, p.count, p.max, p.last, p.first_at, p.last_at, p.names,
            greatest(p.from_at, p.since) AS piece_from, least(p.to_at, p.until) AS piece_to, p.dimensions AS piece_dimensions
       FROM placed p
      CROSS JOIN LATERAL (
@@ -96,7 +96,7 @@ WITH rows AS NOT MATERIALIZED (%[1]s
         ON CONFLICT DO NOTHING
  RETURNING tenant_key, meter, from_at, dimensions
 ), windows AS (
-    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, last_at, next_at)
+    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, next_at)
     SELECT '%[2]s', tenant_key, meter, from_at, dimensions, max(to_at), aggregate, sum(rows), sum(value),
            CASE aggregate
            WHEN 'sum' THEN sum(value)
@@ -104,7 +104,7 @@ WITH rows AS NOT MATERIALIZED (%[1]s
            WHEN 'max' THEN max(max)
            WHEN 'last' THEN (max(last))[2]
            WHEN 'unique' THEN coalesce(min(k.fresh), 0) END,
-           max(last_at),
+           min(names), min(first_at), max(last_at),
            least(now() + every, greatest(max(to_at), now()) + grace)
       FROM free
       LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k
@@ -117,6 +117,7 @@ WITH rows AS NOT MATERIALIZED (%[1]s
                    WHEN 'max' THEN greatest(w.total, excluded.total)
                    WHEN 'last' THEN CASE WHEN (excluded.last_at, excluded.total) > (w.last_at, w.total) THEN excluded.total ELSE w.total END
                    ELSE w.total + excluded.total END,
+           first_at = least(coalesce(w.first_at, w.from_at), excluded.first_at),
            last_at = greatest(w.last_at, excluded.last_at),
            next_at = coalesce(w.next_at, excluded.next_at)
 ), strays AS (

@@ -3,7 +3,8 @@ package count
 // This file bills a maximum, or a number of unique keys, once for each billing period.
 //
 // A period usually has one window for each series. It has several if an edge was deleted, if the meter has changed, or if
-// its usage comes from several tables. Their totals don't add up, so they are billed together.
+// its usage comes from several tables. Their totals don't add up, so they are billed together. A window belongs
+// to the period of its usage, whatever its own bounds are. If that lies in two periods, nobody can tell what each owes.
 
 // periodSQL returns a query of the billing period that a tenant has at a time, by the edges that are there now: from edge
 // to edge, or a month before its first one.
@@ -36,22 +37,32 @@ const sourcesSQL = `
     )
     SELECT array_agg(source) AS names FROM found`
 
-// owedSQL is what the period of the window d has gained beyond the items of all its windows. torn is whether a window
-// from before the period has billed in it, since its edge came late. It has no row for other aggregates.
+// owedSQL is what the period of the window d has gained beyond the items of all its windows. torn is whether one of them
+// reaches beyond the period, or one from before has billed in it. It has no row for other aggregates.
 var owedSQL = `
-    SELECT p.begins, w.torn,
-           CASE WHEN d.aggregate = 'max' OR w.windows = 1 THEN w.highest
-                ELSE (SELECT count(DISTINCT k.key) FROM weir.seen k
-                       WHERE k.source = ANY (sources.names) AND k.tenant_key = d.tenant_key AND k.meter = d.meter
-                         AND k.from_at >= p.begins AND k.from_at < p.ends AND k.dimensions = d.dimensions) END - w.emitted AS owed
-      FROM sources, (` + periodSQL("d.tenant_key", "d.from_at") + `) p
+    SELECT p.begins, p.ends, o.torn, o.owed
+      FROM (` + periodSQL("d.tenant_key", "coalesce(d.first_at, d.from_at)") + `) p
      CROSS JOIN LATERAL (
-           SELECT count(*) FILTER (WHERE w.from_at >= p.begins) AS windows,
-                  max(w.total) FILTER (WHERE w.from_at >= p.begins) AS highest,
-                  sum(w.emitted) FILTER (WHERE w.from_at >= p.begins) AS emitted,
-                  bool_or(w.from_at < p.begins AND w.billed_at >= p.begins) AS torn
-             FROM weir.windows w
-            WHERE w.source = ANY (sources.names) AND w.tenant_key = d.tenant_key AND w.meter = d.meter
-              AND w.from_at < p.ends AND w.dimensions = d.dimensions AND w.aggregate = d.aggregate) w
+           WITH met AS MATERIALIZED (
+               SELECT w.*, coalesce(w.first_at, w.from_at) >= p.begins AS own
+                 FROM weir.windows w
+                WHERE ` + metSQL + ` AND w.dimensions = d.dimensions
+           )
+           SELECT bool_or(CASE WHEN own THEN last_at >= p.ends ELSE billed_at >= p.begins END) AS torn,
+                  CASE WHEN d.aggregate = 'max' OR count(*) FILTER (WHERE own) = 1 THEN max(total) FILTER (WHERE own)
+                       ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own)
+                  END - sum(emitted) FILTER (WHERE own) AS owed
+             FROM met) o
      WHERE d.aggregate IN ('max', 'unique')
     OFFSET 0`
+
+// metSQL is whether the window w is of the tenant and meter of d, and has usage in the period p.
+const metSQL = `w.source = ANY ((SELECT names FROM sources)::text[]) AND w.tenant_key = d.tenant_key AND w.meter = d.meter
+                  AND w.aggregate = d.aggregate AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends`
+
+// mixedSQL lists the periods whose series were told apart by different dimensions: their usage may overlap.
+const mixedSQL = `
+    SELECT d.tenant_key, d.meter, d.begins
+      FROM (SELECT DISTINCT tenant_key, meter, aggregate, begins, ends FROM gained WHERE begins IS NOT NULL) d,
+           LATERAL (SELECT d.begins, d.ends) p
+     WHERE (SELECT count(DISTINCT w.names) FROM weir.windows w WHERE ` + metSQL + `) > 1`

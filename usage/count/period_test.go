@@ -1,6 +1,7 @@
 package count
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,7 +22,10 @@ func TestPeriodsAreBilledOnce(t *testing.T) {
 		"deleted after it is billed": {edge, "use 03-10 10 a", "use 03-20 10 a", "bills 20 2", noEdge, "use 03-21 1 a", "bills 10 1"},
 		"a late edge":                {"use 03-10 10 a", "use 03-16 10 a", edge, "use 03-20 10 a", "bills 10 1 late_edge", noEdge, "bills 10 1"},
 		"late, and of no effect":     {"use 03-10 10 a", "bills 10 1", "use 03-16 5 a", edge, "use 03-20 7 a", "bills 17 2"},
-		"an edge before what is billed": {"use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 10 1 late_edge",
+		"an edge before all usage":   {"use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 11 1"},
+		"deleted, in the next month": {edge, "use 04-16 10 a", "bills 10 1", noEdge, "use 04-17 11 a", "bills 11 1"},
+		"deleted, with two months":   {edge, "use 03-16 10 a", "use 04-16 10 a", noEdge, "bills late_edge", edge, "bills 10 1"},
+		"an edge within what is billed": {"use 03-10 1 a", "use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 10 1 late_edge",
 			`UPDATE weir.edges SET at = '2026-03-21Z'`, "bills 11 1", "use 03-22 3 a", "bills 14 2"},
 		"a changed meter": {"use 03-10 10 a", "bills 10 1", changed, "use 03-20 10 a", "bills 10 1", "use 03-21 12 b", "bills 12 2", "use 04-01 1 a", "bills 13 3"},
 		"another table": {"use 03-10 10 a", `UPDATE weir.windows SET source = 'old'; UPDATE weir.seen SET source = 'old'`,
@@ -48,9 +52,58 @@ SELECT concat_ws(' ', 'bills', string_agg(sum::text, ' ' ORDER BY meter), (SELEC
 					db.Exec(t, step)
 				}
 			}
-			if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.windows WHERE (dimensions <> '{}') <> (from_at >= '2026-04-01Z')`); got != "0" {
+			if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.windows WHERE (dimensions <> '{}') <> ($1 AND from_at >= '2026-04-01Z')`, slices.Contains(steps, changed)); got != "0" {
 				t.Error("new dimensions must hold from the next period on")
 			}
 		})
+	}
+}
+
+// Series that were told apart by different dimensions may have the same usage.
+func TestMixedDimensionsAreHeld(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'max', 'test')`)
+	c := cutter(t, db.URL())
+	const row = `t m 3 2026-03-10T12:00:00Z {"zone":"z"}`
+	emitted(t, db, c, row)
+	db.Exec(t, `UPDATE weir.meters SET dimensions = '{zone}'`)
+	if got := emitted(t, db, c, row); got != "" || text(t, db.Pool(), `SELECT min(held) FROM weir.windows`) != "mixed_dimensions" {
+		t.Errorf("want it held, got the items %q", got)
+	}
+	if emitted(t, db, c, strings.Replace(row, "03-10", "04-10", 1)) == "" {
+		t.Error("the next period is held too")
+	}
+}
+
+// Whatever is done to its edges in between, a tenant that ends with one period has paid for its maximum and its keys once.
+// While it has several, no item makes one of them cost more than that.
+func TestEdgesAtRandom(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('max', 'max', 'test', '0'), ('unique', 'unique', 'test', '0')`)
+	db.Exec(t, `CREATE FUNCTION public.draw(tenant int, step int, of int) RETURNS int RETURN abs(hashtext(concat_ws(' ', tenant, step, of)) % of)`)
+	c := cutter(t, db.URL())
+	const (
+		tenants = ` FROM generate_series(1, 60) t`
+		use     = `INSERT INTO weir.usage (tenant_key, meter, value, key, at)
+			SELECT t, m, 1 + draw(t, $1, 9), draw(t, $1, 8), timestamptz '2026-03-01T12:00Z' + draw(t, $1, 90) * interval '24 hours'` + tenants + `, unnest('{max,unique}'::text[]) m`
+		owed = `(SELECT CASE o.meter WHEN 'max' THEN max(value) ELSE count(DISTINCT key) END FROM weir.usage u WHERE u.tenant_key = o.tenant_key)`
+	)
+	db.Exec(t, `CREATE VIEW public.billed AS SELECT id, tenant_key, payload ->> 'meter' AS meter, (payload ->> 'value')::numeric AS value, (payload ->> 'timestamp')::timestamptz AS at FROM weir.outbox`)
+	for step := range 15 {
+		db.Exec(t, `DELETE FROM weir.edges WHERE draw(tenant_key::int, $1, 3) = 0`, step)
+		db.Exec(t, `INSERT INTO weir.edges SELECT t, timestamptz '2026-03-01Z' + draw(t, $1, 91) * interval '24 hours'`+tenants+` WHERE draw(t, $1, 2) = 0 ON CONFLICT DO NOTHING`, step)
+		before := text(t, db.Pool(), `SELECT coalesce(max(id), 0)::text FROM billed`)
+		db.Exec(t, use, step)
+		emitted(t, db, c, "")
+		if got := text(t, db.Pool(), `SELECT count(*)::text FROM billed o, LATERAL (`+periodSQL("o.tenant_key", "o.at")+`) p WHERE o.id > $1 AND `+owed+` <
+			(SELECT sum(value) FROM billed b WHERE (b.tenant_key, b.meter) = (o.tenant_key, o.meter) AND b.at >= p.begins AND b.at < p.ends)`, before); got != "0" {
+			t.Fatalf("step %d: %s items bill too much", step, got)
+		}
+	}
+	db.Exec(t, `DELETE FROM weir.edges; INSERT INTO weir.edges SELECT t, '2026-02-01Z'`+tenants)
+	db.Exec(t, use, 15)
+	emitted(t, db, c, "")
+	if got := text(t, db.Pool(), `SELECT count(*)::text FROM (SELECT tenant_key, meter, sum(value) FROM billed GROUP BY 1, 2) o WHERE sum = `+owed); got != "120" {
+		t.Errorf("%s of 120 bills are right", got)
 	}
 }

@@ -88,8 +88,8 @@ func (u *unmapped) bisect(ctx context.Context, tx pgx.Tx, source string, ids []u
 
 // dataError returns the message of an error that a row can cause, and "" for others.
 func dataError(err error) string {
-	// cardinality violation, data exception, constraint of a domain, program limit, raised by a function
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && slices.Contains([]string{"21", "22", "23", "54", "P0"}, pg.Code[:2]) {
+	// A view may raise any error. These classes are the server's: connection, transaction, resources, locks, operator, system.
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && !slices.Contains([]string{"08", "25", "40", "53", "55", "57", "58"}, pg.Code[:2]) {
 		return fmt.Sprintf("%.200s", pg.Message)
 	}
 	return ""
