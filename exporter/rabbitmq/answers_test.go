@@ -36,10 +36,11 @@ func unroutable(t *testing.T, n *rabbit.Node) {
 	messages := n.Bind(t, "routes", amqp.ExchangeDirect, "known")
 	s := settings(n.Address, "routes")
 	long := string(make([]byte, 256))
-	expect(t, connect(t, s), []machine.Item{newItem("known"), newItem("unknown"), newItem(long), newItem("known")},
+	expect(t, connect(t, s), []machine.Item{newItem("known"), newItem("unknown"), newItem(long), newItem("amq.rabbitmq.reply-to.x.y"), newItem("known")},
 		accepted,
 		exporter.Outcome{Kind: exporter.Quarantined, Code: "no_route"},
 		exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: "order_key_too_long"},
+		exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: "order_key_reserved"},
 		accepted)
 	<-messages
 	<-messages

@@ -28,6 +28,8 @@ var rules = []rule{
 	// Nothing has left.
 	{"the order_key can't be a routing key", failed(errLongKey),
 		exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_too_long"},
+	{"the routing key is one of the server's own", failed(errReservedKey),
+		exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_reserved"},
 	{"given up before sending", unsent(failed(context.Canceled)),
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
 	{"memory or disk full", unsent(failed(errBlocked)),

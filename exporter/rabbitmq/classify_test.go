@@ -21,6 +21,7 @@ func TestResponses(t *testing.T) {
 		code     string
 	}{
 		{response{err: errLongKey}, exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_too_long"},
+		{response{err: errReservedKey}, exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_reserved"},
 		{response{err: context.Canceled}, exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
 		{response{err: context.DeadlineExceeded}, exporter.Retry, exporter.Unreachable, machine.Unsent, "unreachable"},
 		{response{err: errBlocked}, exporter.Retry, exporter.Unreachable, machine.Unsent, "blocked"},

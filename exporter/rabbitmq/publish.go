@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"errors"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -24,6 +25,9 @@ func (r response) open() bool { return r.sent && r.err != nil }
 
 // errLongKey means that an item's order_key can't be a routing key.
 var errLongKey = errors.New("the order_key is longer than 255 bytes, so it can't be the routing key")
+
+// errReservedKey means that the server would take the routing key for the address of one of its clients.
+var errReservedKey = errors.New("the routing key begins with amq.rabbitmq.reply-to, which the server keeps for itself")
 
 // message returns an item's message, which is the same in every attempt.
 func message(item *machine.Item) amqp.Publishing {
@@ -48,6 +52,10 @@ func (l *link) publish(ctx context.Context, s *Settings, items []machine.Item) [
 		}
 		if len(key) > maxShort {
 			r.err = errLongKey // the client would end the connection
+			continue
+		}
+		if strings.HasPrefix(key, "amq.rabbitmq.reply-to") {
+			r.err = errReservedKey // the server would end the connection
 			continue
 		}
 		confirms[i], r.err = l.channel.PublishWithDeferredConfirm(s.Exchange, key, true, false, message(&items[i]))
@@ -84,7 +92,7 @@ func (l *link) explain(ctx context.Context, items []machine.Item, responses []re
 		r := &responses[i]
 		r.returned = returned[items[i].Identifier()]
 		switch {
-		case r.ack || errors.Is(r.err, errLongKey):
+		case r.ack || errors.Is(r.err, errLongKey) || errors.Is(r.err, errReservedKey):
 		case ctx.Err() != nil:
 			r.err = ctx.Err()
 		case reason != nil:
