@@ -96,6 +96,9 @@ func (l *lane) deliver(ctx context.Context, items []machine.Item) (outcomes []ex
 		if k := outcomes[i].Kind; k == 0 || k > exporter.Quarantined {
 			outcomes[i] = unknown("exporter_answer", fmt.Sprintf("outcome of kind %d", k))[0]
 		}
+		if o := &outcomes[i]; o.Detail != "" && l.redact != nil {
+			o.Detail = l.redact(o.Detail)
+		}
 	}
 	return outcomes
 }

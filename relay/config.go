@@ -54,6 +54,8 @@ type Config struct {
 	Grace time.Duration
 	// Registerer takes the metrics. Defaults to a registry of the relay's own.
 	Registerer prometheus.Registerer
+	// Redact, if set, removes secrets from what a provider says of an item, before that is stored.
+	Redact func(string) string
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 	// OnReady is called once by Run, after every lane has claimed items, found none, or left them to another relay: so
@@ -223,7 +225,7 @@ func New(c Config) (*Relay, error) {
 	r.waker = &waker{lanes: make(map[string]*lane), metrics: m}
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, m.lane(lc.Name, lc.Exporter))
-		l.peers, l.trouble, l.hooks = r.peers, r.trouble, newObserver(c.Hooks)
+		l.peers, l.trouble, l.hooks, l.redact = r.peers, r.trouble, newObserver(c.Hooks), c.Redact
 		r.lanes = append(r.lanes, l)
 		r.waker.lanes[lc.Name] = l
 	}

@@ -69,6 +69,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 	d.passing.Lock()
 	defer d.passing.Unlock()
 	clear(d.settled)
+	began := time.Now()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	d.work(ctx, grace, func(ctx, sending context.Context) {
@@ -76,6 +77,11 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 		stop()
 	})
 	result, err := d.tally(d.items)
+	if d.err == nil && result.Accepted == 0 && result.Retried > 0 { // too few items to open the breaker
+		if f := d.status().LastFailure; f != nil && f.At.After(began) {
+			d.err = fmt.Errorf("the provider has taken no item (%s): they wait for the next run", f.Code)
+		}
+	}
 	d.result, d.err = result, errors.Join(d.err, err)
 }
 

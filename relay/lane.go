@@ -25,6 +25,7 @@ type lane struct {
 	owner   string
 	export  exporter.Exporter
 	key     func(*machine.Item) string // nil if items may be in flight together
+	redact  func(string) string        // may be nil
 	limits  exporter.Limits            // with Batch 1 if items have keys
 	store   *machine.Store             // reads, and has the policy
 	home    *homeWatch                 // has the store that claims and settles

@@ -16,7 +16,7 @@ func Type() exporter.Type {
 
 // Settings say where a lane's items go, and in which form.
 type Settings struct {
-	// Address to which items are sent, https://…. Required.
+	// Address to which items are sent, https://…. Required. It isn't treated as a secret: put those into token or secret.
 	URL string `yaml:"url"`
 	// Signing secret, whsec_… as in Standard Webhooks, such as echo whsec_$(openssl rand -base64 32) makes. To replace it, add
 	// the new one on a second line, let the receiver use it, and then remove the old one: both sign. Empty: requests aren't

@@ -101,7 +101,7 @@ func cure(r *machine.Record) []string {
 	}
 	switch p := payload.Check(r.SubjectKind, r.Payload); {
 	case p != nil && sentToStripe(r):
-		lines := []string{"Stripe would always refuse it: " + p.Detail + "."}
+		lines := []string{"The provider would always refuse it: " + p.Detail + "."}
 		if change := correction(json.RawMessage(r.Payload), p.Code); change != "" {
 			return append(lines, command("if this is what was meant", "replace %d --payload %s", r.ID, sanitize.Argument(change)))
 		}
@@ -147,6 +147,10 @@ func resendRisk(r *machine.Record) []string {
 		return nil
 	}
 	since := r.Now.Sub(*r.FirstAttemptAt)
+	if r.Exporter != "stripe" {
+		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
+			"sends to still knows its identifier. Stripe does for 24 hours; docs/destinations says it for the others.", units.Age(since))}
+	}
 	if since < remembered {
 		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, Stripe recognises it and doesn't bill it twice.", units.Age(remembered-since))}
 	}

@@ -78,12 +78,13 @@ func (a *app) list(ctx context.Context, db *admin.Database, f machine.Filter) er
 
 // filterFlags adds the filters that list shares with the commands that change items.
 func filterFlags(flags *pflag.FlagSet, f *machine.Filter) {
-	flags.StringVar(&f.Exporter, "exporter", "", "only items of this `lane`")
-	flags.StringVar(&f.Tenant, "tenant", "", "only items with this `tenant_key`")
-	flags.StringVar(&f.Kind, "subject-kind", "", "only items with this `subject_kind`")
-	flags.StringVar(&f.Subject, "subject", "", "only items with this `subject_ref`")
-	flags.StringVar(&f.Source, "source", "", "only items of this `source`")
-	flags.StringVar(&f.OrderKey, "order-key", "", "only items with this `order_key`")
+	filter := func(to *string, name, usage string) { flags.Var((*nonEmpty)(to), name, usage) }
+	filter(&f.Exporter, "exporter", "only items of this `lane`")
+	filter(&f.Tenant, "tenant", "only items with this `tenant_key`")
+	filter(&f.Kind, "subject-kind", "only items with this `subject_kind`")
+	filter(&f.Subject, "subject", "only items with this `subject_ref`")
+	filter(&f.Source, "source", "only items of this `source`")
+	filter(&f.OrderKey, "order-key", "only items with this `order_key`")
 	flags.Func("payload-contains", "only items whose payload contains this `JSON` object", func(text string) error {
 		var object map[string]json.RawMessage
 		if json.Unmarshal([]byte(text), &object) != nil || len(object) == 0 {
@@ -92,10 +93,24 @@ func filterFlags(flags *pflag.FlagSet, f *machine.Filter) {
 		f.Contains = text
 		return nil
 	})
-	flags.StringVar(&f.Customer, "customer", "", "only items for this Stripe `customer`")
-	flags.StringVar(&f.Mapping, "mapping-version", "", "only items with this mapping `version`")
-	flags.StringVar(&f.Reason, "quarantine-reason", "", "only items quarantined for this `reason`")
-	flags.StringVar(&f.Error, "error", "", "only items whose last error begins with this `text`, such as http_500")
+	filter(&f.Customer, "customer", "only items for this Stripe `customer`")
+	filter(&f.Mapping, "mapping-version", "only items with this mapping `version`")
+	filter(&f.Reason, "quarantine-reason", "only items quarantined for this `reason`")
+	filter(&f.Error, "error", "only items whose last error begins with this `text`, such as http_500")
+}
+
+// nonEmpty is the value of a filter. An empty one, as from a variable that isn't set, would select everything.
+type nonEmpty string
+
+func (v *nonEmpty) String() string { return string(*v) }
+func (v *nonEmpty) Type() string   { return "string" }
+
+func (v *nonEmpty) Set(text string) error {
+	if text == "" {
+		return errors.New("it is empty: give it a value, or leave it out")
+	}
+	*v = nonEmpty(text)
+	return nil
 }
 
 // parseStates refuses a state that the machine doesn't have.

@@ -1,6 +1,10 @@
 package cli
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,4 +54,24 @@ SELECT id AS key, weir_orders AS xact, 't' AS tenant_key, 'order:' || id AS subj
 SELECT weir.subscribe('orders')`)
 	db.Exec(t, `INSERT INTO public.orders VALUES (1), (2)`)
 	c.run("run", "--once").wants(exitOK, "accepted=2")
+}
+
+// A single item shows an outage too. A secret that the provider repeats in its response isn't stored.
+func TestRunOnceInAnOutage(t *testing.T) {
+	t.Parallel()
+	const token = "abcdef123456ghijkl"
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "can't look up "+token, http.StatusServiceUnavailable)
+	}))
+	defer receiver.Close()
+	c, db := onDatabase(t)
+	configure(t, c, fmt.Sprintf("lanes: {hook: {type: webhook, webhook: {url: %q, token_file: %q, networks: [127.0.0.0/8]}}}\n", receiver.URL, saved(t.TempDir(), "token", token)))
+	db.Exec(t, `SELECT weir.enqueue('t', 'r', 'test', '1', '{}', exporter => 'hook')`)
+	c.run("run", "--once").wants(exitFailed, "lane hook")
+	var stored string
+	err := db.Pool().QueryRow(t.Context(), `SELECT last_error FROM weir.deliveries`).Scan(&stored)
+	if err != nil || !strings.Contains(stored, "can't look up") || strings.Contains(stored, token) {
+		t.Errorf("got %q, %v", stored, err)
+	}
+	c.run("abandon", "--exporter", "hook", "--tenant", "").wants(exitUsage, "is empty")
 }

@@ -167,6 +167,9 @@ func (c *Config) Settings() []Setting {
 // MarshalJSON writes the settings.
 func (c *Config) MarshalJSON() ([]byte, error) { return json.Marshal(c.Settings()) }
 
+// Redact returns a text without the secrets that have been read.
+func (c *Config) Redact(text string) string { return c.secrets.Text(text) }
+
 // File returns the name of the file that was read, or "" if there was none.
 func (c *Config) File() string { return c.file }
 

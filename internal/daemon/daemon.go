@@ -80,6 +80,7 @@ func Run(ctx context.Context, with Config) error {
 		PollInterval:  c.Relay.PollInterval,
 		SweepInterval: c.Relay.SweepInterval,
 		Grace:         c.Relay.ShutdownGrace,
+		Redact:        c.Redact,
 		Registerer:    registry,
 		Logger:        log,
 		Hooks:         hooks,
