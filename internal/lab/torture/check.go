@@ -140,7 +140,7 @@ func (w *world) misplaced(it Item, r row, entry sandbox.Entry) string {
 // may have arrived, and no further one was allowed.
 func (w *world) certain(r row, entry sandbox.Entry) string {
 	versions, lost := w.history.rows[r.id], w.lost(r)
-	if entry.Received == 0 && lost == 0 {
+	if entry.Received == 0 && lost == 0 && len(w.provider.seen(r.identifier)) == 0 { // the ledger lacks requests that were cut off
 		return "no attempt can have arrived"
 	}
 	last := versions[len(versions)-1]
