@@ -187,11 +187,15 @@ func fetch(from jetstream.Consumer, c *consumer) error {
 		return err
 	}
 	var messages []message
+	var fetched []jetstream.Msg
 	for m := range batch.Messages() {
 		messages = append(messages, message{m.Headers().Get(jetstream.MsgIDHeader), m.Data()})
-		defer m.Ack() //nolint:errcheck // it comes again
+		fetched = append(fetched, m)
 	}
 	c.apply(messages...)
+	for _, m := range fetched {
+		m.Ack() //nolint:errcheck // it comes again
+	}
 	return batch.Error()
 }
 
