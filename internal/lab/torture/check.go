@@ -123,6 +123,10 @@ func (w *world) misplaced(it Item, r row, entry sandbox.Entry) string {
 	case machine.Uncertain:
 		return w.certain(r, entry)
 	case machine.Quarantined:
+		deleted := slices.ContainsFunc(w.provider.seen(r.identifier), func(c call) bool { return c.ref == "req_gone" })
+		if deleted && r.reason == "customer_not_found" && entry.Billed == 0 {
+			return "" // a strike has deleted its customer, and the call before was refused instead of cut off
+		}
 		if it.Flaw == sound || r.reason != string(it.Flaw) {
 			return fmt.Sprintf("there is no such reason; its flaw is %q", it.Flaw)
 		}
@@ -150,7 +154,9 @@ func (w *world) certain(r row, entry sandbox.Entry) string {
 			return "there were attempts left"
 		}
 	case strings.HasPrefix(r.lastError, "horizon reached"), strings.Contains(r.lastError, "allowed (horizon)"), strings.HasPrefix(r.lastError, "past_horizon"):
-		if !past {
+		// These wait for longer than any backoff, and the row says until when.
+		waits := strings.Contains(r.lastError, "timestamp_ahead") || strings.Contains(r.lastError, "fails for its key")
+		if !past && !(waits && last.next.Sub(last.first) > w.plan.Horizon-time.Millisecond) {
 			return "the horizon was far"
 		}
 	case strings.Contains(r.lastError, "Stripe may have taken an earlier attempt"):
