@@ -60,10 +60,12 @@ func forgotten(ctx context.Context, l *link, d time.Duration, h harm, directions
 	return err
 }
 
-// evict terminates the reader of weir's slot, unless it is still creating the slot.
+// evict terminates the reader of weir's slot, unless it is still creating the slot, and waits until it has let go.
 func (w *world) evict(ctx context.Context) error {
-	_, err := w.db().Exec(ctx, `SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = $1 AND active AND confirmed_flush_lsn IS NOT NULL`, w.slot())
-	return err
+	return wait.Until(ctx, time.Millisecond, func() (bool, error) {
+		tag, err := w.db().Exec(ctx, `SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = $1 AND active AND confirmed_flush_lsn IS NOT NULL`, w.slot())
+		return tag.RowsAffected() == 0, err
+	})
 }
 
 // dropSlot drops weir's slot while a relay reads it.

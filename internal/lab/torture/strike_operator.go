@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -72,11 +73,11 @@ func (w *world) hold(ctx context.Context) error {
 		token, state := w.token(ctx, it)
 		return token > 0 && state == string(machine.Pending)
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		err = w.decide(ctx, it, "hold")
 	}
-	if err := w.decide(ctx, it, "hold"); err != nil {
-		return err
+	if err != nil { // in a line, the next try would wait behind this item, and miss too
+		return errors.Join(err, wait.For(ctx, time.Until(it.At.Add(time.Second-4*time.Minute))))
 	}
 	return w.persist(ctx, func() error { return w.decide(ctx, it, "release") })
 }
