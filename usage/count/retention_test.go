@@ -151,3 +151,15 @@ func TestWindowsRetention(t *testing.T) {
 		t.Errorf("got %+v, %v", audits, err)
 	}
 }
+
+// Producers wait while Postgres reads the default partition, which has all rows from before the first relay.
+func TestPartitionsAreMadeWithOneScan(t *testing.T) {
+	db := pgtest.Migrated(t)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	const scans = `pg_stat_get_xact_numscans('weir.usage_default'::regclass)`
+	var before, made, after int
+	err := db.Pool().QueryRow(t.Context(), `SELECT `+scans+`, weir.extend_usage(), `+scans).Scan(&before, &made, &after)
+	if err != nil || made != 24 || after-before != 1 {
+		t.Errorf("%d partitions took %d scans, %v", made, after-before, err)
+	}
+}
