@@ -35,3 +35,23 @@ func TestLookReadsOneRow(t *testing.T) {
 		t.Errorf("it reads them all:\n%s", text)
 	}
 }
+
+// A relay reads the progress every minute, and counts nothing meanwhile.
+func TestProgressReadsNoCountedRows(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) SELECT 't', 'm' FROM generate_series(1, 20000); ANALYZE weir.usage`)
+	cutAll(t, cutter(t, db.URL()))
+	tx, err := cutter(t, db.URL()).DB.BeginTx(t.Context(), pgx.TxOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(t.Context())
+	if p, err := ReadProgress(t.Context(), tx); err != nil || p.Sources[0].Uncounted {
+		t.Fatalf("got %+v, %v", p, err)
+	}
+	var read int
+	err = tx.QueryRow(t.Context(), `SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relname LIKE 'usage_default%'`).Scan(&read)
+	if err != nil || read > 1000 {
+		t.Errorf("it has read %d rows, %v", read, err)
+	}
+}

@@ -47,11 +47,12 @@ type Waiting struct {
 	Since   time.Time `json:"since"` // when the earliest of their usage began
 }
 
+// cursorSQL asks for first rows in the order of the index. Asked whether any exists, the planner would read them all.
 const cursorSQL = `
 SELECT source, rows, cut_at, ` + copiedSQL + `,
-       EXISTS (SELECT FROM %s
-                WHERE xact >= pg_snapshot_xmax(snapshot)::text::xid8
-                   OR xact = ANY (ARRAY(SELECT id::text::xid8 FROM pg_snapshot_xip(snapshot) id)))
+       (SELECT xact FROM %[1]s WHERE xact >= pg_snapshot_xmax(snapshot) ORDER BY xact LIMIT 1) IS NOT NULL
+       OR EXISTS (SELECT FROM pg_snapshot_xip(snapshot) running (xid)
+                   WHERE running.xid = (SELECT xact FROM %[1]s WHERE xact >= running.xid ORDER BY xact LIMIT 1))
   FROM weir.cursors
  WHERE source = $1`
 
