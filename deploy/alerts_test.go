@@ -1,12 +1,16 @@
-// Package deploy has the alerts for Prometheus. Its Go files are only tests, which check them.
+// Package deploy has the files that run weir and watch it. Its Go files are only tests, which check them.
 package deploy
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 )
 
 var (
@@ -38,7 +42,7 @@ func TestAlertsNameMetrics(t *testing.T) {
 	if len(metrics) < 20 {
 		t.Fatalf("found few metrics in package relay: %v", metrics)
 	}
-	alerts := used.FindAllSubmatch(read(t, "alerts.yml"), -1)
+	alerts := used.FindAllSubmatch(read(t, "prometheus/alerts.yml"), -1)
 	if len(alerts) < 10 {
 		t.Errorf("found few metrics in the alerts: %q", alerts)
 	}
@@ -46,6 +50,102 @@ func TestAlertsNameMetrics(t *testing.T) {
 		if name := string(found[1]); !slices.Contains(metrics, name) {
 			t.Errorf("alerts.yml: there is no metric weir_%s", name)
 		}
+	}
+}
+
+type rule struct {
+	Alert               string
+	Labels, Annotations map[string]string
+}
+
+// rules returns the alerts by their names.
+func rules(t *testing.T) map[string]rule {
+	t.Helper()
+	var file struct{ Groups []struct{ Rules []rule } }
+	decode(t, "prometheus/alerts.yml", &file)
+	all := map[string]rule{}
+	for _, g := range file.Groups {
+		for _, r := range g.Rules {
+			all[r.Alert] = r
+		}
+	}
+	if len(all) < 30 {
+		t.Fatalf("found %d alerts only", len(all))
+	}
+	return all
+}
+
+// lesson 38: an alert that can't fire looks like one that needn't.
+func TestAlertsFire(t *testing.T) {
+	tests := string(read(t, "prometheus/alerts_test.yml"))
+	for name := range rules(t) {
+		if !strings.Contains(tests, `ALERTS{alertname="`+name+`",alertstate="firing"}`) {
+			t.Errorf("alerts_test.yml has no time at which %s fires", name)
+		}
+		if !strings.Contains(tests, "{alertname: "+name+",") {
+			t.Errorf("alerts_test.yml has no time at which %s doesn't fire", name)
+		}
+	}
+	run(t, "promtool", "check", "config", "--lint-fatal", "prometheus/prometheus.yml")
+	run(t, "promtool", "test", "rules", "prometheus/alerts_test.yml")
+}
+
+// Each alert links to its section, which begins with its severity, and no section is left of an alert that is gone.
+func TestRunbookHasEveryAlert(t *testing.T) {
+	sections := map[string]string{}
+	for _, found := range regexp.MustCompile(`(?m)^### (Weir\w+)\n\n(\w+)`).FindAllSubmatch(read(t, "../docs/runbook.md"), -1) {
+		sections[string(found[1])] = strings.ToLower(string(found[2]))
+	}
+	for name, r := range rules(t) {
+		if got, want := sections[name], r.Labels["severity"]; got == "" || got != want {
+			t.Errorf("%s: want a section that begins with %q, got %q", name, want, got)
+		}
+		if want := "https://github.com/weir-relay/weir/blob/main/docs/runbook.md#" + strings.ToLower(name); r.Annotations["runbook_url"] != want {
+			t.Errorf("%s: want runbook_url: %s", name, want)
+		}
+		delete(sections, name)
+	}
+	for name := range sections {
+		t.Errorf("the runbook has %s, which is no alert", name)
+	}
+}
+
+func TestAlertmanager(t *testing.T) {
+	const path = "prometheus/alertmanager.yml"
+	alerts, severities := rules(t), map[string]bool{}
+	for line := range strings.Lines(string(read(t, path))) {
+		for _, name := range regexp.MustCompile(`Weir\w+`).FindAllString(line, -1) {
+			if r, found := alerts[name]; !found {
+				t.Errorf("there is no alert %s", name)
+			} else if strings.Contains(line, "source_matchers") && r.Labels["severity"] != "page" {
+				t.Errorf("%s wakes nobody, and holds back other alerts", name)
+			}
+		}
+	}
+	run(t, "amtool", "check-config", path)
+	for _, r := range alerts {
+		severities[r.Labels["severity"]] = true
+	}
+	for severity := range severities {
+		run(t, "amtool", "config", "routes", "test", "--config.file", path, "--verify.receivers", severity, "severity="+severity)
+	}
+}
+
+// run runs a program of Prometheus's, which must succeed.
+func run(t *testing.T, program string, args ...string) {
+	t.Helper()
+	if _, err := exec.LookPath(program); err != nil {
+		t.Skipf("needs %s: apt-get install prometheus prometheus-alertmanager", program)
+	}
+	if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
+		t.Errorf("%s %s: %v\n%s", program, strings.Join(args, " "), err, out)
+	}
+}
+
+func decode(t *testing.T, path string, into any) {
+	t.Helper()
+	if err := yaml.Unmarshal(read(t, path), into); err != nil {
+		t.Fatalf("%s: %v", path, err)
 	}
 }
 

@@ -102,7 +102,7 @@ func anchors(p page) (all []string) {
 	return all
 }
 
-// A path in code font, such as `deploy/alerts.yml`, exists if its first folder does. The changelog may name what is gone.
+// A path in code font, such as `deploy/prometheus/alerts.yml`, exists if its first folder does. The changelog may name what is gone.
 func TestNamedFilesExist(t *testing.T) {
 	for _, p := range pages(t) {
 		if p.path == "CHANGELOG.md" {

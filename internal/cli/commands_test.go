@@ -75,6 +75,9 @@ var uses = map[string]use{
 	"weir usage status":                       {says: "rows are counted"},
 	"weir version --licences":                 {says: "Apache License"},
 
+	"weir abandon --tenant TENANT":            {given: quarantined, says: "never billed", then: "1 item moved"},
+	"weir requeue --quarantine-reason REASON": {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
+
 	"curl -X POST http://127.0.0.1:9464/audit": {given: relayed, says: "{"},
 	"weir usage adopt --copied-at TIME":        {given: uncounted, says: "Nothing was changed", then: "2 were written here"},
 }
@@ -87,7 +90,7 @@ var documented = regexp.MustCompile("`((?:bin/)?weir [a-z][^`]*|curl [^`]*)`")
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	found := map[string]bool{}
-	for _, path := range []string{repository + "/docs/operation.md", repository + "/docs/configuration.md", repository + "/README.md", repository + "/SECURITY.md", repository + "/docs/performance.md", repository + "/deploy/alerts.yml"} {
+	for _, path := range []string{repository + "/docs/operation.md", repository + "/docs/configuration.md", repository + "/README.md", repository + "/SECURITY.md", repository + "/docs/performance.md", repository + "/docs/runbook.md", repository + "/deploy/prometheus/alerts.yml"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -110,7 +110,7 @@ func TestCompose(t *testing.T) {
 			t.Errorf("%s:\n%s", m[1], output)
 		}
 	}
-	if _, err := os.Stat(repository + "/deploy/prometheus.yml"); err != nil {
+	if _, err := os.Stat(repository + "/deploy/prometheus/prometheus.yml"); err != nil {
 		t.Error(err)
 	}
 }

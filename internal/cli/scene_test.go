@@ -108,6 +108,12 @@ func live(s *scene) map[string]string {
 	return map[string]string{"ID": arg(id)}
 }
 
+// quarantined is an item to select by a filter.
+func quarantined(s *scene) map[string]string {
+	live(s)
+	return map[string]string{"TENANT": "t", "REASON": "mode_mismatch"}
+}
+
 func piped(*scene) map[string]string {
 	return map[string]string{"weir": "cat usage.ndjson | weir"}
 }

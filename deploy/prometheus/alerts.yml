@@ -1,6 +1,7 @@
 # Alerts on weir. page: money or the database is at risk now. ticket: a person should look today.
-# Every expression aggregates over relays. No alert needs weir_items, which only the relay that streams has. A metric is absent
-# while its value is unknown, so weir_trouble shows that the database doesn't respond.
+# Every expression aggregates over the relays of one database. A metric is absent while its value is unknown, so
+# weir_trouble shows that the database doesn't respond. Alerts that wait for a day bridge such gaps, and restarts.
+# Each alert has a test in alerts_test.yml, and a section in docs/runbook.md.
 groups:
   - name: weir-items
     rules:
@@ -10,6 +11,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $value }} items of {{ $labels.exporter }} may or may not be billed'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiruncertain
           description: >-
             weir doesn't resend them, since that could bill them twice. `weir recover` shows what the provider's sums
             prove. If they prove nothing for an item, look it up at the provider, then run
@@ -21,6 +23,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed, or nobody knows'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirattention
           description: >-
             `weir list --attention` lists them, and `weir show ID` says why and what to do: `weir recover` for
             uncertain items, `weir requeue ID` for quarantined ones after you have fixed the cause, `weir abandon ID`
@@ -32,6 +35,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'items wait because a relay fails at the step {{ $labels.step }} of its work with the database'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirblocked
           description: >-
             `weir status` and the relay's log quote the server. `weir doctor` tries every step and says how to fix it.
             The relay sends the items as soon as the step works again. At the step commit, a synchronous standby is
@@ -43,6 +47,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'a relay fails at the step {{ $labels.step }} of its work with the database; this alone stops no items'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhindered
           description: >-
             If WeirBlocked fires too, fix that first: it is the likely cause. stream: the relay can't read the log and
             finds items by polling. checkpoint: the server keeps its log, and the disk fills. relays, attend: weir
@@ -55,6 +60,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'weir''s schema lacks an index, a trigger or the like: producers'' inserts may fail'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirschema
           description: >-
             `weir doctor` names what somebody has dropped, and `weir migrate up` prints the statements that restore
             it.
@@ -65,6 +71,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'the database''s clock differs from the provider''s: usage waits, or is billed in the wrong hour'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirclock
           description: >-
             `weir status` says by how much. Set the clock of the database's server, and run a time service there.
 
@@ -74,6 +81,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'a relay sends nothing: its database is a copy whose original may be alive'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraway
           description: >-
             This is expected after a restore or a cutover, and right if somebody has cloned the database. `weir adopt`
             says what kind of copy it is, and prints the command that makes it weir's home. Run that command only if
@@ -85,6 +93,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $value }} items lack their {{ $labels.missing }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhalves
           description: >-
             A subscription, a restore or a replica's session added or deleted rows past the triggers of weir.outbox.
             weir never sends an item without a delivery. `weir mend` shows how many items are affected, and the
@@ -96,6 +105,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'nobody sends the items of {{ $value }} lanes: no relay has these lanes'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunserved
           description: >-
             `weir status` names the lanes. Either a producer has misspelt the column exporter, or a relay's
             configuration lacks the lane.
@@ -106,6 +116,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirbehind
           description: >-
             Check whether the lane is paused (weir_lane_paused), the provider is slow
             (weir_delivery_duration_seconds), or the relay is at its rate limit (weir_rate_limit_wait_seconds_total).
@@ -119,6 +130,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the oldest open item of {{ $labels.exporter }} gets older: more items come in than go out'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirfallingbehind
           description: 'See WeirBehind.'
 
       - alert: WeirLanePaused
@@ -127,6 +139,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the lane {{ $labels.exporter }} has been paused for 10 minutes: {{ $labels.reason }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlanepaused
           description: >-
             The lane probes with one item at a time and continues by itself; items lose no attempts. Check the
             provider's status page and the network in between.
@@ -137,6 +150,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'the lane {{ $labels.exporter }} has stopped behind an item that needs a person'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlinehalted
           description: >-
             The lane is ordered by stop_the_line, so nothing is sent until the item is settled. `weir status` names it,
             and `weir show ID` says what to do.
@@ -147,6 +161,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the provider fails on the items of {{ $value }} customers of {{ $labels.exporter }}; all others go out'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirisolated
           description: >-
             Their items wait and keep their attempts, and weir probes with single ones. `weir status` names the
             customers and the latest failure: ask the provider about them.
@@ -156,6 +171,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'a copy of the database is alive, and bills the same usage of {{ $labels.exporter }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsentelsewhere
           description: >-
             The provider had items before any relay of this database sent them, so a relay on a clone or a restored
             backup uses the same key. Stop it, or give each configuration its own `home`.
@@ -166,6 +182,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'the provider refuses the key of the lane {{ $labels.exporter }}: nothing is sent'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlaneunauthorized
           description: >-
             Somebody may have rolled the key or restricted it too far. Give the relay another key: it then sends the
             waiting items. `weir doctor` checks the key.
@@ -175,6 +192,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'Stripe responded to {{ $labels.exporter }} from the other mode than its key''s: the lane has stopped'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirwrongmode
           description: 'Check url and key, then restart the relay.'
 
       - alert: WeirAccountWrong
@@ -183,6 +201,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'a meter or the account of {{ $labels.exporter }} isn''t right, and weir holds items because of it'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraccountwrong
           description: '`weir doctor` says what to do.'
 
       - alert: WeirStaleWrites
@@ -190,6 +209,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'outcomes of {{ $labels.exporter }} arrived after their lease had ended'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirstalewrites
           description: >-
             The fence refused them, so the tables are right, but items were sent again. Either a relay was frozen, or
             a send takes longer than policy.lease.
@@ -202,14 +222,17 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'no relay responds: nothing is sent'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdown
           description: 'No item is lost: a relay sends everything in the outbox when it runs again.'
 
       - alert: WeirNotStreaming
-        expr: max(weir_streaming) == 0
+        # Relays that are set to poll have no metrics of replication.
+        expr: max(weir_streaming) == 0 and count(weir_replication_reconnects_total)
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: 'no relay reads the write-ahead log: items go out late, found by sweeping the table'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirnotstreaming
           description: '`weir doctor` says what is missing: wal_level, privileges, a free slot, or a direct connection.'
 
       - alert: WeirCountsDrift
@@ -217,6 +240,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the gauges of items are off by {{ $value }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircountsdrift
           description: >-
             Only the gauges are wrong: the tables decide about items. If nobody changed weir.deliveries by hand,
             please report it.
@@ -228,6 +252,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the checkpoint is {{ $value | humanize1024 }}B of log behind what the relay has read'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircheckpointstuck
           description: 'The slot makes the server keep its log from that position on. The relay''s log says why.'
 
   - name: weir-slot
@@ -239,6 +264,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'the slot keeps {{ $value | humanize1024 }}B of log on the server''s disk'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotretainslog
           description: >-
             The relay reads too slowly or not at all (weir_replication_lag_bytes). `weir slot status` shows the slot.
             Dropping it loses no item: relays poll until they have created another slot.
@@ -249,6 +275,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of log for it'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotforgotten
           description: >-
             A relay seems to have created it under another replication.slot. `weir slot status` shows it, with the
             command that drops it. Until then, it keeps log until the disk is full.
@@ -258,6 +285,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the slot is {{ $labels.status }}: the server has removed log that the slot needs, or is about to'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotatrisk
           description: >-
             The relay creates another slot and sweeps the table, so no item is lost. Raise max_slot_wal_keep_size if
             it happens again.
@@ -267,6 +295,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the relay created a new slot: {{ $labels.reason }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotrecreated
           description: >-
             This is expected after a failover or a restore. Otherwise, find out who dropped the slot or why it was
             lost.
@@ -275,18 +304,42 @@ groups:
     rules:
       - alert: WeirDrift
         # Stripe's sums follow the events with a delay; a drift that lasts a day has another cause.
-        expr: max by (exporter, side) (weir_reconcile_drift_hours) > 0
+        expr: max by (exporter, side) (last_over_time(weir_reconcile_drift_hours[30m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
           summary: '{{ $value }} hours of usage of {{ $labels.exporter }} differ from the provider''s sums: {{ $labels.side }} has more, or it is unclear'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdrift
           description: '`weir reconcile list` shows which hours, and by how much.'
 
+      - alert: WeirReportedFailures
+        expr: max by (exporter) (last_over_time(weir_reconcile_reported_failures[30m])) > 0
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: 'the provider has dropped events of {{ $labels.exporter }} after accepting them'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirreportedfailures
+          description: '`weir reconcile list` shows its reports.'
+
+      - alert: WeirUnconfirmable
+        expr: max by (exporter) (weir_reconcile_unreadable_items) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} accepted items of {{ $labels.exporter }} can''t be confirmed: the mapping no longer covers them'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunconfirmable
+          description: 'Add their version to mapping.accepted_versions.'
+
       - alert: WeirReconcileFails
-        expr: sum by (exporter) (increase(weir_reconcile_rounds_total{result="failed"}[6h])) > 4
+        # Rounds that fail are up to eight intervals apart: two hours, by default.
+        expr: >-
+          sum by (exporter) (increase(weir_reconcile_rounds_total{result="failed"}[3h])) > 0
+          unless sum by (exporter) (increase(weir_reconcile_rounds_total{result="done"}[1h])) > 0
+        for: 1h
         labels: {severity: ticket}
         annotations:
           summary: 'weir can''t confirm accepted items of {{ $labels.exporter }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirreconcilefails
           description: 'The relay''s log says why. The key may lack the permission to read meter event summaries.'
 
   - name: weir-usage
@@ -297,6 +350,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'raw usage isn''t counted, and isn''t billed'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagefails
           description: 'The relay''s log says why, and `weir doctor` how to fix it. No row is lost meanwhile.'
 
       - alert: WeirUsageLags
@@ -305,6 +359,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'raw usage waits for more than five minutes before it is counted'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagelags
           description: 'Rows come faster than the database counts them, or a cut hangs. See `weir usage status`.'
 
       - alert: WeirUsageDrifts
@@ -312,7 +367,17 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'the rows of raw usage differ from what was counted'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagedrifts
           description: '`weir usage audit` names the meters. No rows are removed until this is settled.'
+
+      - alert: WeirUsageInDoubt
+        expr: max(last_over_time(weir_usage_items_in_doubt[30m])) > 0
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} items of raw usage may have been billed with other values before a failover'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageindoubt
+          description: '`weir reconcile list` shows the hours.'
 
       - alert: WeirMetersDiffer
         expr: max(weir_usage_meter_differences) > 0
@@ -320,6 +385,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'relays have different settings for meters of raw usage'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirmetersdiffer
           description: '`weir usage status` says which relay differs, and what to do.'
 
       - alert: WeirUsageHeld
@@ -328,6 +394,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $value }} windows of usage are held'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageheld
           description: '`weir usage status` says why; docs/usage.md what to do.'
 
   - name: weir-subscriptions
@@ -338,6 +405,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'the rows of the subscription {{ $labels.subscription }} don''t become items'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionfails
           description: 'The relay''s log says why, and `weir doctor` how to fix it.'
 
       - alert: WeirSubscriptionHoldsRows
@@ -346,4 +414,5 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionholdsrows
           description: '`weir subscriptions` names them, with the reason. Correct the rows or the view.'

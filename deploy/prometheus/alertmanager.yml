@@ -1,0 +1,34 @@
+# An example for the alerts of alerts.yml: a page wakes somebody, a ticket goes to a channel.
+route:
+  receiver: ticket
+  group_by: [alertname, exporter]
+  repeat_interval: 24h
+  routes:
+    - matchers: ['severity="page"']
+      receiver: page
+      repeat_interval: 1h
+
+# A cause holds back its effects. Only pages do that, so that a ticket never keeps anybody asleep.
+inhibit_rules:
+  - source_matchers: ['alertname="WeirBlocked"', 'step=~"look|commit"']
+    target_matchers: ['alertname=~"WeirHindered|WeirNotStreaming|WeirBehind|WeirFallingBehind|WeirUsageFails|WeirUsageLags|WeirSubscriptionFails"']
+  - source_matchers: ['alertname=~"WeirLineHalted|WeirLaneUnauthorized|WeirWrongMode"']
+    target_matchers: ['alertname=~"WeirBehind|WeirFallingBehind"']
+    equal: [exporter]
+  - source_matchers: ['alertname="WeirUsageFails"']
+    target_matchers: ['alertname="WeirUsageLags"']
+
+receivers:
+  - name: page
+    pagerduty_configs:
+      - routing_key_file: /etc/alertmanager/secrets/pagerduty
+        description: '{{ .GroupLabels.alertname }}: {{ (index .Alerts 0).Annotations.summary }}'
+        links:
+          - {text: Runbook, href: '{{ .CommonAnnotations.runbook_url }}'}
+  - name: ticket
+    slack_configs:
+      - api_url_file: /etc/alertmanager/secrets/slack
+        send_resolved: true
+        title: '{{ .GroupLabels.alertname }} is {{ .Status }}'
+        title_link: '{{ .CommonAnnotations.runbook_url }}'
+        text: "{{ range .Alerts }}{{ .Annotations.summary }}\n{{ end }}{{ .CommonAnnotations.description }}"

@@ -1,0 +1,484 @@
+# promtool test rules deploy/prometheus/alerts_test.yml
+#
+# A series has a value a minute: 0x4 is five zeros. In most tests it is just harmless, then bad, then harmless again.
+# Further series are those that the alert must not mistake for its own.
+# alert_rule_test has the times at which the alert doesn't fire, promql_expr_test those at which it does.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: WeirUncertain
+    interval: 1m
+    input_series:
+      - {series: 'weir_attention_items{exporter="stripe",state="uncertain"}', values: 0x4 1x2 0}
+      - {series: 'weir_attention_items{exporter="stripe",state="rejected"}', values: 1x8}
+    alert_rule_test:
+      - {alertname: WeirUncertain, eval_time: 5m}
+      - {alertname: WeirUncertain, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUncertain",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirAttention
+    interval: 1m
+    input_series:
+      - {series: 'weir_attention_items{exporter="stripe",state="rejected"}', values: 0x4 2x2 0}
+    alert_rule_test:
+      - {alertname: WeirAttention, eval_time: 5m}
+      - {alertname: WeirAttention, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirAttention",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirBlocked at claim
+    interval: 1m
+    input_series:
+      - {series: 'weir_trouble{exporter="stripe",step="claim"}', values: 0x4 1x2 0}
+      - {series: 'weir_trouble{step="stream"}', values: 1x8}
+      - {series: 'weir_trouble{step="checkpoint"}', values: 1x8}
+      - {series: 'weir_trouble{step="relays"}', values: 1x8}
+      - {series: 'weir_trouble{step="attend"}', values: 1x8}
+      - {series: 'weir_trouble{step="schema"}', values: 1x8}
+      - {series: 'weir_trouble{step="clock"}', values: 1x8}
+    alert_rule_test:
+      - {alertname: WeirBlocked, eval_time: 5m}
+      - {alertname: WeirBlocked, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirBlocked",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirBlocked at look
+    interval: 1m
+    input_series:
+      - {series: 'weir_trouble{step="look"}', values: 0x4 1x2 0}
+    alert_rule_test:
+      - {alertname: WeirBlocked, eval_time: 5m}
+      - {alertname: WeirBlocked, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirBlocked",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirBlocked at commit
+    interval: 1m
+    input_series:
+      - {series: 'weir_trouble{step="commit"}', values: 0x4 1x2 0}
+    alert_rule_test:
+      - {alertname: WeirBlocked, eval_time: 5m}
+      - {alertname: WeirBlocked, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirBlocked",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirHindered
+    interval: 1m
+    input_series:
+      - {series: 'weir_trouble{step="stream"}', values: 0x4 1x6 0}
+      - {series: 'weir_trouble{step="look"}', values: 1x12}
+    alert_rule_test:
+      - {alertname: WeirHindered, eval_time: 9m}
+      - {alertname: WeirHindered, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirHindered",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirSchema
+    interval: 1m
+    input_series:
+      - {series: 'weir_trouble{step="schema"}', values: 0x4 1x2 0}
+      - {series: 'weir_trouble{step="look"}', values: 1x8}
+    alert_rule_test:
+      - {alertname: WeirSchema, eval_time: 5m}
+      - {alertname: WeirSchema, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSchema",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirClock
+    interval: 1m
+    input_series:
+      - {series: 'weir_trouble{step="clock"}', values: 0x4 1x6 0}
+      - {series: 'weir_trouble{step="look"}', values: 1x12}
+    alert_rule_test:
+      - {alertname: WeirClock, eval_time: 9m}
+      - {alertname: WeirClock, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirClock",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirAway
+    interval: 1m
+    input_series:
+      - {series: 'weir_sending_disabled', values: 0x4 1x2 0}
+    alert_rule_test:
+      - {alertname: WeirAway, eval_time: 5m}
+      - {alertname: WeirAway, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirAway",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirHalves
+    interval: 1m
+    input_series:
+      - {series: 'weir_incomplete_items{missing="delivery"}', values: 0x4 1x6 0}
+    alert_rule_test:
+      - {alertname: WeirHalves, eval_time: 9m}
+      - {alertname: WeirHalves, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirHalves",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirUnserved
+    interval: 1m
+    input_series:
+      - {series: 'weir_unserved_lanes', values: 0x4 1x6 0}
+    alert_rule_test:
+      - {alertname: WeirUnserved, eval_time: 9m}
+      - {alertname: WeirUnserved, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUnserved",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirBehind
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 300x4 301x6 300}
+    alert_rule_test:
+      - {alertname: WeirBehind, eval_time: 9m}
+      - {alertname: WeirBehind, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirBehind",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirFallingBehind
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 200x39 260+60x29 0x2}
+    alert_rule_test:
+      - {alertname: WeirFallingBehind, eval_time: 39m}
+      - {alertname: WeirFallingBehind, eval_time: 55m}
+      - {alertname: WeirFallingBehind, eval_time: 71m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirFallingBehind",alertstate="firing"})', eval_time: 69m, exp_samples: [{value: 1}]}
+
+  - name: WeirLanePaused
+    interval: 1m
+    input_series:
+      - {series: 'weir_lane_paused{exporter="stripe",reason="unreachable"}', values: 0x4 1x11 0}
+      - {series: 'weir_lane_paused{exporter="eu1",reason="halted"}', values: 1x17}
+      - {series: 'weir_lane_paused{exporter="eu2",reason="unauthorized"}', values: 1x17}
+    alert_rule_test:
+      - {alertname: WeirLanePaused, eval_time: 14m}
+      - {alertname: WeirLanePaused, eval_time: 17m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirLanePaused",alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+
+  - name: WeirLineHalted
+    interval: 1m
+    input_series:
+      - {series: 'weir_lane_paused{exporter="stripe",reason="halted"}', values: 0x4 1x6 0}
+      - {series: 'weir_lane_paused{exporter="eu1",reason="unreachable"}', values: 1x12}
+    alert_rule_test:
+      - {alertname: WeirLineHalted, eval_time: 9m}
+      - {alertname: WeirLineHalted, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirLineHalted",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirIsolated
+    interval: 1m
+    input_series:
+      - {series: 'weir_isolated_keys{exporter="stripe"}', values: 0x4 1x16 0}
+    alert_rule_test:
+      - {alertname: WeirIsolated, eval_time: 19m}
+      - {alertname: WeirIsolated, eval_time: 22m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirIsolated",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 1}]}
+
+  - name: WeirSentElsewhere
+    interval: 1m
+    input_series:
+      - {series: 'weir_sent_elsewhere_total{exporter="stripe"}', values: 2x4 3x70}
+    alert_rule_test:
+      - {alertname: WeirSentElsewhere, eval_time: 4m}
+      - {alertname: WeirSentElsewhere, eval_time: 70m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSentElsewhere",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirLaneUnauthorized
+    interval: 1m
+    input_series:
+      - {series: 'weir_lane_paused{exporter="stripe",reason="unauthorized"}', values: 0x4 1x2 0}
+      - {series: 'weir_lane_paused{exporter="eu1",reason="unreachable"}', values: 1x8}
+    alert_rule_test:
+      - {alertname: WeirLaneUnauthorized, eval_time: 5m}
+      - {alertname: WeirLaneUnauthorized, eval_time: 8m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirLaneUnauthorized",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+
+  - name: WeirWrongMode
+    interval: 1m
+    input_series:
+      - {series: 'weir_stripe_mode_mismatches_total{exporter="stripe"}', values: 0x4 1x1 0}
+    alert_rule_test:
+      - {alertname: WeirWrongMode, eval_time: 4m}
+      - {alertname: WeirWrongMode, eval_time: 7m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirWrongMode",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirAccountWrong
+    interval: 1m
+    input_series:
+      - {series: 'weir_stripe_account_issues{exporter="stripe",severity="error"}', values: 0x4 1x16 0}
+      - {series: 'weir_stripe_account_issues{exporter="stripe",severity="warning"}', values: 1x22}
+    alert_rule_test:
+      - {alertname: WeirAccountWrong, eval_time: 19m}
+      - {alertname: WeirAccountWrong, eval_time: 22m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirAccountWrong",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 1}]}
+
+  - name: WeirStaleWrites
+    interval: 1m
+    input_series:
+      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 7x4 8x20}
+    alert_rule_test:
+      - {alertname: WeirStaleWrites, eval_time: 4m}
+      - {alertname: WeirStaleWrites, eval_time: 25m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirStaleWrites",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirDown
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 0x4 stale _x2 0}
+    alert_rule_test:
+      - {alertname: WeirDown, eval_time: 6m}
+      - {alertname: WeirDown, eval_time: 9m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirDown",alertstate="firing"})', eval_time: 7m, exp_samples: [{value: 1}]}
+
+  - name: WeirNotStreaming
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x4 0x6 1}
+      - {series: 'weir_streaming{instance="standby"}', values: 0x12}
+      - {series: 'weir_replication_reconnects_total', values: 0x12}
+    alert_rule_test:
+      - {alertname: WeirNotStreaming, eval_time: 9m}
+      - {alertname: WeirNotStreaming, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirNotStreaming",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirNotStreaming not if relays are set to poll
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 0x10}
+    alert_rule_test:
+      - {alertname: WeirNotStreaming, eval_time: 10m}
+
+  - name: WeirCountsDrift
+    interval: 1m
+    input_series:
+      - {series: 'weir_state_count_drift', values: 0x4 -3x1 0}
+    alert_rule_test:
+      - {alertname: WeirCountsDrift, eval_time: 4m}
+      - {alertname: WeirCountsDrift, eval_time: 7m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirCountsDrift",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirCheckpointStuck
+    interval: 1m
+    input_series:
+      - {series: 'weir_checkpoint_lag_bytes', values: 33554432x4 33554433x6 33554432}
+      - {series: 'weir_checkpoint_age_seconds', values: 500x12}
+    alert_rule_test:
+      - {alertname: WeirCheckpointStuck, eval_time: 9m}
+      - {alertname: WeirCheckpointStuck, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirCheckpointStuck",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirCheckpointStuck not on a busy server
+    interval: 1m
+    input_series:
+      - {series: 'weir_checkpoint_lag_bytes', values: 40000000x10}
+      - {series: 'weir_checkpoint_age_seconds', values: 1x10}
+    alert_rule_test:
+      - {alertname: WeirCheckpointStuck, eval_time: 10m}
+
+  - name: WeirSlotRetainsLog
+    interval: 1m
+    input_series:
+      - {series: 'weir_slot_retained_bytes', values: 4294967296x4 4294967297x6 4294967296}
+    alert_rule_test:
+      - {alertname: WeirSlotRetainsLog, eval_time: 9m}
+      - {alertname: WeirSlotRetainsLog, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSlotRetainsLog",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirSlotForgotten
+    interval: 1m
+    input_series:
+      - {series: 'weir_forgotten_slot_retained_bytes{slot="weir_old"}', values: 0x4 1000x16 0}
+    alert_rule_test:
+      - {alertname: WeirSlotForgotten, eval_time: 19m}
+      - {alertname: WeirSlotForgotten, eval_time: 22m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSlotForgotten",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 1}]}
+
+  - name: WeirSlotAtRisk
+    interval: 1m
+    input_series:
+      - {series: 'weir_slot_wal_status{status="unreserved"}', values: 0x4 1x1 0}
+      - {series: 'weir_slot_wal_status{status="extended"}', values: 1x7}
+    alert_rule_test:
+      - {alertname: WeirSlotAtRisk, eval_time: 4m}
+      - {alertname: WeirSlotAtRisk, eval_time: 7m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSlotAtRisk",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirSlotRecreated
+    interval: 1m
+    input_series:
+      - {series: 'weir_slot_recreations_total{reason="slot_lost"}', values: 2x4 3x70}
+    alert_rule_test:
+      - {alertname: WeirSlotRecreated, eval_time: 4m}
+      - {alertname: WeirSlotRecreated, eval_time: 70m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSlotRecreated",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirUnconfirmable
+    interval: 1m
+    input_series:
+      - {series: 'weir_reconcile_unreadable_items{exporter="stripe"}', values: 0x4 1x61 0}
+    alert_rule_test:
+      - {alertname: WeirUnconfirmable, eval_time: 64m}
+      - {alertname: WeirUnconfirmable, eval_time: 67m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUnconfirmable",alertstate="firing"})', eval_time: 65m, exp_samples: [{value: 1}]}
+
+  - name: WeirReconcileFails, with the pauses that follow failed rounds
+    interval: 1m
+    input_series:
+      - {series: 'weir_reconcile_rounds_total{exporter="stripe",result="failed"}', values: 0x4 1x14 2x29 3x59 4x10}
+    alert_rule_test:
+      - {alertname: WeirReconcileFails, eval_time: 49m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirReconcileFails",alertstate="firing"})', eval_time: 115m, exp_samples: [{value: 1}]}
+
+  - name: WeirReconcileFails not if other rounds succeed
+    interval: 1m
+    input_series:
+      - {series: 'weir_reconcile_rounds_total{exporter="stripe",result="failed"}', values: 0x4 1x14 2x29 3x59 4x10}
+      - {series: 'weir_reconcile_rounds_total{exporter="stripe",result="done"}', values: 0x29 1x59 2x30}
+    alert_rule_test:
+      - {alertname: WeirReconcileFails, eval_time: 115m}
+
+  - name: WeirUsageFails
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_failing', values: 0x4 1x6 0}
+    alert_rule_test:
+      - {alertname: WeirUsageFails, eval_time: 9m}
+      - {alertname: WeirUsageFails, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUsageFails",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirUsageLags
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_lag_seconds', values: 300x4 301x6 300}
+      - {series: 'weir_usage_lag_seconds{instance="other"}', values: 900x12}
+    alert_rule_test:
+      - {alertname: WeirUsageLags, eval_time: 9m}
+      - {alertname: WeirUsageLags, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUsageLags",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirUsageDrifts
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_drift', values: 0x4 1x1 0}
+    alert_rule_test:
+      - {alertname: WeirUsageDrifts, eval_time: 4m}
+      - {alertname: WeirUsageDrifts, eval_time: 7m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUsageDrifts",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirMetersDiffer
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_meter_differences', values: 0x4 1x31 0}
+    alert_rule_test:
+      - {alertname: WeirMetersDiffer, eval_time: 34m}
+      - {alertname: WeirMetersDiffer, eval_time: 37m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirMetersDiffer",alertstate="firing"})', eval_time: 35m, exp_samples: [{value: 1}]}
+
+  - name: WeirUsageHeld
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_held_windows', values: 0x4 2x31 0}
+    alert_rule_test:
+      - {alertname: WeirUsageHeld, eval_time: 34m}
+      - {alertname: WeirUsageHeld, eval_time: 37m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUsageHeld",alertstate="firing"})', eval_time: 35m, exp_samples: [{value: 1}]}
+
+  - name: WeirSubscriptionFails
+    interval: 1m
+    input_series:
+      - {series: 'weir_subscription_failing{subscription="orders"}', values: 0x4 1x6 0}
+    alert_rule_test:
+      - {alertname: WeirSubscriptionFails, eval_time: 9m}
+      - {alertname: WeirSubscriptionFails, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSubscriptionFails",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: WeirSubscriptionHoldsRows
+    interval: 1m
+    input_series:
+      - {series: 'weir_subscription_held_rows{subscription="orders"}', values: 0x4 2x6 0}
+    alert_rule_test:
+      - {alertname: WeirSubscriptionHoldsRows, eval_time: 9m}
+      - {alertname: WeirSubscriptionHoldsRows, eval_time: 12m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirSubscriptionHoldsRows",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
+  - name: those that wait for a day, with a restart in it
+    interval: 1m
+    input_series:
+      - {series: 'weir_reconcile_drift_hours{exporter="stripe",side="weir"}', values: 0x4 1x599 stale _x9 1x831 0}
+      - {series: 'weir_reconcile_reported_failures{exporter="stripe"}', values: 0x4 1x599 stale _x9 1x831 0}
+      - {series: 'weir_usage_items_in_doubt', values: 0x4 1x599 stale _x9 1x831 0}
+    alert_rule_test:
+      - {alertname: WeirDrift, eval_time: 1444m}
+      - {alertname: WeirDrift, eval_time: 1447m}
+      - {alertname: WeirReportedFailures, eval_time: 1444m}
+      - {alertname: WeirReportedFailures, eval_time: 1447m}
+      - {alertname: WeirUsageInDoubt, eval_time: 1444m}
+      - {alertname: WeirUsageInDoubt, eval_time: 1447m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirDrift",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirReportedFailures",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirUsageInDoubt",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
+
+  - name: nothing fires or is about to while two relays do well
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming{instance="a"}', values: 1x30}
+      - {series: 'weir_streaming{instance="b"}', values: 0x30}
+      - {series: 'weir_trouble{exporter="stripe",step="claim"}', values: 0x30}
+      - {series: 'weir_trouble{step="look"}', values: 0x30}
+      - {series: 'weir_trouble{step="stream"}', values: 0x30}
+      - {series: 'weir_attention_items{exporter="stripe",state="uncertain"}', values: 0x30}
+      - {series: 'weir_attention_items{exporter="stripe",state="rejected"}', values: 0x30}
+      - {series: 'weir_sending_disabled', values: 0x30}
+      - {series: 'weir_incomplete_items{missing="delivery"}', values: 0x30}
+      - {series: 'weir_unserved_lanes', values: 0x30}
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0x30}
+      - {series: 'weir_lane_paused{exporter="stripe",reason="unreachable"}', values: 0x30}
+      - {series: 'weir_lane_paused{exporter="stripe",reason="unauthorized"}', values: 0x30}
+      - {series: 'weir_isolated_keys{exporter="stripe"}', values: 0x30}
+      - {series: 'weir_sent_elsewhere_total{exporter="stripe"}', values: 2x30}
+      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 7x30}
+      - {series: 'weir_state_count_drift', values: 0x30}
+      - {series: 'weir_subscription_failing{subscription="orders"}', values: 0x30}
+      - {series: 'weir_subscription_held_rows{subscription="orders"}', values: 0x30}
+      - {series: 'weir_usage_drift', values: 0x30}
+      - {series: 'weir_usage_lag_seconds', values: 1x30}
+      - {series: 'weir_usage_failing', values: 0x30}
+      - {series: 'weir_usage_held_windows', values: 0x30}
+      - {series: 'weir_usage_meter_differences', values: 0x30}
+      - {series: 'weir_checkpoint_lag_bytes', values: 100x30}
+      - {series: 'weir_checkpoint_age_seconds', values: 500x30}
+      - {series: 'weir_slot_retained_bytes', values: 1000000x30}
+      - {series: 'weir_slot_wal_status{status="reserved"}', values: 1x30}
+      - {series: 'weir_slot_recreations_total{reason="slot_lost"}', values: 2x30}
+      - {series: 'weir_reconcile_drift_hours{exporter="stripe",side="weir"}', values: 0x30}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m}
