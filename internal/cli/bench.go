@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,6 +28,7 @@ same run, and prints both and their ratio.`
 	flags.StringVar(&o.Dir, "dir", "", "`folder` for the private Postgres (default: in memory, where an fsync costs nothing)")
 	flags.BoolVar(&o.Force, "force", false, "use the database even if it already has items")
 	flags.StringToStringVar(&o.Settings, "postgres", nil, "more settings of the private Postgres, such as `autovacuum=off`")
+	flags.StringVar(&o.Program, "program", "", "`executable` of another version of weir, to measure its relay (default: this one)")
 	flags.IntVar(&o.Prefill, "prefill", 0, "number of settled `items` to insert first")
 	return c
 }
@@ -154,6 +156,7 @@ fails if the windows differ from the rows at the end.`,
 	c.Flags().DurationVar(&u.Slice, "slice", 2*time.Second, "duration of one measurement")
 	c.Flags().IntVar(&u.Rows, "rows", 1_000_000, "number of `rows` in the backlog")
 	c.Flags().IntVar(&u.Series, "series", 100_000, "number of `series` to bill at once")
+	c.Flags().BoolVar(&u.NoSlot, "no-stream", false, "measure producers beside a relay that only counts, without reading the write-ahead log")
 	return c
 }
 
@@ -179,7 +182,7 @@ func measure[R report](ctx context.Context, a *app, o *bench.Options, run func(c
 		return fmt.Errorf("find weir's own executable: %w", err)
 	}
 	var log strings.Builder
-	o.Program, o.Log = program, &log
+	o.Program, o.Log = cmp.Or(o.Program, program), &log
 	o.Progress = func(step string) { fmt.Fprintf(a.stderr, "%s\n", step) }
 	r, err := run(ctx)
 	if err != nil {

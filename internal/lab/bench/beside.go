@@ -44,9 +44,9 @@ func (r *usageRig) beside(ctx context.Context, o UsageOptions) (b Beside, err er
 			}
 			return errors.Join(m.settled(ctx, relay), r.counted(ctx, relay), m.collect(ctx, name, to))
 		}
-		err := turn("warming up", nil, new(newTurns(r.server)))
+		err := turn("warm-up", nil, new(newTurns(r.server)))
 		for round := 0; round < o.Rounds && err == nil; round++ {
-			err = errors.Join(turn(fmt.Sprint("alone ", round), nil, &alone), turn(fmt.Sprint("beside usage ", round), ingest, &counted))
+			err = errors.Join(turn(fmt.Sprint("alone-", round), nil, &alone), turn(fmt.Sprint("beside-usage-", round), ingest, &counted))
 		}
 		return err
 	})

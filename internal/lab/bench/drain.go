@@ -198,9 +198,13 @@ func (r *rig) drained(ctx context.Context, relay *process.Relay, n int) error {
 		if err := relay.Ended(); err != nil {
 			return err
 		}
-		settled, err := relay.Metric(ctx, "weir_settled_items_total", `state="accepted"`)
-		if err == nil && int(settled) >= n {
-			return nil
+		for _, name := range []string{"weir_settled_items_total", "weir_settled_total"} { // the second of earlier versions
+			if settled, err := relay.Metric(ctx, name, `state="accepted"`); err == nil && settled > 0 {
+				if int(settled) >= n {
+					return nil
+				}
+				break
+			}
 		}
 	}
 }

@@ -125,7 +125,7 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	if err := m.bulks(ctx, lane, name, c.hot); err != nil {
 		return err
 	}
-	// The first item after the bulk waits until the relay has read the bulk in the log. Later ones show what others
+	// The first item after the bulk waits until the relay has sorted the bulk by its keys. Later ones show what others
 	// notice.
 	bulked := time.Now()
 	if err := m.deliver(ctx, relay, lane, name+":first", m.options.Rate, 1); err != nil {

@@ -237,8 +237,10 @@ http:
 lanes:
   %s:
     %s
-usage: %s
-`, r.url, !c.noSlot, slot, listen, cmp.Or(c.name, weirLane), strings.ReplaceAll(c.lane, "\n", "\n    "), cmp.Or(c.usage, "{}"))
+`, r.url, !c.noSlot, slot, listen, cmp.Or(c.name, weirLane), strings.ReplaceAll(c.lane, "\n", "\n    "))
+	if c.usage != "" {
+		text += "usage: " + c.usage + "\n"
+	}
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}

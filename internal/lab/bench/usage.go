@@ -53,6 +53,7 @@ type UsageOptions struct {
 	Slice  time.Duration // how long each way to insert is measured
 	Rows   int           // of the backlog
 	Series int           // that the relay has to bill at once while its memory is measured
+	NoSlot bool          // producers are measured beside a relay that only counts, and doesn't read the log
 }
 
 // Usage is how fast raw usage is inserted and counted.
@@ -120,7 +121,9 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 	}
 	alone := func() error { return turn(func(i *Ingest) *[]float64 { return &i.AloneRates }) }
 	counted := func() error {
-		return r.whileCounting(ctx, usageRelay, func(*process.Relay) error {
+		settings := usageRelay
+		settings.noSlot = o.NoSlot
+		return r.whileCounting(ctx, settings, func(*process.Relay) error {
 			return r.probing(ctx, func() error { return turn(func(i *Ingest) *[]float64 { return &i.CountedRates }) })
 		})
 	}

@@ -11,30 +11,31 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/wait"
 )
 
 // drain starts a peer on a backlog, and returns how many items a second it delivers: from the first call to the commit
 // that records the last item as done. With an idle backlog, weir makes no call, so its time begins a little earlier,
 // with its first claim.
-func (b *bench) drain(ctx context.Context, p peer, load backlog) (_ float64, err error) {
+func (b *bench) drain(ctx context.Context, p peer, load backlog) (_ drained, err error) {
 	ctx, cancel := limited(ctx)
 	defer cancel()
 	t, err := b.begin(ctx, p)
 	if err != nil {
-		return 0, err
+		return drained{}, err
 	}
 	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
 	if err := t.enqueue(ctx, load.items); err != nil {
-		return 0, err
+		return drained{}, err
 	}
 	if err := t.vacuum(ctx); err != nil {
-		return 0, err
+		return drained{}, err
 	}
 	b.receiver.reset(load.delay)
 	w, err := t.start(b.receiver.url, load.idle)
 	if err != nil {
-		return 0, err
+		return drained{}, err
 	}
 	defer func() { err = errors.Join(err, w.Stop()) }()
 	err = t.until(ctx, w, func() (bool, error) {
@@ -43,9 +44,26 @@ func (b *bench) drain(ctx context.Context, p peer, load backlog) (_ float64, err
 		return !open, err
 	})
 	if err != nil {
-		return 0, err
+		return drained{}, err
 	}
-	return t.rate(ctx, load.items)
+	var read time.Time
+	if relay, ok := w.(*process.Relay); ok { // its counts are those of the log that it has read
+		err := t.until(ctx, w, func() (bool, error) {
+			n, err := relay.Metric(ctx, "weir_items", `state="accepted"`)
+			return err == nil && int(n) == load.items, nil
+		})
+		if err != nil {
+			return drained{}, err
+		}
+		read = time.Now()
+	}
+	return t.drained(ctx, load.items, read)
+}
+
+// drained is the result of a drain.
+type drained struct {
+	rate      float64       // items a second
+	readAfter time.Duration // from the last item until weir had read the log to its end; 0 for the others
 }
 
 // backlog describes the items that wait when a peer starts.
@@ -69,20 +87,20 @@ func (t *turn) enqueue(ctx context.Context, n int) error {
 	return nil
 }
 
-func (t *turn) rate(ctx context.Context, n int) (float64, error) {
+func (t *turn) drained(ctx context.Context, n int, read time.Time) (drained, error) {
 	began, err := t.began(ctx)
 	if err != nil {
-		return 0, err
+		return drained{}, err
 	}
 	var finished time.Time
 	var done int
 	if err := t.pool.QueryRow(ctx, t.peer.finished).Scan(&finished, &done); err != nil {
-		return 0, fmt.Errorf("read how long the backlog took: %w", err)
+		return drained{}, fmt.Errorf("read how long the backlog took: %w", err)
 	}
 	if done != n {
-		return 0, fmt.Errorf("need %d items done, %d are", n, done)
+		return drained{}, fmt.Errorf("need %d items done, %d are", n, done)
 	}
-	return float64(done) / finished.Sub(began).Seconds(), nil
+	return drained{float64(done) / finished.Sub(began).Seconds(), max(0, read.Sub(finished))}, nil
 }
 
 // began returns when the first item was taken.

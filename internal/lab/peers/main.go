@@ -99,6 +99,8 @@ type figures struct {
 	P99s     []float64 `json:"p99_ms_rounds"`
 	Drains   []float64 `json:"drain_rounds"`
 	Calls    []float64 `json:"calls_rounds"`
+	// ReadAfter is when weir had read the log of each drain, in seconds after its last item.
+	ReadAfter []float64 `json:"read_after_seconds"`
 }
 
 func newResult(o options, major int, chosen []peer) *result {
@@ -159,6 +161,7 @@ calls:    %d items, sent to a receiver that takes %.0f ms for each response
 	if err := table.Flush(); err != nil {
 		return err
 	}
+	fmt.Fprintf(w, "\nweir had read the log to its end %.1f s after a drain\n", median(r.Peers[0].ReadAfter))
 	for _, f := range r.Peers {
 		if f.Repeats > 0 {
 			fmt.Fprintf(w, "%s (%s) sent %d items again\n", f.Name, f.Settings, f.Repeats)

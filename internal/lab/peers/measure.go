@@ -76,16 +76,16 @@ func (b *bench) round(ctx context.Context, p peer, f *figures) error {
 		return fmt.Errorf("latency: %w", err)
 	}
 	f.P50s, f.P99s, f.Repeats = append(f.P50s, s.p50), append(f.P99s, s.p99), f.Repeats+s.repeats
-	rate, err := b.drain(ctx, p, backlog{items: b.items, idle: true})
+	d, err := b.drain(ctx, p, backlog{items: b.items, idle: true})
 	if err != nil {
 		return fmt.Errorf("drain: %w", err)
 	}
-	f.Drains = append(f.Drains, rate)
-	rate, err = b.drain(ctx, p, backlog{items: b.calls, delay: b.delay})
+	f.Drains, f.ReadAfter = append(f.Drains, d.rate), append(f.ReadAfter, d.readAfter.Seconds())
+	d, err = b.drain(ctx, p, backlog{items: b.calls, delay: b.delay})
 	if err != nil {
 		return fmt.Errorf("calls: %w", err)
 	}
-	f.Calls = append(f.Calls, rate)
+	f.Calls = append(f.Calls, d.rate)
 	return nil
 }
 
