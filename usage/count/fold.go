@@ -23,13 +23,13 @@ const dimensionsSQL = `
             WHERE p.dimensions ->> name IS NOT NULL`
 
 // foldSQL counts the rows of the query %[1]s, which belong to the source %[2]s. %[3]t is whether strays have a meter
-// now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock windows. %[5]s, %[6]s and %[7]s come from
+// now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock windows. %[5]s to %[8]s come from
 // a grouping. It returns the rows that were counted, and those that the partitions have taken down.
 var foldSQL = `
 WITH rows AS NOT MATERIALIZED (%[1]s
 ), settings AS MATERIALIZED (` + settingsSQL + `
 ), grouped AS MATERIALIZED (%[5]s
-     GROUP BY 1, 2, 3, 4, 5, 6
+     GROUP BY %[8]s
 ), again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown meters, and those that an edge tears apart
     SELECT tenant_key, meter, from_at, bool_or(torn) AS torn
       FROM (SELECT g.tenant_key, g.meter, g.from_at, s.meter IS NULL AS unknown,
@@ -155,14 +155,15 @@ SELECT (SELECT coalesce(sum(rows), 0) FROM grouped)::bigint, (SELECT coalesce(su
 // returns their number. With locks, the usage of windows that somebody else has locked becomes strays.
 //
 // A visible row of the first range began after the older snapshot, and one of the second had not ended then: so each is
-// counted once. The ids are written out, since the planner finds the partitions by them.
+// counted once. The ids are written out, since the planner finds the partitions by them. It joins the two ranges in a
+// bitmap, and reads the rows a page at a time.
 func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
 	others := ""
 	if len(except) > 0 {
 		others = " AND xact <> ALL ('{" + list(except) + "}'::xid8[])"
 	}
-	read := rowsSQL(source, fmt.Sprintf("xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+others) +
-		"\n     UNION ALL\n" + rowsSQL(source, fmt.Sprintf("xact = ANY ('{%s}'::xid8[])", list(from.running))+others)
+	read := rowsSQL(source, fmt.Sprintf("(xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+
+		fmt.Sprintf(" OR xact = ANY ('{%s}'::xid8[]))", list(from.running))+others)
 	apart := noneLockedSQL
 	if locks {
 		apart = fmt.Sprintf(lockedWindowsSQL, source)
@@ -171,7 +172,7 @@ func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, exce
 	if err != nil {
 		return 0, fmt.Errorf("meters: %w", err)
 	}
-	sql := fmt.Sprintf(foldSQL, read, source, strays, apart, g.sql(), g.whole().sql(), g.window())
+	sql := fmt.Sprintf(foldSQL, read, source, strays, apart, g.sql(), g.whole().sql(), g.window(), g.by())
 	var listed int64
 	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed); err != nil {
 		return 0, fmt.Errorf("count: %w", err)

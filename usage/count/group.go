@@ -46,18 +46,42 @@ func (g grouping) window() string { return "date_bin(" + g.width + ", r.at, '200
 
 const groupSQL = `
     SELECT r.part, r.tenant_key, r.meter, %s AS from_at,
-           CASE WHEN %s THEN r.dimensions END AS dimensions,
-           CASE WHEN %s THEN r.key END AS key,
+           %s::jsonb AS dimensions,
+           %s::text COLLATE "C" AS key,
            count(*) AS rows,
            sum(r.value) AS value,
-           sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE %s) AS count,
-           max(r.value) FILTER (WHERE %s) AS max,
-           max(ARRAY[extract(epoch FROM r.at), r.value]) FILTER (WHERE %s) AS last,
+           CASE WHEN %t THEN sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE %s) END AS count,
+           CASE WHEN %t THEN max(r.value) FILTER (WHERE %s) END AS max,
+           CASE WHEN %t THEN max(ARRAY[extract(epoch FROM r.at), r.value]) FILTER (WHERE %s) END AS last,
            min(r.at) AS first_at,
            max(r.at) AS last_at
       FROM rows r`
 
-// sql returns a query that adds up the rows, once it is grouped by its first six columns.
+// never is the condition for what no meter needs.
+const never = "false"
+
+// sql returns a query that adds up the rows, once it is grouped by the columns of by.
 func (g grouping) sql() string {
-	return fmt.Sprintf(groupSQL, g.window(), g.dimensions, g.keys, g.counts, g.maxima, g.lasts)
+	return fmt.Sprintf(groupSQL, g.window(), when(g.dimensions, "r.dimensions"), when(g.keys, "r.key"),
+		g.counts != never, g.counts, g.maxima != never, g.maxima, g.lasts != never, g.lasts)
+}
+
+// by returns the columns to group by. Postgres would hash and compare a constant one too.
+func (g grouping) by() string {
+	columns := "1, 2, 3, 4"
+	if g.dimensions != never {
+		columns += ", 5"
+	}
+	if g.keys != never {
+		columns += ", 6"
+	}
+	return columns
+}
+
+// when returns SQL for a column in the rows that meet a condition, and NULL in the others.
+func when(condition, column string) string {
+	if condition == never {
+		return "NULL"
+	}
+	return "CASE WHEN " + condition + " THEN " + column + " END"
 }
