@@ -54,6 +54,37 @@ func TestVet(t *testing.T) {
 	}
 }
 
+// Plain payloads skip the rule, so none that the rule refuses may count as plain.
+func TestVetAgreesWithTheRule(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Vet(t)
+	// One statement an item: a lane's other items are read by the rule as soon as one isn't plain.
+	db.Exec(t, `
+DO $$
+DECLARE at jsonb;
+BEGIN
+    FOR at IN
+        SELECT to_jsonb(to_char(now() + month * interval '1 month', 'YYYY-MM-') || lpad(day::text, 2, '0') || clock)
+          FROM generate_series(-2, 1) month, generate_series(0, 32) day,
+               unnest('{T00:00:00Z, T23:59:59.999+00:00, T00:00:00+23:00, T24:00:00Z, T12:00:00.Z}'::text[]) clock
+         UNION
+        SELECT to_jsonb(extract(epoch FROM now())::bigint + day * 86400 + more)
+          FROM unnest('{-36, -35, -34, 0, 1, 2}'::int[]) day, unnest('{-300, 0, 0.5, 300}'::numeric[]) more
+    LOOP
+        INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+        VALUES ('t', at, 'test', '1', jsonb_build_object('customer', 'c', 'meter', 'm', 'value', '1', 'timestamp', at));
+    END LOOP;
+    CREATE TABLE public.verdicts AS
+    SELECT subject_ref, state = 'pending' AS passed, weir.payload_problem(subject_kind, payload, now()) IS NULL AS fit FROM weir.items;
+END $$`)
+	if got := one[string](t, db, `SELECT coalesce(string_agg(subject_ref, ' '), '') FROM public.verdicts WHERE passed <> fit`); got != "" {
+		t.Errorf("the trigger and the rule differ for %s", got)
+	}
+	if n := one[int](t, db, `SELECT count(DISTINCT fit) FROM public.verdicts`); n != 2 {
+		t.Error("want times that fit and times that don't")
+	}
+}
+
 // Which lanes send to Stripe is what their relays say.
 func TestVetAsksTheRelays(t *testing.T) {
 	db := pgtest.Migrated(t)

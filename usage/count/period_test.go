@@ -1,9 +1,13 @@
 package count
 
 import (
+	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -72,6 +76,31 @@ func TestMixedDimensionsAreHeld(t *testing.T) {
 	}
 	if emitted(t, db, c, strings.Replace(row, "03-10", "04-10", 1)) == "" {
 		t.Error("the next period is held too")
+	}
+	db.Exec(t, `UPDATE weir.windows SET held = NULL, next_at = NULL WHERE held = 'mixed_dimensions'`) // as docs/usage.md says
+	if got := emitted(t, db, c, ""); got != "" || text(t, db.Pool(), `SELECT count(held)::text FROM weir.windows`) != "0" {
+		t.Errorf("a period that was billed by hand is held again, or has the items %q", got)
+	}
+}
+
+// The statement of docs/usage.md makes the periods of a subscription's metered prices those of its tenant.
+func TestEdgesOfSubscriptions(t *testing.T) {
+	page, err := os.ReadFile("../../docs/usage.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	statement := regexp.MustCompile(`INSERT INTO weir.edges [^;]+`).FindString(string(page))
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'max', 'test')`)
+	day := func(m time.Month, d int) int64 { return time.Date(2026, m, d, 9, 30, 7, 0, time.UTC).Unix() }
+	const item = `{"current_period_start": %d, "current_period_end": %d, "price": {"recurring": {"usage_type": %q}}}`
+	for _, m := range []time.Month{4, 3, 4} {
+		db.Exec(t, statement, "t", fmt.Sprintf(`{"data": {"object": {"items": {"data": [`+item+`, `+item+`]}}}}`,
+			day(m, 15), day(m+1, 15), "metered", day(4, 1), day(12, 1), "licensed"))
+	}
+	emitted(t, db, cutter(t, db.URL()), "t m 3 2026-03-20T00:00:00Z\n t m 5 2026-04-15T09:30:06Z\n t m 2 2026-04-15T09:30:07Z")
+	if got := text(t, db.Pool(), `SELECT string_agg(payload ->> 'value', ' ' ORDER BY subject_ref) FROM weir.outbox`); got != "5 2" {
+		t.Errorf("want a maximum for each period, got %s", got)
 	}
 }
 

@@ -46,7 +46,7 @@ func TestRetention(t *testing.T) {
 		return text(t, db.Pool(), `SELECT weir.trim_usage($1::text::interval)::text`, keep)
 	}
 	left := func() string { return text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`) }
-	rows() // into the default partition, where they stay
+	rows() // into the default partition
 	partition(t, db, "usage_a", rows)
 	if trim("0") != "0" || left() != "6" {
 		t.Error("rows went before they were counted")
@@ -68,7 +68,7 @@ func TestRetention(t *testing.T) {
 	if err := reader.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if trim("0") != "1" || left() != "3" {
+	if trim("0") != "2" || left() != "0" {
 		t.Error("the rows are still there")
 	}
 	trim("0")
@@ -101,6 +101,44 @@ func TestRetentionProvesFirst(t *testing.T) {
 	counter := &Counter{Cutter: *c, Keep: time.Hour}
 	if counter.upkeep(t.Context()); !counter.Status().Drift {
 		t.Error("a relay doesn't report the drift")
+	}
+}
+
+// The default partition takes rows at any time. None goes that isn't counted, whether or not trim_usage can see it.
+func TestDefaultPartitionKeepsUncountedRows(t *testing.T) {
+	const (
+		row  = `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'api')`
+		trim = `SELECT weir.trim_usage('0')`
+	)
+	for name, steps := range map[string][3]string{ // of one session, of another, and of the first again
+		"committed":          {row, trim, `SELECT`},
+		"open":               {`BEGIN; ` + row, trim, `COMMIT`},
+		"after the snapshot": {`BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT`, row, trim + `; COMMIT`},
+		"behind the cursor": {`INSERT INTO weir.usage SELECT * FROM weir.usage`,
+			`DO $$ BEGIN PERFORM weir.trim_usage('0'); RAISE 'no drift was reported'; EXCEPTION WHEN SQLSTATE 'WE002' THEN END $$`, `SELECT`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := pgtest.Migrated(t)
+			db.Exec(t, api)
+			db.Exec(t, row)
+			cutAll(t, cutter(t, db.URL()))
+			// The row is counted, whatever other transactions ran during the cut.
+			db.Exec(t, `UPDATE weir.cursors SET snapshot = format('%1$s:%1$s:', pg_snapshot_xmax(snapshot))::pg_snapshot`)
+			pgtest.Eventually(t, time.Minute, func() bool {
+				return text(t, db.Pool(), `SELECT (xact < pg_snapshot_xmin(pg_current_snapshot()))::text FROM weir.usage`) == "true"
+			})
+			session, err := db.Pool().Acquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer session.Release()
+			_, first := session.Exec(t.Context(), steps[0])
+			db.Exec(t, steps[1])
+			_, last := session.Exec(t.Context(), steps[2])
+			if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`); got != "2" || first != nil || last != nil {
+				t.Errorf("want both rows there, got %s, %v, %v", got, first, last)
+			}
+		})
 	}
 }
 

@@ -53,8 +53,9 @@ var usageMutants = []mutant{
 	{
 		name: "a partition that goes before it is counted",
 		trim: []edit{
-			{"migrations/0023_partitions.sql", "newest IS NULL AND hi::text::bigint <= counted", "newest IS NULL AND lo::text::bigint <= counted"},
-			{"migrations/0023_partitions.sql", "IF (found.rows, found.value) IS", "IF false AND (found.rows, found.value) IS"},
+			{"migrations/0028_trim.sql", "newest IS NULL AND hi::text::bigint <= counted", "newest IS NULL AND lo::text::bigint <= counted"},
+			{"migrations/0028_trim.sql", "keep AND hi::text::bigint <= counted", "keep"},
+			{"migrations/0028_trim.sql", "IF (found.rows, found.value) IS", "IF false AND (found.rows, found.value) IS"},
 		},
 		strikes: []string{"trim"},
 		relays:  1,
