@@ -47,6 +47,7 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 test: need-tests ## Run all tests on a real Postgres (installs one if it is missing, on Debian and Ubuntu as root)
 	@{ command -v prometheus && command -v promtool && command -v amtool; } >/dev/null || .ci/postgres prometheus prometheus-alertmanager || echo "going on without the tests that need Prometheus"
 	@test -e /usr/lib/rabbitmq/bin/rabbitmq-server || .ci/postgres rabbitmq-server || echo "going on without the tests that need RabbitMQ"
+	@command -v chromium >/dev/null || .ci/postgres chromium || echo "going on without the tests that need a browser"
 	@.ci/producers || echo "going on without the producers whose drivers are missing"
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m -p $(PARALLEL) $(TESTFLAGS) $(PKG)
 

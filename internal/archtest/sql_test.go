@@ -13,7 +13,7 @@ import (
 )
 
 // statementless lists the packages that contain no SQL statement at all: they call those that do.
-var statementless = []string{"cmd/weir", "internal/cli", "internal/admin", "internal/daemon", "internal/lanes", "internal/config", "internal/bulk"}
+var statementless = []string{"cmd/weir", "internal/cli", "internal/admin", "internal/daemon", "internal/console", "internal/lanes", "internal/config", "internal/bulk"}
 
 // owners lists the packages whose SQL may name weir's tables. All others may only read catalogs.
 var owners = []struct {

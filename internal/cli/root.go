@@ -88,7 +88,7 @@ Exit codes:
 	for group, commands := range map[string][]*cobra.Command{
 		groupTry:   {a.demoCommand(), a.sandboxCommand(), a.benchCommand()},
 		groupSetUp: {a.migrateCommand(), a.configCommand(), a.doctorCommand(), a.slotCommand()},
-		groupRun:   {a.runCommand(), a.enqueueCommand(), a.healthcheckCommand()},
+		groupRun:   {a.runCommand(), a.consoleCommand(), a.enqueueCommand(), a.healthcheckCommand()},
 		groupLook:  {a.statusCommand(), a.listCommand(), a.showCommand(), a.usageCommand(), a.subscriptionsCommand(), a.versionCommand()},
 		groupAct:   append(a.actionCommands(), a.recoverCommand(), a.replaceCommand(), a.reconcileCommand(), a.gcCommand(), a.inboxCommand(), a.mendCommand(), a.adoptCommand()),
 	} {

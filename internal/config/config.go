@@ -120,7 +120,8 @@ type HTTP struct {
 	Listen string `yaml:"listen"`
 	// Address on which weir receives Stripe's webhooks. It must be reachable from the internet, through a proxy that speaks
 	// HTTPS. weir serves nothing else there. off: none.
-	Webhooks string `yaml:"webhooks"`
+	Webhooks string  `yaml:"webhooks"`
+	Console  Console `yaml:"console"`
 }
 
 // Log says what the relay logs, and how.
@@ -140,7 +141,7 @@ func defaults() *Config {
 		Relay:       Relay{PollInterval: time.Second, SweepInterval: 10 * time.Minute, ShutdownGrace: 30 * time.Second},
 		Usage:       Usage{Interval: time.Second, Keep: 7 * 24 * time.Hour, KeepWindows: 400 * 24 * time.Hour, DedupeWindow: 7 * 24 * time.Hour, Ingest: Ingest{Listen: "off", Config: ingest.Defaults()}},
 		Reconcile:   Reconcile{Config: reconcile.Defaults()},
-		HTTP:        HTTP{Listen: "127.0.0.1:9464", Webhooks: "off"},
+		HTTP:        HTTP{Listen: "127.0.0.1:9464", Webhooks: "off", Console: Console{Listen: "off", BasePath: "/", QueryTimeout: 500 * time.Millisecond}},
 		Tracing:     Tracing{Service: "weir", Sample: 1},
 		Log:         Log{Level: "info", Format: "text"},
 	}
@@ -169,6 +170,9 @@ func (c *Config) MarshalJSON() ([]byte, error) { return json.Marshal(c.Settings(
 
 // Redact returns a text without the secrets that have been read.
 func (c *Config) Redact(text string) string { return c.secrets.Text(text) }
+
+// RedactData is Redact for data, in which a password that is an ordinary word stays: replacing it would change names.
+func (c *Config) RedactData(text string) string { return c.secrets.Data(text) }
 
 // File returns the name of the file that was read, or "" if there was none.
 func (c *Config) File() string { return c.file }

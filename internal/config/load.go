@@ -75,7 +75,7 @@ func (c *Config) resolve() {
 	if c.Database.ReplicationURL == "" {
 		c.Database.ReplicationURL = c.Database.URL
 	}
-	for _, address := range []*string{&c.HTTP.Listen, &c.HTTP.Webhooks, &c.Usage.Ingest.Listen} {
+	for _, address := range []*string{&c.HTTP.Listen, &c.HTTP.Webhooks, &c.HTTP.Console.Listen, &c.Usage.Ingest.Listen} {
 		if *address == "off" {
 			*address = ""
 		}

@@ -40,6 +40,7 @@ func (c *Config) validate() (errs []error) {
 		c.validateInbox(&wrong)
 		wrong = append(wrong, subscription.Validate(c.Subscriptions)...)
 		c.validateHTTP(&wrong)
+		c.validateConsole(&wrong)
 		c.validateTracing(&wrong)
 	}
 	for _, problem := range wrong {

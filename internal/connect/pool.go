@@ -21,12 +21,18 @@ type Pool struct {
 // Open returns a pool of at most size connections. more are settings beside the common ones. It connects when it is
 // first used.
 func Open(ctx context.Context, url string, size int, more map[string]string) (*Pool, error) {
+	return OpenTraced(ctx, url, size, more, nil)
+}
+
+// OpenTraced is Open with a tracer, which sees every statement.
+func OpenTraced(ctx context.Context, url string, size int, more map[string]string, tracer pgx.QueryTracer) (*Pool, error) {
 	config, err := parse(url)
 	if err != nil {
 		return nil, err
 	}
 	s := newServer(url, config.ConnConfig, more)
 	sign(config.ConnConfig)
+	config.ConnConfig.Tracer = tracer
 	config.BeforeConnect = s.adapt
 	config.AfterConnect = readableTimes
 	config.MaxConns = int32(size)

@@ -109,6 +109,11 @@ func Run(ctx context.Context, with Config) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	pages, err := consoleOfRelay(ctx, with)
+	if err != nil {
+		return err
+	}
+	defer pages.close()
 	listener, err := listen(c.HTTP.Listen, r, registry, log)
 	if err != nil {
 		return err
@@ -137,6 +142,7 @@ func Run(ctx context.Context, with Config) error {
 	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })
 	beside.Go(func() { serve(webhooks, c.HTTP.Webhooks, stop) })
 	beside.Go(func() { serve(&events.listener, c.Usage.Ingest.Listen, stop) })
+	beside.Go(func() { pages.beside(watching, log) })
 	err = r.Run(ctx)
 	closeLanes(sending, log)
 	endWatch()

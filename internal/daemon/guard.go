@@ -46,7 +46,9 @@ func harden(h http.Handler, log *slog.Logger) *http.Server {
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer func() {
 				if cause := recover(); cause != nil {
-					crash.Tell(log, cause)
+					if cause != http.ErrAbortHandler {
+						crash.Tell(log, cause)
+					}
 					panic(http.ErrAbortHandler) // net/http closes the connection without a response
 				}
 			}()

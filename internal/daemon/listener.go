@@ -73,7 +73,11 @@ func (l *listener) serve() error {
 	if l.socket == nil {
 		return nil
 	}
-	if err := l.server.Serve(&limitedListener{Listener: l.socket, most: l.most}); !errors.Is(err, http.ErrServerClosed) {
+	serve := l.server.Serve
+	if l.server.TLSConfig != nil {
+		serve = func(socket net.Listener) error { return l.server.ServeTLS(socket, "", "") }
+	}
+	if err := serve(&limitedListener{Listener: l.socket, most: l.most}); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil

@@ -90,6 +90,9 @@ func spellings(secret string) []string {
 // Text returns text without the known secrets, and without anything that looks like one.
 func (s *Secrets) Text(text string) string { return s.clean(text, false) }
 
+// Data is Text for data, as a DataWriter writes it.
+func (s *Secrets) Data(text string) string { return s.clean(text, true) }
+
 func (s *Secrets) clean(text string, data bool) string {
 	if s != nil {
 		s.mu.RLock()

@@ -1,0 +1,56 @@
+package console
+
+import (
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/sanitize"
+)
+
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+
+// ServeHTTP serves a request, unless it went round the proxy, or another site has made a browser send it.
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header.Set("Cache-Control", "no-store")
+	header.Set("Content-Security-Policy", policy)
+	header.Set("Cross-Origin-Resource-Policy", "same-origin")
+	header.Set("Referrer-Policy", "same-origin")
+	header.Set("X-Content-Type-Options", "nosniff")
+	if err := c.admit(r); err != nil {
+		c.fail(w, r, &frame{}, err)
+		return
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	c.handler.ServeHTTP(w, r)
+}
+
+func (c *Console) admit(r *http.Request) error {
+	if len(c.settings.Proxy.Addresses) > 0 && !c.proxied(r) {
+		return forbidden("The request didn't come through the console's proxy.", "It came from %s. If that is the proxy, list it in http.console.proxy.addresses.", r.RemoteAddr)
+	}
+	// A stranger can point a name of their own at the console (DNS rebinding), but no address.
+	name := strings.ToLower((&url.URL{Host: r.Host}).Hostname())
+	listed := slices.ContainsFunc(c.settings.Hosts, func(host string) bool { return strings.EqualFold(host, name) })
+	if _, err := netip.ParseAddr(name); err != nil && name != "localhost" && !listed {
+		return forbidden("The console isn't known by this name.", "If you reach it as %s, list that name in http.console.hosts.", name)
+	}
+	if new(http.CrossOriginProtection).Check(r) != nil {
+		return forbidden("Not done: the request didn't come from this console.", "Its origin was %q. Open the console itself, and try again there.", r.Header.Get("Origin"))
+	}
+	return nil
+}
+
+// proxied reports whether a request comes from the proxy in the settings.
+func (c *Console) proxied(r *http.Request) bool {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	return err == nil && c.settings.Proxy.Contains(from.Addr())
+}
+
+func (c *Console) logRefusal(r *http.Request, why string) {
+	c.log.Warn("the console has refused a request", "why", why, "method", r.Method, "path", sanitize.Detail(r.URL.Path), "user", userOf(r).Name, "from", r.RemoteAddr)
+}

@@ -1,0 +1,60 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"mime"
+	"net/http"
+	"path"
+	"time"
+)
+
+// maxDownload limits how long a download may take.
+const maxDownload = 10 * time.Minute
+
+// download sends a view's file. If that fails halfway, it breaks the connection: half a file mustn't look whole.
+func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
+	ctx, cancel := context.WithTimeout(r.Context(), maxDownload)
+	defer cancel()
+	extend(w, maxDownload)
+	w.Header().Set("Content-Type", map[string]string{".csv": "text/csv; charset=utf-8", ".ndjson": "application/x-ndjson"}[path.Ext(f.File)])
+	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": f.File}))
+	file := &fileWriter{to: w, redact: c.read.Settings.RedactData}
+	err := f.Write(ctx, file)
+	if err == nil {
+		err = file.send(len(file.held))
+	}
+	switch {
+	case err != nil && file.begun:
+		c.log.Warn("a download of the console has broken off", "file", f.File, "error", err)
+		panic(http.ErrAbortHandler)
+	case err != nil:
+		w.Header().Del("Content-Disposition")
+		c.fail(w, r, f, err)
+	}
+}
+
+// fileWriter writes whole lines, without secrets.
+type fileWriter struct {
+	to     io.Writer
+	redact func(string) string
+	held   []byte
+	begun  bool
+}
+
+func (f *fileWriter) Write(p []byte) (int, error) {
+	f.held = append(f.held, p...)
+	return len(p), f.send(bytes.LastIndexByte(f.held, '\n') + 1)
+}
+
+func (f *fileWriter) send(n int) error {
+	for line := range bytes.Lines(f.held[:n]) {
+		f.begun = true
+		if _, err := io.WriteString(f.to, f.redact(string(line))); err != nil {
+			return err
+		}
+	}
+	f.held = f.held[n:]
+	return nil
+}

@@ -1,0 +1,74 @@
+package console
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// feeds has a feed for each page that somebody watches.
+type feeds struct {
+	interval time.Duration // between two reads of a page
+
+	mu      sync.Mutex
+	byPage  map[string]*feed
+	streams int
+}
+
+// feed reads a page once for all who watch it. It has no goroutine: they take turns, so nothing is read when they have gone.
+type feed struct {
+	interval time.Duration
+	turn     chan struct{}
+	latest   atomic.Pointer[update] // set by whoever has the turn
+	streams  int                    // guarded by feeds.mu
+}
+
+// join returns the feed of a page, or nil if there are too many streams.
+func (all *feeds) join(page string) (f *feed, leave func()) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.streams >= maxStreams {
+		return nil, nil
+	}
+	if all.byPage == nil {
+		all.byPage = map[string]*feed{}
+	}
+	if f = all.byPage[page]; f == nil {
+		f = &feed{interval: all.interval, turn: make(chan struct{}, 1)}
+		all.byPage[page] = f
+	}
+	all.streams++
+	f.streams++
+	return f, func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		all.streams--
+		if f.streams--; f.streams == 0 {
+			delete(all.byPage, page)
+		}
+	}
+}
+
+// next returns a newer update than last, or nil if ctx ends first.
+func (f *feed) next(ctx context.Context, last *update, read func() *update) *update {
+	if last != nil {
+		select {
+		case <-time.After(time.Until(last.made.Add(f.interval))):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	select {
+	case f.turn <- struct{}{}:
+		defer func() { <-f.turn }()
+	case <-ctx.Done():
+		return nil
+	}
+	if f.latest.Load() == last {
+		u := read()
+		u.made = time.Now()
+		f.latest.Store(u)
+	}
+	return f.latest.Load()
+}

@@ -1,0 +1,164 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"net/url"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// unknown stands for a value that isn't known.
+const unknown = "—"
+
+// plainText writes a value, or what it points to, as it stands in an address. nil and the zero time are "".
+func plainText(value any) string {
+	v := reflect.Indirect(reflect.ValueOf(value))
+	if !v.IsValid() {
+		return ""
+	}
+	switch v := v.Interface().(type) {
+	case float64:
+		return strconv.FormatFloat(v, 'f', -1, 64)
+	case time.Time:
+		if v.IsZero() {
+			return ""
+		}
+		return v.UTC().Format(time.RFC3339)
+	default:
+		return fmt.Sprint(v)
+	}
+}
+
+var decimalParts = regexp.MustCompile(`^(-?)(\d+)(\.\d+)?$`)
+
+// number writes a number like 1,234.5. It never rounds.
+func number(value any) string {
+	text := plainText(value)
+	if text == "" {
+		return unknown
+	}
+	parts := decimalParts.FindStringSubmatch(text)
+	if parts == nil {
+		return text
+	}
+	whole := parts[2]
+	for i := len(whole) - 3; i > 0; i -= 3 {
+		whole = whole[:i] + "," + whole[i:]
+	}
+	return parts[1] + whole + parts[3]
+}
+
+// plural writes a count with its noun.
+func plural(n any, noun string) string {
+	if number(n) == "1" {
+		return "1 " + noun
+	}
+	return number(n) + " " + noun + "s"
+}
+
+// span writes a duration in two units at most.
+func span(d time.Duration) string {
+	two := func(large time.Duration, name string, small time.Duration, smallName string) string {
+		if d%large < small {
+			return fmt.Sprintf("%d %s", d/large, name)
+		}
+		return fmt.Sprintf("%d %s %d %s", d/large, name, d%large/small, smallName)
+	}
+	switch {
+	case d <= 0:
+		return "0 s"
+	case d < 10*time.Millisecond:
+		return number(float64(d.Round(100*time.Microsecond).Microseconds())/1000) + " ms"
+	case d < time.Second:
+		return fmt.Sprintf("%d ms", d.Milliseconds())
+	case d < time.Minute:
+		return fmt.Sprintf("%d s", d/time.Second)
+	case d < time.Hour:
+		return two(time.Minute, "min", time.Second, "s")
+	case d < 48*time.Hour:
+		return two(time.Hour, "h", time.Minute, "min")
+	}
+	return two(24*time.Hour, "d", time.Hour, "h")
+}
+
+// markup is Sprintf for HTML: it escapes the arguments.
+func markup(format string, args ...any) template.HTML {
+	escaped := make([]any, len(args))
+	for i, arg := range args {
+		escaped[i] = template.HTMLEscapeString(plainText(arg))
+	}
+	return template.HTML(fmt.Sprintf(format, escaped...))
+}
+
+// timeAs returns a function that writes a time, or a pointer to one, in UTC. The page's script can turn it to another zone.
+func timeAs(layout string) func(any) template.HTML {
+	return func(value any) template.HTML {
+		t, _ := value.(time.Time)
+		if p, ok := value.(*time.Time); ok && p != nil {
+			t = *p
+		}
+		if t.IsZero() {
+			return unknown
+		}
+		return markup(`<time datetime="%s">%s</time>`, t.UTC().Format("2006-01-02T15:04:05.999Z"), t.UTC().Format(layout))
+	}
+}
+
+func iconTag(name any) template.HTML {
+	return markup(`<svg class="ic" aria-hidden="true"><use href="#i-%s"/></svg>`, name)
+}
+
+func glyphTag(name any) template.HTML {
+	return markup(`<svg aria-hidden="true"><use href="#i-%s"/></svg>`, name)
+}
+
+func stateTag(state any) template.HTML {
+	return markup(`<span class="st st-%s">`, state) + glyphTag(state) + markup(`%s</span>`, state)
+}
+
+// previewButton returns a button that asks for a preview, through the form that every page has. See queryOf for pairs.
+func previewButton(label, class string, pairs ...any) template.HTML {
+	return markup(`<button class="%s" type="submit" form="ask" name="of" value="%s">%s</button>`, class, queryOf(pairs), label)
+}
+
+// link returns the address of a page. See queryOf for pairs.
+func (c *Console) link(path string, pairs ...any) string {
+	address := c.settings.BasePath + strings.TrimPrefix(path, "/")
+	if query := queryOf(pairs); query != "" {
+		address += "?" + query
+	}
+	return address
+}
+
+// queryOf encodes names, each followed by its value or a slice of values. It leaves empty values out. url.Values may stand
+// in the place of a pair.
+func queryOf(pairs []any) string {
+	query := url.Values{}
+	add := func(name string, value any) {
+		if text := plainText(value); text != "" {
+			query.Add(name, text)
+		}
+	}
+	for i := 0; i < len(pairs); i++ {
+		if more, ok := pairs[i].(url.Values); ok {
+			for name, values := range more {
+				query[name] = append(query[name], values...)
+			}
+			continue
+		}
+		name := plainText(pairs[i])
+		i++
+		if list := reflect.ValueOf(pairs[i]); list.Kind() == reflect.Slice {
+			for _, value := range list.Seq2() {
+				add(name, value.Interface())
+			}
+		} else {
+			add(name, pairs[i])
+		}
+	}
+	return query.Encode()
+}

@@ -1,0 +1,115 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// view is what a page has read.
+type view struct {
+	Template string // the file in templates that defines "main"
+	Title    string
+	Nav      string // the entry of the menu that it belongs to
+	Data     any    // what its templates get
+	Status   int    // 0: 200
+
+	// Live names templates that are sent again when they change. Each fills the element that has its name as id. All who
+	// have the same role share them, so they hold nothing of one person's.
+	Live []string
+	// Watch is the address that is read for them, without the base path. Defaults to the page's own.
+	Watch string
+	// Busy says that the page shows progress: without JavaScript, it loads itself again.
+	Busy bool
+
+	Redirect string // instead of a page: the address to go to
+	// File is, instead of a page, the name of a download. Write writes it.
+	File  string
+	Write func(context.Context, io.Writer) error
+}
+
+// frame is a view and what stands around it.
+type frame struct {
+	*view
+	Glance   *machine.Glance // nil if unknown
+	Cost     *cost
+	User     user
+	Version  string
+	Stream   string // the address of live updates; "" for none
+	Patience time.Duration
+	Down     bool   // the database didn't answer: the page loads itself again when it does
+	Forward  string // the address that the browser goes to by itself
+}
+
+// The keys of a request's context.
+type (
+	nowKey  struct{}
+	userKey struct{}
+	costKey struct{}
+)
+
+// now returns the time of a look by the database's clock.
+func now(r *http.Request) time.Time {
+	at, _ := r.Context().Value(nowKey{}).(time.Time)
+	return at
+}
+
+// look reads a page. Even with an error, the frame has what is known.
+func (c *Console) look(r *http.Request, page route) (*frame, error) {
+	f := &frame{Cost: &cost{}}
+	ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), costKey{}, f.Cost), c.patience())
+	defer cancel()
+	select {
+	case c.reading <- struct{}{}:
+		defer func() { <-c.reading }()
+	case <-ctx.Done():
+		return f, errBusy
+	}
+	glance, err := machine.ReadGlance(ctx, c.read)
+	if err != nil {
+		f.Down = true
+		return f, err
+	}
+	f.Glance = &glance
+	c.lastSeen.Store(&glance)
+	if err := page.check(r.URL.RawQuery); err != nil {
+		return f, err
+	}
+	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, nowKey{}, glance.Now)))
+	return f, err
+}
+
+func (c *Console) servePage(w http.ResponseWriter, r *http.Request, page route) {
+	f, err := c.look(r, page)
+	w.Header().Set("Server-Timing", fmt.Sprintf(`db;dur=%.1f;desc="%d queries"`, f.Cost.Took().Seconds()*1000, f.Cost.Queries()))
+	switch {
+	case err != nil:
+		c.fail(w, r, f, err)
+	case f.Redirect != "":
+		http.Redirect(w, r, f.Redirect, http.StatusSeeOther)
+	case f.File != "":
+		c.download(w, r, f)
+	default:
+		c.render(w, r, f)
+	}
+}
+
+// handle returns a handler that shows the error of serve as a page.
+func (c *Console) handle(serve func(http.ResponseWriter, *http.Request) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := serve(w, r); err != nil {
+			c.fail(w, r, &frame{}, err)
+		}
+	})
+}
+
+// extend gives a response more time than the server's deadlines do.
+func extend(w http.ResponseWriter, by time.Duration) {
+	connection := http.NewResponseController(w)
+	connection.SetReadDeadline(time.Time{})         //nolint:errcheck // without it, the request ends earlier
+	connection.SetWriteDeadline(time.Now().Add(by)) //nolint:errcheck // likewise
+}

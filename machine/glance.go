@@ -1,0 +1,34 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Glance is what every page of the console shows of a database.
+type Glance struct {
+	Now       time.Time // by its clock
+	Database  string
+	Attention int64 // items that need a person, at most GlanceLimit + 1
+	Drifts    int64 // hours that differ from the provider's sums, likewise
+}
+
+// GlanceLimit is how far a Glance counts exactly.
+const GlanceLimit = 100_000
+
+const glanceSQL = `
+SELECT clock_timestamp(), current_database()::text,
+       (SELECT count(*) FROM (SELECT FROM weir.deliveries WHERE attention LIMIT $1) a),
+       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE resolved_at IS NULL LIMIT $1) d)`
+
+// ReadGlance reads a Glance in one statement.
+func ReadGlance(ctx context.Context, db DB) (Glance, error) {
+	rows, err := db.Query(ctx, glanceSQL, GlanceLimit+1)
+	if err != nil {
+		return Glance{}, fmt.Errorf("count what needs a person: %w", err)
+	}
+	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[Glance])
+}
