@@ -71,9 +71,7 @@ func (r *Reconciler) enterAccepted(ctx context.Context, t election, limit time.T
 			return err
 		}
 	}
-	unreadable, err := r.countUnreadable(ctx)
-	r.metrics.unreadable.Set(float64(unreadable))
-	return err
+	return nil
 }
 
 func (r *Reconciler) countUnreadable(ctx context.Context) (n int64, err error) {

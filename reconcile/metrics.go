@@ -48,21 +48,17 @@ func newMetrics() *Metrics {
 }
 
 type laneMetrics struct {
-	providerHasMore, weirHasMore, unclear, reportedFailures, unreadable prometheus.Gauge
-	confirmed, requests, done, failed                                   prometheus.Counter
+	all                               *Metrics
+	confirmed, requests, done, failed prometheus.Counter
 }
 
 func (m *Metrics) lane(exporter string) laneMetrics {
 	return laneMetrics{
-		providerHasMore:  m.drift.WithLabelValues(exporter, "provider"),
-		weirHasMore:      m.drift.WithLabelValues(exporter, "weir"),
-		unclear:          m.drift.WithLabelValues(exporter, "unclear"),
-		reportedFailures: m.reportedFailures.WithLabelValues(exporter),
-		unreadable:       m.unreadable.WithLabelValues(exporter),
-		confirmed:        m.confirmed.WithLabelValues(exporter),
-		requests:         m.requests.WithLabelValues(exporter),
-		done:             m.rounds.WithLabelValues(exporter, "done"),
-		failed:           m.rounds.WithLabelValues(exporter, "failed"),
+		all:       m,
+		confirmed: m.confirmed.WithLabelValues(exporter),
+		requests:  m.requests.WithLabelValues(exporter),
+		done:      m.rounds.WithLabelValues(exporter, "done"),
+		failed:    m.rounds.WithLabelValues(exporter, "failed"),
 	}
 }
 
@@ -99,16 +95,25 @@ func CountUnresolved(ctx context.Context, db DB) (map[string]Unresolved, error) 
 	return out, err
 }
 
-// updateGauges sets the gauges, whether this relay ran the round or another did.
+// updateGauges sets the gauges, whether this relay ran the round or another did. If it can't read them, it removes them.
 func (r *Reconciler) updateGauges(ctx context.Context) error {
+	m, lane := r.metrics.all, r.config.Exporter
+	var unreadable int64
 	all, err := CountUnresolved(ctx, r.config.DB)
+	if err == nil {
+		unreadable, err = r.countUnreadable(ctx)
+	}
 	if err != nil {
+		for _, gauge := range []*prometheus.GaugeVec{m.drift, m.reportedFailures, m.unreadable} {
+			gauge.DeletePartialMatch(prometheus.Labels{"exporter": lane})
+		}
 		return err
 	}
-	open := all[r.config.Exporter]
-	r.metrics.providerHasMore.Set(float64(open.ProviderHasMore))
-	r.metrics.weirHasMore.Set(float64(open.WeirHasMore))
-	r.metrics.unclear.Set(float64(open.Unclear))
-	r.metrics.reportedFailures.Set(float64(open.ReportedFailures))
+	open := all[lane]
+	m.drift.WithLabelValues(lane, "provider").Set(float64(open.ProviderHasMore))
+	m.drift.WithLabelValues(lane, "weir").Set(float64(open.WeirHasMore))
+	m.drift.WithLabelValues(lane, "unclear").Set(float64(open.Unclear))
+	m.reportedFailures.WithLabelValues(lane).Set(float64(open.ReportedFailures))
+	m.unreadable.WithLabelValues(lane).Set(float64(unreadable))
 	return nil
 }

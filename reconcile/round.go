@@ -38,6 +38,7 @@ const maxPause = 8
 
 // RunIfDue runs a round if one is due and no other process runs it. It returns the time until the next one.
 func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err error) {
+	defer func() { err = errors.Join(err, r.updateGauges(ctx)) }()
 	if r.config.Duplicates != "" {
 		if any, err := r.hasDuplicates(ctx); err != nil || !any {
 			return r.config.Interval, err
@@ -54,7 +55,7 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 			r.metrics.done.Inc()
 		}
 	}
-	return t.wait, errors.Join(err, r.updateGauges(ctx))
+	return t.wait, err
 }
 
 // round polls for error reports, and compares as many buckets as the budget allows, those that have waited longest

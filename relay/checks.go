@@ -126,6 +126,7 @@ type halves struct {
 // round.
 func (h *halves) check(ctx context.Context, r *Relay) error {
 	found, next, err := r.store.Compare(ctx, h.after, halvesPage)
+	defer r.compared.Store(err == nil)
 	if err != nil {
 		return err
 	}

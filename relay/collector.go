@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // collector makes the gauges from the relay's status when Prometheus scrapes. It doesn't query the database: the counts
-// come from the checkpoint, and the slot is as the stream last saw it.
+// come from the checkpoint or the census, and the slot is as the stream last saw it.
 //
 // Invariant: an unknown gauge is absent. If it kept its last value, everything would look fine while the database is
 // away (lesson 38).
@@ -24,7 +25,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descItems         = desc("items", "Items in the outbox, exact as of the last transaction that the relay has read, by exporter and state. Only the relay that streams has them.", "exporter", "state")
+	descItems         = desc("items", "Items in the outbox, by exporter and state. Every relay has them, and the one that streams has them first.", "exporter", "state")
 	descTrouble       = desc("trouble", "1 while a step of the relay's work with the database fails, else 0, by exporter and step. Steps of a lane: claim, sweep, due, settle, place. Steps of the relay, without an exporter: commit, look, home, stage, stream, checkpoint, relays, schema, clock, attend.", "exporter", "step")
 	descOldest        = desc("oldest_open_age_seconds", "Seconds since the oldest open item was inserted, by exporter; 0 if there is none.", "exporter")
 	descAttention     = desc("attention_items", "Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.", "exporter", "state")
@@ -66,17 +67,24 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	defer crash.End()
+	c.relay.census.scraped.Store(time.Now().Unix())
+	c.collect(c.relay.Status(), out)
+}
+
+func (c *collector) collect(s Status, out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	counter := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, v, labels...)
 	}
-	s := c.relay.Status()
+	reads := !slices.ContainsFunc(s.Lanes, func(l LaneStatus) bool { return l.OldestSeconds == nil }) // the database responds
 	gauge(descAway, flag(s.Home.Away))
 	c.trouble(&s, gauge)
-	gauge(descHalves, float64(s.Halves.Unstaged), "delivery")
-	gauge(descHalves, float64(s.Halves.Orphaned), "intent")
+	if reads && c.relay.compared.Load() {
+		gauge(descHalves, float64(s.Halves.Unstaged), "delivery")
+		gauge(descHalves, float64(s.Halves.Orphaned), "intent")
+	}
 	for _, slot := range s.Forgotten {
 		gauge(descForgotten, float64(slot.RetainedBytes), slot.Name)
 	}
@@ -92,7 +100,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 		gauge(descWindow, float64(l.Window), l.Name)
 		for _, reason := range []string{schedule.Unreachable, schedule.Unauthorized, schedule.RateLimited, Halted} {
-			gauge(descPaused, flag(l.Paused == reason), l.Name, reason)
+			if reason != Halted || reads { // only the database knows of a halt
+				gauge(descPaused, flag(l.Paused == reason), l.Name, reason)
+			}
 		}
 		if l.HaltedBy != 0 {
 			gauge(descHalting, float64(l.HaltedBy), l.Name)
@@ -109,16 +119,29 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge(descStreaming, flag(s.Stream != nil && s.Stream.Mode == replication.Streaming))
 	if s.Checkpoint == nil || s.Stream == nil || s.Stream.Mode != replication.Streaming {
+		if counts := c.relay.census.counts.Load(); reads && counts != nil {
+			c.items(&s, *counts, gauge)
+		}
 		return
 	}
-	for exporter, tally := range s.Checkpoint.Counts {
+	c.items(&s, s.Checkpoint.Counts, gauge)
+	gauge(descCheckpointAge, max(0, time.Since(s.Checkpoint.WrittenAt).Seconds()))
+	gauge(descCheckpointLag, float64(s.Checkpoint.LSN-s.Checkpoint.Confirmed))
+	gauge(descDrift, float64(s.Checkpoint.Drift))
+}
+
+// items has zeros for lanes without items, since absent means unknown.
+func (c *collector) items(s *Status, counts machine.Counts, gauge func(*prometheus.Desc, float64, ...string)) {
+	all := machine.Counts{}
+	maps.Copy(all, counts)
+	for _, l := range s.Lanes {
+		all.Name(l.Name) // adds it
+	}
+	for exporter, tally := range all {
 		for i, n := range tally {
 			gauge(descItems, float64(n), exporter, string(machine.States[i]))
 		}
 	}
-	gauge(descCheckpointAge, max(0, time.Since(s.Checkpoint.WrittenAt).Seconds()))
-	gauge(descCheckpointLag, float64(s.Checkpoint.LSN-s.Checkpoint.Confirmed))
-	gauge(descDrift, float64(s.Checkpoint.Drift))
 }
 
 // trouble has a series for every step, even if it works: an alert needs the series from before the trouble.

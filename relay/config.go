@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -196,6 +197,9 @@ type Relay struct {
 	lanes   []*lane
 
 	draining sync.Mutex // held by Drain
+
+	census   census
+	compared atomic.Bool // the latest check of halves has succeeded
 
 	mu        sync.Mutex
 	halves    HalvesStatus

@@ -48,6 +48,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		l.queue.RequestSweep()
 		lanes.Go(func() { l.run(claiming, r.config.Grace) })
 	}
+	lanes.Go(func() { r.keepCensus(claiming) })
 	lanes.Go(func() { r.tick(claiming) })
 	lanes.Go(func() { r.watch(claiming) })
 	lanes.Go(func() { r.home.run(claiming, r.worked()) })

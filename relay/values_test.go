@@ -152,7 +152,7 @@ func TestMetricValues(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, map[string]float64{`trouble{step="look"}`: 1, "streaming": 0, "replication_lag_seconds": some},
-			[]string{"oldest_open_age_seconds", "attention_items", "items", "replication_lag_bytes", "checkpoint_age_seconds"}},
+			[]string{"oldest_open_age_seconds", "attention_items", "items", "incomplete_items", "replication_lag_bytes", "checkpoint_age_seconds"}},
 		{"it is back", func() {
 			if err := server.Restart(t.Context()); err != nil {
 				t.Fatal(err)
@@ -178,7 +178,7 @@ func TestMetricValues(t *testing.T) {
 			return nil
 		})
 	}
-	// What is always there but has its own tests of value.
+	// These have their values in TestWakesBeforeTheRowsAreVisible, TestWaitForTheRateIsCounted and TestGaugesOfAStatus.
 	others := []string{"wakes_missed_total", "rate_limit_wait_seconds_total", "checkpoint_lag_bytes", "replication_lag_bytes", "slot_safe_wal_bytes"}
 	for series := range values(t, registry) {
 		if name, _, _ := strings.Cut(series, "{"); !shown[name] && !slices.Contains(others, name) {

@@ -30,7 +30,8 @@ func TestWakesBeforeTheRowsAreVisible(t *testing.T) {
 				url += "&"
 			}
 			// The relay's own commits don't wait for the standby.
-			r := start(t, url+"synchronous_commit=local", null.Exporter{}, func(c *Config) { c.PollInterval = time.Hour })
+			registry := prometheus.NewRegistry()
+			r := start(t, url+"synchronous_commit=local", null.Exporter{}, func(c *Config) { c.PollInterval, c.Registerer = time.Hour, registry })
 			r.streams(t)
 			if err := server.Set(t.Context(), "synchronous_standby_names", "nobody"); err != nil {
 				t.Fatal(err)
@@ -45,6 +46,9 @@ func TestWakesBeforeTheRowsAreVisible(t *testing.T) {
 				l := r.Status().Lanes[0]
 				if l.Later < min(n, 1000) || n > schedule.QueueBound && !l.Sweeping {
 					return fmt.Errorf("no wake waits for its row: %+v", l)
+				}
+				if missed := values(t, registry)[`wakes_missed_total{exporter="stripe"}`]; missed < 10 {
+					return fmt.Errorf("%v wakes count as missed", missed)
 				}
 				return nil
 			})

@@ -106,6 +106,7 @@ func (s *stripeLanes) watch(ctx context.Context) {
 func (l *stripeLane) report(found []account.Issue, err error) {
 	if err != nil {
 		l.log.Warn("Stripe couldn't be asked about the lane's meters; delivering anyway", "error", err)
+		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
 		return
 	}
 	count := map[account.Severity]int{}

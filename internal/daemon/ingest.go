@@ -41,7 +41,7 @@ func listenForEvents(c *config.Config, pool *connect.Pool, registry prometheus.R
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with usage.ingest.listen, or off", settings.Listen, err)
 	}
 	server := ingest.New(settings.Config, pool, func() []string { return tokens.Current().Lines() }, log)
-	registry.MustRegister(intakeMetrics(server)...)
+	registry.MustRegister(intakeMetrics(server.Status)...)
 	log.Info("taking usage", "address", socket.Addr().String(), "path", "/v1/events")
 	ctx, end := context.WithCancel(context.Background())
 	in := &intake{listener: listener{socket: socket, server: harden(guard(server), log), most: maxProducers}, end: end}
@@ -56,13 +56,13 @@ func (in *intake) close() {
 	in.recording.Wait()
 }
 
-func intakeMetrics(s *ingest.Server) []prometheus.Collector {
+func intakeMetrics(status func() ingest.Status) []prometheus.Collector {
 	counter := func(name, help, result string, value func(ingest.Status) int64) prometheus.Collector {
 		o := prometheus.CounterOpts{Namespace: "weir", Subsystem: "ingest", Name: name, Help: help}
 		if result != "" {
 			o.ConstLabels = prometheus.Labels{"result": result}
 		}
-		return prometheus.NewCounterFunc(o, func() float64 { return float64(value(s.Status())) })
+		return prometheus.NewCounterFunc(o, func() float64 { return float64(value(status())) })
 	}
 	const events = "Events that came over HTTP, by result: recorded, existing (recorded before), refused."
 	const refused = "Requests that weren't taken, by result: busy (429), unauthorized (401)."
@@ -75,6 +75,6 @@ func intakeMetrics(s *ingest.Server) []prometheus.Collector {
 		counter("commits_total", "Transactions that recorded events from HTTP. Requests that come at the same time share one.", "", func(s ingest.Status) int64 { return s.Commits }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "ingest", Name: "held_bytes", Help: "Size of the requests whose events are being recorded. usage.ingest.max_held limits it.",
-		}, func() float64 { return float64(s.Status().Held) }),
+		}, func() float64 { return float64(status().Held) }),
 	}
 }

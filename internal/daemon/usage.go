@@ -179,6 +179,7 @@ func (l *stripeLane) takesWindows(ctx context.Context, c *config.Config) error {
 // usageMetrics returns the metrics of a counter.
 func usageMetrics(status func() count.Status) []prometheus.Collector {
 	started := time.Now()
+	known := func() bool { return status().Known }
 	return []prometheus.Collector{
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "rows_total",
@@ -188,18 +189,18 @@ func usageMetrics(status func() count.Status) []prometheus.Collector {
 			Namespace: "weir", Subsystem: "usage", Name: "items_total",
 			Help: "Items that this relay has enqueued for windows.",
 		}, func() float64 { return float64(status().Items) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "held_windows",
 			Help: "Windows that aren't billed for a reason that a person can fix. weir usage status says which.",
-		}, func() float64 { return float64(status().Held) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		}, func() float64 { return float64(status().Held) })},
+		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "items_in_doubt",
 			Help: "Items of windows that the provider has from before a failover, perhaps with other values. weir compares its sums, and bills the difference.",
-		}, func() float64 { return float64(status().InDoubt) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		}, func() float64 { return float64(status().InDoubt) })},
+		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "meter_differences",
 			Help: "Meters for which a living relay has other settings than those in force, counted for each relay. weir usage status names them.",
-		}, func() float64 { return float64(len(status().Differences)) }),
+		}, func() float64 { return float64(len(status().Differences)) })},
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "cut_seconds",
 			Help: "Duration of the latest cut that found something to do.",
@@ -208,14 +209,27 @@ func usageMetrics(status func() count.Status) []prometheus.Collector {
 			Namespace: "weir", Subsystem: "usage", Name: "lag_seconds",
 			Help: "Time since this relay last knew all usage to be counted, or since its start. Take the minimum over relays.",
 		}, func() float64 { return min(time.Since(status().CountedAt), time.Since(started)).Seconds() }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "open_windows",
 			Help: "Windows that have usage to bill later: one for each series that is in use.",
-		}, func() float64 { return float64(status().Open) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		}, func() float64 { return float64(status().Open) })},
+		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "drift",
 			Help: "Whether the rows of a full partition differ from what was counted of it: 1 or 0. weir usage audit names the meters.",
-		}, func() float64 { return oneIf(status().Drift) }),
+		}, func() float64 { return oneIf(status().Drift) })},
 		usageFails(func() bool { return status().Error != "" }),
+	}
+}
+
+// while is a metric that is absent unless its value is known.
+type while struct {
+	known func() bool
+	prometheus.Collector
+}
+
+// Collect implements prometheus.Collector.
+func (w while) Collect(to chan<- prometheus.Metric) {
+	if w.known() {
+		w.Collector.Collect(to)
 	}
 }

@@ -51,7 +51,10 @@ func TestUsageMetrics(t *testing.T) {
 		<-time.After(time.Minute)
 		want := map[string]float64{"rows_total": 2, "items_total": 3, "held_windows": 4, "open_windows": 5, "items_in_doubt": 6,
 			"cut_seconds": 7, "meter_differences": 8, "drift": 1, "failing": 0, "lag_seconds": 60}
-		for range 2 {
+		for round := range 3 {
+			if s.Known = round < 2; !s.Known {
+				want = map[string]float64{"rows_total": 2, "items_total": 3, "cut_seconds": 7, "failing": 1, "lag_seconds": 9}
+			}
 			families, err := registry.Gather()
 			got := map[string]float64{}
 			for _, f := range families {

@@ -55,6 +55,8 @@ type Status struct {
 	// Held is how many windows were held when the counter last looked, at most a minute before its latest cut. Strays
 	// count as such.
 	Held int64 `json:"held"`
+	// Known reports that this look has succeeded. Otherwise Held, Open and InDoubt are out of date.
+	Known bool `json:"known"`
 	// Open is how many other windows had something to emit then: one for each series that is in use.
 	Open int64 `json:"open"`
 	// Drift reports that the rows of a full partition differ from what was counted of it.
@@ -211,6 +213,8 @@ func (c *Counter) countHeld(ctx context.Context) {
 		return
 	}
 	c.heldAt = time.Now()
+	var err error
+	defer c.change(func(s *Status) { s.Known = err == nil })
 	tx, err := c.DB.BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
 	if err != nil {
 		return // the next cut says so

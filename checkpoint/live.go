@@ -1,0 +1,34 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// A relay with nothing to count writes its row once in 16 MiB of log. A row that is both old and further behind is stuck.
+const liveSQL = `
+SELECT c.counts::text
+  FROM weir.checkpoints c
+  JOIN pg_catalog.pg_replication_slots s ON s.slot_name::text = c.slot COLLATE "C"
+ WHERE c.slot = $1
+   AND s.database = current_database()
+   AND s.active
+   AND s.confirmed_flush_lsn IS NOT NULL
+   AND (c.updated_at > clock_timestamp() - interval '1 minute' OR pg_current_wal_lsn() - c.lsn < 32 * 1024 * 1024)`
+
+// Live returns the counts in the row of a slot, if a relay streams from it and keeps them up to date.
+func Live(ctx context.Context, db DB, slot string) (counts machine.Counts, found bool, err error) {
+	var text string
+	err = db.QueryRow(ctx, liveSQL, slot).Scan(&text)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, false, nil
+	}
+	if err == nil {
+		counts, err = parseCounts(text)
+	}
+	return counts, err == nil, machine.Wrap("checkpoint: read counts", err)
+}
