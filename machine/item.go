@@ -23,6 +23,8 @@ type Item struct {
 	TakenOver bool
 	// ClaimedAt is the time of the claim, by the database's clock. Exporters compare the item's timestamps with it.
 	ClaimedAt time.Time
+	// Took is how long the call for the item took. The relay sets it after the call.
+	Took time.Duration
 
 	// History is the Home.History in which it was claimed.
 	History string

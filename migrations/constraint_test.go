@@ -17,6 +17,7 @@ import (
 var rows = map[string]map[string]string{
 	"outbox":      {"tenant_key": "'t'", "subject_kind": "'usage'", "subject_ref": "'r'", "exporter": "'stripe'", "destination_account": "''", "mode": "'test'", "mapping_version": "'1'", "payload": "'{}'"},
 	"deliveries":  {"id": "1", "exporter": "'stripe'", "state": "'pending'"},
+	"attempts":    {"item_id": "1", "lease_token": "1", "claimed_at": "now()", "number": "1", "may_have_arrived": "true", "outcome": "'retry'", "exporter": "'stripe'", "relay": "'r'"},
 	"checkpoints": {"slot": "'weir'", "system_identifier": "'7'", "timeline": "1", "lsn": "'0/1'", "counts": "'{}'"},
 	"operations":  {"actor": "'a'", "action": "'requeue'", "item_id": "1", "from_state": "'quarantined'", "to_state": "'pending'", "reason": "'r'"},
 	"inbox":       {"consumer": "'c'", "message_id": "'m'"},
@@ -227,6 +228,10 @@ var violations = map[string][]string{
 	"meters_mode_is_live_or_test":                         {insert("meters", "mode = 'both'")},
 	"meters_mapping_version_has_1_to_63_plain_characters": {insert("meters", "mapping_version = ''"), insert("meters", "mapping_version = repeat('1', 64)")},
 	"meters_payload_is_an_object":                         {insert("meters", "payload = '[]'")},
+
+	"attempts_pkey":          {twice(insert("attempts"))},
+	"attempts_outcome_check": {insert("attempts", "outcome = 'pending'")},
+	"attempts_claimed_check": {insert("attempts", "outcome = 'lost'"), insert("attempts", "claimed_at = NULL")},
 
 	"customers_pkey": {twice(insert("customers"))},
 	"customers_customer_has_1_to_100_characters": {insert("customers", "customer = ''"), insert("customers", "customer = repeat('c', 101)")},

@@ -40,6 +40,7 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 		outcomes, ended.Hung = l.deliverKeyed(ctx, items, start)
 	}
 	ended.Took = time.Since(start)
+	timed(items, ended.Took)
 	l.hooks.called(items, Interval{start, start.Add(ended.Took)})
 	l.sent.Store(start.UnixNano())
 	l.metrics.delivered(outcomes, ended.Took)

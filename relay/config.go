@@ -82,6 +82,8 @@ type LaneConfig struct {
 	// Horizon is how long after its first attempt an item may be sent again, if what the lane sends to remembers
 	// identifiers for another time than Policy.Horizon says. Defaults to that.
 	Horizon time.Duration
+	// History says which attempts the lane records. Defaults to machine.Setbacks.
+	History machine.History
 }
 
 // DB is a pool of connections to the database.
@@ -160,6 +162,9 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	}
 	if c.Order != "" && !slices.Contains(machine.Orders, c.Order) {
 		return fmt.Errorf("relay: lane %s: there is no order %q: use one of %q", c.Name, c.Order, machine.Orders)
+	}
+	if c.History != "" && !slices.Contains(machine.Histories, c.History) {
+		return fmt.Errorf("relay: lane %s: there is no history %q: use one of %q", c.Name, c.History, machine.Histories)
 	}
 	limits := c.Exporter.Limits()
 	switch {

@@ -44,6 +44,7 @@ type lane struct {
 	parked        parked                // outcomes whose rows are locked; only for settle
 	settled       map[machine.State]int // items by the state that they were settled in; only for settle
 
+	history history
 	pace    pace
 	notices notices
 	seen    atomic.Pointer[lastCheck] // the last check; nil if it failed
@@ -81,6 +82,7 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	l.queue = schedule.NewQueue(schedule.QueueBound)
 	l.flow = schedule.NewFlow(l.limits)
 	l.notices.log = l.log
+	l.history.keeps = c.History
 	return l
 }
 

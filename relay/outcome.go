@@ -16,11 +16,13 @@ type settlement struct {
 	outcome exporter.Outcome
 }
 
+const codeHandedBack = "handed_back"
+
 // handedBack returns the outcome of an item that wasn't sent: its claim is undone.
 func handedBack(delay time.Duration, why string) exporter.Outcome {
 	return exporter.Outcome{
 		Kind: exporter.Retry, Health: exporter.NotCalled, Cost: machine.Unsent, After: max(delay, time.Nanosecond),
-		Code: "handed_back", Detail: why,
+		Code: codeHandedBack, Detail: why,
 	}
 }
 

@@ -103,6 +103,7 @@ func (l *lane) write(ctx context.Context, batch []settlement) {
 			l.trouble.works(l.log, l.name, StepSettle)
 			return
 		}
+		l.note(ctx, store, batch)
 		err := l.tryWrite(ctx, store, batch, rest, failures == 0)
 		if err == nil {
 			l.trouble.works(l.log, l.name, StepSettle)

@@ -13,6 +13,8 @@ type Item struct {
 	*machine.Record
 	Operations []machine.Operation `json:"operations"`
 	Next       []string            `json:"next"` // see Advice
+	Story      []Step              `json:"story"`
+	Resent     string              `json:"resent,omitempty"` // why it was sent more than once
 }
 
 // Item returns the item with the id or identifier name.
@@ -32,7 +34,12 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Item{found[0], done, Advice(found[0])}, nil
+	attempts, err := machine.Attempts(ctx, db, id)
+	if err != nil {
+		return nil, err
+	}
+	steps := story(found[0], attempts, done)
+	return &Item{found[0], done, Advice(found[0]), steps, resent(steps)}, nil
 }
 
 // Items returns the items that f selects, at most f.Limit, and whether there are more.

@@ -156,7 +156,7 @@ func TestShow(t *testing.T) {
 		}
 	}
 	c.run("requeue", "--yes", "--actor", "ann", "--reason", "meter made", "--token", tokenIn(c.run("requeue", "7").stdout)).wants(exitOK)
-	c.run("show", "7").wants(exitOK, "operations", "ann", "requeue", "quarantined → pending", "meter made")
+	c.run("show", "7").wants(exitOK, "history", "ann", "requeue", "quarantined → pending", "meter made")
 	var got struct {
 		ID         int64
 		State      string

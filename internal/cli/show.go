@@ -21,7 +21,7 @@ import (
 func (a *app) showCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show ID|IDENTIFIER",
-		Short: "Show one item: its data, its state, and what you can do",
+		Short: "Show one item: its data, its history, and what you can do",
 		Args:  oneItem,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
@@ -96,17 +96,28 @@ func printItem(w io.Writer, it *admin.Item) {
 
 	fmt.Fprintln(w, "\npayload")
 	printPayload(w, it.Payload)
-	if len(it.Operations) > 0 {
-		fmt.Fprintln(w, "\noperations")
-		rows = nil
-		for _, o := range it.Operations {
-			rows = append(rows, []string{"  " + o.At.UTC().Format(time.RFC3339), o.Actor, o.Action, o.FromState + " → " + o.ToState, o.Reason})
-		}
-		table(w, nil, rows)
-	}
+	printStory(w, it)
 	fmt.Fprintln(w, "\nnext")
 	for _, line := range it.Next {
 		fmt.Fprintln(w, "  "+line)
+	}
+}
+
+func printStory(w io.Writer, it *admin.Item) {
+	const layout = "2006-01-02T15:04:05.000Z"
+	fmt.Fprintln(w, "\nhistory")
+	for _, s := range it.Story {
+		at := ""
+		if !s.At.IsZero() {
+			at = s.At.UTC().Format(layout)
+		}
+		fmt.Fprintf(w, "  %*s  %s\n", len(layout), at, sanitize.Line(s.Text))
+		if s.Detail != "" {
+			fmt.Fprintf(w, "  %*s    %s\n", len(layout), "", sanitize.Line(s.Detail))
+		}
+	}
+	if it.Resent != "" {
+		fmt.Fprintln(w, "  "+sanitize.Line(it.Resent))
 	}
 }
 

@@ -84,6 +84,9 @@ type Lane struct {
 	// How long after its first attempt weir may send an item of this lane again. Defaults to policy.horizon. Set it if what
 	// the lane sends to remembers identifiers for another time.
 	Horizon time.Duration `yaml:"horizon"`
+	// Which attempts the lane records for weir show. setbacks: all but a first one that is accepted, which costs nothing. all:
+	// that one too, at a row for each item. off: none but those that were taken over from another relay.
+	History machine.History `yaml:"history" oneof:"setbacks all off"`
 	// Settings are those of the section that Type names.
 	Settings exporter.Settings
 }

@@ -177,7 +177,7 @@ func exporters(c *config.Config, accounts *stripeLanes, log *slog.Logger) ([]rel
 		if err != nil {
 			return nil, err
 		}
-		sending = append(sending, relay.LaneConfig{Name: name, Exporter: made, Order: lane.Order, Type: lane.Type, Horizon: lane.Horizon})
+		sending = append(sending, relay.LaneConfig{Name: name, Exporter: made, Order: lane.Order, Type: lane.Type, Horizon: lane.Horizon, History: lane.History})
 	}
 	slices.SortFunc(sending, func(x, y relay.LaneConfig) int { return strings.Compare(x.Name, y.Name) })
 	return sending, nil

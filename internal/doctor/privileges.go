@@ -65,6 +65,7 @@ SELECT n.object || ' ' || n.privilege
                ('weir.relays', 'SELECT'), ('weir.relays', 'INSERT'), ('weir.relays', 'UPDATE'), ('weir.relays', 'DELETE'),
                ('weir.checkpoints', 'SELECT'), ('weir.checkpoints', 'INSERT'), ('weir.checkpoints', 'UPDATE'),
                ('weir.operations', 'SELECT'), ('weir.operations', 'INSERT'), ('weir.items', 'SELECT'),
+               ('weir.attempts', 'SELECT'), ('weir.attempts', 'INSERT'), ('weir.attempts', 'DELETE'),
                ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'),
                ('weir.usage_events', 'SELECT'), ('weir.usage_events', 'DELETE'),
                ('weir.usage_memory', 'SELECT'), ('weir.usage_memory', 'UPDATE')) n (object, privilege)

@@ -1,0 +1,137 @@
+package machine
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// History says which attempts a lane records in weir.attempts. The database records takeovers in any case.
+type History string
+
+const (
+	// Setbacks records all attempts but a first one that is accepted: the item's own row says when that was.
+	Setbacks History = "setbacks"
+	// AllAttempts records that one too, with its relay and its duration.
+	AllAttempts History = "all"
+	// NoAttempts records none.
+	NoAttempts History = "off"
+)
+
+// Histories are all values of History.
+var Histories = []History{Setbacks, AllAttempts, NoAttempts}
+
+// An item keeps its first and its latest attempts. Those that don't count towards Policy.MaxAttempts have no other
+// limit.
+const (
+	FirstAttemptsKept  = 10
+	LatestAttemptsKept = 40
+)
+
+// Lost is the outcome of an attempt of which its relay has recorded nothing until the item was taken over.
+const Lost = "lost"
+
+// Attempt is what came of one claim of an item. Its times are the database's.
+type Attempt struct {
+	ItemID         int64     `json:"-"`
+	Token          int64     `json:"-"`
+	Number         int       `json:"number"` // from 1; unlike Item.Attempts, it counts every attempt
+	Relay          string    `json:"relay"`
+	ClaimedAt      time.Time `json:"claimed_at,omitzero"` // zero if it is Lost
+	At             time.Time `json:"at"`                  // when it was recorded
+	Seconds        float64   `json:"seconds,omitempty"`   // that the call took; 0 without a call, or if it is Lost
+	Outcome        string    `json:"outcome"`             // accepted, retry, uncertain, rejected, quarantined, or Lost
+	Code           string    `json:"code,omitempty"`
+	Detail         string    `json:"detail,omitempty"`
+	ProviderRef    string    `json:"provider_ref,omitempty"`
+	MayHaveArrived bool      `json:"may_have_arrived"`
+	// TakenOverAt is when the item was claimed again because this claim had expired. The outcome then had no effect.
+	TakenOverAt time.Time `json:"taken_over_at,omitzero"`
+}
+
+// Took returns how long the call took.
+func (a *Attempt) Took() time.Duration { return fromSeconds(a.Seconds) }
+
+// noteSQL has no fence: a late outcome changes no item, but it is what explains a second send. Its commit waits for no
+// disk, since that of the settle comes next, and flushes both.
+var noteSQL = `
+WITH noted AS (
+    INSERT INTO weir.attempts (item_id, lease_token, claimed_at, seconds, may_have_arrived, outcome, code, detail, provider_ref,
+                               relay, exporter, number)
+    SELECT s.*, $11,
+           (SELECT coalesce(max(a.number) FILTER (WHERE a.lease_token = s.token), max(a.number) + 1, 1)
+              FROM weir.attempts a
+             WHERE a.item_id = s.id)
+      FROM unnest($1::bigint[], $2::bigint[], $3::timestamptz[], $4::float8[], $5::boolean[], $6::text[], $7::text[], $8::text[],
+                  $9::text[], $10::text[]) AS s (id, token)
+     WHERE ` + atHome("$12") + `
+        ON CONFLICT DO NOTHING
+    RETURNING item_id, number
+), surplus AS (
+    DELETE FROM weir.attempts
+     WHERE ctid = ANY (ARRAY(
+           SELECT unnest(ARRAY(SELECT a.ctid FROM weir.attempts a WHERE a.item_id = n.item_id AND a.number > $13 AND a.number <= n.number - $14))
+             FROM noted n
+            WHERE n.number - $14 > $13))
+)
+SELECT set_config('synchronous_commit', 'off', true)`
+
+// Note records attempts of a lane, each once however often it is called. It ignores Number, At and TakenOverAt. Don't
+// call it within a transaction: it makes the commit asynchronous.
+//
+// ORDER: Note, then the settle. So wherever a relay dies, a settled outcome has its attempt.
+func (s *Store) Note(ctx context.Context, lane string, attempts []Attempt) error {
+	_, err := s.db.Exec(ctx, noteSQL,
+		column(attempts, func(a *Attempt) int64 { return a.ItemID }),
+		column(attempts, func(a *Attempt) int64 { return a.Token }),
+		column(attempts, func(a *Attempt) time.Time { return a.ClaimedAt }),
+		column(attempts, func(a *Attempt) float64 { return a.Seconds }),
+		column(attempts, func(a *Attempt) bool { return a.MayHaveArrived }),
+		column(attempts, func(a *Attempt) string { return a.Outcome }),
+		column(attempts, func(a *Attempt) string { return cleanText(a.Code, maxCode) }),
+		column(attempts, func(a *Attempt) string { return cleanText(a.Detail, maxDetail) }),
+		column(attempts, func(a *Attempt) string { return cleanText(a.ProviderRef, maxProviderRef) }),
+		column(attempts, func(a *Attempt) string { return a.Relay }),
+		lane, s.home.History, FirstAttemptsKept, LatestAttemptsKept)
+	return Wrap("record attempts", err)
+}
+
+// attemptsSQL makes one attempt of the two rows that a takeover and an outcome leave.
+const attemptsSQL = `
+SELECT a.item_id, a.lease_token, a.number, a.relay, a.claimed_at, a.at, a.seconds::numeric::float8, a.outcome, a.code, a.detail,
+       a.provider_ref, a.may_have_arrived,
+       (SELECT l.at FROM weir.attempts l WHERE (l.item_id, l.lease_token, l.outcome) = (a.item_id, a.lease_token, 'lost'))
+  FROM weir.attempts a
+ WHERE (a.outcome <> 'lost' OR (SELECT count(*) FROM weir.attempts o WHERE (o.item_id, o.lease_token) = (a.item_id, a.lease_token)) = 1)`
+
+// Attempts returns the recorded attempts of an item, oldest first.
+func Attempts(ctx context.Context, db DB, id int64) ([]Attempt, error) {
+	rows, err := db.Query(ctx, attemptsSQL+`
+   AND a.item_id = $1
+ ORDER BY a.lease_token`, id)
+	return Collect("read attempts", rows, err, readAttempt)
+}
+
+// LaneAttempts returns up to limit of the attempts that a lane has recorded since a time, newest first.
+func LaneAttempts(ctx context.Context, db DB, lane string, since time.Time, limit int) ([]Attempt, error) {
+	rows, err := db.Query(ctx, attemptsSQL+`
+   AND a.exporter = $1
+   AND a.at >= $2
+ ORDER BY a.at DESC
+ LIMIT $3`, lane, since, limit)
+	return Collect("read attempts", rows, err, readAttempt)
+}
+
+func readAttempt(row pgx.CollectableRow) (a Attempt, err error) {
+	var claimed, takenOver *time.Time
+	err = row.Scan(&a.ItemID, &a.Token, &a.Number, &a.Relay, &claimed, &a.At, &a.Seconds, &a.Outcome, &a.Code, &a.Detail,
+		&a.ProviderRef, &a.MayHaveArrived, &takenOver)
+	if claimed != nil {
+		a.ClaimedAt = *claimed
+	}
+	if takenOver != nil {
+		a.TakenOverAt = *takenOver
+	}
+	return a, err
+}
