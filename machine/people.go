@@ -156,12 +156,13 @@ type Operation struct {
 	FromState string    `json:"from_state"`
 	ToState   string    `json:"to_state"`
 	Reason    string    `json:"reason"`
+	Act       int64     `json:"operation,omitempty"` // of which it is a part; 0 if none
 }
 
 // Operations returns what people did to an item, in the order of time.
 func Operations(ctx context.Context, db DB, id int64) ([]Operation, error) {
 	rows, err := db.Query(ctx, `
-SELECT at, actor, action, from_state, to_state, reason
+SELECT at, actor, action, from_state, to_state, reason, coalesce(act_id, 0)
   FROM weir.operations
  WHERE item_id = $1
  ORDER BY id`, id)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -63,6 +62,18 @@ func (r *Record) Reason() string {
 	return ""
 }
 
+// Code returns the reason in one word, such as meter_inactive, or "" if nothing went wrong.
+func (r *Record) Code() string {
+	switch {
+	case r.QuarantineReason != nil:
+		return *r.QuarantineReason
+	case r.LastError != nil:
+		code, _, _ := strings.Cut(*r.LastError, ":")
+		return strings.ReplaceAll(code, " ", "_")
+	}
+	return ""
+}
+
 // Version returns the item's version as it was read, for a decision about it.
 func (r *Record) Version() Version {
 	identity, _ := ParseIdentifier(r.Identifier) // the database has made it
@@ -90,60 +101,13 @@ func (p PayloadText) MarshalJSON() ([]byte, error) { return json.RawMessage(p).M
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *PayloadText) UnmarshalJSON(b []byte) error { return (*json.RawMessage)(p).UnmarshalJSON(b) }
 
-// Filter selects items. The zero value selects none, since its Limit is 0.
-type Filter struct {
-	IDs         []int64 // nil for any
-	States      []State // nil for any
-	Attention   bool    // only those that wait for a person
-	Expired     bool    // only leased ones whose lease has expired: the next claim takes them over
-	Abandoned   bool    // abandoned items too; IDs always selects them
-	Exporter    string  // "" for any
-	Tenant      string  // "" for any
-	Kind        string  // subject_kind; "" for any
-	Subject     string  // subject_ref; "" for any
-	Source      string  // "" for any
-	OrderKey    string  // "" for any
-	Mapping     string  // mapping_version; "" for any
-	Customer    string  // in the payload; "" for any
-	Contains    string  // a JSON object that the payload contains, as with the operator @>; "" for any
-	Reason      string  // quarantine_reason; "" for any
-	Error       string  // the beginning of last_error; "" for any
-	After       int64   // only higher ids
-	Before      int64   // only lower ids; 0 for any
-	OldestFirst bool    // otherwise the newest come first
-	Limit       int
-	Brief       bool // without payloads
-}
-
-// recordsSQL has separate conditions for open and attention, which have partial indexes.
 const recordsSQL = `
-SELECT i.id, i.state, i.exporter, i.tenant_key, i.subject_kind, i.subject_ref, i.destination_account, i.mode, i.mapping_version,
-       i.identifier, %s AS payload, i.order_key, i.source, i.traceparent, i.inserted_at, i.from_state, i.attempts, i.next_attempt_at,
-       i.first_attempt_at, i.lease_owner, i.lease_expires_at, i.lease_token, i.provider_ref, i.accepted_at, i.confirmed_at,
-       i.last_error, i.quarantine_reason, i.abandoned_at, i.abandoned_by, i.abandon_reason, clock_timestamp() AS now
-  FROM weir.deliveries d
-  JOIN weir.items i USING (id)
- WHERE (NOT $1 OR d.attention)
-   AND (NOT $2 OR d.open)
-   AND ($3::bigint[] IS NULL OR d.id = ANY ($3))
-   AND ($4::text[] IS NULL OR d.state = ANY ($4))
-   AND ($5 OR d.abandoned_at IS NULL)
-   AND ($6 = '' OR d.exporter = $6)
-   AND ($7 = '' OR i.tenant_key = $7)
-   AND ($8 = '' OR i.mapping_version = $8)
-   AND ($9 = '' OR d.quarantine_reason = $9)
-   AND ($10 = '' OR starts_with(d.last_error, $10))
-   AND ($14 = '' OR i.payload ->> 'customer' = $14)
-   AND ($15 = '' OR i.subject_kind = $15)
-   AND ($16 = '' OR i.subject_ref = $16)
-   AND ($17 = '' OR i.source = $17)
-   AND ($18 = '' OR i.order_key = $18)
-   AND ($19 = '' OR i.payload @> nullif($19, '')::jsonb)
-   AND (NOT $20 OR d.state = 'leased' AND d.lease_expires_at < clock_timestamp())
-   AND d.id > $11
-   AND ($12 = 0 OR d.id < $12)
- ORDER BY d.id %s
- LIMIT $13`
+SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version,
+       'weir_' || encode(o.identity, 'hex') AS identifier, %s AS payload, o.order_key, o.source, o.traceparent, o.inserted_at,
+       d.from_state, d.attempts, d.next_attempt_at, d.first_attempt_at, d.lease_owner, d.lease_expires_at, d.lease_token,
+       d.provider_ref, d.accepted_at, d.confirmed_at, d.last_error, d.quarantine_reason, d.abandoned_at, d.abandoned_by,
+       d.abandon_reason, clock_timestamp() AS now
+%s%s LIMIT %d`
 
 // Records returns the items that f selects.
 func Records(ctx context.Context, db DB, f Filter) (found []*Record, err error) {
@@ -153,16 +117,11 @@ func Records(ctx context.Context, db DB, f Filter) (found []*Record, err error) 
 
 // EachRecord calls do for each item that f selects. It holds only one in memory.
 func EachRecord(ctx context.Context, db DB, f Filter, do func(*Record) error) error {
-	payload, direction := "i.payload", "DESC"
+	payload, s := "o.payload", f.selection()
 	if f.Brief {
 		payload = "NULL::jsonb"
 	}
-	if f.OldestFirst {
-		direction = "ASC"
-	}
-	rows, err := db.Query(ctx, fmt.Sprintf(recordsSQL, payload, direction), f.Attention || f.waiting(), f.Expired || f.open(), f.IDs, f.States,
-		f.Abandoned || f.IDs != nil, f.Exporter, f.Tenant, f.Mapping, f.Reason, f.Error, f.After, f.Before, f.Limit, f.Customer,
-		f.Kind, f.Subject, f.Source, f.OrderKey, f.Contains, f.Expired)
+	rows, err := db.Query(ctx, fmt.Sprintf(recordsSQL, payload, s.items, f.order(), f.Limit), s.args...)
 	if err != nil {
 		return fmt.Errorf("read items: %w", err)
 	}
@@ -177,22 +136,6 @@ func EachRecord(ctx context.Context, db DB, f Filter, do func(*Record) error) er
 		}
 	}
 	return Wrap("read items", rows.Err())
-}
-
-// Narrowed reports whether f selects by more than state.
-func (f *Filter) Narrowed() bool {
-	return f.Exporter+f.Tenant+f.Kind+f.Subject+f.Source+f.OrderKey+f.Contains+f.Customer+f.Mapping+f.Reason+f.Error != ""
-}
-
-// open reports whether f selects only open items.
-func (f *Filter) open() bool {
-	return len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s State) bool { return !s.Open() })
-}
-
-// waiting reports whether f selects only items that wait for a person.
-func (f *Filter) waiting() bool {
-	waits := []State{Uncertain, Rejected, Quarantined}
-	return len(f.States) > 0 && !f.Abandoned && f.IDs == nil && !slices.ContainsFunc(f.States, func(s State) bool { return !slices.Contains(waits, s) })
 }
 
 // NameError reports a text that can't name any item.

@@ -84,10 +84,6 @@ type Records interface {
 	Summaries(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error)
 }
 
-// ErrNoPreview is returned if a token has nothing left to do: all of it is done, or the preview is too old, or there
-// never was one. Test with errors.Is.
-var ErrNoPreview = errors.New("no preview with this token: it was performed, or is older than an hour: run the preview again")
-
 // Correct bills what the provider's sum lacks, or takes back its surplus, where items from a lost history of the database
 // are the cause: the provider had received them before, perhaps with other values, and keeps those. surplus is what it
 // has beyond all items of the hour, negative if it has less. Correct returns false if it can't tell what to change. It

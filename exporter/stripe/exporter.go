@@ -99,6 +99,11 @@ func (e *Exporter) Limits() exporter.Limits {
 }
 
 // read returns the event that an item stands for, by this configuration.
+// Read returns the event that the lane's settings make of an item, or why they make none. It doesn't call Stripe.
+func (e *Exporter) Read(item payload.Item) (*payload.Event, *payload.Problem) {
+	return e.reader.Read(item)
+}
+
 func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
 	return e.reader.Read(payload.Item{
 		Kind: item.SubjectKind, Mode: item.Mode, Account: item.Account, MappingVersion: item.MappingVersion, Payload: item.Payload,

@@ -2,11 +2,29 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/machine"
 )
 
-// These are the actions that a person can perform on items, besides replacing them.
+// Action is something that a person does to items. Preview shows it, and Confirm does what the preview has shown.
+type Action struct {
+	Name    string
+	From    []machine.State // the states of the items that it takes
+	unasked machine.State   // one of them that a filter selects only by --state
+	// to returns the state to which the action moves an item. nil leaves that to evidence.
+	to func(*machine.Record) machine.State
+	// refuse returns why it can't take an item in one of these states, or "". nil refuses none.
+	refuse func(*machine.Record) string
+	// caution returns what a person should know before they do this to an item, or "". nil has no cautions.
+	caution func(*machine.Record) string
+	// perform moves the items that the preview has shown, and returns the ids of those that it moved.
+	perform func(*machine.Store, context.Context, []machine.Recovery, machine.Operator) ([]int64, error)
+}
+
+// These are the actions that a person can perform, besides replacing items.
 var (
 	// Requeue sends quarantined items unchanged.
 	Requeue = &Action{
@@ -59,13 +77,34 @@ var (
 		}),
 	}
 
-	// Recover settles uncertain items by the evidence of Investigate.
+	// Recover settles uncertain items by what Stripe's sums prove.
 	Recover = &Action{
 		Name:    "recover",
 		From:    []machine.State{machine.Uncertain},
 		perform: (*machine.Store).RecoverAll,
 	}
+
+	// Acknowledge accepts Stripe's surplus in an hour as explained.
+	Acknowledge = &Action{Name: "acknowledge"}
+
+	// Missing rejects the accepted items that Stripe lacks in an hour.
+	Missing = &Action{Name: "missing", From: []machine.State{machine.Accepted}, to: always(machine.Rejected)}
 )
+
+// ActionNamed returns an action. as is "", or for recover the state that a person has found out.
+func ActionNamed(name, as string) (*Action, error) {
+	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing}
+	i := slices.IndexFunc(all, func(act *Action) bool { return act.Name == name })
+	switch {
+	case i < 0:
+		return nil, inputf("there is no action %q", name)
+	case as == "":
+		return all[i], nil
+	case all[i] != Recover || !slices.Contains([]string{"accepted", "pending", "rejected"}, as):
+		return nil, inputf("%s as %q: items can be recovered as accepted, pending or rejected", name, as)
+	}
+	return RecoverAs(machine.State(as)), nil
+}
 
 // RecoverAs returns Recover with the state that a person has found out: accepted, rejected or pending.
 func RecoverAs(found machine.State) *Action {
@@ -103,4 +142,42 @@ func attempted(r *machine.Record) string {
 		return ""
 	}
 	return "an earlier attempt may have arrived, so the item may be billed already. If you release it after policy.horizon, it becomes uncertain."
+}
+
+// consider returns what would happen to an item.
+func (act *Action) consider(r *machine.Record) Result {
+	d := Result{ID: r.ID, Lane: r.Exporter, From: r.State}
+	switch {
+	case r.AbandonedAt != nil:
+		d.Problem = "it is abandoned: to bill its usage, enqueue it again with a new subject_ref"
+	case r.State == machine.Leased && slices.Contains(act.From, machine.Pending):
+		d.Problem = "a relay is sending it: try again in a moment"
+	case !slices.Contains(act.From, r.State):
+		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
+	case act.refuse != nil:
+		d.Problem = act.refuse(r)
+	}
+	if d.Problem != "" || act.to == nil {
+		return d
+	}
+	d.To = act.to(r)
+	if act.caution != nil {
+		d.Caution = act.caution(r)
+	}
+	return d
+}
+
+// Takes names the states of the items that the action takes.
+func (act *Action) Takes() string { return either(act.From) }
+
+func either(states []machine.State) string {
+	var names []string
+	for _, s := range states {
+		names = append(names, string(s))
+	}
+	last := len(names) - 1
+	if last < 1 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:last], ", ") + " or " + names[last]
 }

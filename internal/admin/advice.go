@@ -39,16 +39,16 @@ func Advice(r *machine.Record) []string {
 		return []string{"Nothing: the provider's records confirm it."}
 	case machine.Uncertain:
 		return append([]string{
-			"The provider may or may not have received it. Check Stripe's own sums:",
+			explain(r),
 			command("", "recover %d", r.ID),
-			"If they prove nothing, look for the identifier or the usage in the provider's records. Then run one of these:",
+			"If the sums prove nothing, look for the identifier or the usage in the provider's records. Then run one of these:",
 			command("the provider has it", "recover %d --as accepted", r.ID),
 			command("the provider refused it", "recover %d --as rejected", r.ID),
 			command("the provider doesn't have it: send it again", "recover %d --as pending", r.ID),
 		}, resendRisk(r)...)
 	case machine.Rejected:
 		return []string{
-			"The provider refused it, and would refuse it again. To bill the usage, enqueue it corrected and with a new subject_ref. Then close this one:",
+			explain(r) + " Then close this one:",
 			command("", "abandon %d", r.ID),
 		}
 	case machine.Quarantined:
@@ -71,50 +71,50 @@ func command(why, format string, args ...any) string {
 
 // cure returns how to get a quarantined item sent. Sending it unchanged helps only if the cause isn't in the item itself.
 func cure(r *machine.Record) []string {
-	reason := ""
-	if r.QuarantineReason != nil {
-		reason = *r.QuarantineReason
-	}
-	requeue := command("then send it", "requeue %d", r.ID)
-	switch reason {
-	case machine.Held:
-		return []string{"Somebody has held it back with weir hold.", command("send it", "release %d", r.ID)}
-	case "mode_mismatch":
-		other := map[string]string{"live": "test", "test": "live"}[r.Mode]
-		return []string{
-			fmt.Sprintf("The item is for %s mode, but the lane's key is for %s mode. If the item is right, configure a %s key:", r.Mode, other, r.Mode),
-			command("shows the lane's key", "config show"), requeue,
-			"If the key is right:", command(fmt.Sprintf("send it in %s mode", other), "replace %d --mode %s", r.ID, other),
-		}
-	case "account_mismatch", "no_account", "feature_unmapped", "feature_buffered", "period_buffered", "mapping_changed":
-		return []string{"The lane's configuration doesn't allow it. Correct that and restart the relay, or replace the item:", command("", "config show"), requeue}
-	case "meter_unknown", "meter_inactive", "meter_preaggregated", "meter_keys", "customer_not_found":
-		return []string{"Stripe can't accept it at the moment. Correct the meter or the customer in Stripe:", command("checks the meters", "doctor"), requeue}
-	case "timestamp_window", "adjustment_window":
-		return []string{"It is too old for the provider. Bill it outside of weir, or replace it with an item whose timestamp the provider accepts."}
-	case "cancel_unsupported":
-		return []string{"The provider can't cancel an event. Enqueue the same usage with a negative value instead."}
-	case "original_unchecked":
-		return []string{"Look whether the item that it corrects was billed.", command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
-	case "attribution_unresolved", "original_ineligible":
-		return []string{"Its producer marked it as not billable, and enqueues another item when it can be billed."}
-	}
-	switch p := payload.Check(r.SubjectKind, r.Payload); {
-	case p != nil && sentToStripe(r):
+	if p := flaw(r); p != nil {
 		lines := []string{"The provider would always refuse it: " + p.Detail + "."}
 		if change := correction(json.RawMessage(r.Payload), p.Code); change != "" {
 			return append(lines, command("if this is what was meant", "replace %d --payload %s", r.ID, sanitize.Argument(change)))
 		}
 		return append(lines, "Replace it, or all items with the same problem:",
-			command("explains how", "replace --help"), command("lists these items", "list --quarantine-reason %s", reason))
+			command("explains how", "replace --help"), command("lists these items", "list --attention --reason-code %s", sanitize.Argument(r.Code())))
 	}
-	return []string{"It isn't sent until you requeue it. Fix the cause, then:", requeue}
+	reason, says := ReasonFor(r.State, r.Code()), explain(r)
+	requeue := command("then send it", "requeue %d", r.ID)
+	switch {
+	case reason.Code == machine.Held:
+		return []string{says, command("send it", "release %d", r.ID)}
+	case reason.Code == "mode_mismatch":
+		other := map[string]string{"live": "test", "test": "live"}[r.Mode]
+		return []string{
+			says, command("shows the lane's key", "config show"), requeue,
+			"If the key is right:", command(fmt.Sprintf("send it in %s mode", other), "replace %d --mode %s", r.ID, other),
+		}
+	case reason.Code == "original_unchecked":
+		return []string{says, command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
+	case reason.place == inSettings:
+		return []string{says, command("", "config show"), requeue}
+	case reason.place == inMeter, reason.place == inCustomer:
+		return []string{says, command("checks the account and its meters", "doctor"), requeue}
+	case reason.place == inItem:
+		return []string{says}
+	}
+	return []string{says, requeue}
 }
 
-// sentToStripe reports whether the item is quarantined because of its payload.
-func sentToStripe(r *machine.Record) bool {
-	reason := *r.QuarantineReason
-	return strings.HasPrefix(reason, "no_") || strings.HasSuffix(reason, "_invalid") || reason == "invalid_value"
+// explain returns why the item waits, and what mends that.
+func explain(r *machine.Record) string {
+	reason := ReasonFor(r.State, r.Code())
+	return reason.Words + ". " + reason.Mend + "."
+}
+
+// flaw returns what is wrong with the payload of an item that is quarantined because of it, or nil.
+func flaw(r *machine.Record) *payload.Problem {
+	code := r.Code()
+	if r.Payload != nil && (strings.HasPrefix(code, "no_") || strings.HasSuffix(code, "_invalid") || code == "invalid_value") {
+		return payload.Check(r.SubjectKind, r.Payload)
+	}
+	return nil
 }
 
 // correction guesses what was meant by an invalid payload. It returns the keys to change as JSON, or "" if it has no guess.

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/connect"
 	"github.com/weir-relay/weir/internal/lanes"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -24,23 +25,29 @@ type Database struct {
 }
 
 // Token returns a fingerprint of what a preview shows. Before the change, the same is read again, and its fingerprint compared.
-// Items change while a person thinks, so their previews are stored instead (reconcile.Keep).
+// Items change while a person thinks, so their previews are stored instead (Database.Preview).
 func Token(shown ...any) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%+v", shown))
 	return hex.EncodeToString(sum[:6])
 }
 
 // ChangedError is returned if something has changed since the preview. Nothing was done.
-type ChangedError struct{ Token string }
+type ChangedError struct {
+	Token string
+	Hour  *reconcile.Comparison // as it is now, if the preview was of an hour that still has usage
+}
 
 func (e *ChangedError) Error() string {
+	if e.Hour != nil {
+		return fmt.Sprintf("the hour has changed since this preview, so nothing was done: now weir has sent %s, and Stripe has %s: run the preview again", e.Hour.Expected, e.Hour.Found)
+	}
 	return fmt.Sprintf("--token %s: something has changed since this preview, so nothing was done: run it again without --yes and --token", e.Token)
 }
 
 // Check returns a ChangedError unless the given token is that of what would be done now.
 func Check(given, now string) error {
 	if given != now {
-		return &ChangedError{given}
+		return &ChangedError{Token: given}
 	}
 	return nil
 }

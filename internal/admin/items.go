@@ -42,53 +42,6 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 	return &Item{found[0], done, Advice(found[0]), steps, resent(steps)}, nil
 }
 
-// Items returns the items that f selects, at most f.Limit, and whether there are more.
-func (db *Database) Items(ctx context.Context, f machine.Filter) (found []*machine.Record, more bool, err error) {
-	want := f.Limit
-	f.Limit++
-	found, err = machine.Records(ctx, db, f)
-	return found[:min(len(found), want)], len(found) > want, err
-}
-
-// pageSize is the number of items that find reads at a time.
-const pageSize = 1000
-
-// find returns the items in names, or those that f selects, oldest first. It returns at most f.Limit, or all if that is 0. missing
-// holds the ids that no item has.
-func (db *Database) find(ctx context.Context, names []string, f machine.Filter) (found []*machine.Record, missing []int64, err error) {
-	for _, name := range names {
-		id, err := machine.FindID(ctx, db, name)
-		if err != nil {
-			return nil, nil, err
-		}
-		if !slices.Contains(f.IDs, id) {
-			f.IDs = append(f.IDs, id)
-		}
-	}
-	f.OldestFirst = true
-	want := f.Limit
-	for f.Limit = pageSize; ; {
-		page, err := machine.Records(ctx, db, f)
-		if err != nil {
-			return nil, nil, err
-		}
-		found = append(found, page...)
-		if want > 0 && len(found) >= want {
-			return found[:want], nil, nil
-		}
-		if len(page) < pageSize {
-			break
-		}
-		f.After = page[len(page)-1].ID
-	}
-	for _, id := range f.IDs {
-		if want == 0 && !slices.ContainsFunc(found, func(r *machine.Record) bool { return r.ID == id }) {
-			missing = append(missing, id)
-		}
-	}
-	return found, missing, nil
-}
-
 // Mending says how many items have lost one of their rows, or how many were fixed.
 type Mending struct {
 	Performed bool   `json:"performed"`

@@ -1,135 +1,169 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"crypto/rand"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// Preview says what an action, such as a requeue, would do to items.
-type Preview struct {
-	Action    string            `json:"action"`
-	Items     []Result          `json:"items"`
-	Performed bool              `json:"performed"` // never
-	Token     string            `json:"token"`     // "" if there is nothing to do
-	Found     []*machine.Record `json:"-"`         // without payloads
-	Ready     int               `json:"-"`         // how many of Items have no problem
+// Request asks what an action would do.
+type Request struct {
+	Action *Action
+	Actor  string         // who looks
+	Names  []string       // ids or identifiers
+	Filter machine.Filter // a Limit of 0 selects all that match
+
+	Lane        string          // for Acknowledge and Missing; "" for any
+	Hour        reconcile.Query // likewise: it must select one hour that differs
+	MaxRequests int             // to Stripe, for each lane. Defaults to 1,000
+	Progress    func(read int)  // is told how many items were read so far; may be nil
 }
 
-// Action is something that a person does to items. Preview shows it, and Apply does what the preview has shown.
-type Action struct {
-	Name    string
-	From    []machine.State // the states of the items that it takes
-	unasked machine.State   // one of them that a filter selects only by --state
-	// to returns the state to which the action moves an item.
-	to func(*machine.Record) machine.State
-	// refuse returns why it can't take an item in one of these states, or "". nil refuses none.
-	refuse func(*machine.Record) string
-	// caution returns what a person should know before they do this to an item, or "". nil has no cautions.
-	caution func(*machine.Record) string
-	// perform moves the items that the preview has shown, and returns the ids of those that it moved.
-	perform func(*machine.Store, context.Context, []machine.Recovery, machine.Operator) ([]int64, error)
+// Preview says what an action would do. Its token stands for exactly these items, as they are now.
+type Preview struct {
+	Token     string       `json:"token"`
+	Action    string       `json:"action"`
+	Selection string       `json:"selection"` // on what, in words
+	LookedBy  string       `json:"looked_by"`
+	At        time.Time    `json:"at"`
+	Until     time.Time    `json:"until"` // it can be confirmed until then, or continued if it was
+	Lapsed    bool         `json:"-"`
+	Act       *machine.Act `json:"-"` // nil until it is confirmed
+
+	Matched   int      `json:"matched"`
+	Ready     int      `json:"ready"`          // those that would change; 1 for Acknowledge
+	Risky     int      `json:"may_bill_twice"` // those that need Confirmation.MayBillTwice
+	Moves     []Move   `json:"moves,omitempty"`
+	Checks    []Answer `json:"checks,omitempty"`
+	Customers int      `json:"customers"`
+	Bills     []Bill   `json:"bills,omitempty"` // the largest first; the database keeps 1,000
+	Items     []Result `json:"items"`           // the database keeps 200 that are ready, and 200 others
+
+	Skipped int              `json:"skipped,omitempty"` // requests for evidence that MaxRequests didn't allow
+	Broken  map[string]error `json:"-"`                 // why Stripe gave only some evidence, by lane
+
+	Lane        string                `json:"lane,omitempty"`
+	Hour        *reconcile.Comparison `json:"bucket,omitempty"`
+	Dropped     []int64               `json:"missing,omitempty"`     // the items of Missing
+	Fingerprint string                `json:"fingerprint,omitempty"` // of Hour
+
+	Found []*machine.Record `json:"-"` // the first 20 items; not stored
 }
 
 // Result says what would happen to one item.
 type Result struct {
-	ID      int64         `json:"id"`
-	From    machine.State `json:"from"`
-	To      machine.State `json:"to"`
-	Caution string        `json:"caution,omitempty"`
-	Problem string        `json:"problem,omitempty"`
+	ID      int64             `json:"id"`
+	Lane    string            `json:"lane"`
+	From    machine.State     `json:"from"`
+	To      machine.State     `json:"to"`
+	Verdict reconcile.Verdict `json:"verdict,omitempty"`
+	Why     string            `json:"why,omitempty"` // the evidence for Verdict
+	Caution string            `json:"caution,omitempty"`
+	Problem string            `json:"problem,omitempty"` // why it is left out
 }
 
-// noSuchItem is the problem of an id that no item has.
-const noSuchItem = "no such item"
+const (
+	previewLife = 10 * time.Minute
+	noSuchItem  = "no such item"
 
-// Preview returns what an action would do to the items in names, or to those that f selects, and stores it for an hour.
-func (db *Database) Preview(ctx context.Context, act *Action, names []string, f machine.Filter) (*Preview, error) {
-	if len(names) == 0 && len(f.States) == 0 {
-		f.States = slices.DeleteFunc(slices.Clone(act.From), func(s machine.State) bool { return s == act.unasked })
+	foundMost   = 20
+	resultsMost = 200
+	billsMost   = 1000
+)
+
+// Preview finds out what an action would do, and stores that for Confirm. It changes no item.
+func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
+	q.MaxRequests = cmp.Or(q.MaxRequests, 1000)
+	d := newDraft(db, q)
+	fill := d.ofItems
+	if q.Action == Acknowledge || q.Action == Missing {
+		fill = d.ofHour
 	}
-	if len(names) == 0 && slices.Contains(f.States, machine.Pending) {
-		f.States = append(slices.Clone(f.States), machine.Leased) // these are listed with a problem
+	if err := fill(ctx); err != nil {
+		return nil, err
 	}
-	f.Brief = true
-	found, missing, err := db.find(ctx, names, f)
+	p := d.Preview
+	p.Token = newToken()
+	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
+		p.At, err = machine.KeepPreview(ctx, tx, p.Token, p.abridged(), d.shown)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	p := &Preview{Action: act.Name, Items: make([]Result, len(found)), Found: found}
-	var ready []machine.Recovery
-	for i, r := range found {
-		if p.Items[i] = act.consider(r); p.Items[i].Problem == "" {
-			v := r.Version()
-			ready = append(ready, machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: p.Items[i].To})
+	p.Until = p.At.Add(previewLife)
+	return p, nil
+}
+
+// abridged returns what the database keeps of a preview.
+func (p *Preview) abridged() Preview {
+	short := *p
+	short.Bills, short.Items = p.Bills[:min(len(p.Bills), billsMost)], nil
+	kept := map[bool]int{}
+	for _, r := range p.Items {
+		if kept[r.Problem == ""]++; kept[r.Problem == ""] <= resultsMost {
+			short.Items = append(short.Items, r)
 		}
 	}
-	for _, id := range missing {
-		p.Items = append(p.Items, Result{ID: id, Problem: noSuchItem})
-	}
-	if p.Ready = len(ready); p.Ready > 0 {
-		p.Token, err = reconcile.Keep(ctx, db, act.Name, ready)
-	}
-	return p, err
+	return short
 }
 
-// consider returns what would happen to an item.
-func (act *Action) consider(r *machine.Record) Result {
-	d := Result{ID: r.ID, From: r.State}
-	switch {
-	case r.AbandonedAt != nil:
-		d.Problem = "it is abandoned: to bill its usage, enqueue it again with a new subject_ref"
-	case r.State == machine.Leased && slices.Contains(act.From, machine.Pending):
-		d.Problem = "a relay is sending it: try again in a moment"
-	case !slices.Contains(act.From, r.State):
-		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
-	case act.refuse != nil:
-		d.Problem = act.refuse(r)
+// Previewed returns a stored preview, and what has come of it.
+//
+// Errors: machine.ErrNoPreview.
+func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, error) {
+	if !IsToken(token) {
+		return nil, machine.ErrNoPreview
 	}
-	if d.Problem != "" {
-		return d
+	p := &Preview{}
+	at, now, err := machine.ReadPreview(ctx, db, strings.ToUpper(token), p)
+	if err != nil {
+		return nil, err
 	}
-	d.To = act.to(r)
-	if act.caution != nil {
-		d.Caution = act.caution(r)
+	acts, err := machine.Acts(ctx, db, machine.ActFilter{Token: p.Token})
+	if err != nil {
+		return nil, err
 	}
-	return d
+	p.At, p.Until = at, at.Add(previewLife)
+	if len(acts) > 0 {
+		p.Act, p.Until = acts[0], at.Add(machine.ProofLife)
+	}
+	p.Lapsed = now.After(p.Until) && (p.Act == nil || p.Act.FinishedAt == nil)
+	return p, nil
 }
 
-// Takes names the states of the items that the action takes.
-func (act *Action) Takes() string {
-	var names []string
-	for _, s := range act.From {
-		names = append(names, string(s))
-	}
-	last := len(names) - 1
-	if last == 0 {
-		return names[0]
-	}
-	return strings.Join(names[:last], ", ") + " or " + names[last]
+// LeftOut returns the items that match, but wouldn't change.
+func (p *Preview) LeftOut() []Result {
+	return slices.DeleteFunc(slices.Clone(p.Items), func(r Result) bool { return r.Problem == "" })
 }
 
-// Applied says what an action has done.
-type Applied struct {
-	Action    string `json:"action"`
-	Performed bool   `json:"performed"` // always
-	Items     int    `json:"items"`
-	reconcile.Settled
+// Verb returns the command that confirms the preview, such as requeue.
+func (p *Preview) Verb() string {
+	if p.Hour != nil {
+		return "reconcile"
+	}
+	return p.Action
 }
 
-// Apply does what the preview with this token has shown. After an interruption, it continues. Items that have changed since the
-// preview stay as they are.
-func (db *Database) Apply(ctx context.Context, act *Action, token string, by machine.Operator) (*Applied, error) {
-	done, err := reconcile.Settle(ctx, db, act.Name, token, func(ctx context.Context, s *machine.Store, shown []machine.Recovery) ([]int64, error) {
-		return act.perform(s, ctx, shown, by)
-	})
-	total := 0
-	for _, n := range done.Moved {
-		total += n
-	}
-	return &Applied{act.Name, true, total, done}, err
+// Command returns what confirms the preview in a shell. The person adds the reason, and --may-bill-twice if need be.
+func (p *Preview) Command() string { return "weir " + p.Verb() + " --yes " + p.Token + " --reason …" }
+
+// newToken returns 40 random bits, in letters that a person can read out to another.
+func newToken() string {
+	letters := strings.NewReplacer("I", "8", "O", "9").Replace(rand.Text())
+	return letters[:4] + "-" + letters[4:8]
 }
+
+var tokenForm = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)
+
+// IsToken reports whether s has the form of a stored preview's token. No id or identifier has it.
+func IsToken(s string) bool { return tokenForm.MatchString(s) }

@@ -2,10 +2,11 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lanes"
 	"github.com/weir-relay/weir/machine"
@@ -19,7 +20,7 @@ func (db *Database) Compare(ctx context.Context, lane string, q reconcile.Query,
 		if db.Settings.Lanes[name].Type != "stripe" || lane != "" && name != lane {
 			continue
 		}
-		reconciler, err := db.reconciler(name)
+		reconciler, err := db.reconciler(db.Pool, name)
 		if err != nil {
 			return nil, err
 		}
@@ -45,84 +46,16 @@ type LaneExamination struct {
 	Confirmed int `json:"items_confirmed"`
 }
 
-func (db *Database) reconciler(lane string) (*reconcile.Reconciler, error) {
+func (db *Database) reconciler(on reconcile.DB, lane string) (*reconcile.Reconciler, error) {
 	e, err := lanes.Stripe(db.Settings, lane, db.Logger, nil)
 	if err != nil {
 		return nil, err
 	}
-	made, err := reconcile.New(lanes.ReconcileConfig(db.Settings, db.Pool, lane, e, db.Logger))
+	made, err := reconcile.New(lanes.ReconcileConfig(db.Settings, on, lane, e, db.Logger))
 	if err != nil {
 		return nil, fmt.Errorf("lane %s: %w", lane, err)
 	}
 	return made, nil
-}
-
-// Decision is what a person decides, or has decided, about a differing hour.
-type Decision struct {
-	Act             string                `json:"act,omitempty"`
-	Acknowledgement *int64                `json:"acknowledgement,omitempty"` // its number, or 0 if items were rejected
-	Hour            *reconcile.Comparison `json:"bucket"`
-	Done            bool                  `json:"done"`
-	Lane            string                `json:"lane"`
-	Token           string                `json:"token,omitempty"`
-}
-
-// Decide previews a decision about the only differing hour that the arguments select: to acknowledge Stripe's surplus, or, with
-// missing, to reject these items as dropped by Stripe. With the preview's token it applies the decision, unless the hour has
-// changed since.
-func (db *Database) Decide(ctx context.Context, lane string, q reconcile.Query, missing []int64, token string, by machine.Operator) (*Decision, error) {
-	found, err := db.Compare(ctx, lane, q, false)
-	if err != nil {
-		return nil, err
-	}
-	d := &Decision{}
-	for _, l := range found {
-		for i := range l.Comparisons {
-			if l.Comparisons[i].Status != reconcile.Differs {
-				continue
-			}
-			if d.Hour != nil {
-				return nil, inputf("more than one hour differs: select one with --lane, --customer, --meter, --from and --to")
-			}
-			d.Lane, d.Hour = l.Lane, &l.Comparisons[i]
-		}
-	}
-	if d.Hour == nil {
-		return nil, errors.New("no hour differs: there is nothing to acknowledge or reject")
-	}
-	reconciler, err := db.reconciler(d.Lane)
-	if err != nil {
-		return nil, err
-	}
-	// The preview fails if the decision would.
-	decision := "acknowledge"
-	if missing == nil {
-		err = d.Hour.Acknowledgeable()
-	} else {
-		missing = slices.Sorted(slices.Values(missing))
-		decision = fmt.Sprint("missing ", missing)
-		err = reconciler.ProveMissing(ctx, d.Hour, missing)
-	}
-	if err != nil {
-		return nil, err
-	}
-	now := d.Hour.Fingerprint(d.Lane + " " + decision)
-	if token == "" {
-		d.Token = now
-		return d, nil
-	}
-	if err := Check(token, now); err != nil {
-		return nil, err
-	}
-	d.Done, d.Acknowledgement = true, new(int64)
-	if missing == nil {
-		d.Act = "acknowledged"
-		*d.Acknowledgement, err = reconciler.Acknowledge(ctx, d.Hour, by)
-	} else {
-		d.Act = "rejected as missing"
-		err = reconciler.RejectMissing(ctx, d.Hour, missing, by)
-	}
-	return d, err
 }
 
 // Undone is an acknowledgement that was taken back, or would be.
@@ -147,7 +80,11 @@ func (db *Database) Undo(ctx context.Context, acknowledgement int64, token strin
 	if err := Check(token, now); err != nil {
 		return nil, err
 	}
-	return &Undone{Acknowledgement: acknowledgement, Undone: true}, reconcile.Undo(ctx, db, acknowledgement, by)
+	_, err = db.record(ctx, machine.Act{Action: "undo", Selection: Place(k.Key), Asked: 1}, by, func(tx pgx.Tx, a *machine.Act) error {
+		a.Acknowledgement = acknowledgement
+		return reconcile.Undo(ctx, tx, acknowledgement, by)
+	})
+	return &Undone{Acknowledgement: acknowledgement, Undone: true}, err
 }
 
 // Noted holds what earlier comparisons and Stripe's reports have left for a person to settle.

@@ -22,21 +22,21 @@ import (
 // Replace does what weir replace asks for: it shows the items that would replace quarantined ones. With the preview's
 // token, it abandons these and enqueues the others: all that have no problem, or none.
 func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, token string, by machine.Operator) (*Replacements, error) {
-	if len(names) == 0 {
-		f.States = Replace.From
-	}
-	found, missing, err := db.find(ctx, names, f)
+	f, err := db.choose(ctx, Replace, names, f)
 	if err != nil {
 		return nil, err
 	}
 	var ready []Successor
 	out := &Replacements{Items: []Successor{}}
-	for _, r := range found {
+	missing, err := db.find(ctx, f, func(r *machine.Record) {
 		s := c.succeed(r)
 		if s.Problem == "" {
 			ready = append(ready, s)
 		}
 		out.Items = append(out.Items, s)
+	})
+	if err != nil {
+		return nil, err
 	}
 	for _, id := range missing {
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
@@ -49,7 +49,12 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		return nil, err
 	}
 	out.Items, out.Performed = ready, true
-	if err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return replaceAll(ctx, tx, ready, by) }); err != nil {
+	act := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
+	_, err = db.record(ctx, act, by, func(tx pgx.Tx, a *machine.Act) error {
+		a.Moved[machine.Quarantined] = len(ready)
+		return replaceAll(ctx, tx, ready, by)
+	})
+	if err != nil {
 		return nil, fmt.Errorf("replace: nothing was done: %w", err)
 	}
 	return out, nil
@@ -103,12 +108,6 @@ func (c *Correction) succeed(r *machine.Record) Successor {
 	if err != nil {
 		s.Problem = err.Error()
 		return s
-	}
-	deref := func(p *string) string {
-		if p == nil {
-			return ""
-		}
-		return *p
 	}
 	s.New = outbox.Item{
 		TenantKey: from.TenantKey, SubjectKind: from.SubjectKind, SubjectRef: from.SubjectRef, Exporter: from.Exporter,

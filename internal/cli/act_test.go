@@ -22,7 +22,7 @@ func TestRequeue(t *testing.T) {
 		t.Errorf("the preview moved the item: %s", got)
 	}
 	c.run("requeue", arg(a), "--yes").wants(exitUsage, "--reason")
-	c.run("requeue", arg(a), "--yes", "--reason", "r").wants(exitUsage, "--yes needs --token")
+	c.run("requeue", arg(a), "--yes", "--reason", "why").wants(exitUsage, "--yes needs --token")
 	shown := c.run("requeue", arg(a), arg(done), "99").wants(exitFindings,
 		"item 3: it is accepted: requeue only takes items that are quarantined", "item 99: no such item")
 	c.run("requeue", "--yes", "--token", tokenIn(shown.stdout), "--reason", "meter made", "--actor", "ann").wants(exitOK, "requeue: 1 item moved, by ann")
@@ -30,7 +30,7 @@ func TestRequeue(t *testing.T) {
 		t.Errorf("got %s, want pending", got)
 	}
 	c.run("requeue", "--quarantine-reason", "other").wants(exitOK, "no items match")
-	c.confirm("r", "requeue", "--quarantine-reason", "unknown_meter").wants(exitOK, "1 item moved")
+	c.confirm("why", "requeue", "--quarantine-reason", "unknown_meter").wants(exitOK, "1 item moved")
 	if got := stateOf(t, db, b); got != machine.Pending {
 		t.Errorf("got %s, want pending", got)
 	}
@@ -88,8 +88,8 @@ func TestActInPages(t *testing.T) {
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)
 		SELECT 't1', 'r' || n, 'test', '1', '{}', 'hold' FROM generate_series(1, $1) n`, 1005)
 	c.run("requeue", "--tenant", "t1").wants(exitOK, "… and 985 more", "Would requeue 1005 items")
-	c.confirm("r", "requeue", "--tenant", "t1", "--limit", "3").wants(exitOK, "3 items moved")
-	c.confirm("r", "requeue", "--tenant", "t1").wants(exitOK, "1002 items moved")
+	c.confirm("why", "requeue", "--tenant", "t1", "--limit", "3").wants(exitOK, "3 items moved")
+	c.confirm("why", "requeue", "--tenant", "t1").wants(exitOK, "1002 items moved")
 }
 
 func TestGC(t *testing.T) {
@@ -98,7 +98,7 @@ func TestGC(t *testing.T) {
 	for _, state := range machine.States {
 		stage(t, db, "old-"+string(state), state)
 	}
-	c.confirm("r", "abandon", "--tenant", "t1", "--error", "http_500").wants(exitOK, "1 item moved")
+	c.confirm("why", "abandon", "--tenant", "t1", "--error", "http_500").wants(exitOK, "1 item moved")
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET accepted_at = accepted_at - interval '50 days', confirmed_at = confirmed_at - interval '50 days',
 		abandoned_at = abandoned_at - interval '50 days'`)
@@ -173,13 +173,13 @@ func TestPreviewIsFenced(t *testing.T) {
 	moved, same, other := stage(t, db, "a", machine.Quarantined), stage(t, db, "b", machine.Quarantined), stage(t, db, "c", machine.Quarantined)
 	token := tokenIn(c.run("requeue", "--tenant", "t1").wants(exitOK, "Would requeue 3 items").stdout)
 	late := stage(t, db, "d", machine.Quarantined)
-	c.confirm("r", "abandon", arg(moved)).wants(exitOK, "1 item moved")
+	c.confirm("why", "abandon", arg(moved)).wants(exitOK, "1 item moved")
 	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER USER`)
 	db.Exec(t, `UPDATE weir.outbox SET subject_ref = 'another history' WHERE id = $1`, other)
 	db.Exec(t, `ALTER TABLE weir.outbox ENABLE TRIGGER USER`)
-	c.run("abandon", "--yes", "--token", token, "--reason", "r").wants(exitFailed, "run the preview again")
-	c.run("requeue", "--yes", "--token", token, "--reason", "r", "--tenant", "t1").wants(exitUsage, "remove the ids and filters")
-	c.run("requeue", "--yes", "--token", token, "--reason", "r").wants(exitFindings, "1 item moved", "changed since the preview: 2 items")
+	c.run("abandon", "--yes", "--token", token, "--reason", "why").wants(exitFailed, "run the preview again")
+	c.run("requeue", "--yes", "--token", token, "--reason", "why", "--tenant", "t1").wants(exitUsage, "remove the ids and filters")
+	c.run("requeue", "--yes", "--token", token, "--reason", "why").wants(exitFindings, "1 item moved", "changed since the preview: 2 items")
 	for id, want := range map[int64]machine.State{moved: machine.Quarantined, same: machine.Pending, other: machine.Quarantined, late: machine.Quarantined} {
 		if got := stateOf(t, db, id); got != want {
 			t.Errorf("item %d is %s, want %s", id, got, want)

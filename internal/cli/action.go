@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,28 +22,28 @@ func (a *app) actionCommands() []*cobra.Command {
 			Long: `Send quarantined items after you have fixed the cause: created a meter, configured an
 account, changed a key. They are sent unchanged; weir replace sends them with changes.
 
-The preview lists the items and prints a token. --yes --token sends exactly these.`,
+The preview lists the items and prints a token. --yes TOKEN sends exactly these.`,
 			Example: `  weir requeue 4711
-  weir requeue --quarantine-reason meter_unknown
-  weir requeue --yes --token 3f9a0c1d2e4b --reason "meter api_calls created"`,
+  weir requeue --reason-code meter_unknown
+  weir requeue --yes 7F3K-9QXM --reason "meter api_calls created"`,
 		}),
 		a.actionCommand(admin.Hold, &cobra.Command{
 			Short: "Hold back pending items until you release them",
 			Long: `Hold back pending items until you run weir release. They are quarantined with the reason
 held. Items that a relay is sending at the moment are listed, but stay as they are.
 
-The preview lists the items and prints a token. --yes --token holds these back, except those
+The preview lists the items and prints a token. --yes TOKEN holds these back, except those
 that were sent in the meantime.`,
 			Example: `  weir hold --tenant t_42
-  weir hold --yes --token 3f9a0c1d2e4b --reason "t_42 disputes its usage"`,
+  weir hold --yes 7F3K-9QXM --reason "t_42 disputes its usage"`,
 		}),
 		a.actionCommand(admin.Release, &cobra.Command{
 			Short: "Send the items that weir hold has held back",
 			Long: `Send the items that weir hold has held back: all of them, or those that you name or filter.
 
-The preview lists the items and prints a token. --yes --token sends exactly these.`,
+The preview lists the items and prints a token. --yes TOKEN sends exactly these.`,
 			Example: `  weir release
-  weir release --yes --token 3f9a0c1d2e4b --reason "t_42 agrees"`,
+  weir release --yes 7F3K-9QXM --reason "t_42 agrees"`,
 		}),
 		a.actionCommand(admin.Abandon, &cobra.Command{
 			Short: "Record that items will never be sent",
@@ -50,10 +51,10 @@ The preview lists the items and prints a token. --yes --token sends exactly thes
 weir list --attention no longer shows them. Pending items are quarantined first; a filter
 selects them only with --state pending.
 
-The preview lists the items and prints a token. --yes --token abandons exactly these.`,
+The preview lists the items and prints a token. --yes TOKEN abandons exactly these.`,
 			Example: `  weir abandon 4711
   weir abandon --tenant t_42 --state pending
-  weir abandon --yes --token 3f9a0c1d2e4b --reason "customer deleted, usage written off"`,
+  weir abandon --yes 7F3K-9QXM --reason "customer deleted, usage written off"`,
 		}),
 	}
 }
@@ -63,39 +64,52 @@ func (a *app) actionCommand(act *admin.Action, c *cobra.Command) *cobra.Command 
 	c.Use = act.Name + " [ID|IDENTIFIER…]"
 	c.RunE = func(c *cobra.Command, names []string) error { return a.act(c, s, names) }
 	s.flags(c)
-	if act == admin.Release {
-		c.Flags().MarkHidden("quarantine-reason") //nolint:errcheck // it is there
-	}
+	s.guardFlags(c)
 	return c
 }
 
 // selection holds the flags of an action: which items it takes, and whether to perform it.
 type selection struct {
-	act    *admin.Action
-	filter machine.Filter
-	states []string
+	act      *admin.Action
+	filter   machine.Filter
+	states   []string
+	count    int  // --count
+	twice    bool // --may-bill-twice
+	requests int  // --max-requests
 	fence
 }
 
 func (s *selection) flags(c *cobra.Command) {
 	flags := c.Flags()
-	filterFlags(flags, &s.filter)
-	if len(s.act.From) > 1 {
-		flags.StringSliceVar(&s.states, "state", nil, "only items in these `states`, separated by commas")
-	}
+	filterFlags(c, &s.filter)
+	flags.StringSliceVar(&s.states, "state", nil, "only items in these `states`, separated by commas")
 	flags.IntVar(&s.filter.Limit, "limit", 0, "maximum number of items, oldest first (0: all)")
 	s.fence.flags(flags)
 	s.byFlags(flags)
 }
 
+// guardFlags adds what a person says besides --yes.
+func (s *selection) guardFlags(c *cobra.Command) {
+	c.Flags().IntVar(&s.count, "count", 0, "do nothing unless the preview would change exactly this `number` of items")
+	if s.act == admin.Requeue || s.act == admin.Recover {
+		c.Flags().BoolVar(&s.twice, "may-bill-twice", false, "also send items that may have arrived, and that the provider may have forgotten")
+	}
+}
+
+func (s *selection) filtered() bool {
+	return s.filter.Narrowed() || len(s.states)+len(s.filter.States)+len(s.filter.IDs) > 0
+}
+
 // check refuses a command line that selects no items, or selects them in two ways.
 func (s *selection) check(names []string) error {
-	narrowed := s.filter.Narrowed()
+	narrowed := s.filtered()
 	switch {
-	case len(names) == 0 && !narrowed:
+	case len(names) == 0 && !narrowed && s.act != admin.Recover:
 		return usagef("%s: no items are selected: name ids or identifiers, or add a filter such as --tenant; weir list --attention shows the items that need you", s.act.Name)
 	case len(names) > 0 && narrowed:
 		return usagef("%s: use either ids or filters, not both", s.act.Name)
+	case !s.yes && s.filter.Reasons == nil && len(names) == 0 && strings.Contains(s.by.Reason, "_") && slices.Contains(admin.Codes(), s.by.Reason):
+		return usagef("--reason says why you act, and selects nothing: use --reason-code")
 	case s.filter.Limit < 0:
 		return usagef("--limit %d: must not be negative", s.filter.Limit)
 	}
@@ -111,86 +125,50 @@ func (s *selection) check(names []string) error {
 
 // act shows what would happen to the items. With --yes it does what the preview has shown.
 func (a *app) act(c *cobra.Command, s *selection, names []string) error {
+	names = s.takeToken(names)
 	if err := s.confirmed(s.act.Name); err != nil {
 		return err
 	}
-	if s.yes {
-		return a.apply(c, s, names)
+	counted := func(p *admin.Preview) error {
+		if c.Flags().Changed("count") && p.Ready != s.count {
+			return fmt.Errorf("the preview would change %s, not %d, so nothing was done: look at it without --count", units.Plural(p.Ready, "item"), s.count)
+		}
+		return nil
 	}
-	if s.act == admin.Release && len(names) == 0 {
-		s.filter.Reason = machine.Held
+	if s.yes {
+		if len(names) > 0 || s.filtered() || s.filter.Limit != 0 {
+			return usagef("--token already selects the items of its preview: remove the ids and filters")
+		}
+		return a.apply(c, admin.Confirmation{Token: s.token, By: s.by, MayBillTwice: s.twice}, counted)
+	}
+	if s.act == admin.Release && len(names) == 0 && s.filter.Reasons == nil {
+		s.filter.Reasons = []string{machine.Held}
 	}
 	if err := s.check(names); err != nil {
 		return err
 	}
 	return a.on(c, func(ctx context.Context, db *admin.Database) error {
-		p, err := db.Preview(ctx, s.act, names, s.filter)
+		p, err := db.Preview(ctx, admin.Request{Action: s.act, Actor: whoActs(s.by), Names: names, Filter: s.filter, MaxRequests: s.requests})
+		if err == nil {
+			err = counted(p)
+		}
 		if err != nil {
 			return err
 		}
-		if err := a.emit(p, func(w io.Writer) { a.printPreview(w, p, s.by.Reason) }); err != nil {
+		if p.Ready == 0 {
+			p.Token = "" // tells scripts that there is nothing to confirm
+		}
+		for lane, err := range p.Broken {
+			fmt.Fprintf(a.stderr, "lane %s: only some results are shown, because a request to Stripe failed: %v\n", lane, err)
+		}
+		show := a.printPreview
+		if s.act == admin.Recover {
+			show = a.printFindings
+		}
+		if err := a.emit(p, func(w io.Writer) { show(w, p, s.by.Reason) }); err != nil {
 			return err
 		}
-		return findings(len(p.Items) - p.Ready)
+		// That the sums prove nothing is an answer, and no finding.
+		return findings(len(slices.DeleteFunc(p.LeftOut(), func(r admin.Result) bool { return r.Verdict != "" })))
 	})
-}
-
-func (a *app) apply(c *cobra.Command, s *selection, names []string) error {
-	if len(names) > 0 || s.filter.Narrowed() || s.filter.Limit != 0 {
-		return usagef("--token already selects the items of its preview: remove the ids and filters")
-	}
-	return a.on(c, func(ctx context.Context, db *admin.Database) error {
-		done, err := db.Apply(ctx, s.act, s.token, s.by)
-		if err != nil {
-			return err
-		}
-		err = a.emit(done, func(w io.Writer) {
-			detail := ""
-			if s.act == admin.Recover {
-				detail = fmt.Sprintf(": %d accepted, %d sent again, %d rejected", done.Moved[machine.Accepted], done.Moved[machine.Pending], done.Moved[machine.Rejected])
-			}
-			fmt.Fprintf(w, "%s: %s moved, by %s%s.\n", s.act.Name, units.Plural(done.Items, "item"), s.by.Actor, detail)
-			if done.Left > 0 {
-				fmt.Fprintf(w, "Left unchanged, because they had changed since the preview: %s.\n", units.Plural(done.Left, "item"))
-			}
-		})
-		if err != nil {
-			return err
-		}
-		return findings(done.Left)
-	})
-}
-
-// mostShown limits how many items a preview lists in text.
-const mostShown = 20
-
-// printPreview shows what would be done, and the command that does it.
-func (a *app) printPreview(w io.Writer, p *admin.Preview, reason string) {
-	cautious, caution := 0, ""
-	for _, r := range p.Items {
-		if r.Problem != "" {
-			fmt.Fprintf(a.stderr, "item %d: %s\n", r.ID, r.Problem)
-		}
-		if r.Caution != "" {
-			cautious++
-			caution = r.Caution
-		}
-	}
-	a.printItems(p.Found[:min(len(p.Found), mostShown)])
-	if more := len(p.Found) - mostShown; more > 0 {
-		fmt.Fprintf(w, "… and %d more\n", more)
-	}
-	if cautious > 0 {
-		fmt.Fprintf(w, "\nCAUTION (%s): %s\n", units.Plural(cautious, "item"), caution)
-	}
-	switch {
-	case len(p.Items) == 0:
-		fmt.Fprintln(w, "Nothing to do: no items match.")
-		return
-	case p.Ready == 0:
-		fmt.Fprintln(w, "Nothing to do.")
-		return
-	}
-	fmt.Fprintf(w, "\nWould %s %s. Nothing was changed. To do exactly this, run within an hour:\n  %s\n",
-		p.Action, units.Plural(p.Ready, "item"), a.kept(p.Action, p.Token, reason))
 }

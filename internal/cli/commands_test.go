@@ -75,10 +75,15 @@ var uses = map[string]use{
 	"weir usage status":                       {says: "rows are counted"},
 	"weir version --licences":                 {says: "Apache License"},
 
-	"weir abandon --tenant TENANT":            {given: quarantined, says: "never billed", then: "1 item moved"},
-	"weir requeue --quarantine-reason REASON": {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
+	"weir abandon --reason-code REASON --tenant TENANT": {given: quarantined, says: "never billed", then: "1 item moved"},
+	"weir requeue --reason-code REASON":                 {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
 
 	"curl -X POST http://127.0.0.1:9464/audit": {given: relayed, says: "{"},
+	"weir completion bash":                     {says: "__start_weir"},
+	"weir list --attention --format csv":       {given: an(machine.Quarantined), says: ",quarantined,stripe,unknown_meter,"},
+	"weir man FOLDER":                          {says: "Wrote the manual pages"},
+	"weir operations":                          {given: acknowledged, says: "the importer"},
+	"weir queue":                               {given: an(machine.Quarantined), says: "unknown_meter: 1 quarantined", then: "Would requeue 1 item"},
 	"weir usage adopt --copied-at TIME":        {given: uncounted, says: "Nothing was changed", then: "2 were written here"},
 }
 

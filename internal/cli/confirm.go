@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
@@ -54,15 +55,27 @@ func operator(by *machine.Operator) error {
 	if by.Reason == "" {
 		return usagef("no reason is given: add --reason")
 	}
-	if by.Actor != "" {
-		return nil
-	}
-	u, err := user.Current()
-	if err != nil || u.Username == "" {
+	if by.Actor = whoActs(*by); by.Actor == "" {
 		return usagef("your name is unknown: add --actor")
 	}
-	by.Actor = u.Username
 	return nil
+}
+
+// whoActs returns --actor, or the operating system's user, or "".
+func whoActs(by machine.Operator) string {
+	if u, err := user.Current(); err == nil && by.Actor == "" {
+		return u.Username
+	}
+	return by.Actor
+}
+
+// takeToken reads --yes TOKEN, and returns the other arguments.
+func (f *fence) takeToken(args []string) []string {
+	if !f.yes || f.token != "" || len(args) == 0 || !admin.IsToken(args[0]) {
+		return args
+	}
+	f.token = args[0]
+	return args[1:]
 }
 
 // kept returns the command that performs a preview that the database has stored.

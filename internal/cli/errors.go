@@ -50,13 +50,28 @@ func (a *app) complain(root *cobra.Command, args []string, err error) {
 	}
 }
 
-// The exit codes. weir help explains them.
+// The exit codes.
 const (
 	exitOK       = 0
 	exitFailed   = 1
 	exitUsage    = 2
 	exitFindings = 3
 )
+
+// exitCodes is the one table of exit codes, for the help, the manual and docs/operation.md.
+var exitCodes = [...]string{
+	exitOK:       "success; also a preview, which changes nothing",
+	exitFailed:   "failure, such as a database that is away, or a preview that has lapsed",
+	exitUsage:    "invalid command line or configuration; nothing was done",
+	exitFindings: "finished with findings: invalid lines, items left out, failed checks, unsaved outcomes",
+}
+
+func exitHelp() (text string) {
+	for code, meaning := range exitCodes {
+		text += fmt.Sprintf("\n  %d  %s", code, meaning)
+	}
+	return text
+}
 
 // usageError is a mistake on the command line that is found only while the command runs.
 type usageError struct{ error }

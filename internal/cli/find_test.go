@@ -90,7 +90,7 @@ func TestGCListsWhatItRemoves(t *testing.T) {
 	}
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)
 		SELECT 'many', g::text, 'test', '1', '{}', 'wrong' FROM generate_series(1, 1005) g`)
-	c.confirm("r", "abandon", "--tenant", "many").wants(exitOK)
+	c.confirm("why", "abandon", "--tenant", "many").wants(exitOK)
 	want := "confirmed"
 	for i := range int64(1005) {
 		want += " " + arg(i+1)

@@ -2,15 +2,12 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/weir-relay/weir/internal/admin"
-	"github.com/weir-relay/weir/internal/setting"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -18,30 +15,50 @@ import (
 // listCommand returns weir list, which lists items.
 func (a *app) listCommand() *cobra.Command {
 	var f machine.Filter
+	var l listing
 	var states []string
+	var watch bool
+	var every time.Duration
 	c := &cobra.Command{
 		Use:   "list",
-		Short: "List items, newest first",
-		Long:  "List items, newest first. With --json, print one line of JSON for each item.",
+		Short: "List, watch or export items, newest first",
+		Long: `List the items that fit all filters, newest first. Repeat a filter for several values.
+
+--json prints the page with one line for each item. --format exports all pages.
+
+--watch reads the page again and again. A terminal shows it as it is; a pipe gets a line whenever
+an item has come or changed. What comes and goes between two looks isn't shown.`,
 		Example: `  weir list --attention
-  weir list --state rejected --error customer_not_found
+  weir list --lane stripe --reason-code customer_not_found --age 1h
   weir list --expired
   weir list --source orders --order-key sub_42 --oldest-first
-  weir list --payload-contains '{"meter": "tokens"}'
-  weir list --tenant t_42 --limit 10`,
+  weir list --payload-has meter=tokens
+  weir list --filter 'https://weir.example.com/queue?state=quarantined&tenant=t_42'
+  weir list --attention --format csv > queue.csv`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if f.States, err = parseStates(states); err != nil {
+			if err := addStates(&f, states); err != nil {
 				return err
 			}
-			if err := atLeast1("--limit", f.Limit); err != nil {
+			if f.Limit, err = l.resolve(c, a.json); err != nil {
 				return err
 			}
+			if every <= 0 {
+				return usagef("--interval must be above 0")
+			}
+			f.Brief = l.format == ""
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				if a.json {
-					return machine.EachRecord(ctx, db, f, func(r *machine.Record) error { return a.line(r) })
+				switch {
+				case watch:
+					return a.watchItems(ctx, db, f, l.format, every)
+				case l.format != "":
+					return admin.Export(ctx, db, a.stdout, l.format, f)
 				}
-				return a.list(ctx, db, f)
+				page, err := admin.List(ctx, db, f)
+				if err == nil {
+					a.printPage(page, f)
+				}
+				return err
 			})
 		},
 	}
@@ -50,85 +67,58 @@ func (a *app) listCommand() *cobra.Command {
 	flags.BoolVar(&f.Attention, "attention", false, "only items that wait for a person")
 	flags.BoolVar(&f.Expired, "expired", false, "only items whose lease has expired, which a relay will take over")
 	flags.BoolVar(&f.Abandoned, "include-abandoned", false, "also list abandoned items")
-	filterFlags(flags, &f)
+	filterFlags(c, &f)
+	alias(c, "reason", "reason-code") // the commands that act have other uses for these two names
+	alias(c, "payload", "payload-has")
 	flags.Int64Var(&f.After, "after", 0, "only items with an `id` above this one")
 	flags.Int64Var(&f.Before, "before", 0, "only items with an `id` below this one")
 	flags.BoolVar(&f.OldestFirst, "oldest-first", false, "list the oldest items first")
-	flags.IntVar(&f.Limit, "limit", 50, "maximum number of items")
+	flags.BoolVar(&watch, "watch", false, "keep the list up to date until you interrupt it")
+	flags.DurationVar(&every, "interval", 2*time.Second, "how often --watch looks")
+	l.flags(c)
 	return c
 }
 
-func (a *app) list(ctx context.Context, db *admin.Database, f machine.Filter) error {
-	f.Brief = true
-	found, more, err := db.Items(ctx, f)
-	if err != nil {
-		return err
-	}
-	a.printItems(found)
+// listing holds the flags that say how much of a list to print, and how.
+type listing struct {
+	limit  int
+	format string // "" for text
+}
+
+func (l *listing) flags(c *cobra.Command) {
+	c.Flags().IntVar(&l.limit, "limit", 50, "maximum number of rows")
+	c.Flags().StringVar(&l.format, "format", "", "export in this `format`, csv or ndjson: all rows, unless you set --limit")
+}
+
+// resolve settles the format, and returns the limit: 0 for none.
+func (l *listing) resolve(c *cobra.Command, json bool) (int, error) {
 	switch {
-	case len(found) == 0:
+	case l.format != "" && l.format != "csv" && l.format != "ndjson":
+		return 0, usagef("--format %q: must be csv or ndjson", l.format)
+	case l.format != "" && json:
+		return 0, usagef("use either --format or --json, not both")
+	case l.format != "" && !c.Flags().Changed("limit"):
+		return 0, nil
+	case json:
+		l.format = "ndjson"
+	}
+	return l.limit, atLeast1("--limit", l.limit)
+}
+
+func (a *app) printPage(p *admin.Page, f machine.Filter) {
+	a.printItems(p.Items)
+	next := fmt.Sprint("--before ", p.Next)
+	if f.OldestFirst {
+		next = fmt.Sprint("--after ", p.Next)
+	}
+	switch {
+	case p.Searched > 0:
+		fmt.Fprintf(a.stderr, "Looked through the payloads of %d items. To go on, add %s.\n", p.Searched, next)
+	case len(p.Items) == 0:
 		fmt.Fprintln(a.stderr, "No items match.")
-	case more && f.OldestFirst:
-		fmt.Fprintf(a.stderr, "There are more items: add --after %d, or raise --limit.\n", found[len(found)-1].ID)
-	case more:
-		fmt.Fprintf(a.stderr, "There are more items: add --before %d, or raise --limit.\n", found[len(found)-1].ID)
+	case p.Next != 0:
+		fmt.Fprintf(a.stderr, "There are more items: add %s, or raise --limit.\n", next)
 	}
-	return nil
-}
-
-// filterFlags adds the filters that list shares with the commands that change items.
-func filterFlags(flags *pflag.FlagSet, f *machine.Filter) {
-	filter := func(to *string, name, usage string) { flags.Var((*nonEmpty)(to), name, usage) }
-	filter(&f.Exporter, "exporter", "only items of this `lane`")
-	filter(&f.Tenant, "tenant", "only items with this `tenant_key`")
-	filter(&f.Kind, "subject-kind", "only items with this `subject_kind`")
-	filter(&f.Subject, "subject", "only items with this `subject_ref`")
-	filter(&f.Source, "source", "only items of this `source`")
-	filter(&f.OrderKey, "order-key", "only items with this `order_key`")
-	flags.Func("payload-contains", "only items whose payload contains this `JSON` object", func(text string) error {
-		var object map[string]json.RawMessage
-		if json.Unmarshal([]byte(text), &object) != nil || len(object) == 0 {
-			return errors.New(`write a JSON object with at least one key, such as {"meter": "tokens"}`)
-		}
-		f.Contains = text
-		return nil
-	})
-	filter(&f.Customer, "customer", "only items for this Stripe `customer`")
-	filter(&f.Mapping, "mapping-version", "only items with this mapping `version`")
-	filter(&f.Reason, "quarantine-reason", "only items quarantined for this `reason`")
-	filter(&f.Error, "error", "only items whose last error begins with this `text`, such as http_500")
-}
-
-// nonEmpty is the value of a filter. An empty one, as from a variable that isn't set, would select everything.
-type nonEmpty string
-
-func (v *nonEmpty) String() string { return string(*v) }
-func (v *nonEmpty) Type() string   { return "string" }
-
-func (v *nonEmpty) Set(text string) error {
-	if text == "" {
-		return errors.New("it is empty: give it a value, or leave it out")
-	}
-	*v = nonEmpty(text)
-	return nil
-}
-
-// parseStates refuses a state that the machine doesn't have.
-func parseStates(texts []string) (states []machine.State, err error) {
-	for _, text := range texts {
-		if err := setting.Known(text, stateNames()); err != nil {
-			return nil, usagef("--state %v", err)
-		}
-		states = append(states, machine.State(text))
-	}
-	return states, nil
-}
-
-func stateNames() (names []string) {
-	for _, s := range machine.States {
-		names = append(names, string(s))
-	}
-	return names
 }
 
 // printItems prints one line for each item. It shortens texts only on a terminal: programs that read a pipe need all of them.

@@ -17,6 +17,7 @@ const session = `
 +status --count
 +list
 +list --attention
++queue
 list --state accepted,confirmed --oldest-first --limit 1
 list --limit 2
 list --tenant nobody
@@ -62,6 +63,7 @@ reconcile list
 +reconcile --undo 1
 reconcile --undo 1 --yes --token TOKEN --actor ann --reason wrong
 reconcile --undo 1
+operations --json
 +status
 +gc
 +gc --keep 0d --force --include-accepted
@@ -95,6 +97,9 @@ doctor --offline
 
 // masks are what differs from run to run.
 var masks = []struct{ pattern, by string }{
+	{`(?m)\b[2-9A-Z]{4}-[2-9A-Z]{4}([ "]|$)`, "TOKEN$1"},
+	{`(Yes|Not for all)\. By weir\.edges[^"\n]*(",\s*"warn": \w+)?`, "BY THE DAY OF THE MONTH"},
+	{`("looked_by": ?"|\(preview: )[^")]*`, "${1}USER"},
 	{`weir_[0-9a-f]{64}`, "weir_HASH"},
 	{`("(lease_token|[a-z_]*_bytes|active_pid)": ?)\d+`, "${1}N"},
 	{`\b([0-9a-z]{9,12}-)?[0-9a-f]{12}\b`, "TOKEN"},
@@ -134,7 +139,7 @@ func TestOutput(t *testing.T) {
 			fmt.Fprintf(&out, "$ weir %s --json\n%s", line, transcript(b.run(append(args, "--json")...)))
 		}
 		r := b.run(args...)
-		if found := regexp.MustCompile(`(?:--token |"token": ")([0-9a-z-]{12,})`).FindStringSubmatch(r.stdout); found != nil {
+		if found := regexp.MustCompile(`(?:--token |"token": ")([0-9a-zA-Z-]{9,})`).FindStringSubmatch(r.stdout); found != nil {
 			ids[1] = found[1]
 		}
 		fmt.Fprintf(&out, "$ weir %s\n%s", line, transcript(r))

@@ -41,6 +41,7 @@ func newShell(t *testing.T, env ...string) *shell {
 
 // command is the script, not yet started.
 func (s *shell) command(script string) (*exec.Cmd, *bytes.Buffer) {
+	script = strings.ReplaceAll(script, "--reason '…'", "--reason 'as shown'") // what a person fills in
 	output := &bytes.Buffer{}
 	c := exec.CommandContext(s.t.Context(), "bash", "-c", script)
 	c.Dir, c.Env, c.Stdout, c.Stderr = s.dir, s.env, output, output
@@ -97,7 +98,7 @@ func TestAdviceCanBePasted(t *testing.T) {
 		{"no zone", payload("timestamp", "to_char(now(), 'YYYY-MM-DD HH24:MI:SS')"), "", "weir replace %d --payload"},
 		{"milliseconds", payload("timestamp", "floor(extract(epoch FROM now()) * 1000)"), "", "weir replace %d --payload"},
 		{"float", payload("value", "0.30000000000000004"), "", `weir replace %d --payload '{"value":"0.3"}'`},
-		{"no customer", payload("customer", "NULL"), "", "weir list --quarantine-reason no_customer"},
+		{"no customer", payload("customer", "NULL"), "", "weir list --attention --reason-code no_customer"},
 		{"old", payload("timestamp", "'2020-01-01T00:00:00Z'::text"), "", "weir abandon %d"},
 		{"other mode", payload("a", "1"), "mode_mismatch", "weir replace %d --mode live"},
 		{"mapping", payload("a", "1"), "feature_unmapped", "weir requeue %d"},

@@ -43,7 +43,7 @@ the hour has changed since.`,
   weir reconcile --apply
   weir reconcile --customer cus_42 --meter tokens --from 2026-11-01T10:00:00Z --to 2026-11-01T11:00:00Z \
       --missing 4711`,
-		Args: cobra.NoArgs,
+		Args: func(c *cobra.Command, args []string) error { return cobra.NoArgs(c, r.takeToken(args)) },
 		RunE: func(c *cobra.Command, _ []string) error { return a.reconcile(c, &r) },
 	}
 	flags := c.Flags()
@@ -97,7 +97,7 @@ func (r *reconciliation) query() (q reconcile.Query, err error) {
 	if !q.To.IsZero() && !q.From.Before(q.To) {
 		return q, usagef("--from %s is not before --to %s", r.from, r.to)
 	}
-	acts := r.known || len(r.missing) > 0 || r.undo != 0
+	acts := r.known || len(r.missing) > 0 || r.undo != 0 || admin.IsToken(r.token)
 	switch {
 	case r.known && len(r.missing) > 0, r.undo != 0 && (r.known || len(r.missing) > 0):
 		return q, usagef("use only one of --acknowledge, --missing and --undo: --acknowledge if Stripe has more, --missing if it has less")
@@ -117,12 +117,15 @@ func (a *app) reconcile(c *cobra.Command, r *reconciliation) error {
 	if err != nil {
 		return err
 	}
+	if r.yes && r.undo == 0 {
+		return a.apply(c, admin.Confirmation{Token: r.token, By: r.by}, func(p *admin.Preview) error { return r.fits(q, p) })
+	}
 	return a.on(c, func(ctx context.Context, db *admin.Database) error {
 		switch {
 		case r.undo != 0:
 			return a.undo(ctx, db, r.undo, &r.fence)
 		case r.known || len(r.missing) > 0:
-			return a.decide(ctx, db, r.lane, q, r.missing, &r.fence)
+			return a.decide(ctx, db, r, q)
 		}
 		found, err := db.Compare(ctx, r.lane, q, r.apply)
 		if err != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
+	"slices"
 
 	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/sanitize"
@@ -12,51 +12,43 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// decide shows what a person's decision about a differing hour would do, or applies it.
-func (a *app) decide(ctx context.Context, db *admin.Database, lane string, q reconcile.Query, missing []int64, f *fence) error {
-	d, err := db.Decide(ctx, lane, q, missing, f.token, f.by)
+// decide shows what a person's decision about a differing hour would do.
+func (a *app) decide(ctx context.Context, db *admin.Database, r *reconciliation, hour reconcile.Query) error {
+	q := admin.Request{Action: admin.Acknowledge, Actor: whoActs(r.by), Lane: r.lane, Hour: hour}
+	for _, id := range r.missing {
+		q.Action, q.Names = admin.Missing, append(q.Names, fmt.Sprint(id))
+	}
+	p, err := db.Preview(ctx, q)
 	if err != nil {
 		return err
 	}
-	return a.emit(d, func(w io.Writer) {
-		if !d.Done {
-			printDecision(w, d.Hour, len(missing), a.again(d.Token, f))
-			return
+	return a.emit(p, func(w io.Writer) {
+		h := p.Hour
+		fmt.Fprintf(w, "%s: weir has sent %s, Stripe has %s.\n", p.Selection, h.Expected, h.Found)
+		if h.Why != "" {
+			fmt.Fprintf(w, "%s.\n", sanitize.Line(h.Why))
 		}
-		fmt.Fprintf(w, "%s, by %s: %s\n", d.Act, f.by.Actor, place(d.Hour.Key))
-		if *d.Acknowledgement != 0 {
-			fmt.Fprintf(w, "To take it back: weir reconcile --undo %d\n", *d.Acknowledgement)
+		for _, c := range h.Candidates {
+			fmt.Fprintf(w, "Item %d with value %s could be the cause: %s.\n", c.ID, c.Value, c.Why)
 		}
-		fmt.Fprintln(w, "To check that the sums agree now: weir reconcile --apply")
+		printEffects(w, p)
+		would := fmt.Sprintf("accept Stripe's surplus of %s as explained", h.Found.Sub(h.Expected))
+		if q.Action == admin.Missing {
+			would = fmt.Sprintf("reject %s as dropped by Stripe", units.Plural(p.Ready, "item"))
+		}
+		a.printOffer(w, p, would, r.by.Reason)
 	})
 }
 
-func place(k reconcile.Key) string {
-	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))
-}
-
-// printDecision prints what the decision changes, and what happens to the bill if it is wrong.
-func printDecision(w io.Writer, f *reconcile.Comparison, missing int, again string) {
-	fmt.Fprintf(w, "%s: weir has sent %s, Stripe has %s.\n", place(f.Key), f.Expected, f.Found)
-	if f.Why != "" {
-		fmt.Fprintf(w, "%s.\n", sanitize.Line(f.Why))
+// fits refuses a preview of something else than the flags beside --yes say. They may say nothing.
+func (r *reconciliation) fits(q reconcile.Query, p *admin.Preview) error {
+	other := func(given, shown string) bool { return given != "" && given != shown }
+	h := p.Hour
+	if r.known && p.Action != admin.Acknowledge.Name || r.missing != nil && !slices.Equal(slices.Sorted(slices.Values(r.missing)), p.Dropped) ||
+		other(r.lane, p.Lane) || other(q.Customer, h.Customer) || other(q.Meter, h.Meter) || h.Hour.Before(q.From) || !q.To.IsZero() && !h.Hour.Before(q.To) {
+		return fmt.Errorf("this token is for --%s of %s, so nothing was done: run the preview again", p.Action, p.Selection)
 	}
-	for _, c := range f.Candidates {
-		fmt.Fprintf(w, "Item %d with value %s could be the cause: %s.\n", c.ID, c.Value, c.Why)
-	}
-	if missing == 0 {
-		fmt.Fprintf(w, `
-Would accept Stripe's surplus of %s as explained. Nothing changes at Stripe: the customer is billed for %s.
-From now on, weir expects that sum. You can undo this.
-`, f.Found.Sub(f.Expected), f.Found)
-	} else {
-		fmt.Fprintf(w, `
-Would reject %s as dropped by Stripe. You can't undo this, and nothing is sent: to bill the usage, enqueue it again with
-a new subject_ref. Stripe's sum alone doesn't prove that an event was dropped. If it is only late, it would be billed twice,
-so first get an error report from Stripe, or an answer from its support.
-`, units.Plural(missing, "item"))
-	}
-	fmt.Fprintf(w, "\nNothing was changed. To do exactly this:\n  %s\n", again)
+	return nil
 }
 
 // undo shows what taking an acknowledgement back would do, or does it.
@@ -71,6 +63,6 @@ func (a *app) undo(ctx context.Context, db *admin.Database, acknowledgement int6
 			return
 		}
 		fmt.Fprintf(w, "%s: acknowledged by %s: %s\nWould take that back, so that the hour differs again. Nothing was changed. To do exactly this:\n  %s\n",
-			place(u.Hour.Key), sanitize.Line(u.Hour.Actor), sanitize.Line(u.Hour.Reason), a.again(u.Token, f))
+			admin.Place(u.Hour.Key), sanitize.Line(u.Hour.Actor), sanitize.Line(u.Hour.Reason), a.again(u.Token, f))
 	})
 }

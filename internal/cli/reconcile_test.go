@@ -88,7 +88,9 @@ func TestAcknowledge(t *testing.T) {
 	token := b.token("reconcile", "--acknowledge")
 	b.deliver(b.foreign("cus_1", "9")) // the drift moves
 	act := []string{"reconcile", "--acknowledge", "--yes", "--reason", "the importer", "--actor", "ada", "--token"}
-	b.run(append(act, token)...).wants(exitFailed, "nothing was done")
+	b.run(append(act, token)...).wants(exitFailed, "nothing was done", "now weir has sent 5, and Stripe has 17")
+	b.run(append(act, b.token("reconcile", "--acknowledge"), "--customer", "cus_2")...).wants(exitFailed, "this token is for")
+	b.run("operations").wants(exitOK, "No operations")
 	if n := noted(); n != 0 {
 		t.Errorf("done though the drift had moved: %d", n)
 	}

@@ -22,7 +22,7 @@ func TestRecoverByEvidence(t *testing.T) {
 	one := b.token("recover", fmt.Sprint(lost))
 	b.run("recover", "--yes").wants(exitUsage, "--token")
 	b.run("recover", "--yes", "--token", one).wants(exitUsage, "--reason")
-	b.run("recover", "--yes", "--token", one, "--reason", "r").wants(exitOK, "1 item moved", "1 sent again")
+	b.run("recover", "--yes", "--token", one, "--reason", "why").wants(exitOK, "1 item moved", "1 sent again")
 	b.state(lost, machine.Pending)
 	b.state(counted, machine.Uncertain)
 	b.run("recover", "--yes", "--token", b.token("recover"), "--reason", "asked Stripe").wants(exitOK, "1 item moved", "1 accepted")
@@ -63,7 +63,7 @@ func TestRecoverInBulk(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.run("recover", "--yes", "--token", token, "--reason", "restored").wants(exitFindings, "29 items moved", "changed since the preview: 1 item")
-	b.run("recover", "--yes", "--token", token, "--reason", "restored").wants(exitFailed, "run the preview again")
+	b.run("recover", "--yes", "--token", token, "--reason", "restored").wants(exitFindings, "nothing was done now", "29 items moved")
 	for i := range there {
 		b.state(there[i], machine.Accepted)
 		b.state(mixed[i], machine.Uncertain)

@@ -30,8 +30,8 @@ output of weir list --json, and pass it to --from.
 
 The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
-  weir replace --tenant t_42 --quarantine-reason no_customer --payload '{"customer": "cus_42"}'
-  weir list --quarantine-reason invalid_value --limit 1000 --json > bad.ndjson
+  weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'
+  weir list --reason-code invalid_value --limit 1000 --json > bad.ndjson
   weir replace --from bad.ndjson`,
 		RunE: func(c *cobra.Command, names []string) (err error) {
 			if err := r.checkReplace(names); err != nil {
@@ -39,6 +39,9 @@ The preview lists the new items and prints a token. --yes --token enqueues exact
 			}
 			if r.Edited, err = r.read(a); err != nil {
 				return err
+			}
+			if r.file != "" && len(r.Edited) == 0 {
+				return usagef("--from: the file has no items: write them with weir list --json")
 			}
 			for id := range r.Edited {
 				names = append(names, fmt.Sprint(id))
@@ -71,7 +74,7 @@ type replacement struct {
 }
 
 func (r *replacement) checkReplace(names []string) error {
-	if r.file != "" && (len(names) > 0 || r.filter.Narrowed() || r.Payload+r.Mode+r.Account != "") {
+	if r.file != "" && (len(names) > 0 || r.filtered() || r.Payload+r.Mode+r.Account != "") {
 		return usagef("--from already selects and changes the items: remove the other flags and ids")
 	}
 	if r.file == "" && r.Payload+r.Mode+r.Account == "" {

@@ -55,12 +55,7 @@ func (a *app) root() *cobra.Command {
 weir.outbox to Stripe as metered usage and records the outcome. Nothing is lost, and
 nothing is billed twice.
 
-Exit codes:
-  0  success
-  1  failure
-  2  invalid command line or configuration; nothing was done
-  3  finished, but with findings: invalid lines, items that had changed, failed checks,
-     or outcomes that a relay couldn't save before it stopped`,
+Exit codes:` + exitHelp(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          unknownCommand,
@@ -73,7 +68,6 @@ Exit codes:
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.AddGroup(
 		&cobra.Group{ID: groupTry, Title: "Try:"},
 		&cobra.Group{ID: groupSetUp, Title: "Set up:"},
@@ -82,14 +76,15 @@ Exit codes:
 		&cobra.Group{ID: groupAct, Title: "Act:"},
 	)
 	root.SetHelpCommandGroupID(groupLook)
+	root.SetCompletionCommandGroupID(groupSetUp)
 	root.Version = readBuild().Version
 	root.SetVersionTemplate("weir {{.Version}}\n")
 	a.globalFlags(root.PersistentFlags())
 	for group, commands := range map[string][]*cobra.Command{
 		groupTry:   {a.demoCommand(), a.sandboxCommand(), a.benchCommand()},
-		groupSetUp: {a.migrateCommand(), a.configCommand(), a.doctorCommand(), a.slotCommand()},
+		groupSetUp: {a.migrateCommand(), a.configCommand(), a.doctorCommand(), a.slotCommand(), a.manCommand()},
 		groupRun:   {a.runCommand(), a.consoleCommand(), a.enqueueCommand(), a.healthcheckCommand()},
-		groupLook:  {a.statusCommand(), a.listCommand(), a.showCommand(), a.usageCommand(), a.subscriptionsCommand(), a.versionCommand()},
+		groupLook:  {a.statusCommand(), a.queueCommand(), a.listCommand(), a.showCommand(), a.operationsCommand(), a.usageCommand(), a.subscriptionsCommand(), a.versionCommand()},
 		groupAct:   append(a.actionCommands(), a.recoverCommand(), a.replaceCommand(), a.reconcileCommand(), a.gcCommand(), a.inboxCommand(), a.mendCommand(), a.adoptCommand()),
 	} {
 		for _, c := range commands {
@@ -97,6 +92,7 @@ Exit codes:
 			root.AddCommand(c)
 		}
 	}
+	a.completeFlags(root)
 	return root
 }
 

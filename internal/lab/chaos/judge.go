@@ -178,7 +178,7 @@ func (w *World) settle() (complaints []Complaint, err error) {
 }
 
 // token is what a preview of weir recover ends with.
-var token = regexp.MustCompile(`--token[ =]([0-9a-zA-Z]+)`)
+var token = regexp.MustCompile(`--token[ =]([0-9a-zA-Z-]+)`)
 
 // morning lets a day pass, and then weir recover settles the items that Stripe's sums decide.
 func (w *World) morning() ([]Complaint, error) {
@@ -193,7 +193,7 @@ func (w *World) morning() ([]Complaint, error) {
 	out, code, err := person.ask("recover")
 	w.say("weir recover ends with %d:\n%s", code, last(string(out), 1500))
 	if found := token.FindStringSubmatch(string(out)); err == nil && found != nil {
-		out, code, err = person.ask("recover", "--yes", "--token", found[1], "--reason", "the sums prove it")
+		out, code, err = person.ask("recover", "--yes", "--token", found[1], "--may-bill-twice", "--reason", "the sums prove it")
 		w.say("weir recover --yes ends with %d:\n%s", code, last(string(out), 500))
 	}
 	if err != nil {
@@ -239,7 +239,7 @@ func (w *World) adopt() error {
 	out, _, err := person.ask("adopt")
 	w.say("weir adopt: %s", last(string(out), 700))
 	if found := history.FindStringSubmatch(string(out)); err == nil && found != nil && !strings.Contains(string(out), "nothing to adopt") {
-		out, _, err = person.ask("adopt", found[1], "--reason", "the original is gone")
+		out, _, err = person.ask("adopt", found[1], "--may-bill-twice", "--reason", "the original is gone")
 		w.say("weir adopt: %s", last(string(out), 500))
 	}
 	if err != nil {

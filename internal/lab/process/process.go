@@ -36,13 +36,14 @@ type Options struct {
 	Listen  string    // http.listen in Config
 	Log     io.Writer // receives its output
 	Args    []string  // more arguments of `weir run`
+	Env     []string  // more variables than HOME
 }
 
 // Start runs a relay.
 func Start(o Options) (*Relay, error) {
 	command := exec.Command(o.Program, append([]string{"run", "--config", o.Config}, o.Args...)...)
 	command.Stdout, command.Stderr = o.Log, o.Log
-	command.Env = []string{"HOME=" + o.Home}
+	command.Env = append([]string{"HOME=" + o.Home}, o.Env...)
 	dieWithParent(command)
 	r := &Relay{listen: o.Listen, command: command, done: make(chan struct{})}
 	started := make(chan error)

@@ -59,6 +59,7 @@ func (w *world) weir(ctx context.Context, answer any, args ...string) error {
 func (w *world) decide(ctx context.Context, it Item, verb string, more ...string) error {
 	var shown struct {
 		Token string
+		Risky int `json:"may_bill_twice"`
 		Items []struct{ Problem, Why string }
 	}
 	if err := w.weir(ctx, &shown, append([]string{verb, it.identifier()}, more...)...); err != nil {
@@ -66,7 +67,11 @@ func (w *world) decide(ctx context.Context, it Item, verb string, more ...string
 	}
 	if shown.Token != "" {
 		var done any
-		if err := w.weir(ctx, &done, verb, "--yes", "--token", shown.Token, "--actor", person, "--reason", "torture"); err != nil {
+		yes := []string{verb, "--yes", shown.Token, "--actor", person, "--reason", "torture"}
+		if shown.Risky > 0 {
+			yes = append(yes, "--may-bill-twice")
+		}
+		if err := w.weir(ctx, &done, yes...); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,176 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Page is a page of items.
+type Page struct {
+	Items []*machine.Record
+	// Next is the Before of the next page, or with OldestFirst its After. It is 0 on the last one.
+	Next int64
+	// Searched is how many items a filter on payloads has looked through, if it stopped before the page was full.
+	Searched int
+}
+
+// searchMost limits the items that one request counts, or whose payloads it reads.
+const searchMost = 100_000
+
+// List returns a page of the items that f selects: f.Limit of them, or 50.
+func List(ctx context.Context, db machine.DB, f machine.Filter) (*Page, error) {
+	return page(ctx, db, f, searchMost)
+}
+
+func page(ctx context.Context, db machine.DB, f machine.Filter, most int) (p *Page, err error) {
+	p = &Page{}
+	if p.Next, err = bound(ctx, db, &f, most); err != nil {
+		return nil, err
+	}
+	want := cmp.Or(f.Limit, 50)
+	f.Limit = want + 1
+	if p.Items, err = machine.Records(ctx, db, f); err != nil {
+		return nil, err
+	}
+	if len(p.Items) > want {
+		p.Items, p.Next = p.Items[:want], p.Items[want-1].ID
+	} else if p.Next != 0 {
+		p.Searched = most
+	}
+	return p, nil
+}
+
+// bound makes a filter on payloads read at most so many of them. It returns where to go on, or 0 if that covers all.
+func bound(ctx context.Context, db machine.DB, f *machine.Filter, most int) (next int64, err error) {
+	if len(f.Payload) == 0 && f.Contains == "" {
+		return 0, nil
+	}
+	wide := *f
+	wide.Payload, wide.Contains, wide.Limit = nil, "", most
+	id, err := machine.Beyond(ctx, db, wide)
+	if err != nil || id == 0 {
+		return 0, err
+	}
+	if f.OldestFirst {
+		f.Before = id
+		return id - 1, nil
+	}
+	f.After = id
+	return id + 1, nil
+}
+
+// Count returns how many items f selects on all of its pages. It stops after 100,000: then there are at least n.
+func Count(ctx context.Context, db machine.DB, f machine.Filter) (n int64, exact bool, err error) {
+	f.After, f.Before, f.Limit = 0, 0, searchMost+1
+	next, err := bound(ctx, db, &f, searchMost)
+	if err == nil {
+		n, err = machine.CountItems(ctx, db, f)
+	}
+	return min(n, searchMost), next == 0 && n <= searchMost, err
+}
+
+// pageSize is the number of items that each reads at a time.
+const pageSize = 1000
+
+// each calls do for the items that f selects: at most f.Limit, or all if that is 0. No statement is open meanwhile, so
+// a slow reader holds up nothing.
+func each(ctx context.Context, db machine.DB, f machine.Filter, do func(*machine.Record) error) error {
+	for rest := cmp.Or(f.Limit, math.MaxInt); rest > 0; rest -= pageSize {
+		f.Limit = min(rest, pageSize)
+		found, err := machine.Records(ctx, db, f)
+		if err != nil {
+			return err
+		}
+		for _, r := range found {
+			if err := do(r); err != nil {
+				return err
+			}
+			if f.OldestFirst {
+				f.After = r.ID
+			} else {
+				f.Before = r.ID
+			}
+		}
+		if len(found) < pageSize {
+			break
+		}
+	}
+	return nil
+}
+
+// choose returns the filter for what a person has chosen for an action: the items in names, or those of f that the
+// action takes, oldest first.
+func (db *Database) choose(ctx context.Context, act *Action, names []string, f machine.Filter) (machine.Filter, error) {
+	for _, name := range names {
+		id, err := machine.FindID(ctx, db, name)
+		if err != nil {
+			return f, err
+		}
+		f.IDs = append(f.IDs, id)
+	}
+	if f.IDs != nil {
+		f.IDs = slices.Clone(f.IDs)
+		slices.Sort(f.IDs)
+		f.IDs = slices.Compact(f.IDs)
+	} else if len(f.States) == 0 {
+		f.States = slices.DeleteFunc(slices.Clone(act.From), func(s machine.State) bool { return s == act.unasked })
+	}
+	if f.Attention && slices.ContainsFunc(f.States, machine.State.Open) {
+		return f, inputf("%s: the queue has no items that are %s", act.Name, either(f.States))
+	}
+	f.OldestFirst, f.Attention = true, false // an act goes by weir.deliveries alone
+	return f, nil
+}
+
+// find is each, and returns the ids of f that no item has.
+func (db *Database) find(ctx context.Context, f machine.Filter, do func(*machine.Record)) (missing []int64, err error) {
+	seen := map[int64]bool{}
+	err = each(ctx, db, f, func(r *machine.Record) error {
+		seen[r.ID] = true
+		do(r)
+		return nil
+	})
+	if err != nil || f.Limit != 0 {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(f.IDs), func(id int64) bool { return seen[id] }), nil
+}
+
+// Waiting is the queue of the items that wait for a person.
+type Waiting struct {
+	Items  int64   `json:"items"`
+	Groups []Group `json:"reasons"` // the largest first
+}
+
+// Group is the items that wait in one state for one reason.
+type Group struct {
+	Reason
+	State  machine.State `json:"state"`
+	Lanes  []string      `json:"lanes"`
+	Items  int64         `json:"items"`
+	Oldest time.Time     `json:"oldest"`
+}
+
+// Filter selects the group's items.
+func (g Group) Filter() machine.Filter {
+	return machine.Filter{Attention: true, States: []machine.State{g.State}, Reasons: []string{g.Code}}
+}
+
+// Queue counts the items that wait for a person, by reason.
+func Queue(ctx context.Context, db machine.DB) (*Waiting, error) {
+	found, err := machine.Queue(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	w := &Waiting{Groups: []Group{}}
+	for _, q := range found {
+		w.Items += q.Items
+		w.Groups = append(w.Groups, Group{ReasonFor(q.State, q.Code), q.State, q.Lanes, q.Items, q.Oldest})
+	}
+	return w, nil
+}

@@ -1,0 +1,128 @@
+package admin
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Reason says why items wait for a person, and what to do. Its texts have no full stop.
+type Reason struct {
+	Code  string `json:"code"`
+	Words string `json:"words"`
+	Mend  string `json:"mend"`
+	Act   string `json:"act"` // the name of the action that applies then
+	place place
+}
+
+// place is where a cause lies, which decides whether sending the item unchanged can help.
+type place int
+
+const (
+	elsewhere  place = iota // weir can't look there
+	inSettings              // of the lane
+	inMeter                 // at Stripe
+	inCustomer              // at Stripe
+	inItem                  // which never changes
+)
+
+const (
+	mendSettings = "Correct the lane's settings and restart the relay"
+	mendPayload  = "Send a corrected item with weir replace"
+	mendEither   = "If the payload is right, correct the lane's settings. Otherwise send a corrected item with weir replace"
+	mendOutside  = "Bill it outside of weir, or enqueue it with a time that the provider accepts"
+	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
+)
+
+// reasons is the one table of reasons, by code. mend is for quarantined items.
+var reasons = map[string]struct {
+	words, mend string
+	place       place
+}{
+	machine.Held: {"Somebody has held it back with weir hold", "Release it when it may be sent", elsewhere},
+	"restored":   {"It was restored, and may have been sent before", mendDoubt, elsewhere},
+	"unstaged":   {"It had no delivery row, and may have been sent before", mendDoubt, elsewhere},
+
+	"mode_mismatch":      {"It is for the other mode than the lane's key", "Configure a key of its mode, or change its mode with weir replace", inSettings},
+	"account_mismatch":   {"It is for another account than the lane's", mendSettings, inSettings},
+	"no_account":         {"Only one of item and lane names an account", mendSettings, inSettings},
+	"feature_unmapped":   {"The lane's mapping lacks its feature", "Add the feature to the mapping and restart the relay", inSettings},
+	"feature_buffered":   {"The mapping says that somebody else reports its feature", "If nobody does, correct the mapping and restart the relay", inSettings},
+	"period_buffered":    {"Its period began before the feature's cutover", "If the former reporter doesn't bill it, correct the cutover and restart the relay", inSettings},
+	"mapping_changed":    {"The lane doesn't accept its mapping version", "Add the version to accepted_versions and restart the relay", inSettings},
+	"dimensions_invalid": {"Its dimensions aren't allowed", mendEither, inSettings},
+	"invalid_value":      {"Its value isn't one that the meter takes", mendEither, inSettings},
+
+	"no_customer":         {"The meter finds no customer in it", mendEither, inMeter},
+	"no_value":            {"The meter finds no value in it", mendEither, inMeter},
+	"meter_unknown":       {"Stripe has no such meter", "Create the meter at Stripe", inMeter},
+	"meter_inactive":      {"Its meter isn't active", "Create or reactivate the meter at Stripe", inMeter},
+	"meter_preaggregated": {"Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window", inMeter},
+	"meter_keys":          {"Its meter reads other payload keys", "Configure the meter's keys in the lane and restart the relay", inMeter},
+	"customer_not_found":  {"Stripe has no such customer", "Check the account of the lane's key. If the customer was deleted, name another one with weir replace, or abandon it", inCustomer},
+	"original_not_found":  {"Stripe doesn't have the event that it cancels", "Wait until Stripe has processed the event", elsewhere},
+
+	"payload_invalid":           {"Its payload can't be read", mendPayload, inItem},
+	"no_meter":                  {"It names no meter", mendPayload, inItem},
+	"no_timestamp":              {"It has no time", mendPayload, inItem},
+	"timestamp_invalid":         {"Its time can't be read", mendPayload, inItem},
+	"timestamp_window":          {"It is too old for the provider, or too far ahead", mendOutside, inItem},
+	"timestamp_too_far_in_past": {"It is older than 35 days", mendOutside, inItem},
+	"adjustment_window":         {"The event that it cancels is too old", "Correct the bill outside of weir", inItem},
+	"cancel_unsupported":        {"The provider can't cancel an event", "Enqueue the same usage with a negative value instead", inItem},
+	"original_unchecked":        {"weir doesn't know the item that it corrects", "Look whether that item was billed", inItem},
+	"attribution_unresolved":    {"Its producer doesn't know whose usage it is", "The producer enqueues another item when it can be billed", inItem},
+	"original_ineligible":       {"The item that it corrects wasn't billed", "The producer enqueues another item when it can be billed", inItem},
+	"missing_at_provider":       {"The provider accepted it, and then dropped it", "", inItem},
+
+	"meter_event_customer_not_found": {words: "Stripe accepted it, and then found no such customer"},
+	"attempts_exhausted":             {words: "No attempt got a clear answer"},
+	"horizon_reached":                {words: "No clear answer came while it was safe to send it again"},
+}
+
+// Codes returns the codes of the reasons that weir has words for.
+func Codes() []string { return slices.Sorted(maps.Keys(reasons)) }
+
+// ReasonFor explains why items wait in a state. It also explains codes that a producer or a provider has made up.
+func ReasonFor(state machine.State, code string) Reason {
+	known := reasons[code]
+	r := Reason{Code: code, Words: known.words, Mend: known.mend, Act: Abandon.Name, place: known.place}
+	switch {
+	case state == machine.Uncertain:
+		r.Words = cmp.Or(r.Words, "The provider may or may not have received it")
+		r.Mend, r.Act = "Stripe's sums decide, or what you find in the provider's records", Recover.Name
+	case state == machine.Rejected:
+		r.Words = cmp.Or(r.Words, "The provider refused it")
+		if r.Mend != mendOutside {
+			r.Mend = "To bill the usage, enqueue it corrected and with a new subject_ref"
+		}
+	case code == machine.Held:
+		r.Act = Release.Name
+	case r.place != inItem:
+		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, "Fix the cause"), Requeue.Name
+	}
+	return r
+}
+
+// Offered returns the actions that can work on an item, the advised one first.
+func Offered(r *machine.Record) []*Action {
+	switch {
+	case r.AbandonedAt != nil:
+		return nil
+	case r.State == machine.Pending:
+		return []*Action{Hold}
+	case r.State == machine.Uncertain:
+		return []*Action{Recover}
+	case r.State != machine.Quarantined && r.State != machine.Rejected:
+		return nil
+	}
+	switch act := ReasonFor(r.State, r.Code()).Act; {
+	case act == Release.Name:
+		return []*Action{Release, Abandon}
+	case act == Requeue.Name && flaw(r) == nil:
+		return []*Action{Requeue, Abandon}
+	}
+	return []*Action{Abandon}
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+
+	"github.com/weir-relay/weir/internal/admin"
+	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/units"
+)
+
+// mostShown limits the rows of a table in a preview.
+const mostShown = 20
+
+// printPreview shows what would be done, and the command that does it.
+func (a *app) printPreview(w io.Writer, p *admin.Preview, reason string) {
+	out := p.LeftOut()
+	for _, r := range out[:min(len(out), mostShown)] {
+		fmt.Fprintf(a.stderr, "item %d: %s\n", r.ID, sanitize.Line(r.Problem))
+	}
+	printMore(a.stderr, len(out)-mostShown)
+	a.printItems(p.Found)
+	printMore(w, p.Matched-mostShown)
+	switch {
+	case p.Matched == 0:
+		fmt.Fprintln(w, "Nothing to do: no items match.")
+		return
+	case p.Ready == 0:
+		fmt.Fprintln(w, "Nothing to do.")
+		return
+	}
+	printEffects(w, p)
+	cautious, caution := 0, ""
+	for _, r := range p.Items {
+		if r.Caution != "" {
+			cautious++
+			caution = cmp.Or(caution, r.Caution) // the oldest item's
+		}
+	}
+	if cautious > 0 {
+		fmt.Fprintf(w, "\nCAUTION (%s): %s\n", units.Plural(cautious, "item"), caution)
+	}
+	would := p.Action + " " + units.Plural(p.Ready, "item")
+	if len(out) > 0 {
+		would += fmt.Sprintf(", and leave out %d", len(out))
+	}
+	a.printOffer(w, p, would, reason)
+}
+
+// printEffects shows what moves, what was checked, and whose usage it is.
+func printEffects(w io.Writer, p *admin.Preview) {
+	var moves, checks, bills [][]string
+	for _, m := range p.Moves {
+		moves = append(moves, []string{m.Lane, string(m.From), string(m.To), fmt.Sprint(m.Items), m.Meter, m.Value.String()})
+	}
+	for _, c := range p.Checks {
+		checks = append(checks, []string{c.Question, c.Answer})
+	}
+	for _, b := range p.Bills {
+		bills = append(bills, []string{b.Customer, b.Tenant, fmt.Sprint(b.Items), b.Meter, b.Value.String()})
+	}
+	section := func(rows [][]string, header ...string) {
+		if len(rows) > 0 {
+			fmt.Fprintln(w)
+			table(w, header, rows[:min(len(rows), mostShown)])
+			printMore(w, len(rows)-mostShown)
+		}
+	}
+	section(moves, "LANE", "NOW", "THEN", "ITEMS", "METER", "VALUE")
+	section(checks)
+	section(bills, "CUSTOMER", "TENANT", "ITEMS", "METER", "VALUE")
+}
+
+func (a *app) printOffer(w io.Writer, p *admin.Preview, would, reason string) {
+	fmt.Fprintf(w, "\nWould %s. Nothing was changed. To do exactly this, run within 10 minutes:\n  %s\n", would, a.kept(p.Verb(), p.Token, reason))
+	if p.Risky > 0 {
+		fmt.Fprintf(w, "Add --may-bill-twice, if you accept that risk for %s.\n", units.Plural(p.Risky, "item"))
+	}
+}
+
+func printMore(w io.Writer, n int) {
+	if n > 0 {
+		fmt.Fprintf(w, "… and %d more\n", n)
+	}
+}

@@ -1,0 +1,191 @@
+package machine
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Filter selects the items that fit all of its fields. An item fits a list if it has any of its values, and every item
+// fits an empty one. The zero value selects none, since its Limit is 0.
+type Filter struct {
+	IDs       []int64 // nil for any; an empty list selects none
+	States    []State
+	Attention bool // only those that wait for a person
+	Expired   bool // only leased ones whose lease has expired: the next claim takes them over
+	Abandoned bool // abandoned items too; IDs and Act always select them
+
+	Lanes        []string
+	Tenants      []string
+	Kinds        []string // subject_kind
+	Subjects     []string // subject_ref
+	SubjectParts []string // texts that subject_ref contains
+	Sources      []string
+	OrderKeys    []string
+	Mappings     []string      // mapping_version
+	Customers    []string      // in the payload
+	Meters       []string      // the payload's meter, or its feature
+	Reasons      []string      // see Record.Code
+	Errors       []string      // beginnings of last_error
+	Payload      []string      // key=value, compared as text: each key must have one of its values
+	Contains     string        // a JSON object that the payload contains, as with the operator @>
+	Age          time.Duration // enqueued at least so long ago
+	Act          int64         // changed by this act
+	Preview      string        // still to be moved under this token
+
+	After       int64 // only higher ids
+	Before      int64 // only lower ids; 0 for any
+	OldestFirst bool  // otherwise the newest come first
+	Limit       int
+	Brief       bool // without payloads
+}
+
+// condition is a field of a filter in SQL, with $ for its value. A statement has only the conditions that are set, so
+// the planner sees which index fits, and a role needs no privilege for the others.
+type condition struct {
+	set     bool
+	value   any
+	onItems string // on weir.deliveries d and weir.outbox o
+	onQueue string // the same on weir.attention a; "" if that can't tell
+}
+
+// narrowing returns the conditions that select by more than state and position.
+func (f *Filter) narrowing() []condition {
+	list := func(values []string, onItems, onQueue string) condition {
+		return condition{len(values) > 0, values, onItems, onQueue}
+	}
+	return []condition{
+		list(f.Lanes, `d.exporter = ANY ($)`, `a.lane = ANY ($)`),
+		list(f.Tenants, `o.tenant_key = ANY ($)`, `a.tenant = ANY ($)`),
+		list(f.Kinds, `o.subject_kind = ANY ($)`, ``),
+		list(f.Subjects, `o.subject_ref = ANY ($)`, `a.subject = ANY ($)`),
+		list(patterns("%", f.SubjectParts), `o.subject_ref LIKE ANY ($)`, `a.subject LIKE ANY ($)`),
+		list(f.Sources, `o.source = ANY ($)`, `a.source = ANY ($)`),
+		list(f.OrderKeys, `o.order_key = ANY ($)`, `a.order_key = ANY ($)`),
+		list(f.Mappings, `o.mapping_version = ANY ($)`, ``),
+		list(f.Customers, `o.payload ->> 'customer' = ANY ($)`, `a.customer = ANY ($)`),
+		list(f.Meters, `coalesce(o.payload ->> 'meter', o.payload ->> 'feature') = ANY ($)`, `a.meter = ANY ($)`),
+		list(f.Reasons, `coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')) = ANY ($)`, `a.reason = ANY ($)`),
+		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``),
+		list(f.Payload, `NOT EXISTS (SELECT FROM unnest($::text[]) pair, split_part(pair, '=', 1) name
+                                      WHERE (name || '=' || (o.payload ->> name) = ANY ($)) IS NOT TRUE)`, ``),
+		{f.Contains != "", f.Contains, `o.payload @> $::text::jsonb`, ``},
+		{f.Age > 0, toSeconds(f.Age), `o.inserted_at <= now() - $ * interval '1 second'`, `a.since <= now() - $ * interval '1 second'`},
+		{f.Act != 0, f.Act, `d.id IN (SELECT item_id FROM weir.operations WHERE act_id = $)`, ``},
+		{f.Preview != "", f.Preview, `d.id IN (SELECT item_id FROM weir.proofs WHERE preview = $)`, ``},
+	}
+}
+
+// patterns returns patterns for LIKE that have each text after before, and anything behind it.
+func patterns(before string, texts []string) []string {
+	escape := strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`)
+	return column(texts, func(text *string) string { return before + escape.Replace(*text) + "%" })
+}
+
+// Narrowed reports whether f selects by more than ids and states.
+func (f *Filter) Narrowed() bool {
+	return slices.ContainsFunc(f.narrowing(), func(c condition) bool { return c.set })
+}
+
+// selection is a filter in SQL: FROM and WHERE.
+type selection struct {
+	items string // of d and o
+	ids   string // of as little as it takes to select the column id
+	args  []any
+}
+
+func (f *Filter) selection() (s selection) {
+	var onItems, onQueue string
+	for _, c := range append(f.narrowing(),
+		condition{f.IDs != nil, f.IDs, `d.id = ANY ($)`, ``},
+		condition{len(f.States) > 0, f.States, `d.state = ANY ($::text[])`, `a.state = ANY ($::text[])`},
+		condition{f.Expired, true, `$ AND d.state = 'leased' AND d.lease_expires_at < clock_timestamp()`, ``},
+		condition{f.After != 0, f.After, `d.id > $ AND o.id > $`, `a.id > $`},
+		condition{f.Before != 0, f.Before, `d.id < $ AND o.id < $`, `a.id < $`},
+	) {
+		if !c.set {
+			continue
+		}
+		s.args = append(s.args, c.value)
+		parameter := "$" + strconv.Itoa(len(s.args))
+		if f.Attention && c.onQueue != "" {
+			onQueue += " AND " + strings.ReplaceAll(c.onQueue, "$", parameter)
+		} else {
+			onItems += " AND " + strings.ReplaceAll(c.onItems, "$", parameter)
+		}
+	}
+	queue := ` FROM weir.attention a WHERE true` + onQueue
+	s.items = ` FROM weir.deliveries d JOIN weir.outbox o USING (id) WHERE ` + f.indexed() + onItems
+	if onQueue != "" {
+		s.items = ` FROM weir.attention a JOIN weir.deliveries d USING (id) JOIN weir.outbox o USING (id) WHERE true` + onQueue + onItems
+	}
+	if s.ids = s.items; f.Attention && onItems == "" {
+		s.ids = queue
+	}
+	return s
+}
+
+// indexed returns the predicate of the partial index that has all items of f, if there is one.
+func (f *Filter) indexed() string {
+	only := func(states ...State) bool {
+		return len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s State) bool { return !slices.Contains(states, s) })
+	}
+	abandoned := f.Abandoned || f.IDs != nil || f.Act != 0
+	switch {
+	case f.Attention, !abandoned && only(Uncertain, Rejected, Quarantined):
+		return `d.attention`
+	case f.Expired, only(Pending, Leased):
+		return `d.open`
+	case abandoned:
+		return `true`
+	}
+	return `d.abandoned_at IS NULL`
+}
+
+func (f *Filter) order() string {
+	if f.OldestFirst {
+		return ` ORDER BY id`
+	}
+	return ` ORDER BY id DESC`
+}
+
+// CountItems returns how many items f selects, up to f.Limit.
+func CountItems(ctx context.Context, db DB, f Filter) (n int64, err error) {
+	s := f.selection()
+	rows, err := db.Query(ctx, `SELECT count(*) FROM (SELECT`+s.ids+` LIMIT `+strconv.Itoa(f.Limit)+`) s`, s.args...)
+	err = One("count items", rows, err, &n)
+	return n, err
+}
+
+// Beyond returns the id of the first item that f would select after its Limit, or 0 if there is none.
+func Beyond(ctx context.Context, db DB, f Filter) (id int64, err error) {
+	s := f.selection()
+	rows, err := db.Query(ctx, `SELECT coalesce((SELECT id`+s.ids+f.order()+` OFFSET `+strconv.Itoa(f.Limit)+` LIMIT 1), 0)`, s.args...)
+	err = One("count items", rows, err, &id)
+	return id, err
+}
+
+// Queued are the items that wait for a person in one state and for one reason.
+type Queued struct {
+	State  State
+	Code   string
+	Lanes  []string
+	Items  int64
+	Oldest time.Time // when the first of them was enqueued
+}
+
+const queueSQL = `
+SELECT state, reason, array_agg(lane ORDER BY lane), sum(items)::bigint, min(oldest)
+  FROM (SELECT state, reason, lane, count(*) AS items, min(since) AS oldest FROM weir.attention GROUP BY 1, 2, 3) a
+ GROUP BY 1, 2
+ ORDER BY 4 DESC, 1, 2`
+
+// Queue counts the items that wait for a person, the most frequent reason first. It reads no other items.
+func Queue(ctx context.Context, db DB) ([]Queued, error) {
+	rows, err := db.Query(ctx, queueSQL)
+	return Collect("count the queue", rows, err, pgx.RowToStructByPos[Queued])
+}

@@ -1,0 +1,128 @@
+package machine
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Shown is an item as a preview has shown it, and where it would go.
+type Shown struct {
+	Recovery
+	From State
+}
+
+// ProofLife is how long the items of a preview can be moved: later, the provider may have counted an event that it took
+// late.
+const ProofLife = time.Hour
+
+// Portion is how many items of an act one transaction moves.
+const Portion = 1000
+
+// keepPreviewSQL also removes old previews. Those that were confirmed stay, as part of the record.
+const keepPreviewSQL = `
+WITH items AS (
+    DELETE FROM weir.proofs WHERE made_at < now() - $3 * interval '1 second'
+), previews AS (
+    DELETE FROM weir.previews p
+     WHERE p.made_at < now() - interval '1 day'
+       AND NOT EXISTS (SELECT FROM weir.acts a WHERE a.token = p.token)
+)
+INSERT INTO weir.previews (token, shown) VALUES ($1, $2::text::jsonb)
+RETURNING made_at`
+
+const keepShownSQL = `
+INSERT INTO weir.proofs (preview, item_id, lease_token, identity, from_state, to_state, why)
+SELECT $1, * FROM unnest($2::bigint[], $3::bigint[], $4::bytea[], $5::text[], $6::text[], $7::text[])`
+
+// KeepPreview stores what a person is shown, as JSON, and the items that it stands for. It returns the time.
+func KeepPreview(ctx context.Context, tx pgx.Tx, token string, summary any, items []Shown) (at time.Time, err error) {
+	const step = "save the preview"
+	text, err := json.Marshal(summary)
+	if err != nil {
+		return at, Wrap(step, err)
+	}
+	for part := range slices.Chunk(items, 10*Portion) {
+		part, ids, tokens := refs(part)
+		_, err := tx.Exec(ctx, keepShownSQL, token, ids, tokens,
+			column(part, func(s *Shown) []byte { return s.Identity[:] }),
+			column(part, func(s *Shown) string { return string(s.From) }),
+			column(part, func(s *Shown) string { return string(s.To) }),
+			column(part, func(s *Shown) string { return s.Why }))
+		if err != nil {
+			return at, Wrap(step, err)
+		}
+	}
+	err = tx.QueryRow(ctx, keepPreviewSQL, token, string(text), toSeconds(ProofLife)).Scan(&at)
+	return at, Wrap(step, err)
+}
+
+// ReadPreview reads what KeepPreview has stored into summary. It returns when that was, and the time now.
+//
+// Errors: ErrNoPreview.
+func ReadPreview(ctx context.Context, db DB, token string, summary any) (at, now time.Time, err error) {
+	rows, err := db.Query(ctx, `SELECT shown, made_at, clock_timestamp() FROM weir.previews WHERE token = $1`, token)
+	if err = One("read the preview", rows, err, summary, &at, &now); errors.Is(err, pgx.ErrNoRows) {
+		err = ErrNoPreview
+	}
+	return at, now, err
+}
+
+const takeShownSQL = `
+DELETE FROM weir.proofs
+ WHERE preview = $1
+   AND item_id = ANY (ARRAY(SELECT item_id FROM weir.proofs WHERE preview = $1 ORDER BY item_id LIMIT $2))
+   AND made_at >= clock_timestamp() - $3 * interval '1 second'
+RETURNING item_id, lease_token, identity, from_state, to_state, why`
+
+const lockShownSQL = `
+SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
+                  WHEN d.abandoned_at IS NOT NULL THEN 'abandoned'
+                  WHEN d.state <> s.state THEN d.state
+                  WHEN d.lease_token <> s.token THEN d.state || ' again'
+                  ELSE '' END
+  FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[]) AS s (id, token, identity, state)
+  JOIN weir.deliveries d ON d.id = s.id
+  JOIN weir.outbox o ON o.id = s.id
+ ORDER BY d.id
+   FOR UPDATE OF d`
+
+// TakeShown takes the next portion out of a preview, and locks its items until tx ends. It returns those that are still
+// as they were shown, and the others. It returns nothing at the end, and after ProofLife.
+func TakeShown(ctx context.Context, tx pgx.Tx, token string) (same []Recovery, left []LeftItem, err error) {
+	rows, err := tx.Query(ctx, takeShownSQL, token, Portion, toSeconds(ProofLife))
+	shown, err := Collect("read the preview's items", rows, err, func(row pgx.CollectableRow) (s Shown, err error) {
+		var identity []byte
+		err = row.Scan(&s.ID, &s.Token, &identity, &s.From, &s.To, &s.Why)
+		copy(s.Identity[:], identity)
+		return s, err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	shown, ids, tokens := refs(shown)
+	rows, err = tx.Query(ctx, lockShownSQL, ids, tokens,
+		column(shown, func(s *Shown) []byte { return s.Identity[:] }),
+		column(shown, func(s *Shown) string { return string(s.From) }))
+	changes := map[int64]string{}
+	var row LeftItem
+	err = Each("lock the preview's items", rows, err, []any{&row.ID, &row.Now}, func() error { changes[row.ID] = row.Now; return nil })
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, s := range shown {
+		switch now, there := changes[s.ID]; {
+		case !there:
+			left = append(left, LeftItem{s.ID, "removed"})
+		case now != "":
+			left = append(left, LeftItem{s.ID, now})
+		default:
+			same = append(same, s.Recovery)
+		}
+	}
+	return same, left, nil
+}
