@@ -63,6 +63,9 @@ func (s *spool) run() {
 		s.to.Write(one.text) //nolint:errcheck // there is nowhere to report it
 		close(one.written)
 		s.stuck.Store(false)
+		if len(s.queue) > spoolLines/2 {
+			continue // the report could be dropped too
+		}
 		if lost := s.lost.Swap(0); lost > 0 {
 			crash.Go(func() { s.tell(lost) }) // which writes to the spool
 		}
