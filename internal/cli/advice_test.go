@@ -161,7 +161,7 @@ func TestLogAdvises(t *testing.T) {
 		}
 		return nil
 	}
-	pgtest.Eventually(t, time.Minute, func() error { return says("streaming") })
+	awaitMessage(t, &said, "replication: streaming")
 	rows := slices.DeleteFunc(slices.Clone(advices), func(a advice) bool { return a.check != "database" })
 	for _, a := range advices { // what ends the stream for good comes last: it is tried again after a minute
 		if a.what == "a limit on the role for the log" || a.what == "an expired password for the log" {

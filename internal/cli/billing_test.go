@@ -3,9 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
@@ -138,9 +136,7 @@ func (b *billing) enqueue(customer string) (id int64) {
 // freeAddress is one on which nobody listens.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	s := httptest.NewServer(http.NotFoundHandler())
-	defer s.Close()
-	return strings.TrimPrefix(s.URL, "http://")
+	return "127.0.0.1:" + freePort(t)
 }
 
 // withinOneHour waits for the next hour if this one is nearly over: what commands say of usage changes when its hour ends.

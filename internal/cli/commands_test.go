@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -9,10 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -130,7 +127,7 @@ func TestDocumentedCommands(t *testing.T) {
 			}
 			call := strings.NewReplacer(values...).Replace(line)
 			if line == "weir run" {
-				s.shell.serve("exec " + call)
+				s.shell.serve("WEIR_HTTP_LISTEN=127.0.0.1:0 exec " + call) // weir status of other tests asks the default port
 				return
 			}
 			codes := []int{}
@@ -171,12 +168,7 @@ func (s *shell) serve(script string) {
 			s.t.Errorf("%s: %v\n%s", script, err, said.String())
 		}
 	})
-	pgtest.Eventually(s.t, time.Minute, func() error {
-		if !strings.Contains(said.String(), "delivering") {
-			return fmt.Errorf("%s:\n%s", script, said.String())
-		}
-		return nil
-	})
+	awaitMessage(s.t, &said, "delivering")
 }
 
 // The examples of weir help are understood as they stand there. What they are about may be gone: they share a database.

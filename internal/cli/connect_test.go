@@ -24,11 +24,12 @@ func everything(t *testing.T, c *cli, db *pgtest.DB, ref string) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan *result, 1)
 	go func() { ended <- c.runContext(ctx, append([]string{"run"}, lane...)...) }()
-	pgtest.Eventually(t, 30*time.Second, func() error {
+	pgtest.Eventually(t, time.Minute, func() error {
 		var state string
-		var streams bool
+		var streams bool // a slot is also active while its creation waits for the transactions of other tests
 		err := db.Pool().QueryRow(t.Context(), `
-SELECT d.state, EXISTS (SELECT FROM pg_catalog.pg_replication_slots WHERE slot_name OPERATOR(pg_catalog.=) $2 AND active)
+SELECT d.state, EXISTS (SELECT FROM pg_catalog.pg_replication_slots JOIN pg_catalog.pg_stat_replication r ON r.pid OPERATOR(pg_catalog.=) active_pid
+                         WHERE slot_name OPERATOR(pg_catalog.=) $2 AND r.reply_time IS NOT NULL)
   FROM weir.deliveries d JOIN weir.outbox o USING (id) WHERE o.subject_ref OPERATOR(pg_catalog.=) $1`, ref, db.Name()).Scan(&state, &streams)
 		if err == nil && (state != "accepted" || !streams) {
 			err = fmt.Errorf("the item is %s, streaming %t", state, streams)

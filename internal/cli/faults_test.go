@@ -44,7 +44,7 @@ func TestEveryLineParsesUnderFaults(t *testing.T) {
 	t.Parallel()
 	for mode, env := range map[string][]string{
 		"streaming":   nil,
-		"polling":     {"WEIR_REPLICATION_ENABLED=false", "WEIR_RELAY_POLL_INTERVAL=50ms"},
+		"polling":     {"WEIR_REPLICATION_ENABLED=false"},
 		"reconciling": {"WEIR_RECONCILE_ENABLED=true", "WEIR_RECONCILE_INTERVAL=50ms", "WEIR_STRIPE_WEBHOOK_SECRET=whsec_1"},
 	} {
 		t.Run(mode, func(t *testing.T) {
@@ -60,13 +60,18 @@ func TestEveryLineParsesUnderFaults(t *testing.T) {
 			command.Dir, command.Stdout, command.Stderr = t.TempDir(), io.Discard, &said
 			command.Env = slices.Concat(way(t, db.URL()), []string{"WEIR_REPLICATION_SLOT=" + db.Name(), "WEIR_STRIPE_URL=" + provider.URL,
 				"WEIR_STRIPE_KEY=sk_test_Usable99usable99", "WEIR_HTTP_LISTEN=" + address, "WEIR_LOG_FORMAT=json", "WEIR_LOG_LEVEL=debug",
-				"WEIR_RELAY_SHUTDOWN_GRACE=1s"}, env)
+				"WEIR_RELAY_SHUTDOWN_GRACE=1s", "WEIR_RELAY_POLL_INTERVAL=50ms"}, env)
 			if err := command.Start(); err != nil {
 				t.Fatal(err)
 			}
-			pgtest.Eventually(t, 30*time.Second, func() bool { return strings.Contains(said.String(), "delivering") })
+			awaitMessage(t, &said, "delivering")
+			tried := func(ref, payload string) {
+				enqueueUsage(t, db, ref, payload)
+				pgtest.Eventually(t, time.Minute, func() error {
+					return db.Pool().QueryRow(t.Context(), `SELECT FROM weir.items WHERE subject_ref = $1 AND last_error IS NOT NULL`, ref).Scan()
+				})
+			}
 			for i := range 5 {
-				enqueueUsage(t, db, fmt.Sprint(i), `{"meter": "tokens"}`)
 				for _, to := range []string{address, webhooks} {
 					for _, request := range []string{"\x16\x03\x01\x00\x05hello", "GET / HTTP/9\r\n\r\n", "POST /webhooks/stripe/stripe HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n{"} {
 						if conn, err := net.Dial("tcp", to); err == nil {
@@ -75,12 +80,15 @@ func TestEveryLineParsesUnderFaults(t *testing.T) {
 						}
 					}
 				}
-				lines := strings.Count(said.String(), "\n")
-				db.Exec(t, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND application_name LIKE 'weir%'`)
+				before := len(said.String())
 				db.Exec(t, `ALTER TABLE weir.outbox RENAME TO gone`)
-				pgtest.Eventually(t, 30*time.Second, func() bool { return strings.Count(said.String(), "\n") > lines })
+				db.Exec(t, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND application_name LIKE 'weir%'`)
+				pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(said.String()[before:], `weir.outbox\" does not exist`) })
 				db.Exec(t, `ALTER TABLE weir.gone RENAME TO outbox`)
+				tried(fmt.Sprint(i), `{"meter": "tokens", "timestamp": "soon"}`) // is settled without the provider
 			}
+			// This comes last: the provider may pause the lane, which then doesn't miss its table.
+			tried("sent", `{"meter": "tokens"}`)
 			if err := command.Process.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}

@@ -76,7 +76,7 @@ func TestForeignLines(t *testing.T) {
 		})
 	}
 	await("Unsolicited response")
-	await("delivering")
+	awaitMessage(t, &said, "delivering")
 	if err := command.Process.Signal(syscall.SIGQUIT); err != nil {
 		t.Fatal(err)
 	}

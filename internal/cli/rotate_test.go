@@ -55,8 +55,8 @@ func TestRotatedSecrets(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	done := make(chan *result, 1)
-	go func() { done <- c.runContext(ctx, "run") }()
+	log, done := c.runBeside(ctx)
+	awaitMessage(t, log, "replication: streaming") // a relay ends if its very first stream is refused
 	accepted := func(want string) {
 		t.Helper()
 		pgtest.Eventually(t, 30*time.Second, func() error {

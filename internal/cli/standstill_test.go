@@ -100,12 +100,12 @@ func TestNothingStandsStillInSilence(t *testing.T) {
 	}
 	for i, tt := range standstills {
 		s := sites[i]
-		pgtest.Eventually(t, time.Minute, func() error {
-			if !strings.Contains(s.said.String(), "delivering") && tt.harm[0] != "STANDBY" {
-				return fmt.Errorf("%s: %s", tt.what, s.said.String())
-			}
-			return nil
-		})
+		if tt.harm[0] != "STANDBY" {
+			awaitMessage(t, &s.said, "delivering")
+		}
+		if tt.harm[0] != "STANDBY" && tt.harm[0] != "SLOT" { // a relay ends if its very first stream is refused
+			awaitMessage(t, &s.said, "replication: streaming")
+		}
 		s.harm(tt.harm)
 		if tt.harm[0] != "LOCKED" { // it would wait too
 			s.enqueue("late")

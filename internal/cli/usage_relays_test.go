@@ -24,8 +24,6 @@ func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
 	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir", "WEIR_RELAY_OWNER=first"})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	done := make(chan *result, 2)
-	start := func(c *cli) { go func() { done <- c.runContext(ctx, "run") }() }
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-5 * time.Hour)
 	billed := func(n int) func() error {
 		return func() error {
@@ -38,10 +36,10 @@ func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
 			return err
 		}
 	}
-	start(c)
+	_, done := c.runBeside(ctx)
 	happens(t, db, hour, "tokens", "1")
 	pgtest.Eventually(t, 30*time.Second, billed(1))
-	start(&other)
+	log, otherDone := other.runBeside(ctx)
 	pgtest.Eventually(t, 30*time.Second, func() error {
 		var n int
 		err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.relays`).Scan(&n)
@@ -58,11 +56,12 @@ func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
 	c.run("usage", "status").wants(exitOK, says)
 	c.run("status").wants(exitOK, says)
 	expect(t, diagnose(c, exitFindings), "meters", doctor.Fail, says)
+	pgtest.Eventually(t, time.Minute, func() bool {
+		return strings.Contains(log.String(), "this relay has other settings for a meter than those in force")
+	})
 	cancel()
-	logs := (<-done).stderr + (<-done).stderr
-	if !strings.Contains(logs, "this relay has other settings for a meter than those in force") {
-		t.Errorf("the log doesn't say that the settings differ:\n%s", logs)
-	}
+	<-done
+	<-otherDone
 	if n := len(s.Usage()); n == 0 {
 		t.Error("Stripe has no usage")
 	}
