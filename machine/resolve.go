@@ -93,7 +93,8 @@ func (o Operator) Validate() error {
 
 const recoverSQL = `
 WITH named AS MATERIALIZED (
-    SELECT o.id, s.token, s.state, s.reason
+    SELECT o.id, s.token, s.state, s.reason,
+           (SELECT first_attempt_at < clock_timestamp() - interval '23 hours' FROM weir.deliveries WHERE id = o.id) IS TRUE AS late
       FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[], $5::text[]) AS s (id, token, identity, state, reason)
       JOIN weir.outbox o ON o.id = s.id AND o.identity = coalesce(s.identity, o.identity)
      ORDER BY o.id
@@ -109,10 +110,10 @@ WITH named AS MATERIALIZED (
      WHERE d.id = n.id
        AND d.lease_token = n.token
        AND d.state = 'uncertain'
-    RETURNING d.id, n.state, n.reason
+    RETURNING d.id, n.state, n.reason, n.late
 )
-INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-SELECT $6, 'recover', id, 'uncertain', state, reason FROM changed
+INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason, past_horizon)
+SELECT $6, 'recover', id, 'uncertain', state, reason, late AND state = 'pending' FROM changed
 RETURNING item_id`
 
 // Recover settles an uncertain item as a person has decided (T8): RecoverAccept, RecoverRetry or RecoverReject. ref has

@@ -53,6 +53,11 @@ var rows = map[string]map[string]string{
 	"subscriptions": {"name": "'orders'", "snapshot": "'3:3:'"},
 	"staged_rows":   {"subscription": "'orders'", "key": "'1'", "xact": "'3'"},
 	"usage_memory":  {"since": "now()"},
+	"reports":       {"started_at": "'2026-11-30Z'", "owner": "'w'", "report": "'{}'"},
+	"rollups":       {"minutes": "1", "at": "'2026-11-30Z'", "lane": "'stripe'"},
+	"events":        {"at": "'2026-11-30Z'", "kind": "'k'", "text": "'t'", "by": "'w'"},
+	"audits":        {"kind": "'items'", "next_at": "now()"},
+	"ledger":        {"hour": "'2026-11-30Z'", "meter": "'m'", "entry": "'a'", "amount": "1"},
 	"relays":        {"owner": "'w'", "version": "'1'", "started_at": "now()", "lanes": "'{}'"},
 }
 
@@ -181,6 +186,14 @@ var violations = map[string][]string{
 
 	"home_pkey":      {strings.TrimPrefix(insert("home"), "DELETE FROM weir.home; ")},
 	"home_one_check": {insert("home", "one = false")},
+
+	"reports_pkey":          {twice(insert("reports"))},
+	"rollups_pkey":          {twice(insert("rollups"))},
+	"events_pkey":           {twice(insert("events"))},
+	"audits_pkey":           {twice(insert("audits"))},
+	"ledger_pkey":           {twice(insert("ledger"))},
+	"rollups_minutes_check": {insert("rollups", "minutes = 2")},
+	"events_level_check":    {insert("events", "level = 'loud'")},
 
 	"relays_pkey":         {twice(insert("relays"))},
 	"relays_owner_check":  {insert("relays", "owner = ''"), insert("relays", "owner = repeat('w', 256)")},

@@ -54,6 +54,7 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 				"code", learnt.Cause.Code, "detail", learnt.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent")
 		}
 		l.notices.pause(learnt, on.probe, now)
+		l.activity.called(&items[0], outcomes, ended, learnt, now)
 	}
 	return outcomes
 }

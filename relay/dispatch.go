@@ -35,6 +35,7 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 		if at, ok := c.commit[it.ID]; ok && !at.IsZero() {
 			l.metrics.commitToSend.Observe(max(0, now.Sub(at).Seconds()))
 		}
+		l.activity.leaves(&it, c.commit[it.ID], now)
 		ready = append(ready, it)
 	}
 	if l.key != nil {

@@ -50,6 +50,8 @@ type lane struct {
 	seen    atomic.Pointer[lastCheck] // the last check; nil if it failed
 	combed  time.Time                 // when an overdue item last caused a sweep; only for watch
 
+	activity activity
+
 	streaming atomic.Bool   // the stream sends wakes
 	begun     sync.Once     // closes reached
 	reached   chan struct{} // closed once the database has responded

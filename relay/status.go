@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -16,6 +17,8 @@ import (
 type Status struct {
 	Owner string     `json:"owner"`
 	Home  HomeStatus `json:"home"`
+	// StartedAt identifies the process, as in weir.relays.
+	StartedAt time.Time `json:"-"`
 	// Stream is nil if the relay only polls.
 	Stream *replication.Status `json:"stream,omitempty"`
 	// Checkpoint is nil until this relay has streamed.
@@ -58,11 +61,15 @@ type LaneStatus struct {
 	Attention     map[machine.State]int64 `json:"attention,omitempty"`
 	// Progress is when the lane last claimed, delivered or settled items, or found nothing to do.
 	Progress time.Time `json:"progress"`
+	// Activity is what the lane has done, and Limits and Policy are what it may do.
+	Activity Activity        `json:"-"`
+	Limits   exporter.Limits `json:"-"`
+	Policy   machine.Policy  `json:"-"`
 }
 
 // Status returns the state of the relay. It is safe for concurrent use.
 func (r *Relay) Status() Status {
-	s := Status{Owner: r.config.Owner, Home: r.home.latest()}
+	s := Status{Owner: r.config.Owner, Home: r.home.latest(), StartedAt: r.peers.self().StartedAt}
 	if r.stream != nil {
 		stream := r.stream.Status()
 		s.Stream = &stream
@@ -112,6 +119,7 @@ func (l *lane) status() LaneStatus {
 	}
 	s.Ready, s.Later, s.Sweeping = l.queue.Depth()
 	s.Unsettled = l.settling.depth()
+	s.Activity, s.Limits, s.Policy = l.activity.read(), l.limits, l.store.Policy()
 	s.Window = l.flow.Limit()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)
 	s.Elsewhere = l.notices.sentElsewhere()

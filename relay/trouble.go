@@ -43,6 +43,9 @@ func (s Step) blocks() bool {
 	return !slices.Contains([]Step{StepStream, StepCheckpoint, StepRelays, StepSchema, StepClock, StepAttend}, s)
 }
 
+// Blocks reports whether items wait because of the trouble.
+func (t Trouble) Blocks() bool { return t.Step.blocks() }
+
 // ofLane reports whether the step belongs to a single lane.
 func (s Step) ofLane() bool {
 	return slices.Contains([]Step{StepClaim, StepSweep, StepDue, StepSettle, StepPlace}, s)

@@ -60,6 +60,9 @@ func (d *waker) change(c *pgoutput.Change) {
 	if l == nil {
 		return // another relay's lane
 	}
+	if c.Kind == pgoutput.Insert {
+		l.activity.committed.Add(1)
+	}
 	if c.State == machine.Pending && c.Kind == pgoutput.Update && !c.From.Open() {
 		// A person has requeued it. A wake could come before that commit is visible, find the item still settled, and
 		// be dropped.

@@ -27,6 +27,7 @@ var owners = []struct {
 	{"home", "", "it finds out which copy of the database this is"},
 	{"usage/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},
 	{"subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},
+	{"internal/monitor", "", "it keeps rollups, events and audits, and only reads the other tables"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},
 	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},

@@ -31,7 +31,7 @@ func Afterwards(c *config.Config) int {
 
 // Connections returns how many connections the relay's pool needs besides those of the lanes.
 func Connections(c *config.Config) int {
-	n := Afterwards(c) + len(c.Subscriptions)
+	n := 1 + Afterwards(c) + len(c.Subscriptions) // one for package monitor
 	if len(c.Usage.Meters) > 0 {
 		n++
 	}

@@ -1,0 +1,142 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/replication"
+)
+
+// Fleet is the relays of a database.
+type Fleet struct {
+	Now    time.Time `json:"now"` // by the database's clock
+	Relays []Relay   `json:"relays"`
+	// Last is the relay that was heard last, alive or not, or nil.
+	Last *struct {
+		Owner string    `json:"owner"`
+		At    time.Time `json:"at"`
+	} `json:"last"`
+}
+
+// Relay is a relay that the others consider alive.
+type Relay struct {
+	home.Relay
+	Heard time.Time `json:"heard"`
+	// Silent reports that it should have been heard again by now.
+	Silent bool `json:"silent"`
+	// Report is nil if it is silent, has only just started, or records nothing.
+	Report *Report `json:"report"`
+}
+
+// Does says in a few words what the relay does.
+func (r Relay) Does() string {
+	switch {
+	case r.Silent:
+		return "is silent"
+	case r.Report == nil:
+		return "hasn't reported"
+	case r.Report.Away != "":
+		return "sends nothing from this copy"
+	case r.Report.Stream.Mode == replication.Streaming:
+		return "streams, leads"
+	case r.Report.Stream.Mode == replication.Standby:
+		return "delivers, ready to lead"
+	}
+	return "delivers by sweep"
+}
+
+// A busy relay is silent after busyFor. An idle one only renews its row of weir.relays.
+const (
+	busyFor = 12 * time.Second
+	idleFor = home.PresentEvery + busyFor
+)
+
+const fleetSQL = `
+SELECT now(),
+       (SELECT json_agg(r ORDER BY owner)
+          FROM (SELECT r.owner, r.version, r.started_at, r.seen_at, r.lanes, p.at AS heard, p.report
+                  FROM weir.relays r
+                  LEFT JOIN weir.reports p USING (started_at)
+                 WHERE r.seen_at > now() - $1 * interval '1 second') r) AS relays,
+       (SELECT to_json(l)
+          FROM ((SELECT owner, at FROM weir.reports ORDER BY started_at DESC LIMIT 100)
+                  UNION ALL
+                 SELECT owner, seen_at FROM weir.relays) l
+         ORDER BY at DESC
+         LIMIT 1) AS last`
+
+// ReadFleet returns the relays and their reports.
+func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {
+	f, err := read[Fleet](ctx, db, "read the relays", fleetSQL, home.PresentFor.Seconds())
+	for i := range f.Relays {
+		r := &f.Relays[i]
+		overdue := r.Report != nil && r.Report.Busy && f.Now.Sub(r.Heard) > busyFor
+		if r.SeenAt.After(r.Heard) {
+			r.Heard = r.SeenAt
+		}
+		r.Silent = f.Now.Sub(r.Heard) > idleFor || overdue && f.Now.Sub(r.Heard) > busyFor
+		if r.Silent || overdue {
+			r.Report = nil
+		}
+	}
+	return f, err
+}
+
+// Backlog is the open items of a lane.
+type Backlog struct {
+	Lane string `json:"lane"`
+	// Since, Source and Closes are of the first open item: its insertion, its source, and the end of its invoice. Since is
+	// nil if there is none.
+	Since  *time.Time `json:"since"`
+	Source string     `json:"source"`
+	Closes *time.Time `json:"closes"`
+	// Open is counted only for lanes that no relay has, up to MostOpen.
+	Open int64 `json:"open,omitempty"`
+	// HaltedBy is the item behind which the lane stands still until a person has settled it, or 0.
+	HaltedBy int64 `json:"halted_by,omitempty"`
+}
+
+// MostOpen limits Backlog.Open.
+const MostOpen = 100_000
+
+// openSQL is the open items of l.lane. With = in place of BETWEEN, the primary key would give the same order, and the
+// planner might walk through all settled items.
+const openSQL = `SELECT d.id FROM weir.deliveries d WHERE d.open AND d.exporter BETWEEN l.lane AND l.lane ORDER BY d.exporter, d.id`
+
+const backlogSQL = `
+WITH RECURSIVE waiting (lane, n) AS (
+    (SELECT exporter, 1 FROM weir.deliveries WHERE open ORDER BY exporter LIMIT 1)
+    UNION ALL
+    SELECT (SELECT d.exporter FROM weir.deliveries d WHERE d.open AND d.exporter > w.lane ORDER BY d.exporter LIMIT 1), w.n + 1
+      FROM waiting w
+     WHERE w.lane IS NOT NULL AND w.n < 100
+)
+SELECT l.lane, u.since, u.source, ` + closesSQL + ` AS closes,
+       CASE WHEN l.lane = ANY ($1::text[]) THEN 0
+            ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
+       CASE WHEN l.lane = ANY ($2::text[])
+            THEN (SELECT a.id FROM weir.attention a
+                   WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
+                   ORDER BY a.id LIMIT 1) END AS halted_by
+  FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[])) l
+  LEFT JOIN LATERAL (
+       SELECT o.inserted_at AS since, o.tenant_key AS tenant, o.source
+         FROM weir.outbox o
+        WHERE o.id = (` + openSQL + ` LIMIT 1)
+        LIMIT 1) u ON true`
+
+// ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items.
+func ReadBacklogs(ctx context.Context, db machine.DB, relays []Relay) ([]Backlog, error) {
+	served, stopping := []string{}, []string{}
+	for _, r := range relays {
+		for name, l := range r.Lanes {
+			served = append(served, name)
+			if l.Order == machine.StopTheLine {
+				stopping = append(stopping, name)
+			}
+		}
+	}
+	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, stopping, MostOpen)
+}

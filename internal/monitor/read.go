@@ -1,0 +1,41 @@
+package monitor
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// read runs a query of one row, and returns its columns as the fields of T. They travel as JSON, so that one statement
+// can return several lists.
+func read[T any](ctx context.Context, db machine.DB, step, sql string, args ...any) (found T, err error) {
+	var text string
+	rows, err := db.Query(ctx, `SELECT to_json(whole)::text FROM (`+sql+`) whole`, args...)
+	if err := machine.One(step, rows, err, &text); err != nil {
+		return found, err
+	}
+	err = json.Unmarshal([]byte(text), &found)
+	return found, machine.Wrap(step, err)
+}
+
+// list is read for a query of any number of rows.
+func list[T any](ctx context.Context, db machine.DB, step, sql string, args ...any) ([]T, error) {
+	found, err := read[struct{ List []T }](ctx, db, step, `SELECT json_agg(listed) AS list FROM (`+sql+`) listed`, args...)
+	return found.List, err
+}
+
+// Most is how many rows a read counts. A count that has reached it means: at least so many.
+const Most = 5000
+
+// closesSQL is when the invoice for usage of the tenant u.tenant at u.since closes: an hour after the tenant's next edge,
+// or after the end of the month.
+const closesSQL = `(coalesce((SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = u.tenant COLLATE "C" AND e.at > u.since),
+                (date_trunc('month', u.since AT TIME ZONE 'UTC') + interval '1 month') AT TIME ZONE 'UTC') + interval '1 hour')`
+
+// unexplainedSQL is true of a row of weir.drifts unless somebody has acknowledged it, or taken items as missing, since it
+// was last compared.
+const unexplainedSQL = `((expected <> found OR side = 'unclear') AND (acknowledged_by IS NULL OR NOT EXISTS (
+       SELECT FROM weir.acknowledgements k
+        WHERE (k.exporter, k.mode, k.meter, k.customer, k.hour) = (drifts.exporter, drifts.mode, drifts.meter, drifts.customer, drifts.hour)
+          AND k.at >= drifts.checked_at AND k.undone_at IS NULL)))`

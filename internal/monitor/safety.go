@@ -1,0 +1,113 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Safety is what tells whether the money is safe. Its counts end at Most.
+type Safety struct {
+	// Audited is when the last audit of the items began, or nil if none has in 26 hours.
+	Audited  *time.Time `json:"audited"`
+	Unstaged int64      `json:"unstaged"` // rows of the outbox without a state
+	Unplaced int64      `json:"unplaced"` // counted rows of usage that no window has; negative if windows have too many
+	// Twice are the items that the provider may have counted twice, as long as its sums don't show otherwise.
+	Twice []int64 `json:"twice"`
+	// Closes is when the first invoice closes for which one of the oldest items of the queue is meant, and Resend when
+	// the provider may forget the first uncertain item.
+	Closes *time.Time `json:"closes"`
+	Resend *time.Time `json:"resend"`
+	// Differ is how many hours differ from the provider's sums, and Oldest the first two.
+	Differ int64        `json:"differ"`
+	Oldest []Difference `json:"oldest_differences"`
+	Agree  int64        `json:"agree"` // in the last 48 hours
+	// Compared are the lanes that are compared with their provider, and Unconfirmed is when the first item was accepted
+	// that waits for it.
+	Compared    []string   `json:"compared"`
+	Unconfirmed *time.Time `json:"unconfirmed"`
+	Held        []Held     `json:"held"`
+}
+
+// Difference is what the provider has more in an hour; negative if it has less.
+type Difference struct {
+	Meter   string          `json:"meter"`
+	Surplus decimal.Decimal `json:"surplus"`
+	Closes  time.Time       `json:"closes"`
+}
+
+// Held is a meter's usage that isn't billed until a person mends the reason.
+type Held struct {
+	Meter   string    `json:"meter"`
+	Reason  string    `json:"reason"` // as in weir usage status
+	Windows int64     `json:"windows"`
+	Rows    int64     `json:"rows"`
+	Tenants int64     `json:"tenants"`
+	Tenant  string    `json:"tenant"` // the first of them
+	Since   time.Time `json:"since"`
+	Closes  time.Time `json:"closes"`
+	Partial bool      `json:"partial"` // there may be more than was counted
+}
+
+// heldSQL reads $1 windows and as many strays.
+const heldSQL = `
+SELECT json_agg(h ORDER BY since, meter)
+  FROM (SELECT u.*, ` + closesSQL + ` AS closes
+          FROM (SELECT meter, reason, count(*) AS windows, sum(rows) AS rows, count(DISTINCT tenant_key) AS tenants,
+                       min(tenant_key) AS tenant, min(from_at) AS since, sum(count(*)) OVER () >= $1::integer AS partial
+                  FROM ((SELECT meter, held AS reason, rows, tenant_key, from_at FROM weir.windows WHERE held IS NOT NULL ORDER BY from_at LIMIT $1::integer)
+                         UNION ALL
+                        (SELECT meter, CASE WHEN meter = '' THEN 'invalid'
+                                            WHEN EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at) THEN 'window_locked'
+                                            ELSE 'unknown_meter' END, rows, tenant_key, from_at
+                           FROM weir.strays t
+                          ORDER BY source, meter
+                          LIMIT $1::integer)) w
+                 GROUP BY 1, 2
+                 ORDER BY since, meter
+                 LIMIT 20) u) h`
+
+const safetySQL = `
+WITH audits AS (
+    SELECT * FROM weir.audits WHERE kind IN ('items', 'usage') AND at > now() - interval '26 hours'
+), drifts AS (
+    SELECT * FROM weir.drifts WHERE resolved_at IS NULL AND side <> 'unclear' AND ` + unexplainedSQL + ` LIMIT $1::integer
+)
+SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
+       (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
+       (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,
+       ARRAY(SELECT p.item_id
+               FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
+              WHERE (SELECT d.state = 'accepted' AND NOT starts_with(coalesce(d.provider_ref, ''), 'duplicate') FROM weir.deliveries d WHERE d.id = p.item_id)
+              UNION -- only a second send makes an accepted item a candidate for a surplus
+             SELECT (c ->> 'id')::bigint
+               FROM drifts, jsonb_array_elements(candidates) c
+              WHERE side = 'provider' AND formula <> 'last' AND c ->> 'state' = 'accepted' AND (c ->> 'value')::numeric > 0
+              ORDER BY 1) AS twice,
+       (SELECT min(` + closesSQL + `) FROM (SELECT tenant, since FROM weir.attention ORDER BY id LIMIT 200) u) AS closes,
+       (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + interval '24 hours'
+          FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
+       (SELECT count(*) FROM drifts) AS differ,
+       (SELECT json_agg(json_build_object('meter', meter, 'surplus', surplus, 'closes', ` + closesSQL + `))
+          FROM (SELECT meter, found - expected AS surplus, hour AS since,
+                       coalesce((SELECT tenant_key FROM weir.customers c WHERE c.customer = d.customer LIMIT 1), customer) AS tenant
+                  FROM drifts d
+                 ORDER BY hour, meter, customer
+                 LIMIT 2) u) AS oldest_differences,
+       (SELECT count(*)
+          FROM (SELECT FROM weir.buckets
+                 WHERE hour >= now() - interval '48 hours'
+                   AND (exporter, mode, meter, customer, hour) NOT IN (SELECT exporter, mode, meter, customer, hour FROM drifts)
+                 ORDER BY hour
+                 LIMIT $1::integer) b) AS agree,
+       ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,
+       (SELECT min(oldest) FROM (SELECT oldest FROM weir.awaiting ORDER BY id LIMIT $1::integer) a) AS unconfirmed,
+       (` + heldSQL + `) AS held`
+
+// ReadSafety reads whether the money is safe.
+func ReadSafety(ctx context.Context, db machine.DB) (*Safety, error) {
+	return read[*Safety](ctx, db, "read audits and drifts", safetySQL, Most)
+}

@@ -1,0 +1,164 @@
+package monitor
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Counting is how the counting of raw usage stands.
+type Counting struct {
+	Meters []string // that are configured
+	Cut    int64    // the number of the latest cut of weir.usage
+	CutAt  time.Time
+	// Uncounted is when the first row of weir.usage was inserted that came after that cut, or nil.
+	Uncounted *time.Time
+	// Audit is from Audited. Both are nil if there was none in 26 hours.
+	Audit   *UsageAudit
+	Audited *time.Time
+	Held    []Held
+	// Open is the transaction that has been writing for longest, or nil. Since is nil if the role may not see it.
+	Open *struct {
+		PID   int
+		Since *time.Time
+	}
+	// Partitions is how many are kept, and Proved the latest whose rows were counted anew, or nil.
+	Partitions int
+	Proved     *struct {
+		Newest time.Time
+		Rows   int64
+	}
+}
+
+const countingSQL = `
+SELECT ARRAY(SELECT DISTINCT meter FROM weir.meters ORDER BY meter) AS meters, c.cut, c.cut_at AS cutat,
+       (SELECT inserted_at FROM weir.usage WHERE xact >= pg_snapshot_xmax(c.snapshot) ORDER BY xact LIMIT 1) AS uncounted,
+       a.result AS audit, a.at AS audited,
+       (` + heldSQL + `) AS held,
+       (SELECT json_build_object('pid', pid, 'since', xact_start)
+          FROM pg_stat_activity
+         WHERE datname = current_database() AND backend_xid IS NOT NULL
+         ORDER BY age(backend_xid) DESC
+         LIMIT 1) AS open,
+       (SELECT count(*) FROM weir.usage_partitions WHERE lo IS NOT NULL AND emptied_at IS NULL) AS partitions,
+       (SELECT json_build_object('newest', newest, 'rows', rows)
+          FROM weir.usage_partitions
+         WHERE meters IS NOT NULL AND rows > 0 AND isfinite(newest)
+         ORDER BY newest DESC
+         LIMIT 1) AS proved
+  FROM weir.cursors c
+  LEFT JOIN weir.audits a ON a.kind = 'usage' AND a.at > now() - interval '26 hours'
+ WHERE c.source = 'usage'`
+
+// ReadCounting reads how the counting stands.
+func ReadCounting(ctx context.Context, db machine.DB) (Counting, error) {
+	return read[Counting](ctx, db, "read the counting of usage", countingSQL, Most)
+}
+
+// Window is a row of weir.windows.
+type Window struct {
+	Source, Tenant, Meter, Dimensions, Aggregate, Held string
+
+	From                  time.Time
+	Rows                  int64
+	Value, Total, Emitted decimal.Decimal
+}
+
+const windowSQL = `w.source, w.tenant_key AS tenant, w.meter, w.dimensions, w.aggregate, w.held, w.from_at AS from, w.rows, w.value, w.total, w.emitted`
+
+const windowsSQL = `
+SELECT ` + windowSQL + `
+  FROM weir.windows w
+ WHERE w.source = ANY (ARRAY(SELECT source FROM weir.cursors ORDER BY source))
+   AND w.tenant_key = $1
+   AND ($2 = '' OR w.meter = $2)
+   AND w.from_at >= $3 AND w.from_at < $4
+   AND ($5 = 'null' OR w.dimensions::jsonb @> $5::jsonb)
+ ORDER BY w.from_at DESC, w.meter, w.dimensions
+ LIMIT $6`
+
+// ReadWindows returns the latest windows of a tenant in a period, which f must have.
+func ReadWindows(ctx context.Context, db machine.DB, f count.Filter, limit int) ([]Window, error) {
+	dimensions, err := json.Marshal(f.Dimensions)
+	if err != nil {
+		return nil, machine.Wrap("read windows", err)
+	}
+	return list[Window](ctx, db, "read windows", windowsSQL, f.TenantKey, f.Meter, f.From, f.To, string(dimensions), limit)
+}
+
+// Hour is what one customer is billed on one meter for one hour of raw usage.
+type Hour struct {
+	Windows []Window // that begin in it
+	Items   []HourItem
+	// Provider is the provider's sum as of ComparedAt. Both are nil if the hour wasn't compared yet.
+	Provider   *decimal.Decimal
+	ComparedAt *time.Time
+	Differs    bool
+}
+
+// HourItem is an item of a window.
+type HourItem struct {
+	ID    int64
+	State machine.State
+	Value decimal.Decimal
+}
+
+// hourSQL finds the items by their identities, which follow from the window as in package count. A correction makes a
+// window's revision leap by a million.
+const hourSQL = `
+WITH meters AS MATERIALIZED (
+    SELECT DISTINCT meter, coalesce(payload ->> 'meter', meter) AS event, aggregate, exporter, account, mode, mapping_version
+      FROM weir.meters
+     WHERE $2 IN (meter, payload ->> 'meter')
+), windows AS MATERIALIZED (
+    SELECT *
+      FROM weir.windows
+     WHERE source = ANY (ARRAY(SELECT source FROM weir.cursors ORDER BY source))
+       AND tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.customers WHERE customer COLLATE "C" = $1) || $1::text)
+       AND meter = ANY (ARRAY(SELECT meter FROM meters))
+       AND from_at >= $3 AND from_at < $3::timestamptz + interval '1 hour'
+     LIMIT 1000
+), identities AS MATERIALIZED (
+    SELECT DISTINCT sha256(convert_to(concat_ws(E'\x1f', w.tenant_key, 'window',
+           concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),
+                     CASE WHEN isfinite(w.to_at) THEN to_char(w.to_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') END,
+                     CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END, leap + n),
+           m.exporter, m.account, m.mode, m.mapping_version), 'UTF8')) AS identity
+      FROM windows w
+      JOIN meters m USING (meter), generate_series(0, w.revision, 1000000) leap, generate_series(1, w.revision % 1000000) n
+), keys AS MATERIALIZED (
+    SELECT exporter, mode, meter, customer, $3::timestamptz AS hour
+      FROM (SELECT exporter FROM weir.reconcilers UNION SELECT exporter FROM meters) lanes,
+           unnest('{live,test}'::text[]) mode,
+           (SELECT $2 AS meter UNION SELECT event FROM meters) events,
+           (SELECT $1 AS customer UNION SELECT customer FROM weir.customers WHERE tenant_key = $1) customers
+)
+SELECT (SELECT json_agg(w) FROM (SELECT ` + windowSQL + ` FROM windows w ORDER BY from_at, dimensions) w) AS windows,
+       (SELECT json_agg(json_build_object('id', o.id, 'state', d.state, 'value', o.payload -> 'value') ORDER BY o.id)
+          FROM weir.outbox o
+          JOIN weir.deliveries d USING (id)
+         WHERE o.identity = ANY (ARRAY(SELECT identity FROM identities))) AS items,
+       p.*
+  FROM (SELECT) one
+  LEFT JOIN (SELECT found AS provider, checked_at AS comparedat, true AS differs
+               FROM keys JOIN weir.drifts USING (exporter, mode, meter, customer, hour)
+              WHERE resolved_at IS NULL
+              UNION ALL
+             SELECT CASE WHEN EXISTS (SELECT FROM meters WHERE aggregate = 'last') THEN last_value ELSE value END, updated_at, false
+               FROM keys JOIN weir.buckets USING (exporter, mode, meter, customer, hour)
+              ORDER BY differs DESC, comparedat DESC
+              LIMIT 1) p ON true`
+
+// ReadHour reads an hour of a customer or tenant, on a meter by weir's name or the provider's. It finds the items that
+// were enqueued under the meter's present lane, account, mode and mapping version.
+func ReadHour(ctx context.Context, db machine.DB, customer, meter string, hour time.Time) (Hour, error) {
+	return read[Hour](ctx, db, "read the hour", hourSQL, customer, meter, hour)
+}
+
+// Hour returns the start of the hour in which the window begins.
+func (w Window) Hour() time.Time { return w.From.Truncate(time.Hour) }
