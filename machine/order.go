@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -27,6 +28,11 @@ const (
 // Orders lists the policies.
 var Orders = []Order{BestEffort, PerKey, PerSource, StopTheLine}
 
+// inLine reports whether other items may wait for this one.
+func (o Order) inLine(it Item) bool {
+	return o == StopTheLine || o == PerKey && it.OrderKey != "" || o == PerSource && it.Source != ""
+}
+
 // successorSQL returns the earliest open item of each line from which an item has gone.
 var successorSQL = map[Order]string{
 	PerKey: `
@@ -50,11 +56,10 @@ SELECT (SELECT min(e.id) FROM weir.deliveries e WHERE e.open AND e.exporter = $1
 // Successors returns the items that may be next in line after items, which were settled. It returns none if the lane
 // isn't ordered.
 func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int64, error) {
-	sql, ordered := successorSQL[c.Order]
-	if !ordered || len(items) == 0 {
+	if !slices.ContainsFunc(items, c.Order.inLine) {
 		return nil, nil
 	}
-	rows, err := s.db.Query(ctx, sql, c.Exporter,
+	rows, err := s.db.Query(ctx, successorSQL[c.Order], c.Exporter,
 		column(items, func(it *Item) string { return it.Source }),
 		column(items, func(it *Item) string { return it.OrderKey }))
 	heads, err := Collect("successors", rows, err, pgx.RowTo[*int64])

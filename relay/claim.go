@@ -80,7 +80,9 @@ func (l *lane) claimInTurn(ctx context.Context, store *machine.Store, n int, swe
 	if !l.wakesWentLast {
 		err := l.sweepPage(ctx, sortPage, func(after int64) (found int, last int64, err error) {
 			err = store.DueAfter(ctx, l.claimer(), after, sortPage, func(it *machine.Item) {
-				l.queue.Turn(l.keyOf(it), schedule.Wake{ID: it.ID, Swept: true})
+				if !l.queue.HasTurn(it.ID) { // each poll finds a backlog again, and reading a key is dear
+					l.queue.Turn(l.keyOf(it), schedule.Wake{ID: it.ID, Swept: true})
+				}
 				found, last = found+1, it.ID
 			})
 			return found, last, err

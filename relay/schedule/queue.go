@@ -268,6 +268,14 @@ func (q *Queue) Turn(key string, w Wake) {
 	q.turns.add(key, w)
 }
 
+// HasTurn reports whether id waits for the turn of its key.
+func (q *Queue) HasTurn(id int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	_, ok := q.turns.has[id]
+	return ok
+}
+
 // Choose removes and returns up to n wakes whose turn it is, and of each key no more than room returns.
 func (q *Queue) Choose(n int, room func(key string) int) []Wake {
 	q.mu.Lock()

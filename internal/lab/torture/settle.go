@@ -60,7 +60,7 @@ func (w *world) rest(ctx context.Context, what func(context.Context) string) boo
 	bounded, cancel := context.WithTimeout(ctx, w.patience())
 	defer cancel()
 	var left string
-	err := wait.Until(bounded, 30*time.Millisecond, func() (bool, error) {
+	err := wait.Until(bounded, 150*time.Millisecond, func() (bool, error) { // a check reads all items, on the relays' processors
 		now := what(bounded)
 		if bounded.Err() == nil {
 			left = now // not the result of an interrupted check
@@ -102,11 +102,11 @@ func (w *world) unsettled(ctx context.Context) string {
 	if err != nil {
 		return err.Error()
 	}
-	if left := w.usageLeft(ctx); left != "" {
-		return left
-	}
 	if n := counts.Get("stripe", machine.Pending) + counts.Get("stripe", machine.Leased); n > 0 {
 		return fmt.Sprintf("%d items are open", n)
+	}
+	if left := w.usageLeft(ctx); left != "" {
+		return left
 	}
 	for _, r := range w.relays {
 		if err := r.ask(func(p *process.Relay) error { return p.Ended() }); err != nil {
