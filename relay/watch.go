@@ -24,6 +24,13 @@ func (r *Relay) checkEvery() time.Duration {
 // rows that lack their other half.
 const peopleEvery = 3
 
+// Those checks are dear. So that a short interval doesn't take the database from the lanes, they rest for peopleRest
+// times as long as they took, up to peopleRestMost.
+const (
+	peopleRest     = 10
+	peopleRestMost = 3 * time.Second
+)
+
 // watch checks regularly which items wait, and whether the relay could claim: an idle relay would find out only with
 // the next item (lesson 34).
 func (r *Relay) watch(ctx context.Context) {
@@ -31,8 +38,10 @@ func (r *Relay) watch(ctx context.Context) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	var torn halves
+	var rested time.Time
 	for checks := 0; ; checks++ {
-		people := checks%peopleEvery == 0
+		began := time.Now()
+		people := checks%peopleEvery == 0 && began.After(rested)
 		if people {
 			r.compareSchema(ctx)
 			r.lookForSlots(ctx)
@@ -57,6 +66,7 @@ func (r *Relay) watch(ctx context.Context) {
 			if err := torn.check(ctx, r); err != nil && ctx.Err() == nil {
 				r.log.Debug("rows of items not compared", "error", err)
 			}
+			rested = time.Now().Add(min(peopleRest*time.Since(began), peopleRestMost))
 		}
 		r.supervise()
 		for _, l := range r.lanes {
