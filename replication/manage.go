@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/weir-relay/weir/internal/connect"
+	"github.com/weir-relay/weir/internal/wait"
 )
 
 // Create creates the slot for weir slot create, and counts the table, so that the first Run streams at once. It waits
@@ -41,6 +42,9 @@ func Drop(ctx context.Context, config Config) error {
 	})
 }
 
+// releaseWait bounds the wait for the slot's lock. The server releases it only a moment after its holder has hung up.
+const releaseWait = 3 * time.Second
+
 // manage runs do under the lock of the slot.
 func manage(ctx context.Context, config Config, do func(*connection, Source, SlotInfo) error) (err error) {
 	defer func() { err = classify(err) }()
@@ -61,7 +65,12 @@ func manage(ctx context.Context, config Config, do func(*connection, Source, Slo
 	if err := c.checkServer(ctx); err != nil {
 		return err
 	}
-	mine, err := c.lock(ctx)
+	var mine bool
+	began := time.Now()
+	err = wait.Until(ctx, 20*time.Millisecond, func() (_ bool, err error) {
+		mine, err = c.lock(ctx)
+		return mine || time.Since(began) > releaseWait, err
+	})
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 )
@@ -149,5 +150,19 @@ func TestPoolerInBetween(t *testing.T) {
 			r.start()
 			demandPermanent(t, r.result(), "pooler")
 		})
+	}
+}
+
+// The session of a relay that has just stopped may still have the lock.
+func TestDropWaitsForTheLock(t *testing.T) {
+	r := setUp(t)
+	release := r.openTransaction(`BEGIN; SELECT pg_advisory_xact_lock(hashtextextended('weir slot ` + r.config.Slot + `', 0))`)
+	began := time.Now()
+	if err := Drop(t.Context(), r.config); !errors.Is(err, ErrActive) || time.Since(began) < releaseWait {
+		t.Errorf("got %v after %v, want ErrActive after %v", err, time.Since(began), releaseWait)
+	}
+	release()
+	if err := Drop(t.Context(), r.config); err != nil {
+		t.Error(err)
 	}
 }
