@@ -1,6 +1,7 @@
 package stripe
 
 import (
+	"context"
 	"net/http/httptest"
 	"slices"
 	"sync"
@@ -155,17 +156,19 @@ func TestSandboxDown(t *testing.T) {
 // Many goroutines use one Exporter, and Stripe allows one call in flight for each customer and meter.
 func TestConcurrent(t *testing.T) {
 	s, e := newSandbox(t, sandbox.Config{Concurrency: sandbox.ConcurrencyConflict})
+	inject(t, s, fault.Action{Kind: fault.Delay, Delay: 100 * time.Millisecond}) // else the calls hardly ever meet
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	var wg sync.WaitGroup
 	for _, ref := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
 		wg.Go(func() {
-			item := newItem(ref)
-			for range 100 {
+			for item := newItem(ref); ctx.Err() == nil; item = again(item) {
 				if o := deliverOne(t, e, item); o.Kind == exporter.Accepted {
 					return
-				} else if o.Kind != exporter.Retry || o.Health != healthy || o.Cost != machine.Waived {
+				} else if o.Kind != exporter.Retry || o.Health != busy || o.Cost != machine.Waived {
 					t.Errorf("outcome %+v, want accepted, or a retry after a conflict", o)
+					return
 				}
-				item = again(item)
 			}
 			t.Error("never accepted")
 		})
