@@ -99,6 +99,8 @@ func TestWritesAreRare(t *testing.T) {
 	if limit := int64(took/interval) + 1; busy > limit || busy < 2 {
 		t.Errorf("%d writes in %v", busy, took)
 	}
+	// Equal counts don't show that the last transaction is written: it may have changed none.
+	r.insert("last", "a", 1)
 	r.durable()
 	before = r.updates()
 	wait(t, 3*time.Second)

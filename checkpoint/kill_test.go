@@ -52,7 +52,8 @@ func TestKilledAtAnyMoment(t *testing.T) {
 		if testing.Short() {
 			rounds = 5
 		}
-		for range rounds {
+		// While a deadlock holds up the traffic, a victim writes no row.
+		for n := 0; n < rounds || s.count.Load() < int64(rounds) && n < 20*rounds; n++ {
 			kill(t, r, time.Duration(random.IntN(150))*time.Millisecond)
 		}
 		stop()

@@ -197,8 +197,9 @@ SELECT id, lease_token, state, abandoned_at IS NOT NULL FROM weir.deliveries
 	return nil
 }
 
-// clash says that two transactions stood in each other's way, which rolled one of them back.
+// clash says that two transactions stood in each other's way, which rolled one of them back. Two deadlocks in a row
+// take as long as lock_timeout allows.
 func clash(err error) bool {
 	var pg *pgconn.PgError
-	return errors.As(err, &pg) && (pg.Code == "40P01" || pg.Code == "40001")
+	return errors.As(err, &pg) && (pg.Code == "40P01" || pg.Code == "40001" || pg.Code == "55P03")
 }

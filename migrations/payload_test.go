@@ -3,8 +3,10 @@ package migrations_test
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +50,8 @@ func TestPayloadProblem(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, seed))
 	for range 3000 {
 		mixed := map[string]json.RawMessage{}
-		for name, values := range seen {
+		for _, name := range slices.Sorted(maps.Keys(seen)) {
+			values := seen[name]
 			if needed := strings.Contains("customer meter value timestamp", name); needed || random.IntN(12) == 0 {
 				mixed[name] = values[random.IntN(len(values))]
 			}

@@ -41,9 +41,12 @@ func TestLargePayloadsTakeLittleMemory(t *testing.T) {
 			if times, _ := p.most(); times != 1 {
 				t.Errorf("an item was sent %d times", times)
 			}
-			if held := schedule.PayloadBound - r.lanes[0].flow.PayloadsLeft(); held != 0 {
-				t.Errorf("%d bytes are counted that nobody holds", held)
-			}
+			pgtest.Eventually(t, patience, func() error { // the lane lets go of an item after it has passed on its outcome
+				if held := schedule.PayloadBound - r.lanes[0].flow.PayloadsLeft(); held != 0 {
+					return fmt.Errorf("%d bytes are counted that nobody holds", held)
+				}
+				return nil
+			})
 		})
 	}
 }

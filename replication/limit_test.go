@@ -12,7 +12,7 @@ func TestRetainedWALLimit(t *testing.T) {
 	r.positions.manual = true // so the slot never moves
 	r.config.DB = r.pool
 	r.config.MaxRetainedWAL = 4 << 20
-	r.config.RetainedPause = 300 * time.Millisecond
+	r.config.RetainedPause = time.Hour // so the test can't miss the pause
 	r.start().streaming()
 	r.exec(`CREATE TABLE ballast AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)`)
 	r.await(Stopped)
@@ -25,7 +25,9 @@ func TestRetainedWALLimit(t *testing.T) {
 		}
 		return nil
 	})
-	r.streaming()
+	r.stop()
+	r.stream.config.RetainedPause = time.Millisecond
+	r.run().streaming()
 	s := r.stream.Status()
 	if s.Recreations[ReasonRetainedWAL] != 1 || r.positions.resets() != 2 {
 		t.Errorf("recreations %v, resets %d: want one for what it retained, 2", s.Recreations, r.positions.resets())

@@ -69,8 +69,7 @@ func TestRunAgainAfterAPermanentError(t *testing.T) {
 	r.start()
 	demandPermanent(t, r.result(), "ALTER PUBLICATION")
 	r.exec(`ALTER PUBLICATION weir SET (publish = 'insert, update, delete, truncate')`)
-	go func() { r.done <- r.stream.Run(r.t.Context()) }()
-	r.streaming().counted()
+	r.run().streaming().counted()
 }
 
 func demandPermanent(t *testing.T, err error, hint string) {

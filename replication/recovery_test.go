@@ -162,6 +162,7 @@ func TestServerRestarts(t *testing.T) {
 
 func TestServerCrashes(t *testing.T) {
 	r, cluster := setUpCluster(t, postgres.Options{})
+	r.config.BackoffMax = patience // after ten quick tries it would be Failing
 	r.start().streaming()
 	if err := cluster.Kill(); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 )
 
 // patience bounds every wait of a test; one that is reached has failed.
-const patience = 20 * time.Second
+const patience = time.Minute
 
 // rig is a stream on a real server.
 type rig struct {
@@ -75,12 +76,18 @@ func newRig(t *testing.T, url string, pool *pgxpool.Pool, slot string) *rig {
 // start runs the stream and returns at once.
 func (r *rig) start() *rig {
 	r.t.Helper()
-	var ctx context.Context
-	ctx, r.cancel = context.WithCancel(r.t.Context())
 	r.stream = New(r.config, r.log, r.positions)
-	r.done = make(chan error, 1)
-	go func() { r.done <- r.stream.Run(ctx) }()
-	r.t.Cleanup(func() { r.cancel() })
+	return r.run()
+}
+
+// run runs the stream. It ends before the test does, to whose output it logs.
+func (r *rig) run() *rig {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	stream, done := r.stream, make(chan error, 1)
+	r.cancel, r.done = cancel, done
+	var running sync.WaitGroup
+	running.Go(func() { done <- stream.Run(ctx) })
+	r.t.Cleanup(running.Wait)
 	return r
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/wait"
 )
 
@@ -27,7 +28,11 @@ type broker struct {
 // start starts a server with JetStream. change, if not nil, first changes its options. as says who the test's own client is.
 func start(t *testing.T, change func(*server.Options), as ...nats.Option) *broker {
 	t.Helper()
-	b := &broker{options: server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoSigs: true, NoLog: true}}
+	port, err := postgres.FreePort() // nobody takes it during a restart
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := &broker{options: server.Options{Host: "127.0.0.1", Port: port, JetStream: true, StoreDir: t.TempDir(), NoSigs: true, NoLog: true}}
 	if change != nil {
 		change(&b.options)
 	}
@@ -55,7 +60,6 @@ func (b *broker) run(t *testing.T) {
 	if b.Server = s; !s.ReadyForConnections(patience) {
 		t.Fatal("the server doesn't start")
 	}
-	b.options.Port = options.Port
 }
 
 func (b *broker) stop() {

@@ -97,7 +97,9 @@ func TestForgetWhileRecording(t *testing.T) {
 	began := time.Now()
 	for _, level := range levels {
 		recording.Go(func() {
-			for i := range 600 {
+			// A fast machine stays ahead of the events' times. Then they come again, until one is forgotten.
+			for n := 0; n < 600 || refused.Load() == 0 && time.Since(began) < time.Minute; n++ {
+				i := n % 600
 				id := fmt.Sprint(i / 3)
 				e := usage.Event{TenantKey: "t", Meter: "m", Key: id, ID: id, At: began.Add(time.Duration(i/3) * 2 * time.Millisecond)}
 				err := pgx.BeginTxFunc(ctx, db.Pool(), pgx.TxOptions{IsoLevel: level}, func(tx pgx.Tx) error {
