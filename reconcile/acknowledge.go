@@ -225,6 +225,15 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 	return m, nil
 }
 
+// evenSQL notes that weir expects no more than the provider has. The next round compares the hour, and resolves it.
+const evenSQL = `
+UPDATE weir.drifts
+   SET expected = $6::text::numeric,
+       found = $6::text::numeric,
+       next_check_at = clock_timestamp()
+ WHERE (exporter, mode, meter, customer, hour) = ($1, $2, $3, $4, $5)
+   AND resolved_at IS NULL`
+
 // RejectMissing rejects accepted items that the provider has dropped. Together they must make up exactly what it lacks.
 // Whatever should still be billed has to be enqueued again.
 func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int64, by machine.Operator) error {
@@ -246,6 +255,9 @@ func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int
 		_, err = tx.Exec(ctx, `
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[]) AS i (id)`, rejected, by.Actor, by.Reason+"; evidence: "+m.cause.Detail)
+		if err == nil {
+			_, err = tx.Exec(ctx, evenSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, f.Found.String())
+		}
 		return err
 	})
 	if errors.Is(err, errChanged) {
