@@ -196,7 +196,10 @@ func (db *Database) Slot(ctx context.Context) (*Slot, error) {
 }
 
 func (db *Database) slot(ctx context.Context) (*Slot, error) {
-	name := db.Settings.Replication.Slot
+	return db.slotNamed(ctx, db.Settings.Replication.Slot)
+}
+
+func (db *Database) slotNamed(ctx context.Context, name string) (*Slot, error) {
 	i, err := replication.Inspect(ctx, db, name)
 	s := &Slot{
 		Name: name, Exists: i.Exists, Active: i.Active, ActivePID: i.ActivePID, WALStatus: i.WALStatus,

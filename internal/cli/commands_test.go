@@ -69,6 +69,7 @@ var uses = map[string]use{
 	"weir status":                             {given: an(machine.Pending), says: "pending"},
 	"weir subscriptions":                      {says: "There are no subscriptions"},
 	"weir usage audit":                        {says: "There is no usage"},
+	"weir top":                                {says: "No relay runs"},
 	"weir usage status":                       {says: "rows are counted"},
 	"weir version --licences":                 {says: "Apache License"},
 

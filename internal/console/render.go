@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/weir-relay/weir/internal/pgerr"
+	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -22,6 +23,15 @@ import (
 var templateFiles embed.FS
 
 var funcs = template.FuncMap{
+	"below":     below,
+	"bytes":     units.Bytes,
+	"figure":    figure,
+	"prose":     prose,
+	"rounded":   rounded,
+	"perSecond": perSecond,
+	"atLeast":   atLeast,
+	"some":      some,
+
 	"number":  number,
 	"plural":  plural,
 	"span":    span,

@@ -16,6 +16,14 @@ type route struct {
 }
 
 var routes = []route{
+	{"/{$}", (*Console).overview, []string{"span"}},
+	{"/lanes", (*Console).firstLane, nil},
+	{"/lanes/{lane}", (*Console).lane, []string{"span"}},
+	{"/usage", (*Console).usage, []string{"span", "from", "tenant", "dim.*"}},
+	{"/usage/{meter}", (*Console).usage, []string{"span", "from", "tenant", "dim.*"}},
+	{"/usage.csv", (*Console).usageFile, []string{"span", "from"}},
+	{"/reconcile", (*Console).reconcile, []string{"lane", "customer", "meter", "from", "to", "items"}},
+	{"/reconcile.csv", (*Console).driftsFile, []string{"lane", "customer", "meter", "from", "to"}},
 	{"/keys", (*Console).keys, nil},
 }
 

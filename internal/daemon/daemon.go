@@ -134,6 +134,7 @@ func Run(ctx context.Context, with Config) error {
 	}
 	watching, endWatch := context.WithCancel(ctx)
 	var beside crash.Group
+	beside.Go(func() { record(watching, c, pool, r, countUsage, log) })
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
 	beside.Go(func() { hourly(watching, prune) })

@@ -29,6 +29,7 @@ type Stream struct {
 	Mode   replication.Mode `json:"mode"` // "" if it is configured to poll
 	Reason string           `json:"reason,omitempty"`
 	// The rest is known only while it streams, and the lag only while it is busy, or more than a second behind.
+	Slot       string    `json:"slot,omitempty"`
 	Since      time.Time `json:"since,omitzero"`
 	LagBytes   *int64    `json:"lag_bytes,omitempty"`
 	LagSeconds float64   `json:"lag_seconds,omitempty"`
@@ -110,7 +111,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 			r.Stream.LagBytes, r.Stream.LagSeconds = new(int64(s.Stream.LagBytes)), s.Stream.LagSeconds
 		}
 		if s.Checkpoint != nil {
-			r.Stream.Drift = s.Checkpoint.Drift
+			r.Stream.Slot, r.Stream.Drift = s.Checkpoint.Source.Slot, s.Checkpoint.Drift
 		}
 	}
 	if s.usage != nil {

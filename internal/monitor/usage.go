@@ -116,13 +116,15 @@ WITH meters AS MATERIALIZED (
       FROM weir.meters
      WHERE $2 IN (meter, payload ->> 'meter')
 ), windows AS MATERIALIZED (
-    SELECT *
-      FROM weir.windows
-     WHERE source = ANY (ARRAY(SELECT source FROM weir.cursors ORDER BY source))
-       AND tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.customers WHERE customer COLLATE "C" = $1) || $1::text)
-       AND meter = ANY (ARRAY(SELECT meter FROM meters))
-       AND from_at >= $3 AND from_at < $3::timestamptz + interval '1 hour'
-     LIMIT 1000
+    SELECT w.*
+      FROM weir.cursors c,
+           (SELECT tenant_key FROM weir.customers WHERE customer COLLATE "C" = $1 UNION SELECT $1::text) t,
+           (SELECT DISTINCT meter FROM meters) m,
+           LATERAL (SELECT *
+                      FROM weir.windows w
+                     WHERE (w.source, w.tenant_key, w.meter) = (c.source, t.tenant_key, m.meter)
+                       AND w.from_at >= $3 AND w.from_at < $3::timestamptz + interval '1 hour'
+                    OFFSET 0) w
 ), identities AS MATERIALIZED (
     SELECT DISTINCT sha256(convert_to(concat_ws(E'\x1f', w.tenant_key, 'window',
            concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),

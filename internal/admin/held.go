@@ -1,0 +1,29 @@
+package admin
+
+import "strings"
+
+// heldReasons are the reasons for which usage is held.
+var heldReasons = []Reason{
+	{Code: "unknown_meter", Words: "No meter of that name", Mend: "Correct the producer, or add the meter to `usage.meters`. The rows are kept."},
+	{Code: "invalid", Words: "A value is missing or out of range", Mend: "Insert the rows of the attached table again as they should be. Delete the invalid ones, and then their usage in `weir.strays`."},
+	{Code: "no_meter", Words: "The meter's settings were deleted", Mend: "Restart a relay that has the meter."},
+	{Code: "no_customer", Words: "The tenant has no customer", Mend: "Insert the tenant into `weir.customers`."},
+	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Find out why, then raise the meter's `max_series`."},
+	{Code: "late_edge", Words: "A billing period ends within counted usage", Mend: "Move the row of `weir.edges` to a few seconds from now, or delete it."},
+	{Code: "mixed_dimensions", Words: "One period was counted with two lists of dimensions", Mend: "Insert the deleted row of `weir.edges` again, or bill the rest of the period by hand."},
+	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Use a larger unit."},
+	{Code: "tenant_key_invalid", Words: "The tenant has characters that can't be seen", Mend: "Correct the producer, and record the usage again."},
+	{Code: "item_locked", Words: "An open transaction has written the window's item", Mend: "End it: `weir usage status` names it."},
+	{Code: "window_locked", Words: "An open transaction has locked the window", Mend: "End it: the relay's log names it."},
+	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "Compare both by hand."},
+}
+
+// HeldFor explains a reason for which usage is held. Details may follow its code.
+func HeldFor(reason string) Reason {
+	for _, r := range heldReasons {
+		if strings.HasPrefix(reason, r.Code) {
+			return r
+		}
+	}
+	return Reason{Code: reason, Words: "Its windows emit nothing", Mend: "See `weir usage status`."}
+}
