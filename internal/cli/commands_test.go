@@ -68,7 +68,7 @@ var uses = map[string]use{
 	"weir slot status":                        {given: slotted, says: "NOBODY READS IT"},
 	"weir status":                             {given: an(machine.Pending), says: "pending"},
 	"weir subscriptions":                      {says: "There are no subscriptions"},
-	"weir usage audit":                        {says: "There is no usage"},
+	"weir usage audit":                        {says: "No usage is counted yet"},
 	"weir top":                                {says: "No relay runs"},
 	"weir usage status":                       {says: "rows are counted"},
 	"weir version --licences":                 {says: "Apache License"},

@@ -115,7 +115,7 @@ weir reconcile says.`,
 
 func printAudits(w io.Writer, audits []count.Audit) {
 	if len(audits) == 0 {
-		fmt.Fprintln(w, "There is no usage.")
+		fmt.Fprintln(w, "No usage is counted yet.")
 		return
 	}
 	var rows [][]string

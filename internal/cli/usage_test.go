@@ -60,7 +60,7 @@ func TestUsageCommands(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	c.run("usage", "status").wants(exitOK, "0 rows are counted", "All windows are emitted")
-	c.run("usage", "audit").wants(exitOK, "There is no usage")
+	c.run("usage", "audit").wants(exitOK, "No usage is counted yet")
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, needs_customer) VALUES ('api', 'sum', 'test', false), ('seats', 'sum', 'test', true)`)
 	hour := time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC)
 	for _, meter := range []string{"api", "seats", "unknown"} {

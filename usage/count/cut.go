@@ -146,6 +146,9 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 // emit enqueues items for the windows that are due, and with flush, for those that somebody waits for.
 func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, flush bool, done *Cut) error {
 	if flush {
+		if _, err := tx.Exec(ctx, reopenSQL); err != nil {
+			return fmt.Errorf("judge the periods of changed edges: %w", err)
+		}
 		if _, err := tx.Exec(ctx, hurrySQL); err != nil {
 			return fmt.Errorf("flush: %w", err)
 		}

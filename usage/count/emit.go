@@ -60,7 +60,9 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
       LEFT JOIN weir.customers c ON c.tenant_key = d.tenant_key AND c.exporter = s.exporter
 ), judged AS MATERIALIZED (
     SELECT v.*,
-           CASE WHEN v.change IS NULL OR v.item = 0 AND v.aggregate <> 'last' THEN 'nothing'
+           CASE WHEN v.torn THEN 'late_edge' -- also if it seems to owe nothing
+                WHEN (v.tenant_key, v.meter, v.begins) IN (SELECT * FROM mixed) THEN 'mixed_dimensions'
+                WHEN v.change IS NULL OR v.item = 0 AND v.aggregate <> 'last' THEN 'nothing'
                 WHEN v.exporter IS NULL THEN 'no_meter'
                 WHEN v.needs_customer AND v.customer IS NULL THEN 'no_customer'
                 WHEN (v.source, v.tenant_key, v.meter, v.from_at) IN (SELECT * FROM crowded) THEN 'max_series'
@@ -68,8 +70,6 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
                 WHEN weir.flaw(v.tenant_key) IS NOT NULL THEN 'tenant_key_invalid'
                 -- An edge that came after the usage around it: the window holds usage of both sides.
                 WHEN (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = v.tenant_key AND e.at > coalesce(v.first_at, v.from_at)) <= v.last_at THEN 'late_edge'
-                WHEN v.torn THEN 'late_edge'
-                WHEN (v.tenant_key, v.meter, v.begins) IN (SELECT * FROM mixed) THEN 'mixed_dimensions'
                 WHEN (SELECT o.id FROM weir.outbox o
                        WHERE o.identity = weir.identity(v.tenant_key, 'window', v.subject_ref, v.exporter, v.account, v.mode, v.mapping_version)
                        LIMIT 1) IS NOT NULL THEN 'item_exists' END AS verdict

@@ -66,3 +66,27 @@ const mixedSQL = `
       FROM (SELECT DISTINCT tenant_key, meter, aggregate, begins, ends FROM gained WHERE begins IS NOT NULL) d,
            LATERAL (SELECT d.begins, d.ends) p
      WHERE (SELECT count(DISTINCT w.names) FROM weir.windows w WHERE ` + metSQL + `) > 1`
+
+// reopenSQL takes the requests that changed edges have left, and has the windows of the periods around those judged again.
+// That happens after a minute, since somebody may be about to insert the right edge.
+var reopenSQL = `
+WITH sources AS MATERIALIZED (` + sourcesSQL + `
+), changed AS (
+    DELETE FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL RETURNING tenant_key, edge
+), around AS MATERIALIZED (
+    SELECT w.*
+      FROM changed c
+     CROSS JOIN LATERAL (` + periodSQL("c.tenant_key", "c.edge - interval '1 second'") + `) p
+     CROSS JOIN LATERAL (
+           SELECT source, tenant_key, meter, from_at, dimensions
+             FROM weir.windows w
+            WHERE w.source = ANY ((SELECT names FROM sources)::text[]) AND w.tenant_key = c.tenant_key
+              AND w.meter = ANY (ARRAY(SELECT meter FROM weir.meters WHERE aggregate IN ('max', 'unique')))
+              AND w.next_at IS NULL AND w.last_at >= p.begins
+              AND NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = c.tenant_key AND e.at > c.edge AND e.at <= w.first_at)
+              FOR UPDATE SKIP LOCKED) w
+)
+UPDATE weir.windows w
+   SET next_at = now() + interval '1 minute'
+  FROM around a
+ WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (a.source, a.tenant_key, a.meter, a.from_at, a.dimensions)`
