@@ -137,7 +137,7 @@ func readRoles(sources string) (create, grant string, err error) {
 // meteringSQL makes partitions for the transactions of one run, since the relay's own are for an hour each, and a table
 // of the transactions that have committed.
 const meteringSQL = `
-CREATE TABLE public.receipts (id text PRIMARY KEY);
+CREATE TABLE public.receipts (id text PRIMARY KEY, committed boolean NOT NULL DEFAULT true);
 GRANT INSERT ON public.receipts TO ` + producerRole + `;
 DO $$
 DECLARE lo bigint := pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 10;

@@ -108,6 +108,9 @@ func (w *world) unsettled(ctx context.Context) string {
 	if left := w.usageLeft(ctx); left != "" {
 		return left
 	}
+	if n := counts.Get("stripe", machine.Uncertain); n > 0 && w.plan.Order == machine.StopTheLine {
+		return fmt.Sprintf("%d items wait for the steward, who may open them again", n)
+	}
 	for _, r := range w.relays {
 		if err := r.ask(func(p *process.Relay) error { return p.Ended() }); err != nil {
 			w.fail("relay %d: %w", r.index, err)

@@ -2,6 +2,7 @@ package torture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,7 +58,11 @@ func (w *world) freezeHolder(ctx context.Context) error {
 		return missed(err)
 	}
 	w.journal.note("relay %d is frozen while it holds %s", r.index, it.Ref)
-	token, _ := w.token(ctx, it)
+	token, state := w.token(ctx, it)
+	if state != string(machine.Leased) { // a wait in vain would leave time for only a few tries
+		_, err := r.signal(syscall.SIGCONT)
+		return errors.Join(fmt.Errorf("%w: the item is %s already", errMissed, state), err)
+	}
 	bounded, cancel := context.WithTimeout(ctx, lease+moment)
 	overtaken := poll(bounded, func() bool {
 		now, state := w.token(ctx, it)
@@ -81,10 +86,34 @@ func (w *world) freezeHolder(ctx context.Context) error {
 		return fmt.Errorf("%w: the database was in trouble", errMissed)
 	}
 	if err != nil && ctx.Err() == nil {
+		if err := w.takenFrom(ctx, r, it); err != nil {
+			return err
+		}
 		w.fail("relay %d came back with the outcome of a lease that was over, and counted no stale write", r.index)
 		return nil
 	}
 	return err
+}
+
+// takenFrom returns errMissed unless the item was claimed again while r had it. If the provider refuses a call at once,
+// r gives the item back before it is frozen, and has no outcome left to write.
+func (w *world) takenFrom(ctx context.Context, r *relay, it Item) error {
+	w.mend.Lock()
+	defer w.mend.Unlock()
+	var id int64
+	if err := w.db().QueryRow(ctx, `SELECT id FROM weir.items WHERE subject_ref = $1`, it.Ref).Scan(&id); err != nil {
+		return unlessDown(err)
+	}
+	if err := w.history.read(ctx); err != nil {
+		return unlessDown(err)
+	}
+	versions := w.history.rows[id]
+	for i, v := range versions {
+		if v.from == machine.Leased && v.state == machine.Leased && ownerIndex(versions[i-1].owner) == r.index {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: relay %d had given the item back", errMissed, r.index)
 }
 
 // now returns the current process.

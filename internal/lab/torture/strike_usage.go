@@ -64,8 +64,14 @@ func (w *world) flush(ctx context.Context) error {
 	if err := w.use(ctx, tenant, 7, 0); err != nil {
 		return err
 	}
-	if _, err := w.app.Load().Exec(ctx, fmt.Sprintf("CALL weir.flush_usage('%s', '10 seconds')", tenant)); err != nil {
-		return missed(err)
+	err := w.persist(ctx, func() error { // for this tenant, whose window would otherwise stay open until the hour ends
+		if _, err := w.app.Load().Exec(ctx, fmt.Sprintf("CALL weir.flush_usage('%s', '10 seconds')", tenant)); err != nil {
+			return missed(err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	var emitted int
 	if err := w.db().QueryRow(ctx, `SELECT coalesce(sum((payload ->> 'value')::numeric), 0)::int FROM weir.outbox WHERE tenant_key = $1`, tenant).Scan(&emitted); err != nil {

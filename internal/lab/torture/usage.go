@@ -109,8 +109,8 @@ func (w *world) transact(ctx context.Context, statements string, linger time.Dur
 			_, _ = w.db().Exec(bounded, "COMMIT PREPARED "+id) // there may be none
 		}
 		// This waits for the transaction, and keeps it from committing later.
-		tag, err := w.db().Exec(bounded, "INSERT INTO public.receipts VALUES ("+id+") ON CONFLICT DO NOTHING")
-		committed = err == nil && tag.RowsAffected() == 0
+		// The row that it finds may also be that of its own last try, whose response was lost.
+		err := w.db().QueryRow(bounded, "INSERT INTO public.receipts VALUES ("+id+", false) ON CONFLICT (id) DO UPDATE SET id = excluded.id RETURNING committed").Scan(&committed)
 		return err == nil, nil
 	})
 	return committed, err
