@@ -21,7 +21,7 @@ const GlanceLimit = 100_000
 
 const glanceSQL = `
 SELECT clock_timestamp(), current_database()::text,
-       (SELECT count(*) FROM (SELECT FROM weir.deliveries WHERE attention LIMIT $1) a),
+       (SELECT count(*) FROM (SELECT FROM weir.attention LIMIT $1) a),
        (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE resolved_at IS NULL LIMIT $1) d)`
 
 // ReadGlance reads a Glance in one statement.

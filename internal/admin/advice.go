@@ -57,8 +57,8 @@ func Advice(r *machine.Record) []string {
 	return nil
 }
 
-// remembered is the time for which Stripe promises to recognise an identifier.
-const remembered = 24 * time.Hour
+// Remembered is the time for which Stripe promises to recognise an identifier.
+const Remembered = 24 * time.Hour
 
 // command returns a line that can be pasted into a shell. Its purpose is a comment.
 func command(why, format string, args ...any) string {
@@ -151,8 +151,8 @@ func resendRisk(r *machine.Record) []string {
 		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
 			"sends to still knows its identifier. Stripe does for 24 hours; docs/destinations says it for the others.", units.Age(since))}
 	}
-	if since < remembered {
-		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, Stripe recognises it and doesn't bill it twice.", units.Age(remembered-since))}
+	if since < Remembered {
+		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, Stripe recognises it and doesn't bill it twice.", units.Age(Remembered-since))}
 	}
 	return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. Stripe only promises to recognise the item for 24 hours: "+
 		"if it did arrive, --as pending bills it twice.", units.Age(since))}

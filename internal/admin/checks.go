@@ -45,7 +45,7 @@ func (s *sends) add(r *machine.Record, u Usage, toStripe bool) {
 	if restored || first.IsZero() {
 		first = r.InsertedAt
 	}
-	switch forget := first.Add(remembered); {
+	switch forget := first.Add(Remembered); {
 	case r.State != machine.Uncertain && !restored:
 		if r.FirstAttemptAt != nil {
 			s.tried++

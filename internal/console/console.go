@@ -57,7 +57,7 @@ const (
 // New returns a console. It connects to the database when somebody looks. When ctx ends, so do its streams and acts.
 func New(ctx context.Context, with Config) (*Console, error) {
 	c := &Console{settings: with.Settings.HTTP.Console, version: with.Version, log: with.Logger, reading: make(chan struct{}, maxPages)}
-	c.feeds.interval = 2 * time.Second
+	c.feeds.interval, c.jobs.brief = 2*time.Second, 4*c.settings.QueryTimeout
 	var err error
 	if c.users, err = with.Settings.ConsoleUsers(); err != nil {
 		return nil, err

@@ -69,3 +69,11 @@ func remedy(err error) string {
 	}
 	return pgerr.Fix(err)
 }
+
+// notDone returns the error of a preview or an act as an answer.
+func notDone(title string, err error) error {
+	if _, wrong := errors.AsType[admin.InputError](err); wrong || errors.Is(err, errBusy) {
+		return err
+	}
+	return &problem{http.StatusConflict, title, strings.TrimSpace(capital(pgerr.Text(err)) + ". " + capital(pgerr.Fix(err)))}
+}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // unknown stands for a value that isn't known.
@@ -108,6 +109,21 @@ func timeAs(layout string) func(any) template.HTML {
 	}
 }
 
+const zoneTag template.HTML = `<span class="tz">UTC</span>`
+
+var commandTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+
+// withTimes writes a sentence of the commands' with its times as the pages have them.
+func withTimes(sentence string) template.HTML {
+	return template.HTML(commandTime.ReplaceAllStringFunc(template.HTMLEscapeString(sentence), func(text string) string {
+		at, err := time.Parse(time.RFC3339, text)
+		if err != nil {
+			return text
+		}
+		return string(timeAs("2 Jan 15:04:05")(at) + " " + zoneTag)
+	}))
+}
+
 func iconTag(name any) template.HTML {
 	return markup(`<svg class="ic" aria-hidden="true"><use href="#i-%s"/></svg>`, name)
 }
@@ -161,4 +177,10 @@ func queryOf(pairs []any) string {
 		}
 	}
 	return query.Encode()
+}
+
+// capital returns text with a capital first letter.
+func capital(text string) string {
+	_, size := utf8.DecodeRuneInString(text)
+	return strings.ToUpper(text[:size]) + text[size:]
 }

@@ -24,6 +24,7 @@ func TestFormats(t *testing.T) {
 		{span(22*time.Hour + 46*time.Minute), "22 h 46 min"},
 		{span(51 * time.Hour), "2 d 3 h"},
 		{string(timeAs("15:04")((*time.Time)(nil))), "—"},
+		{textOf(string(withTimes("<b> at 2027-01-01T01:00:00Z"))), "<b> at 1 Jan 01:00:00 UTC"},
 		{queryOf([]any{"id", []int64{1, 2}, url.Values{"a": {"&"}}, "none", ""}), "a=%26&id=1&id=2"},
 		{withRoles(`<tr><th scope="row"><time><td role="x">`), `<tr role="row"><th scope="row" role="rowheader"><time><td role="x">`},
 	} {

@@ -36,6 +36,8 @@ func (j *job) running() bool {
 
 // jobs are those of one console. What they change is in the database; only their progress and errors are here.
 type jobs struct {
+	brief time.Duration // how long a request waits for one
+
 	mu       sync.Mutex
 	byName   map[string]*job
 	previews map[string][]time.Time // when each person has asked for one
@@ -121,6 +123,6 @@ func (c *Console) briefly(ctx context.Context, j *job) {
 	select {
 	case <-j.done:
 	case <-ctx.Done():
-	case <-time.After(4 * c.settings.QueryTimeout):
+	case <-time.After(c.jobs.brief):
 	}
 }

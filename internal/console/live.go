@@ -93,7 +93,7 @@ func (u update) without(sent map[string]string) update {
 
 // updateOf reads a page for those who watch it.
 func (c *Console) updateOf(r *http.Request, page route) (*update, error) {
-	f, err := c.look(r, page)
+	f, err := c.look(r.WithContext(context.WithValue(r.Context(), liveKey{}, true)), page)
 	if err != nil {
 		return nil, err
 	}

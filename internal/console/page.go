@@ -50,6 +50,7 @@ type (
 	nowKey  struct{}
 	userKey struct{}
 	costKey struct{}
+	liveKey struct{}
 )
 
 // now returns the time of a look by the database's clock.
@@ -57,6 +58,9 @@ func now(r *http.Request) time.Time {
 	at, _ := r.Context().Value(nowKey{}).(time.Time)
 	return at
 }
+
+// isLive reports whether a page is read for its live parts only.
+func isLive(r *http.Request) bool { return r.Context().Value(liveKey{}) != nil }
 
 // look reads a page. Even with an error, the frame has what is known.
 func (c *Console) look(r *http.Request, page route) (*frame, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"embed"
 	"fmt"
+	"html"
 	"html/template"
 	"io/fs"
 	"net/http"
@@ -37,14 +38,17 @@ var funcs = template.FuncMap{
 	"span":    span,
 	"clock":   timeAs("15:04:05"),
 	"minute":  timeAs("15:04"),
+	"day":     timeAs("2 January"),
 	"stamp":   timeAs("2 Jan 15:04"),
 	"moment":  timeAs("2 Jan 15:04:05"),
 	"precise": timeAs("15:04:05.000"),
-	"zone":    func() template.HTML { return `<span class="tz">UTC</span>` },
+	"zone":    func() template.HTML { return zoneTag },
+	"times":   withTimes,
 	"icon":    iconTag,
 	"glyph":   glyphTag,
 	"state":   stateTag,
 	"preview": previewButton,
+	"query":   func(pairs ...any) string { return queryOf(pairs) },
 	"cause":   pgerr.Text,
 	"remedy":  remedy,
 }
@@ -104,11 +108,22 @@ func (c *Console) execute(page, name string, data any) (string, error) {
 	if err := c.templates[page].ExecuteTemplate(&out, name, data); err != nil {
 		return "", fmt.Errorf("page %s: %w", page, err)
 	}
-	text := withRoles(strings.Map(visible, out.String()))
-	if redact := c.read.Settings.RedactData; redact(text) != text {
-		text = betweenMarkup.ReplaceAllStringFunc(text, redact) // what looks like a secret mustn't take markup with it
+	return c.withoutSecrets(withRoles(strings.Map(visible, out.String()))), nil
+}
+
+// withoutSecrets redacts each text of a page by itself: what looks like a secret mustn't take markup with it.
+func (c *Console) withoutSecrets(page string) string {
+	redact := func(escaped string) string {
+		text := html.UnescapeString(escaped)
+		if clean := c.read.Settings.RedactData(text); clean != text {
+			return html.EscapeString(clean)
+		}
+		return escaped
 	}
-	return text, nil
+	if redact(page) == page {
+		return page
+	}
+	return betweenMarkup.ReplaceAllStringFunc(page, redact)
 }
 
 // In what html/template has written, <, > and " are always markup.
@@ -128,8 +143,8 @@ func visible(r rune) rune {
 var tableRoles = map[string]string{"table": "table", "thead": "rowgroup", "tbody": "rowgroup", "tr": "row", "th": "columnheader", "td": "cell"}
 
 // withRoles spells out the roles of tables. Screen readers would lose them where a phone lays a table out as blocks.
-func withRoles(html string) string {
-	return tableTag.ReplaceAllStringFunc(html, func(tag string) string {
+func withRoles(page string) string {
+	return tableTag.ReplaceAllStringFunc(page, func(tag string) string {
 		switch {
 		case strings.Contains(tag, ` role="`):
 			return tag

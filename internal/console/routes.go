@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // route is a page.
@@ -25,7 +26,25 @@ var routes = []route{
 	{"/reconcile", (*Console).reconcile, []string{"lane", "customer", "meter", "from", "to", "items"}},
 	{"/reconcile.csv", (*Console).driftsFile, []string{"lane", "customer", "meter", "from", "to"}},
 	{"/keys", (*Console).keys, nil},
+	{"/queue", (*Console).queue, anyFilter},
+	{"/queue.csv", (*Console).queueFile, anyFilter},
+	{"/queue.ndjson", (*Console).queueFile, anyFilter},
+	{"/previewing/{name}", (*Console).previewing, nil},
+	{"/previews/{token}", (*Console).preview, nil},
+	{"/previews/{token}/customers.csv", (*Console).previewFile, nil},
+	{"/items", (*Console).items, []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before"}},
+	{"/items.csv", (*Console).itemsFile, []string{"id"}},
+	{"/items.ndjson", (*Console).itemsFile, []string{"id"}},
+	{"/items/{id}", (*Console).item, nil},
+	{"/items/{id}/rows", (*Console).usageOfItem, nil},
+	{"/operations", (*Console).operations, []string{"actor", "item", "before"}},
+	{"/operations.csv", (*Console).operationsFile, []string{"actor", "item", "before"}},
+	{"/operations.ndjson", (*Console).operationsFile, []string{"actor", "item", "before"}},
+	{"/operations/{n}", (*Console).operation, []string{"again"}},
 }
+
+// anyFilter leaves the parameters to admin.ParseFilter, which knows those of weir list.
+var anyFilter = []string{"*"}
 
 func (c *Console) router() http.Handler {
 	private, streams := http.NewServeMux(), http.NewServeMux()
@@ -34,6 +53,9 @@ func (c *Console) router() http.Handler {
 		streams.Handle(page.pattern, c.handle(func(w http.ResponseWriter, r *http.Request) error { return c.stream(w, r, page) }))
 	}
 	private.Handle("GET /events", c.serveEvents(streams))
+	private.Handle("POST /previews", c.handle(c.askForPreview))
+	private.Handle("POST /previews/{token}", c.handle(c.confirm))
+	private.Handle("POST /previews/{token}/stop", c.handle(c.stopAct))
 	private.Handle("POST /signout", c.handle(c.signOut))
 	private.Handle("/", c.handle(func(_ http.ResponseWriter, r *http.Request) error {
 		return notFound("There is no page %s.", r.URL.Path)
@@ -62,6 +84,9 @@ func (page route) check(query string) error {
 			return name == known || open && strings.HasPrefix(name, prefix)
 		}) {
 			return badRequest("This page has no parameter %q: remove it from the address.", name)
+		}
+		if text := strings.Join(given[name], " "); !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
+			return badRequest("The parameter %q isn't text: write UTF-8 without NUL.", name)
 		}
 	}
 	return nil

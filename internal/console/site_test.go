@@ -29,7 +29,7 @@ var chromium browser.Browser
 func TestMain(m *testing.M) { pgtest.Main(m, chromium.Close) }
 
 const (
-	operatorToken = "0123456789abcdef0123456789abcdef-1"
+	operatorToken = "0123456789abcdef0123456789abcdef+1"
 	readerToken   = "0123456789abcdef0123456789abcdef-2"
 	testUsers     = "oncall operate " + operatorToken + "\nsupport read " + readerToken
 )

@@ -92,7 +92,7 @@
       k: () => move(-1),
       x: () => row()?.querySelector("[data-row]")?.click(),
       a: () => $("[data-all]")?.click(),
-      p: () => ($("[data-row]:checked") ? $("button[form=ticked]") : $("main .go[form=ask]") ?? $("main [form=ask]"))?.click(),
+      p: () => ($("[data-row]:checked") ? $("button[form=ticked]") : $("main .go[form=ask]") ?? $("main [form=ask][name=of]"))?.click(),
     };
     addEventListener("keydown", e => {
       const page = going && $$("[data-key]").find(link => link.dataset.key === e.key);
