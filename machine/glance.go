@@ -19,10 +19,17 @@ type Glance struct {
 // GlanceLimit is how far a Glance counts exactly.
 const GlanceLimit = 100_000
 
+// UnexplainedSQL is true of a row of weir.drifts unless somebody has acknowledged it, or taken items as missing, since it
+// was last compared.
+const UnexplainedSQL = `((expected <> found OR side = 'unclear') AND (acknowledged_by IS NULL OR NOT EXISTS (
+       SELECT FROM weir.acknowledgements k
+        WHERE (k.exporter, k.mode, k.meter, k.customer, k.hour) = (drifts.exporter, drifts.mode, drifts.meter, drifts.customer, drifts.hour)
+          AND k.at >= drifts.checked_at AND k.undone_at IS NULL)))`
+
 const glanceSQL = `
 SELECT clock_timestamp(), current_database()::text,
        (SELECT count(*) FROM (SELECT FROM weir.attention LIMIT $1) a),
-       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE resolved_at IS NULL LIMIT $1) d)`
+       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE resolved_at IS NULL AND side <> 'unclear' AND ` + UnexplainedSQL + ` LIMIT $1) d)`
 
 // ReadGlance reads a Glance in one statement.
 func ReadGlance(ctx context.Context, db DB) (Glance, error) {

@@ -35,7 +35,7 @@ type Drift struct {
 }
 
 const driftsSQL = `
-SELECT *, NOT ` + unexplainedSQL + ` AS explained,
+SELECT *, NOT ` + machine.UnexplainedSQL + ` AS explained,
        (SELECT json_object_agg(c ->> 'id', (SELECT state FROM weir.deliveries WHERE id = (c ->> 'id')::bigint)) FROM jsonb_array_elements(candidates) c) AS states
   FROM weir.drifts
  WHERE resolved_at IS NULL AND ` + hoursSQL + `

@@ -67,7 +67,9 @@ WITH windows AS MATERIALIZED (
 ), named AS (
     SELECT d.exporter, o.mode, d.state, d.open, d.attention, o.payload ->> 'meter' AS event, o.payload ->> 'customer' AS customer,
            (o.payload ->> 'value')::numeric AS value, date_bin('1 hour', (o.payload ->> 'timestamp')::timestamptz, '2000-01-01Z') AS billed,
-           regexp_match(o.subject_ref, '^[a-z0-9_]+?/(.+?)/(\d{4}-\d\d-\d\dT\d\d):') AS name
+           CASE WHEN split_part(o.subject_ref, '/', 3) LIKE '____-__-__T__:__:__Z' -- a pattern is slow, and only for meters with a slash
+                THEN ARRAY[split_part(o.subject_ref, '/', 2), left(split_part(o.subject_ref, '/', 3), 13)]
+                ELSE regexp_match(o.subject_ref, '^[a-z0-9_]+?/(.+?)/(\d{4}-\d\d-\d\dT\d\d):') END AS name
       FROM weir.outbox o
       JOIN weir.deliveries d ON d.id = o.id
      WHERE o.subject_kind = 'window'
@@ -76,7 +78,7 @@ WITH windows AS MATERIALIZED (
     SELECT row_number() OVER () AS id, exporter, mode, meter, customer, hour, sum(differs) AS differs, sum(acknowledged) AS acknowledged
       FROM (SELECT exporter, mode, meter, customer, hour, found - expected AS differs, 0 AS acknowledged
               FROM weir.drifts
-             WHERE resolved_at IS NULL AND ` + unexplainedSQL + `
+             WHERE resolved_at IS NULL AND ` + machine.UnexplainedSQL + `
              UNION ALL
             SELECT exporter, mode, meter, customer, hour, 0, found - expected
               FROM weir.acknowledgements

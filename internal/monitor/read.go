@@ -32,10 +32,3 @@ const Most = 5000
 // or after the end of the month.
 const closesSQL = `(coalesce((SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = u.tenant COLLATE "C" AND e.at > u.since),
                 (date_trunc('month', u.since AT TIME ZONE 'UTC') + interval '1 month') AT TIME ZONE 'UTC') + interval '1 hour')`
-
-// unexplainedSQL is true of a row of weir.drifts unless somebody has acknowledged it, or taken items as missing, since it
-// was last compared.
-const unexplainedSQL = `((expected <> found OR side = 'unclear') AND (acknowledged_by IS NULL OR NOT EXISTS (
-       SELECT FROM weir.acknowledgements k
-        WHERE (k.exporter, k.mode, k.meter, k.customer, k.hour) = (drifts.exporter, drifts.mode, drifts.meter, drifts.customer, drifts.hour)
-          AND k.at >= drifts.checked_at AND k.undone_at IS NULL)))`

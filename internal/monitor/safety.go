@@ -74,7 +74,7 @@ const safetySQL = `
 WITH audits AS (
     SELECT * FROM weir.audits WHERE kind IN ('items', 'usage') AND at > now() - interval '26 hours'
 ), drifts AS (
-    SELECT * FROM weir.drifts WHERE resolved_at IS NULL AND side <> 'unclear' AND ` + unexplainedSQL + ` LIMIT $1::integer
+    SELECT * FROM weir.drifts WHERE resolved_at IS NULL AND side <> 'unclear' AND ` + machine.UnexplainedSQL + ` LIMIT $1::integer
 )
 SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
@@ -93,7 +93,7 @@ SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT count(*) FROM drifts) AS differ,
        (SELECT json_agg(json_build_object('meter', meter, 'surplus', surplus, 'closes', ` + closesSQL + `))
           FROM (SELECT meter, found - expected AS surplus, hour AS since,
-                       coalesce((SELECT tenant_key FROM weir.customers c WHERE c.customer = d.customer LIMIT 1), customer) AS tenant
+                       coalesce((SELECT tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(d.customer) AND c.customer = d.customer LIMIT 1), customer) AS tenant
                   FROM drifts d
                  ORDER BY hour, meter, customer
                  LIMIT 2) u) AS oldest_differences,
