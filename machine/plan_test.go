@@ -38,7 +38,7 @@ func statements() []planned {
 		{"abandon", abandonSQL, `bigint[], bigint[], bytea[], text, text, text, text[]`, `'{1}', '{1}', '{null}', 'a', 'r', null, '{rejected}'`, true},
 		{"hold", holdSQL, `bigint[], bigint[], bytea[], text, text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null, 'held: r'`, true},
 		// The sort is of exporters and states, a handful.
-		{"remove", removeSQL, `bigint, bigint, float8, boolean, timestamptz`, `0, 500, 3600, true, null`, true},
+		{"remove", removeSQL, `bigint, bigint, float8, boolean, timestamptz, text, boolean`, `0, 500, 3600, true, null, 'stripe', false`, true},
 	}
 	for _, order := range Orders {
 		// The sort is of items that wait for a time: the first of each line, or what a pass of a sweep has left.

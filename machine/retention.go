@@ -10,17 +10,19 @@ import (
 // Remove deletes the rows of finished items with ids in (after, upTo], and announces the deletion to the stream. It
 // returns how many it removed. Keep the span small: one call is one transaction.
 func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (int64, error) {
-	rows, err := s.db.Query(ctx, removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at())
+	rows, err := s.db.Query(ctx, removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
 	var removed int64
 	err = One("remove", rows, err, &removed)
 	return removed, err
 }
 
 // finished selects the items that may be removed: confirmed ones, accepted ones if the caller wants that ($4), and
-// abandoned ones. Their time counts from when they were finished, not from their insertion (lesson 24).
-const finished = `(c.state = 'confirmed' AND c.confirmed_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
+// abandoned ones unless the caller keeps them ($7). Their time counts from when they were finished, not from their
+// insertion (lesson 24).
+const finished = `$6 IN ('', c.exporter)
+       AND (c.state = 'confirmed' AND c.confirmed_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
             OR $4 AND c.state = 'accepted' AND c.accepted_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
-            OR c.abandoned_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second')`
+            OR NOT $7 AND c.abandoned_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second')`
 
 // removeSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
 // only the key. The next removal deletes that row.
@@ -61,6 +63,10 @@ type Retention struct {
 	// Accepted removes accepted items too. Without a reconciler they are never confirmed, so nothing else would remove
 	// them.
 	Accepted bool
+	// KeepAbandoned leaves abandoned items.
+	KeepAbandoned bool
+	// Lane is the only exporter whose items are removed; "" is all.
+	Lane string
 }
 
 func (r Retention) at() *time.Time {
@@ -106,7 +112,7 @@ SELECT c.exporter, CASE WHEN c.abandoned_at IS NULL THEN c.state ELSE 'abandoned
 
 // Removable counts the items that Remove would remove.
 func (s *Store) Removable(ctx context.Context, r Retention, after, upTo int64) ([]Removable, error) {
-	rows, err := s.db.Query(ctx, removableSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at())
+	rows, err := s.db.Query(ctx, removableSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
 	return Collect("count finished items", rows, err, pgx.RowToStructByPos[Removable])
 }
 
@@ -122,7 +128,7 @@ SELECT c.id
 // RemovableRecords returns up to limit of the items that Remove would remove, oldest first, from the one after the item
 // after on.
 func (s *Store) RemovableRecords(ctx context.Context, r Retention, after int64, limit int) ([]*Record, error) {
-	ids, err := s.changed(ctx, "find finished items", removableIDsSQL, after, limit, toSeconds(r.Keep), r.Accepted, r.at())
+	ids, err := s.changed(ctx, "find finished items", removableIDsSQL, after, limit, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}

@@ -156,22 +156,36 @@ func (r *Reconciler) logRound(findings []Comparison, confirmed, requests int) {
 // cleanupInterval is how many rounds lie between two removals of old buckets.
 const cleanupInterval = 96
 
-// removeOld removes what is too old to be compared again.
+// removeOld removes what is too old to be compared again. An hour that differs waits for a person, and stays.
 func (r *Reconciler) removeOld(ctx context.Context, t election) error {
 	if t.number%cleanupInterval != 0 {
 		return nil
 	}
-	for _, sql := range []string{
-		`DELETE FROM weir.buckets WHERE hour < clock_timestamp() - $2 * interval '1 second' AND exporter = $1`,
-		`DELETE FROM weir.drifts WHERE resolved_at < clock_timestamp() - $2 * interval '1 second' AND exporter = $1`,
-		`DELETE FROM weir.suspects WHERE settled_at < clock_timestamp() - $2 * interval '1 second' AND exporter = $1`,
+	for _, old := range []struct{ table, where string }{
+		{"buckets", `hour < now() - $2 * interval '1 second'
+          AND NOT EXISTS (SELECT FROM weir.drifts d
+                           WHERE (d.exporter, d.mode, d.meter, d.customer, d.hour) = (o.exporter, o.mode, o.meter, o.customer, o.hour)
+                             AND d.resolved_at IS NULL)`},
+		{"drifts", `resolved_at < now() - $2 * interval '1 second'`},
+		{"suspects", `settled_at < now() - $2 * interval '1 second'`},
 	} {
-		if _, err := r.config.DB.Exec(ctx, sql, r.config.Exporter, r.config.Keep.Seconds()); err != nil {
-			return fmt.Errorf("remove old buckets: %w", err)
+		for removed := int64(cleanupPage); removed == cleanupPage; {
+			tag, err := r.config.DB.Exec(ctx, fmt.Sprintf(removeOldSQL, old.table, old.where), r.config.Exporter, r.config.Keep.Seconds(), cleanupPage)
+			if err != nil {
+				return fmt.Errorf("remove old %s: %w", old.table, err)
+			}
+			removed = tag.RowsAffected()
 		}
 	}
 	return nil
 }
+
+// cleanupPage is how many old rows one transaction removes.
+const cleanupPage = 5000
+
+const removeOldSQL = `
+DELETE FROM weir.%[1]s
+ WHERE ctid = ANY (ARRAY(SELECT ctid FROM weir.%[1]s o WHERE exporter = $1 AND %[2]s LIMIT $3 FOR UPDATE SKIP LOCKED))`
 
 // Among all relays of the database, the one that moves next_pass_at forward runs the round. The row also keeps the
 // request budget: it refills with time, up to an hour's worth, so neither a restart nor another relay starts with a

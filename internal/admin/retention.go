@@ -11,7 +11,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/inbox"
+	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/pgerr"
+	"github.com/weir-relay/weir/internal/retention"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -29,7 +31,7 @@ func (db *Database) Remove(ctx context.Context, r machine.Retention, token strin
 		return nil, err
 	}
 	// Without its record, a message would be handled again, and Stripe sends a report again for up to 30 days.
-	before := r.At.Add(-max(r.Keep, LeastKeep))
+	before := r.At.Add(-max(r.Keep, config.LeastKeep))
 	if out.Consumers, err = db.handled(ctx, before); err != nil {
 		return nil, err
 	}
@@ -83,9 +85,26 @@ func (db *Database) previewedAt(ctx context.Context, token string) (time.Time, e
 	return time.UnixMicro(at), nil
 }
 
-// LeastKeep is the time for which Stripe accepts events, plus a day. Until then a producer may enqueue an item again, and only its
-// row shows that it was sent.
-const LeastKeep = 36 * 24 * time.Hour
+// Rule says which items of a lane relays remove, and how many are old enough.
+type Rule struct {
+	Lane   string `json:"lane"`
+	Remove string `json:"remove"`
+	Keep   string `json:"keep"`
+	retention.Old
+}
+
+// Retention returns the rules of the lanes that remove items.
+func (db *Database) Retention(ctx context.Context) ([]Rule, error) {
+	rules := []Rule{}
+	for _, r := range db.Settings.Removals() {
+		old, err := retention.Count(ctx, machine.NewStore(db, db.Settings.Policy), r, 0)
+		if err != nil {
+			return nil, err
+		}
+		rules = append(rules, Rule{r.Lane, db.Settings.Lanes[r.Lane].Remove, units.Duration(r.Keep), old})
+	}
+	return rules, nil
+}
 
 // removedSpan is the number of ids that one transaction covers.
 const removedSpan = 5000

@@ -44,8 +44,11 @@ func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operati
 		}
 		a := &attempts[0]
 		if gap := a.Number - number - 1; gap > 0 {
-			steps = append(steps, Step{Kind: "missing", Text: "Not in the history: " + units.Plural(gap, "attempt"),
-				Detail: fmt.Sprintf("an item keeps its first %d and its latest %d", machine.FirstAttemptsKept, machine.LatestAttemptsKept)})
+			why := "removed by retention"
+			if number > 0 {
+				why = fmt.Sprintf("an item keeps its first %d and its latest %d", machine.FirstAttemptsKept, machine.LatestAttemptsKept)
+			}
+			steps = append(steps, Step{Kind: "missing", Text: "Not in the history: " + units.Plural(gap, "attempt"), Detail: why})
 		}
 		steps, number, attempts = append(steps, attemptStep(a)), a.Number, attempts[1:]
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/admin"
+	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
@@ -47,7 +48,7 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 			if r.Keep < 0 {
 				return usagef("--keep %s: must not be negative", keep)
 			}
-			if r.Keep < admin.LeastKeep && !force {
+			if r.Keep < config.LeastKeep && !force {
 				return usagef("--keep %s: Stripe accepts events that are up to 35 days old, so an item that a producer enqueues again would be billed twice: "+
 					"use 36d or more, or add --force if no producer does that", keep)
 			}
@@ -78,9 +79,9 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 	return c
 }
 
-func (a *app) listRemovable(ctx context.Context, db *admin.Database, r machine.Retention) error {
+func (a *app) listRemovable(ctx context.Context, db *admin.Database, rules ...machine.Retention) error {
 	listed := 0
-	err := db.Removable(ctx, r, func(page []*machine.Record) error {
+	show := func(page []*machine.Record) error {
 		listed += len(page)
 		if !a.json {
 			a.printItems(page)
@@ -92,11 +93,16 @@ func (a *app) listRemovable(ctx context.Context, db *admin.Database, r machine.R
 			}
 		}
 		return nil
-	})
-	if err == nil && !a.json {
+	}
+	for _, r := range rules {
+		if err := db.Removable(ctx, r, show); err != nil {
+			return err
+		}
+	}
+	if !a.json {
 		fmt.Fprintf(a.stderr, "Would remove %s. Nothing was changed.\n", units.Plural(listed, "item"))
 	}
-	return err
+	return nil
 }
 
 func printRemoval(w io.Writer, r *admin.Removal, keep, again string) {

@@ -55,6 +55,7 @@ func (a *app) deliver(ctx context.Context, once bool) error {
 		Settings: a.loaded,
 		Pool:     pool,
 		Version:  readBuild().Version,
+		Revision: readBuild().Revision,
 		Logger:   a.logger(a.loaded),
 		Guard:    a.withoutSecrets,
 		Once:     once,

@@ -28,6 +28,7 @@ type Config struct {
 	Subscriptions map[string]subscription.Config `yaml:"subscriptions"`
 	Reconcile     Reconcile                      `yaml:"reconcile"`
 	Inbox         Inbox                          `yaml:"inbox"`
+	Retention     Retention                      `yaml:"retention"`
 	HTTP          HTTP                           `yaml:"http"`
 	Tracing       Tracing                        `yaml:"tracing"`
 	Log           Log                            `yaml:"log"`
@@ -87,6 +88,12 @@ type Lane struct {
 	// Which attempts the lane records for weir show. setbacks: all but a first one that is accepted, which costs nothing. all:
 	// that one too, at a row for each item. off: none but those that were taken over from another relay.
 	History machine.History `yaml:"history" oneof:"setbacks all off"`
+	// Which items the relay removes when they are older than keep. confirmed: those that the provider's sums have confirmed.
+	// accepted: also accepted and abandoned ones, for lanes in which nothing confirms. never: none.
+	Remove string `yaml:"remove" oneof:"confirmed accepted never"`
+	// How long an item stays after it was settled. If a producer enqueues it again after that, it is sent again. At least 36
+	// days for Stripe and Metronome.
+	Keep time.Duration `yaml:"keep"`
 	// Settings are those of the section that Type names.
 	Settings exporter.Settings
 }
@@ -148,6 +155,7 @@ func defaults() *Config {
 		Tracing:     Tracing{Service: "weir", Sample: 1},
 		Log:         Log{Level: "info", Format: "text"},
 	}
+	c.Retention = Retention{Interval: time.Hour, History: 90 * 24 * time.Hour}
 	c.Replication.MaxRetainedWAL = 8 << 30
 	return c
 }

@@ -17,7 +17,7 @@ type Inbox struct {
 
 // Consumer says how long the records of one consumer stay.
 type Consumer struct {
-	// How long weir.inbox remembers that the consumer has handled a message. Relays remove older records every hour. A message
+	// How long weir.inbox remembers that the consumer has handled a message. Relays remove older records by themselves. A message
 	// that comes again after that takes effect again.
 	Keep time.Duration `yaml:"keep"`
 }

@@ -119,7 +119,7 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 // lane returns a lane with the settings of its type. It also reads the sections of other types, which have no effect: a lane may
 // be of type null for a while.
 func (o *overlay) lane(n *yaml.Node, path string) *Lane {
-	l := &Lane{Type: "stripe", Order: machine.BestEffort, Horizon: o.Policy.Horizon, History: machine.Setbacks}
+	l := &Lane{Type: "stripe", Order: machine.BestEffort, Horizon: o.Policy.Horizon, History: machine.Setbacks, Remove: "confirmed", Keep: defaultKeep}
 	given := o.group(reflect.ValueOf(l).Elem(), n, path, o.typeNames()...)
 	others := slices.DeleteFunc(slices.Clone(o.types), func(t exporter.Type) bool {
 		if t.Name != l.Type {

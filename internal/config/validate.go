@@ -38,6 +38,7 @@ func (c *Config) validate() (errs []error) {
 		c.validateUsage(&wrong)
 		c.validateIngest(&wrong)
 		c.validateInbox(&wrong)
+		c.validateRetention(&wrong)
 		wrong = append(wrong, subscription.Validate(c.Subscriptions)...)
 		c.validateHTTP(&wrong)
 		c.validateConsole(&wrong)

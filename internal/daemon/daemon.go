@@ -30,6 +30,7 @@ type Config struct {
 	Settings *config.Config
 	Pool     *connect.Pool // from relay.NewPool
 	Version  string        // of this program
+	Revision string        // of its sources, or ""
 	Logger   *slog.Logger
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
 	Once     bool                            // send what is due and return, without reconcilers and listeners
@@ -43,6 +44,7 @@ func Run(ctx context.Context, with Config) error {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(buildInfo(with.Version, with.Revision))
 	accounts := newStripeLanes(c, machine.NewStore(pool, c.Policy), log, registry)
 	sending, err := exporters(c, accounts, log)
 	if err != nil {
@@ -98,13 +100,10 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
-	prune := func(ctx context.Context) {
-		pruneInbox(ctx, pool, c.Inbox, log)
-		forgetEvents(ctx, pool, c.Usage.DedupeWindow, log)
-	}
+	old := newRemover(c, pool, func() bool { h := r.Status().Home; return h.Kind != "" && !h.Away }, log, registry)
 	if with.Once {
 		defer closeLanes(sending, log)
-		defer prune(ctx)
+		defer old.round(ctx)
 		return once(ctx, r, pool, log, countUsage.Once, subscribed.once)
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -137,7 +136,7 @@ func Run(ctx context.Context, with Config) error {
 	beside.Go(func() { record(watching, c, pool, r, countUsage, log) })
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
-	beside.Go(func() { hourly(watching, prune) })
+	beside.Go(func() { old.run(watching) })
 	beside.Go(func() { countUsage.Run(watching) })
 	beside.Go(func() { subscribed.run(watching, r.Position) })
 	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })

@@ -17,6 +17,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).commit,
 	(*Doctor).lanes,
 	(*Doctor).upkeep,
+	(*Doctor).retention,
 	(*Doctor).halves,
 	(*Doctor).forgotten,
 	(*Doctor).usage,

@@ -1,0 +1,52 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Retention says when the relay removes old rows. Each lane says which of its items.
+type Retention struct {
+	// How often the relay removes what is old enough.
+	Interval time.Duration `yaml:"interval"`
+	// How long recorded attempts stay. Those of items that are open or wait for a person stay in any case.
+	History time.Duration `yaml:"history"`
+}
+
+// LeastKeep is the time for which Stripe accepts events, plus a day; Metronome's is shorter. Until then a producer may
+// enqueue an item again, and only its row shows that it was sent.
+const LeastKeep = 36 * 24 * time.Hour
+
+// defaultKeep is as long as windows stay: a year's bills can be explained.
+const defaultKeep = 400 * 24 * time.Hour
+
+// Removals returns the rules of the lanes that remove items, in the order of their names.
+func (c *Config) Removals() (rules []machine.Retention) {
+	for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
+		if l := c.Lanes[name]; l.Remove != "never" {
+			accepted := l.Remove == "accepted"
+			rules = append(rules, machine.Retention{Lane: name, Keep: l.Keep, Accepted: accepted, KeepAbandoned: !accepted})
+		}
+	}
+	return rules
+}
+
+// Confirms reports whether the relay confirms the accepted items of a lane.
+func (c *Config) Confirms(lane string) bool { return c.Reconcile.Enabled && c.stripe(lane) != nil }
+
+func (c *Config) validateRetention(wrong *setting.Problems) {
+	for _, rule := range c.Removals() {
+		l, at := c.Lanes[rule.Lane], setting.Path("lanes."+rule.Lane)
+		least := 24 * time.Hour
+		if l.Type == "stripe" || l.Type == "metronome" {
+			least = LeastKeep
+		}
+		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal is sent again: use %v or more", l.Keep, least)
+		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
+			"accepted doesn't go with reconcile.enabled, where an item stays accepted only if its hour needs a person: use confirmed")
+	}
+}
