@@ -93,6 +93,16 @@ chaos: build need-tests ## Check the README's promises through failovers, restor
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
 	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 30m -v ./internal/lab/torture
 
+# The last release, and how many items make rollout upgrades from it.
+RELEASED ?= 5ada5e8
+ITEMS    ?= 10000000
+
+.PHONY: rollout
+rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the last release (needs git's history)
+	rm -rf bin/_released && mkdir -p bin/_released && git archive $(RELEASED) | tar -x -C bin/_released
+	cd bin/_released && $(GO) build -buildvcs=false -o ../weir-released ./cmd/weir && rm -rf ../_released
+	WEIR_TEST_RELEASED=$(CURDIR)/bin/weir-released WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run Rollout ./internal/lab/rollout $(TESTFLAGS)
+
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -counters
 

@@ -3,8 +3,6 @@
 
 -- Whoever looks at all items begins behind 0. A role that may insert every column could put one before that, where nobody looks.
 -- +goose StatementBegin
--- One transaction, which waits for those that are writing now.
-SET LOCAL lock_timeout = '10s';
 ALTER TABLE weir.outbox
     DROP CONSTRAINT IF EXISTS outbox_id_check,
     ADD CONSTRAINT outbox_id_check CHECK (id > 0) NOT VALID;

@@ -2,7 +2,6 @@
 
 -- Whoever is refused reads the constraint's name, and often nothing else: it says what is right.
 -- +goose StatementBegin
-SET LOCAL lock_timeout = '10s';
 ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_tenant_key_check TO outbox_tenant_key_has_1_to_255_characters;
 ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_subject_kind_check TO outbox_subject_kind_has_1_to_63_characters;
 ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_subject_ref_check TO outbox_subject_ref_has_1_to_1024_characters;

@@ -4,8 +4,6 @@
 -- The identity of a window's item can be guessed. A producer that took it, and left its transaction open, would stop the
 -- counting of everybody's usage. So the kind is for those who may write to weir.windows.
 -- +goose StatementBegin
--- One transaction, which waits for those that are writing now.
-SET LOCAL lock_timeout = '10s';
 ALTER TABLE weir.outbox
     DROP CONSTRAINT IF EXISTS outbox_subject_kind_window_is_only_for_relays,
     ADD CONSTRAINT outbox_subject_kind_window_is_only_for_relays

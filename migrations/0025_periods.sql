@@ -1,5 +1,4 @@
 -- +goose Up
-SET LOCAL lock_timeout = '10s';
 
 -- Why the cursor lists committed transactions as running: the view of an attached table fails for one of their rows.
 ALTER TABLE weir.cursors ADD COLUMN failure text;

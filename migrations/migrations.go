@@ -10,6 +10,7 @@
 package migrations
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"embed"
@@ -36,42 +37,60 @@ type Version struct {
 
 // Up applies every migration that the database at url lacks, and repairs the publication weir if somebody has dropped
 // or changed it. If another process is migrating, it waits.
-func Up(ctx context.Context, url string) error { return UpTelling(ctx, url, func(string) {}) }
+func Up(ctx context.Context, url string) error { return UpWith(ctx, url, Options{}) }
 
 // UpTelling is Up, and calls waiting with a description of each session that it waits for.
 func UpTelling(ctx context.Context, url string, waiting func(holder string)) error {
-	return with(ctx, url, waiting, func(db *sql.DB, p *goose.Provider) error {
+	return UpWith(ctx, url, Options{Waiting: waiting})
+}
+
+// UpWith is Up with options.
+func UpWith(ctx context.Context, url string, o Options) error {
+	var known string // objects, whose privileges are what people gave
+	var changed bool
+	return with(ctx, url, o.withDefaults(), func(db *sql.DB, p *goose.Provider) error {
 		if err := refuseRenamed(ctx, db); err != nil {
 			return err
 		}
-		var known string // objects, whose privileges are what people gave
-		if err := db.QueryRowContext(ctx, objectsSQL).Scan(&known); err != nil {
-			return err
+		if known == "" {
+			if err := db.QueryRowContext(ctx, objectsSQL).Scan(&known); err != nil {
+				return err
+			}
 		}
 		if err := createVersions(ctx, db); err != nil {
 			return err
 		}
 		news, err := p.Up(ctx)
+		_, partly := errors.AsType[*goose.PartialError](err)
+		if changed = changed || partly || len(news) > 0; changed {
+			err = cmp.Or(err, seal(ctx, db, known)) // also after a failure: the next run takes these objects for known
+		}
 		if err != nil {
 			return err
-		}
-		if len(news) > 0 {
-			// If PUBLIC could execute them, anybody could use them as triggers of their own tables, and some functions
-			// run with the owner's rights.
-			if _, err := db.ExecContext(ctx, `REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`); err != nil {
-				return fmt.Errorf("revoke functions from PUBLIC: %w", err)
-			}
-			if err := undefault(ctx, db, known); err != nil {
-				return err
-			}
 		}
 		return publish(ctx, db)
 	})
 }
 
+// seal takes back what Postgres has granted by itself on objects that aren't known.
+func seal(ctx context.Context, db *sql.DB, known string) (err error) {
+	// Another process may be going on where this one gave way, and two can't change a function at once.
+	alone := &lock{waiting: func(string) {}}
+	if err := alone.Lock(ctx, db); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, alone.Unlock(ctx, db)) }()
+	// If PUBLIC could execute them, anybody could use them as triggers of their own tables, and some functions run with
+	// the owner's rights.
+	if _, err := db.ExecContext(ctx, `REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`); err != nil {
+		return fmt.Errorf("revoke functions from PUBLIC: %w", err)
+	}
+	return undefault(ctx, db, known)
+}
+
 // Down reverts the newest migration of the database at url. The data of its tables is lost.
 func Down(ctx context.Context, url string) error {
-	return with(ctx, url, func(string) {}, func(db *sql.DB, p *goose.Provider) error {
+	return with(ctx, url, Options{}.withDefaults(), func(db *sql.DB, p *goose.Provider) error {
 		if ever, err := migrated(ctx, db); !ever {
 			return err
 		}
@@ -111,12 +130,12 @@ func name(file string) string {
 // versions is the table in which goose keeps the versions.
 const versions = "weir.migrations"
 
-// with opens the database, and calls do with a provider of the embedded migrations. If waiting is nil, it takes no
-// lock: a read-only role lacks the privilege.
-func with(ctx context.Context, url string, waiting func(holder string), do func(*sql.DB, *goose.Provider) error) error {
-	var settings map[string]string
-	if waiting == nil {
-		settings = map[string]string{"lock_timeout": "5s"} // a reader fails soon if the table is locked
+// with opens the database, and calls do with a provider of the embedded migrations, again if it doesn't get a lock. If
+// o is nil, it calls it once and takes no lock: a read-only role lacks the privilege.
+func with(ctx context.Context, url string, o *Options, do func(*sql.DB, *goose.Provider) error) error {
+	settings := map[string]string{"lock_timeout": "5s"} // a reader fails soon if the table is locked
+	if o != nil {
+		settings["lock_timeout"] = fmt.Sprint(o.LockTimeout.Milliseconds())
 	}
 	pool, err := connect.Open(ctx, url, 3, settings)
 	if err != nil {
@@ -129,14 +148,19 @@ func with(ctx context.Context, url string, waiting func(holder string), do func(
 		return fmt.Errorf("migrate: %w", err)
 	}
 	options := []goose.ProviderOption{goose.WithTableName(versions)}
-	if waiting != nil {
-		options = append(options, goose.WithLocker(&lock{waiting: waiting}))
+	if o != nil {
+		options = append(options, goose.WithLocker(&lock{waiting: o.Waiting}))
 	}
 	provider, err := goose.NewProvider(goose.DialectPostgres, db, files, options...)
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
-	if err := do(db, provider); err != nil {
+	if o == nil {
+		err = do(db, provider)
+	} else {
+		err = o.retry(ctx, db, func() error { return do(db, provider) })
+	}
+	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
 	return nil

@@ -13,14 +13,16 @@ import (
 
 // Privilege says what a role may do with an object of the schema.
 type Privilege struct {
-	Object string   // kind and name, such as table outbox
-	Role   string   // as SQL writes it; PUBLIC is everybody, "" nobody but the owner
-	May    []string // such as INSERT
-	Relay  bool     // the role is a relay's
+	Object   string   // kind and name, such as table outbox
+	Role     string   // as SQL writes it; PUBLIC is everybody, "" nobody but the owner
+	May      []string // such as INSERT
+	Relay    bool     // the role is a relay's
+	Operator bool     // the role is an operator's
 }
 
 // privilegesSQL finds out who is a relay by what producers have and relays don't: the column order_key. A relay that
-// follows subscriptions has that too, and also a grant on single columns of weir.subscriptions.
+// follows subscriptions has that too, and also a grant on single columns of weir.subscriptions. Only an operator has
+// one on weir.meters.mode.
 const privilegesSQL = `
 WITH objects (kind, name, owner, acl) AS (
     SELECT CASE relkind WHEN 'v' THEN 'view' WHEN 'S' THEN 'sequence' ELSE 'table' END,
@@ -47,7 +49,8 @@ SELECT concat(o.kind, ' ', o.name) COLLATE "C" AS object, CASE h.grantee WHEN 0 
        coalesce(pg_get_userbyid(h.grantee) = current_user
                 OR h.grantee <> 0 AND has_table_privilege(h.grantee, 'weir.deliveries', 'UPDATE')
                    AND (NOT has_column_privilege(h.grantee, 'weir.outbox', 'order_key', 'INSERT')
-                        OR h.grantee IN (SELECT grantee FROM held WHERE name = 'weir.subscriptions.snapshot')), false)
+                        OR h.grantee IN (SELECT grantee FROM held WHERE name = 'weir.subscriptions.snapshot')), false),
+       coalesce(h.grantee IN (SELECT grantee FROM held WHERE name = 'weir.meters.mode'), false)
   FROM objects o
   LEFT JOIN held h USING (kind, name)
  ORDER BY object, 2`
@@ -70,8 +73,8 @@ func Privileges(ctx context.Context, db Queryer) ([]Privilege, error) {
 //go:embed privileges.txt
 var documented string
 
-// Excess returns the privileges that roles have beyond those that docs/operation.md grants: to a relay's role those of
-// all its roles, to others those of producers, consumers and readers.
+// Excess returns the privileges that roles have beyond those that docs/operation.md grants: to a relay's role or an
+// operator's their own, and to all those of producers, consumers and readers.
 func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	granted := map[string][]string{} // by object and documented role
 	for line := range strings.Lines(documented) {
@@ -86,6 +89,9 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 		roles := []string{"app", "weir_consumer", "weir_reader"}
 		if p.Relay {
 			roles = append(roles, "weir_relay")
+		}
+		if p.Operator {
+			roles = append(roles, "weir_operator")
 		}
 		p.May = slices.DeleteFunc(p.May, func(may string) bool {
 			return may == "SELECT" || slices.ContainsFunc(roles, func(role string) bool { return slices.Contains(granted[p.Object+":"+role], may) })

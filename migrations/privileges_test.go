@@ -23,7 +23,7 @@ import (
 var update = flag.Bool("update", false, "rewrite privileges.txt")
 
 // documented are the roles of docs/operation.md.
-var documented = []string{"weir_relay", "weir_stream", "weir_reader", "weir_consumer", "app"}
+var documented = []string{"weir_relay", "weir_stream", "weir_reader", "weir_consumer", "weir_operator", "app"}
 
 // asDocumented runs the privileges of docs/operation.md as they stand there, but for the roles' names, which are the
 // server's. It returns the name of each role.
@@ -166,6 +166,7 @@ func TestDocumentedRoles(t *testing.T) {
 		once, claimsID, forgets, happens, backdate, rewrites, peeks, handles, ages, prunes}
 	may := map[string][]string{
 		"weir_relay":    {all[0], claims, retains, looks, notes, forgets, peeks, handles, ages, prunes},
+		"weir_operator": {all[0], enqueue, claims, looks, notes, peeks},
 		"weir_consumer": {handles},
 		"weir_stream":   nil,
 		"weir_reader":   {looks, peeks},

@@ -8,12 +8,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// history is how a lane records its attempts. It is only for settle.
-type history struct {
-	keeps   machine.History
-	failing bool      // the log has said so
-	resumes time.Time // when to try again, if the table was locked
-}
+// This file records a lane's attempts.
 
 // lockedHistoryPause is how long a lane records nothing after it has waited in vain for weir.attempts. Otherwise every
 // settle would wait.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/null"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -59,5 +60,26 @@ func TestUnsentItemsInHistory(t *testing.T) {
 		if s := (&settlement{outcome: o}); !h.records(s) || s.attempt("").MayHaveArrived {
 			t.Errorf("want %+v recorded as not sent", o)
 		}
+	}
+}
+
+// BenchmarkHistory drains a backlog of items that are all accepted at once.
+func BenchmarkHistory(b *testing.B) {
+	for _, keeps := range machine.Histories {
+		b.Run(string(keeps), func(b *testing.B) {
+			db := pgtest.Migrated(b)
+			db.Exec(b, insertSQL, "", b.N)
+			r, err := New(Config{Pool: pgtest.Open(b, db.URL(), machine.SessionParameters()), Logger: quiet(),
+				Lanes: []LaneConfig{{Name: "stripe", Exporter: null.Exporter{}, History: keeps}}})
+			if err != nil {
+				b.Fatal(err)
+			}
+			b.ResetTimer()
+			if got, err := r.Drain(b.Context()); err != nil || got.Accepted != b.N {
+				b.Fatalf("got %+v, %v", got, err)
+			}
+			b.StopTimer()
+			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "items/s")
+		})
 	}
 }

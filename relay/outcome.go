@@ -110,6 +110,13 @@ type parked struct {
 	said    map[int32]bool // the pids that the log has named
 }
 
+// history is how a lane records its attempts. It is only for settle.
+type history struct {
+	keeps   machine.History
+	failing bool      // the log has said so
+	resumes time.Time // when to try again, if the table was locked
+}
+
 // settleBatch is a batch of settlements, by the kind of their outcomes.
 type settleBatch struct {
 	accept     []machine.Acceptance

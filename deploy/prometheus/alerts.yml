@@ -397,6 +397,26 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageheld
           description: '`weir usage status` says why; docs/usage.md what to do.'
 
+  - name: weir-retention
+    rules:
+      - alert: WeirRetentionFails
+        expr: max by (table) (weir_retention_failing) > 0
+        for: 3h
+        labels: {severity: ticket}
+        annotations:
+          summary: 'old rows of {{ $labels.table }} are not removed'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirretentionfails
+          description: 'The relay''s log says why.'
+
+      - alert: WeirOldItemsStay
+        expr: max by (exporter) (weir_retention_unconfirmed_items) > 0
+        for: 3h
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} old items of {{ $labels.exporter }} are not removed, since nothing confirms them'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirolditemsstay
+          description: '`weir retention` shows the lane''s rule.'
+
   - name: weir-subscriptions
     rules:
       - alert: WeirSubscriptionFails

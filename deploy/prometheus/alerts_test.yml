@@ -409,6 +409,26 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirUsageHeld",alertstate="firing"})', eval_time: 35m, exp_samples: [{value: 1}]}
 
+  - name: WeirRetentionFails
+    interval: 1m
+    input_series:
+      - {series: 'weir_retention_failing{table="items"}', values: 0x4 1x181 0}
+    alert_rule_test:
+      - {alertname: WeirRetentionFails, eval_time: 184m}
+      - {alertname: WeirRetentionFails, eval_time: 187m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirRetentionFails",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
+
+  - name: WeirOldItemsStay
+    interval: 1m
+    input_series:
+      - {series: 'weir_retention_unconfirmed_items{exporter="stripe"}', values: 0x4 1x181 0}
+    alert_rule_test:
+      - {alertname: WeirOldItemsStay, eval_time: 184m}
+      - {alertname: WeirOldItemsStay, eval_time: 187m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirOldItemsStay",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
+
   - name: WeirSubscriptionFails
     interval: 1m
     input_series:

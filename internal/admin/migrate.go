@@ -9,8 +9,8 @@ import (
 )
 
 // Upgrade does what weir migrate up asks for: it applies the migrations that the database lacks, and recreates the
-// publication if somebody has dropped it. It calls waiting with a description of each session that it waits for.
-func (db *Database) Upgrade(ctx context.Context, waiting func(holder string)) (*Upgrade, error) {
+// publication if somebody has dropped it.
+func (db *Database) Upgrade(ctx context.Context, o migrations.Options) (*Upgrade, error) {
 	url := db.Settings.Database.URL.Reveal()
 	before, err := migrations.Status(ctx, url)
 	if err != nil {
@@ -20,7 +20,7 @@ func (db *Database) Upgrade(ctx context.Context, waiting func(holder string)) (*
 	if err != nil {
 		return nil, err
 	}
-	if err := migrations.UpTelling(ctx, url, waiting); err != nil {
+	if err := migrations.UpWith(ctx, url, o); err != nil {
 		return nil, err
 	}
 	u := &Upgrade{Applied: []migrations.Version{}}

@@ -47,6 +47,8 @@ var uses = map[string]use{
 	"weir list --json":                        {given: an(machine.Quarantined), says: `"state":"quarantined"`},
 	"weir mend":                               {given: torn, says: "1 item without a delivery row, never sent", then: "Added the delivery rows of 1 item"},
 	"weir migrate down":                       {says: "Would undo", then: "Undid"},
+	"weir migrate roles":                      {given: alone, says: "created, granted"},
+	"weir retention":                          {says: "9600h"},
 	"weir migrate up":                         {says: "The schema is up to date."},
 	"weir reconcile":                          {given: unsent, found: true, says: "weir has 7 more"},
 	"weir reconcile --acknowledge":            {given: surplus, says: "Stripe has 8", then: "acknowledged"},

@@ -10,25 +10,40 @@ import (
 
 	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/doctor"
+	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // migrateCommand returns weir migrate, which updates the schema.
 func (a *app) migrateCommand() *cobra.Command {
-	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateStatusCommand(), a.migrateDownCommand())
+	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateStatusCommand(), a.migrateDownCommand())
 }
 
 func (a *app) migrateUpCommand() *cobra.Command {
-	return &cobra.Command{
+	told := ""
+	o := migrations.Options{
+		Waiting: func(holder string) {
+			fmt.Fprintf(a.stderr, "Waiting for another session that is migrating: %s\n", holder)
+		},
+		Blocked: func(holder string) {
+			if holder != told {
+				fmt.Fprintf(a.stderr, "A table is in use; letting others pass, and trying again. The oldest transaction: %s\n", sanitize.Line(holder))
+			}
+			told = holder
+		},
+	}
+	c := &cobra.Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
-dropped it. Several processes may run this at once: one works, and the others wait.`,
+dropped it. Several processes may run this at once: one works, and the others wait.
+
+Producers and relays go on meanwhile. A migration that doesn't get a lock within --lock-timeout
+lets them pass, and tries again, for ten minutes.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				u, err := db.Upgrade(ctx, func(holder string) {
-					fmt.Fprintf(a.stderr, "Waiting for another session that is migrating: %s\n", holder)
-				})
+				u, err := db.Upgrade(ctx, o)
 				if err != nil {
 					return err
 				}
@@ -39,6 +54,8 @@ dropped it. Several processes may run this at once: one works, and the others wa
 			})
 		},
 	}
+	c.Flags().DurationVar(&o.LockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock, while producers and relays wait too")
+	return c
 }
 
 func printUpgrade(w io.Writer, u *admin.Upgrade) {

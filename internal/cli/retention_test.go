@@ -14,6 +14,7 @@ import (
 func aged(t *testing.T) *site {
 	s := newSite(t, documentedGrants(t, repository+"/docs/operation.md"), func(s *site) string { return s.db.Name() })
 	s.env = append(s.env, "WEIR_REPLICATION_ENABLED=false")
+	s.run("run", "--once", "--set", "home=production").wants(exitOK) // or items older than the database would make it a copy
 	for _, state := range []machine.State{machine.Confirmed, machine.Accepted, machine.Uncertain} {
 		stage(t, s.db, "old-"+string(state), state)
 	}
@@ -59,7 +60,7 @@ func TestRelayRemovesOldRows(t *testing.T) {
 		fmt.Sprintf(`weir_build_info{goversion=%q,migrations="%d",revision=%q,version=%q} 1`, b.Go, b.Migrations, b.Revision, b.Version))
 	s.sql(`GRANT DELETE ON weir.outbox TO ` + s.role)
 	s.exports(`weir_retention_failing{table="items"} 0`, `weir_retention_removed_total{table="items"} 1`, `weir_retention_unconfirmed_items{exporter="stripe"} 1`)
-	warns("lane stripe keeps at least 1 accepted item for more than 400d")
+	warns("lane stripe keeps at least 1 accepted item for more than 9600h")
 	s.run("show", "3").wants(exitOK, "Attempt 1 has no outcome", "by killed")
 }
 

@@ -123,6 +123,14 @@ type Reconcile struct {
 	reconcile.Config `yaml:",inline"`
 }
 
+// Retention says when the relay removes old rows. Each lane says which of its items.
+type Retention struct {
+	// How often the relay removes what is old enough.
+	Interval time.Duration `yaml:"interval"`
+	// How long recorded attempts stay. Those of items that are open or wait for a person stay in any case.
+	History time.Duration `yaml:"history"`
+}
+
 // HTTP says where the relay listens.
 type HTTP struct {
 	// Address of metrics, health and status. Anybody who reaches it can see counts and lanes, and start an audit: keep it to

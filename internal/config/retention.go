@@ -9,14 +9,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Retention says when the relay removes old rows. Each lane says which of its items.
-type Retention struct {
-	// How often the relay removes what is old enough.
-	Interval time.Duration `yaml:"interval"`
-	// How long recorded attempts stay. Those of items that are open or wait for a person stay in any case.
-	History time.Duration `yaml:"history"`
-}
-
 // LeastKeep is the time for which Stripe accepts events, plus a day; Metronome's is shorter. Until then a producer may
 // enqueue an item again, and only its row shows that it was sent.
 const LeastKeep = 36 * 24 * time.Hour
@@ -36,7 +28,7 @@ func (c *Config) Removals() (rules []machine.Retention) {
 }
 
 // Confirms reports whether the relay confirms the accepted items of a lane.
-func (c *Config) Confirms(lane string) bool { return c.Reconcile.Enabled && c.stripe(lane) != nil }
+func (c *Config) Confirms(lane string) bool { return c.Reconcile.Enabled && c.Lanes[lane].Type == "stripe" }
 
 func (c *Config) validateRetention(wrong *setting.Problems) {
 	for _, rule := range c.Removals() {

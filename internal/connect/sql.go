@@ -26,10 +26,34 @@ type connector struct {
 
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	conn, err := throughPooler(ctx, func() (driver.Conn, error) { return c.Connector.Connect(ctx) })
-	if err != nil || !c.server.pooled.Load() {
-		return conn, err
+	if err != nil {
+		return nil, err
+	}
+	if !c.server.pooled.Load() {
+		return directConn{conn.(*stdlib.Conn)}, nil
 	}
 	return &pooledConn{Conn: conn.(*stdlib.Conn), server: c.server}, nil
+}
+
+// directConn builds and drops indexes CONCURRENTLY without a lock_timeout. These statements wait for older transactions
+// as for locks, but no reader or writer waits for them, and a timeout would throw the index away.
+type directConn struct{ *stdlib.Conn }
+
+func (c directConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
+	if !concurrently.MatchString(query) {
+		return c.Conn.ExecContext(ctx, query, args)
+	}
+	var timeout string
+	if err := c.Conn.Conn().QueryRow(ctx, `SHOW lock_timeout`).Scan(&timeout); err != nil {
+		return nil, err
+	}
+	const set = `SELECT set_config('lock_timeout', $1, false)`
+	if _, err := c.Conn.Conn().Exec(ctx, set, "0"); err != nil {
+		return nil, err
+	}
+	result, err := c.Conn.ExecContext(ctx, query, args)
+	_, restored := c.Conn.Conn().Exec(ctx, set, timeout)
+	return result, errors.Join(err, restored)
 }
 
 // pooledConn begins each transaction with the settings, and runs single statements in a transaction too.

@@ -36,11 +36,11 @@ type remover struct {
 func newRemover(c *config.Config, pool *connect.Pool, atHome func() bool, log *slog.Logger, registry prometheus.Registerer) *remover {
 	r := &remover{
 		settings: c, pool: pool, store: machine.NewStore(pool, c.Policy), atHome: atHome, log: log,
-		removed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "weir_retention_removed_total",
+		removed: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "weir", Subsystem: "retention", Name: "removed_total",
 			Help: "Rows that this relay has removed because of their age."}, []string{"table"}),
-		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "weir_retention_failing",
+		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "failing",
 			Help: "1 if this relay's last try to remove old rows failed."}, []string{"table"}),
-		unconfirmed: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "weir_retention_unconfirmed_items",
+		unconfirmed: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "unconfirmed_items",
 			Help: "Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted once a day."}, []string{"exporter"}),
 	}
 	registry.MustRegister(r.removed, r.failing, r.unconfirmed)

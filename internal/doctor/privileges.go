@@ -48,7 +48,7 @@ func (d *Doctor) privileges(ctx context.Context) {
 	case err != nil:
 		d.trouble("privileges", err)
 	case len(missing) > 0:
-		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role; a producer's role needs none of them: see docs/operation.md", pgx.Identifier{role}.Sanitize()),
+		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/operation.md", pgx.Identifier{role}.Sanitize()),
 			"role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(commands) > 0:
 		d.add("privileges", Note, "", "role %s has all that weir run needs; %s", role, strings.Join(commands, ", "))

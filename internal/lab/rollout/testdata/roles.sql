@@ -1,0 +1,26 @@
+CREATE ROLE weir_relay LOGIN PASSWORD 'secret';
+GRANT USAGE ON SCHEMA weir TO weir_relay;
+GRANT SELECT, DELETE ON weir.outbox TO weir_relay;
+GRANT SELECT, UPDATE, DELETE ON weir.deliveries TO weir_relay;
+GRANT SELECT, INSERT, UPDATE ON weir.checkpoints TO weir_relay;
+GRANT SELECT, INSERT, UPDATE ON weir.home TO weir_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON weir.relays TO weir_relay;
+GRANT SELECT, INSERT ON weir.operations TO weir_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON weir.removals TO weir_relay;
+GRANT EXECUTE ON FUNCTION weir.mend TO weir_relay;
+GRANT SELECT ON weir.items, weir.migrations TO weir_relay;
+GRANT SELECT ON weir.drifts, weir.suspects, weir.acknowledgements TO weir_relay;
+GRANT SELECT, INSERT, DELETE ON weir.proofs TO weir_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON weir.buckets, weir.drifts, weir.suspects, weir.awaiting, weir.polls, weir.proofs TO weir_relay;
+GRANT SELECT, INSERT, UPDATE ON weir.reconcilers, weir.acknowledgements TO weir_relay;
+GRANT SELECT, INSERT ON weir.inbox TO weir_relay;
+CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD 'secret';
+CREATE ROLE app LOGIN PASSWORD 'secret';
+GRANT USAGE ON SCHEMA weir TO app;
+GRANT INSERT (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload,
+              order_key, source, traceparent, quarantine_reason) ON weir.outbox TO app;
+GRANT SELECT (id, identity, payload) ON weir.outbox TO app;
+GRANT EXECUTE ON FUNCTION weir.enqueue, weir.identity TO app;
+CREATE ROLE weir_reader LOGIN PASSWORD 'secret';
+GRANT USAGE ON SCHEMA weir TO weir_reader;
+GRANT SELECT ON ALL TABLES IN SCHEMA weir TO weir_reader;

@@ -1,0 +1,109 @@
+package migrations
+
+import (
+	"cmp"
+	"context"
+	_ "embed" // grants.txt
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// grants is the one source of all privileges. docs/operation.md quotes it, and privileges.txt is its effect.
+//
+//go:embed grants.txt
+var grants string
+
+// Roles names the roles that get privileges. Each defaults to weir_ and the field's name, such as weir_relay.
+type Roles struct {
+	Producer string // enqueues items and records usage
+	Relay    string // weir run
+	Operator string // acts on items
+	Reader   string // only looks
+	Consumer string // uses the inbox
+}
+
+// Role is a role that Grant has given its privileges.
+type Role struct {
+	Job     string `json:"job"` // such as relay
+	Name    string `json:"name"`
+	Created bool   `json:"created"`
+}
+
+func (r Roles) all() []Role {
+	role := func(job, name string) Role { return Role{Job: job, Name: cmp.Or(name, "weir_"+job)} }
+	return []Role{role("producer", r.Producer), role("relay", r.Relay), role("operator", r.Operator), role("reader", r.Reader), role("consumer", r.Consumer)}
+}
+
+var grantee = regexp.MustCompile(`TO weir_\w+;`)
+
+// SQL returns the statements that give the roles their privileges.
+func (r Roles) SQL() string {
+	named := map[string]string{}
+	for _, role := range r.all() {
+		named["TO weir_"+role.Job+";"] = "TO " + pgx.Identifier{role.Name}.Sanitize() + ";"
+	}
+	return grantee.ReplaceAllStringFunc(grants, func(to string) string { return named[to] })
+}
+
+// Beginner is a pgx connection or pool.
+type Beginner interface {
+	Begin(ctx context.Context) (pgx.Tx, error)
+}
+
+// Grant creates the roles that don't exist, without the right to log in, and gives all of them their privileges, in one
+// transaction. It takes no privilege away, and may be repeated. Only the schema's owner may call it.
+func Grant(ctx context.Context, db Beginner, r Roles) ([]Role, error) {
+	roles := r.all()
+	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		if err := mayGrant(ctx, tx); err != nil {
+			return err
+		}
+		for i := range roles {
+			if err := roles[i].create(ctx, tx); err != nil {
+				return err
+			}
+		}
+		_, err := tx.Conn().PgConn().Exec(ctx, r.SQL()).ReadAll()
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("grant privileges: %w", err)
+	}
+	return roles, nil
+}
+
+// mayGrant checks the caller and the schema: Postgres only warns if somebody else than the owner grants a privilege.
+func mayGrant(ctx context.Context, tx pgx.Tx) error {
+	var owner string
+	var owns bool
+	err := tx.QueryRow(ctx, `SELECT relowner::regrole::text, pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'weir.outbox'::regclass`).Scan(&owner, &owns)
+	if err != nil {
+		return err
+	}
+	if !owns {
+		return fmt.Errorf("only the schema's owner may: connect as %s", owner)
+	}
+	if _, err := tx.Exec(ctx, `LOCK TABLE `+versions+` IN SHARE UPDATE EXCLUSIVE MODE`); err != nil {
+		return err
+	}
+	d, err := Compare(ctx, tx)
+	if err == nil && len(d.Missing) > 0 {
+		err = fmt.Errorf("the schema lacks migration %d: run weir migrate up first", slices.Min(d.Missing))
+	}
+	return err
+}
+
+func (r *Role) create(ctx context.Context, tx pgx.Tx) error {
+	err := tx.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM pg_roles WHERE rolname = $1)`, r.Name).Scan(&r.Created)
+	if err != nil || !r.Created {
+		return err
+	}
+	create := `CREATE ROLE ` + pgx.Identifier{r.Name}.Sanitize()
+	if _, err := tx.Exec(ctx, create); err != nil {
+		return fmt.Errorf("role %s is missing: have an administrator run %s: %w", r.Name, create, err)
+	}
+	return nil
+}
