@@ -30,10 +30,10 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios docker vuln licences sbom release digests clean need-go need-tests
+.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios screenshots docker vuln licences sbom release digests clean need-go need-tests
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 COMPILE = CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=$(BUILDVCS) -ldflags '-s -w'
 

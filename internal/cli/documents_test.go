@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -39,7 +40,7 @@ func blocks(t *testing.T, path, heading string) (found []block) {
 	return found
 }
 
-// README's steps work as they stand there, from the first command to the item that is accepted. Only the database and the ports are
+// README's steps work as they stand there, from the first command to the bill in the console. Only the database and the ports are
 // the test's.
 func TestREADMESteps(t *testing.T) {
 	t.Parallel()
@@ -63,6 +64,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 		text = strings.ReplaceAll(text, "postgres://localhost/app", "'"+db.URL()+"'")
 		text = strings.ReplaceAll(text, "bin/weir sandbox", "bin/weir sandbox --listen 127.0.0.1:12111")
 		text = strings.ReplaceAll(text, "12111", port)
+		text = strings.ReplaceAll(text, "bin/weir console", "bin/weir console >address --set http.console.listen=127.0.0.1:0 --set http.console.query_timeout=1m")
 		script += text
 	}
 	script += "touch done\nread -r stop\n" // what runs goes on until the test has looked
@@ -81,6 +83,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 		return state
 	}
 	failed := false
+	var address []byte
 	pgtest.Eventually(t, time.Minute, func() bool {
 		select {
 		case err := <-ended:
@@ -89,8 +92,16 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 		default:
 		}
 		_, err := os.Stat(filepath.Join(s.dir, "done"))
-		return failed || err == nil && state() == "accepted"
+		address, _ = os.ReadFile(filepath.Join(s.dir, "address"))
+		return failed || err == nil && state() == "accepted" && strings.HasSuffix(string(address), "\n")
 	})
+	if !failed {
+		signIn, v := strings.Fields(string(address))[1], newVisitor(nil)
+		site, _, _ := strings.Cut(signIn, "/signin")
+		if err := errors.Join(v.reads(signIn, "role operate"), v.reads(site+"/items", "cus_Q1"), v.reads(site+"/items", ">12.5 <")); err != nil {
+			t.Error(err)
+		}
+	}
 	stop.Close()
 	if err := <-ended; failed || state() != "accepted" {
 		t.Errorf("the item is %q, %v:\n%s", state(), err, output)

@@ -211,3 +211,33 @@ func TestPagesSayWhenTheDatabaseIsGone(t *testing.T) {
 	late.Wait("1 item isn't billed")
 	open.Until(`document.querySelector("#banner").hidden && !document.querySelector("[name=of]:disabled")`)
 }
+
+// complaints is a test that keeps its errors.
+type complaints struct {
+	*testing.T
+	said string
+}
+
+func (c *complaints) Errorf(format string, args ...any) { c.said += fmt.Sprintf(format, args...) }
+
+// The policy stops a script that has got into a page, and the checks of the other tests can fail.
+func TestBrowserFindsFaults(t *testing.T) {
+	s := newSite(t)
+	var c complaints
+	if t.Run("a bad page", func(t *testing.T) {
+		c.T = t
+		tab := chromium.Tab(&c, s.url("/"))
+		tab.Open(s.url("/signin"))
+		tab.Eval(`document.querySelector("main").innerHTML += '<img src="/outside" onerror="window.ran = true">';
+			new Promise(done => document.querySelector("img").addEventListener("error", () => done(true)))`, nil)
+		tab.Until(`!window.ran`)
+		c.said += fmt.Sprint(tab.Violations())
+	}); c.Skipped() {
+		return
+	}
+	for _, want := range []string{"image-alt", "Content Security Policy", "a request for " + s.server.URL + "/outside"} {
+		if !strings.Contains(c.said, want) {
+			t.Errorf("want %q in %s", want, c.said)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -86,7 +87,9 @@ func TestHourAddsUpFromRowsToStripe(t *testing.T) {
 		s.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT 't_a', 'seat_minutes', unnest($1::numeric[]), $2`, values, s.hour)
 		pgtest.Eventually(t, time.Minute, func() bool {
 			s.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
-			s.must((&count.Cutter{DB: s.admin}).Cut(ctx))
+			if _, err := (&count.Cutter{DB: s.admin}).Cut(ctx); !errors.Is(err, count.ErrBusy) {
+				s.must(nil, err)
+			}
 			return s.count(`weir.outbox`) > items
 		})
 		if items == 0 {

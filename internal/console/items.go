@@ -31,7 +31,7 @@ type itemsPage struct {
 }
 
 // searchRange is how many ids one page looks through where no index helps.
-const searchRange = 50_000
+const searchRange = 20_000
 
 func parseHour(text string) (time.Time, error) {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15"} {

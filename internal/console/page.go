@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -36,6 +37,7 @@ type view struct {
 type frame struct {
 	*view
 	Glance   *machine.Glance // nil if unknown
+	Place    string          // the name of the deployment, or else of its database
 	Cost     *cost
 	User     user
 	Version  string
@@ -47,16 +49,18 @@ type frame struct {
 
 // The keys of a request's context.
 type (
-	nowKey  struct{}
-	userKey struct{}
-	costKey struct{}
-	liveKey struct{}
+	glanceKey struct{}
+	userKey   struct{}
+	costKey   struct{}
+	liveKey   struct{}
 )
 
 // now returns the time of a look by the database's clock.
-func now(r *http.Request) time.Time {
-	at, _ := r.Context().Value(nowKey{}).(time.Time)
-	return at
+func now(r *http.Request) time.Time { return glanceOf(r).Now }
+
+func glanceOf(r *http.Request) machine.Glance {
+	glance, _ := r.Context().Value(glanceKey{}).(machine.Glance)
+	return glance
 }
 
 // isLive reports whether a page is read for its live parts only.
@@ -78,12 +82,12 @@ func (c *Console) look(r *http.Request, page route) (*frame, error) {
 		f.Down = true
 		return f, err
 	}
-	f.Glance = &glance
+	f.Glance, f.Place = &glance, cmp.Or(c.read.Settings.Home, glance.Database)
 	c.lastSeen.Store(&glance)
 	if err := page.check(r.URL.RawQuery); err != nil {
 		return f, err
 	}
-	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, nowKey{}, glance.Now)))
+	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, glanceKey{}, glance)))
 	return f, err
 }
 

@@ -49,7 +49,12 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 	all := unpaged(f)
 	p := &queuePage{Now: now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.masks(r)}
 	v := &view{Template: "queue", Title: "Queue", Nav: "Queue", Data: p}
-	if p.Matched, p.Exact, p.ListErr = admin.Count(ctx, c.read, f); p.ListErr == nil {
+	if n := glanceOf(r).Attention; len(p.Filter) == 0 {
+		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
+	} else {
+		p.Matched, p.Exact, p.ListErr = admin.Count(ctx, c.read, f)
+	}
+	if p.ListErr == nil {
 		v.Live, v.Watch = []string{"fresh"}, "/queue?"+queryOf([]any{p.Filter, "seen", p.Matched})
 	}
 	if isLive(r) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// manyItems returns the size of a large database. make scenarios sets it to 10,000,000.
+// manyItems returns the size of a large database: WEIR_TEST_ROWS, for a proof at 10,000,000.
 func manyItems(t *testing.T) int {
 	n, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ROWS"), "10000"))
 	if err != nil {

@@ -32,7 +32,9 @@ func (b *Browser) start() {
 		}
 		options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.DisableGPU, chromedp.WSURLReadTimeout(patience),
 			chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true), chromedp.Flag("disable-back-forward-cache", true),
-			chromedp.Flag("disable-features", "PreloadTopChromeWebUI,WebUIOmniboxPopup,WebUIOmniboxAimPopup,InitialWebUI"), // a second for each tab
+			// Chromium would drop keys until a page is painted, and spend a second on each tab's address bar.
+			chromedp.Flag("allow-pre-commit-input", true),
+			chromedp.Flag("disable-features", "PaintHolding,PreloadTopChromeWebUI,WebUIOmniboxPopup,WebUIOmniboxAimPopup,InitialWebUI"),
 			chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
 		b.ctx, b.release = chromedp.NewExecAllocator(context.Background(), options...)
 		b.ctx, _ = chromedp.NewContext(b.ctx, chromedp.WithErrorf(func(string, ...any) {})) // events of a newer Chromium

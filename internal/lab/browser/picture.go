@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"image"
 	"image/color"
-	"image/draw"
 	"image/png"
 	"maps"
 	"os"
@@ -13,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// Picture saves what the window shows as a small PNG file, with its most frequent colours only.
+// Picture saves what the window shows as a small PNG file, with its most frequent colours and one of each other shade.
 func (tab *Tab) Picture(file string) {
 	tab.t.Helper()
 	shot, err := run(tab, chromedp.CaptureScreenshot())
@@ -26,9 +25,20 @@ func (tab *Tab) Picture(file string) {
 			uses[full.At(x, y)]++
 		}
 	}
-	palette := slices.SortedFunc(maps.Keys(uses), func(a, b color.Color) int { return uses[b] - uses[a] })
-	small := image.NewPaletted(full.Bounds(), palette[:min(len(palette), 256)])
-	draw.Draw(small, full.Bounds(), full, image.Point{}, draw.Src)
+	small := image.NewPaletted(full.Bounds(), nil)
+	shades, index := map[[3]uint32]bool{}, map[color.Color]uint8{}
+	for _, c := range slices.SortedFunc(maps.Keys(uses), func(a, b color.Color) int { return uses[b] - uses[a] }) {
+		r, g, b, _ := c.RGBA()
+		if shade, n := [3]uint32{r >> 12, g >> 12, b >> 12}, len(small.Palette); n < 24 || n < 256 && !shades[shade] {
+			small.Palette, shades[shade] = append(small.Palette, c), true
+		}
+		index[c] = uint8(small.Palette.Index(c))
+	}
+	for y := range full.Bounds().Dy() {
+		for x := range full.Bounds().Dx() {
+			small.SetColorIndex(x, y, index[full.At(x, y)])
+		}
+	}
 	var out bytes.Buffer
 	tab.must(png.Encode(&out, small))
 	tab.must(os.WriteFile(file, out.Bytes(), 0o644))

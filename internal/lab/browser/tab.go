@@ -131,5 +131,6 @@ func (tab *Tab) Fill(label, value string) {
 // Press presses keys: \t is Tab, \r Enter, and \x1b Escape.
 func (tab *Tab) Press(keys string) {
 	tab.t.Helper()
+	tab.Eval(`new Promise(painted => requestAnimationFrame(() => requestAnimationFrame(painted)))`, nil)
 	tab.do(chromedp.KeyEvent(keys))
 }
