@@ -47,7 +47,11 @@ type site struct {
 }
 
 func newSite(t *testing.T, settings map[string]string) *site {
-	s := &site{T: t, url: pgtest.Cluster(t, postgres.Options{Settings: settings}).URL("postgres")}
+	o := postgres.Options{Settings: settings}
+	if os.Getenv("WEIR_TEST_ITEMS") != "" {
+		o.Dir = os.TempDir() // they may not fit into memory
+	}
+	s := &site{T: t, url: pgtest.Cluster(t, o).URL("postgres")}
 	s.owner = s.open(s.url, nil)
 	s.exec(`CREATE SCHEMA weir`)
 	db := s.owner.DB()
