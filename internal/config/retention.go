@@ -28,7 +28,9 @@ func (c *Config) Removals() (rules []machine.Retention) {
 }
 
 // Confirms reports whether the relay confirms the accepted items of a lane.
-func (c *Config) Confirms(lane string) bool { return c.Reconcile.Enabled && c.Lanes[lane].Type == "stripe" }
+func (c *Config) Confirms(lane string) bool {
+	return c.Reconcile.Enabled && c.Lanes[lane].Type == "stripe"
+}
 
 func (c *Config) validateRetention(wrong *setting.Problems) {
 	for _, rule := range c.Removals() {
