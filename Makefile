@@ -103,6 +103,10 @@ rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the las
 	cd bin/_released && $(GO) build -buildvcs=false -o ../weir-released ./cmd/weir && rm -rf ../_released
 	WEIR_TEST_RELEASED=$(CURDIR)/bin/weir-released WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run Rollout ./internal/lab/rollout $(TESTFLAGS)
 
+screenshots: need-tests ## Take the pictures of docs/console.md anew
+	@command -v chromium >/dev/null || .ci/postgres chromium
+	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/cli
+
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -counters
 
