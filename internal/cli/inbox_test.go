@@ -116,6 +116,9 @@ func TestRelayPrunesTheInbox(t *testing.T) {
 	s.db.Exec(t, handledSQL)
 	s.start()
 	pgtest.Eventually(t, time.Minute, func() error { return inboxHolds(t, s.db, "billing 39, mail 39, mail 41") })
+	pgtest.Eventually(t, time.Minute, func() error {
+		return s.db.Pool().QueryRow(t.Context(), `SELECT FROM weir.events WHERE kind = 'retention' AND text LIKE '%inbox%'`).Scan()
+	})
 	s.db.Exec(t, `REVOKE DELETE ON weir.inbox FROM `+s.role)
 	s.run("doctor", "--offline").wants(exitFindings, "lacks weir.inbox DELETE")
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/connect"
 	"github.com/weir-relay/weir/internal/lanes"
+	"github.com/weir-relay/weir/internal/monitor"
 	"github.com/weir-relay/weir/internal/retention"
 	"github.com/weir-relay/weir/internal/wait"
 	"github.com/weir-relay/weir/machine"
@@ -68,6 +70,8 @@ func (r *remover) round(ctx context.Context) {
 		r.removed.WithLabelValues(table).Add(float64(n))
 		if n > 0 {
 			r.log.Info("removed old rows", "table", table, "rows", n)
+			text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, n)
+			_ = monitor.Note(ctx, r.pool, monitor.Event{Kind: "retention", Text: text, By: r.settings.Relay.Owner}) // the log has it too
 		}
 		switch {
 		case err == nil:
