@@ -181,13 +181,6 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	return nil
 }
 
-// statementTimeout limits the time of a statement, in case the database accepts connections but doesn't respond. A
-// claim that runs into it may have leased items; these are claimed again after their leases have expired.
-const statementTimeout = time.Minute
-
-// checkTimeout limits the time of a check. If the database doesn't respond by then, the status is unknown.
-const checkTimeout = 10 * time.Second
-
 // Relay delivers a database's items.
 type Relay struct {
 	config  Config
