@@ -1,12 +1,16 @@
-# weir between a Postgres and a sandbox for Stripe, with three days of made-up usage to relay:
+# weir between a Postgres and a sandbox for Stripe, with made-up traffic, Prometheus and Grafana:
 #
 #   docker compose up --build --detach --wait
-#   curl 127.0.0.1:12111/_sandbox/summary                 what the sandbox has billed
-#   docker compose exec relay /weir status                the state of the items
-#   docker compose --profile metrics up --detach --wait   and Prometheus, at http://127.0.0.1:9090/alerts
+#   docker compose exec relay /weir status   the state of the items
+#   docker compose pause stripe              an outage to watch; unpause ends it
 #   docker compose down --volumes
 #
-# The password and the key only protect this network. A real deployment has its own Postgres, and no sandbox.
+#   http://127.0.0.1:9465                    the console: sign in with weir-demo-token-for-this-machine
+#   http://127.0.0.1:3000                    Grafana
+#   http://127.0.0.1:9090/alerts             Prometheus
+#   http://127.0.0.1:12111/_sandbox/summary  what the sandbox has billed
+#
+# Password, key and token are no secrets, so ports are open to this machine only. docs/deployment.md is about production.
 name: weir
 
 x-weir: &weir
@@ -45,7 +49,7 @@ services:
   stripe:
     <<: *weir
     command: [sandbox, --listen, "0.0.0.0:12111", --key, sk_test_weir,
-      --meter, api_requests, --meter, seat_minutes, --meter, storage_gb_hours, --meter, tokens_used]
+      --meter, api_requests, --meter, seat_minutes, --meter, storage_gb_hours, --meter, tokens, --meter, tokens_used]
     ports: ["127.0.0.1:12111:12111"]
     healthcheck:
       test: ["CMD", "/weir", "healthcheck", "http://127.0.0.1:12111/_sandbox/health"]
@@ -64,7 +68,10 @@ services:
       WEIR_STRIPE_TIMEOUT: 5s # makes leases short, so that the next relay soon sends what a killed one held
       WEIR_POLICY_LEASE: 15s
       WEIR_HTTP_LISTEN: 0.0.0.0:9464
-    ports: ["127.0.0.1:9464:9464"]
+      WEIR_CONFIG: /weir.yaml
+    configs: [weir.yaml]
+    read_only: false # Compose writes that file into the container
+    ports: ["127.0.0.1:9464:9464", "127.0.0.1:9465:9465"]
     healthcheck:
       test: ["CMD", "/weir", "healthcheck"]
       interval: 2s
@@ -77,21 +84,65 @@ services:
       enqueue: {condition: service_completed_successfully}
       stripe: {condition: service_healthy}
 
-  # The producer. Run again, it finds its items there and changes nothing. It ends, and `up --wait` takes that for a failure
-  # unless something waits for its success.
+  # Three days of earlier usage. Run again, it finds its items there and changes nothing. It ends, and `up --wait` takes that
+  # for a failure unless something waits for its success.
   enqueue:
     <<: *weir
     command: [enqueue, --example]
     depends_on:
       migrate: {condition: service_completed_successfully}
 
+  traffic:
+    image: postgres:17
+    user: postgres
+    environment: *environment
+    command: sh -c 'exec psql --no-psqlrc --file /traffic.sql "$$WEIR_DATABASE_URL"'
+    volumes: ["./deploy/compose/traffic.sql:/traffic.sql:ro"]
+    restart: unless-stopped
+    depends_on:
+      relay: {condition: service_healthy}
+
   prometheus:
     image: prom/prometheus:v3.5.0
-    profiles: [metrics]
-    volumes:
-      - ./deploy/prometheus/prometheus.yml:/etc/prometheus/prometheus.yml:ro
-      - ./deploy/prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
+    volumes: ["./deploy/prometheus:/etc/prometheus:ro"]
     ports: ["127.0.0.1:9090:9090"]
+    healthcheck:
+      test: ["CMD", "promtool", "check", "ready"]
+      interval: 2s
+      retries: 30
+
+  grafana:
+    image: grafana/grafana:12.1.1
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true" # as a viewer
+      GF_AUTH_BASIC_ENABLED: "false"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/weir.json
+    volumes:
+      - ./deploy/grafana/datasource.yml:/etc/grafana/provisioning/datasources/weir.yml:ro
+      - ./deploy/grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/weir.yml:ro
+      - ./deploy/grafana/weir.json:/etc/grafana/dashboards/weir.json:ro
+    ports: ["127.0.0.1:3000:3000"]
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:3000/api/dashboards/uid/weir"]
+      interval: 2s
+      retries: 90
+    depends_on:
+      prometheus: {condition: service_healthy}
+
+configs:
+  weir.yaml:
+    content: |
+      usage:
+        meters:
+          tokens: {window: 1m, grace: 10s}
+      reconcile: {enabled: true, interval: 1m, grace: 1m, requests_per_hour: 3600}
+      http:
+        console:
+          listen: 0.0.0.0:9465
+          users: demo operate weir-demo-token-for-this-machine
+          proxy: {addresses: [127.0.0.0/8, 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16]} # Docker forwards the port
 
 volumes:
   data:

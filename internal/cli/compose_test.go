@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,10 +20,13 @@ import (
 type service struct {
 	Command     any               `yaml:"command"`
 	Environment map[string]string `yaml:"environment"`
-	Profiles    []string          `yaml:"profiles"`
+	Volumes     []string
 	Healthcheck *struct{ Test []string }
 	DependsOn   map[string]struct{ Condition string } `yaml:"depends_on"`
 }
+
+// composePatience is long: a slot waits for the transactions of all other tests.
+const composePatience = 3 * time.Minute
 
 // docker compose up --wait fails if a service ends for whose success nobody waits; and each service does what the file says, with the
 // program itself in the place of its image.
@@ -31,21 +36,31 @@ func TestCompose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var file struct{ Services map[string]service }
+	var file struct {
+		Services map[string]service
+		Configs  map[string]struct{ Content string }
+	}
 	if err := yamls.Unmarshal(text, &file); err != nil {
 		t.Fatal(err)
 	}
 	awaited := map[string]bool{}
 	for _, s := range file.Services {
+		for _, volume := range s.Volumes {
+			path, _, _ := strings.Cut(volume, ":")
+			if _, err := os.Stat(repository + "/" + path); err != nil && strings.HasPrefix(path, "./") {
+				t.Error(err)
+			}
+		}
 		for name, on := range s.DependsOn {
 			awaited[name] = awaited[name] || on.Condition == "service_completed_successfully"
 		}
 	}
 	db := pgtest.New(t)
-	port, listen := freePort(t), freePort(t)
+	port, listen, console := freePort(t), freePort(t), freePort(t)
 	host := strings.NewReplacer("http://stripe:12111", "http://127.0.0.1:"+port, "0.0.0.0:12111", "127.0.0.1:"+port, "127.0.0.1:12111", "127.0.0.1:"+port,
-		"0.0.0.0:9464", "127.0.0.1:"+listen)
-	sh := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name())
+		"0.0.0.0:9464", "127.0.0.1:"+listen, "0.0.0.0:9465", "127.0.0.1:"+console, "/weir.yaml", "relay.yaml")
+	sh := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_RECONCILE_INTERVAL=1h") // one round is enough here
+	saved(sh.dir, "relay.yaml", host.Replace(file.Configs["weir.yaml"].Content))
 	line := func(name string, words []string) string {
 		var out []string
 		for _, word := range words {
@@ -64,7 +79,7 @@ func TestCompose(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
 		s := file.Services[name]
 		words, ours := s.Command.([]any)
-		if len(s.Profiles) > 0 || !ours { // not weir's program
+		if !ours { // not weir's program
 			continue
 		}
 		for _, word := range words {
@@ -75,22 +90,12 @@ func TestCompose(t *testing.T) {
 		}
 	}
 	serve := func(name string) {
-		c, output := sh.command("exec env " + line(name, commands[name]))
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			c.Process.Signal(os.Interrupt) //nolint:errcheck // it has ended then
-			c.Wait()                       //nolint:errcheck // the same
-			if t.Failed() {
-				t.Logf("%s:\n%s", name, output)
-			}
-		})
+		sh.background("env " + line(name, commands[name]))
 		check := slices.Clone(file.Services[name].Healthcheck.Test)
 		if !slices.Equal(check[:2], []string{"CMD", "/weir"}) {
 			t.Fatalf("%s: health check %q", name, check)
 		}
-		pgtest.Eventually(t, 30*time.Second, func() bool {
+		pgtest.Eventually(t, composePatience, func() bool {
 			c, _ := sh.command("env " + line(name, check[2:]))
 			return c.Run() == nil
 		})
@@ -104,13 +109,40 @@ func TestCompose(t *testing.T) {
 		db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.deliveries WHERE open`).Scan(&n) //nolint:errcheck // n stays 0, which the next line notices
 		return n
 	}
-	pgtest.Eventually(t, time.Minute, func() bool { return open() == 0 })
+	pgtest.Eventually(t, composePatience, func() bool { return open() == 0 })
 	for _, m := range regexp.MustCompile(`(?m)^#   docker compose exec relay /(weir .*?)(?:  .*)?$`).FindAllStringSubmatch(string(text), -1) {
 		if output := sh.paste("env " + line("relay", strings.Fields(m[1])[1:])); !strings.Contains(output, "accepted") {
 			t.Errorf("%s:\n%s", m[1], output)
 		}
 	}
-	if _, err := os.Stat(repository + "/deploy/prometheus/prometheus.yml"); err != nil {
-		t.Error(err)
+	if _, err := exec.LookPath("psql"); err != nil {
+		t.Skip("the traffic needs psql")
 	}
+	traffic := strings.NewReplacer("$$", "$", "/traffic.sql", `"$SQL"`).Replace(file.Services["traffic"].Command.(string))
+	url := strings.Replace(db.URL(), "&require_auth=scram-sha-256", "", 1) // psql 15 doesn't know it
+	newShell(t, "WEIR_DATABASE_URL="+url, "SQL="+repository+"/deploy/compose/traffic.sql").background(traffic)
+	token := regexp.MustCompile(`sign in with (\S+)`).FindStringSubmatch(string(text))[1]
+	pgtest.Eventually(t, composePatience, func() error {
+		c, page := sh.command("curl --silent --header 'Authorization: Bearer " + token + "' http://127.0.0.1:" + console + "/queue")
+		if err := c.Run(); err != nil || !strings.Contains(page.String(), "export:1") {
+			return fmt.Errorf("the console lacks the item that needs a person: %v\n%s", err, page)
+		}
+		return nil
+	})
+	t.Run("dashboard", func(t *testing.T) { dashboardHasData(t, "127.0.0.1:"+listen) })
+}
+
+// background runs a program until the test ends, which kills it.
+func (s *shell) background(program string) {
+	s.t.Helper()
+	c, output := s.command("exec " + program)
+	if err := c.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() {
+		c.Wait() //nolint:errcheck // it was killed
+		if s.t.Failed() {
+			s.t.Logf("%s:\n%s", program, output)
+		}
+	})
 }

@@ -1,0 +1,5 @@
+# For docker-compose.yml.
+apiVersion: 1
+providers:
+  - name: weir
+    options: {path: /etc/grafana/dashboards}
