@@ -1,14 +1,16 @@
 # make docker, which builds what is published, pins this image to its digest.
 ARG GO_IMAGE=golang:1.26.11-bookworm
-FROM ${GO_IMAGE} AS build
+FROM --platform=${BUILDPLATFORM:-linux} ${GO_IMAGE} AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN make build
+ARG TARGETARCH
+RUN GOARCH=$TARGETARCH make build
 
 # The binary and the certificates by which it knows Stripe. No shell, no root.
 FROM scratch
+LABEL org.opencontainers.image.source=https://github.com/weir-relay/weir org.opencontainers.image.licenses=Apache-2.0
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /src/bin/weir /weir
 USER 65532:65532

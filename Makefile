@@ -14,7 +14,7 @@ BENCHTIME ?= 1s
 # Which seeds make torture and make chaos run. A seed decides everything in a run.
 START     ?= 1
 SEEDS     ?= 20
-# Which binary make chaos checks.
+# Which binary make chaos and make chart check.
 WEIR_BIN  ?= bin/weir
 # How PgBouncer pools in make poolers.
 MODES     ?= session transaction
@@ -23,14 +23,18 @@ TESTFLAGS ?=
 # What to test, as in make test PKG=./machine/...
 PKG       ?= ./...
 IMAGE     ?= weir
-# The image that compiles the published binaries, pinned to a digest. make digests updates the digest.
+# How make docker builds, as in DOCKERBUILD='buildx build --push'.
+DOCKERBUILD ?= build
+# Flags for goreleaser. Without any, it signs and publishes: the workflow of a tag does that.
+RELEASEFLAGS ?= --snapshot --skip=sign
+# The image from which weir's own takes its compiler and its certificates, pinned to a digest. make digests updates the digest.
 GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413dfc29d63c6d018310feb93cd98fc0
 
 # The version comes from the commit, if git knows it.
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios screenshots docker vuln licences sbom release digests clean need-go need-tests
+.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios screenshots docker vuln licences chart release digests clean need-go need-tests
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -118,7 +122,10 @@ cover: need-tests ## Run all tests, and report their coverage
 	@echo "line by line: bin/cover.html"
 
 docker: ## Build the image
-	docker build --build-arg GO_IMAGE=$(GO_IMAGE) -t $(IMAGE) .
+	docker $(DOCKERBUILD) --build-arg GO_IMAGE=$(GO_IMAGE) -t $(IMAGE) .
+
+chart: build ## Lint and render the Helm chart, and let weir check its configuration (a module of its own)
+	cd deploy/helm && CGO_ENABLED=0 WEIR_TEST_BIN=$(abspath $(WEIR_BIN)) $(GO) test -trimpath -vet=off -count=1 .
 
 vuln: need-go ## Check for known vulnerabilities in the code that weir calls
 	.ci/vulnerabilities $(GOVULNCHECK)
@@ -128,15 +135,8 @@ licences: need-go ## Update the licences that weir version --licences prints, af
 	$(GO) run ./internal/licences/gather > bin/licences.txt
 	mv bin/licences.txt internal/licences/licences.txt
 
-sbom: build ## Write the software bill of materials of bin/weir to bin/weir.cdx.json (CycloneDX)
-	$(GO) run $(CYCLONEDX) bin -json -output bin/weir.cdx.json bin/weir
-
-release: sbom ## Build the release in bin/release: binaries for Linux, the SBOM and SHA256SUMS
-	rm -rf bin/release && mkdir bin/release
-	GOTOOLCHAIN=auto GOOS=linux GOARCH=amd64 $(COMPILE) -o bin/release/weir-linux-amd64 ./cmd/weir
-	GOTOOLCHAIN=auto GOOS=linux GOARCH=arm64 $(COMPILE) -o bin/release/weir-linux-arm64 ./cmd/weir
-	cp bin/weir.cdx.json bin/release
-	cd bin/release && sha256sum * > SHA256SUMS
+release: build ## Build a release in bin/release, and publish nothing (needs goreleaser)
+	IMAGE=$(IMAGE) CYCLONEDX=$(CYCLONEDX) goreleaser release --clean $(RELEASEFLAGS)
 
 digests: ## Pin GO_IMAGE to the current digest of its tag (needs Docker)
 	.ci/digests Makefile

@@ -95,7 +95,7 @@ var documented = regexp.MustCompile("`((?:bin/)?weir [a-z][^`]*|curl [^`]*)`")
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	found := map[string]bool{}
-	for _, path := range []string{repository + "/docs/operation.md", repository + "/docs/configuration.md", repository + "/README.md", repository + "/SECURITY.md", repository + "/docs/performance.md", repository + "/docs/runbook.md", repository + "/deploy/prometheus/alerts.yml"} {
+	for _, path := range []string{repository + "/docs/operation.md", repository + "/docs/configuration.md", repository + "/README.md", repository + "/SECURITY.md", repository + "/docs/performance.md", repository + "/docs/runbook.md", repository + "/docs/deployment.md", repository + "/deploy/prometheus/alerts.yml"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

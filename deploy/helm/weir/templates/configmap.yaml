@@ -1,0 +1,7 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "weir.metadata" . | nindent 2 }}
+data:
+  weir.yaml: |
+    {{- include "weir.config" . | nindent 4 }}
