@@ -63,12 +63,3 @@ func checkTokens(s Secret) error {
 	}
 	return nil
 }
-
-// Lines returns the secrets of one that holds several, each on a line.
-func (s Secret) Lines() []string {
-	var all []string
-	for line := range strings.Lines(strings.TrimSpace(string(s))) {
-		all = append(all, strings.TrimSpace(line))
-	}
-	return all
-}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"log/slog"
+	"strings"
 
 	"github.com/weir-relay/weir/exporter"
 )
@@ -23,3 +24,12 @@ func (s Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
 // MarshalText returns String.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// Lines returns the secrets of one that holds several, each on a line.
+func (s Secret) Lines() []string {
+	var all []string
+	for line := range strings.Lines(strings.TrimSpace(string(s))) {
+		all = append(all, strings.TrimSpace(line))
+	}
+	return all
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -133,11 +132,6 @@ func (c *Config) validateHTTP(wrong *setting.Problems) {
 	checkAddress(wrong, "http.listen", h.Listen)
 	checkAddress(wrong, "http.webhooks", h.Webhooks)
 	wrong.Check(h.Webhooks == "" || h.Webhooks != h.Listen, "http.webhooks", "%s is also http.listen: webhooks come from the internet, and need an address of their own", h.Webhooks)
-}
-
-func checkAddress(wrong *setting.Problems, path setting.Path, address string) {
-	_, _, err := net.SplitHostPort(address)
-	wrong.Check(address == "" || err == nil, path, "%s is not an address: write host:port, such as 127.0.0.1:9464, or off", address)
 }
 
 func (c *Config) validateDatabase(wrong *setting.Problems) {

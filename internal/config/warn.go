@@ -150,3 +150,15 @@ func poolerSign(dsn DSN) string {
 	}
 	return ""
 }
+
+func (c *Config) warnConsole(warn func(path, format string, args ...any)) {
+	s := &c.HTTP.Console
+	if s.Users != "" && c.Origin("http.console.users").Kind == "file" {
+		warn("http.console.users", "is in the configuration file: use the environment or users_file to keep it out of backups and reviews")
+	}
+	warnFile("http.console.users_file", s.UsersFile, warn)
+	warnFile("http.console.key_file", s.KeyFile, warn)
+	if hosts := unverified(s.DatabaseURL); len(hosts) > 0 {
+		warn("http.console.database_url", unprotected, strings.Join(hosts, ", "))
+	}
+}

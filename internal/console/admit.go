@@ -1,13 +1,12 @@
 package console
 
 import (
+	"context"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/weir-relay/weir/internal/sanitize"
 )
 
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
@@ -45,12 +44,27 @@ func (c *Console) admit(r *http.Request) error {
 	return nil
 }
 
-// proxied reports whether a request comes from the proxy in the settings.
-func (c *Console) proxied(r *http.Request) bool {
-	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err == nil && c.settings.Proxy.Contains(from.Addr())
-}
-
-func (c *Console) logRefusal(r *http.Request, why string) {
-	c.log.Warn("the console has refused a request", "why", why, "method", r.Method, "path", sanitize.Detail(r.URL.Path), "user", userOf(r).Name, "from", r.RemoteAddr)
+// signedIn passes on the requests of known users, and of their forms only those that the console has made for them.
+func (c *Console) signedIn(next http.Handler) http.Handler {
+	return c.handle(func(w http.ResponseWriter, r *http.Request) error {
+		u, ok := c.identify(r)
+		if !ok {
+			c.askToSignIn(w, r)
+			return nil
+		}
+		if !u.bearer {
+			u.FormToken = c.formToken(w, r, u.Name)
+		}
+		r = r.WithContext(context.WithValue(r.Context(), userKey{}, u))
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			if err := r.ParseForm(); err != nil {
+				return badRequest("The form can't be read: %v.", err)
+			}
+			if !u.bearer && !sameSecret(r.PostForm.Get("form"), u.FormToken) {
+				return forbidden("Not done: the form isn't one of this session.", "Go back, load the page again, and try once more.")
+			}
+		}
+		next.ServeHTTP(w, r)
+		return nil
+	})
 }

@@ -17,7 +17,10 @@ func (c *cost) Took() time.Duration { return time.Duration(c.nanoseconds.Load())
 // costTracer adds each statement to the cost in its context. Through a pooler, a statement is a batch.
 type costTracer struct{}
 
-type beganKey struct{}
+type (
+	costKey  struct{}
+	beganKey struct{}
+)
 
 func (costTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
 	return context.WithValue(ctx, beganKey{}, time.Now())

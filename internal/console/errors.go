@@ -11,7 +11,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/pgerr"
-	"github.com/weir-relay/weir/machine"
 )
 
 // problem is an error that is the answer to a request, not a failure of the console.
@@ -35,31 +34,6 @@ func notFound(format string, args ...any) error {
 
 func forbidden(title, format string, args ...any) error {
 	return &problem{http.StatusForbidden, title, fmt.Sprintf(format, args...)}
-}
-
-// fail shows an error as a page.
-func (c *Console) fail(w http.ResponseWriter, r *http.Request, f *frame, err error) {
-	if input, ok := errors.AsType[admin.InputError](err); ok {
-		err = badRequest("%v", input)
-	}
-	if p, ok := errors.AsType[*problem](err); ok {
-		if p.status == http.StatusForbidden {
-			c.logRefusal(r, p.Title)
-		}
-		f.view = &view{Template: "problem", Title: http.StatusText(p.status), Status: p.status, Data: p}
-		c.render(w, r, f)
-		return
-	}
-	if r.Context().Err() == nil {
-		c.log.Warn("a page of the console has failed", "path", r.URL.Path, "error", pgerr.Text(err))
-	}
-	told, answered := errors.AsType[*pgconn.PgError](err)
-	f.view = &view{Template: "error", Title: "Failed", Status: http.StatusServiceUnavailable, Busy: f.Down && r.Method == http.MethodGet, Data: struct {
-		Err               error
-		Down, Unreachable bool
-		Seen              *machine.Glance
-	}{err, f.Down, f.Down && (!answered || strings.HasPrefix(told.Code, "57P")), c.lastSeen.Load()}}
-	c.render(w, r, f)
 }
 
 // remedy returns what to do about an error, or "".

@@ -72,3 +72,26 @@ func (f *feed) next(ctx context.Context, last *update, read func() *update) *upd
 	}
 	return f.latest.Load()
 }
+
+// update is one event of a stream.
+type update struct {
+	Now    time.Time         `json:"now,omitzero"`     // by the database's clock
+	Parts  map[string]string `json:"parts,omitempty"`  // HTML by the id of its element
+	Badges map[string]string `json:"badges,omitempty"` // by the key of the menu's entry
+	Go     string            `json:"go,omitempty"`     // the page has moved there
+	Error  string            `json:"error,omitempty"`  // why nothing could be read
+
+	made time.Time
+}
+
+// without returns the update without the parts that were sent as they are, and adds the others to sent.
+func (u update) without(sent map[string]string) update {
+	changed := map[string]string{}
+	for id, html := range u.Parts {
+		if old, ok := sent[id]; !ok || old != html {
+			changed[id], sent[id] = html, html
+		}
+	}
+	u.Parts = changed
+	return u
+}

@@ -12,17 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/pgerr"
 )
 
-// update is one event of a stream.
-type update struct {
-	Now    time.Time         `json:"now,omitzero"`     // by the database's clock
-	Parts  map[string]string `json:"parts,omitempty"`  // HTML by the id of its element
-	Badges map[string]string `json:"badges,omitempty"` // by the key of the menu's entry
-	Go     string            `json:"go,omitempty"`     // the page has moved there
-	Error  string            `json:"error,omitempty"`  // why nothing could be read
-
-	made time.Time
-}
-
 // serveEvents passes a request for live updates to the stream of the page that it names.
 func (c *Console) serveEvents(streams http.Handler) http.Handler {
 	return c.handle(func(w http.ResponseWriter, r *http.Request) error {
@@ -77,18 +66,6 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page route) err
 		}
 		fmt.Fprintf(w, "data: %s\n\n", event)
 	}
-}
-
-// without returns the update without the parts that were sent as they are, and adds the others to sent.
-func (u update) without(sent map[string]string) update {
-	changed := map[string]string{}
-	for id, html := range u.Parts {
-		if old, ok := sent[id]; !ok || old != html {
-			changed[id], sent[id] = html, html
-		}
-	}
-	u.Parts = changed
-	return u
 }
 
 // updateOf reads a page for those who watch it.

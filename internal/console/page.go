@@ -1,9 +1,7 @@
 package console
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -50,8 +48,6 @@ type frame struct {
 // The keys of a request's context.
 type (
 	glanceKey struct{}
-	userKey   struct{}
-	costKey   struct{}
 	liveKey   struct{}
 )
 
@@ -65,55 +61,6 @@ func glanceOf(r *http.Request) machine.Glance {
 
 // isLive reports whether a page is read for its live parts only.
 func isLive(r *http.Request) bool { return r.Context().Value(liveKey{}) != nil }
-
-// look reads a page. Even with an error, the frame has what is known.
-func (c *Console) look(r *http.Request, page route) (*frame, error) {
-	f := &frame{Cost: &cost{}}
-	ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), costKey{}, f.Cost), c.patience())
-	defer cancel()
-	select {
-	case c.reading <- struct{}{}:
-		defer func() { <-c.reading }()
-	case <-ctx.Done():
-		return f, errBusy
-	}
-	glance, err := machine.ReadGlance(ctx, c.read)
-	if err != nil {
-		f.Down = true
-		return f, err
-	}
-	f.Glance, f.Place = &glance, cmp.Or(c.read.Settings.Home, glance.Database)
-	c.lastSeen.Store(&glance)
-	if err := page.check(r.URL.RawQuery); err != nil {
-		return f, err
-	}
-	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, glanceKey{}, glance)))
-	return f, err
-}
-
-func (c *Console) servePage(w http.ResponseWriter, r *http.Request, page route) {
-	f, err := c.look(r, page)
-	w.Header().Set("Server-Timing", fmt.Sprintf(`db;dur=%.1f;desc="%d queries"`, f.Cost.Took().Seconds()*1000, f.Cost.Queries()))
-	switch {
-	case err != nil:
-		c.fail(w, r, f, err)
-	case f.Redirect != "":
-		http.Redirect(w, r, f.Redirect, http.StatusSeeOther)
-	case f.File != "":
-		c.download(w, r, f)
-	default:
-		c.render(w, r, f)
-	}
-}
-
-// handle returns a handler that shows the error of serve as a page.
-func (c *Console) handle(serve func(http.ResponseWriter, *http.Request) error) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := serve(w, r); err != nil {
-			c.fail(w, r, &frame{}, err)
-		}
-	})
-}
 
 // extend gives a response more time than the server's deadlines do.
 func extend(w http.ResponseWriter, by time.Duration) {

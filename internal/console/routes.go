@@ -1,20 +1,9 @@
 package console
 
 import (
-	"maps"
 	"net/http"
-	"net/url"
-	"slices"
 	"strings"
-	"unicode/utf8"
 )
-
-// route is a page.
-type route struct {
-	pattern    string // without the base path
-	read       func(*Console, *http.Request) (*view, error)
-	parameters []string // that its address may have; name* allows all that begin with name
-}
 
 var routes = []route{
 	{"/{$}", (*Console).overview, []string{"span"}},
@@ -70,26 +59,6 @@ func (c *Console) router() http.Handler {
 	root := http.NewServeMux()
 	root.Handle(c.settings.BasePath, http.StripPrefix(strings.TrimSuffix(c.settings.BasePath, "/"), public))
 	return root
-}
-
-// check refuses parameters that the page doesn't know: a mistyped filter would select more than was meant.
-func (page route) check(query string) error {
-	given, err := url.ParseQuery(query)
-	if err != nil {
-		return badRequest("The address can't be read: %v.", err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if !slices.ContainsFunc(page.parameters, func(known string) bool {
-			prefix, open := strings.CutSuffix(known, "*")
-			return name == known || open && strings.HasPrefix(name, prefix)
-		}) {
-			return badRequest("This page has no parameter %q: remove it from the address.", name)
-		}
-		if text := strings.Join(given[name], " "); !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
-			return badRequest("The parameter %q isn't text: write UTF-8 without NUL.", name)
-		}
-	}
-	return nil
 }
 
 func (c *Console) keys(*http.Request) (*view, error) {

@@ -7,7 +7,9 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,3 +67,20 @@ func signature(key, text string) string {
 }
 
 func sameSecret(a, b string) bool { return hmac.Equal([]byte(a), []byte(b)) }
+
+// proxied reports whether a request comes from the proxy in the settings.
+func (c *Console) proxied(r *http.Request) bool {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	return err == nil && c.settings.Proxy.Contains(from.Addr())
+}
+
+func (c *Console) findUser(is func(config.User) bool) (config.User, bool) {
+	users := c.users.Current().Users()
+	if c.invitation != nil {
+		users = append(users, c.invitation.user)
+	}
+	if i := slices.IndexFunc(users, is); i >= 0 {
+		return users[i], true
+	}
+	return config.User{}, false
+}

@@ -1,0 +1,66 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// route is a page.
+type route struct {
+	pattern    string // without the base path
+	read       func(*Console, *http.Request) (*view, error)
+	parameters []string // that its address may have; name* allows all that begin with name
+}
+
+// check refuses parameters that the page doesn't know: a mistyped filter would select more than was meant.
+func (page route) check(query string) error {
+	given, err := url.ParseQuery(query)
+	if err != nil {
+		return badRequest("The address can't be read: %v.", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if !slices.ContainsFunc(page.parameters, func(known string) bool {
+			prefix, open := strings.CutSuffix(known, "*")
+			return name == known || open && strings.HasPrefix(name, prefix)
+		}) {
+			return badRequest("This page has no parameter %q: remove it from the address.", name)
+		}
+		if text := strings.Join(given[name], " "); !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
+			return badRequest("The parameter %q isn't text: write UTF-8 without NUL.", name)
+		}
+	}
+	return nil
+}
+
+// look reads a page. Even with an error, the frame has what is known.
+func (c *Console) look(r *http.Request, page route) (*frame, error) {
+	f := &frame{Cost: &cost{}}
+	ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), costKey{}, f.Cost), c.patience())
+	defer cancel()
+	select {
+	case c.reading <- struct{}{}:
+		defer func() { <-c.reading }()
+	case <-ctx.Done():
+		return f, errBusy
+	}
+	glance, err := machine.ReadGlance(ctx, c.read)
+	if err != nil {
+		f.Down = true
+		return f, err
+	}
+	f.Glance, f.Place = &glance, cmp.Or(c.read.Settings.Home, glance.Database)
+	c.lastSeen.Store(&glance)
+	if err := page.check(r.URL.RawQuery); err != nil {
+		return f, err
+	}
+	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, glanceKey{}, glance)))
+	return f, err
+}
