@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -21,9 +22,12 @@ import (
 func (f *Comparison) Fingerprint(decision string) string {
 	h := sha256.New()
 	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.bucket.confirmed.events, f.bucket.confirmed.sum)
+	var claims []machine.Ref // they were read in the order of the server's plan, which may change
 	for _, p := range f.bucket.portions {
-		fmt.Fprintln(h, p.claims)
+		claims = append(claims, p.claims...)
 	}
+	slices.SortFunc(claims, func(a, b machine.Ref) int { return cmp.Compare(a.ID, b.ID) })
+	fmt.Fprintln(h, claims)
 	for _, d := range f.Doubts {
 		fmt.Fprintln(h, d.ID, d.Token, d.State)
 	}
