@@ -3,7 +3,6 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
@@ -106,15 +105,6 @@ func cure(r *machine.Record) []string {
 func explain(r *machine.Record) string {
 	reason := ReasonFor(r.State, r.Code())
 	return reason.Words + ". " + reason.Mend + "."
-}
-
-// flaw returns what is wrong with the payload of an item that is quarantined because of it, or nil.
-func flaw(r *machine.Record) *payload.Problem {
-	code := r.Code()
-	if r.Payload != nil && (strings.HasPrefix(code, "no_") || strings.HasSuffix(code, "_invalid") || code == "invalid_value") {
-		return payload.Check(r.SubjectKind, r.Payload)
-	}
-	return nil
 }
 
 // correction guesses what was meant by an invalid payload. It returns the keys to change as JSON, or "" if it has no guess.

@@ -13,49 +13,8 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/pgerr"
 	"github.com/weir-relay/weir/internal/units"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
-
-// Answer is a question that a person has before they confirm, and what weir has found out.
-type Answer struct {
-	Question string `json:"question"`
-	Answer   string `json:"answer"`
-	Warn     bool   `json:"warn"`
-}
-
-// sends describes the items that an action would make pending.
-type sends struct {
-	now    time.Time
-	lanes  map[string]int       // items
-	usage  map[string]time.Time // the earliest of each tenant, in Stripe lanes
-	tried  int                  // items with an earlier attempt, whose horizon stays
-	risky  int                  // items that may have arrived, and that the provider may not recognise
-	forget time.Time            // when Stripe may forget the first of the uncertain items that aren't risky
-}
-
-func (s *sends) add(r *machine.Record, u Usage, toStripe bool) {
-	s.now = r.Now
-	s.lanes[r.Exporter]++
-	if toStripe && !u.At.IsZero() {
-		s.usage[r.TenantKey] = earlier(s.usage[r.TenantKey], u.At)
-	}
-	// Another copy of the database may have sent a restored item as soon as it was enqueued.
-	first, restored := deref(r.FirstAttemptAt), reasons[r.Code()].mend == mendDoubt
-	if restored || first.IsZero() {
-		first = r.InsertedAt
-	}
-	switch forget := first.Add(Remembered); {
-	case r.State != machine.Uncertain && !restored:
-		if r.FirstAttemptAt != nil {
-			s.tried++
-		}
-	case !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
-		s.risky++
-	default:
-		s.forget = earlier(s.forget, forget)
-	}
-}
 
 // check answers what a person asks before they confirm.
 func (d *draft) check(ctx context.Context) error {

@@ -96,3 +96,15 @@ func (db *Database) Home(ctx context.Context, history string, by machine.Operato
 	h.Sends, h.Adopted = true, true
 	return h, looker.Adopt(ctx, f, by)
 }
+
+func (db *Database) isStripe(lane string) bool {
+	l := db.Settings.Lanes[lane]
+	return l != nil && l.Type == "stripe"
+}
+
+func deref[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}

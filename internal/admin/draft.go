@@ -2,67 +2,11 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"time"
 
-	"github.com/shopspring/decimal"
-
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
-
-// Move is the items of one lane and meter that would go from one state to another.
-type Move struct {
-	Lane  string          `json:"lane"`
-	From  machine.State   `json:"from"`
-	To    machine.State   `json:"to"`
-	Meter string          `json:"meter"`
-	Items int             `json:"items"`
-	Value decimal.Decimal `json:"value"`
-}
-
-// Bill is the usage of one customer on one meter that an action concerns.
-type Bill struct {
-	Customer string          `json:"customer"`
-	Tenant   string          `json:"tenant"`
-	Meter    string          `json:"meter"`
-	Items    int             `json:"items"`
-	Value    decimal.Decimal `json:"value"`
-	First    time.Time       `json:"first,omitzero"`
-	Last     time.Time       `json:"last,omitzero"`
-}
-
-// Usage is what a payload bills. What it lacks, or what can't be read, is zero.
-type Usage struct {
-	Customer string
-	Meter    string // or feature
-	Value    decimal.Decimal
-	Valued   bool // it has a Value, which may be 0
-	At       time.Time
-}
-
-// UsageOf reads an item's usage.
-func UsageOf(r *machine.Record) (u Usage) {
-	f, p := payload.Parse(r.Payload)
-	if p != nil {
-		return u
-	}
-	u.Customer, _ = f.Text("customer")
-	if u.Meter, p = f.Text("meter"); p != nil {
-		u.Meter, _ = f.Text("feature")
-	}
-	if value, p := f.Value(); p == nil {
-		u.Value, u.Valued = payload.ParseDecimal(value)
-	}
-	if seconds, p := f.Time("timestamp"); p == nil {
-		if at := time.Unix(seconds, 0).UTC(); at.Year() > 0 && at.Year() < 9999 { // JSON has no others
-			u.At = at
-		}
-	}
-	return u
-}
 
 // draft is a preview while its items are read. It keeps no payloads.
 type draft struct {
@@ -85,50 +29,14 @@ func newDraft(db *Database, q Request) *draft {
 	}
 }
 
-// ofItems fills the preview of an action on items.
-func (d *draft) ofItems(ctx context.Context) error {
-	act := d.request.Action
-	f, err := d.db.choose(ctx, act, d.request.Names, d.request.Filter)
-	if err != nil {
-		return err
-	}
-	d.Selection = FilterWords(f)
-	if slices.Contains(f.States, machine.Pending) {
-		f.States = append(slices.Clone(f.States), machine.Leased) // these are listed with a problem
-	}
-	var proven map[int64]reconcile.Proven
-	if act == Recover {
-		if proven, err = d.investigate(ctx, f); err != nil {
-			return err
-		}
-	}
-	missing, err := d.db.find(ctx, f, func(r *machine.Record) {
-		result := act.consider(r)
-		switch {
-		case result.Problem != "":
-		case act == Recover:
-			result.follow(r, proven[r.ID])
-		case act == Requeue:
-			result.Problem = d.causes.check(ctx, r)
-		}
-		d.add(r, result)
-	})
-	if err != nil {
-		return err
-	}
-	for _, id := range missing {
-		d.Items = append(d.Items, Result{ID: id, Problem: noSuchItem})
-	}
-	d.sum()
-	return d.check(ctx)
-}
-
 func (d *draft) add(r *machine.Record, result Result) {
 	if result.Problem != "" {
 		result.To = machine.None
 	}
 	if d.Items = append(d.Items, result); len(d.Items) <= foundMost {
-		d.Found = append(d.Found, r)
+		brief := *r
+		brief.Payload = nil
+		d.Found = append(d.Found, &brief)
 	}
 	if d.request.Progress != nil && len(d.Items)%pageSize == 0 {
 		d.request.Progress(len(d.Items))
@@ -170,17 +78,4 @@ func entry[T comparable](all *[]T, index map[T]int, key T) *T {
 		index[key], *all = i, append(*all, key)
 	}
 	return &(*all)[i]
-}
-
-// earlier returns the earlier of the times that aren't zero.
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
-}
-
-func (db *Database) isStripe(lane string) bool {
-	l := db.Settings.Lanes[lane]
-	return l != nil && l.Type == "stripe"
 }

@@ -98,10 +98,3 @@ func cell(value any) string {
 	}
 	return s
 }
-
-func deref[T any](p *T) (v T) {
-	if p != nil {
-		v = *p
-	}
-	return v
-}

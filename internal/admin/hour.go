@@ -9,16 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
-
-// Place names the hour of a customer on a meter.
-func Place(k reconcile.Key) string {
-	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))
-}
 
 // ofHour fills the preview of Acknowledge or Missing, for the only differing hour that the request selects. It fails if
 // the action would.

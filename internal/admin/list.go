@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -74,16 +75,30 @@ func Count(ctx context.Context, db machine.DB, f machine.Filter) (n int64, exact
 	return min(n, searchMost), next == 0 && n <= searchMost, err
 }
 
-// pageSize is the number of items that each reads at a time.
-const pageSize = 1000
+// These limit the items that each holds at a time, and their payloads.
+const (
+	pageSize  = 1000
+	pageBytes = 4 << 20
+)
+
+var errPageFull = errors.New("the page is full")
 
 // each calls do for the items that f selects: at most f.Limit, or all if that is 0. No statement is open meanwhile, so
 // a slow reader holds up nothing.
 func each(ctx context.Context, db machine.DB, f machine.Filter, do func(*machine.Record) error) error {
-	for rest := cmp.Or(f.Limit, math.MaxInt); rest > 0; rest -= pageSize {
-		f.Limit = min(rest, pageSize)
-		found, err := machine.Records(ctx, db, f)
-		if err != nil {
+	// The first page is small, since nothing is known of the payloads yet.
+	for rest, fit := cmp.Or(f.Limit, math.MaxInt), pageSize/20; rest > 0; {
+		var found []*machine.Record
+		bytes := 0
+		f.Limit = min(rest, fit, pageSize)
+		err := machine.EachRecord(ctx, db, f, func(r *machine.Record) error {
+			if found, bytes = append(found, r), bytes+len(r.Payload); bytes > pageBytes {
+				return errPageFull
+			}
+			return nil
+		})
+		full := errors.Is(err, errPageFull)
+		if err != nil && !full {
 			return err
 		}
 		for _, r := range found {
@@ -96,9 +111,10 @@ func each(ctx context.Context, db machine.DB, f machine.Filter, do func(*machine
 				f.Before = r.ID
 			}
 		}
-		if len(found) < pageSize {
+		if !full && len(found) < f.Limit {
 			break
 		}
+		rest, fit = rest-len(found), 1+pageBytes/(1+bytes/len(found))
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func TestQueueFollowsTheItems(t *testing.T) {
 	queue("[]")
 }
 
-// counted notes how many rows of the items' tables its transaction has read.
+// counted returns how many rows of the items' tables its transaction has read.
 func counted(ctx context.Context, tx pgx.Tx) (n int, err error) {
 	err = tx.QueryRow(ctx, `SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE relname IN ('outbox', 'deliveries')`).Scan(&n)
 	return n, err
@@ -170,4 +170,12 @@ func TestQueueAmongManyItems(t *testing.T) {
 	took("preview")
 	d.is(d.do(yesTo(p)).Done, strconv.Itoa(items/100))
 	took("requeue")
+}
+
+func TestPagesOfLargePayloadsMissNothing(t *testing.T) {
+	d := newDesk(t)
+	d.stage(7, "odd", `{"text": "`+strings.Repeat("x", 1_000_000)+`"}`)
+	var ids []int64
+	d.must(each(t.Context(), d, machine.Filter{}, func(r *machine.Record) error { ids = append(ids, r.ID); return nil }))
+	d.is(ids, "[7 6 5 4 3 2 1]")
 }

@@ -1,15 +1,12 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -56,7 +53,7 @@ type Preview struct {
 	Dropped     []int64               `json:"missing,omitempty"`     // the items of Missing
 	Fingerprint string                `json:"fingerprint,omitempty"` // of Hour
 
-	Found []*machine.Record `json:"-"` // the first 20 items; not stored
+	Found []*machine.Record `json:"-"` // the first 20 items, without payloads; not stored
 }
 
 // Result says what would happen to one item.
@@ -71,6 +68,13 @@ type Result struct {
 	Problem string            `json:"problem,omitempty"` // why it is left out
 }
 
+// Answer is a question that a person has before they confirm, and what weir has found out.
+type Answer struct {
+	Question string `json:"question"`
+	Answer   string `json:"answer"`
+	Warn     bool   `json:"warn"`
+}
+
 const (
 	previewLife = 10 * time.Minute
 	noSuchItem  = "no such item"
@@ -79,30 +83,6 @@ const (
 	resultsMost = 200
 	billsMost   = 1000
 )
-
-// Preview finds out what an action would do, and stores that for Confirm. It changes no item.
-func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
-	q.MaxRequests = cmp.Or(q.MaxRequests, 1000)
-	d := newDraft(db, q)
-	fill := d.ofItems
-	if q.Action == Acknowledge || q.Action == Missing {
-		fill = d.ofHour
-	}
-	if err := fill(ctx); err != nil {
-		return nil, err
-	}
-	p := d.Preview
-	p.Token = newToken()
-	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
-		p.At, err = machine.KeepPreview(ctx, tx, p.Token, p.abridged(), d.shown)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	p.Until = p.At.Add(previewLife)
-	return p, nil
-}
 
 // abridged returns what the database keeps of a preview.
 func (p *Preview) abridged() Preview {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -125,4 +127,13 @@ func Offered(r *machine.Record) []*Action {
 		return []*Action{Requeue, Abandon}
 	}
 	return []*Action{Abandon}
+}
+
+// flaw returns what is wrong with the payload of an item that is quarantined because of it, or nil.
+func flaw(r *machine.Record) *payload.Problem {
+	code := r.Code()
+	if r.Payload != nil && (strings.HasPrefix(code, "no_") || strings.HasSuffix(code, "_invalid") || code == "invalid_value") {
+		return payload.Check(r.SubjectKind, r.Payload)
+	}
+	return nil
 }

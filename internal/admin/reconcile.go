@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lanes"
+	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -107,4 +109,9 @@ func (db *Database) Noted(ctx context.Context, l reconcile.Listing) (*Noted, err
 		return nil, err
 	}
 	return &Noted{drifts[:min(want, len(drifts))], failures[:min(want, len(failures))], len(drifts) > want || len(failures) > want}, nil
+}
+
+// Place names the hour of a customer on a meter.
+func Place(k reconcile.Key) string {
+	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))
 }

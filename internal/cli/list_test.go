@@ -35,7 +35,7 @@ func TestListTakesTheConsolesFilters(t *testing.T) {
 	c.run("abandon", "--filter", "").wants(exitUsage)
 	c.run("abandon", "--filter", "tenant=").wants(exitUsage, "no items are selected")
 	c.run("abandon", "--lane", "stripe", "--reason", "meter_inactive").wants(exitUsage, "use --reason-code")
-	c.run("replace", "--from", "-").wants(exitUsage, "has no items")
+	c.run("replace", "--from", "-").wants(exitOK, "Nothing to do")
 }
 
 func TestExportHasAllPages(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // mostShown limits the rows of a table in a preview.
@@ -82,5 +84,43 @@ func (a *app) printOffer(w io.Writer, p *admin.Preview, would, reason string) {
 func printMore(w io.Writer, n int) {
 	if n > 0 {
 		fmt.Fprintf(w, "… and %d more\n", n)
+	}
+}
+
+// printFindings shows what Stripe's sums prove.
+func (a *app) printFindings(w io.Writer, f *admin.Preview, reason string) {
+	if len(f.Items) == 0 {
+		fmt.Fprintln(w, "Nothing to do: no item is uncertain.")
+		return
+	}
+	say := map[reconcile.Verdict]string{
+		reconcile.Counted: "counted", reconcile.NotCounted: "not counted", reconcile.CannotTell: "unclear", reconcile.Reported: "refused",
+	}
+	var rows [][]string
+	as := map[machine.State]int{}
+	for _, e := range f.Items {
+		why := e.Why
+		if e.Problem != "" {
+			why = e.Problem
+		}
+		as[e.To]++
+		if len(rows) < mostShown {
+			rows = append(rows, []string{fmt.Sprint(e.ID), e.Lane, say[e.Verdict], string(e.To), why})
+		}
+	}
+	table(w, []string{"ID", "LANE", "BY STRIPE", "RECOVER AS", "WHY"}, rows)
+	if more := len(f.Items) - len(rows); more > 0 {
+		fmt.Fprintf(w, "… and %d more: --json shows all\n", more)
+	}
+	if f.Ready > 0 {
+		printEffects(w, f)
+		a.printOffer(w, f, fmt.Sprintf("recover %s: %d accepted, %d sent again, %d rejected",
+			units.Plural(f.Ready, "item"), as[machine.Accepted], as[machine.Pending], as[machine.Rejected]), reason)
+	}
+	if undecided := as[machine.None]; undecided > 0 {
+		fmt.Fprintf(w, "Stripe's sums can't settle %s yet. WHY says when to try again, or what to look for.\n", units.Plural(undecided, "item"))
+	}
+	if f.Skipped > 0 {
+		fmt.Fprintf(w, "Skipped %s to Stripe: settle these items and run it again, or raise --max-requests.\n", units.Plural(f.Skipped, "request"))
 	}
 }

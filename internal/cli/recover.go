@@ -1,15 +1,10 @@
 package cli
 
 import (
-	"fmt"
-	"io"
-
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/admin"
-	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // recoverCommand returns weir recover, which settles uncertain items.
@@ -68,42 +63,4 @@ and in other lanes, sending an item again also needs --may-bill-twice.`,
 	s.flags(c)
 	s.guardFlags(c)
 	return c
-}
-
-// printFindings shows what Stripe's sums prove.
-func (a *app) printFindings(w io.Writer, f *admin.Preview, reason string) {
-	if len(f.Items) == 0 {
-		fmt.Fprintln(w, "Nothing to do: no item is uncertain.")
-		return
-	}
-	say := map[reconcile.Verdict]string{
-		reconcile.Counted: "counted", reconcile.NotCounted: "not counted", reconcile.CannotTell: "unclear", reconcile.Reported: "refused",
-	}
-	var rows [][]string
-	as := map[machine.State]int{}
-	for _, e := range f.Items {
-		why := e.Why
-		if e.Problem != "" {
-			why = e.Problem
-		}
-		as[e.To]++
-		if len(rows) < mostShown {
-			rows = append(rows, []string{fmt.Sprint(e.ID), e.Lane, say[e.Verdict], string(e.To), why})
-		}
-	}
-	table(w, []string{"ID", "LANE", "BY STRIPE", "RECOVER AS", "WHY"}, rows)
-	if more := len(f.Items) - len(rows); more > 0 {
-		fmt.Fprintf(w, "… and %d more: --json shows all\n", more)
-	}
-	if f.Ready > 0 {
-		printEffects(w, f)
-		a.printOffer(w, f, fmt.Sprintf("recover %s: %d accepted, %d sent again, %d rejected",
-			units.Plural(f.Ready, "item"), as[machine.Accepted], as[machine.Pending], as[machine.Rejected]), reason)
-	}
-	if undecided := as[machine.None]; undecided > 0 {
-		fmt.Fprintf(w, "Stripe's sums can't settle %s yet. WHY says when to try again, or what to look for.\n", units.Plural(undecided, "item"))
-	}
-	if f.Skipped > 0 {
-		fmt.Fprintf(w, "Skipped %s to Stripe: settle these items and run it again, or raise --max-requests.\n", units.Plural(f.Skipped, "request"))
-	}
 }

@@ -40,8 +40,8 @@ The preview lists the new items and prints a token. --yes --token enqueues exact
 			if r.Edited, err = r.read(a); err != nil {
 				return err
 			}
-			if r.file != "" && len(r.Edited) == 0 {
-				return usagef("--from: the file has no items: write them with weir list --json")
+			if r.file != "" {
+				r.filter.IDs = []int64{} // an empty file selects nothing
 			}
 			for id := range r.Edited {
 				names = append(names, fmt.Sprint(id))

@@ -1,0 +1,74 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// Preview finds out what an action would do, and stores that for Confirm. It changes no item.
+func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
+	q.MaxRequests = cmp.Or(q.MaxRequests, 1000)
+	d := newDraft(db, q)
+	fill := d.ofItems
+	if q.Action == Acknowledge || q.Action == Missing {
+		fill = d.ofHour
+	}
+	if err := fill(ctx); err != nil {
+		return nil, err
+	}
+	p := d.Preview
+	p.Token = newToken()
+	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
+		p.At, err = machine.KeepPreview(ctx, tx, p.Token, p.abridged(), d.shown)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	p.Until = p.At.Add(previewLife)
+	return p, nil
+}
+
+// ofItems fills the preview of an action on items.
+func (d *draft) ofItems(ctx context.Context) error {
+	act := d.request.Action
+	f, err := d.db.choose(ctx, act, d.request.Names, d.request.Filter)
+	if err != nil {
+		return err
+	}
+	d.Selection = FilterWords(f)
+	if slices.Contains(f.States, machine.Pending) {
+		f.States = append(slices.Clone(f.States), machine.Leased) // these are listed with a problem
+	}
+	var proven map[int64]reconcile.Proven
+	if act == Recover {
+		if proven, err = d.investigate(ctx, f); err != nil {
+			return err
+		}
+	}
+	missing, err := d.db.find(ctx, f, func(r *machine.Record) {
+		result := act.consider(r)
+		switch {
+		case result.Problem != "":
+		case act == Recover:
+			result.follow(r, proven[r.ID])
+		case act == Requeue:
+			result.Problem = d.causes.check(ctx, r)
+		}
+		d.add(r, result)
+	})
+	if err != nil {
+		return err
+	}
+	for _, id := range missing {
+		d.Items = append(d.Items, Result{ID: id, Problem: noSuchItem})
+	}
+	d.sum()
+	return d.check(ctx)
+}
