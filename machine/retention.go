@@ -18,14 +18,29 @@ func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (int
 
 // finished selects the items that may be removed: confirmed ones, accepted ones if the caller wants that ($4), and
 // abandoned ones unless the caller keeps them ($7). Their time counts from when they were finished, not from their
-// insertion (lesson 24).
+// insertion (lesson 24). An accepted item stays if its removal would keep an hour that differs from being compared
+// again: see RemovedUntil.
 const finished = `$6 IN ('', c.exporter)
        AND (c.state = 'confirmed' AND c.confirmed_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
             OR $4 AND c.state = 'accepted' AND c.accepted_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
+               AND NOT EXISTS (SELECT FROM weir.drifts f
+                                WHERE f.resolved_at IS NULL AND f.exporter = c.exporter AND f.hour <= c.accepted_at + ` + ahead + `)
             OR NOT $7 AND c.abandoned_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second')`
 
+// ahead is more than usage may lie in the future when a provider accepts it.
+const ahead = `interval '1 hour'`
+
+// RemovedUntil returns the time up to which a lane may have had usage in accepted items that were removed without a
+// confirmation. It is zero if none were.
+func RemovedUntil(ctx context.Context, db DB, lane string) (until time.Time, err error) {
+	rows, err := db.Query(ctx, `
+SELECT coalesce(max((unconfirmed ->> $1::text)::timestamptz) + `+ahead+`, $2) FROM weir.removals`, lane, until)
+	err = One("read what was removed", rows, err, &until)
+	return until, err
+}
+
 // removeSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
-// only the key. The next removal deletes that row.
+// only the key. The next removal deletes that row, and carries on what RemovedUntil reads.
 const removeSQL = `
 WITH rest AS MATERIALIZED (
     SELECT c.id
@@ -37,16 +52,24 @@ WITH rest AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ), gone AS (
     DELETE FROM weir.deliveries d USING rest WHERE d.id = rest.id
-    RETURNING d.id, d.exporter, d.state
+    RETURNING d.id, d.exporter, d.state, d.accepted_at
 ), intents AS (
     DELETE FROM weir.outbox o USING rest WHERE o.id = rest.id
 ), removed AS (
     SELECT exporter, state, count(*) AS n FROM gone GROUP BY exporter, state
 ), former AS (
-    DELETE FROM weir.removals r USING (SELECT id FROM weir.removals ORDER BY id FOR UPDATE SKIP LOCKED) f WHERE r.id = f.id
+    DELETE FROM weir.removals r USING (SELECT id FROM weir.removals ORDER BY id FOR UPDATE SKIP LOCKED) f
+     WHERE r.id = f.id AND EXISTS (SELECT FROM gone)
+    RETURNING r.unconfirmed
+), unconfirmed AS (
+    SELECT exporter, max(accepted_at) AS latest
+      FROM (SELECT exporter, accepted_at FROM gone WHERE state = 'accepted'
+             UNION ALL
+            SELECT key, value::timestamptz FROM former, jsonb_each_text(former.unconfirmed)) u
+     GROUP BY exporter
 ), announced AS (
-    INSERT INTO weir.removals (removed)
-    SELECT jsonb_object_agg(exporter, states)
+    INSERT INTO weir.removals (removed, unconfirmed)
+    SELECT jsonb_object_agg(exporter, states), (SELECT jsonb_object_agg(u.exporter, u.latest) FROM unconfirmed u)
       FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM removed GROUP BY exporter) e
     HAVING count(*) > 0
 )

@@ -122,6 +122,7 @@ SELECT mode, meter, customer, hour, min(oldest), sum(cardinality(items))::bigint
    AND meter <> ''
    AND meter <> ALL ($2::text[])
    AND hour < $3
+   AND hour > greatest($5, now() - $6 * interval '1 second') -- or forgotten hours would fill the limit
    AND NOT EXISTS (
        SELECT FROM weir.drifts d
         WHERE (d.exporter, d.mode, d.meter, d.customer, d.hour) = (a.exporter, a.mode, a.meter, a.customer, a.hour)
@@ -133,7 +134,11 @@ SELECT mode, meter, customer, hour, min(oldest), sum(cardinality(items))::bigint
 
 // waiting returns the buckets that have waited longest, without their items, and the number of items of each.
 func (r *Reconciler) waiting(ctx context.Context, s scope) (map[Key]*bucket, map[Key]int64, error) {
-	rows, err := r.config.DB.Query(ctx, waitingSQL, r.config.Exporter, r.warnedMeters(), s.to, r.config.MaxItems)
+	removed, err := machine.RemovedUntil(ctx, r.config.DB, r.config.Exporter)
+	if err != nil {
+		return nil, nil, err
+	}
+	rows, err := r.config.DB.Query(ctx, waitingSQL, r.config.Exporter, r.warnedMeters(), s.to, r.config.MaxItems, removed, r.config.Keep.Seconds())
 	buckets, items := map[Key]*bucket{}, map[Key]int64{}
 	var k Key
 	var oldest time.Time

@@ -115,6 +115,8 @@ const (
 	Differs  Status = "differs"   // they are not
 	InFlight Status = "in_flight" // can't be compared yet: an item may be on its way
 	Unclear  Status = "unclear"   // equal, or nearly, in more than one way
+
+	Forgotten Status = "forgotten" // can't be compared any more: weir may have removed a part of its sum
 )
 
 // Comparison is a bucket and the provider's sum.

@@ -188,6 +188,10 @@ func (r *Reconciler) examine(ctx context.Context, buckets map[Key]*bucket, respo
 	if err := r.markInFlight(ctx, covered, limit); err != nil {
 		return nil, err
 	}
+	forgotten, err := r.forgotten(ctx)
+	if err != nil {
+		return nil, err
+	}
 	findings := make([]Comparison, 0, len(covered))
 	for k, b := range covered {
 		f := judge(b, numbers[k].formula, numbers[k].found)
@@ -196,6 +200,9 @@ func (r *Reconciler) examine(ctx context.Context, buckets map[Key]*bucket, respo
 		}
 		if f.empty() {
 			continue
+		}
+		if forgotten(b) {
+			f.forget()
 		}
 		if f.Status == Differs || f.Status == Unclear {
 			if err := r.explain(ctx, &f); err != nil {

@@ -104,6 +104,9 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, limit time.
 	if err := r.skipInFlight(ctx, candidates, skip); err != nil {
 		return err
 	}
+	if err := r.skipForgotten(ctx, candidates, skip); err != nil {
+		return err
+	}
 	requests, err := r.afford(ctx, plan(candidates, skip), items, t.budget)
 	if err != nil {
 		return err

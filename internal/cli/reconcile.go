@@ -170,6 +170,9 @@ func (r *reconciliation) print(w io.Writer, lanes []admin.LaneExamination) {
 		fmt.Fprintf(w, "lane %s: %s compared with %s: %d agree, %d differ, %d unclear, %d in flight.\n", sanitize.Line(l.Lane),
 			units.Plural(len(l.Comparisons), "hour"), units.Plural(l.Requests, "request"), count[reconcile.Agrees], count[reconcile.Differs],
 			count[reconcile.Unclear], count[reconcile.InFlight])
+		if n := count[reconcile.Forgotten]; n > 0 {
+			fmt.Fprintf(w, "%s can't be compared any more: see docs/retention.md.\n", units.Plural(n, "hour"))
+		}
 		if l.Skipped > 0 {
 			fmt.Fprintf(w, "Skipped %s: raise --max-requests. If that doesn't help, the meter can't be compared.\n", units.Plural(l.Skipped, "request"))
 		}
