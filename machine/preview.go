@@ -2,8 +2,11 @@ package machine
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -22,6 +25,23 @@ const ProofLife = time.Hour
 
 // Portion is how many items of an act one transaction moves.
 const Portion = 1000
+
+// ErrAltered is returned for a stored preview that isn't what its token stands for.
+var ErrAltered = errors.New("this preview was altered in the database, so nothing more was done: " +
+	"find out who writes to weir.previews and weir.proofs, then run the preview again")
+
+// Digests returns a digest of each portion of a preview's items, for TakeShown.
+func Digests(items []Shown) (digests []string) {
+	items, _, _ = refs(items)
+	for portion := range slices.Chunk(items, Portion) {
+		h := sha256.New()
+		for _, s := range portion {
+			fmt.Fprintf(h, "%d %d %x %q %q %q\n", s.ID, s.Token, s.Identity[:], string(s.From), string(s.To), s.Why)
+		}
+		digests = append(digests, hex.EncodeToString(h.Sum(nil)))
+	}
+	return digests
+}
 
 // keepPreviewSQL also removes old previews. Those that were confirmed stay, as part of the record.
 const keepPreviewSQL = `
@@ -93,7 +113,9 @@ SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
 
 // TakeShown takes the next portion out of a preview, and locks its items until tx ends. It returns those that are still
 // as they were shown, and the others. It returns nothing at the end, and after ProofLife.
-func TakeShown(ctx context.Context, tx pgx.Tx, token string) (same []Recovery, left []LeftItem, err error) {
+//
+// Errors: ErrAltered, if the portion has none of the digests.
+func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (same []Recovery, left []LeftItem, err error) {
 	rows, err := tx.Query(ctx, takeShownSQL, token, Portion, toSeconds(ProofLife))
 	shown, err := Collect("read the preview's items", rows, err, func(row pgx.CollectableRow) (s Shown, err error) {
 		var identity []byte
@@ -103,6 +125,11 @@ func TakeShown(ctx context.Context, tx pgx.Tx, token string) (same []Recovery, l
 	})
 	if err != nil {
 		return nil, nil, err
+	}
+	for _, digest := range Digests(shown) {
+		if !slices.Contains(digests, digest) {
+			return nil, nil, ErrAltered
+		}
 	}
 	shown, ids, tokens := refs(shown)
 	rows, err = tx.Query(ctx, lockShownSQL, ids, tokens,

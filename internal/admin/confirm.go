@@ -42,7 +42,7 @@ func CheckReason(reason string) error {
 // Confirm does what a preview has shown, 1,000 items a transaction. Items that have changed since stay as they are; if
 // an hour has, nothing is done. After an error, or if ctx ends, what is done stays done, and the same call continues.
 //
-// Errors: InputError, machine.ErrNoPreview, ErrLapsed, *ChangedError.
+// Errors: InputError, machine.ErrNoPreview, machine.ErrAltered, ErrLapsed, *ChangedError.
 func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, error) {
 	if err := CheckReason(c.By.Reason); err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator) (step, error) {
 	action, err := ActionNamed(p.Action, "")
 	return func(tx pgx.Tx, a *machine.Act) error {
-		same, left, err := machine.TakeShown(ctx, tx, p.Token)
+		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
 		if err != nil {
 			return err
 		}

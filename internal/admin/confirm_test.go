@@ -235,3 +235,23 @@ func TestLateResendNeedsItsOwnYes(t *testing.T) {
 		d.is(d.do(c).Moved, "map[pending:1]")
 	}
 }
+
+func TestAlteredPreviewDoesNothing(t *testing.T) {
+	d := newDesk(t)
+	d.stage(2, "review", `{"meter": "tokens"}`)
+	const swap = `DELETE FROM weir.proofs WHERE preview = 'MINE'; UPDATE weir.proofs SET preview = 'MINE' WHERE preview = 'OTHER';`
+	for _, sql := range []string{
+		swap,
+		swap + `UPDATE weir.previews SET shown = (SELECT shown FROM weir.previews WHERE token = 'OTHER') WHERE token = 'MINE'`,
+		`UPDATE weir.proofs SET preview = 'MINE' WHERE preview = 'OTHER'`,
+		`UPDATE weir.proofs SET to_state = 'accepted' WHERE preview = 'MINE'`,
+		`UPDATE weir.previews SET shown = shown || '{"action": "requeue"}' WHERE token = 'MINE'`,
+	} {
+		mine, other := d.look(Abandon, "1"), d.look(Abandon, "2")
+		d.pg.Exec(t, strings.NewReplacer("'MINE'", "'"+mine.Token+"'", "'OTHER'", "'"+other.Token+"'").Replace(sql))
+		if _, err := d.Confirm(t.Context(), yesTo(mine)); !errors.Is(err, machine.ErrAltered) {
+			t.Errorf("%s: got %v", sql, err)
+		}
+	}
+	d.has(`SELECT count(*), (SELECT count(*) FROM weir.acts) FROM weir.attention`, "(2,0)")
+}

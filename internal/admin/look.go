@@ -3,6 +3,8 @@ package admin
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"encoding/json"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -23,9 +25,16 @@ func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
 		return nil, err
 	}
 	p := d.Preview
-	p.Token = newToken()
-	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
-		p.At, err = machine.KeepPreview(ctx, tx, p.Token, p.abridged(), d.shown)
+	kept := stored{p.abridged(), machine.Digests(d.shown), rand.Text()}
+	text, err := json.Marshal(kept)
+	if err != nil {
+		return nil, err
+	}
+	if p.Token, err = tokenOf(text); err != nil {
+		return nil, err
+	}
+	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
+		p.At, err = machine.KeepPreview(ctx, tx, p.Token, kept, d.shown)
 		return err
 	})
 	if err != nil {

@@ -1,8 +1,12 @@
 package admin
 
 import (
+	"bytes"
 	"context"
-	"crypto/rand"
+	"crypto/pbkdf2"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/json"
 	"regexp"
 	"slices"
 	"strings"
@@ -54,6 +58,16 @@ type Preview struct {
 	Fingerprint string                `json:"fingerprint,omitempty"` // of Hour
 
 	Found []*machine.Record `json:"-"` // the first 20 items, without payloads; not stored
+
+	digests []string // of a preview that was read back
+}
+
+// stored is a preview in the database. Its token is a digest of all this, so it stands for what was shown and for the
+// items, whoever writes to the tables.
+type stored struct {
+	Preview
+	Digests []string `json:"digests"`
+	Nonce   string   `json:"nonce"` // gives equal previews different tokens
 }
 
 // Result says what would happen to one item.
@@ -99,16 +113,23 @@ func (p *Preview) abridged() Preview {
 
 // Previewed returns a stored preview, and what has come of it.
 //
-// Errors: machine.ErrNoPreview.
+// Errors: machine.ErrNoPreview, machine.ErrAltered.
 func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, error) {
 	if !IsToken(token) {
 		return nil, machine.ErrNoPreview
 	}
-	p := &Preview{}
-	at, now, err := machine.ReadPreview(ctx, db, strings.ToUpper(token), p)
+	token = strings.ToUpper(token)
+	var text json.RawMessage
+	at, now, err := machine.ReadPreview(ctx, db, token, &text)
 	if err != nil {
 		return nil, err
 	}
+	var kept stored
+	if is, err := tokenOf(text); err != nil || is != token || json.Unmarshal(text, &kept) != nil {
+		return nil, machine.ErrAltered
+	}
+	p := &kept.Preview
+	p.Token, p.digests = token, kept.Digests
 	acts, err := machine.Acts(ctx, db, machine.ActFilter{Token: p.Token})
 	if err != nil {
 		return nil, err
@@ -137,10 +158,25 @@ func (p *Preview) Verb() string {
 // Command returns what confirms the preview in a shell. The person adds the reason, and --may-bill-twice if need be.
 func (p *Preview) Command() string { return "weir " + p.Verb() + " --yes " + p.Token + " --reason …" }
 
-// newToken returns 40 random bits, in letters that a person can read out to another.
-func newToken() string {
-	letters := strings.NewReplacer("I", "8", "O", "9").Replace(rand.Text())
-	return letters[:4] + "-" + letters[4:8]
+// tokenOf returns 40 bits of a digest of JSON, in letters that a person can read out to another. Since they are few, the
+// digest is a slow one.
+func tokenOf(text []byte) (string, error) {
+	var value any // the database changes the spaces, and the order of keys
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&value); err != nil {
+		return "", err
+	}
+	text, err := json.Marshal(value)
+	if err != nil {
+		return "", err
+	}
+	digest, err := pbkdf2.Key(sha256.New, string(text), []byte("the token of a preview"), 4096, sha256.Size)
+	if err != nil {
+		return "", err
+	}
+	letters := strings.NewReplacer("I", "8", "O", "9").Replace(base32.StdEncoding.EncodeToString(digest))
+	return letters[:4] + "-" + letters[4:8], nil
 }
 
 var tokenForm = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)
