@@ -79,12 +79,12 @@ func (c *Console) updateOf(r *http.Request, page route) (*update, error) {
 		u.Badges[entry.Key] = entry.Badge
 	}
 	for _, name := range f.Live {
-		if u.Parts[name], err = c.execute(f.Template, name, f.Data); err != nil {
+		if u.Parts[name], err = c.execute(r, f.Template, name, f.Data); err != nil {
 			return nil, err
 		}
 	}
 	if _, whole := u.Parts["main"]; whole {
-		u.Parts["asof"], err = c.execute(f.Template, "asof", f)
+		u.Parts["asof"], err = c.execute(r, f.Template, "asof", f)
 	}
 	return u, err
 }

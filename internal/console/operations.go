@@ -57,6 +57,7 @@ func (c *Console) operations(r *http.Request) (*view, error) {
 	if len(p.Acts) > listLength {
 		p.Acts, p.Next = p.Acts[:listLength], p.Acts[listLength-1].ID
 	}
+	c.maskActs(r, p.Acts...)
 	for _, a := range p.Acts {
 		p.Asked, p.Done, p.Left = p.Asked+a.Asked, p.Done+a.Done, p.Left+a.Left
 	}
@@ -72,6 +73,7 @@ func (c *Console) operationsFile(r *http.Request) (*view, error) {
 		if err != nil {
 			return err
 		}
+		c.maskActs(r, acts...)
 		return admin.ExportActs(w, path.Ext(r.URL.Path)[1:], acts)
 	}}, err
 }
@@ -106,7 +108,7 @@ func (c *Console) operation(r *http.Request) (*view, error) {
 			}
 		}
 		switch preview, err := admin.Previewed(r.Context(), c.read, p.Token); {
-		case errors.Is(err, machine.ErrNoPreview):
+		case errors.Is(err, machine.ErrNoPreview), errors.Is(err, machine.ErrAltered):
 			p.Lapsed = true
 		case err != nil:
 			return nil, err
@@ -114,6 +116,7 @@ func (c *Console) operation(r *http.Request) (*view, error) {
 			p.Act, p.Lapsed = preview.Act, preview.Lapsed // the job may have ended after the first read
 		}
 	}
+	c.maskActs(r, p.Act)
 	if p.FinishedAt == nil || isLive(r) {
 		v.Live, v.Busy = []string{"main"}, p.Running
 	}

@@ -32,6 +32,9 @@ func (c *Console) previewed(r *http.Request) (*admin.Preview, error) {
 	if errors.Is(err, machine.ErrNoPreview) {
 		return nil, notFound("There is no preview with this token: it is mistyped, or more than a day old. Nothing was done.")
 	}
+	if err == nil {
+		p.Selection = c.selectionFor(r, p.Selection)
+	}
 	return p, err
 }
 

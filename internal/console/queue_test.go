@@ -89,3 +89,22 @@ func TestFailedPartLeavesTheRest(t *testing.T) {
 		t.Errorf("a failed export looks like a file: %s, %v", answer.Status, answer.Header)
 	}
 }
+
+func TestReadersSeeNoQuoteOfAMaskedValue(t *testing.T) {
+	s := newStripeSite(t, "http.console.redact=email")
+	s.db.Vet(t)
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+		VALUES ('t', 's', 'test', '1', '{"customer": {"email": "lovelace"}, "meter": "m", "value": 1, "timestamp": 1700000000}')`)
+	s.get("/items/1").has(`is not a string: {"email": "lovelace"}`)
+	s.reader().get("/items/1").has(`is not a string: {"email": (hidden)`).lacks("lovelace")
+	s.reader().get("/queue").is(200).lacks("lovelace")
+	s.reader().get("/queue?error=customer_invalid").is(403)
+	s.reader().post("/previews", "of", "act=requeue&id=1").is(200).lacks("lovelace")
+
+	preview := s.post("/previews", "of", "act=abandon&contains="+url.QueryEscape(`{"customer":{"email":"lovelace"}}`))
+	s.post(preview.Path, "reason", "a mistake").has("1 item abandoned.")
+	for _, path := range []string{preview.Path, "/operations", "/operations/1", "/operations.csv", "/operations.ndjson"} {
+		s.get(path).has("lovelace")
+		s.reader().get(path).has("payload (hidden)").lacks("lovelace")
+	}
+}

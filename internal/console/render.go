@@ -87,7 +87,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 	case f.Glance != nil || f.Down:
 		f.Stream = c.link("/events")
 	}
-	page, err := c.execute(f.Template, "layout", f)
+	page, err := c.execute(r, f.Template, "layout", f)
 	if err != nil {
 		c.log.Error("a page of the console can't be shown: please report it", "error", err)
 		http.Error(w, "This page can't be shown. weir's log says why: please report it.", http.StatusInternalServerError)
@@ -103,12 +103,12 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 }
 
 // execute returns the HTML of a template of a page.
-func (c *Console) execute(page, name string, data any) (string, error) {
+func (c *Console) execute(r *http.Request, page, name string, data any) (string, error) {
 	var out strings.Builder
 	if err := c.templates[page].ExecuteTemplate(&out, name, data); err != nil {
 		return "", fmt.Errorf("page %s: %w", page, err)
 	}
-	return c.withoutSecrets(withRoles(strings.Map(visible, out.String()))), nil
+	return c.withoutSecrets(withRoles(strings.Map(visible, c.maskQuotes(r, out.String())))), nil
 }
 
 // withoutSecrets redacts each text of a page by itself: what looks like a secret mustn't take markup with it.
