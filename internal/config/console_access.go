@@ -41,7 +41,7 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 	}
 	wrong.Check(s.Proxy.UserHeader == "" || len(s.Proxy.Addresses) > 0, at+".proxy.addresses", "is missing: without it, anybody could send proxy.user_header")
 	for _, key := range s.Redact {
-		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact", "%s is what pages show of a bill, and can't be hidden: remove it", key)
+		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact", "%s is what pages show of a bill, and can't be hidden: remove it", setting.Text(key))
 	}
 	err = c.connection(s.DatabaseURL)
 	wrong.Check(err == nil, at+".database_url", "%v", err)

@@ -27,7 +27,7 @@ func TestConsole(t *testing.T) {
 		"shared token":      {[]string{ada + "\nbob read " + token}, "the same token"},
 		"both":              {[]string{ada, "USERS_FILE=f"}, "keep one of them"},
 		"another host":      {[]string{"BASE_PATH=//evil/"}, "is not a path"},
-		"can't be hidden":   {[]string{"REDACT=email,customer"}, "can't be hidden"},
+		"can't be hidden":   {[]string{"REDACT=email,customer"}, "customer is what pages show of a bill, and can't be hidden"},
 	} {
 		var env []string
 		for _, pair := range tt.env {

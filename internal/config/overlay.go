@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"maps"
 	"reflect"
 	"regexp"
@@ -42,14 +43,18 @@ func (o *overlay) all(text []byte) {
 		if !variableName.MatchString(name) {
 			from.Place = prefix + redact.Quote(name)
 		}
-		o.refuse(from, "", "unknown variable"+setting.DidYouMean(name, append(o.known, fileVariable)))
+		o.refuse(from, "", cmp.Or(renamedVariable(name, o.known), "unknown variable"+setting.DidYouMean(name, append(o.known, fileVariable))))
 	}
 	var paths []string
 	for _, l := range o.settings {
 		paths = append(paths, l.path)
 	}
 	for _, f := range o.flags {
-		if !slices.Contains(paths, f.Path) {
+		switch problem := renamedPath(f.Path); {
+		case slices.Contains(paths, f.Path):
+		case problem != "":
+			o.refuse(Origin{"flag", f.Name}, "", problem)
+		default:
 			o.refuse(Origin{"flag", f.Name}, setting.Shown(f.Path, paths), "unknown setting"+setting.DidYouMean(f.Path, paths))
 		}
 	}

@@ -66,6 +66,10 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 			r.refuse(r.place(key), at, fmt.Sprintf("is already set in line %d: keep one of them", first))
 			continue
 		case known != nil && !slices.Contains(known, key.Value):
+			if problem := renamedPath(path + "." + key.Value); problem != "" {
+				r.refuse(r.place(key), "", problem)
+				break
+			}
 			hint := setting.DidYouMean(key.Value, known)
 			if hint == "" {
 				hint = "; must be one of " + strings.Join(known, ", ")
