@@ -153,6 +153,7 @@ func TestDoctorProbesTheRole(t *testing.T) {
 	db.Exec(t, `GRANT SELECT, UPDATE ON weir.deliveries TO `+role)
 	found = diagnose(c, exitFindings, "--offline")
 	expect(t, found, "privileges", doctor.Fail, "weir.outbox SELECT")
+	expect(t, found, "privileges", doctor.Fail, "weir.outbox DELETE")
 	if strings.Contains(found["privileges"].What, "weir.deliveries UPDATE") {
 		t.Errorf("got %s", found["privileges"].What)
 	}

@@ -40,6 +40,11 @@ func (d *Doctor) privileges(ctx context.Context) {
 		more, err = d.lacks(ctx, needsPruning)
 		missing = append(missing, more...)
 	}
+	if err == nil && len(d.Config.Removals()) > 0 {
+		var more []string
+		more, err = d.lacks(ctx, needsRemoving)
+		missing = append(missing, more...)
+	}
 	var commands []string
 	if err == nil {
 		commands, err = d.lacks(ctx, commandNeeds)
@@ -66,7 +71,7 @@ SELECT n.object || ' ' || n.privilege
                ('weir.checkpoints', 'SELECT'), ('weir.checkpoints', 'INSERT'), ('weir.checkpoints', 'UPDATE'),
                ('weir.operations', 'SELECT'), ('weir.operations', 'INSERT'), ('weir.items', 'SELECT'),
                ('weir.attempts', 'SELECT'), ('weir.attempts', 'INSERT'), ('weir.attempts', 'DELETE'),
-               ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'),
+               ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'), ('weir.removals', 'SELECT'),
                ('weir.usage_events', 'SELECT'), ('weir.usage_events', 'DELETE'),
                ('weir.usage_memory', 'SELECT'), ('weir.usage_memory', 'UPDATE')) n (object, privilege)
  WHERE CASE WHEN to_regclass(n.object) IS NOT NULL THEN NOT has_table_privilege(n.object, n.privilege) END
@@ -95,6 +100,13 @@ SELECT n.object || ' ' || p.privilege
 const needsIngest = `
 SELECT 'EXECUTE ON FUNCTION weir.record_events'
  WHERE NOT has_function_privilege('weir.record_events(jsonb)', 'EXECUTE')`
+
+// needsRemoving are those of lanes that remove old items.
+const needsRemoving = `
+SELECT n.object || ' ' || n.privilege
+  FROM (VALUES ('weir.outbox', 'DELETE'), ('weir.deliveries', 'DELETE'),
+               ('weir.removals', 'INSERT'), ('weir.removals', 'UPDATE'), ('weir.removals', 'DELETE')) n (object, privilege)
+ WHERE CASE WHEN to_regclass(n.object) IS NOT NULL THEN NOT has_table_privilege(n.object, n.privilege) END`
 
 // needsPruning are those of inbox.consumers.
 const needsPruning = `
