@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/csv"
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -64,9 +63,13 @@ func export[T any](w io.Writer, format string, all []T, header string, row func(
 func writer[T any](w io.Writer, format, header string, row func(T) []any) (func(T) error, error) {
 	switch format {
 	case "ndjson":
-		e := json.NewEncoder(w)
-		e.SetEscapeHTML(false)
-		return func(v T) error { return e.Encode(v) }, nil
+		return func(v T) error {
+			line, err := sanitize.JSON(v)
+			if err == nil {
+				_, err = w.Write(line)
+			}
+			return err
+		}, nil
 	case "csv":
 		out := csv.NewWriter(w)
 		_, err := fmt.Fprintln(w, header)

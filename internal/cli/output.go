@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,16 +18,24 @@ func (a *app) emit(v any, text func(io.Writer)) error {
 		text(a.stdout)
 		return nil
 	}
-	e := json.NewEncoder(a.stdout)
-	e.SetEscapeHTML(false)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
+	out, err := sanitize.JSON(v)
+	if err != nil {
+		return err
+	}
+	var indented bytes.Buffer
+	if !deep(out) && json.Indent(&indented, out, "", "  ") == nil {
+		out = indented.Bytes()
+	}
+	_, err = a.stdout.Write(out)
+	return err
 }
 
 func (a *app) line(v any) error {
-	e := json.NewEncoder(a.stdout)
-	e.SetEscapeHTML(false)
-	return e.Encode(v)
+	out, err := sanitize.JSON(v)
+	if err == nil {
+		_, err = a.stdout.Write(out)
+	}
+	return err
 }
 
 // table prints rows below a header, in columns. Cells hold one line.
@@ -50,4 +59,29 @@ func short(s string, n int) string {
 		return s
 	}
 	return string([]rune(s)[:n-1]) + "…"
+}
+
+// maxIndented limits the indented levels. Each level adds two spaces to every line below it, and a payload can have half a
+// million lines.
+const maxIndented = 16
+
+// deep reports whether JSON has more than maxIndented levels.
+func deep(p []byte) bool {
+	level := 0
+	tokens := json.NewDecoder(bytes.NewReader(p))
+	tokens.UseNumber()
+	for {
+		token, err := tokens.Token()
+		if err != nil {
+			return false
+		}
+		switch token {
+		case json.Delim('{'), json.Delim('['):
+			if level++; level > maxIndented {
+				return true
+			}
+		case json.Delim('}'), json.Delim(']'):
+			level--
+		}
+	}
 }

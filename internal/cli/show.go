@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -118,29 +117,6 @@ func printStory(w io.Writer, it *admin.Item) {
 	}
 	if it.Resent != "" {
 		fmt.Fprintln(w, "  "+sanitize.Line(it.Resent))
-	}
-}
-
-// maxIndented limits the indented levels. Each level adds two spaces to every line below it, and a payload can have half a
-// million lines.
-const maxIndented = 16
-
-// deep reports whether a payload has more than maxIndented levels.
-func deep(p machine.PayloadText) bool {
-	level := 0
-	for tokens := json.NewDecoder(bytes.NewReader(p)); ; {
-		token, err := tokens.Token()
-		if err != nil {
-			return false
-		}
-		switch token {
-		case json.Delim('{'), json.Delim('['):
-			if level++; level > maxIndented {
-				return true
-			}
-		case json.Delim('}'), json.Delim(']'):
-			level--
-		}
 	}
 }
 
