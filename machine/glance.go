@@ -26,10 +26,14 @@ const UnexplainedSQL = `((expected <> found OR side = 'unclear') AND (acknowledg
         WHERE (k.exporter, k.mode, k.meter, k.customer, k.hour) = (drifts.exporter, drifts.mode, drifts.meter, drifts.customer, drifts.hour)
           AND k.at >= drifts.checked_at AND k.undone_at IS NULL)))`
 
+// DiffersSQL is true of a row of weir.drifts that needs a person. An unclear one does if the provider shows nothing of
+// what it has accepted.
+const DiffersSQL = `resolved_at IS NULL AND (side <> 'unclear' OR found = 0 AND expected <> 0) AND ` + UnexplainedSQL
+
 const glanceSQL = `
 SELECT clock_timestamp(), current_database()::text,
        (SELECT count(*) FROM (SELECT FROM weir.attention LIMIT $1) a),
-       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE resolved_at IS NULL AND side <> 'unclear' AND ` + UnexplainedSQL + ` LIMIT $1) d)`
+       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE ` + DiffersSQL + ` LIMIT $1) d)`
 
 // ReadGlance reads a Glance in one statement.
 func ReadGlance(ctx context.Context, db DB) (Glance, error) {

@@ -47,12 +47,17 @@ type Record struct {
 	Now                time.Time   `json:"-"`
 }
 
+// LeaseExpired reports whether the item is leased, and any relay may take it over.
+func (r *Record) LeaseExpired() bool {
+	return r.State == Leased && r.LeaseExpiresAt != nil && r.LeaseExpiresAt.Before(r.Now)
+}
+
 // Reason returns why the item isn't being sent, or "".
 func (r *Record) Reason() string {
 	switch {
 	case r.AbandonReason != nil:
 		return "abandoned: " + *r.AbandonReason
-	case r.State == Leased && r.LeaseExpiresAt != nil && r.LeaseExpiresAt.Before(r.Now):
+	case r.LeaseExpired():
 		return "the lease of " + *r.LeaseOwner + " has expired"
 	case r.LastError != nil:
 		return *r.LastError

@@ -85,6 +85,9 @@ func AddFilter(f *machine.Filter, query url.Values) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		i := slices.Index(names, name)
+		if name == "q" {
+			return inputf("q is the console's search, and no filter: use --customer, --tenant or --subject")
+		}
 		if i < 0 {
 			return inputf("there is no filter %q%s", name, setting.DidYouMean(name, names))
 		}

@@ -41,12 +41,14 @@ type Lane struct {
 	Relays    []LaneRelay `json:"-"`
 	// Paused is the report of a relay whose breaker is open, or nil.
 	Paused *monitor.LaneReport `json:"paused"`
+	// Delay is why items wait although the lane is neither paused nor halted, or nil.
+	Delay *Delay `json:"-"`
 }
 
 // LaneRelay is a relay of a lane.
 type LaneRelay struct {
 	Owner, Aside string
-	Silent       bool
+	Silent, Gone bool
 	Report       *monitor.LaneReport
 }
 
@@ -84,7 +86,7 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 		r := &f.Relays[i]
 		// An idle relay that was killed would go unnoticed for longer.
 		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && f.Slot.Exists && !f.Slot.Active {
-			r.Report = nil
+			r.Report, r.Gone = nil, true
 		}
 		for name := range r.Lanes {
 			lane(name).join(r)
@@ -118,7 +120,7 @@ func (l *Lane) join(r *monitor.Relay) {
 	if len(l.Relays) == 0 {
 		l.Settings, l.Sent = r.Lanes[l.Lane], new(0.0)
 	}
-	member := LaneRelay{Owner: r.Owner, Aside: r.Lanes[l.Lane].Aside, Silent: r.Silent}
+	member := LaneRelay{Owner: r.Owner, Aside: r.Lanes[l.Lane].Aside, Silent: r.Silent, Gone: r.Gone}
 	if r.Report == nil {
 		l.Sent = nil
 	} else {
@@ -144,7 +146,21 @@ func (f *Flow) add(l *Lane) {
 		}
 		f.Committed, f.Sent = plus(f.Committed, l.Committed), plus(f.Sent, l.Sent)
 	}
+	if l.Since != nil && l.Standstill() == "" {
+		l.Delay = l.progress().delay(f.Now)
+	}
 	f.Lanes = append(f.Lanes, l)
+}
+
+func (l *Lane) progress() progress {
+	p := progress{Backlog: l.Backlog, catchUp: l.CatchUp()}
+	for _, r := range l.Relays {
+		p.alive = p.alive || !r.Silent && !r.Gone
+		if r.Report != nil {
+			p.add(r.Report)
+		}
+	}
+	return p
 }
 
 // Counts reports whether the checkpoint's numbers are current: a relay reads the log.
@@ -181,7 +197,7 @@ func (l *Lane) Provider() string {
 	return "the provider"
 }
 
-// Standstill says in a few words why the lane sends nothing, or is "".
+// Standstill says in a few words why the lane's items wait, or is "".
 func (l *Lane) Standstill() string {
 	switch {
 	case !l.Runs():
@@ -190,6 +206,8 @@ func (l *Lane) Standstill() string {
 		return "halted by an item"
 	case l.Paused != nil:
 		return "paused: " + l.Paused.Paused
+	case l.Delay != nil:
+		return l.Delay.Brief
 	}
 	return ""
 }
@@ -201,6 +219,8 @@ func (l *Lane) Level() monitor.Level {
 		return monitor.Bad
 	case l.HaltedBy != 0 || l.Paused != nil:
 		return monitor.Warn
+	case l.Delay != nil:
+		return l.Delay.Level
 	}
 	return monitor.Info
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/machine"
 )
@@ -39,7 +40,26 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 		return nil, err
 	}
 	steps := story(found[0], attempts, done)
-	return &Item{found[0], done, Advice(found[0]), steps, resent(steps)}, nil
+	return &Item{found[0], done, db.next(ctx, found[0]), steps, resent(steps)}, nil
+}
+
+// LastAttempt returns the item's latest recorded attempt, or nil.
+func (it *Item) LastAttempt() *machine.Attempt {
+	for _, s := range slices.Backward(it.Story) {
+		if s.Attempt != nil {
+			return s.Attempt
+		}
+	}
+	return nil
+}
+
+// LastFailure returns the item's last error. If that only says that it was put back unsent, the one before comes first.
+func (it *Item) LastFailure() string {
+	last := deref(it.LastError)
+	if a := it.LastAttempt(); a != nil && a.Code != "" && strings.HasPrefix(last, "handed_back") {
+		return a.Code + ": " + a.Detail + "; then " + last
+	}
+	return last
 }
 
 // Mending says how many items have lost one of their rows, or how many were fixed.

@@ -15,7 +15,7 @@ import (
 
 // Need is an open problem. Its texts are sentences, with names and commands in back quotes.
 type Need struct {
-	// Kind is stopped, unserved, lost, twice, trouble, paused, halted, reason, queue, drift, held or polling.
+	// Kind is stopped, unserved, lost, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held or polling.
 	Kind string `json:"kind"`
 	// Level is monitor.Info if the problem mends itself.
 	Level monitor.Level `json:"level"`
@@ -109,8 +109,8 @@ func losses(f *Flow, s *monitor.Safety) (all []Need) {
 			"The outbox's triggers didn't run. Run `weir mend`.")
 	}
 	if n := countDrift(f); n > 0 {
-		lost("The table differed by "+agreeing(n, "item", "items")+" from what the log had shown.",
-			"Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this goes with their next audit.")
+		all = append(all, Need{Kind: "counts", Level: monitor.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",
+			More: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this goes with their next audit."})
 	}
 	if s.Unplaced != 0 || usageDrift(f) {
 		lost("The rows of usage differ from what the windows have.", "`weir usage audit` names the meters.")
@@ -152,6 +152,9 @@ func troubles(f *Flow) (all []Need) {
 	return all
 }
 
+// longPause is how long a paused lane is left to mend itself.
+const longPause = time.Hour
+
 func standstills(f *Flow) (all []Need) {
 	for _, l := range f.Lanes {
 		switch {
@@ -171,8 +174,12 @@ func standstills(f *Flow) (all []Need) {
 			}
 			if n.More += "."; !l.MendsItself() {
 				n.Level, n.By, n.Text, n.More = monitor.Bad, l.Closes, "Lane "+text, "Give the lane valid credentials: `weir doctor` tries them. "+n.More
+			} else if f.Age(*n.Since) > longPause && l.Since != nil {
+				n.Level, n.By, n.Text, n.More = monitor.Warn, l.Closes, "Lane "+text, "That has lasted long: `weir doctor` tells whether the cause is on your side. "+n.More
 			}
 			all = append(all, n)
+		case l.Delay != nil:
+			all = append(all, Need{Kind: "delayed", Level: l.Delay.Level, Lane: l.Lane, Item: l.First, By: l.Delay.By, Text: l.Delay.Text, More: l.Delay.More})
 		}
 	}
 	return all
@@ -223,7 +230,11 @@ func differences(s *monitor.Safety) (all []Need) {
 			if d.Surplus.IsNegative() {
 				format = "%s lacks %s `%s`"
 			}
-			n.More += fmt.Sprintf(format, []string{"In one, Stripe", "; in another, it"}[i], d.Surplus.Abs(), d.Meter)
+			var why string
+			if d.Refusal != "" {
+				format, why = "%s may have dropped %s `%s`", " ("+d.Refusal+")"
+			}
+			n.More += fmt.Sprintf(format, []string{"In one, Stripe", "; in another, it"}[i], d.Surplus.Abs(), d.Meter) + why
 		}
 		n.More += "."
 		all = append(all, n)

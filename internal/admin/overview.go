@@ -12,7 +12,7 @@ import (
 type Overview struct {
 	// Title answers whether the money is safe, and how much needs a person.
 	Title string `json:"title"`
-	// Lost are rows without a state, items that the counts of states miss, and counted usage that no window has. Twice are
+	// Lost are rows without a state, and counted usage that no window has. Twice are
 	// items that may be billed twice. Neither is known without an audit.
 	Lost  *int64 `json:"lost"`
 	Twice *int64 `json:"billed_twice"`
@@ -46,7 +46,7 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	}
 	s := cmp.Or(o.Safety, &monitor.Safety{})
 	if s.Audited != nil {
-		o.Lost = new(s.Unstaged + max(s.Unplaced, 0) + countDrift(f))
+		o.Lost = new(s.Unstaged + max(s.Unplaced, 0))
 	}
 	if s.Audited != nil || len(s.Twice) > 0 {
 		o.Twice = new(int64(len(s.Twice)))

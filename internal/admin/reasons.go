@@ -114,7 +114,7 @@ func Offered(r *machine.Record) []*Action {
 	case r.AbandonedAt != nil:
 		return nil
 	case r.State == machine.Pending:
-		return []*Action{Hold}
+		return []*Action{Hold, Abandon}
 	case r.State == machine.Uncertain:
 		return []*Action{Recover}
 	case r.State != machine.Quarantined && r.State != machine.Rejected:

@@ -50,7 +50,7 @@ func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operati
 			}
 			steps = append(steps, Step{Kind: "missing", Text: "Not in the history: " + units.Plural(gap, "attempt"), Detail: why})
 		}
-		steps, number, attempts = append(steps, attemptStep(a)), a.Number, attempts[1:]
+		steps, number, attempts = append(steps, attemptStep(r, a)), a.Number, attempts[1:]
 	}
 	if r.State == machine.Rejected && r.AcceptedAt != nil && !slices.ContainsFunc(steps, rejectsAccepted) {
 		last = append(last, Step{Kind: "reported", Text: "Refused by the provider after it was accepted", Detail: *r.LastError})
@@ -108,23 +108,33 @@ var outcomeWords = map[string]string{
 	machine.Lost:  "has no outcome",
 }
 
-func attemptStep(a *machine.Attempt) Step {
+func attemptStep(r *machine.Record, a *machine.Attempt) Step {
 	text := fmt.Sprintf("Attempt %d %s", a.Number, outcomeWords[a.Outcome])
 	if a.Seconds > 0 {
 		text += " after " + max(a.Took().Round(time.Millisecond), time.Millisecond).String()
+	} else if !a.MayHaveArrived && a.Outcome != "accepted" {
+		text = fmt.Sprintf("Attempt %d sent nothing, and %s", a.Number, outcomeWords[a.Outcome])
 	}
 	if a.Code != "" {
 		text += ": " + a.Code
 	}
 	details := []string{"by " + a.Relay, a.ProviderRef, a.Detail}
+	at := ended(a)
 	if !a.TakenOverAt.IsZero() {
-		details = append(details, "the relay died or hung, and the item was taken over")
+		when := "at this time"
+		if first := r.FirstAttemptAt; a.Token == 1 && first != nil && first.Before(at) { // no later claim leaves its time
+			at = *first
+		}
+		if at.Before(a.TakenOverAt) {
+			when = units.Age(a.TakenOverAt.Sub(at)) + " later"
+		}
+		details = append(details, "the relay died or hung, and the item was taken over "+when)
 	}
 	if a.MayHaveArrived && a.Outcome != "accepted" {
 		details = append(details, "it may have arrived")
 	}
 	details = slices.DeleteFunc(details, func(s string) bool { return s == "" })
-	return Step{At: ended(a), Kind: "attempt", Text: text, Detail: strings.Join(details, "; "), Attempt: a}
+	return Step{At: at, Kind: "attempt", Text: text, Detail: strings.Join(details, "; "), Attempt: a}
 }
 
 // resent returns why the provider may have got an item more than once, or "" if its story doesn't show that.

@@ -52,3 +52,21 @@ func TestStory(t *testing.T) {
 		}
 	}
 }
+
+func TestStoryOfATakeover(t *testing.T) {
+	sent, taken := time.Unix(100, 0), time.Unix(119, 0)
+	it := Item{Record: &machine.Record{State: machine.Uncertain, FirstAttemptAt: &sent, LastError: new("handed_back: later")}}
+	it.Story = story(it.Record, []machine.Attempt{
+		{Number: 1, Token: 1, Outcome: machine.Lost, At: taken, TakenOverAt: taken, MayHaveArrived: true},
+		{Number: 2, Token: 2, Outcome: "uncertain", At: taken, Code: "exhausted"},
+	}, nil)
+	if s := it.Story[1]; !s.At.Equal(sent) || !strings.Contains(s.Detail, "taken over 19s later") {
+		t.Errorf("want the time of the claim, got %+v", s)
+	}
+	if got := it.Story[2].Text; !strings.Contains(got, "sent nothing") {
+		t.Errorf("an attempt without a call: got %q", got)
+	}
+	if got := it.LastFailure(); !strings.HasPrefix(got, "exhausted") {
+		t.Errorf("handing back hides the failure: got %q", got)
+	}
+}

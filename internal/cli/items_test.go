@@ -34,7 +34,9 @@ func stage(t *testing.T, db *pgtest.DB, ref string, state machine.State) int64 {
 	if state == machine.Pending || state == machine.Quarantined {
 		return id
 	}
-	s := machine.NewStore(db.Pool(), machine.DefaultPolicy())
+	policy := machine.DefaultPolicy()
+	policy.Lease = 30 * time.Minute // list and show tell when it has expired
+	s := machine.NewStore(db.Pool(), policy)
 	claimed, err := s.Claim(ctx, machine.Claimer{Exporter: "stripe", Owner: "w1"}, []int64{id})
 	if err != nil || len(claimed) != 1 {
 		t.Fatalf("claim %d: got %v, %v", id, claimed, err)

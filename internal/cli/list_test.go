@@ -31,6 +31,8 @@ func TestListTakesTheConsolesFilters(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", filter, got, want)
 		}
 	}
+	c.run("list", "--filter", "q=cus_1").wants(exitUsage, "is the console's search", "--customer")
+	c.run("list", "--filter", "z=1").wants(exitUsage, "no filter \"z\"\n")
 	c.run("list", "--filter", "tenat=t1").wants(exitUsage, "did you mean tenant?")
 	c.run("abandon", "--filter", "").wants(exitUsage)
 	c.run("abandon", "--filter", "tenant=").wants(exitUsage, "no items are selected")

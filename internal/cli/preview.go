@@ -27,6 +27,9 @@ func (a *app) printPreview(w io.Writer, p *admin.Preview, reason string) {
 	switch {
 	case p.Matched == 0:
 		fmt.Fprintln(w, "Nothing to do: no items match.")
+		if p.Action == admin.Abandon.Name {
+			fmt.Fprintln(w, "A filter selects pending items only with --state pending.")
+		}
 		return
 	case p.Ready == 0:
 		fmt.Fprintln(w, "Nothing to do.")

@@ -79,7 +79,11 @@ func printItem(w io.Writer, it *admin.Item) {
 	if it.State == machine.Pending {
 		add("due", when(&it.NextAttemptAt))
 	}
-	add("attempts", fmt.Sprint(it.Attempts))
+	attempts := fmt.Sprint(it.Attempts)
+	if a := it.LastAttempt(); a != nil && a.Number > it.Attempts {
+		attempts += fmt.Sprintf(" of %d count towards policy.max_attempts", a.Number)
+	}
+	add("attempts", attempts)
 	add("first attempt", when(it.FirstAttemptAt))
 	add("held by", text(it.LeaseOwner))
 	add("held until", when(it.LeaseExpiresAt))
@@ -87,7 +91,7 @@ func printItem(w io.Writer, it *admin.Item) {
 	add("confirmed", when(it.ConfirmedAt))
 	add("provider's id", text(it.ProviderRef))
 	add("quarantined for", text(it.QuarantineReason))
-	add("last error", text(it.LastError))
+	add("last error", it.LastFailure())
 	if it.AbandonedAt != nil {
 		add("abandoned", when(it.AbandonedAt)+" by "+text(it.AbandonedBy)+": "+text(it.AbandonReason))
 	}

@@ -71,7 +71,7 @@ func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Durat
 			printTop(&picture, top)
 		} else {
 			value = map[string]string{"error": err.Error()}
-			fmt.Fprintf(&picture, "Nothing is known now, and weir tries again: %s\n", sanitize.Line(err.Error()))
+			fmt.Fprintf(&picture, "Nothing is known now, and weir tries again: %s\n", errorLine(err))
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -88,6 +88,11 @@ func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Durat
 			return err
 		}
 	}
+}
+
+// errorLine returns an error in one line. That of a connection has a line for each address.
+func errorLine(err error) string {
+	return sanitize.Line(strings.Join(strings.Fields(err.Error()), " "))
 }
 
 // fitScreen cuts a text's end off, so that its beginning doesn't scroll away. A size of 0 isn't known.
@@ -120,7 +125,7 @@ func printTop(w io.Writer, t *admin.Top) {
 	}
 	fmt.Fprint(w, "\n\n")
 	if err := t.Err(); err != nil {
-		fmt.Fprintf(w, "Not read: %s\n\n", sanitize.Line(err.Error()))
+		fmt.Fprintf(w, "Not read: %s\n\n", errorLine(err))
 	}
 	var lanes, relays [][]string
 	for _, l := range t.Lanes {
@@ -135,8 +140,8 @@ func printTop(w io.Writer, t *admin.Top) {
 	for _, n := range t.Needs {
 		mark := map[monitor.Level]string{monitor.Bad: "!!", monitor.Warn: "!"}[n.Level]
 		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More))
-		if n.By != nil && n.By.After(t.Now) {
-			fmt.Fprintf(w, "   Act within %s.\n", units.Age(n.By.Sub(t.Now)))
+		if n.By != nil {
+			fmt.Fprintf(w, "   %s\n", deadlineOf(n, t.Now))
 		}
 		if command := commandFor(n); command != "" {
 			fmt.Fprintf(w, "   → %s\n", sanitize.Line(command))
@@ -148,6 +153,18 @@ func printTop(w io.Writer, t *admin.Top) {
 	if len(relays) > 0 {
 		fmt.Fprintln(w)
 		table(w, []string{"RELAY", "VERSION", "HEARD", "DOES"}, relays)
+	}
+}
+
+// deadlineOf says how long a problem can wait.
+func deadlineOf(n admin.Need, now time.Time) string {
+	switch left := n.By.Sub(now); {
+	case left <= 0:
+		return "The invoice closed " + units.Age(-left) + " ago."
+	case n.Resend || n.Kind == "drift" || n.Kind == "held":
+		return "Act within " + units.Age(left) + "."
+	default: // it counts from the items' insertion
+		return "Act within " + units.Age(left) + "; at once if the usage is of an earlier billing period."
 	}
 }
 

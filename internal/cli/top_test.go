@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -41,6 +42,8 @@ func TestTopFollowsARelay(t *testing.T) {
 	shows(`stripe( +[\d.]+){4} +0 `)
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload) VALUES ('t', 'b', 'apac', 'test', '1', '{}')`)
 	shows("(?s)1 item is addressed to lane `apac`.*weir list --lane apac")
+	s.run("abandon", "--lane", "apac").wants(exitOK, "only with --state pending")
+	s.run("abandon", "--lane", "apac", "--state", "pending").wants(exitOK, "Would abandon 1 item")
 	s.run("top", "--json").wants(exitOK, `"not_billed": 1`, `"kind": "unserved"`)
 
 	// Without its tables, top says so and the relay delivers.
@@ -63,6 +66,19 @@ func TestTopFitsTheScreen(t *testing.T) {
 	for height, want := range map[int]string{0: text, 7: text, 5: "title\n0123456789\n… weir top --watch=false shows all\n"} {
 		if got := fitScreen(text, 10, height); got != want {
 			t.Errorf("in %d lines: got %q, want %q", height, got, want)
+		}
+	}
+}
+
+func TestTopsWords(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for want, got := range map[string]string{
+		"connect: EOF":           errorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
+		"closed 1h0m ago":        deadlineOf(admin.Need{By: new(now.Add(-time.Hour))}, now),
+		"earlier billing period": deadlineOf(admin.Need{Kind: "reason", By: new(now.Add(time.Hour))}, now),
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("want %q in %q", want, got)
 		}
 	}
 }

@@ -16,12 +16,13 @@ import (
 // itemPage is one item's whole story.
 type itemPage struct {
 	itemRow
-	Resent string
-	Advice []adviceLine
-	Story  []storyPart
-	Life   *lifeLine // of an uncertain item that went to Stripe
-	Offers []offer
-	Intent string
+	Resent  string
+	Failure string
+	Advice  []adviceLine
+	Story   []storyPart
+	Life    *lifeLine // of an uncertain item that went to Stripe
+	Offers  []offer
+	Intent  string
 }
 
 // adviceLine is a line of what weir show advises.
@@ -69,6 +70,7 @@ func (c *Console) item(r *http.Request) (*view, error) {
 	}
 	p := &itemPage{
 		itemRow: itemRow{it.Record, admin.UsageOf(it.Record)},
+		Failure: it.LastFailure(),
 		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
 	}
 	for _, line := range it.Next {
@@ -93,6 +95,8 @@ func (p *itemPage) Title() string {
 	}[p.State]
 	if p.AbandonedAt != nil {
 		says = "is abandoned: weir will never send it."
+	} else if p.LeaseExpired() {
+		says = "waits for a relay to take it over."
 	} else if why := p.Waits(); why != nil {
 		says += " " + why.Words + "."
 	}

@@ -139,3 +139,61 @@ func (p *plant) claim(id int64) *machine.Item {
 	}
 	return &items[0]
 }
+
+// reports stands in for a relay of the lane stripe. It was heard tomorrow, so that it doesn't age.
+func (p *plant) reports(r monitor.Report) {
+	p.db.Exec(p.t, `
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('relay-a', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe"}}')`)
+	p.db.Exec(p.t, `INSERT INTO weir.reports VALUES (to_timestamp(1), '', now() + interval '1 day', $1)`, r)
+}
+
+func TestDroppedUsageNeedsAPerson(t *testing.T) {
+	p := newPlant(t)
+	p.reports(monitor.Report{})
+	p.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+VALUES ('t', 'a', 'stripe', 'test', '1', '{"customer": "nocus", "meter": "tokens", "value": "500", "timestamp": 1700000000}')`)
+	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Accept(t.Context(), []machine.Acceptance{{Ref: p.claim(1).Ref()}})
+	p.ok(err)
+	p.get("/items/1").has("Nothing: the provider has accepted it")
+	p.db.Exec(t, `
+INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
+VALUES ('stripe', 'test', 'tokens', 'nocus', '2023-11-14 22:00Z', 'sum', 500, 0, 'unclear', 'No such customer', '[]', now())`)
+	p.get("/").has("One thing needs you", "may have dropped 500 tokens (No such customer)")
+	p.get("/reconcile").has("1 hour differs", "500 may not be billed", "Look for nocus")
+	p.get("/items/1").has("may have dropped it", "No such customer")
+
+	p.db.Exec(t, `UPDATE weir.drifts SET side = 'weir', found = 20`)
+	p.get("/items/1").has("but has 20 tokens")
+	p.db.Exec(t, `UPDATE weir.drifts SET side = 'unclear', found = 500`)
+	p.get("/reconcile").has("don't decide 1 hour")
+}
+
+func TestWrongCountsAreNoLoss(t *testing.T) {
+	p := newPlant(t)
+	p.reports(monitor.Report{Stream: monitor.Stream{Mode: "streaming", Drift: 9264}})
+	p.audit()
+	p.get("/").has("No item is lost", "Lost 0 ", "off by 9,264 items")
+}
+
+func TestPagesSayWhatHindersAnItem(t *testing.T) {
+	p := newPlant(t)
+	p.commit(2, "stripe", "acme", "")
+	p.commit(1, "strpie", "acme", "")
+	p.claim(2)
+	p.db.Exec(t, `SET LOCAL session_replication_role = replica;
+UPDATE weir.outbox SET inserted_at = now() - interval '3 hours';
+UPDATE weir.deliveries SET lease_expires_at = now() - interval '1 hour' WHERE id = 2`)
+	p.get("/items/2").has("waits for a relay to take it over", "Its lease has expired", "No relay runs.")
+
+	p.reports(monitor.Report{Stream: monitor.Stream{Mode: "streaming"}})
+	p.get("/items/3").has("No relay runs its lane, strpie", "Preview: abandon")
+	p.get("/items/1").has("Items wait in its lane (behind)")
+	for _, path := range []string{"/", "/lanes/stripe"} {
+		p.get(path).has("Lane stripe is behind", "Open item 1")
+	}
+
+	p.db.Exec(t, `SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')`) // which nobody reads
+	p.get("/").has("The relay of lane stripe may have died")
+}

@@ -57,7 +57,7 @@ func (c *Console) reconcile(r *http.Request) (*view, error) {
 	p.Reports, p.ReportsErr = reconcile.ReportedFailures(r.Context(), c.read, reconcile.Listing{Exporter: f.Lane, Limit: mostDrifts})
 	p.Filtered, p.More = f != monitor.HourFilter{}, len(drifts) > mostDrifts
 	for _, d := range drifts[:min(len(drifts), mostDrifts)] {
-		if p.Drifts = append(p.Drifts, driftRow{d, named}); d.Side == "unclear" {
+		if p.Drifts = append(p.Drifts, driftRow{d, named}); d.Side == "unclear" && !d.Refused() {
 			p.Unclear++
 		}
 	}
@@ -77,8 +77,8 @@ func (c *Console) reconcile(r *http.Request) (*view, error) {
 func (p *reconcilePage) Headline() string {
 	var differ []string
 	for _, d := range p.Drifts {
-		if d.Side != "unclear" && !d.Explained {
-			differ = append(differ, d.Amount()+map[string]string{"provider": " more", "weir": " fewer"}[d.Side])
+		if d.Differs() {
+			differ = append(differ, d.Amount()+map[string]string{"provider": " more", "weir": " fewer", "unclear": " fewer, or won't tell"}[d.Side])
 		}
 	}
 	switch n := len(differ); {
@@ -90,6 +90,8 @@ func (p *reconcilePage) Headline() string {
 		return "2 hours differ: Stripe has " + strings.Join(differ, " in one, ") + " in the other."
 	case n > 2:
 		return fmt.Sprintf("%d hours differ from Stripe's sums.", n)
+	case p.Unclear > 0:
+		return "Stripe's sums don't decide " + plural(p.Unclear, "hour") + "."
 	case p.Filtered:
 		return "No hour that matches the filter differs."
 	case p.CalendarErr == nil && len(p.Calendar.Passes)+len(p.Drifts) == 0 && p.Calendar.Agree == 0:

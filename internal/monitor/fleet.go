@@ -26,6 +26,8 @@ type Relay struct {
 	Heard time.Time `json:"heard"`
 	// Silent reports that it should have been heard again by now.
 	Silent bool `json:"silent"`
+	// Gone reports that it has left the log without a word: it was killed, or is about to report why.
+	Gone bool `json:"gone,omitempty"`
 	// Report is nil if it is silent, has only just started, or records nothing.
 	Report *Report `json:"report"`
 }
@@ -35,6 +37,8 @@ func (r Relay) Does() string {
 	switch {
 	case r.Silent:
 		return "is silent"
+	case r.Gone:
+		return "may have died"
 	case r.Report == nil:
 		return "hasn't reported"
 	case r.Report.Away != "":
@@ -87,8 +91,9 @@ func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {
 // Backlog is the open items of a lane.
 type Backlog struct {
 	Lane string `json:"lane"`
-	// Since, Source and Closes are of the first open item: its insertion, its source, and the end of its invoice. Since is
-	// nil if there is none.
+	// First is the first open item; Since, Source and Closes are its insertion, its source, and the end of its invoice.
+	// Since is nil if there is none.
+	First  int64      `json:"first,omitempty"`
 	Since  *time.Time `json:"since"`
 	Source string     `json:"source"`
 	Closes *time.Time `json:"closes"`
@@ -113,7 +118,7 @@ WITH RECURSIVE waiting (lane, n) AS (
       FROM waiting w
      WHERE w.lane IS NOT NULL AND w.n < 100
 )
-SELECT l.lane, u.since, u.source, ` + closesSQL + ` AS closes,
+SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
        CASE WHEN l.lane = ANY ($2::text[])
@@ -122,7 +127,7 @@ SELECT l.lane, u.since, u.source, ` + closesSQL + ` AS closes,
                    ORDER BY a.id LIMIT 1) END AS halted_by
   FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[])) l
   LEFT JOIN LATERAL (
-       SELECT o.inserted_at AS since, o.tenant_key AS tenant, o.source
+       SELECT o.id, o.inserted_at AS since, o.tenant_key AS tenant, o.source
          FROM weir.outbox o
         WHERE o.id = (` + openSQL + ` LIMIT 1)
         LIMIT 1) u ON true`

@@ -34,12 +34,18 @@ type Drift struct {
 	States map[int64]machine.State `json:"states"`
 }
 
+// Refused reports that the provider gives no sum for usage that it has accepted.
+func (d Drift) Refused() bool { return d.Side == "unclear" && d.Found.IsZero() && !d.Expected.IsZero() }
+
+// Differs is machine.DiffersSQL.
+func (d Drift) Differs() bool { return !d.Explained && (d.Side != "unclear" || d.Refused()) }
+
 const driftsSQL = `
 SELECT *, NOT ` + machine.UnexplainedSQL + ` AS explained,
        (SELECT json_object_agg(c ->> 'id', (SELECT state FROM weir.deliveries WHERE id = (c ->> 'id')::bigint)) FROM jsonb_array_elements(candidates) c) AS states
   FROM weir.drifts
  WHERE resolved_at IS NULL AND ` + hoursSQL + `
- ORDER BY side = 'unclear', hour, exporter, meter, customer
+ ORDER BY side = 'unclear', expected = found, hour, exporter, meter, customer
  LIMIT $6`
 
 // ReadDrifts returns unresolved drifts, the oldest first, and the unclear ones last.

@@ -36,6 +36,7 @@ type Safety struct {
 type Difference struct {
 	Meter   string          `json:"meter"`
 	Surplus decimal.Decimal `json:"surplus"`
+	Refusal string          `json:"refusal,omitempty"` // why it gives no sum at all
 	Closes  time.Time       `json:"closes"`
 }
 
@@ -74,7 +75,7 @@ const safetySQL = `
 WITH audits AS (
     SELECT * FROM weir.audits WHERE kind IN ('items', 'usage') AND at > now() - interval '26 hours'
 ), drifts AS (
-    SELECT * FROM weir.drifts WHERE resolved_at IS NULL AND side <> 'unclear' AND ` + machine.UnexplainedSQL + ` LIMIT $1::integer
+    SELECT * FROM weir.drifts WHERE ` + machine.DiffersSQL + ` LIMIT $1::integer
 )
 SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
@@ -91,8 +92,8 @@ SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + interval '24 hours'
           FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
        (SELECT count(*) FROM drifts) AS differ,
-       (SELECT json_agg(json_build_object('meter', meter, 'surplus', surplus, 'closes', ` + closesSQL + `))
-          FROM (SELECT meter, found - expected AS surplus, hour AS since,
+       (SELECT json_agg(json_build_object('meter', meter, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closesSQL + `))
+          FROM (SELECT meter, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
                        coalesce((SELECT tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(d.customer) AND c.customer = d.customer LIMIT 1), customer) AS tenant
                   FROM drifts d
                  ORDER BY hour, meter, customer

@@ -50,7 +50,7 @@ func quote(got string, candidates []string) string {
 func Nearest(got string, candidates []string) string {
 	best, least := "", len(got)/3+2
 	for _, c := range candidates {
-		if d := distance(strings.ToLower(got), strings.ToLower(c)); d < least {
+		if d := distance(strings.ToLower(got), strings.ToLower(c)); d < least && d < max(len(got), len(c)) {
 			best, least = c, d
 		}
 	}
