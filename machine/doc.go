@@ -34,7 +34,8 @@
 //     that the database has lost.
 //   - attempts rises at the claim, so that a crash counts. An attempt is taken back only if the request provably wasn't
 //     sent, or if it failed in an outage that says nothing about the item.
-//   - first_attempt_at is the first attempt that may have reached the provider. No later attempt changes it.
+//   - first_attempt_at is the first attempt that may have reached the provider. No later attempt changes it. A
+//     recovery does only by evidence, or if a person accepts that the item may be billed twice.
 //   - No program moves an item out of rejected, confirmed, uncertain or quarantined by itself.
 //   - An item with no attempts left becomes uncertain, never rejected: nothing proves that the provider refused it.
 //   - from_state is the state before the last transition, so that a reader of the log can count.

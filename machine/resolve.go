@@ -93,9 +93,9 @@ func (o Operator) Validate() error {
 
 const recoverSQL = `
 WITH named AS MATERIALIZED (
-    SELECT o.id, s.token, s.state, s.reason,
+    SELECT o.id, s.token, s.state, s.reason, s.anew, o.inserted_at,
            (SELECT first_attempt_at < clock_timestamp() - interval '23 hours' FROM weir.deliveries WHERE id = o.id) IS TRUE AS late
-      FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[], $5::text[]) AS s (id, token, identity, state, reason)
+      FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[], $5::text[], $7::boolean[]) AS s (id, token, identity, state, reason, anew)
       JOIN weir.outbox o ON o.id = s.id AND o.identity = coalesce(s.identity, o.identity)
      ORDER BY o.id
 ), changed AS (
@@ -103,7 +103,9 @@ WITH named AS MATERIALIZED (
        SET state = n.state,
            from_state = 'uncertain',
            attempts = CASE n.state WHEN 'pending' THEN 0 ELSE d.attempts END,
-           first_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.first_attempt_at END,
+           first_attempt_at = CASE WHEN n.state <> 'pending' THEN d.first_attempt_at
+                                   WHEN n.anew THEN clock_timestamp()
+                                   ELSE coalesce(d.first_attempt_at, n.inserted_at) END,
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END
       FROM named n
@@ -120,7 +122,7 @@ RETURNING item_id`
 // the token that the person saw.
 //
 // RecoverRetry resets attempts and horizon. If the item did arrive, and the provider has forgotten its identifier, it
-// is billed twice: so only a person may do it.
+// is billed twice: so only a person who accepts that may do it. RecoverAll can keep the horizon.
 //
 // Errors: *TransitionError for another event; *StateMismatchError if the item has changed; ErrNotFound.
 func (s *Store) Recover(ctx context.Context, ref Ref, event Event, by Operator) error {
@@ -129,7 +131,7 @@ func (s *Store) Recover(ctx context.Context, ref Ref, event Event, by Operator) 
 		return fmt.Errorf("recover: %w", err)
 	}
 	return s.operate(ctx, "recover", by, ref.ID, Uncertain, recoverSQL,
-		[]int64{ref.ID}, []int64{ref.Token}, [][]byte{nil}, []string{string(to)}, []string{by.Reason}, by.Actor)
+		[]int64{ref.ID}, []int64{ref.Token}, [][]byte{nil}, []string{string(to)}, []string{by.Reason}, by.Actor, []bool{true})
 }
 
 // Recovery is the evidence about an uncertain item, under its latest claim. Identity is needed too, since this copy of
@@ -138,11 +140,33 @@ type Recovery struct {
 	Ref
 	Identity [32]byte
 	To       State  // Accepted, Pending or Rejected
-	Why      string // the evidence; "" if there is only the person's word
+	Why      string // the evidence, or RiskAccepted; "" if there is only the person's word
+}
+
+// RiskAccepted takes the place of evidence, if a person sends an item again although that may bill it twice.
+const RiskAccepted = "none, and it may be billed twice"
+
+const riskedSQL = `
+SELECT d.id
+  FROM weir.deliveries d
+ WHERE d.attention
+   AND d.state = 'uncertain'
+   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.reason LIKE '%' || $1::text)`
+
+// Risked returns the uncertain items that were recovered with RiskAccepted before. They may have arrived earlier than
+// their first_attempt_at says.
+func Risked(ctx context.Context, db DB) (map[int64]bool, error) {
+	rows, err := db.Query(ctx, riskedSQL, RiskAccepted)
+	risked := map[int64]bool{}
+	var id int64
+	return risked, Each("read earlier recoveries", rows, err, []any{&id}, func() error { risked[id] = true; return nil })
 }
 
 // RecoverAll settles uncertain items, each by its own evidence (T8). It returns the ids that it changed. Items that
 // have changed since stay as they are.
+//
+// An item that becomes pending gets new attempts. Its horizon begins anew only if it has a Why: a person's word may be
+// wrong, and then the old horizon keeps the item from being billed twice.
 func (s *Store) RecoverAll(ctx context.Context, settles []Recovery, by Operator) ([]int64, error) {
 	if err := by.Validate(); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
@@ -156,7 +180,8 @@ func (s *Store) RecoverAll(ctx context.Context, settles []Recovery, by Operator)
 				return by.Reason
 			}
 			return by.Reason + "; evidence: " + r.Why
-		}), by.Actor)
+		}), by.Actor,
+		column(settles, func(r *Recovery) bool { return r.Why != "" }))
 }
 
 // operate runs a person's transition of one item. If it changes nothing, the error has the item's current state.

@@ -68,7 +68,12 @@ var (
 			}
 			return r.State
 		},
-		caution: func(*machine.Record) string { return "an abandoned item is never billed, and you can't undo this." },
+		caution: func(r *machine.Record) string {
+			if mayBeBilled(r) {
+				return "" // the preview's checks count these
+			}
+			return "an abandoned item is never billed, and you can't undo this."
+		},
 		perform: asSeen(func(s *machine.Store, ctx context.Context, items []machine.Version, by machine.Operator) ([]int64, error) {
 			if _, err := s.HoldAll(ctx, items, by); err != nil { // only affects pending ones
 				return nil, err
@@ -138,7 +143,7 @@ func asSeen(move func(*machine.Store, context.Context, []machine.Version, machin
 
 // attempted returns a warning if an earlier attempt to send the item may have arrived.
 func attempted(r *machine.Record) string {
-	if r.Attempts == 0 {
+	if !mayBeBilled(r) {
 		return ""
 	}
 	return "an earlier attempt may have arrived, so the item may be billed already. If you release it after policy.horizon, it becomes uncertain."
@@ -149,7 +154,7 @@ func (act *Action) consider(r *machine.Record) Result {
 	d := Result{ID: r.ID, Lane: r.Exporter, From: r.State}
 	switch {
 	case r.AbandonedAt != nil:
-		d.Problem = "it is abandoned: to bill its usage, enqueue it again with a new subject_ref"
+		d.Problem = "it is abandoned. " + afterAbandon(r)
 	case r.State == machine.Leased && slices.Contains(act.From, machine.Pending):
 		d.Problem = "a relay is sending it: try again in a moment"
 	case !slices.Contains(act.From, r.State):

@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
@@ -15,10 +16,7 @@ import (
 // something first show a preview.
 func Advice(r *machine.Record) []string {
 	if r.AbandonedAt != nil {
-		return []string{
-			"Nothing: it is abandoned and will never be sent.",
-			"To bill it after all, enqueue it again with a new subject_ref.",
-		}
+		return []string{"Nothing: it is abandoned and will never be sent.", afterAbandon(r)}
 	}
 	switch r.State {
 	case machine.Pending:
@@ -54,6 +52,22 @@ func Advice(r *machine.Record) []string {
 		return append(cure(r), command("or never send it", "abandon %d", r.ID))
 	}
 	return nil
+}
+
+// replacedPrefix begins the reason for which Replace abandons an item.
+const replacedPrefix = "replaced: "
+
+// afterAbandon returns whether the usage of an abandoned item can be enqueued again.
+func afterAbandon(r *machine.Record) string {
+	switch replaced := strings.HasPrefix(deref(r.AbandonReason), replacedPrefix); {
+	case replaced && mayBeBilled(r):
+		return "WARNING: another item has replaced it, but it may be billed already. If the provider's records have both, correct the bill."
+	case replaced:
+		return "Another item has replaced it: don't enqueue it again."
+	case mayBeBilled(r):
+		return "WARNING: an earlier attempt may have arrived, so it may be billed already. Enqueue its usage again only if the provider's records lack it."
+	}
+	return "To bill it after all, enqueue it again with a new subject_ref."
 }
 
 // Remembered is the time for which Stripe promises to recognise an identifier.

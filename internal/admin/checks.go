@@ -24,6 +24,10 @@ func (d *draft) check(ctx context.Context) error {
 		d.Checks = append(d.Checks, d.causes.answer())
 	case d.request.Action == Abandon:
 		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
+		if d.billed > 0 {
+			d.Checks = append(d.Checks, Answer{"Is it billed already?", fmt.Sprintf("Maybe. An earlier attempt may have arrived for %s, and abandoning takes nothing back. "+
+				"Look in the provider's records before you bill the usage in another way.", units.Plural(d.billed, "item")), true})
+		}
 	}
 	if len(d.sends.lanes) == 0 {
 		return nil
@@ -42,6 +46,8 @@ func (d *draft) twice() Answer {
 		a.Warn, a.Answer = true, fmt.Sprintf("Only if Stripe's sums still change. They lack %s, for which the 24 hours in which Stripe recognises an identifier are over, or nearly.", units.Plural(s.risky, "item"))
 	case s.risky > 0:
 		a.Warn, a.Answer = true, fmt.Sprintf("Yes. %s may have arrived before, and the provider may not recognise the identifier. Stripe promises to for 24 hours.", units.Plural(s.risky, "item"))
+	case d.onWord():
+		a.Answer = "No. They keep their horizon, within which Stripe recognises their identifiers. What isn't sent by then becomes uncertain again."
 	case !s.forget.IsZero():
 		a.Answer = fmt.Sprintf("Not if they are sent within %s: until then, Stripe recognises their identifiers.", units.Age(s.forget.Sub(s.now)))
 	case s.tried > 0:

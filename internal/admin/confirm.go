@@ -31,6 +31,11 @@ type Applied struct {
 // ErrLapsed is returned for a preview that wasn't confirmed within 10 minutes, or finished within an hour.
 var ErrLapsed = errors.New("this preview has lapsed, so nothing more was done: run the preview again")
 
+// riskRefused returns the error for a confirmation that lacks MayBillTwice.
+func riskRefused(items int) error {
+	return inputf("%s may be billed twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"))
+}
+
 // CheckReason returns an InputError unless reason is fit for the record.
 func CheckReason(reason string) error {
 	if _, err := text(reason); err != nil || utf8.RuneCountInString(strings.TrimSpace(reason)) < 3 || utf8.RuneCountInString(reason) > 500 {
@@ -58,7 +63,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	case p.Ready == 0:
 		return nil, inputf("this preview has nothing to do")
 	case p.Risky > 0 && !c.MayBillTwice && p.Act == nil:
-		return nil, inputf("%s may be billed twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(p.Risky, "item"))
+		return nil, riskRefused(p.Risky)
 	}
 	prepare := db.portion
 	if p.Hour != nil {

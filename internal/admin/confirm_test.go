@@ -215,12 +215,57 @@ func TestInterruptedActMovesEachItemOnce(t *testing.T) {
 	d.has(`SELECT act_id, count(*), count(DISTINCT item_id) FROM weir.operations GROUP BY 1`, "(1,2005,2005)")
 }
 
+// A person may be wrong that the provider lacks an item. Only the items whose risk they accept get a new horizon.
+func TestWordAloneKeepsTheHorizon(t *testing.T) {
+	d := newDesk(t)
+	d.stage(2, "", `{}`)
+	age := func(id int, by string) {
+		d.pg.Exec(t, fmt.Sprintf(`SET LOCAL session_replication_role = replica;
+			UPDATE weir.deliveries SET first_attempt_at = first_attempt_at - interval '%s' WHERE id = %d`, by, id))
+	}
+	resend := func(risky string) {
+		t.Helper()
+		p := d.look(RecoverAs(machine.Pending))
+		d.is(p.Risky, risky)
+		c := yesTo(p)
+		c.MayBillTwice = true
+		d.do(c)
+	}
+	claim := func(id int64, pastHorizon string) {
+		t.Helper()
+		s := machine.NewStore(d, d.Settings.Policy)
+		items, err := s.Claim(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{id})
+		d.must(err)
+		d.is(items[0].PastHorizon, pastHorizon)
+		_, err = s.Doubt(t.Context(), []machine.Failure{{Ref: items[0].Ref(), Cause: machine.Cause{Code: "timeout"}}})
+		d.must(err)
+	}
+	claim(1, "false")
+	claim(2, "false")
+	age(1, "20 hours")
+	age(2, "30 hours")
+	resend("1")
+	age(1, "5 hours")
+	claim(1, "true")
+	claim(2, "false")
+	resend("2") // the new horizon of item 2 says nothing about its first attempt
+	claim(1, "false")
+
+	// A short horizon needs the same yes, or the item would never be sent.
+	d.stage(1, "", `{}`)
+	claim(3, "false")
+	age(3, "3 hours")
+	d.is(d.look(RecoverAs(machine.Pending), "3").Risky, "0")
+	d.Settings.Lanes["stripe"].Horizon /= 10
+	d.is(d.look(RecoverAs(machine.Pending), "3").Risky, "1")
+}
+
 func TestLateResendNeedsItsOwnYes(t *testing.T) {
 	d := newDesk(t)
 	d.stage(1, "", `{}`)
 	d.fail(1, (*machine.Store).Doubt)
 	resend := RecoverAs(machine.Pending)
-	d.answers(d.look(resend), "Not if they are sent within")
+	d.answers(d.look(resend), "No. They keep their horizon")
 	d.stage(1, "restored", `{}`)
 	d.pg.Exec(t, `SET LOCAL session_replication_role = replica;
 		UPDATE weir.deliveries SET first_attempt_at = now() - interval '23 hours' WHERE id = 1;

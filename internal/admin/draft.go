@@ -18,6 +18,8 @@ type draft struct {
 	bills   map[Bill]int // likewise
 	causes  causes
 	sends   sends
+	billed  int            // items that may be billed already
+	risked  map[int64]bool // see machine.Risked
 }
 
 func newDraft(db *Database, q Request) *draft {
@@ -33,6 +35,10 @@ func (d *draft) add(r *machine.Record, result Result) {
 	if result.Problem != "" {
 		result.To = machine.None
 	}
+	late := result.To == machine.Pending && d.onWord() && d.late(r)
+	if late && r.Now.Sub(deref(r.FirstAttemptAt)) < Remembered { // later, the action's caution says so
+		result.Caution = "its horizon begins anew. If it did arrive, and the provider has forgotten its identifier when it is sent, this bills it twice."
+	}
 	if d.Items = append(d.Items, result); len(d.Items) <= foundMost {
 		brief := *r
 		brief.Payload = nil
@@ -44,7 +50,15 @@ func (d *draft) add(r *machine.Record, result Result) {
 	if result.Problem != "" {
 		return
 	}
+	if mayBeBilled(r) {
+		d.billed++
+	}
 	v, u := r.Version(), UsageOf(r)
+	if result.To == machine.Pending {
+		if risky := d.sends.add(r, u, d.db.isStripe(r.Exporter), late); risky && d.onWord() {
+			result.Why = machine.RiskAccepted // Confirm insists on that
+		}
+	}
 	d.shown = append(d.shown, machine.Shown{From: r.State, Recovery: machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why}})
 	m := entry(&d.Moves, d.moves, Move{Lane: r.Exporter, From: r.State, To: result.To, Meter: u.Meter})
 	m.Items, m.Value = m.Items+1, m.Value.Add(u.Value)
@@ -55,9 +69,15 @@ func (d *draft) add(r *machine.Record, result Result) {
 			b.Last = u.At
 		}
 	}
-	if result.To == machine.Pending {
-		d.sends.add(r, u, d.db.isStripe(r.Exporter))
-	}
+}
+
+// onWord reports whether uncertain items are settled by a person's word, without evidence.
+func (d *draft) onWord() bool { return d.Action == Recover.Name && d.request.Action != Recover }
+
+// late reports whether the original horizon of an item may be over when the preview is confirmed.
+func (d *draft) late(r *machine.Record) bool {
+	lane := d.db.Settings.Lanes[r.Exporter]
+	return lane == nil || d.risked[r.ID] || r.Now.Sub(cmp.Or(deref(r.FirstAttemptAt), r.InsertedAt)) > lane.Horizon-previewLife
 }
 
 func (d *draft) sum() {

@@ -61,6 +61,11 @@ func (d *draft) ofItems(ctx context.Context) error {
 			return err
 		}
 	}
+	if d.onWord() {
+		if d.risked, err = machine.Risked(ctx, d.db); err != nil {
+			return err
+		}
+	}
 	missing, err := d.db.find(ctx, f, func(r *machine.Record) {
 		result := act.consider(r)
 		switch {

@@ -84,6 +84,12 @@ var reasons = map[string]struct {
 	"horizon_reached":                {words: "No clear answer came while it was safe to send it again"},
 }
 
+// mayBeBilled reports whether the provider may have an item that is pending or quarantined. Attempts doesn't tell: an
+// outage and a recovery take attempts back.
+func mayBeBilled(r *machine.Record) bool {
+	return (r.State == machine.Pending || r.State == machine.Quarantined) && (r.FirstAttemptAt != nil || reasons[r.Code()].mend == mendDoubt)
+}
+
 // Codes returns the codes of the reasons that weir has words for.
 func Codes() []string { return slices.Sorted(maps.Keys(reasons)) }
 

@@ -20,8 +20,9 @@ import (
 )
 
 // Replace does what weir replace asks for: it shows the items that would replace quarantined ones. With the preview's
-// token, it abandons these and enqueues the others: all that have no problem, or none.
-func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, token string, by machine.Operator) (*Replacements, error) {
+// token, it abandons these and enqueues the others: all that have no problem, or none. A replacement has a new
+// identifier, so an item that may be billed already needs yes.MayBillTwice.
+func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, yes Confirmation) (*Replacements, error) {
 	f, err := db.choose(ctx, Replace, names, f)
 	if err != nil {
 		return nil, err
@@ -33,6 +34,9 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		if s.Problem == "" {
 			ready = append(ready, s)
 		}
+		if s.Risky {
+			out.Risky++
+		}
 		out.Items = append(out.Items, s)
 	})
 	if err != nil {
@@ -42,17 +46,20 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
 	}
 	out.Ready, out.Token = len(ready), Token("replace", ready)
-	if token == "" {
+	if yes.Token == "" {
 		return out, nil
 	}
-	if err := Check(token, out.Token); err != nil {
+	if err := Check(yes.Token, out.Token); err != nil {
 		return nil, err
+	}
+	if out.Risky > 0 && !yes.MayBillTwice {
+		return nil, riskRefused(out.Risky)
 	}
 	out.Items, out.Performed = ready, true
 	act := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
-	_, err = db.record(ctx, act, by, func(tx pgx.Tx, a *machine.Act) error {
+	_, err = db.record(ctx, act, yes.By, func(tx pgx.Tx, a *machine.Act) error {
 		a.Moved[machine.Quarantined] = len(ready)
-		return replaceAll(ctx, tx, ready, by)
+		return replaceAll(ctx, tx, ready, yes.By)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("replace: nothing was done: %w", err)
@@ -75,6 +82,7 @@ type Successor struct {
 	New     outbox.Item `json:"replacement"`
 	NewID   int64       `json:"replacement_id,omitempty"`
 	Problem string      `json:"problem,omitempty"`
+	Risky   bool        `json:"may_bill_twice,omitempty"` // the old item may be billed already
 
 	saw machine.Version
 }
@@ -84,7 +92,8 @@ type Replacements struct {
 	Items     []Successor `json:"items"`
 	Performed bool        `json:"performed"`
 	Token     string      `json:"token"`
-	Ready     int         `json:"-"` // how many of Items have no problem
+	Ready     int         `json:"-"`                        // how many of Items have no problem
+	Risky     int         `json:"may_bill_twice,omitempty"` // how many of those are risky
 }
 
 // Replace replaces quarantined items. Database.Replace performs it, because it needs a Correction.
@@ -120,6 +129,7 @@ func (c *Correction) succeed(r *machine.Record) Successor {
 	if err := Sendable(s.New, r.Now); err != nil {
 		s.Problem = err.Error()
 	}
+	s.Risky = s.Problem == "" && mayBeBilled(r)
 	return s
 }
 
@@ -168,7 +178,7 @@ func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Oper
 	for i := range all {
 		saw[i], items[i] = all[i].saw, all[i].New
 	}
-	gone, err := machine.NewStore(tx, machine.DefaultPolicy()).AbandonAll(ctx, saw, machine.Operator{Actor: by.Actor, Reason: "replaced: " + by.Reason})
+	gone, err := machine.NewStore(tx, machine.DefaultPolicy()).AbandonAll(ctx, saw, machine.Operator{Actor: by.Actor, Reason: replacedPrefix + by.Reason})
 	if err != nil {
 		return err
 	}

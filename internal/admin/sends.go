@@ -16,7 +16,8 @@ type sends struct {
 	forget time.Time            // when Stripe may forget the first of the uncertain items that aren't risky
 }
 
-func (s *sends) add(r *machine.Record, u Usage, toStripe bool) {
+// add reports whether the item is risky. One that is late always is.
+func (s *sends) add(r *machine.Record, u Usage, toStripe, late bool) bool {
 	s.now = r.Now
 	s.lanes[r.Exporter]++
 	if toStripe && !u.At.IsZero() {
@@ -32,9 +33,11 @@ func (s *sends) add(r *machine.Record, u Usage, toStripe bool) {
 		if r.FirstAttemptAt != nil {
 			s.tried++
 		}
-	case !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
+	case late || !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
 		s.risky++
+		return true
 	default:
 		s.forget = earlier(s.forget, forget)
 	}
+	return false
 }

@@ -35,7 +35,10 @@ With --as, you say what you have found out yourself:
 
 Stripe promises to recognise a repeated item for 24 hours after the first attempt. After that,
 --as pending bills an item twice if Stripe did receive it. So from the last of these hours on,
-and in other lanes, sending an item again also needs --may-bill-twice.`,
+and in other lanes, sending an item again also needs --may-bill-twice.
+
+With --as pending an item keeps its horizon, and becomes uncertain again if it isn't sent by then.
+From 10 minutes before the horizon on, it needs --may-bill-twice, and the horizon begins anew.`,
 		Example: `  weir recover
   weir recover --lane stripe --error restored
   weir recover --yes 7F3K-9QXM --reason "restored on Monday"

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -28,6 +29,9 @@ items are replaced in one transaction, or none. The operations of each item name
 --payload changes keys of the payload in all selected items; null removes a key. Or edit the
 output of weir list --json, and pass it to --from.
 
+The provider takes a replacement for another event. So if an earlier attempt to send an item may
+have arrived, replacing it also needs --may-bill-twice.
+
 The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
   weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'
@@ -47,7 +51,7 @@ The preview lists the new items and prints a token. --yes --token enqueues exact
 				names = append(names, fmt.Sprint(id))
 			}
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				found, err := db.Replace(ctx, names, r.filter, r.Correction, r.token, r.by)
+				found, err := db.Replace(ctx, names, r.filter, r.Correction, admin.Confirmation{Token: r.token, By: r.by, MayBillTwice: r.twice})
 				if err != nil {
 					return err
 				}
@@ -64,6 +68,7 @@ The preview lists the new items and prints a token. --yes --token enqueues exact
 	flags.StringVar(&r.Payload, "payload", "", "`JSON` object with the payload keys to change; null removes a key")
 	flags.StringVar(&r.Mode, "mode", "", "new `mode`: live or test")
 	flags.StringVar(&r.Account, "account", "", "new destination `account`")
+	flags.BoolVar(&r.twice, "may-bill-twice", false, "also replace items that may be billed already")
 	return c
 }
 
@@ -141,6 +146,10 @@ func (a *app) printReplacements(w io.Writer, found *admin.Replacements, r *repla
 	if found.Performed {
 		fmt.Fprintf(w, "%s replaced %s.\n", r.by.Actor, units.Plural(found.Ready, "item"))
 		return
+	}
+	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
+		fmt.Fprintf(w, "\nCAUTION (%s, beginning with item %d): an earlier attempt may have arrived. If so, both the item and its replacement are billed.\n"+
+			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.\n", units.Plural(found.Risky, "item"), found.Items[i].Old)
 	}
 	fmt.Fprintf(w, "\nWould replace %s. Nothing was changed. To do exactly this:\n  %s\n", units.Plural(found.Ready, "item"), a.again(found.Token, &r.fence))
 }
