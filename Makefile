@@ -16,6 +16,9 @@ START     ?= 1
 SEEDS     ?= 20
 # Which binary make chaos and make chart check.
 WEIR_BIN  ?= bin/weir
+# The commit from which make rollout upgrades, and how many items it and make scale have.
+RELEASED  ?= 5ada5e8
+ITEMS     ?= 10000000
 # How PgBouncer pools in make poolers.
 MODES     ?= session transaction
 # More flags for go test, as in make test TESTFLAGS='-run Stale -v'.
@@ -34,7 +37,7 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios screenshots docker vuln licences chart release digests clean need-go need-tests
+.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios scale rollout screenshots docker vuln licences chart release digests clean need-go need-tests
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -97,11 +100,9 @@ chaos: build need-tests ## Check the README's promises through failovers, restor
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
 	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 30m -v ./internal/lab/torture
 
-# The last release, and how many items make rollout upgrades from it.
-RELEASED ?= 5ada5e8
-ITEMS    ?= 10000000
+scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
+	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/console $(TESTFLAGS)
 
-.PHONY: rollout
 rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the last release (needs git's history)
 	rm -rf bin/_released && mkdir -p bin/_released && git archive $(RELEASED) | tar -x -C bin/_released
 	cd bin/_released && $(GO) build -buildvcs=false -o ../weir-released ./cmd/weir && rm -rf ../_released

@@ -42,11 +42,11 @@ SELECT m, date_bin(m * interval '1 minute', now() - n * m * interval '1 minute',
 SELECT weir.refresh_attention();
 ANALYZE`
 
-// With WEIR_TEST_ROWS, which sets the number of items, it also holds each page to 50 ms.
+// With WEIR_TEST_ITEMS, which sets the number of items, it also holds each page to 50 ms.
 func TestWatchingScansNothing(t *testing.T) {
 	p := newPlant(t)
 	ctx := t.Context()
-	items, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ROWS"), "10000"))
+	items, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ITEMS"), "10000"))
 	p.ok(err)
 	p.db.Exec(t, fmt.Sprintf(manySQL, items))
 	began := time.Now()
@@ -62,7 +62,7 @@ func TestWatchingScansNothing(t *testing.T) {
 			p.ok(err)
 			best = min(best, ms)
 		}
-		if t.Logf("%s: %d queries in %.1f ms", path, queries, best); queries > 10 || best >= 50 && os.Getenv("WEIR_TEST_ROWS") != "" {
+		if t.Logf("%s: %d queries in %.1f ms", path, queries, best); queries > 10 || best >= 50 && os.Getenv("WEIR_TEST_ITEMS") != "" {
 			t.Errorf("%s: want at most 10 queries in 50 ms", path)
 		}
 	}

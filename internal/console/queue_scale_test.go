@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// manyItems returns the size of a large database: WEIR_TEST_ROWS, for a proof at 10,000,000.
+// manyItems returns the size of a large database: WEIR_TEST_ITEMS, for a proof at 10,000,000.
 func manyItems(t *testing.T) int {
-	n, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ROWS"), "10000"))
+	n, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ITEMS"), "10000"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ SELECT id, 'stripe', CASE WHEN waits THEN 'quarantined' ELSE 'accepted' END, CAS
   FROM generate_series(1, %[1]d) id, LATERAL (SELECT id %% 100 = 0 AS waits) w;
 SELECT weir.refresh_attention()`
 
-// With WEIR_TEST_ROWS, it also holds each page to 50 ms.
+// With WEIR_TEST_ITEMS, it also holds each page to 50 ms.
 func TestPagesAmongManyItems(t *testing.T) {
 	s := newSite(t)
 	n := manyItems(t)
@@ -46,7 +46,7 @@ func TestPagesAmongManyItems(t *testing.T) {
 			best = min(best, ms)
 		}
 		t.Logf("%s: %d queries in %.1f ms", path, queries, best)
-		if queries < 2 || queries > 10 || best >= 50 && os.Getenv("WEIR_TEST_ROWS") != "" {
+		if queries < 2 || queries > 10 || best >= 50 && os.Getenv("WEIR_TEST_ITEMS") != "" {
 			t.Errorf("%s: want 2 to 10 queries in 50 ms", path)
 		}
 	}
