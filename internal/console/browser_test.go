@@ -54,7 +54,7 @@ func TestWithoutJavaScript(t *testing.T) {
 	tab.Wait("All 2 that match")
 	tab.ClickBeside("seats:5", "5")
 	tab.Wait("Item 5 is quarantined.")
-	tab.Eval(`history.back(); true`, nil)
+	tab.Back()
 	tab.Wait("All 2 that match")
 	tab.Click("Preview: requeue all")
 	tab.Fill("Why", "meter reactivated")

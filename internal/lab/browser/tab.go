@@ -51,6 +51,15 @@ func (tab *Tab) Open(url string) {
 	tab.do(chromedp.Navigate(url))
 }
 
+// Back goes to the page before, and waits for it.
+func (tab *Tab) Back() {
+	tab.t.Helper()
+	// The script's answer is lost if that page is faster. The mark keeps it from going back twice.
+	tab.Until(`window.returning = true`)
+	tab.Until(`!window.returning || (window.returning = false, history.back(), true)`)
+	tab.Until(`window.returning === undefined`)
+}
+
 // Eval runs JavaScript, also where pages may run none, and stores its value in out, unless that is nil.
 func (tab *Tab) Eval(script string, out any) {
 	tab.t.Helper()
