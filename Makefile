@@ -54,7 +54,7 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 test: need-tests ## Run all tests on a real Postgres (installs one if it is missing, on Debian and Ubuntu as root)
 	@{ command -v prometheus && command -v promtool && command -v amtool; } >/dev/null || .ci/postgres prometheus prometheus-alertmanager || echo "going on without the tests that need Prometheus"
 	@test -e /usr/lib/rabbitmq/bin/rabbitmq-server || .ci/postgres rabbitmq-server || echo "going on without the tests that need RabbitMQ"
-	@command -v chromium >/dev/null || .ci/postgres chromium || echo "going on without the tests that need a browser"
+	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core || echo "going on without the tests that need a browser"
 	@.ci/producers || echo "going on without the producers whose drivers are missing"
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m -p $(PARALLEL) $(TESTFLAGS) $(PKG)
 
@@ -109,7 +109,7 @@ rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the las
 	WEIR_TEST_RELEASED=$(CURDIR)/bin/weir-released WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run Rollout ./internal/lab/rollout $(TESTFLAGS)
 
 screenshots: need-tests ## Take the pictures of docs/console.md anew
-	@command -v chromium >/dev/null || .ci/postgres chromium
+	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
 	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/cli
 
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
