@@ -199,12 +199,15 @@ func (r *Reconciler) ProveMissing(ctx context.Context, f *Comparison, ids []int6
 }
 
 func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m missingItems, err error) {
-	if f.Status != Differs || f.Side() != "weir" || f.Formula == Last {
+	if !f.Lacks() || f.Formula == Last {
 		return m, fmt.Errorf("missing: the hour's status is %s, by formula %s: items can be missing only if weir's sum or count is higher", f.Status, f.Formula)
 	}
 	total := decimal.Zero
 	m.to = machine.Destination{Exporter: r.config.Exporter, Mode: f.Mode}
 	m.cause = machine.Cause{Code: "missing_at_provider", Detail: fmt.Sprintf("the provider has %s where weir sent %s", f.Found, f.Expected)}
+	if f.refused {
+		m.cause.Detail = fmt.Sprintf("the provider gives no sum where weir sent %s", f.Expected)
+	}
 	err = r.each(ctx, func(v *row) error {
 		u, ok := r.config.Records.Usage(&v.item)
 		if !ok || u.Cancels != nil || !f.bucket.contains(v.item.ID) {
@@ -234,6 +237,7 @@ const evenSQL = `
 UPDATE weir.drifts
    SET expected = $6::text::numeric,
        found = $6::text::numeric,
+       side = 'weir',
        next_check_at = clock_timestamp()
  WHERE (exporter, mode, meter, customer, hour) = ($1, $2, $3, $4, $5)
    AND resolved_at IS NULL`

@@ -132,7 +132,14 @@ type Comparison struct {
 	Doubts     []UncertainItem `json:"doubts,omitempty"`
 	Candidates []Candidate     `json:"candidates,omitempty"`
 
-	bucket *bucket
+	bucket  *bucket
+	refused bool // weir has sent something, and the provider gives no sum
+}
+
+// Lacks reports whether the provider may have dropped items: it has less than weir, or gives no sum, as for a customer
+// that it doesn't know.
+func (f *Comparison) Lacks() bool {
+	return f.Status == Differs && f.Side() == "weir" || f.Status == Unclear && f.refused
 }
 
 // empty reports whether there is nothing to report: neither side has usage, and no drift is to be resolved.

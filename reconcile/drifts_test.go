@@ -102,6 +102,24 @@ func TestPeopleSettleDrifts(t *testing.T) {
 		r.round()
 		r.states(machine.Confirmed, ids...)
 	})
+	t.Run("missing, for a customer that Stripe never had", func(t *testing.T) {
+		r := newRig(t, sandbox.Config{})
+		ids := r.send(usage{"nobody", "tokens", "5", minute}, usage{"nobody", "tokens", "1", minute})
+		r.round()
+		if d := r.drift(); d.Side != "unclear" {
+			t.Fatalf("got %+v", d)
+		}
+		f := r.examine(reconcile.Query{}).Comparisons[0]
+		if err := r.reconciler().RejectMissing(t.Context(), &f, ids[:1], by); err == nil {
+			t.Error("one item of two was taken as missing")
+		}
+		if err := r.reconciler().RejectMissing(t.Context(), &f, ids, by); err != nil {
+			t.Fatal(err)
+		}
+		r.states(machine.Rejected, ids...)
+		r.round()
+		r.noDrift()
+	})
 	t.Run("missing", func(t *testing.T) {
 		r := newRig(t, sandbox.Config{})
 		ids := r.send(usage{"cus_1", "tokens", "5", minute}, usage{"cus_1", "tokens", "1", minute})

@@ -58,6 +58,10 @@ func judge(b *bucket, formula Formula, found decimal.Decimal) Comparison {
 // unknown returns the comparison of a bucket whose sum the provider refuses to tell.
 func unknown(b *bucket, formula Formula, why error) Comparison {
 	f := judge(b, formula, decimal.Zero)
+	if b.drifted && f.Status == Agrees && f.Items == 0 && f.Confirmed == 0 && len(f.Doubts) == 0 {
+		return f // its items were rejected: nothing is left to compare
+	}
+	f.refused = f.Status == Differs
 	f.Status, f.Why, f.Found = Unclear, why.Error(), decimal.Zero
 	leaveUnclear(f.Doubts, f.Why)
 	return f

@@ -25,7 +25,7 @@ func (d *draft) ofHour(ctx context.Context) error {
 	}
 	for _, l := range found {
 		for i := range l.Comparisons {
-			if l.Comparisons[i].Status != reconcile.Differs {
+			if c := &l.Comparisons[i]; c.Status != reconcile.Differs && !(d.request.Action == Missing && c.Lacks()) {
 				continue
 			}
 			if d.Hour != nil {
@@ -76,6 +76,9 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		{"Does it add up?", fmt.Sprintf("Yes. They make exactly the %s that Stripe lacks.", d.Hour.Expected.Sub(d.Hour.Found)), false},
 		{"Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.", true},
 		{"Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from Stripe, or an answer from its support.", true},
+	}
+	if d.Hour.Status == reconcile.Unclear {
+		d.Checks[0].Answer, d.Checks[0].Warn = "Only if Stripe has counted none of them. It gives no sum: "+d.Hour.Why, true
 	}
 	return nil
 }
