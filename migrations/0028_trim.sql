@@ -74,12 +74,13 @@ BEGIN
             RAISE EXCEPTION 'weir.%: % rows with a sum of % are there, % with a sum of % were counted', part.name, found.rows, found.value, part.rows, part.value
                 USING ERRCODE = 'WE002', HINT = 'weir usage audit names the meters. The partition stays until this is settled.';
         END IF;
+        LOCK TABLE weir.usage_default NOWAIT; -- to wait now could deadlock a reader that goes on to insert
         TRUNCATE weir.usage_default;
         UPDATE weir.usage_partitions SET rows = 0, value = 0 WHERE name = part.name;
         INSERT INTO weir.usage_partitions (name, lo, hi, newest, emptied_at, rows, value, meters) -- no transaction has the id 1
         VALUES ('default_' || extract(epoch FROM clock_timestamp()), '1', '2', found.newest, clock_timestamp(), found.rows, found.value, found.meters);
         RETURN emptied + 1;
-    EXCEPTION WHEN lock_not_available OR deadlock_detected THEN -- with another call
+    EXCEPTION WHEN lock_not_available THEN
         RETURN emptied;
     END;
 END

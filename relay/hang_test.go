@@ -33,7 +33,7 @@ func (m *mute) Exec(ctx context.Context, sql string, args ...any) (pgconn.Comman
 // lesson "hangs": no statement of a lane waits for ever, so that a connection that is silently dead is left and
 // another one tried.
 func TestStatementsAreBounded(t *testing.T) {
-	accepted := settlement{item: machine.Item{ID: 1, Token: 1}, outcome: exporter.Outcome{Kind: exporter.Accepted}}
+	accepted := settlement{item: machine.Item{ID: 1, Token: 1, OrderKey: "k"}, outcome: exporter.Outcome{Kind: exporter.Accepted}}
 	for name, run := range map[string]func(ctx context.Context, l *lane) error{
 		"claim by wake": func(ctx context.Context, l *lane) error {
 			l.queue.Wake(schedule.Wake{ID: 1})

@@ -248,8 +248,8 @@ func TestMutants(t *testing.T) {
 		options  func(pgx.TxOptions) pgx.TxOptions
 	}{
 		"forgets what ran at the cursor's snapshot": {old: "xact = ANY ('{", new: "false AND xact = ANY ('{"},
-		"begins at the oldest that ran":             {old: "WHERE xact >= '", new: "WHERE xact >= (SELECT pg_snapshot_xmin(snapshot)::text FROM weir.cursors)::xid8 AND xact > '0' AND xact <> '"},
-		"takes the subtransaction's id":             {old: "WHERE xact ", new: "WHERE xmin::text::xid8 "},
+		"begins at the oldest that ran":             {old: "WHERE (xact >= '", new: "WHERE (xact >= (SELECT pg_snapshot_xmin(snapshot)::text FROM weir.cursors)::xid8 AND xact > '0' AND xact <> '"},
+		"takes the subtransaction's id":             {old: "weir.usage WHERE (", new: "(SELECT tableoid, tenant_key, meter, value, at, dimensions, key, xmin::text::xid8 AS xact FROM weir.usage) u WHERE ("},
 		"each statement has its own snapshot": {options: func(o pgx.TxOptions) pgx.TxOptions {
 			o.IsoLevel = pgx.ReadCommitted
 			return o
