@@ -239,7 +239,7 @@ func (w *World) adopt() error {
 	out, _, err := person.ask("adopt")
 	w.say("weir adopt: %s", last(string(out), 700))
 	if found := history.FindStringSubmatch(string(out)); err == nil && found != nil && !strings.Contains(string(out), "nothing to adopt") {
-		out, _, err = person.ask("adopt", found[1], "--may-bill-twice", "--reason", "the original is gone")
+		out, _, err = person.ask("adopt", found[1], "--reason", "the original is gone")
 		w.say("weir adopt: %s", last(string(out), 500))
 	}
 	if err != nil {

@@ -106,6 +106,9 @@ func TestScenarioFailover(t *testing.T) {
 		if err := w.connect(ctx); err != nil {
 			return err
 		}
+		if err := w.newOperator(); err != nil {
+			return err
+		}
 		for _, r := range w.relays {
 			r.pool.lead(fmt.Sprintf("127.0.0.1:%d", standby.Port()))
 			r.stream.lead(fmt.Sprintf("127.0.0.1:%d", standby.Port()))
