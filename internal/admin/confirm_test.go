@@ -267,6 +267,7 @@ func TestLateResendNeedsItsOwnYes(t *testing.T) {
 	resend := RecoverAs(machine.Pending)
 	d.answers(d.look(resend), "No. They keep their horizon")
 	d.stage(1, "restored", `{}`)
+	d.is(d.look(Requeue).Risky, "1") // however young it is
 	d.pg.Exec(t, `SET LOCAL session_replication_role = replica;
 		UPDATE weir.deliveries SET first_attempt_at = now() - interval '23 hours' WHERE id = 1;
 		UPDATE weir.outbox SET inserted_at = now() - interval '2 days' WHERE id = 2`)

@@ -23,9 +23,9 @@ func (s *sends) add(r *machine.Record, u Usage, toStripe, late bool) bool {
 	if toStripe && !u.At.IsZero() {
 		s.usage[r.TenantKey] = earlier(s.usage[r.TenantKey], u.At)
 	}
-	// Another copy of the database may have sent a restored item as soon as it was enqueued.
+	// Another copy of the database may have sent a restored item, and no horizon would keep it from being sent too late.
 	first, restored := deref(r.FirstAttemptAt), reasons[r.Code()].mend == mendDoubt
-	if restored || first.IsZero() {
+	if first.IsZero() {
 		first = r.InsertedAt
 	}
 	switch forget := first.Add(Remembered); {
@@ -33,7 +33,7 @@ func (s *sends) add(r *machine.Record, u Usage, toStripe, late bool) bool {
 		if r.FirstAttemptAt != nil {
 			s.tried++
 		}
-	case late || !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
+	case late || restored || !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
 		s.risky++
 		return true
 	default:
