@@ -57,7 +57,7 @@ var siblings = []struct {
 	{"subscription", []string{"internal/catalog", "internal/pgerr", "internal/setting"}, "it does what producers do, for those that don't know of weir"},
 	{"internal/retention", []string{"internal/wait", "machine"}, "it sets the pace; which rows may go is the machine's decision"},
 	{"internal/catalog", nil, "it knows views and tables, and nobody who reads them"},
-	{"usage/count", []string{"internal/catalog", "internal/setting", "internal/wait", "machine"}, "usage becomes items of the outbox: it knows nothing of how those are sent"},
+	{"usage/count", []string{"internal/catalog", "internal/crash", "internal/setting", "internal/wait", "machine"}, "usage becomes items of the outbox: it knows nothing of how those are sent"},
 	{"relay", []string{"internal/connect", "internal/crash", "internal/pgerr", "machine", "home", "replication", "replication/pgoutput", "checkpoint", "exporter", "relay/schedule"}, "it joins the parts; which exporters there are is the program's business"},
 	{"relay/schedule", []string{"exporter", "machine"}, "it decides by what it is told, and asks nobody"},
 	{"internal/lab/sample", nil, "they are data"},

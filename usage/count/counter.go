@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/crash"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -42,7 +43,9 @@ type Counter struct {
 	patience time.Duration // between such looks
 	next     time.Time     // when a window is due
 	heldAt   time.Time     // when held windows were counted last
-	kept     time.Time     // when partitions were made and removed last
+	extended time.Time     // when it looked last whether partitions run out
+	short    bool          // they did, and none could be made
+	cuts     chan struct{} // tells retain that a cut has succeeded
 	locker   string        // who had locked windows at the latest cut
 	rival    time.Time     // since when somebody else has been at the usage
 }
@@ -89,6 +92,11 @@ func (c *Counter) change(f func(*Status)) {
 
 // Run counts until ctx ends.
 func (c *Counter) Run(ctx context.Context) {
+	c.cuts = make(chan struct{}, 1)
+	var retention crash.Group
+	retention.Go(func() { c.retain(ctx, c.cuts) })
+	defer retention.Wait()
+
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
 	defer tick.Stop()
 	for {
@@ -139,8 +147,14 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		}
 		c.rival = time.Time{}
 		c.note(done, err, time.Since(began))
-		if done.Rows > 0 || err == nil && c.kept.IsZero() {
-			c.upkeep(ctx)
+		if done.Rows > 0 || err == nil && c.extended.IsZero() {
+			c.extend(ctx)
+		}
+		if done.Rows > 0 || err == nil {
+			select {
+			case c.cuts <- struct{}{}:
+			default:
+			}
 		}
 		if done.More {
 			continue
@@ -235,37 +249,6 @@ func (c *Counter) countHeld(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.status.Held, c.status.Open, c.status.InDoubt = held, open, p.InDoubt
-}
-
-// upkeepEvery is how often partitions are made and removed. Those that are there last for a day.
-const upkeepEvery = 10 * time.Minute
-
-// upkeep makes partitions for later rows, and removes those and the windows that have been kept long enough.
-func (c *Counter) upkeep(ctx context.Context) {
-	if time.Since(c.kept) < upkeepEvery {
-		return
-	}
-	c.kept = time.Now()
-	// Without a partition, rows go into the default one and are counted all the same.
-	err := c.run(ctx, `SELECT weir.extend_usage()`)
-	if c.Keep > 0 {
-		err = errors.Join(err, c.trim(ctx))
-	}
-	if c.KeepWindows > 0 {
-		err = errors.Join(err, c.run(ctx, `SELECT weir.trim_windows($1::text::interval) FROM generate_series(1, 10)`, seconds(c.KeepWindows)))
-	}
-	if err != nil && ctx.Err() == nil {
-		c.log().Warn("old usage stays, and partitions of weir.usage as they are; trying again", "retry_in", upkeepEvery, "error", err)
-	}
-}
-
-// trim compares the rows of full partitions with what was counted of them, and removes old ones.
-func (c *Counter) trim(ctx context.Context) error {
-	err := c.run(ctx, `SELECT weir.trim_usage($1::text::interval)`, seconds(c.Keep))
-	if pg, ok := errors.AsType[*pgconn.PgError](err); err == nil || ok && pg.Code == "WE002" {
-		c.change(func(s *Status) { s.Drift = err != nil })
-	}
-	return err
 }
 
 // run runs a statement in a transaction of its own.

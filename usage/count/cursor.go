@@ -37,6 +37,7 @@ SET LOCAL enable_seqscan = off;
 SET LOCAL jit = off;
 SET LOCAL enable_indexscan = on;
 SET LOCAL enable_bitmapscan = on;
+SET LOCAL enable_tidscan = on;
 SET LOCAL enable_nestloop = on;
 SET LOCAL enable_hashjoin = on;
 SET LOCAL enable_hashagg = on;

@@ -41,20 +41,28 @@ var ErrUncounted = errors.New("no relay has counted the usage: weir usage status
 
 // hurrySQL has the windows emit now that belong to the tenants of the requests.
 const hurrySQL = `
-UPDATE weir.windows w
+UPDATE weir.windows
    SET next_at = now()
- WHERE next_at > now()
-   AND tenant_key IN (SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL)`
+ WHERE ctid = ANY (ARRAY(
+       SELECT ctid
+         FROM weir.windows
+        WHERE next_at > now()
+          AND tenant_key IN (SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL)
+          FOR UPDATE SKIP LOCKED))`
 
-// flushedSQL fulfils the requests whose tenants have no window left that is due. It also removes old ones.
+// flushedSQL fulfils the requests whose tenants' windows have all emitted, or are held. One that somebody has locked
+// keeps its tenant's request waiting, and no other. It also removes old requests.
 const flushedSQL = `
 WITH old AS (
-    DELETE FROM weir.flushes WHERE done_at < now() - interval '1 day'
+    DELETE FROM weir.flushes
+     WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at < now() - interval '1 day' FOR UPDATE SKIP LOCKED))
 )
 UPDATE weir.flushes f
    SET done_at = now(),
        held = (SELECT count(*) FROM weir.windows w WHERE w.tenant_key = f.tenant_key AND w.held IS NOT NULL)
             + (SELECT count(*) FROM weir.strays s WHERE s.tenant_key = f.tenant_key)
- WHERE done_at IS NULL
-   AND NOT EXISTS (SELECT FROM weir.windows w WHERE w.tenant_key = f.tenant_key AND w.next_at <= now())
+ WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL FOR UPDATE SKIP LOCKED))
+   AND tenant_key NOT IN (SELECT w.tenant_key FROM weir.windows w
+                           WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)
+                             AND w.tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL)))
    AND NOT EXISTS (SELECT FROM weir.cursors c WHERE c.source <> 'usage' AND NOT pg_visible_in_snapshot(f.xact, c.snapshot))`

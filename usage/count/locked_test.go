@@ -1,6 +1,7 @@
 package count
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -95,5 +96,60 @@ func TestLockedWindowWaitsAlone(t *testing.T) {
 				t.Errorf("audit: %+v, %v", audits, err)
 			}
 		})
+	}
+}
+
+// hold runs a statement in a transaction that stays open until release is called, or the test ends.
+func hold(t *testing.T, db *pgtest.DB, sql string) (release func()) {
+	t.Helper()
+	tx, err := db.Pool().Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	release = func() { _ = tx.Rollback(context.Background()) }
+	t.Cleanup(release)
+	if _, err := tx.Exec(t.Context(), sql); err != nil {
+		t.Fatal(err)
+	}
+	return release
+}
+
+// A flush that meets a locked row waits alone, and is fulfilled afterwards.
+func TestLockedFlushWaitsAlone(t *testing.T) {
+	for _, table := range []string{"windows", "flushes"} {
+		t.Run(table, func(t *testing.T) {
+			db := pgtest.Migrated(t)
+			db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
+			c := cutter(t, db.URL())
+			insert(t, db, "t1 api 1 2026-03-10T12:10:00Z\n t2 api 2 2026-03-10T12:10:00Z")
+			cutAll(t, c)
+			db.Exec(t, `INSERT INTO weir.flushes (tenant_key, done_at, held) VALUES ('t1', NULL, NULL), ('t2', NULL, NULL), ('t1', '2001-01-01', 0)`)
+			release := hold(t, db, `SELECT FROM weir.`+table+` WHERE tenant_key = 't1' FOR UPDATE`)
+			for _, want := range []string{"t2 2", "t1 1, t2 2"} {
+				cutAll(t, c)
+				if got := text(t, db.Pool(), `SELECT string_agg(concat_ws(' ', tenant_key, payload ->> 'value'), ', ' ORDER BY tenant_key)
+					FROM weir.flushes LEFT JOIN weir.outbox USING (tenant_key) WHERE done_at > '2002-01-01'`); got != want {
+					t.Errorf("want %s flushed, got %s", want, got)
+				}
+				release()
+			}
+		})
+	}
+}
+
+// Two periods become one while their windows are locked: the tenant pays for one maximum all the same.
+func TestEdgeChangesUnderALock(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'max', 'test')`)
+	db.Exec(t, `INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'), ('t', '2026-03-15Z')`)
+	c := cutter(t, db.URL())
+	emitted(t, db, c, "t m 3 2026-03-10T00:00:00Z\n t m 5 2026-03-20T00:00:00Z")
+	release := hold(t, db, `SELECT FROM weir.windows FOR UPDATE`)
+	db.Exec(t, `DELETE FROM weir.edges WHERE at = '2026-03-15Z'`)
+	cutAll(t, c)
+	release()
+	emitted(t, db, c, "")
+	if got := text(t, db.Pool(), `SELECT sum((payload ->> 'value')::int) || ' ' || (SELECT count(*) FROM weir.flushes WHERE done_at IS NULL) FROM weir.outbox`); got != "5 0" {
+		t.Errorf("want 5 billed and 0 requests left, got %s", got)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Once counts all usage that is there, enqueues the items of the windows that are due, and returns. If another relay is
-// counting, it waits for its turn, for up to a minute. Don't call it while Run is running.
+// Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.
+// If another relay is counting, it waits for its turn, for up to a minute. Don't call it while Run is running.
 func (c *Counter) Once(ctx context.Context) error {
 	if err := c.countAll(ctx); err != nil {
 		return err
@@ -17,7 +17,11 @@ func (c *Counter) Once(ctx context.Context) error {
 	if err := c.run(ctx, endedSQL); err != nil {
 		return fmt.Errorf("find windows that have ended: %w", err)
 	}
-	return c.countAll(ctx)
+	if err := c.countAll(ctx); err != nil {
+		return err
+	}
+	c.trim(ctx, time.Millisecond)
+	return nil
 }
 
 // endedSQL makes the windows due whose grace has passed. A cut takes their usage for late, and has it wait for more;

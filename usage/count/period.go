@@ -68,25 +68,28 @@ const mixedSQL = `
      WHERE (SELECT count(DISTINCT w.names) FROM weir.windows w WHERE ` + metSQL + `) > 1`
 
 // reopenSQL takes the requests that changed edges have left, and has the windows of the periods around those judged again.
-// That happens after a minute, since somebody may be about to insert the right edge.
+// That happens after a minute, since somebody may be about to insert the right edge. A request stays while somebody has
+// locked one of its windows.
 var reopenSQL = `
 WITH sources AS MATERIALIZED (` + sourcesSQL + `
-), changed AS (
-    DELETE FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL RETURNING tenant_key, edge
+), changed AS MATERIALIZED (
+    SELECT id, tenant_key, edge FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL FOR UPDATE SKIP LOCKED
 ), around AS MATERIALIZED (
-    SELECT w.*
+    SELECT c.id, w.place
       FROM changed c
      CROSS JOIN LATERAL (` + periodSQL("c.tenant_key", "c.edge - interval '1 second'") + `) p
      CROSS JOIN LATERAL (
-           SELECT source, tenant_key, meter, from_at, dimensions
+           SELECT ctid AS place
              FROM weir.windows w
             WHERE w.source = ANY ((SELECT names FROM sources)::text[]) AND w.tenant_key = c.tenant_key
               AND w.meter = ANY (ARRAY(SELECT meter FROM weir.meters WHERE aggregate IN ('max', 'unique')))
               AND w.next_at IS NULL AND w.last_at >= p.begins
               AND NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = c.tenant_key AND e.at > c.edge AND e.at <= w.first_at)
-              FOR UPDATE SKIP LOCKED) w
+           OFFSET 0) w
+), free AS MATERIALIZED (
+    SELECT ctid AS place FROM weir.windows WHERE ctid = ANY (ARRAY(SELECT place FROM around)) FOR UPDATE SKIP LOCKED
+), taken AS (
+    DELETE FROM weir.flushes
+     WHERE id = ANY (ARRAY(SELECT id FROM changed EXCEPT SELECT id FROM around WHERE place NOT IN (SELECT place FROM free)))
 )
-UPDATE weir.windows w
-   SET next_at = now() + interval '1 minute'
-  FROM around a
- WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (a.source, a.tenant_key, a.meter, a.from_at, a.dimensions)`
+UPDATE weir.windows SET next_at = now() + interval '1 minute' WHERE ctid = ANY (ARRAY(SELECT place FROM free))`

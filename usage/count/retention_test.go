@@ -1,11 +1,8 @@
 package count
 
 import (
-	"errors"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -83,25 +80,26 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// A partition whose rows weren't all counted stays, and somebody is told.
+// A partition whose rows weren't all counted stays until they agree, and somebody is told. The others go.
 func TestRetentionProvesFirst(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
-	c := cutter(t, db.URL())
-	partition(t, db, "usage_a", func() { insert(t, db, "t api 1.5 2026-03-10T12:10:00Z") })
-	cutAll(t, c)
-	db.Exec(t, `INSERT INTO weir.usage_a SELECT * FROM weir.usage_a`) // as only the owner can
-	var pg *pgconn.PgError
-	if _, err := db.Pool().Exec(t.Context(), `SELECT weir.trim_usage('0')`); !errors.As(err, &pg) || pg.Code != "WE002" {
-		t.Errorf("want WE002, got %v", err)
+	c := &Counter{Cutter: *cutter(t, db.URL()), Keep: time.Millisecond}
+	full(t, db, "usage_a", 1)
+	full(t, db, "usage_b", 1)
+	db.Exec(t, `INSERT INTO weir.usage_a (tenant_key, meter, xact) SELECT 'forged', meter, xact FROM weir.usage_a`) // as only the owner can
+	trimmed := func(drift bool, left string) {
+		t.Helper()
+		c.trim(t.Context(), time.Millisecond)
+		if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`); got != left || c.Status().Drift != drift {
+			t.Errorf("want %s rows left and drift %t, got %s and %t", left, drift, got, c.Status().Drift)
+		}
 	}
-	if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`); got != "2" {
-		t.Errorf("want both rows there, got %s", got)
-	}
-	counter := &Counter{Cutter: *c, Keep: time.Hour}
-	if counter.upkeep(t.Context()); !counter.Status().Drift {
-		t.Error("a relay doesn't report the drift")
-	}
+	trimmed(true, "2")
+	db.Exec(t, `DELETE FROM weir.usage_a WHERE tenant_key = 'forged'`)
+	trimmed(true, "1")
+	db.Exec(t, `UPDATE weir.usage_partitions SET drift_at = drift_at - interval '1 hour'`)
+	trimmed(false, "0")
 }
 
 // The default partition takes rows at any time. None goes that isn't counted, whether or not trim_usage can see it.
@@ -115,7 +113,7 @@ func TestDefaultPartitionKeepsUncountedRows(t *testing.T) {
 		"open":               {`BEGIN; ` + row, trim, `COMMIT`},
 		"after the snapshot": {`BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT`, row, trim + `; COMMIT`},
 		"behind the cursor": {`INSERT INTO weir.usage SELECT * FROM weir.usage`,
-			`DO $$ BEGIN PERFORM weir.trim_usage('0'); RAISE 'no drift was reported'; EXCEPTION WHEN SQLSTATE 'WE002' THEN END $$`, `SELECT`},
+			`DO $$ BEGIN PERFORM weir.trim_usage('0'); ASSERT (SELECT drift IS NOT NULL FROM weir.usage_partitions), 'no drift was reported'; END $$`, `SELECT`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)

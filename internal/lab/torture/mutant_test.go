@@ -16,7 +16,7 @@ import (
 type mutant struct {
 	name    string
 	edits   []edit
-	trim    []edit   // of weir.trim_usage
+	trim    []edit   // of the functions behind weir.trim_usage
 	strikes []string // the kinds that are drawn
 	relays  int      // one that stands by sweeps often, and would hide what is lost
 	seeds   uint64

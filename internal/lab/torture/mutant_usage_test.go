@@ -53,9 +53,8 @@ var usageMutants = []mutant{
 	{
 		name: "a partition that goes before it is counted",
 		trim: []edit{
-			{"migrations/0028_trim.sql", "newest IS NULL AND hi::text::bigint <= counted", "newest IS NULL AND lo::text::bigint <= counted"},
-			{"migrations/0028_trim.sql", "keep AND hi::text::bigint <= counted", "keep"},
-			{"migrations/0028_trim.sql", "IF (found.rows, found.value) IS", "IF false AND (found.rows, found.value) IS"},
+			{"migrations/0035_proof.sql", "WHERE p.hi <= xact", "WHERE p.lo <= xact"},
+			{"migrations/0035_proof.sql", "WHERE (f.rows, f.value) <>", "WHERE false AND (f.rows, f.value) <>"},
 		},
 		strikes: []string{"trim"},
 		relays:  1,
@@ -64,10 +63,12 @@ var usageMutants = []mutant{
 	},
 }
 
-// schema returns statements that apply the edits of weir.trim_usage: the harness makes the schema, not the mutant.
+// schema returns statements that apply the edits of SQL functions: the harness makes the schema, not the mutant.
 func (m *mutant) schema() (statements []string) {
 	for _, e := range m.trim {
-		statements = append(statements, fmt.Sprintf(`DO $do$ BEGIN EXECUTE replace(pg_get_functiondef('weir.trim_usage'::regproc), $old$%s$old$, $new$%s$new$); END $do$`, e.old, e.new))
+		statements = append(statements, fmt.Sprintf(`DO $do$ BEGIN
+EXECUTE (SELECT replace(pg_get_functiondef(oid), $old$%[1]s$old$, $new$%[2]s$new$) FROM pg_proc WHERE strpos(prosrc, $old$%[1]s$old$) > 0);
+END $do$`, e.old, e.new))
 	}
 	return statements
 }

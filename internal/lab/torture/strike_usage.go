@@ -91,5 +91,12 @@ func (w *world) trim(ctx context.Context) error {
 	if errors.As(err, &pg) && pg.Code == "55P03" { // lock_not_available
 		return missed(err)
 	}
+	var drift string
+	if err == nil {
+		err = w.db().QueryRow(ctx, `SELECT coalesce(min(name || ': ' || drift), '') FROM weir.usage_partitions`).Scan(&drift)
+	}
+	if drift != "" {
+		w.fail("a partition differs from what was counted: %s", drift)
+	}
 	return unlessDown(err)
 }

@@ -1,0 +1,97 @@
+package count
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/wait"
+)
+
+// This file makes partitions for later rows, and removes the rows and windows that have been kept long enough.
+
+const (
+	// extendEvery is how often a relay looks whether partitions run out. They are made for a day, but a surge of
+	// transactions may use them up in a minute.
+	extendEvery = 10 * time.Second
+	// trimEvery is how often old usage is removed, and trimPause the time between the steps of that.
+	trimEvery = 10 * time.Minute
+	trimPause = time.Second
+)
+
+// extendSQL waits until half of the partitions are used, since Postgres reads the default one whenever it makes any.
+const extendSQL = `
+SELECT weir.extend_usage()
+ WHERE (SELECT count(*) FROM weir.usage_partitions WHERE lo > pg_snapshot_xmax(pg_current_snapshot())) < 12`
+
+// extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock.
+func (c *Counter) extend(ctx context.Context) {
+	if time.Since(c.extended) < extendEvery {
+		return
+	}
+	err := c.run(ctx, extendSQL)
+	if err != nil && !c.short && ctx.Err() == nil {
+		c.log().Warn("no partitions of weir.usage were made; rows that have none go into the default one, and are counted all the same",
+			"retry_in", extendEvery, "error", err)
+	}
+	c.extended, c.short = time.Now(), err != nil
+}
+
+// retain trims after a cut, at most every trimEvery, until ctx ends. It runs beside the cuts, since it reads all rows
+// once more.
+func (c *Counter) retain(ctx context.Context, cuts <-chan struct{}) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-cuts:
+		}
+		c.trim(ctx, trimPause)
+		if wait.For(ctx, trimEvery) != nil {
+			return
+		}
+	}
+}
+
+// trim compares the rows of full partitions with what was counted of them, and removes old partitions and windows.
+func (c *Counter) trim(ctx context.Context, pause time.Duration) {
+	steps := func(sql string, keep time.Duration) error {
+		return wait.Until(ctx, pause, func() (done bool, err error) {
+			err = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
+				return tx.QueryRow(ctx, sql, seconds(keep)).Scan(&done)
+			})
+			return done, err
+		})
+	}
+	var err error
+	if c.Keep > 0 {
+		err = errors.Join(steps(`SELECT weir.trim_usage($1::text::interval) IS NOT NULL`, c.Keep), c.tellDrift(ctx))
+	}
+	if c.KeepWindows > 0 {
+		err = errors.Join(err, steps(`SELECT weir.trim_windows($1::text::interval) = 0`, c.KeepWindows))
+	}
+	if err != nil && ctx.Err() == nil {
+		c.log().Warn("old usage stays; trying again", "retry_in", trimEvery, "error", err)
+	}
+}
+
+const driftSQL = `SELECT coalesce(string_agg('weir.' || name || ': ' || drift, '; '), '') FROM weir.usage_partitions`
+
+// tellDrift reports the partitions whose rows differ from what was counted, whichever relay has found that.
+func (c *Counter) tellDrift(ctx context.Context) error {
+	var drift string
+	err := pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		return tx.QueryRow(ctx, driftSQL).Scan(&drift)
+	})
+	if err != nil {
+		return err
+	}
+	if drift != "" {
+		c.log().Error("rows of usage differ from what was counted; their partitions stay", "drift", drift,
+			"hint", "weir usage audit names the meters")
+	}
+	c.change(func(s *Status) { s.Drift = drift != "" })
+	return nil
+}
