@@ -91,7 +91,9 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		return done, err
 	}
 	c.unmapped = c.unmapped.still(cursor.snapshot, began)
-	work, err := look(ctx, tx, source, c.modes(), cursor.snapshot.ending(c.unmapped.ids), now)
+	// A transaction that still runs shows no rows, and may have millions that the index would lead to.
+	from := cursor.snapshot.ending(now.running)
+	work, err := look(ctx, tx, source, c.modes(), from.ending(c.unmapped.ids), now)
 	if err != nil {
 		return done, err
 	}
@@ -108,8 +110,8 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		to = now.before(work.first + cmp.Or(c.span, firstSpan))
 	}
 	done.Running = work.others
-	err = c.unmapped.around(ctx, tx, source, cursor.snapshot, to, func(except []uint64) (err error) {
-		done.Rows, err = fold(ctx, tx, source, cursor.snapshot, to, except, work.strays, locks)
+	err = c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
+		done.Rows, err = fold(ctx, tx, source, from, to, except, work.strays, locks)
 		return err
 	})
 	if err != nil {

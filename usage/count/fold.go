@@ -163,7 +163,7 @@ func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, exce
 		others = " AND xact <> ALL ('{" + list(except) + "}'::xid8[])"
 	}
 	read := rowsSQL(source, fmt.Sprintf("(xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+
-		fmt.Sprintf(" OR xact = ANY ('{%s}'::xid8[]))", list(from.running))+others)
+		" OR "+among(from.running)+")"+others)
 	apart := noneLockedSQL
 	if locks {
 		apart = fmt.Sprintf(lockedWindowsSQL, source)
@@ -181,4 +181,12 @@ func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, exce
 		return 0, fmt.Errorf("%d of %d rows are in partitions that weir.usage_partitions doesn't list: add them to it", rows-listed, rows)
 	}
 	return rows, nil
+}
+
+// among returns the condition that a row belongs to one of the transactions.
+func among(ids []uint64) string {
+	if len(ids) == 0 {
+		return "false" // for an empty array, the planner keeps all partitions
+	}
+	return "xact = ANY ('{" + list(ids) + "}'::xid8[])"
 }

@@ -22,7 +22,7 @@ type work struct {
 
 const lookSQL = `
 SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AND xact < '%[2]d' ORDER BY u.xact LIMIT 1), 0), -- xact alone is the bigint, which has no index
-       EXISTS (SELECT FROM %[6]s WHERE xact = ANY ('{%[3]s}'::xid8[])),
+       EXISTS (SELECT FROM %[6]s WHERE %[3]s),
        EXISTS (SELECT FROM weir.meters m
                 CROSS JOIN LATERAL (SELECT FROM weir.strays t
                                      WHERE t.source = '%[7]s' AND t.meter = m.meter AND t.from_at >= m.valid_from LIMIT 1) t),
@@ -34,7 +34,7 @@ SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AN
 
 // look finds out what there is to do. It writes nothing: the log of a database in which nothing happens stays as it is.
 func look(ctx context.Context, tx pgx.Tx, source, modes string, from, to snapshot) (w work, err error) {
-	sql := fmt.Sprintf(lookSQL, from.xmax, to.xmax, list(from.running), from.xmin, to.xmin, relation(source), source)
+	sql := fmt.Sprintf(lookSQL, from.xmax, to.xmax, among(from.running), from.xmin, to.xmin, relation(source), source)
 	var next *time.Time
 	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol, modes).Scan(&w.first, &w.late, &w.strays, &w.due, &next, &w.closed, &w.flush, &w.others); err != nil {
 		return w, fmt.Errorf("look for usage: %w", err)

@@ -52,7 +52,8 @@ const cursorSQL = `
 SELECT source, rows, cut_at, ` + copiedSQL + `,
        (SELECT xact FROM %[1]s WHERE xact >= pg_snapshot_xmax(snapshot) ORDER BY xact LIMIT 1) IS NOT NULL
        OR EXISTS (SELECT FROM pg_snapshot_xip(snapshot) running (xid)
-                   WHERE running.xid = (SELECT xact FROM %[1]s WHERE xact >= running.xid ORDER BY xact LIMIT 1))
+                   WHERE pg_visible_in_snapshot(running.xid, pg_current_snapshot())
+                     AND running.xid = (SELECT xact FROM %[1]s WHERE xact >= running.xid ORDER BY xact LIMIT 1))
   FROM weir.cursors
  WHERE source = $1`
 

@@ -68,7 +68,7 @@ func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, t
 // bisect adds those of the transactions for which the view fails.
 func (u *unmapped) bisect(ctx context.Context, tx pgx.Tx, source string, ids []uint64) error {
 	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `SELECT count(r) FROM (`+rowsSQL(source, "xact = ANY ('{"+list(ids)+"}'::xid8[])")+`) r`)
+		_, err := tx.Exec(ctx, `SELECT count(r) FROM (`+rowsSQL(source, among(ids))+`) r`)
 		return err
 	})
 	switch cause := dataError(err); {

@@ -24,7 +24,7 @@ var usageMutants = []mutant{
 		name: "a cut from the oldest transaction that ran, instead of the list of those",
 		edits: []edit{
 			{"usage/count/fold.go", "from.xmax, to.xmax)", "from.xmin, to.xmax)"},
-			{"usage/count/fold.go", "list(from.running)", "list(nil)"},
+			{"usage/count/fold.go", "among(from.running)", "among(nil)"},
 		},
 		strikes: []string{"none"},
 		relays:  1,
