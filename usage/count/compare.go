@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // compareEvery is how often a relay compares its meters with those in force, if no relay comes or goes.
@@ -40,7 +42,11 @@ func (c *Counter) compare(ctx context.Context) error {
 	}
 	var changed int64
 	if slices.ContainsFunc(found, mine) {
-		if changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:]); err != nil {
+		changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:])
+		if machine.IsLocked(err) {
+			c.log().Warn("this relay's meters aren't stored, since somebody has locked weir.meters; usage is counted by those in force",
+				"retry_in", compareEvery, "error", c.blame(ctx, err, "weir.meters"), "hint", "end that transaction")
+		} else if err != nil {
 			return err
 		}
 	}

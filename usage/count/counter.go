@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/crash"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -146,7 +148,7 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 			return // whoever is at it may die: the next tick tries again
 		}
 		c.rival = time.Time{}
-		c.note(done, err, time.Since(began))
+		c.note(done, c.blame(ctx, err, cutTables...), time.Since(began))
 		if done.Rows > 0 || err == nil && c.extended.IsZero() {
 			c.extend(ctx)
 		}
@@ -265,3 +267,14 @@ func (c *Counter) run(ctx context.Context, sql string, args ...any) error {
 }
 
 func (c *Counter) log() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
+
+// blame adds to the error of a lock's timeout who has been holding locks on one of the tables for longest.
+func (c *Counter) blame(ctx context.Context, err error, tables ...string) error {
+	if machine.IsLocked(err) {
+		_ = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error { // else it stays as it is
+			err = fmt.Errorf("%w; the oldest lock is held by %s", err, holder(ctx, tx, tables...))
+			return nil
+		})
+	}
+	return err
+}

@@ -23,13 +23,14 @@ type cursor struct {
 // beginSQL comes first in a cut.
 //
 // THE ORDER MATTERS: the lock comes before the transaction's snapshot. A cut that waited for a rewriting ALTER TABLE
-// under an older snapshot would see an empty table, and move the cursor past its rows.
+// under an older snapshot would see an empty table, and move the cursor past its rows. If somebody truncates the edges
+// or customers and fills them again, it would bill as if there were none.
 //
 // A commit that isn't durable could be lost in a crash after its items were sent. A relay that freezes in a cut loses its
 // lock, so that another one counts.
 const beginSQL = `
 SET LOCAL lock_timeout = '2s';
-LOCK TABLE ONLY %s IN ACCESS SHARE MODE;
+LOCK TABLE ONLY %s, weir.edges, weir.customers IN ACCESS SHARE MODE;
 SET LOCAL synchronous_commit = on;
 SET LOCAL idle_in_transaction_session_timeout = '30s';
 SET LOCAL plan_cache_mode = auto;
@@ -57,7 +58,8 @@ const copiedSQL = `(copied OR pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_c
 // tell whether one was rewritten in between.
 const readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
-       EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid)),
+       EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
+       OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
        ` + copiedSQL + `
   FROM weir.cursors
  WHERE source = $1`

@@ -36,6 +36,7 @@ type Cutter struct {
 	unmapped unmapped
 	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
 	locks    time.Time // until when windows may be locked
+	placed   bool      // a cut has tried to place strays since they were found locked
 	span     uint64    // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 }
 
@@ -98,7 +99,7 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		return done, err
 	}
 	locks := began.Before(c.locks)
-	work.strays = work.strays && !locks
+	work.strays = work.strays && (!locks || !c.placed)
 	if !work.any() && !cursor.moved && (cursor.failure == "" || len(c.unmapped.ids) > 0) {
 		return Cut{Next: work.next, Running: work.others, Failure: cursor.failure}, tx.Rollback(ctx)
 	}
@@ -116,12 +117,13 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 	})
 	if err != nil {
 		if machine.IsLocked(err) {
-			c.locks = time.Now().Add(locksLast)
+			c.locks, c.placed = time.Now().Add(locksLast), false
 		}
 		return done, err
 	}
 	if locks {
-		done.Locked = holder(ctx, tx, "weir.windows")
+		c.placed = c.placed || work.strays
+		done.Locked = holder(ctx, tx, "weir.windows", "weir.strays", "weir.seen")
 	}
 	if source == Own {
 		// Else usage from before the request may be left.

@@ -138,6 +138,32 @@ func TestRewrittenWhileCutting(t *testing.T) {
 	}
 }
 
+// So does a table that is truncated and filled again. The usage would go to the wrong customer, or the wrong period.
+func TestReloadedWhileCutting(t *testing.T) {
+	for table, row := range map[string]string{
+		"customers": `(tenant_key, exporter, customer) VALUES ('t', 'stripe', 'cus_1')`,
+		"edges":     `VALUES ('t', '2026-03-10T12:05:00Z')`,
+	} {
+		t.Run(table, func(t *testing.T) {
+			db := pgtest.Migrated(t)
+			db.Exec(t, api)
+			reload := `TRUNCATE weir.` + table + `; INSERT INTO weir.` + table + ` ` + row
+			db.Exec(t, reload)
+			c := cutter(t, db.URL())
+			insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+			c.DB = observed{DB: c.DB, began: func(tx pgx.Tx) {
+				if _, err := tx.Exec(t.Context(), `SELECT 1`); err != nil {
+					t.Fatal(err)
+				}
+				db.Exec(t, reload)
+			}}
+			if _, err := c.Cut(t.Context()); !errors.Is(err, ErrBusy) {
+				t.Errorf("want ErrBusy, got %v and %s", err, text(t, db.Pool(), `SELECT subject_ref || payload::text FROM weir.outbox`))
+			}
+		})
+	}
+}
+
 // When windows emit: at their end and after the grace, and every so often before.
 func TestSchedule(t *testing.T) {
 	db := pgtest.Migrated(t)

@@ -9,11 +9,6 @@ import (
 
 // This file adds the rows that became visible since the last cut to their windows.
 
-// settingsSQL is weir.meters with the end of each row's time.
-const settingsSQL = `
-    SELECT *, lead(valid_from, 1, 'infinity') OVER (PARTITION BY meter ORDER BY valid_from) AS valid_to
-      FROM weir.meters`
-
 // dimensionsSQL is the series of p, which has the dimensions of a row and the names of those that its meter knows.
 const dimensionsSQL = `
            SELECT coalesce(jsonb_object_agg(name, CASE jsonb_typeof(p.dimensions -> name)
@@ -23,7 +18,7 @@ const dimensionsSQL = `
             WHERE p.dimensions ->> name IS NOT NULL`
 
 // foldSQL counts the rows of the query %[1]s, which belong to the source %[2]s. %[3]t is whether strays have a meter
-// now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock windows. %[5]s to %[8]s come from
+// now, and %[4]s is lockedWindowsSQL, or noneLockedSQL if nobody is known to lock rows. %[5]s to %[8]s come from
 // a grouping. It returns the rows that were counted, and those that the partitions have taken down.
 var foldSQL = `
 WITH rows AS NOT MATERIALIZED (%[1]s
@@ -39,14 +34,15 @@ WITH rows AS NOT MATERIALIZED (%[1]s
      WHERE unknown OR torn
      GROUP BY 1, 2, 3
 ), known AS ( -- strays whose meter has been configured
-    DELETE FROM weir.strays t
-     USING settings s
+    DELETE FROM weir.strays
      WHERE %[3]t
-       AND t.source = '%[2]s'
-       AND t.meter = s.meter
-       AND t.from_at >= s.valid_from
-       AND t.from_at < s.valid_to
- RETURNING t.*
+       AND ctid = ANY (ARRAY(
+           SELECT t.ctid
+             FROM weir.strays t
+             JOIN settings s ON t.meter = s.meter AND t.from_at >= s.valid_from AND t.from_at < s.valid_to
+            WHERE t.source = '%[2]s'
+              FOR UPDATE OF t SKIP LOCKED))
+ RETURNING ctid AS place, *
 ), pieces AS (
     SELECT tenant_key, meter, from_at, NULL::timestamptz AS to_at, dimensions, key, rows, value, count, max, last, first_at, last_at
       FROM grouped
@@ -91,7 +87,7 @@ WITH rows AS NOT MATERIALIZED (%[1]s
 ), %[4]s, keys AS (
     INSERT INTO weir.seen (source, tenant_key, meter, from_at, dimensions, key)
     SELECT DISTINCT '%[2]s', tenant_key, meter, from_at, dimensions, key
-      FROM free
+      FROM unseen
      WHERE aggregate = 'unique' AND key <> ''
         ON CONFLICT DO NOTHING
  RETURNING tenant_key, meter, from_at, dimensions
@@ -122,7 +118,7 @@ WITH rows AS NOT MATERIALIZED (%[1]s
            next_at = coalesce(w.next_at, excluded.next_at)
 ), strays AS (
     INSERT INTO weir.strays AS w (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
-    SELECT '%[2]s', tenant_key, meter, from_at, dimensions::text, key, min(to_at),
+    SELECT '%[2]s', tenant_key, meter, from_at, dimensions::text || (SELECT blanks FROM beside), key, min(to_at),
            sum(rows), sum(value), coalesce(sum(count), 0), coalesce(max(max), 0), coalesce((max(last))[2], 0), max(last_at)
       FROM (SELECT tenant_key, meter, greatest(from_at, since) AS from_at, dimensions, key, least(to_at, until) AS to_at,
                    rows, value, count, max, last, last_at

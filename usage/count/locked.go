@@ -14,10 +14,13 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file keeps a window that is locked, or whose item is, from stopping the others.
+// This file keeps a window that is locked, or whose item, strays or keys are, from stopping the others.
 
 // lockedWindowsSQL divides the usage that a cut has found into that of free windows, and that of windows of the source
 // %s which somebody else has locked.
+//
+// An INSERT waits for whoever has the row that it conflicts with. So unseen leaves out the keys that are there, and usage
+// that belongs to a locked stray gets a row beside it: with blanks after its dimensions, which as JSON are the same.
 const lockedWindowsSQL = `mine AS MATERIALIZED (
     SELECT tenant_key, meter, from_at, dimensions
       FROM weir.windows
@@ -32,13 +35,26 @@ const lockedWindowsSQL = `mine AS MATERIALIZED (
        AND (tenant_key, meter, from_at, dimensions) NOT IN (SELECT * FROM mine)
 ), free AS (
     SELECT * FROM located WHERE (tenant_key, meter, from_at, dimensions) NOT IN (SELECT tenant_key, meter, from_at, dimensions FROM locked)
+), unseen AS (
+    SELECT *
+      FROM free f
+     WHERE (SELECT true FROM weir.seen k
+             WHERE (k.source, k.tenant_key, k.meter, k.from_at, k.dimensions, k.key) = ('%[1]s', f.tenant_key, f.meter, f.from_at, f.dimensions, f.key)) IS NULL
+), beside AS (
+    SELECT repeat(' ', coalesce(max(length(dimensions) - length(rtrim(dimensions))) + 1, 0)) AS blanks
+      FROM weir.strays t
+     WHERE source = '%[1]s'
+       AND (meter, tenant_key) IN (SELECT meter, tenant_key FROM placed)
+       AND NOT EXISTS (SELECT FROM known WHERE place = t.ctid)
+       AND NOT EXISTS (SELECT FROM weir.strays WHERE ctid = t.ctid FOR UPDATE SKIP LOCKED OFFSET 0)
 )`
 
 // noneLockedSQL is for cuts that wait for locks.
-const noneLockedSQL = `free AS NOT MATERIALIZED (SELECT * FROM located), locked AS NOT MATERIALIZED (SELECT * FROM located WHERE false)`
+const noneLockedSQL = `free AS NOT MATERIALIZED (SELECT * FROM located), locked AS NOT MATERIALIZED (SELECT * FROM located WHERE false),
+   unseen AS (SELECT * FROM free), beside AS (SELECT '' AS blanks)`
 
 // locksLast is how long cuts expect locked windows after they have met one. Meanwhile they don't wait for locks, and
-// leave strays alone.
+// only the first of them tries to place strays.
 const locksLast = time.Minute
 
 // Postgres doesn't say which of many items a statement has waited for, so half as many are tried until one is left.
@@ -79,14 +95,16 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, done *Cut) error {
 	}
 }
 
-// holder describes the transaction that has been writing to one of the tables for longest.
-func holder(ctx context.Context, tx pgx.Tx, tables ...string) string {
-	open, err := machine.Transactions(ctx, tx)
-	at := slices.IndexFunc(open, func(t machine.Transaction) bool {
-		return t.Writes && slices.Contains(tables, t.Table)
-	})
+// holder describes the transaction that has been writing to one of the tables for longest, or has locked it.
+func holder(ctx context.Context, db machine.DB, tables ...string) string {
+	open, err := machine.Transactions(ctx, db)
+	at := slices.IndexFunc(open, func(t machine.Transaction) bool { return slices.Contains(tables, t.Table) })
 	if err != nil || at < 0 {
 		return "an unknown transaction"
 	}
 	return open[at].Who
 }
+
+// cutTables are those of weir's tables that a cut needs.
+var cutTables = []string{"weir.usage", "weir.usage_partitions", "weir.cursors", "weir.meters", "weir.edges", "weir.customers",
+	"weir.windows", "weir.strays", "weir.seen", "weir.flushes"}

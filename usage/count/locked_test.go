@@ -153,3 +153,102 @@ func TestEdgeChangesUnderALock(t *testing.T) {
 		t.Errorf("want 5 billed and 0 requests left, got %s", got)
 	}
 }
+
+// cutPast cuts all, though the first cut may run into a lock.
+func cutPast(t *testing.T, c *Cutter) {
+	t.Helper()
+	if _, err := c.Cut(t.Context()); err != nil && !errors.Is(err, ErrBusy) {
+		t.Fatal(err)
+	}
+	cutAll(t, c)
+}
+
+const billedSQL = `SELECT coalesce(string_agg(tenant_key || ' ' || sum, ', ' ORDER BY tenant_key), '')
+	FROM (SELECT tenant_key, sum((payload ->> 'value')::int) FROM weir.outbox GROUP BY 1) o`
+
+// Only the usage in a locked stray waits: not later usage, and not that of others once the meter is configured.
+func TestLockedStrayWaitsAlone(t *testing.T) {
+	db := pgtest.Migrated(t)
+	c := cutter(t, db.URL())
+	use := func() {
+		insert(t, db, "t1 api 1 2026-03-10T12:10:00Z\n t2 api 1 2026-03-10T12:10:00Z")
+		cutPast(t, c)
+	}
+	use()
+	first := hold(t, db, `DELETE FROM weir.strays WHERE tenant_key = 't1'`)
+	use()
+	second := hold(t, db, `SELECT FROM weir.strays WHERE tenant_key = 't1' FOR UPDATE SKIP LOCKED`)
+	use()
+	use()
+	db.Exec(t, api)
+	for _, want := range []string{"t1 2, t2 4", "t1 4, t2 4"} {
+		cutAll(t, c)
+		if got := text(t, db.Pool(), billedSQL); got != want {
+			t.Errorf("want %s, got %s", want, got)
+		}
+		first()
+		second()
+		c.locks = time.Time{} // a minute has passed
+	}
+}
+
+// However long a window stays locked, new meters get their strays, and the window's own usage stays in one row.
+func TestStraysArePlacedBesideALockedWindow(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, api)
+	c := cutter(t, db.URL())
+	const usage = "t1 api 1 2026-03-10T12:10:00Z\n t2 new 1 2026-03-10T12:10:00Z"
+	insert(t, db, usage)
+	cutAll(t, c)
+	hold(t, db, `SELECT FROM weir.windows FOR UPDATE`)
+	insert(t, db, usage)
+	cutPast(t, c)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('new', 'sum', 'test', '0')`)
+	c.locks = time.Time{} // a minute has passed
+	insert(t, db, usage)
+	cutPast(t, c)
+	billed, strays := text(t, db.Pool(), billedSQL), text(t, db.Pool(), `SELECT string_agg(tenant_key || dimensions || value, ', ') FROM weir.strays`)
+	if billed != "t1 1, t2 3" || strays != "t1{}2" {
+		t.Errorf("billed %s, with the strays %s", billed, strays)
+	}
+}
+
+func TestLockedKeyHoldsNothing(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'unique', 'test')`)
+	c := cutter(t, db.URL())
+	emitted(t, db, c, "t m 1 2026-03-10T12:10:00Z {} ada")
+	hold(t, db, `DELETE FROM weir.seen`)
+	insert(t, db, "t m 1 2026-03-10T12:10:00Z {} ada\n t m 1 2026-03-10T12:10:00Z {} bob")
+	cutPast(t, c)
+	emitted(t, db, c, "")
+	if got := text(t, db.Pool(), billedSQL); got != "t 2" {
+		t.Errorf("want two keys billed, got %s", got)
+	}
+}
+
+// A relay that can't store its meters counts by those in force, and says what differs.
+func TestLockedMeterHoldsOnlyItsChange(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, api)
+	hold(t, db, `SELECT FROM weir.meters FOR UPDATE`)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	meters := Describe(map[string]Meter{"api": {Aggregate: "sum", Window: time.Hour, Every: time.Hour, MaxSeries: 9, Lane: "stripe"}},
+		map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
+	c := &Counter{Cutter: *cutter(t, db.URL()), Plans: func() []Plan { return []Plan{{"one", meters}} }}
+	c.count(t.Context(), 0)
+	if s := c.Status(); s.Items != 1 || len(s.Differences) != 1 {
+		t.Errorf("got %+v", s)
+	}
+}
+
+// No cut gets past a locked cursor. The error says whose lock that is.
+func TestLockThatStopsCutsIsNamed(t *testing.T) {
+	db := pgtest.Migrated(t)
+	hold(t, db, `SET LOCAL application_name = 'lunch'; SELECT FROM weir.cursors FOR UPDATE`)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	c := &Counter{Cutter: *cutter(t, db.URL()), rival: time.Now().Add(-maxPatience)}
+	if c.count(t.Context(), 0); !strings.Contains(c.Status().Error, "application lunch") {
+		t.Errorf("got %+v", c.Status())
+	}
+}

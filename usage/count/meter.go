@@ -82,3 +82,8 @@ func (m Meter) validate() error {
 	}
 	return wrong.Err()
 }
+
+// settingsSQL is weir.meters with the end of each row's time.
+const settingsSQL = `
+    SELECT *, lead(valid_from, 1, 'infinity') OVER (PARTITION BY meter ORDER BY valid_from) AS valid_to
+      FROM weir.meters`

@@ -145,3 +145,16 @@ func TestEdgesAtRandom(t *testing.T) {
 		t.Errorf("%s of 120 bills are right", got)
 	}
 }
+
+func TestTruncatedEdgesAreNoticed(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'max', 'test')`)
+	db.Exec(t, `INSERT INTO weir.edges VALUES ('t', '2026-03-02Z'), ('t', '2026-03-15Z')`)
+	c := cutter(t, db.URL())
+	emitted(t, db, c, "t m 3 2026-03-10T00:00:00Z\n t m 5 2026-03-20T00:00:00Z")
+	db.Exec(t, `TRUNCATE weir.edges`)
+	emitted(t, db, c, "")
+	if got := text(t, db.Pool(), billedSQL); got != "t 5" {
+		t.Errorf("want the month's maximum billed once, got %s", got)
+	}
+}

@@ -83,7 +83,7 @@ SELECT source, meter, coalesce(held, ''), count(*), min(from_at)
  UNION ALL
 SELECT source, meter, CASE WHEN meter = '' THEN 'invalid'
                            WHEN EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at) THEN 'window_locked'
-                           ELSE 'unknown_meter' END, count(DISTINCT (tenant_key, from_at, dimensions)), min(from_at)
+                           ELSE 'unknown_meter' END, count(DISTINCT (tenant_key, from_at, rtrim(dimensions))), min(from_at)
   FROM weir.strays t
  GROUP BY 1, 2, 3
  ORDER BY 1, 2, 3`
