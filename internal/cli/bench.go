@@ -152,11 +152,10 @@ down producers that insert as fast as they can, how long a row takes into its wi
 later items leave meanwhile, and how much memory the relay needs for many series. The command
 fails if the windows differ from the rows at the end.`,
 	})
-	c.Flags().IntVar(&u.Rounds, "rounds", 2, "number of rounds; each inserts usage alone and while a relay counts")
+	c.Flags().IntVar(&u.Rounds, "rounds", 2, "number of rounds; each inserts usage alone, and while a relay counts, streams, or does both")
 	c.Flags().DurationVar(&u.Slice, "slice", 2*time.Second, "duration of one measurement")
 	c.Flags().IntVar(&u.Rows, "rows", 1_000_000, "number of `rows` in the backlog")
 	c.Flags().IntVar(&u.Series, "series", 100_000, "number of `series` to bill at once")
-	c.Flags().BoolVar(&u.NoSlot, "no-stream", false, "measure producers beside a relay that only counts, without reading the write-ahead log")
 	return c
 }
 

@@ -8,52 +8,82 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
-// Beside is how long items take from their commit to the provider, without raw usage and while the relay counts it.
+// Beside is how long items take from their commit to the provider while producers insert raw usage at one rate.
 type Beside struct {
-	Alone   Distribution `json:"alone"`
+	Offered float64      `json:"offered_rate"` // rows a second
+	Rate    float64      `json:"usage_rate"`   // what producers have reached of it
+	Alone   Distribution `json:"alone"`        // without usage
+	// Ignored is with the same rows in a table that has no log, and that nobody counts: what the producers alone cost.
+	Ignored Distribution `json:"ignored"`
 	Counted Distribution `json:"counted"`
-	Ratio   float64      `json:"ratio"`      // of the medians
-	Rate    float64      `json:"usage_rate"` // rows a second that producers have reached
+	Ratio   float64      `json:"ratio"` // of the medians of Counted and Alone
 }
 
 // The load of that measurement, a second.
-const (
-	besideItems = 500
-	besideRows  = 100_000
-)
+const besideItems = 500
 
-// beside delivers items, in turns without usage and with it.
-func (r *usageRig) beside(ctx context.Context, o UsageOptions) (b Beside, err error) {
-	m := &latencies{rig: r.rig, options: LatencyOptions{Rate: besideItems, Slice: o.Slice}}
+var besideRows = []float64{25_000, 50_000, 100_000}
+
+// beside delivers items at each rate of usage.
+func (r *usageRig) beside(ctx context.Context, o UsageOptions) (all []Beside, err error) {
+	m := &latencies{rig: r.rig, options: LatencyOptions{Rate: besideItems, Slice: o.Slice, Rounds: o.Rounds}}
 	if m.provider, err = serve(0); err != nil {
-		return b, err
+		return nil, err
 	}
 	defer m.provider.close()
-	alone, counted := newTurns(r.server), newTurns(r.server)
-	var rates []float64
-	ingest := func(ctx context.Context) error {
-		rate, err := r.ingest(ctx, ways[0], o.Slice, besideRows)
-		rates = append(rates, rate)
-		return err
+	if _, err := r.pool.Exec(ctx, `CREATE UNLOGGED TABLE IF NOT EXISTS weir.bench_ignored (LIKE weir.usage INCLUDING ALL)`); err != nil {
+		return nil, fmt.Errorf("create a table: %w", err)
 	}
+	defer r.pool.Exec(context.WithoutCancel(ctx), `DROP TABLE weir.bench_ignored`) //nolint:errcheck // the next run drops it
 	err = r.whileCounting(ctx, relay{lane: stripeLane(m.provider.address, 64), usage: usageRelay.usage}, func(relay *process.Relay) error {
-		turn := func(name string, meanwhile func(context.Context) error, to *turns) error {
-			r.step("delivering items: " + name)
-			if err := m.load(ctx, weirLane, name, m.items(), meanwhile); err != nil {
+		if err := errors.Join(r.tidy(ctx), r.vacuum(ctx), m.load(ctx, weirLane, "warm-up", m.items(), nil)); err != nil {
+			return err
+		}
+		for _, rate := range besideRows {
+			b, err := r.besideRate(ctx, m, relay, rate)
+			if err != nil {
 				return err
 			}
-			return errors.Join(m.settled(ctx, relay), r.counted(ctx, relay), m.collect(ctx, name, to))
+			all = append(all, b)
 		}
-		err := turn("warm-up", nil, new(newTurns(r.server)))
-		for round := 0; round < o.Rounds && err == nil; round++ {
-			err = errors.Join(turn(fmt.Sprint("alone-", round), nil, &alone), turn(fmt.Sprint("beside-usage-", round), ingest, &counted))
-		}
-		return err
+		return nil
 	})
-	if err != nil {
-		return b, err
+	return all, err
+}
+
+// besideRate delivers items in turns: without usage, beside rows that weir ignores, and beside those that it counts.
+func (r *usageRig) besideRate(ctx context.Context, m *latencies, relay *process.Relay, offered float64) (Beside, error) {
+	var rates []float64
+	kinds := []struct {
+		name      string
+		found     turns
+		meanwhile func(context.Context) error
+	}{
+		{"alone", newTurns(r.server), nil},
+		{"ignored", newTurns(r.server), func(ctx context.Context) error {
+			apart := usageRig{rig: r.rig} // these rows belong in no window
+			_, err := apart.ingest(ctx, hundreds("weir.bench_ignored"), m.options.Slice, offered)
+			return err
+		}},
+		{"counted", newTurns(r.server), func(ctx context.Context) error {
+			rate, err := r.ingest(ctx, ways[0], m.options.Slice, offered)
+			rates = append(rates, rate)
+			return err
+		}},
 	}
-	b = Beside{Alone: alone.arrived.summary(), Counted: counted.arrived.summary(), Rate: median(rates)}
+	r.step(fmt.Sprintf("delivering items beside %.0f rows a second", offered))
+	for turn := range m.options.Rounds * len(kinds) {
+		k := &kinds[turn%len(kinds)]
+		name := fmt.Sprintf("%s-%.0f-%d", k.name, offered, turn)
+		if err := m.load(ctx, weirLane, name, m.items(), k.meanwhile); err != nil {
+			return Beside{}, err
+		}
+		if err := errors.Join(m.settled(ctx, relay), r.counted(ctx, relay), m.collect(ctx, name, &k.found)); err != nil {
+			return Beside{}, err
+		}
+	}
+	b := Beside{Offered: offered, Rate: median(rates),
+		Alone: kinds[0].found.arrived.summary(), Ignored: kinds[1].found.arrived.summary(), Counted: kinds[2].found.arrived.summary()}
 	b.Ratio = ratio(b.Counted.P50, b.Alone.P50)
 	return b, nil
 }

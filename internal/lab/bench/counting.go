@@ -40,6 +40,17 @@ SELECT coalesce((SELECT xact FROM weir.usage ORDER BY xact DESC LIMIT 1) < pg_sn
 	})
 }
 
+// proved waits until the partitions that earlier turns have filled are proved to be counted. It removes none.
+func (r *usageRig) proved(ctx context.Context, relay *process.Relay) error {
+	return relay.Await(ctx, func() (done bool, err error) {
+		err = r.pool.QueryRow(ctx, `
+SELECT weir.trim_usage('1000 years') IS NOT NULL
+   AND NOT EXISTS (SELECT FROM weir.usage_partitions p, weir.cursors c
+                    WHERE c.source = 'usage' AND p.hi <= pg_snapshot_xmin(c.snapshot) AND p.newest IS NULL AND p.drift IS NULL)`).Scan(&done)
+		return done, err
+	})
+}
+
 // whileCounting runs f while a relay has nothing to count but what f inserts. The relay's slot is new, so it doesn't
 // read the log of earlier turns.
 func (r *usageRig) whileCounting(ctx context.Context, settings relay, f func(*process.Relay) error) (err error) {
@@ -52,6 +63,9 @@ func (r *usageRig) whileCounting(ctx context.Context, settings relay, f func(*pr
 	}
 	defer func() { err = errors.Join(err, relay.Stop()) }()
 	if err := r.counted(ctx, relay); err != nil {
+		return err
+	}
+	if err := r.proved(ctx, relay); err != nil {
 		return err
 	}
 	if err := f(relay); err != nil {

@@ -14,18 +14,6 @@ import (
 	"github.com/weir-relay/weir/internal/wait"
 )
 
-// Ingest is how fast producers insert raw usage in one way.
-type Ingest struct {
-	Way string `json:"way"`
-	// Alone and Counted are rows a second in the median round, while nobody counts them and while a relay does.
-	Alone   float64 `json:"alone"`
-	Counted float64 `json:"counted"`
-	Ratio   float64 `json:"ratio"`
-	// The rates of all rounds.
-	AloneRates   []float64 `json:"alone_rates"`
-	CountedRates []float64 `json:"counted_rates"`
-}
-
 // way is one way to insert usage.
 type way struct {
 	name  string
@@ -35,10 +23,7 @@ type way struct {
 
 // ways are the ways that docs/usage.md recommends, and the worst one.
 var ways = []way{
-	{"INSERT of 100 rows", 100, func(ctx context.Context, conn *pgx.Conn, tenants []string) error {
-		_, err := conn.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter, value) SELECT t, 'requests', 0.25 FROM unnest($1::text[]) t`, tenants)
-		return err
-	}},
+	hundreds("weir.usage"),
 	{"COPY of 1,000 rows", 1000, func(ctx context.Context, conn *pgx.Conn, tenants []string) error {
 		var text bytes.Buffer
 		for _, t := range tenants {
@@ -51,6 +36,15 @@ var ways = []way{
 		_, err := conn.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ($1, 'requests', 0.25)`, tenants[0])
 		return err
 	}},
+}
+
+// hundreds inserts a hundred rows at a time into a table.
+func hundreds(table string) way {
+	sql := `INSERT INTO ` + table + ` (tenant_key, meter, value) SELECT t, 'requests', 0.25 FROM unnest($1::text[]) t`
+	return way{"INSERT of 100 rows", 100, func(ctx context.Context, conn *pgx.Conn, tenants []string) error {
+		_, err := conn.Exec(ctx, sql, tenants)
+		return err
+	}}
 }
 
 // ingest inserts usage of a thousand tenants for d, as fast as the server takes it, up to limit rows a second. It

@@ -162,9 +162,23 @@ func (m *Memory) Rows() [][]string {
 // Rows returns the report as a table.
 func (u *Usage) Rows() [][]string {
 	perSecond := func(v float64) string { return fmt.Sprintf("%.0f/s", v) }
-	rows := [][]string{{"rows of usage inserted", "alone", "while counted", "ratio"}}
+	var rows [][]string
 	for _, i := range u.Ingest {
-		rows = append(rows, []string{i.Way, perSecond(i.Alone), perSecond(i.Counted), fmt.Sprintf("%.2f", i.Ratio), goal("≥", u.Goal.Ingest, i.Ratio >= u.Goal.Ingest)})
+		row := func(name string, p Pace) []string {
+			return []string{name, perSecond(i.Alone.Rate), perSecond(p.Rate), fmt.Sprintf("%.2f", p.Ratio)}
+		}
+		rows = append(rows, []string{i.Way, "alone", "beside a relay", "ratio"},
+			append(row("  it only counts", i.Counted), goal("≥", u.Goal.Ingest, i.Counted.Ratio >= u.Goal.Ingest)),
+			row("  it only streams", i.Streamed),
+			append(row("  it does both", i.Both), goal("≥", u.Goal.Ingest, i.Both.Ratio >= u.Goal.Ingest)))
+	}
+	for _, b := range u.Beside {
+		row := func(name string, d Distribution) []string {
+			return []string{name, fmt.Sprintf("%.2f ms", b.Alone.P50), fmt.Sprintf("%.2f ms", d.P50), fmt.Sprintf("%.2f", ratio(d.P50, b.Alone.P50))}
+		}
+		rows = append(rows, []string{fmt.Sprintf("commit → provider, %d items/s, p50", besideItems), "alone", "beside " + perSecond(b.Rate), "ratio"},
+			row("  rows that weir ignores", b.Ignored),
+			append(row("  usage", b.Counted), goal("≤", u.Goal.Beside, b.Ratio <= u.Goal.Beside)))
 	}
 	verdict := "equal to the rows inserted"
 	if err := u.Err(); err != nil {
@@ -173,8 +187,6 @@ func (u *Usage) Rows() [][]string {
 	return append(rows,
 		[]string{fmt.Sprintf("backlog of %d rows", u.CatchUp.Rows), "GROUP BY", "weir", "ratio"},
 		[]string{"counted", perSecond(u.CatchUp.GroupBy), perSecond(u.CatchUp.Weir), fmt.Sprintf("%.2f", u.CatchUp.Ratio), goal("≥", u.Goal.CatchUp, u.CatchUp.Ratio >= u.Goal.CatchUp), goal("≥", u.Goal.Rate, u.CatchUp.Weir >= u.Goal.Rate) + " (rows/s)"},
-		[]string{fmt.Sprintf("%d items/s", besideItems), "alone", "beside " + perSecond(u.Beside.Rate), "ratio"},
-		[]string{"commit → provider, p50", fmt.Sprintf("%.2f ms", u.Beside.Alone.P50), fmt.Sprintf("%.2f ms", u.Beside.Counted.P50), fmt.Sprintf("%.2f", u.Beside.Ratio), goal("≤", u.Goal.Beside, u.Beside.Ratio <= u.Goal.Beside)},
 		[]string{"", "p50", "p99", "max"},
 		[]string{"commit → window", fmt.Sprintf("%.0f ms", u.Lag.P50), fmt.Sprintf("%.0f ms", u.Lag.P99), fmt.Sprintf("%.0f ms", u.Lag.Max), goal("≤", u.Goal.LagP99, u.Lag.P99 <= u.Goal.LagP99) + " (p99)"},
 		[]string{fmt.Sprintf("memory of the relay, %d series", u.Series), "", mebibytes(u.Memory), "", goal("≤", float64(u.Goal.Memory>>20), u.Memory <= u.Goal.Memory) + " (MiB)"},

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
-
-	"github.com/weir-relay/weir/internal/lab/process"
 )
 
 // MeasureUsage measures how a relay counts a backlog, how much it slows down producers, and how much memory it needs.
@@ -49,11 +46,10 @@ func MeasureUsage(ctx context.Context, o UsageOptions) (_ *Usage, err error) {
 // UsageOptions set how much raw usage there is.
 type UsageOptions struct {
 	Options
-	Rounds int           // each measures the ingest alone, and while a relay counts
+	Rounds int           // each measures the ingest alone, and beside each kind of relay
 	Slice  time.Duration // how long each way to insert is measured
 	Rows   int           // of the backlog
 	Series int           // that the relay has to bill at once while its memory is measured
-	NoSlot bool          // producers are measured beside a relay that only counts, and doesn't read the log
 }
 
 // Usage is how fast raw usage is inserted and counted.
@@ -61,7 +57,7 @@ type Usage struct {
 	Rounds  int      `json:"rounds"`
 	Ingest  []Ingest `json:"ingest"`
 	CatchUp CatchUp  `json:"catch_up"`
-	Beside  Beside   `json:"delivery"`
+	Beside  []Beside `json:"delivery"`
 	// Lag is from a row's commit to that of the cut that has counted it, during the ingest.
 	Lag Distribution `json:"commit_to_window"`
 	// Memory is the most that a relay needs to count and bill so many series at once, in bytes.
@@ -97,49 +93,15 @@ func (u *Usage) Err() error {
 
 func (u *Usage) met() bool {
 	for _, i := range u.Ingest {
-		if i.Ratio < u.Goal.Ingest {
+		if min(i.Counted.Ratio, i.Both.Ratio) < u.Goal.Ingest {
+			return false
+		}
+	}
+	for _, b := range u.Beside {
+		if b.Ratio > u.Goal.Beside {
 			return false
 		}
 	}
 	return u.CatchUp.Ratio >= u.Goal.CatchUp && u.CatchUp.Weir >= u.Goal.Rate && u.Lag.P99 <= u.Goal.LagP99 &&
-		u.Beside.Ratio <= u.Goal.Beside && u.Memory <= u.Goal.Memory && u.Err() == nil
-}
-
-// ingestRounds measures all ways to insert usage, alone and with a relay in turns.
-func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, error) {
-	found := make([]Ingest, len(ways))
-	turn := func(rates func(*Ingest) *[]float64) error {
-		for i, w := range ways {
-			rate, err := r.ingest(ctx, w, o.Slice, math.Inf(1))
-			if err != nil {
-				return err
-			}
-			to := rates(&found[i])
-			*to = append(*to, rate)
-		}
-		return nil
-	}
-	alone := func() error { return turn(func(i *Ingest) *[]float64 { return &i.AloneRates }) }
-	counted := func() error {
-		settings := usageRelay
-		settings.noSlot = o.NoSlot
-		return r.whileCounting(ctx, settings, func(*process.Relay) error {
-			return r.probing(ctx, func() error { return turn(func(i *Ingest) *[]float64 { return &i.CountedRates }) })
-		})
-	}
-	for round := range o.Rounds {
-		turns := []func() error{alone, counted}
-		for i := range turns {
-			r.step(fmt.Sprintf("round %d: inserting usage, %s", round, []string{"alone", "while a relay counts"}[(round+i)%2]))
-			if err := turns[(round+i)%2](); err != nil {
-				return nil, err
-			}
-		}
-	}
-	for i := range found {
-		f := &found[i]
-		f.Way, f.Alone, f.Counted = ways[i].name, median(f.AloneRates), median(f.CountedRates)
-		f.Ratio = ratio(f.Counted, f.Alone)
-	}
-	return found, nil
+		u.Memory <= u.Goal.Memory && u.Err() == nil
 }
