@@ -97,7 +97,6 @@ func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	var retention crash.Group
 	retention.Go(func() { c.retain(ctx, c.cuts) })
-	defer retention.Wait()
 
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
 	defer tick.Stop()
@@ -112,6 +111,7 @@ func (c *Counter) Run(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
+			retention.Wait() // not deferred: a panic would wait here for ever
 			return
 		case <-tick.C:
 		}
@@ -272,7 +272,7 @@ func (c *Counter) log() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
 func (c *Counter) blame(ctx context.Context, err error, tables ...string) error {
 	if machine.IsLocked(err) {
 		_ = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error { // else it stays as it is
-			err = fmt.Errorf("%w; the oldest lock is held by %s", err, holder(ctx, tx, tables...))
+			err = fmt.Errorf("%w; the oldest lock is held by %s: end it", err, holder(ctx, tx, tables...))
 			return nil
 		})
 	}

@@ -116,3 +116,14 @@ func TestPartitionsKeepAhead(t *testing.T) {
 		}
 	}
 }
+
+// A panic has to end the process. If it waited for retention, nothing would be counted, and nobody told.
+func TestPanicLeavesRun(t *testing.T) {
+	c := &Counter{Position: func() uint64 { panic("a bug") }}
+	left := make(chan any, 1)
+	go func() {
+		defer func() { left <- recover() }()
+		c.Run(t.Context())
+	}()
+	pgtest.Eventually(t, time.Minute, func() bool { return len(left) == 1 })
+}
