@@ -25,7 +25,7 @@ type Transaction struct {
 
 func (t Transaction) String() string {
 	text := t.Who
-	if t.Lock >= shareLock {
+	if t.Holds() {
 		text += " has locked " + t.Table
 	}
 	if t.Age > 0 {
@@ -33,6 +33,9 @@ func (t Transaction) String() string {
 	}
 	return text
 }
+
+// Holds reports whether its lock keeps others from writing to Table.
+func (t Transaction) Holds() bool { return t.Lock >= shareLock }
 
 // shareLock is the weakest Lock that keeps others from writing.
 const shareLock = 4
@@ -83,7 +86,7 @@ func Transactions(ctx context.Context, db DB) (found []Transaction, err error) {
 // Holders returns the transactions whose locks keep others from writing to weir's tables.
 func Holders(ctx context.Context, db DB) ([]Transaction, error) {
 	found, err := Transactions(ctx, db)
-	return slices.DeleteFunc(found, func(t Transaction) bool { return t.Lock < shareLock }), err
+	return slices.DeleteFunc(found, func(t Transaction) bool { return !t.Holds() }), err
 }
 
 // lockNotAvailable is the SQLSTATE of a statement that waited for a lock for longer than lock_timeout.

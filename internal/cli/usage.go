@@ -63,6 +63,9 @@ func printProgress(w io.Writer, p count.Progress) {
 			fmt.Fprintf(w, "There are %s that aren't counted yet.\n", of)
 		}
 	}
+	for _, drift := range p.Drift {
+		fmt.Fprintf(w, "DRIFT in %s.\n  → %s\n", sanitize.Line(drift), count.MendDrift)
+	}
 	if p.InDoubt > 0 {
 		fmt.Fprintf(w, "The provider has %s from before a failover, perhaps with another value. Relays compare its sums, and bill the difference.\n"+
 			"If that takes more than a day, weir reconcile list says why.\n", units.Plural(int(p.InDoubt), "item"))

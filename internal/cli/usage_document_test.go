@@ -45,3 +45,30 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 		}
 	}
 }
+
+// Each kind of drift reaches a person in every way that docs/usage.md names, and the runbook's statements end it.
+func TestUsageDriftIsTold(t *testing.T) {
+	t.Parallel()
+	mends := blocks(t, repository+"/docs/runbook.md", "### WeirUsageDrifts")
+	for name, test := range map[string]struct{ cause, told, mend, counted string }{
+		"a proof has failed": {`UPDATE weir.usage_partitions SET drift = '2 rows are there'`,
+			"weir.usage_default: 2 rows are there", `UPDATE weir.usage_partitions SET drift = NULL`, "0"},
+		"ids of another server": {`INSERT INTO weir.usage (tenant_key, meter, xact) VALUES ('cus_1', 'tokens', '3000000000')`,
+			"weir.usage: rows aren't counted", mends[0].text, "1"},
+		"a partition is gone": {`INSERT INTO weir.usage_partitions (name, lo, hi, rows) VALUES ('usage_3', '3', '4', 5)`,
+			"weir.usage_3: somebody has removed", mends[1].text, "0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, db := onDatabase(t)
+			withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
+			configure(t, c, `usage: {meters: {tokens: {}}}`)
+			db.Exec(t, test.cause)
+			c.run("run", "--once").wants(exitFailed, test.told, "WeirUsageDrifts")
+			c.run("usage", "status").wants(exitOK, "DRIFT in "+test.told)
+			c.run("doctor").wants(exitFindings, test.told)
+			db.Exec(t, test.mend)
+			c.run("run", "--once").wants(exitOK)
+			c.run("usage", "status").wants(exitOK, test.counted+" rows are counted")
+		})
+	}
+}

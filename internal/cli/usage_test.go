@@ -178,7 +178,7 @@ func TestUsageFlush(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	c.run("usage", "flush").wants(exitUsage, "no tenant is given")
-	c.run("usage", "flush", "--tenant", "cus_1", "--wait", "50ms").wants(exitFailed, "no relay has counted the usage", "weir usage status")
+	c.run("usage", "flush", "--tenant", "cus_1", "--wait", "50ms").wants(exitFailed, "no relay has counted the rows of", "weir usage status")
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
 	happens(t, db, time.Now().UTC().Truncate(time.Hour).Add(-time.Hour), "api", "3")
 	counter := &count.Counter{Cutter: count.Cutter{DB: db.Pool()}, Interval: 10 * time.Millisecond}

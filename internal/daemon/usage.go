@@ -215,7 +215,7 @@ func usageMetrics(status func() count.Status) []prometheus.Collector {
 		}, func() float64 { return float64(status().Open) })},
 		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "drift",
-			Help: "Whether the rows of a full partition differ from what was counted of it: 1 or 0. weir usage audit names the meters.",
+			Help: "Whether rows of raw usage differ from what was counted: 1 or 0. weir usage status says where.",
 		}, func() float64 { return oneIf(status().Drift) })},
 		usageFails(func() bool { return status().Error != "" }),
 	}

@@ -50,6 +50,9 @@ func (d *Doctor) usage(ctx context.Context) {
 	if len(held) > 0 {
 		d.add(check, Warn, "docs/usage.md says what to do about each reason", "%s held: not billed", strings.Join(held, ", "))
 	}
+	for _, drift := range p.Drift {
+		d.add(check, Fail, count.MendDrift, "%s", drift)
+	}
 	if p.InDoubt > 0 {
 		d.add(check, Warn, "relays compare the provider's sums, and bill the difference; if that takes more than a day, weir reconcile list says why",
 			"the provider has %s from before a failover, perhaps with another value", units.Plural(int(p.InDoubt), "item"))

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +36,7 @@ type Counter struct {
 
 	mu     sync.Mutex
 	status Status
+	drift  []string // that has been logged, and is still there
 
 	compared time.Time // when the meters were compared with those in force last; zero: they aren't configured yet
 	plans    string    // of all relays then
@@ -44,12 +45,13 @@ type Counter struct {
 	again    time.Time     // look again then, though the log stands still
 	patience time.Duration // between such looks
 	next     time.Time     // when a window is due
-	heldAt   time.Time     // when held windows were counted last
+	surveyed time.Time     // when a cut was last followed by a survey
 	extended time.Time     // when it looked last whether partitions run out
 	short    bool          // they did, and none could be made
 	cuts     chan struct{} // tells retain that a cut has succeeded
 	locker   string        // who had locked windows at the latest cut
 	rival    time.Time     // since when somebody else has been at the usage
+	timeouts int           // how many cuts in a row have waited for a lock in vain
 }
 
 // Status is what a Counter has done since it was started.
@@ -60,11 +62,11 @@ type Status struct {
 	// Held is how many windows were held when the counter last looked, at most a minute before its latest cut. Strays
 	// count as such.
 	Held int64 `json:"held"`
-	// Known reports that this look has succeeded. Otherwise Held, Open and InDoubt are out of date.
+	// Known reports that this look has succeeded. Otherwise Held, Open, Drift and InDoubt are out of date.
 	Known bool `json:"known"`
 	// Open is how many other windows had something to emit then: one for each series that is in use.
 	Open int64 `json:"open"`
-	// Drift reports that the rows of a full partition differ from what was counted of it.
+	// Drift reports that there was Progress.Drift then.
 	Drift bool `json:"drift"`
 	// InDoubt is Progress.InDoubt, from then.
 	InDoubt int64 `json:"in_doubt"`
@@ -145,10 +147,11 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		}
 		if errors.Is(err, ErrBusy) && c.rivalled(began) {
 			c.add(done, time.Since(began))
+			c.waited(ctx, err, time.Since(began))
 			return // whoever is at it may die: the next tick tries again
 		}
-		c.rival = time.Time{}
-		c.note(done, c.blame(ctx, err, cutTables...), time.Since(began))
+		c.rival, c.timeouts = time.Time{}, 0
+		c.note(done, blame(ctx, c.DB, err, cutTables...), time.Since(began))
 		if done.Rows > 0 || err == nil && c.extended.IsZero() {
 			c.extend(ctx)
 		}
@@ -161,7 +164,10 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		if done.More {
 			continue
 		}
-		c.countHeld(ctx)
+		if time.Since(c.surveyed) >= time.Minute {
+			c.surveyed = time.Now()
+			c.survey(ctx)
+		}
 		if err != nil {
 			c.seen = 0
 			return // the next tick tries again
@@ -184,6 +190,21 @@ func (c *Counter) rivalled(now time.Time) bool {
 		c.rival = now
 	}
 	return now.Sub(c.rival) < maxPatience
+}
+
+// lockTimeout is how long a cut waits for a lock, as beginSQL says.
+const lockTimeout = 2 * time.Second
+
+// waited logs the second cut in a row that has waited for a lock in vain. The first may have met a locked window, which
+// the second gets past. For another relay, a cut doesn't wait.
+func (c *Counter) waited(ctx context.Context, err error, took time.Duration) {
+	if !machine.IsLocked(err) || took < lockTimeout {
+		c.timeouts = 0
+		return
+	}
+	if c.timeouts++; c.timeouts == 2 {
+		c.log().Warn("usage waits for a lock", "error", blame(ctx, c.DB, err, cutTables...))
+	}
 }
 
 // note records what a cut has done, and logs an error that is new, or gone.
@@ -223,12 +244,8 @@ func (c *Counter) add(done Cut, took time.Duration) {
 	c.status.Items += int64(done.Items)
 }
 
-// countHeld counts the windows that are held, once a minute.
-func (c *Counter) countHeld(ctx context.Context) {
-	if time.Since(c.heldAt) < time.Minute {
-		return
-	}
-	c.heldAt = time.Now()
+// survey reads the progress into the status, and logs drift that is new, whichever relay has found it.
+func (c *Counter) survey(ctx context.Context) {
 	var err error
 	defer c.change(func(s *Status) { s.Known = err == nil })
 	tx, err := c.DB.BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
@@ -250,7 +267,13 @@ func (c *Counter) countHeld(ctx context.Context) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.status.Held, c.status.Open, c.status.InDoubt = held, open, p.InDoubt
+	for _, drift := range p.Drift {
+		if !slices.Contains(c.drift, drift) {
+			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", MendDrift)
+		}
+	}
+	c.status.Held, c.status.Open, c.status.Drift, c.status.InDoubt = held, open, len(p.Drift) > 0, p.InDoubt
+	c.drift = p.Drift
 }
 
 // run runs a statement in a transaction of its own.
@@ -267,14 +290,3 @@ func (c *Counter) run(ctx context.Context, sql string, args ...any) error {
 }
 
 func (c *Counter) log() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
-
-// blame adds to the error of a lock's timeout who has been holding locks on one of the tables for longest.
-func (c *Counter) blame(ctx context.Context, err error, tables ...string) error {
-	if machine.IsLocked(err) {
-		_ = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error { // else it stays as it is
-			err = fmt.Errorf("%w; the oldest lock is held by %s: end it", err, holder(ctx, tx, tables...))
-			return nil
-		})
-	}
-	return err
-}

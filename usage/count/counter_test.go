@@ -115,12 +115,11 @@ func TestCounterTellsErrors(t *testing.T) {
 func TestHeldWindowsAreKnownOnlyIfRead(t *testing.T) {
 	db := pgtest.Migrated(t)
 	c := &Counter{Cutter: Cutter{DB: db.Pool()}}
-	if c.countHeld(t.Context()); !c.Status().Known {
+	if c.survey(t.Context()); !c.Status().Known {
 		t.Error("not known after a look")
 	}
 	db.Exec(t, `ALTER TABLE weir.windows RENAME TO gone`)
-	c.heldAt = time.Time{}
-	if c.countHeld(t.Context()); c.Status().Known {
+	if c.survey(t.Context()); c.Status().Known {
 		t.Error("known though the look has failed")
 	}
 }

@@ -14,11 +14,6 @@ import (
 
 // A cut is the transaction that counts new usage into windows.
 
-// DB is a pool of connections to the primary.
-type DB interface {
-	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
-}
-
 // Cutter counts the rows of a source. One goroutine may use it. Each relay has one, and at any time one of them cuts.
 type Cutter struct {
 	DB DB
@@ -37,6 +32,7 @@ type Cutter struct {
 	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
 	locks    time.Time // until when windows may be locked
 	placed   bool      // a cut has tried to place strays since they were found locked
+	hurried  time.Time // when it last tried to fulfil old requests for a flush
 	span     uint64    // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 }
 
@@ -153,8 +149,12 @@ func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, flush bool, done *Cut) err
 		if _, err := tx.Exec(ctx, reopenSQL); err != nil {
 			return fmt.Errorf("judge the periods of changed edges: %w", err)
 		}
-		if _, err := tx.Exec(ctx, hurrySQL); err != nil {
+		all := time.Since(c.hurried) >= time.Minute
+		if _, err := tx.Exec(ctx, hurrySQL, all); err != nil {
 			return fmt.Errorf("flush: %w", err)
+		}
+		if all {
+			c.hurried = time.Now()
 		}
 	}
 	if err := c.emitFree(ctx, tx, done); err != nil {

@@ -26,20 +26,42 @@ func Flush(ctx context.Context, db Queryer, tenant string, patience time.Duratio
 		}
 		return done != nil, err
 	})
+	if errors.Is(err, ErrUncounted) {
+		var why string
+		if db.QueryRow(context.WithoutCancel(ctx), unflushedSQL, request).Scan(&why) == nil { // the role need not read windows
+			err = fmt.Errorf("%w: %s", err, why)
+		}
+		err = fmt.Errorf("%w; weir usage status says how far it is", err)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("flush %s: %w", tenant, err)
 	}
 	return held, nil
 }
 
-// ErrUncounted is returned by Flush if no relay has counted the tenant's usage in time.
-var ErrUncounted = errors.New("no relay has counted the usage: weir usage status says how far it is")
+// ErrUncounted is returned by Flush if the tenant's usage isn't in the outbox in time. The request stays in force.
+var ErrUncounted = errors.New("not all usage is in the outbox yet")
+
+// unflushedSQL says what the request $1 waits for.
+const unflushedSQL = `
+SELECT coalesce(
+       (SELECT 'no relay has counted the rows of ' || string_agg(source, ', ' ORDER BY source) || ': start one that has usage.meters, or read its log'
+          FROM weir.cursors
+         WHERE NOT pg_visible_in_snapshot(f.xact, snapshot)),
+       (SELECT 'no relay has emitted the windows of ' || string_agg(DISTINCT format('%s (%s mode)', meter, m.mode), ', ')
+               || ': start one in that mode, or end the transaction that has locked them'
+          FROM weir.windows w
+          JOIN weir.meters m USING (meter)
+         WHERE w.tenant_key = f.tenant_key AND w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)))
+  FROM weir.flushes f
+ WHERE id = $1`
 
 // Somebody who asks for a flush has committed the request. So a cut that sees it also sees everything that was
 // committed before, and counts it, unless it leaves some for the next cut. The cut of weir.usage fulfils the request,
 // once those of all attached sources have seen it too.
 
-// hurrySQL has the windows emit now that belong to the tenants of the requests.
+// hurrySQL has the windows emit now that belong to the tenants of the requests: with $1 of all, else of those of the last
+// minute. One that can't be fulfilled would otherwise make an item of each second's usage, for ever.
 const hurrySQL = `
 UPDATE weir.windows
    SET next_at = now()
@@ -47,7 +69,8 @@ UPDATE weir.windows
        SELECT ctid
          FROM weir.windows
         WHERE next_at > now()
-          AND tenant_key IN (SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL)
+          AND tenant_key IN (SELECT tenant_key FROM weir.flushes
+                              WHERE done_at IS NULL AND edge IS NULL AND ($1 OR asked_at > now() - interval '1 minute'))
           FOR UPDATE SKIP LOCKED))`
 
 // flushedSQL fulfils the requests whose tenants' windows have all emitted, or are held. One that somebody has locked

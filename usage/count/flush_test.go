@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -64,5 +65,47 @@ func TestFlushWithoutRelay(t *testing.T) {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || pg.Code != "57014" || pg.Hint == "" {
 		t.Errorf("got %v", err)
+	}
+}
+
+// A flush that runs out of time says what it has waited for.
+func TestFlushSaysWhy(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, api)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	says := func(why string) bool {
+		_, err := Flush(t.Context(), db.Pool(), "t", 200*time.Millisecond)
+		return errors.Is(err, ErrUncounted) && strings.Contains(err.Error(), why)
+	}
+	if !says("no relay has counted the rows of usage") {
+		t.Error("it doesn't miss a relay")
+	}
+	c := &Counter{Cutter: Cutter{DB: cutter(t, db.URL()).DB, Modes: map[string]string{"stripe": "live"}}, Interval: 10 * time.Millisecond}
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); c.Run(ctx) }()
+	defer func() { stop(); <-done }()
+	pgtest.Eventually(t, time.Minute, func() bool { return says("the windows of api (test mode)") })
+}
+
+// A flush that has been waiting for long has its tenant's usage emitted once a minute, and not by every cut.
+func TestWaitingFlushMakesFewItems(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
+	db.Exec(t, `INSERT INTO weir.flushes (tenant_key, asked_at) VALUES ('t', now() - interval '1 hour')`)
+	release := hold(t, db, `SELECT FROM weir.flushes FOR UPDATE`)
+	c := cutter(t, db.URL())
+	for range 4 {
+		insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+		cutAll(t, c)
+	}
+	release()
+	for _, want := range []string{"1 waits", "1 3 done"} {
+		cutAll(t, c)
+		if got := text(t, db.Pool(), `SELECT (SELECT string_agg(payload ->> 'value', ' ' ORDER BY id) FROM weir.outbox)
+			|| CASE WHEN done_at IS NULL THEN ' waits' ELSE ' done' END FROM weir.flushes`); got != want {
+			t.Errorf("want %s, got %s", want, got)
+		}
+		c.hurried = time.Time{} // a minute has passed
 	}
 }

@@ -5,13 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file keeps a window that is locked, or whose item, strays or keys are, from stopping the others.
@@ -94,17 +91,3 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, done *Cut) error {
 		return nil
 	}
 }
-
-// holder describes the transaction that has been writing to one of the tables for longest, or has locked it.
-func holder(ctx context.Context, db machine.DB, tables ...string) string {
-	open, err := machine.Transactions(ctx, db)
-	at := slices.IndexFunc(open, func(t machine.Transaction) bool { return slices.Contains(tables, t.Table) })
-	if err != nil || at < 0 {
-		return "an unknown transaction"
-	}
-	return open[at].Who
-}
-
-// cutTables are those of weir's tables that a cut needs.
-var cutTables = []string{"weir.usage", "weir.usage_partitions", "weir.cursors", "weir.meters", "weir.edges", "weir.customers",
-	"weir.windows", "weir.strays", "weir.seen", "weir.flushes"}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -245,10 +246,25 @@ func TestLockedMeterHoldsOnlyItsChange(t *testing.T) {
 // No cut gets past a locked cursor. The error says whose lock that is.
 func TestLockThatStopsCutsIsNamed(t *testing.T) {
 	db := pgtest.Migrated(t)
+	hold(t, db, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('innocent', 'api')`)
 	hold(t, db, `SET LOCAL application_name = 'lunch'; SELECT FROM weir.cursors FOR UPDATE`)
 	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
 	c := &Counter{Cutter: *cutter(t, db.URL()), rival: time.Now().Add(-maxPatience)}
 	if c.count(t.Context(), 0); !strings.Contains(c.Status().Error, "application lunch") {
 		t.Errorf("got %+v", c.Status())
+	}
+}
+
+// A locked table is logged within seconds. The log names who has locked it, though others have been writing for longer.
+func TestLockedTableIsLoggedSoon(t *testing.T) {
+	db := pgtest.Migrated(t)
+	hold(t, db, `INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
+	hold(t, db, `SET LOCAL application_name = 'lunch'; TRUNCATE weir.customers`)
+	var log strings.Builder
+	c := &Counter{Cutter: *cutter(t, db.URL()), Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	for _, want := range []int{0, 1, 1} {
+		if c.count(t.Context(), 0); strings.Count(log.String(), "application lunch") != want {
+			t.Fatalf("want it named %d times, got %q", want, log.String())
+		}
 	}
 }

@@ -5,23 +5,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
 // Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.
 // If another relay is counting, it waits for its turn, for up to a minute. Don't call it while Run is running.
+//
+// It returns an error if usage is left uncounted, or if rows differ from what was counted. It does the rest all the same.
 func (c *Counter) Once(ctx context.Context) error {
-	if err := c.countAll(ctx); err != nil {
-		return err
+	err := c.countAll(ctx)
+	if ended := c.run(ctx, endedSQL); ended != nil {
+		return cmp.Or(err, fmt.Errorf("find windows that have ended: %w", ended))
 	}
-	if err := c.run(ctx, endedSQL); err != nil {
-		return fmt.Errorf("find windows that have ended: %w", err)
-	}
-	if err := c.countAll(ctx); err != nil {
-		return err
+	if err == nil {
+		err = c.countAll(ctx)
+	} else {
+		c.count(ctx, 0) // for the other sources; it doesn't wait for a lock again
 	}
 	c.trim(ctx, time.Millisecond)
-	return nil
+	if len(c.drift) > 0 {
+		err = errors.Join(err, fmt.Errorf("rows of usage differ from what was counted (%s): %s", strings.Join(c.drift, "; "), MendDrift))
+	}
+	return err
 }
 
 // endedSQL makes the windows due whose grace has passed. A cut takes their usage for late, and has it wait for more;

@@ -18,6 +18,8 @@ type Progress struct {
 	// InDoubt is how many items of windows the provider already had when they were sent, from a history of the database
 	// that a failover has lost. It may have billed them with other values, and is asked.
 	InDoubt int64 `json:"in_doubt"`
+	// Drift describes the rows that differ from what was counted, as far as that is known without reading them all.
+	Drift []string `json:"drift"`
 	// Waiting are the windows that have something to emit, by source, meter and reason.
 	Waiting []Waiting `json:"waiting"`
 }
@@ -100,6 +102,9 @@ func ReadProgress(ctx context.Context, db Queryer) (p Progress, err error) {
 			return p, fmt.Errorf("usage of %s: %w", relation(source), err)
 		}
 		p.Sources = append(p.Sources, s)
+	}
+	if p.Drift, err = readDrift(ctx, db, p.Sources); err != nil {
+		return p, fmt.Errorf("usage: %w", err)
 	}
 	if err := db.QueryRow(ctx, doubtSQL).Scan(&p.InDoubt); err != nil {
 		return p, fmt.Errorf("usage: %w", err)

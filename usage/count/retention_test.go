@@ -199,3 +199,33 @@ func TestPartitionsAreMadeWithOneScan(t *testing.T) {
 		t.Errorf("%d partitions took %d scans, %v", made, after-before, err)
 	}
 }
+
+// A week passes between a partition's proof and its end. What has changed in it meanwhile doesn't go with it.
+func TestPartitionIsProvedAgainBeforeItGoes(t *testing.T) {
+	for name, test := range map[string]struct{ change, want string }{
+		"unchanged":                {`SELECT`, "0 f"},
+		"copied":                   {`INSERT INTO weir.usage SELECT * FROM weir.usage WHERE value = 1`, "4 t"},
+		"deleted":                  {`DELETE FROM weir.usage_a WHERE value = 1`, "2 t"},
+		"updated":                  {`UPDATE weir.usage_a SET value = 9 WHERE value = 1`, "3 t"},
+		"proved before an upgrade": {`UPDATE weir.usage_partitions SET compared_at = NULL`, "0 f"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := pgtest.Migrated(t)
+			full(t, db, "usage_a", 3)
+			const compared = `SELECT compared_at::text FROM weir.usage_partitions WHERE newest IS NOT NULL`
+			db.Exec(t, `SELECT weir.trim_usage('1000 years')`)
+			first := text(t, db.Pool(), compared)
+			db.Exec(t, `SELECT weir.trim_usage('1000 years')`)
+			if text(t, db.Pool(), compared) != first {
+				t.Error("it was read again before its time")
+			}
+			db.Exec(t, `UPDATE weir.usage_partitions SET compared_at = newest + interval '1 hour'`)
+			db.Exec(t, test.change)
+			db.Exec(t, `SELECT weir.trim_usage('7 days')`)
+			got := text(t, db.Pool(), `SELECT concat((SELECT count(*) FROM weir.usage), ' ', count(drift) > 0) FROM weir.usage_partitions`)
+			if got != test.want {
+				t.Errorf("rows left, and drift: want %s, got %s", test.want, got)
+			}
+		})
+	}
+}

@@ -12,6 +12,11 @@ import (
 // weir reads them through the view weir.source_NAME, which has the same columns.
 const Own = "usage"
 
+// DB is a pool of connections to the primary.
+type DB interface {
+	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
+}
+
 // Queryer is a pgx connection or pool.
 type Queryer interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)

@@ -67,7 +67,8 @@ func (c *Counter) trim(ctx context.Context, pause time.Duration) {
 	}
 	var err error
 	if c.Keep > 0 {
-		err = errors.Join(steps(`SELECT weir.trim_usage($1::text::interval) IS NOT NULL`, c.Keep), c.tellDrift(ctx))
+		err = steps(`SELECT weir.trim_usage($1::text::interval) IS NOT NULL`, c.Keep)
+		c.survey(ctx)
 	}
 	if c.KeepWindows > 0 {
 		err = errors.Join(err, steps(`SELECT weir.trim_windows($1::text::interval) = 0`, c.KeepWindows))
@@ -75,23 +76,4 @@ func (c *Counter) trim(ctx context.Context, pause time.Duration) {
 	if err != nil && ctx.Err() == nil {
 		c.log().Warn("old usage stays; trying again", "retry_in", trimEvery, "error", err)
 	}
-}
-
-const driftSQL = `SELECT coalesce(string_agg('weir.' || name || ': ' || drift, '; '), '') FROM weir.usage_partitions`
-
-// tellDrift reports the partitions whose rows differ from what was counted, whichever relay has found that.
-func (c *Counter) tellDrift(ctx context.Context) error {
-	var drift string
-	err := pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, driftSQL).Scan(&drift)
-	})
-	if err != nil {
-		return err
-	}
-	if drift != "" {
-		c.log().Error("rows of usage differ from what was counted; their partitions stay", "drift", drift,
-			"hint", "weir usage audit names the meters")
-	}
-	c.change(func(s *Status) { s.Drift = drift != "" })
-	return nil
 }

@@ -2,6 +2,7 @@ package count
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -126,4 +127,20 @@ func TestPanicLeavesRun(t *testing.T) {
 		c.Run(t.Context())
 	}()
 	pgtest.Eventually(t, time.Minute, func() bool { return len(left) == 1 })
+}
+
+// A scheduled job whose attached table is broken says so, and still bills and removes the other usage.
+func TestOnceGoesOnBesideABrokenSource(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('late', 'sum', 'test')`)
+	full(t, db, "usage_a", 1)
+	db.Exec(t, `INSERT INTO weir.cursors (source, history, since) SELECT 'gone', history, snapshot FROM weir.cursors`)
+	insert(t, db, "t late 7 2026-03-10T12:10:00Z")
+	c := &Counter{Cutter: *cutter(t, db.URL()), Keep: time.Hour}
+	if err := c.Once(t.Context()); err == nil || !strings.Contains(err.Error(), "weir.source_gone") {
+		t.Errorf("got %v", err)
+	}
+	if billed, left := text(t, db.Pool(), billedSQL), text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage_a`); billed != "t 7" || left != "0" {
+		t.Errorf("%q is billed, and %s old rows are left", billed, left)
+	}
 }

@@ -1,0 +1,126 @@
+-- +goose Up
+-- A partition is proved when it is full, and goes a week later. Meanwhile its owner may add rows that no cut finds, as by
+-- INSERT … SELECT *. So only a proof from when it was old enough to go lets it go.
+ALTER TABLE weir.usage_partitions ADD COLUMN compared_at timestamptz; -- when its rows were last compared with what was counted
+
+-- +goose StatementBegin
+-- Returns whether a partition's rows, which add up to meters, are those that cuts have counted. It notes a difference.
+CREATE OR REPLACE FUNCTION weir.compare_partition(part text, meters jsonb) RETURNS boolean
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+    UPDATE weir.usage_partitions p
+       SET proof = NULL,
+           compared_at = clock_timestamp(),
+           (drift, drift_at) = (
+               SELECT format('%s rows with a sum of %s are there, %s with a sum of %s were counted', f.rows, f.value, p.rows, p.value), clock_timestamp()
+                WHERE (f.rows, f.value) <> (p.rows, p.value))
+      FROM (SELECT coalesce(sum((m.value ->> 'rows')::bigint), 0) AS rows, coalesce(sum((m.value ->> 'value')::numeric), 0) AS value
+              FROM jsonb_each($2) m) f
+     WHERE p.name = part
+ RETURNING p.drift IS NULL
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Removes the rows that are older than keep, a partition at a time. It returns how many partitions it has emptied, or NULL
+-- if it has more to read: call it again then. No partition goes before its rows are proved to be counted. Where they
+-- aren't, weir.usage_partitions.drift says so, and the others go all the same.
+--
+-- THE ORDER: what reads comes before what locks. DROP keeps all producers waiting until the commit, so it comes last.
+CREATE OR REPLACE FUNCTION weir.trim_usage(keep interval) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' AS $$
+DECLARE
+    -- Every transaction below it has ended, and is counted. NULL in a copy, where the same ids are given out again.
+    counted xid8 := (SELECT least(pg_snapshot_xmin(snapshot), pg_snapshot_xmin(pg_current_snapshot()))
+                       FROM weir.cursors
+                      WHERE source = 'usage' AND NOT copied AND pg_snapshot_xmax(snapshot) <= pg_snapshot_xmax(pg_current_snapshot()));
+    more    boolean;
+    part    weir.usage_partitions;
+    emptied integer := 0;
+BEGIN
+    UPDATE weir.usage_partitions
+       SET newest = NULL, meters = NULL
+     WHERE name = ANY (ARRAY(
+           SELECT name FROM weir.usage_partitions
+            WHERE newest < clock_timestamp() - keep AND (newest < compared_at - keep) IS NOT TRUE AND emptied_at IS NULL
+              AND name = ANY (ARRAY(SELECT weir.partitions_below(counted)))
+              FOR UPDATE SKIP LOCKED));
+    more := weir.prove_usage(counted, 16384);
+    IF NOT more THEN
+        emptied := weir.trim_default(counted, keep)::int;
+    END IF;
+    FOR part IN SELECT * FROM weir.usage_partitions
+                 WHERE (newest < compared_at - keep OR emptied_at IS NOT NULL) AND name = ANY (ARRAY(SELECT weir.partitions_below(counted)))
+                 ORDER BY emptied_at NULLS FIRST, made_at
+                 LIMIT 100
+                   FOR UPDATE SKIP LOCKED LOOP
+        BEGIN
+            IF part.emptied_at IS NULL THEN
+                EXECUTE format('TRUNCATE weir.%I', part.name);
+                UPDATE weir.usage_partitions SET emptied_at = clock_timestamp() WHERE name = part.name;
+                emptied := emptied + 1;
+            ELSIF NOT more THEN
+                EXECUTE format('DROP TABLE weir.%I', part.name);
+            END IF;
+        EXCEPTION WHEN lock_not_available THEN -- the next call tries again
+            EXIT WHEN part.emptied_at IS NOT NULL; -- producers would queue up behind each further DROP
+        END;
+    END LOOP;
+    RETURN CASE WHEN NOT more THEN emptied END;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose Down
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.compare_partition(part text, meters jsonb) RETURNS boolean
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+    UPDATE weir.usage_partitions p
+       SET proof = NULL,
+           (drift, drift_at) = (
+               SELECT format('%s rows with a sum of %s are there, %s with a sum of %s were counted', f.rows, f.value, p.rows, p.value), clock_timestamp()
+                WHERE (f.rows, f.value) <> (p.rows, p.value))
+      FROM (SELECT coalesce(sum((m.value ->> 'rows')::bigint), 0) AS rows, coalesce(sum((m.value ->> 'value')::numeric), 0) AS value
+              FROM jsonb_each($2) m) f
+     WHERE p.name = part
+ RETURNING p.drift IS NULL
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.trim_usage(keep interval) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' AS $$
+DECLARE
+    -- Every transaction below it has ended, and is counted. NULL in a copy, where the same ids are given out again.
+    counted xid8 := (SELECT least(pg_snapshot_xmin(snapshot), pg_snapshot_xmin(pg_current_snapshot()))
+                       FROM weir.cursors
+                      WHERE source = 'usage' AND NOT copied AND pg_snapshot_xmax(snapshot) <= pg_snapshot_xmax(pg_current_snapshot()));
+    more    boolean := weir.prove_usage(counted, 16384);
+    part    weir.usage_partitions;
+    emptied integer := 0;
+BEGIN
+    IF NOT more THEN
+        emptied := weir.trim_default(counted, keep)::int;
+    END IF;
+    FOR part IN SELECT * FROM weir.usage_partitions
+                 WHERE newest < clock_timestamp() - keep AND name = ANY (ARRAY(SELECT weir.partitions_below(counted)))
+                 ORDER BY emptied_at NULLS FIRST, made_at
+                 LIMIT 100
+                   FOR UPDATE SKIP LOCKED LOOP
+        BEGIN
+            IF part.emptied_at IS NULL THEN
+                EXECUTE format('TRUNCATE weir.%I', part.name);
+                UPDATE weir.usage_partitions SET emptied_at = clock_timestamp() WHERE name = part.name;
+                emptied := emptied + 1;
+            ELSIF NOT more THEN
+                EXECUTE format('DROP TABLE weir.%I', part.name);
+            END IF;
+        EXCEPTION WHEN lock_not_available THEN -- the next call tries again
+            EXIT WHEN part.emptied_at IS NOT NULL; -- producers would queue up behind each further DROP
+        END;
+    END LOOP;
+    RETURN CASE WHEN NOT more THEN emptied END;
+END
+$$;
+-- +goose StatementEnd
+
+ALTER TABLE weir.usage_partitions DROP COLUMN compared_at;

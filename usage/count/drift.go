@@ -1,0 +1,44 @@
+package count
+
+import (
+	"context"
+	"fmt"
+)
+
+// MendDrift says what to do about Progress.Drift.
+const MendDrift = "follow WeirUsageDrifts in docs/runbook.md"
+
+// driftSQL describes the partitions whose proof has failed, and those that somebody has dropped or detached though they
+// had rows.
+const driftSQL = `
+SELECT ARRAY(
+       SELECT 'weir.' || name || ': ' || CASE WHEN gone THEN format('somebody has removed this partition, of which %s rows were counted', rows) ELSE drift END
+         FROM (SELECT *, NOT EXISTS (SELECT FROM pg_class c
+                                      WHERE c.relname = p.name::name AND c.relnamespace = 'weir'::regnamespace AND c.relispartition) AS gone
+                 FROM weir.usage_partitions p
+                WHERE emptied_at IS NULL) p
+        WHERE gone AND rows > 0 OR drift IS NOT NULL
+        ORDER BY name)`
+
+// aheadSQL tells whether %s has a row of a transaction that hasn't happened. No cut finds it until the server gets to that
+// id, which may take years.
+const aheadSQL = `SELECT (SELECT xact FROM %s WHERE xact >= pg_snapshot_xmax(pg_current_snapshot()) ORDER BY xact LIMIT 1) IS NOT NULL`
+
+func readDrift(ctx context.Context, db Queryer, sources []SourceProgress) (drift []string, err error) {
+	if err := db.QueryRow(ctx, driftSQL).Scan(&drift); err != nil {
+		return nil, err
+	}
+	for _, s := range sources {
+		if s.Problem != "" {
+			continue // its rows may not be there to read, and in a copy all ids are another server's
+		}
+		var ahead bool
+		if err := db.QueryRow(ctx, fmt.Sprintf(aheadSQL, s.Relation())).Scan(&ahead); err != nil {
+			return nil, err
+		}
+		if ahead {
+			drift = append(drift, s.Relation()+": rows aren't counted, since they have brought transaction ids that this server hasn't given out")
+		}
+	}
+	return drift, nil
+}
