@@ -95,7 +95,7 @@ func countDrift(f *Flow) int64 {
 	return 0
 }
 
-// usageDrift reports whether a relay has found other rows in a partition than were counted of it.
+// usageDrift reports whether a relay has found rows of usage that differ from what was counted.
 func usageDrift(f *Flow) bool {
 	return slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil && r.Report.Usage.Drift })
 }
@@ -113,7 +113,7 @@ func losses(f *Flow, s *monitor.Safety) (all []Need) {
 			More: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this goes with their next audit."})
 	}
 	if s.Unplaced != 0 || usageDrift(f) {
-		lost("The rows of usage differ from what the windows have.", "`weir usage audit` names the meters.")
+		lost("The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
 	}
 	if len(s.Twice) > 0 {
 		all = append(all, Need{Kind: "twice", Level: monitor.Bad, Item: s.Twice[0],

@@ -268,3 +268,19 @@ func TestLockedTableIsLoggedSoon(t *testing.T) {
 		}
 	}
 }
+
+// docs/usage.md advises to reload customers and edges by DELETE: meanwhile usage is billed by those from before.
+func TestReloadByDeleteHoldsNothing(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, api)
+	db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'cus_1'); INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:30Z')`)
+	hold(t, db, `DELETE FROM weir.customers; DELETE FROM weir.edges`)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z\n t api 2 2026-03-10T12:40:00Z")
+	if _, err := cutter(t, db.URL()).Cut(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	got := text(t, db.Pool(), `SELECT string_agg(concat_ws(' ', payload ->> 'customer', payload ->> 'value'), ', ' ORDER BY subject_ref) FROM weir.outbox`)
+	if got != "cus_1 1, cus_1 2" {
+		t.Errorf("got %s", got)
+	}
+}
