@@ -14,6 +14,7 @@ import (
 
 // Transaction is an open transaction, of a session or prepared, for which others may wait.
 type Transaction struct {
+	ID     string // pg_locks.virtualtransaction
 	Who    string
 	End    string // the statement that ends it
 	Writes bool
@@ -25,7 +26,7 @@ type Transaction struct {
 
 func (t Transaction) String() string {
 	text := t.Who
-	if t.Holds() {
+	if t.Lock >= shareLock {
 		text += " has locked " + t.Table
 	}
 	if t.Age > 0 {
@@ -33,9 +34,6 @@ func (t Transaction) String() string {
 	}
 	return text
 }
-
-// Holds reports whether its lock keeps others from writing to Table.
-func (t Transaction) Holds() bool { return t.Lock >= shareLock }
 
 // shareLock is the weakest Lock that keeps others from writing.
 const shareLock = 4
@@ -57,7 +55,8 @@ SELECT pid, virtualtransaction,
   FROM locks
  GROUP BY pid, virtualtransaction
 )
-SELECT CASE WHEN p.gid IS NULL THEN format('process %s (user %s, application %s, %s)', o.pid, coalesce(a.usename, 'unknown'), coalesce(nullif(a.application_name, ''), 'unknown'), coalesce(a.state, 'unknown'))
+SELECT o.virtualtransaction,
+       CASE WHEN p.gid IS NULL THEN format('process %s (user %s, application %s, %s)', o.pid, coalesce(a.usename, 'unknown'), coalesce(nullif(a.application_name, ''), 'unknown'), coalesce(a.state, 'unknown'))
             ELSE format('prepared transaction %L of %s', p.gid, p.owner) END,
        CASE WHEN p.gid IS NULL THEN format('SELECT pg_terminate_backend(%s)', o.pid)
             ELSE format('ROLLBACK PREPARED %L', p.gid) || CASE WHEN p.database <> current_database() THEN format(' in database %I', p.database) ELSE '' END END,
@@ -75,7 +74,7 @@ func Transactions(ctx context.Context, db DB) (found []Transaction, err error) {
 	if err == nil {
 		found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (t Transaction, err error) {
 			var age float64
-			err = row.Scan(&t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &age)
+			err = row.Scan(&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &age)
 			t.Age = time.Duration(age * float64(time.Second))
 			return t, err
 		})
@@ -86,7 +85,7 @@ func Transactions(ctx context.Context, db DB) (found []Transaction, err error) {
 // Holders returns the transactions whose locks keep others from writing to weir's tables.
 func Holders(ctx context.Context, db DB) ([]Transaction, error) {
 	found, err := Transactions(ctx, db)
-	return slices.DeleteFunc(found, func(t Transaction) bool { return !t.Holds() }), err
+	return slices.DeleteFunc(found, func(t Transaction) bool { return t.Lock < shareLock }), err
 }
 
 // lockNotAvailable is the SQLSTATE of a statement that waited for a lock for longer than lock_timeout.

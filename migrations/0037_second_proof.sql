@@ -1,24 +1,6 @@
 -- +goose Up
 -- A partition is proved when it is full, and goes a week later. Meanwhile its owner may add rows that no cut finds, as by
--- INSERT … SELECT *. So only a proof from when it was old enough to go lets it go.
-ALTER TABLE weir.usage_partitions ADD COLUMN compared_at timestamptz; -- when its rows were last compared with what was counted
-
--- +goose StatementBegin
--- Returns whether a partition's rows, which add up to meters, are those that cuts have counted. It notes a difference.
-CREATE OR REPLACE FUNCTION weir.compare_partition(part text, meters jsonb) RETURNS boolean
-LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-    UPDATE weir.usage_partitions p
-       SET proof = NULL,
-           compared_at = clock_timestamp(),
-           (drift, drift_at) = (
-               SELECT format('%s rows with a sum of %s are there, %s with a sum of %s were counted', f.rows, f.value, p.rows, p.value), clock_timestamp()
-                WHERE (f.rows, f.value) <> (p.rows, p.value))
-      FROM (SELECT coalesce(sum((m.value ->> 'rows')::bigint), 0) AS rows, coalesce(sum((m.value ->> 'value')::numeric), 0) AS value
-              FROM jsonb_each($2) m) f
-     WHERE p.name = part
- RETURNING p.drift IS NULL
-$$;
--- +goose StatementEnd
+-- INSERT … SELECT *. So it is proved again, and goes only in the transaction in which a proof ends.
 
 -- +goose StatementBegin
 -- Removes the rows that are older than keep, a partition at a time. It returns how many partitions it has emptied, or NULL
@@ -33,23 +15,30 @@ DECLARE
     counted xid8 := (SELECT least(pg_snapshot_xmin(snapshot), pg_snapshot_xmin(pg_current_snapshot()))
                        FROM weir.cursors
                       WHERE source = 'usage' AND NOT copied AND pg_snapshot_xmax(snapshot) <= pg_snapshot_xmax(pg_current_snapshot()));
+    closed  text[] := ARRAY(SELECT weir.partitions_below(counted));
+    unread  text[];
     more    boolean;
     part    weir.usage_partitions;
     emptied integer := 0;
 BEGIN
-    UPDATE weir.usage_partitions
-       SET newest = NULL, meters = NULL
-     WHERE name = ANY (ARRAY(
-           SELECT name FROM weir.usage_partitions
-            WHERE newest < clock_timestamp() - keep AND (newest < compared_at - keep) IS NOT TRUE AND emptied_at IS NULL
-              AND name = ANY (ARRAY(SELECT weir.partitions_below(counted)))
-              FOR UPDATE SKIP LOCKED));
+    -- Not in the middle of a proof: else partitions that a reader keeps from going would be read in turns, without end.
+    IF NOT EXISTS (SELECT FROM weir.usage_partitions WHERE proof IS NOT NULL AND name = ANY (closed)) THEN
+        UPDATE weir.usage_partitions
+           SET newest = NULL, meters = NULL
+         WHERE name = ANY (ARRAY(SELECT name FROM weir.usage_partitions
+                                  WHERE newest < clock_timestamp() - keep AND emptied_at IS NULL AND name = ANY (closed)
+                                    FOR UPDATE SKIP LOCKED));
+    END IF;
+    unread := ARRAY(SELECT name FROM weir.usage_partitions WHERE newest IS NULL);
     more := weir.prove_usage(counted, 16384);
     IF NOT more THEN
+        UPDATE weir.usage_partitions -- trim_default doesn't compare an empty table
+           SET drift = NULL, drift_at = NULL
+         WHERE name = 'usage_default' AND drift IS NOT NULL AND rows = 0 AND NOT EXISTS (SELECT FROM weir.usage_default);
         emptied := weir.trim_default(counted, keep)::int;
     END IF;
     FOR part IN SELECT * FROM weir.usage_partitions
-                 WHERE (newest < compared_at - keep OR emptied_at IS NOT NULL) AND name = ANY (ARRAY(SELECT weir.partitions_below(counted)))
+                 WHERE newest < clock_timestamp() - keep AND name = ANY (closed) AND (name = ANY (unread) OR emptied_at IS NOT NULL)
                  ORDER BY emptied_at NULLS FIRST, made_at
                  LIMIT 100
                    FOR UPDATE SKIP LOCKED LOOP
@@ -71,21 +60,6 @@ $$;
 -- +goose StatementEnd
 
 -- +goose Down
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION weir.compare_partition(part text, meters jsonb) RETURNS boolean
-LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-    UPDATE weir.usage_partitions p
-       SET proof = NULL,
-           (drift, drift_at) = (
-               SELECT format('%s rows with a sum of %s are there, %s with a sum of %s were counted', f.rows, f.value, p.rows, p.value), clock_timestamp()
-                WHERE (f.rows, f.value) <> (p.rows, p.value))
-      FROM (SELECT coalesce(sum((m.value ->> 'rows')::bigint), 0) AS rows, coalesce(sum((m.value ->> 'value')::numeric), 0) AS value
-              FROM jsonb_each($2) m) f
-     WHERE p.name = part
- RETURNING p.drift IS NULL
-$$;
--- +goose StatementEnd
-
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION weir.trim_usage(keep interval) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' AS $$
@@ -122,5 +96,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
-ALTER TABLE weir.usage_partitions DROP COLUMN compared_at;

@@ -368,7 +368,7 @@ groups:
         annotations:
           summary: 'the rows of raw usage differ from what was counted'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagedrifts
-          description: '`weir usage audit` names the meters. No rows are removed until this is settled.'
+          description: '`weir usage status` says where. A partition that differs stays until this is settled.'
 
       - alert: WeirUsageInDoubt
         expr: max(last_over_time(weir_usage_items_in_doubt[30m])) > 0

@@ -165,6 +165,7 @@ meanwhile.`,
 					fmt.Fprintf(w, "%d rows were counted before the copy was made: they go, and their windows stay.\n"+
 						"%d rows came with the copy and weren't counted, and %d were written here: relays count them now.\n",
 						adopted.Counted, adopted.Uncounted, adopted.WrittenHere)
+					printMismatch(w, adopted.Adoption)
 					if !adopted.Done {
 						fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(adopted.Token, &f))
 					}
@@ -175,4 +176,16 @@ meanwhile.`,
 	f.flags(c.Flags())
 	c.Flags().StringVar(&at, "copied-at", "", "`time` at which the copy was made, as in 2026-03-01T14:00:00Z; required")
 	return c
+}
+
+// printMismatch warns if an adoption takes other rows for counted than the original had counted.
+func printMismatch(w io.Writer, a count.Adoption) {
+	switch surplus := int(a.Counted - a.Expected); {
+	case surplus > 0:
+		fmt.Fprintf(w, "WARNING: the original had counted only %d, so this removes %s unbilled.\n"+
+			"Either --copied-at is too late, or somebody has added rows with the xact of others.\n", a.Expected, units.Plural(surplus, "row"))
+	case surplus < 0:
+		fmt.Fprintf(w, "WARNING: the original had counted %d, so this may bill %s twice.\n"+
+			"Either --copied-at is too early, or the copy lacks rows.\n", a.Expected, units.Plural(-surplus, "row"))
+	}
 }

@@ -51,11 +51,11 @@ func TestUsageDriftIsTold(t *testing.T) {
 	t.Parallel()
 	mends := blocks(t, repository+"/docs/runbook.md", "### WeirUsageDrifts")
 	for name, test := range map[string]struct{ cause, told, mend, counted string }{
-		"a proof has failed": {`UPDATE weir.usage_partitions SET drift = '2 rows are there'`,
-			"weir.usage_default: 2 rows are there", `UPDATE weir.usage_partitions SET drift = NULL`, "0"},
+		"a proof has failed": {`UPDATE weir.usage_partitions SET rows = 1, drift = '2 rows are there'`,
+			"weir.usage_default: 2 rows are there", `UPDATE weir.usage_partitions SET rows = 0`, "0"},
 		"ids of another server": {`INSERT INTO weir.usage (tenant_key, meter, xact) VALUES ('cus_1', 'tokens', '3000000000')`,
 			"weir.usage: rows aren't counted", mends[0].text, "1"},
-		"a partition is gone": {`INSERT INTO weir.usage_partitions (name, lo, hi, rows) VALUES ('usage_3', '3', '4', 5)`,
+		"a partition is detached": {`CREATE TABLE weir.usage_3 (); INSERT INTO weir.usage_partitions (name, lo, hi) VALUES ('usage_3', '3', '4')`,
 			"weir.usage_3: somebody has removed", mends[1].text, "0"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -70,5 +70,20 @@ func TestUsageDriftIsTold(t *testing.T) {
 			c.run("run", "--once").wants(exitOK)
 			c.run("usage", "status").wants(exitOK, test.counted+" rows are counted")
 		})
+	}
+}
+
+// Whoever has dropped an attached table is told to detach it, and can.
+func TestDroppedTableIsDetached(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	db.Exec(t, `CREATE TABLE public.requests (account text, at timestamptz)`)
+	c.run("usage", "attach", "public.requests", "--name", "api", "--map", "tenant_key=account", "--apply").wants(exitOK)
+	db.Exec(t, `DROP TABLE public.requests CASCADE`)
+	c.run("usage", "status").wants(exitOK, "detach the table")
+	c.run("usage", "detach", "api", "--apply").wants(exitFailed, "--lose-uncounted")
+	c.run("usage", "detach", "api", "--lose-uncounted", "--apply").wants(exitOK)
+	if r := c.run("usage", "status").wants(exitOK); strings.Contains(r.stdout, "api") {
+		t.Error("it is still attached")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/admin"
+	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -34,6 +35,12 @@ weir list --tenant TENANT shows the items as accepted.`,
 				held, err := count.Flush(ctx, db, tenant, patience)
 				if err != nil {
 					return err
+				}
+				progress, _ := count.ReadProgress(ctx, db) // the role need not read usage
+				for _, s := range progress.Sources {
+					if s.Problem != "" {
+						fmt.Fprintf(a.screen, "This flush may lack rows of %s: %s.\n", s.Relation(), sanitize.Line(s.Problem))
+					}
 				}
 				if err := a.emit(map[string]any{"tenant": tenant, "held": held}, func(w io.Writer) {
 					if held > 0 {

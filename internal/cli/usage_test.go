@@ -173,6 +173,24 @@ func TestRunRefusesMetersThatTakeNoWindows(t *testing.T) {
 	}
 }
 
+// The preview of an adoption warns if it would bill rows twice, or remove them unbilled.
+func TestUsageAdoptWarns(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	happens(t, db, time.Now(), "api", "1")
+	if _, err := (&count.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	db.Exec(t, dumpedCursor)
+	later := time.Now().Add(time.Second).Format(time.RFC3339)
+	if r := c.run("usage", "adopt", "--copied-at", later).wants(exitOK); strings.Contains(r.stdout, "WARNING") {
+		t.Error("it warns of a sound copy")
+	}
+	c.run("usage", "adopt", "--copied-at", "2020-01-01T00:00:00Z").wants(exitOK, "may bill 1 row twice")
+	db.Exec(t, `INSERT INTO weir.usage SELECT * FROM weir.usage`)
+	c.run("usage", "adopt", "--copied-at", later).wants(exitOK, "removes 1 row unbilled")
+}
+
 // A tenant's usage is enqueued before its hour is over.
 func TestUsageFlush(t *testing.T) {
 	t.Parallel()
@@ -189,6 +207,10 @@ func TestUsageFlush(t *testing.T) {
 	if got, err := states(t.Context(), db); err != nil || !strings.HasSuffix(got, "/1 pending") {
 		t.Errorf("items: %s, %v", got, err)
 	}
+	db.Exec(t, `CREATE TABLE public.odd (n text, at timestamptz DEFAULT now())`)
+	c.run("usage", "attach", "public.odd", "--name", "api", "--map", "tenant_key=n", "--map", "value=n::numeric", "--apply").wants(exitOK)
+	db.Exec(t, `INSERT INTO public.odd VALUES ('no number')`)
+	c.run("usage", "flush", "--tenant", "cus_1").wants(exitOK, "This flush may lack rows of weir.source_api")
 	happens(t, db, time.Now().UTC(), "unknown", "1")
 	c.run("usage", "flush", "--tenant", "cus_1").wants(exitFindings, "1 window of cus_1 held: weir usage status says why")
 	stop()

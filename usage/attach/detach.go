@@ -25,6 +25,13 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		return nil, fmt.Errorf("%s is no name of a source: weir usage status lists them", source)
 	}
 	view := "weir.source_" + source
+	var gone bool
+	if err := db.QueryRow(ctx, `SELECT to_regclass($1) IS NULL AND EXISTS (SELECT FROM weir.cursors WHERE source = $2 AND since IS NOT NULL)`, view, source).Scan(&gone); err != nil {
+		return nil, fmt.Errorf("look at %s: %w", view, err)
+	}
+	if gone && !loseUncounted {
+		return nil, fmt.Errorf("%s is gone, so its last rows can't be counted: create it again, or add --lose-uncounted", view)
+	}
 	rows, err := db.Query(ctx, behindSQL, view)
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", view, err)
@@ -34,7 +41,7 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		return nil, fmt.Errorf("look at %s: %w", view, err)
 	}
 	p := &Plan{Source: source, Table: view}
-	last := []string{fmt.Sprintf("SELECT weir.detach_usage(%s, lose_uncounted => %t);", quoted(source), loseUncounted), "DROP VIEW " + view + ";"}
+	last := []string{fmt.Sprintf("SELECT weir.detach_usage(%s, lose_uncounted => %t);", quoted(source), loseUncounted), "DROP VIEW IF EXISTS " + view + ";"}
 	for _, name := range tables {
 		t, err := look(ctx, db, name)
 		if err != nil {

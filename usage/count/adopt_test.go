@@ -26,6 +26,7 @@ func TestAdopt(t *testing.T) {
 		SELECT 't', 'api', v, '2026-03-10T12:10:00Z', (pg_snapshot_xmax(pg_current_snapshot())::text::bigint + id)::text::xid8, now() - interval '1 day'
 		  FROM (VALUES (2, 0), (4, 1000000), (8, 5), (16, 2000000)) r (v, id)`)
 	db.Exec(t, `UPDATE weir.windows SET rows = rows + 2, value = value + 6, total = total + 6`)
+	db.Exec(t, `UPDATE weir.usage_partitions SET rows = rows + 2 WHERE lo IS NULL`)
 	db.Exec(t, copyCursor)
 	db.Exec(t, `UPDATE weir.cursors SET rows = 3,
 		snapshot = (SELECT format('%s:%s:%s', min(x), max(x) + 1, min(x))
@@ -39,7 +40,7 @@ func TestAdopt(t *testing.T) {
 	db.Exec(t, `UPDATE weir.usage_default SET inserted_at = now() - interval '1 day' WHERE value = 1`)
 
 	preview, err := Adopt(t.Context(), db.Pool(), copied, func(Adoption) bool { return false })
-	if want := (Adoption{3, 2, 1}); err != nil || preview != want {
+	if want := (Adoption{3, 2, 1, 3}); err != nil || preview != want {
 		t.Fatalf("want %+v, got %+v, %v", want, preview, err)
 	}
 	if n := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`); n != "6" {

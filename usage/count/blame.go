@@ -1,46 +1,69 @@
 package count
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/catalog"
 	"github.com/weir-relay/weir/machine"
 )
 
 // This file tells a person whose lock keeps usage waiting.
 
-// cutTables are those of weir's tables that a cut needs.
-var cutTables = []string{"weir.usage", "weir.usage_partitions", "weir.cursors", "weir.meters", "weir.edges", "weir.customers",
-	"weir.windows", "weir.strays", "weir.seen", "weir.flushes"}
+// cutTables are those of weir's tables that a cut writes to in order to count.
+var cutTables = []string{"weir.usage_partitions", "weir.cursors", "weir.windows", "weir.strays", "weir.seen", "weir.flushes"}
 
-// holder describes the transaction that has locked one of the tables, or else has been writing to one for longest. No cut
-// waits for those that only write usage, customers or edges.
-func holder(ctx context.Context, db machine.DB, tables ...string) string {
-	open, _ := machine.Transactions(ctx, db) // then it is unknown
-	var writer string
-	for _, t := range open {
-		switch {
-		case !slices.Contains(tables, t.Table):
-		case t.Holds():
-			return t.Who
-		case !slices.Contains([]string{"weir.usage", "weir.customers", "weir.edges"}, t.Table):
-			writer = cmp.Or(writer, t.Who)
+// holdersSQL lists the transactions that keep others from writing to the tables $1 or from reading the relations $2, and
+// those that may have locked rows. One that only waits for a table's lock counts too: all others queue up behind it.
+const holdersSQL = `
+SELECT coalesce(array_agg(virtualtransaction) FILTER (WHERE mode NOT LIKE 'Row%'), '{}'),
+       coalesce(array_agg(virtualtransaction) FILTER (WHERE granted), '{}')
+  FROM pg_locks
+ WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
+   AND (relation = ANY ($1::text[]::regclass[]) AND mode NOT IN ('AccessShareLock', 'ShareUpdateExclusiveLock', 'SIReadLock')
+        OR relation = ANY ($2::oid[]) AND mode = 'AccessExclusiveLock')`
+
+// readTablesSQL lists the relations that cuts only read.
+var readTablesSQL = `
+SELECT array_agg(t.oid)
+  FROM pg_class r, LATERAL (` + catalog.Behind("r.oid::regclass::text") + `) t
+ WHERE r.relnamespace = 'weir'::regnamespace
+   AND (r.relname IN ('usage', 'meters', 'edges', 'customers') OR starts_with(r.relname, 'source_'))`
+
+// holder describes the oldest transaction that keeps others from writing to the tables or from reading the relations, or
+// else the oldest that may have locked rows of the tables. It returns "" if there is none.
+func holder(ctx context.Context, db pgx.Tx, tables []string, relations ...uint32) (string, error) {
+	var whole, rows []string
+	if err := db.QueryRow(ctx, holdersSQL, tables, relations).Scan(&whole, &rows); err != nil {
+		return "", fmt.Errorf("find locks: %w", err)
+	}
+	open, err := machine.Transactions(ctx, db)
+	for _, ids := range [][]string{whole, rows} {
+		if at := slices.IndexFunc(open, func(t machine.Transaction) bool { return slices.Contains(ids, t.ID) }); at >= 0 {
+			return open[at].Who, nil
 		}
 	}
-	return cmp.Or(writer, "an unknown transaction")
+	return "", err
 }
 
-// blame adds to the error of a lock's timeout who holds a lock on one of the tables.
-func blame(ctx context.Context, db DB, err error, tables ...string) error {
-	if machine.IsLocked(err) {
-		_ = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error { // else it stays as it is
-			err = fmt.Errorf("%w; a lock is held by %s: end it", err, holder(ctx, tx, tables...))
-			return nil
-		})
+// blame adds the lock's holder to the error of somebody who has waited in vain to read usage, or to write to the tables.
+func blame(ctx context.Context, db DB, cause error, tables ...string) error {
+	if !machine.IsLocked(cause) {
+		return cause
 	}
-	return err
+	var who string
+	_ = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) { // else nobody is named
+		var read []uint32
+		if err = tx.QueryRow(ctx, readTablesSQL).Scan(&read); err == nil {
+			who, err = holder(ctx, tx, tables, read...)
+		}
+		return err
+	})
+	if who == "" {
+		return cause
+	}
+	return fmt.Errorf("%w; the lock is that of %s: end it", cause, who)
 }

@@ -134,7 +134,7 @@ func TestBackByDump(t *testing.T) {
 			t.Errorf("after %d other transactions: want a CopiedError, got %v", others, err)
 		}
 	}
-	if _, err := Adopt(t.Context(), back.Pool, copied, func(a Adoption) bool { return a == Adoption{2, 1, 2} }); err != nil {
+	if _, err := Adopt(t.Context(), back.Pool, copied, func(a Adoption) bool { return a == Adoption{2, 1, 2, 2} }); err != nil {
 		t.Fatal(err)
 	}
 	back.use(t, 0, 32)

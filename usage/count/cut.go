@@ -95,6 +95,12 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		return done, err
 	}
 	locks := began.Before(c.locks)
+	if locks {
+		if done.Locked, err = holder(ctx, tx, []string{"weir.windows", "weir.strays", "weir.seen"}); err != nil {
+			return done, err
+		}
+		c.placed = c.placed && done.Locked != ""
+	}
 	work.strays = work.strays && (!locks || !c.placed)
 	if !work.any() && !cursor.moved && (cursor.failure == "" || len(c.unmapped.ids) > 0) {
 		return Cut{Next: work.next, Running: work.others, Failure: cursor.failure}, tx.Rollback(ctx)
@@ -119,7 +125,6 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 	}
 	if locks {
 		c.placed = c.placed || work.strays
-		done.Locked = holder(ctx, tx, "weir.windows", "weir.strays", "weir.seen")
 	}
 	if source == Own {
 		// Else usage from before the request may be left.

@@ -9,7 +9,7 @@ import (
 const MendDrift = "follow WeirUsageDrifts in docs/runbook.md"
 
 // driftSQL describes the partitions whose proof has failed, and those that somebody has dropped or detached though they
-// had rows.
+// may have had rows.
 const driftSQL = `
 SELECT ARRAY(
        SELECT 'weir.' || name || ': ' || CASE WHEN gone THEN format('somebody has removed this partition, of which %s rows were counted', rows) ELSE drift END
@@ -17,7 +17,8 @@ SELECT ARRAY(
                                       WHERE c.relname = p.name::name AND c.relnamespace = 'weir'::regnamespace AND c.relispartition) AS gone
                  FROM weir.usage_partitions p
                 WHERE emptied_at IS NULL) p
-        WHERE gone AND rows > 0 OR drift IS NOT NULL
+        WHERE gone AND lo < pg_snapshot_xmax(pg_current_snapshot()) AND NOT (SELECT copied FROM weir.cursors WHERE source = 'usage')
+           OR drift IS NOT NULL
         ORDER BY name)`
 
 // aheadSQL tells whether %s has a row of a transaction that hasn't happened. No cut finds it until the server gets to that

@@ -51,7 +51,7 @@ const noneLockedSQL = `free AS NOT MATERIALIZED (SELECT * FROM located), locked 
    unseen AS (SELECT * FROM free), beside AS (SELECT '' AS blanks)`
 
 // locksLast is how long cuts expect locked windows after they have met one. Meanwhile they don't wait for locks, and
-// only the first of them tries to place strays.
+// only the first of them tries to place strays until the lock is gone.
 const locksLast = time.Minute
 
 // Postgres doesn't say which of many items a statement has waited for, so half as many are tried until one is left.
@@ -85,7 +85,11 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, done *Cut) error {
 		}
 		c.part = 0
 		done.Items, done.Held, done.More = 0, 1, true
-		if _, err := tx.Exec(ctx, lockedSQL, c.modes(), "item_locked by "+holder(ctx, tx, "weir.outbox", "weir.deliveries")); err != nil {
+		who, err := holder(ctx, tx, []string{"weir.outbox", "weir.deliveries"})
+		if err != nil {
+			return err
+		}
+		if _, err := tx.Exec(ctx, lockedSQL, c.modes(), "item_locked by "+cmp.Or(who, "an unknown transaction")); err != nil {
 			return fmt.Errorf("hold a window whose item is locked: %w", err)
 		}
 		return nil

@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -86,7 +89,6 @@ func TestLockedWindowWaitsAlone(t *testing.T) {
 			if err := tx.Rollback(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			c.locks = time.Time{} // a minute has passed
 			cutAll(t, c)
 			db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
 			cutAll(t, c)
@@ -282,5 +284,32 @@ func TestReloadByDeleteHoldsNothing(t *testing.T) {
 	got := text(t, db.Pool(), `SELECT string_agg(concat_ws(' ', payload ->> 'customer', payload ->> 'value'), ', ' ORDER BY subject_ref) FROM weir.outbox`)
 	if got != "cus_1 1, cus_1 2" {
 		t.Errorf("got %s", got)
+	}
+}
+
+// Whoever is told to end a transaction is told the right one, and not an older one whose locks do no harm.
+func TestBlame(t *testing.T) {
+	for name, lock := range map[string]string{
+		"an attached table": `ALTER TABLE public.requests ADD y int`,
+		"a partition":       `LOCK weir.usage_default`,
+		"the cursors":       `LOCK weir.cursors`,
+		"a row":             `LOCK weir.outbox; SELECT FROM weir.cursors FOR UPDATE`,
+		"in the queue":      `TRUNCATE weir.customers`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := pgtest.Migrated(t)
+			db.Exec(t, `CREATE TABLE public.requests (); CREATE VIEW weir.source_api AS TABLE public.requests`)
+			hold(t, db, `LOCK weir.customers IN EXCLUSIVE MODE`)
+			conn, err := pgx.Connect(t.Context(), db.URL())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close(t.Context())
+			conn.PgConn().Exec(t.Context(), `BEGIN; SET LOCAL application_name = 'lunch'; `+lock) // it doesn't wait for the result
+			c := cutter(t, db.URL())
+			pgtest.Eventually(t, time.Minute, func() bool {
+				return strings.Contains(blame(t.Context(), c.DB, &pgconn.PgError{Code: "55P03"}, cutTables...).Error(), "application lunch")
+			})
+		})
 	}
 }

@@ -203,23 +203,21 @@ func TestPartitionsAreMadeWithOneScan(t *testing.T) {
 // A week passes between a partition's proof and its end. What has changed in it meanwhile doesn't go with it.
 func TestPartitionIsProvedAgainBeforeItGoes(t *testing.T) {
 	for name, test := range map[string]struct{ change, want string }{
-		"unchanged":                {`SELECT`, "0 f"},
-		"copied":                   {`INSERT INTO weir.usage SELECT * FROM weir.usage WHERE value = 1`, "4 t"},
-		"deleted":                  {`DELETE FROM weir.usage_a WHERE value = 1`, "2 t"},
-		"updated":                  {`UPDATE weir.usage_a SET value = 9 WHERE value = 1`, "3 t"},
-		"proved before an upgrade": {`UPDATE weir.usage_partitions SET compared_at = NULL`, "0 f"},
+		"unchanged": {`SELECT`, "0 f"},
+		"copied":    {`INSERT INTO weir.usage SELECT * FROM weir.usage WHERE value = 1`, "4 t"},
+		"deleted":   {`DELETE FROM weir.usage_a WHERE value = 1`, "2 t"},
+		"updated":   {`UPDATE weir.usage_a SET value = 9 WHERE value = 1`, "3 t"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)
 			full(t, db, "usage_a", 3)
-			const compared = `SELECT compared_at::text FROM weir.usage_partitions WHERE newest IS NOT NULL`
+			const compared = `SELECT xmin::text FROM weir.usage_partitions WHERE newest IS NOT NULL`
 			db.Exec(t, `SELECT weir.trim_usage('1000 years')`)
 			first := text(t, db.Pool(), compared)
 			db.Exec(t, `SELECT weir.trim_usage('1000 years')`)
 			if text(t, db.Pool(), compared) != first {
 				t.Error("it was read again before its time")
 			}
-			db.Exec(t, `UPDATE weir.usage_partitions SET compared_at = newest + interval '1 hour'`)
 			db.Exec(t, test.change)
 			db.Exec(t, `SELECT weir.trim_usage('7 days')`)
 			got := text(t, db.Pool(), `SELECT concat((SELECT count(*) FROM weir.usage), ' ', count(drift) > 0) FROM weir.usage_partitions`)
@@ -227,5 +225,28 @@ func TestPartitionIsProvedAgainBeforeItGoes(t *testing.T) {
 				t.Errorf("rows left, and drift: want %s, got %s", test.want, got)
 			}
 		})
+	}
+}
+
+// While a dump keeps old partitions from going, retention comes to an end all the same. Their proofs don't hold later.
+func TestKeptPartitionsAreReadOnceARound(t *testing.T) {
+	db := pgtest.Migrated(t)
+	full(t, db, "usage_a", 1000)
+	full(t, db, "usage_b", 1000)
+	db.Exec(t, `DO $$ BEGIN EXECUTE replace(pg_get_functiondef('weir.trim_usage'::regproc), '16384', '2'); END $$`)
+	step := func() (done bool) {
+		return text(t, db.Pool(), `SELECT (weir.trim_usage('0') IS NOT NULL)::text`) == "true"
+	}
+	release := hold(t, db, `SELECT FROM weir.usage`)
+	pgtest.Eventually(t, time.Minute, step)
+	pgtest.Eventually(t, time.Minute, func() bool {
+		step()
+		return text(t, db.Pool(), `SELECT count(newest)::text FROM weir.usage_partitions`) == "1"
+	})
+	release() // usage_a is proved, and usage_b is being read
+	db.Exec(t, `INSERT INTO weir.usage SELECT * FROM weir.usage_a LIMIT 1`)
+	pgtest.Eventually(t, time.Minute, step)
+	if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage`); got != "1001" {
+		t.Errorf("want the rows of usage_a left, got %s", got)
 	}
 }
