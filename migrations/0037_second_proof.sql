@@ -48,7 +48,12 @@ BEGIN
                 UPDATE weir.usage_partitions SET emptied_at = clock_timestamp() WHERE name = part.name;
                 emptied := emptied + 1;
             ELSIF NOT more THEN
-                EXECUTE format('DROP TABLE weir.%I', part.name);
+                EXECUTE format('LOCK TABLE ONLY weir.usage, weir.%I', part.name);
+                EXECUTE format('SELECT ''rows have come since it was emptied'' FROM weir.%I LIMIT 1', part.name) INTO part.drift;
+                UPDATE weir.usage_partitions SET drift = part.drift WHERE name = part.name;
+                IF part.drift IS NULL THEN
+                    EXECUTE format('DROP TABLE weir.%I', part.name);
+                END IF;
             END IF;
         EXCEPTION WHEN lock_not_available THEN -- the next call tries again
             EXIT WHEN part.emptied_at IS NOT NULL; -- producers would queue up behind each further DROP

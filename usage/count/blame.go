@@ -1,9 +1,11 @@
 package count
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -22,9 +24,10 @@ const holdersSQL = `
 SELECT coalesce(array_agg(virtualtransaction) FILTER (WHERE mode NOT LIKE 'Row%'), '{}'),
        coalesce(array_agg(virtualtransaction) FILTER (WHERE granted), '{}')
   FROM pg_locks
- WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
+ WHERE locktype = 'relation' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
    AND (relation = ANY ($1::text[]::regclass[]) AND mode NOT IN ('AccessShareLock', 'ShareUpdateExclusiveLock', 'SIReadLock')
-        OR relation = ANY ($2::oid[]) AND mode = 'AccessExclusiveLock')`
+        OR mode = 'AccessExclusiveLock'
+       AND coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = relation), relation) = ANY ($2::oid[]))`
 
 // readTablesSQL lists the relations that cuts only read.
 var readTablesSQL = `
@@ -33,7 +36,7 @@ SELECT array_agg(t.oid)
  WHERE r.relnamespace = 'weir'::regnamespace
    AND (r.relname IN ('usage', 'meters', 'edges', 'customers') OR starts_with(r.relname, 'source_'))`
 
-// holder describes the oldest transaction that keeps others from writing to the tables or from reading the relations, or
+// holder describes the transactions that keep others from writing to the tables or from reading the relations, or
 // else the oldest that may have locked rows of the tables. It returns "" if there is none.
 func holder(ctx context.Context, db pgx.Tx, tables []string, relations ...uint32) (string, error) {
 	var whole, rows []string
@@ -41,12 +44,16 @@ func holder(ctx context.Context, db pgx.Tx, tables []string, relations ...uint32
 		return "", fmt.Errorf("find locks: %w", err)
 	}
 	open, err := machine.Transactions(ctx, db)
-	for _, ids := range [][]string{whole, rows} {
-		if at := slices.IndexFunc(open, func(t machine.Transaction) bool { return slices.Contains(ids, t.ID) }); at >= 0 {
-			return open[at].Who, nil
+	var holders []string
+	var oldest string
+	for _, t := range open {
+		if slices.Contains(whole, t.ID) {
+			holders = append(holders, t.Who)
+		} else if slices.Contains(rows, t.ID) {
+			oldest = cmp.Or(oldest, t.Who)
 		}
 	}
-	return "", err
+	return cmp.Or(strings.Join(holders, " and "), oldest), err
 }
 
 // blame adds the lock's holder to the error of somebody who has waited in vain to read usage, or to write to the tables.
@@ -65,5 +72,5 @@ func blame(ctx context.Context, db DB, cause error, tables ...string) error {
 	if who == "" {
 		return cause
 	}
-	return fmt.Errorf("%w; the lock is that of %s: end it", cause, who)
+	return fmt.Errorf("%w; what it needs is locked by %s: end that", cause, who)
 }

@@ -16,7 +16,7 @@ SELECT ARRAY(
          FROM (SELECT *, NOT EXISTS (SELECT FROM pg_class c
                                       WHERE c.relname = p.name::name AND c.relnamespace = 'weir'::regnamespace AND c.relispartition) AS gone
                  FROM weir.usage_partitions p
-                WHERE emptied_at IS NULL) p
+                WHERE emptied_at IS NULL OR drift IS NOT NULL AND to_regclass('weir.' || quote_ident(name)) IS NOT NULL) p
         WHERE gone AND lo < pg_snapshot_xmax(pg_current_snapshot()) AND NOT (SELECT copied FROM weir.cursors WHERE source = 'usage')
            OR drift IS NOT NULL
         ORDER BY name)`

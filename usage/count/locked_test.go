@@ -257,10 +257,11 @@ func TestLockThatStopsCutsIsNamed(t *testing.T) {
 	}
 }
 
-// A locked table is logged within seconds. The log names who has locked it, though others have been writing for longer.
+// A locked table is logged within seconds. The log names who has locked it, though others have older locks.
 func TestLockedTableIsLoggedSoon(t *testing.T) {
 	db := pgtest.Migrated(t)
 	hold(t, db, `INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
+	hold(t, db, `LOCK weir.seen IN SHARE MODE`)
 	hold(t, db, `SET LOCAL application_name = 'lunch'; TRUNCATE weir.customers`)
 	var log strings.Builder
 	c := &Counter{Cutter: *cutter(t, db.URL()), Logger: slog.New(slog.NewTextHandler(&log, nil))}
@@ -291,6 +292,7 @@ func TestReloadByDeleteHoldsNothing(t *testing.T) {
 func TestBlame(t *testing.T) {
 	for name, lock := range map[string]string{
 		"an attached table": `ALTER TABLE public.requests ADD y int`,
+		"an index":          `REINDEX TABLE public.requests`,
 		"a partition":       `LOCK weir.usage_default`,
 		"the cursors":       `LOCK weir.cursors`,
 		"a row":             `LOCK weir.outbox; SELECT FROM weir.cursors FOR UPDATE`,
@@ -298,7 +300,7 @@ func TestBlame(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)
-			db.Exec(t, `CREATE TABLE public.requests (); CREATE VIEW weir.source_api AS TABLE public.requests`)
+			db.Exec(t, `CREATE TABLE public.requests (id int PRIMARY KEY); CREATE VIEW weir.source_api AS TABLE public.requests`)
 			hold(t, db, `LOCK weir.customers IN EXCLUSIVE MODE`)
 			conn, err := pgx.Connect(t.Context(), db.URL())
 			if err != nil {

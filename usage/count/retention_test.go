@@ -250,3 +250,19 @@ func TestKeptPartitionsAreReadOnceARound(t *testing.T) {
 		t.Errorf("want the rows of usage_a left, got %s", got)
 	}
 }
+
+// A partition is emptied first, and dropped later. Rows that its owner has put back meanwhile don't go with it.
+func TestEmptiedPartitionKeepsNewRows(t *testing.T) {
+	db := pgtest.Migrated(t)
+	full(t, db, "usage_a", 1)
+	db.Exec(t, `CREATE TABLE public.saved AS TABLE weir.usage; SELECT weir.trim_usage('0'); INSERT INTO weir.usage TABLE public.saved`)
+	c := &Counter{Cutter: *cutter(t, db.URL()), Keep: time.Hour}
+	if c.trim(t.Context(), time.Millisecond); !c.Status().Drift {
+		t.Error("no drift is reported")
+	}
+	db.Exec(t, `DELETE FROM weir.usage_a`)
+	c.trim(t.Context(), time.Millisecond)
+	if gone := text(t, db.Pool(), `SELECT (to_regclass('weir.usage_a') IS NULL)::text`); gone != "true" || c.Status().Drift {
+		t.Errorf("without the rows: dropped %s, drift %t", gone, c.Status().Drift)
+	}
+}
