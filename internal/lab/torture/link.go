@@ -23,7 +23,7 @@ type link struct {
 
 	mu     sync.Mutex
 	server string            // the server's address
-	refuse bool              // closes connections at once
+	cuts   int               // that aren't mended: while there are any, it closes connections at once
 	conns  map[net.Conn]bool // both ends of each connection
 	harm   [2]harm
 	change chan struct{} // closed when harm changes
@@ -72,7 +72,7 @@ func (l *link) accept() {
 func (l *link) join(relay net.Conn) {
 	defer relay.Close()
 	l.mu.Lock()
-	refuse, address := l.refuse, l.server
+	refuse, address := l.cuts > 0, l.server
 	l.mu.Unlock()
 	if refuse {
 		return
@@ -103,7 +103,7 @@ func (l *link) keep(conns ...net.Conn) bool {
 	for _, c := range conns {
 		l.conns[c] = true
 	}
-	return !l.refuse
+	return l.cuts == 0
 }
 
 func (l *link) forget(conns ...net.Conn) {
@@ -187,17 +187,17 @@ func (l *link) during(ctx context.Context, d time.Duration, h harm, directions .
 func (l *link) cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.refuse = true
+	l.cuts++
 	for c := range l.conns {
 		c.Close()
 	}
 }
 
-// mend accepts connections again.
+// mend ends a cut. That of another strike stays.
 func (l *link) mend() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.refuse = false
+	l.cuts--
 }
 
 // lead makes the link lead to another server, like a changed DNS name.

@@ -68,11 +68,18 @@ func newProvider(p *Plan) (*provider, error) {
 }
 
 // poison makes all calls for some customers fail, before or after they take effect.
+//
+// An item that has taken effect so stays open to the end, and the strike next-day would wait for it in vain. In plans with
+// that strike, all fail before.
 func (p *Plan) poison() (rules []fault.Rule) {
+	second := fault.After
+	if slices.ContainsFunc(slices.Concat(p.Tracks...), func(s Strike) bool { return s.Kind == "next-day" }) {
+		second = fault.Before
+	}
 	for i := range p.Poisoned {
 		rules = append(rules, fault.Rule{
 			Name: "poison", Match: fault.Match{Customer: fmt.Sprintf("cus_%d", i)},
-			Action: fault.Action{Kind: fault.Fail, When: dealt(uint64(i), fault.Before, fault.After)},
+			Action: fault.Action{Kind: fault.Fail, When: dealt(uint64(i), fault.Before, second)},
 		})
 	}
 	return rules
