@@ -62,6 +62,15 @@ type Placed interface {
 	Place() map[string]string
 }
 
+// Billing is an Exporter whose provider bills what it receives, and ignores a repeated identifier only for some time. The
+// relay doesn't send an item that is older than that, since another copy of the database may have sent it: see
+// machine.Age. If the Exporter is a reconcile.Source too, the provider's sums clear such items; otherwise a person does.
+type Billing interface {
+	Exporter
+	// Remembers returns that time.
+	Remembers() time.Duration
+}
+
 // Clocked is an Exporter that knows its provider's clock. Producers stamp usage by the database's clock; the provider
 // judges and bills it by its own.
 type Clocked interface {

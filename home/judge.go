@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // Judge returns why the server isn't the one in the row of weir.home: a failover or a restore, for example. name is
@@ -106,6 +108,8 @@ type Record struct {
 	SeenAt  time.Time // when a relay last worked, roughly; zero if none ever did
 	Gaps    string    // when other histories may have gone on without this one, as in machine.Home
 	Lost    string    // as in machine.Home
+	// Absent is as in machine.Home. It includes the time since SeenAt, if that is long.
+	Absent machine.Span
 }
 
 // Server is the server that a relay is connected to.

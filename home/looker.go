@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/machine"
 )
@@ -28,23 +29,35 @@ const edgesSQL = `(SELECT min(inserted_at) AS first
           FROM ((SELECT inserted_at FROM weir.outbox ORDER BY id LIMIT 1)
                 UNION ALL (SELECT inserted_at FROM weir.outbox ORDER BY id DESC LIMIT 1)) e)`
 
-const readSQL = `
+// absentSQL returns the column absent of h, the row of weir.home, as of now: if no relay has worked for more than pause
+// seconds, it covers that time too. An absence no longer matters once no provider takes usage from its time.
+func absentSQL(pause string) string {
+	const recent = `CASE WHEN upper(h.absent) > now() - interval '40 days' THEN h.absent END`
+	return `CASE WHEN coalesce(h.seen_at, h.since) < now() - ` + pause + ` * interval '1 second'
+            THEN tstzrange(least(lower(` + recent + `), coalesce(h.seen_at, h.since)), clock_timestamp())
+            ELSE ` + recent + ` END`
+}
+
+var readSQL = `
 SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''), h.since, h.seen_at, coalesce(h.gaps::text, '{}'),
        coalesce((SELECT range_agg(g)::text FROM unnest(h.gaps) g WHERE NOT lower_inf(g)), '{}'),
        ` + machine.HistorySQL + `, clock_timestamp(), pg_postmaster_start_time(),
-       CASE WHEN h.seen_at IS NULL THEN coalesce(` + edgesSQL + ` < h.since, false) ELSE false END
+       CASE WHEN h.seen_at IS NULL THEN coalesce(` + edgesSQL + ` < h.since, false) ELSE false END,
+       ` + absentSQL("$1::float8") + `
   FROM (SELECT) one
   LEFT JOIN weir.home h ON true`
 
 // read returns the row, which is zero if there is none, and the server. It doesn't set Server.Reason and Server.Served.
 func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
-	rows, err := l.DB.Query(ctx, readSQL)
+	rows, err := l.DB.Query(ctx, readSQL, pause(l.Horizon).Seconds())
+	var absent pgtype.Range[time.Time]
 	var was, is string
 	var since, seen *time.Time
-	err = machine.One("home", rows, err, &was, &r.Copied, &r.Name, &since, &seen, &r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign)
+	err = machine.One("home", rows, err, &was, &r.Copied, &r.Name, &since, &seen, &r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent)
 	if err != nil {
 		return r, s, err
 	}
+	r.Absent = machine.Span{From: absent.Lower, To: absent.Upper}
 	if since != nil {
 		r.Since = *since
 	}
@@ -62,12 +75,12 @@ func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 
 // Home returns the part of the row that a store needs.
 func (r Record) Home() machine.Home {
-	return machine.Home{History: r.History.String(), Gaps: r.Gaps, Lost: r.Lost}
+	return machine.Home{History: r.History.String(), Gaps: r.Gaps, Lost: r.Lost, Absent: r.Absent}
 }
 
 // The other history may have continued alone since a relay was last seen here. If none ever was, the other history may
 // have sent its rows at any time. Usage may be missing here only if the rows surely came from elsewhere.
-const adoptSQL = `
+var adoptSQL = `
 INSERT INTO weir.home AS h (history, name, seen_at, gaps, adopted_as, adopted_by, adopt_reason)
 SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
             ELSE tstzmultirange(tstzrange(CASE WHEN seen IS NOT NULL THEN least(seen, now) WHEN $4 = '` + string(Dump) + `' THEN first END, now)) END,
@@ -79,6 +92,7 @@ SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
        name = CASE WHEN excluded.name = '' THEN h.name ELSE excluded.name END,
        since = excluded.since,
        gaps = h.gaps + excluded.gaps,
+       absent = ` + absentSQL("CASE WHEN h.seen_at IS NULL THEN $8::float8 ELSE 0 END") + `,
        seen_at = excluded.seen_at,
        adopted_as = excluded.adopted_as,
        adopted_by = excluded.adopted_by,
@@ -91,7 +105,8 @@ SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
 //
 // Errors: ErrMoved.
 func (l Looker) Adopt(ctx context.Context, f Finding, by machine.Operator) error {
-	tag, err := l.DB.Exec(ctx, adoptSQL, f.Record.History.String(), f.Server.History.String(), l.Name, string(f.Kind), by.Actor, by.Reason, optional(f.Record.SeenAt))
+	tag, err := l.DB.Exec(ctx, adoptSQL, f.Record.History.String(), f.Server.History.String(), l.Name, string(f.Kind), by.Actor, by.Reason, optional(f.Record.SeenAt),
+		pause(l.Horizon).Seconds())
 	switch {
 	case err != nil:
 		return fmt.Errorf("home: adopt: %w", err)
@@ -109,12 +124,13 @@ var ErrMoved = errors.New("home: the database has changed since it was checked, 
 // Errors: ErrMoved.
 func (l Looker) Attend(ctx context.Context, home machine.Home) (at time.Time, err error) {
 	rows, err := l.DB.Query(ctx, `
-UPDATE weir.home
-   SET seen_at = greatest(seen_at, clock_timestamp()), name = CASE WHEN name = '' THEN $2 ELSE name END, written_at = now()
+UPDATE weir.home h
+   SET seen_at = greatest(seen_at, clock_timestamp()), name = CASE WHEN name = '' THEN $2 ELSE name END, written_at = now(),
+       absent = `+absentSQL("$3::float8")+`
  WHERE history = $1
    AND NOT copied
    AND `+machine.HistorySQL+` = $1
-RETURNING seen_at`, home.History, l.Name)
+RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds())
 	err = machine.One("home: attend", rows, err, &at)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = fmt.Errorf("home: attend: %w", ErrMoved)

@@ -23,6 +23,8 @@ type Relay struct {
 	Lanes     map[string]Lane `json:"lanes"`
 	// Meters is what the relay's configuration says about the meters of raw usage, as package usage/count writes it.
 	Meters json.RawMessage `json:"meters,omitempty"`
+	// Destinations are those that Glance or Present has read for this relay.
+	Destinations Destinations `json:"-"`
 }
 
 // Lane is what a relay sends for one exporter: the scope says which items those are.
@@ -31,7 +33,7 @@ type Lane struct {
 	Order machine.Order `json:"order,omitempty"`
 	// Place is where the usage goes, by what decides it: url, account. Unknown facts are missing.
 	Place map[string]string `json:"place,omitempty"`
-	// Aside is why the relay sends nothing in this lane: another relay sends its usage elsewhere. "" if it sends.
+	// Aside is why the relay sends nothing in this lane: its usage goes elsewhere. "" if it sends.
 	Aside string `json:"aside,omitempty"`
 	// Waits is why the lane's items wait, and what to do, or "" if they don't.
 	Waits string `json:"waits,omitempty"`
@@ -72,6 +74,9 @@ func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, erro
 	if err != nil {
 		return me, nil, err
 	}
+	if me.Destinations, err = ReadDestinations(ctx, tx); err != nil {
+		return me, nil, err
+	}
 	name := me.Owner
 	for n := 2; slices.ContainsFunc(others, func(r Relay) bool { return r.Owner == name }); n++ {
 		name = fmt.Sprintf("%s (%d)", me.Owner, n)
@@ -86,6 +91,16 @@ func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, erro
 		return me, nil, fmt.Errorf("home: relays: %w", err)
 	}
 	return me, others, nil
+}
+
+// Glance returns what Present would, and records nothing.
+func Glance(ctx context.Context, db machine.DB, me Relay) (Relay, []Relay, error) {
+	others, err := Others(ctx, db, me)
+	if err == nil {
+		me.Destinations, err = ReadDestinations(ctx, db)
+	}
+	me.Lanes = me.Yield(others)
+	return me, others, err
 }
 
 // Others returns the relays that are alive, except me. The start time identifies a process.
@@ -119,13 +134,14 @@ SELECT owner, version, started_at, seen_at, lanes::text, meters::text
 
 // Yield returns the relay's lanes, and sets Aside in those that it leaves to another relay: both could send the same
 // usage, but to different places, and whoever sent first continues. A relay that stands aside itself blocks nobody.
+// A relay also stands aside if the lane has sent live items to another place than its own.
 func (r Relay) Yield(others []Relay) map[string]Lane {
 	lanes := maps.Clone(r.Lanes)
 	for name, ours := range lanes {
-		ours.Aside = ""
+		ours.Aside = r.Destinations.Forbids(name, ours)
 		for _, other := range others {
 			theirs, both := other.Lanes[name]
-			if !both || theirs.Aside != "" || !ours.Overlaps(theirs.Scope) {
+			if ours.Aside != "" || !both || theirs.Aside != "" || !ours.Overlaps(theirs.Scope) {
 				continue
 			}
 			if differs := ours.Differs(theirs); differs != "" {

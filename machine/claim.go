@@ -3,6 +3,8 @@ package machine
 import (
 	"context"
 	"fmt"
+
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // Claim claims those of the items that are due (T1), and returns them in id order. An item that is missing from the
@@ -36,7 +38,7 @@ type Claimer struct {
 // item counts as attempted from the first such moment after its insertion, or after the usage itself, whichever is
 // older (lesson 31).
 var (
-	unseenAttempt = `CASE WHEN $7::tstzmultirange <> '{}'
+	unseenAttempt = `CASE WHEN $7::tstzmultirange <> '{}' AND d.cleared_at IS NULL
                 THEN least(lower($7::tstzmultirange * tstzmultirange(tstzrange(o.inserted_at, NULL))),
                            lower($8::tstzmultirange * tstzmultirange(tstzrange(coalesce(` + usedAt + `, 'infinity'), NULL)))) END`
 
@@ -68,7 +70,7 @@ RETURNING d.id, d.lease_token, d.attempts,
           due.first_attempt_at IS NULL AND ` + unseenAttempt + ` IS NULL, clock_timestamp(),
           o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
           o.mapping_version, o.identity, o.payload, coalesce(o.order_key, ''), coalesce(o.source, ''),
-          coalesce(o.traceparent, ''), o.inserted_at, d.from_state = 'leased'`
+          coalesce(o.traceparent, ''), o.inserted_at, d.from_state = 'leased', due.first_attempt_at IS NULL, d.cleared_at`
 
 	claimLock = `       FOR UPDATE OF c SKIP LOCKED
 )`
@@ -111,6 +113,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) 
 	defer rows.Close()
 	var items []Item
 	var identity []byte
+	var cleared pgtype.Timestamptz
 	room := c.Bytes
 	for rows.Next() {
 		items = append(items, Item{}) // read in place, since an Item is large
@@ -124,12 +127,12 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) 
 		err := rows.Scan(&it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &it.TakenOver)
+			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared)
 		if err != nil {
 			return nil, fmt.Errorf("claim: %w", err)
 		}
 		copy(it.Identity[:], identity)
-		it.History = s.home.History
+		it.ClearedAt, it.History, it.Absent = cleared.Time, s.home.History, s.home.Absent
 	}
 	if err := rows.Err(); err != nil {
 		return nil, fmt.Errorf("claim: %w", err)

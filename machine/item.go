@@ -19,6 +19,10 @@ type Item struct {
 	PastHorizon bool
 	// FirstAttempt reports that no earlier attempt can have reached the provider.
 	FirstAttempt bool
+	// Untried reports that this database has made no such attempt, although another copy of it may have.
+	Untried bool
+	// ClearedAt is when the provider was last known not to have the item, or zero: see Age.
+	ClearedAt time.Time
 	// TakenOver reports that the claim found an expired lease: the attempt before has no recorded outcome.
 	TakenOver bool
 	// ClaimedAt is the time of the claim, by the database's clock. Exporters compare the item's timestamps with it.
@@ -28,6 +32,8 @@ type Item struct {
 
 	// History is the Home.History in which it was claimed.
 	History string
+	// Absent is that home's Home.Absent.
+	Absent Span
 
 	Exporter       string
 	TenantKey      string

@@ -118,6 +118,12 @@ func deeds() []deed {
 		{Withhold, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
 			return one(f.HoldAll(ctx, []Version{{item, f.identity(item.ID)}}, operator))
 		}},
+		{Clear, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
+			return one(f.Clear(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour)}))
+		}},
+		{Distrust, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
+			return one(f.Distrust(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour), Exposed: time.Now(), Cause: Cause{Code: "c"}}))
+		}},
 	}
 }
 

@@ -106,6 +106,7 @@ WITH named AS MATERIALIZED (
            first_attempt_at = CASE WHEN n.state <> 'pending' THEN d.first_attempt_at
                                    WHEN n.anew THEN clock_timestamp()
                                    ELSE coalesce(d.first_attempt_at, n.inserted_at) END,
+           cleared_at = CASE WHEN n.state = 'pending' AND n.anew THEN clock_timestamp() ELSE d.cleared_at END,
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END
       FROM named n

@@ -18,6 +18,8 @@ type Scope struct {
 	// Mappings are the mapping versions that items with a feature may have. Nil allows any; an empty list allows no
 	// feature.
 	Mappings []string `json:"mappings,omitzero"`
+	// Rules is a digest of all other settings that decide whether an item can be sent, or "". Equal ignores it.
+	Rules string `json:"rules,omitempty"`
 }
 
 // Home is the history of the database in which a store works. Every failover, restore and copy begins a new history,
@@ -30,6 +32,8 @@ type Home struct {
 	Gaps string
 	// Lost are those gaps in which producers may have enqueued usage that is missing here.
 	Lost string
+	// Absent covers the recent times in which no relay worked in this database, whatever the cause.
+	Absent Span
 }
 
 // orNone returns ranges as a parameter: the empty multirange if it is "".

@@ -10,7 +10,8 @@ type State string
 
 // The states in life order. Each comment says who takes an item out of it, also after a crash.
 const (
-	// Pending: the item is due at next_attempt_at. A relay claims it, unless a person holds it first.
+	// Pending: the item is due at next_attempt_at. A relay claims it, unless a person holds it first. If it is old (see
+	// Age), the provider's sums clear it first, or make it uncertain.
 	Pending State = "pending"
 	// Leased: a relay has claimed the item until lease_expires_at. That relay settles it; after the lease has expired,
 	// the next relay to claim it does.
@@ -66,6 +67,8 @@ const (
 	Requeue       Event = "requeue"        // a person has fixed the cause
 	Abandon       Event = "abandon"        // a person records that it will never be sent
 	Withhold      Event = "hold"           // a person keeps it back, or the schema does if it can't be sent
+	Clear         Event = "clear"          // it is old, and the provider's sums lack it
+	Distrust      Event = "distrust"       // it is old, and the provider's sums contain it or can't tell
 )
 
 // None is the state before Enqueue and Stage, when there is no row yet.
@@ -73,7 +76,7 @@ const None State = ""
 
 // Transition is one row of the machine.
 type Transition struct {
-	Row       string // T0 to T12
+	Row       string // T0 to T14
 	From      State
 	Event     Event
 	To        State
@@ -102,6 +105,8 @@ var Table = []Transition{
 	{"T11", Rejected, Abandon, Rejected, "state, not abandoned", "StateMismatchError"},
 	{"T11", Quarantined, Abandon, Quarantined, "state, not abandoned", "StateMismatchError"},
 	{"T12", Pending, Withhold, Quarantined, "lease_token, state", "its id is left out"},
+	{"T13", Pending, Clear, Pending, "state; older than the sums", "its id is left out"},
+	{"T14", Pending, Distrust, Uncertain, "state; older than the sums", "its id is left out"},
 }
 
 // Next returns the state to which event leads from from. If there is no such transition, the error is a

@@ -20,9 +20,15 @@
 // # Requests
 //
 // Providers limit requests. One request covers a hundred hours of a customer on a meter, and the customers who have
-// waited longest come first. weir.reconcilers keeps the hourly budget across restarts, for all relays together. A
+// waited longest come first. weir.reconcilers keeps one allowance for 30 days, for all relays together. A
 // bucket that differs is compared again after a delay that doubles, up to a day. Hours in which weir has no usage are
 // compared only if a person asks.
+//
+// # Old items
+//
+// Clear asks the same sums about pending items that are so old that the provider may have forgotten their identifiers
+// (machine.Age). It may spend the allowance in a burst, on the nearest invoice first. A relay calls it, whether or not
+// rounds run.
 //
 // # Invariants
 //

@@ -20,9 +20,10 @@ import (
 
 // Reconciler confirms the accepted items of one lane by the provider's sums.
 type Reconciler struct {
-	config  Config
-	metrics laneMetrics
-	checked bool // a round of this process has checked weir.awaiting for unreadable items
+	config   Config
+	metrics  laneMetrics
+	clearing clearing
+	checked  bool // a round of this process has checked weir.awaiting for unreadable items
 
 	mu         sync.Mutex // guards the fields below
 	meterCache map[string]Meter
@@ -71,6 +72,9 @@ const MaxHours = 100
 // knows the customer, for example. Any other error ends the round. Test with errors.Is.
 var ErrUnknown = errors.New("reconcile: the provider doesn't know such usage")
 
+// ErrDenied is returned by Records, wrapped, if the credentials may not read them. Test with errors.Is.
+var ErrDenied = errors.New("the key may not read the provider's sums")
+
 // Records are the provider's records of usage.
 type Records interface {
 	// Mode returns whose usage the records hold: live or test.
@@ -105,9 +109,16 @@ type Config struct {
 	Grace time.Duration `yaml:"grace"`
 	// How often weir compares accepted items with Stripe's sums. Relays on one database take turns.
 	Interval time.Duration `yaml:"interval"`
-	// Maximum number of requests to Stripe an hour, for each lane. One request covers 100 hours of a customer on a meter.
-	// Stripe allows at least 10000 reads a month, and 500 for each of the account's transactions.
+	// Maximum number of requests an hour with which a lane confirms accepted items. One request covers 100 hours of a
+	// customer on a meter. They count towards read_allowance, and slow down as that runs low.
 	RequestsPerHour int `yaml:"requests_per_hour"`
+	// Maximum number of requests to Stripe in any 30 days, for each lane. Items that are older than policy.horizon may use
+	// them in a burst, even if reconciling is off. Stripe allows 500 for each of the account's transactions, and at least
+	// 10000. 0: 10000 for each 12 of requests_per_hour.
+	Allowance int `yaml:"read_allowance"`
+	// PeriodEnds returns when the billing periods end in which tenants had usage at these times. Old items of the nearest
+	// invoice are asked about first. Nil: those with the oldest usage are.
+	PeriodEnds func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error)
 	// Keep is how long a bucket is kept. It must be longer than the provider accepts late usage. Defaults to 60 days.
 	Keep time.Duration
 	// MaxItems is roughly how many items are held in memory at a time. Defaults to 200,000.
@@ -135,12 +146,13 @@ func (c Config) withDefaults() (Config, error) {
 	if c.DB == nil || c.Records == nil || c.Exporter == "" {
 		return c, errors.New("reconcile: DB, Records and Exporter are required")
 	}
-	if c.Grace < 0 || c.Interval < 0 || c.RequestsPerHour < 0 || c.Keep < 0 || c.MaxItems < 0 {
-		return c, errors.New("reconcile: Grace, Interval, RequestsPerHour, Keep and MaxItems must not be negative")
+	if c.Grace < 0 || c.Interval < 0 || c.RequestsPerHour < 0 || c.Allowance < 0 || c.Keep < 0 || c.MaxItems < 0 {
+		return c, errors.New("reconcile: Grace, Interval, RequestsPerHour, Allowance, Keep and MaxItems must not be negative")
 	}
 	d := Defaults()
 	c.Grace, c.Interval, c.Keep = cmp.Or(c.Grace, d.Grace), cmp.Or(c.Interval, d.Interval), cmp.Or(c.Keep, d.Keep)
 	c.RequestsPerHour, c.MaxItems = cmp.Or(c.RequestsPerHour, d.RequestsPerHour), cmp.Or(c.MaxItems, d.MaxItems)
+	c.Allowance = cmp.Or(c.Allowance, allowanceFor(c.RequestsPerHour))
 	if c.Owner == "" {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%s:%d", host, os.Getpid())
@@ -152,7 +164,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// New returns a reconciler. It does nothing before Run, RunIfDue or Examine.
+// New returns a reconciler. It does nothing before Run, RunIfDue, Examine or Clear.
 func New(c Config) (*Reconciler, error) {
 	c, err := c.withDefaults()
 	if err != nil {

@@ -191,8 +191,8 @@ DELETE FROM weir.%[1]s
  WHERE ctid = ANY (ARRAY(SELECT ctid FROM weir.%[1]s o WHERE exporter = $1 AND %[2]s LIMIT $3 FOR UPDATE SKIP LOCKED))`
 
 // Among all relays of the database, the one that moves next_pass_at forward runs the round. The row also keeps the
-// request budget: it refills with time, up to an hour's worth, so neither a restart nor another relay starts with a
-// full one.
+// pace of the rounds: their budget refills with time, up to an hour's worth, so neither a restart nor another relay
+// starts with a full one. It refills at $4 an hour, or so that the rest of the allowance ($5) lasts for $6 hours.
 const electionSQL = `
 INSERT INTO weir.reconcilers AS r (exporter, owner, next_pass_at, reads)
 VALUES ($1, $2, clock_timestamp() + $3 * interval '1 second', greatest(1, $4 * $3 / 3600))
@@ -200,19 +200,16 @@ VALUES ($1, $2, clock_timestamp() + $3 * interval '1 second', greatest(1, $4 * $
    SET owner = excluded.owner,
        passes = r.passes + 1,
        next_pass_at = excluded.next_pass_at,
-       reads = least($4, r.reads + $4 * extract(epoch FROM clock_timestamp() - r.reads_at) / 3600),
+       reads = least($4, r.reads + least($4, ` + leftSQL + ` / $6::float8) * extract(epoch FROM clock_timestamp() - r.reads_at) / 3600),
        reads_at = clock_timestamp()
  WHERE r.next_pass_at <= clock_timestamp()
-RETURNING passes, least(floor(reads), 1000000)::integer`
+RETURNING passes, least(floor(reads), ` + leftSQL + `, 1000000)::integer`
+
+const leftSQL = `greatest(0, $5::bigint - ` + spentSQL + `)`
 
 const waitSQL = `
 SELECT extract(epoch FROM next_pass_at - clock_timestamp())::float8
   FROM weir.reconcilers
- WHERE exporter = $1`
-
-const spendSQL = `
-UPDATE weir.reconcilers
-   SET reads = greatest(0, reads - $2)
  WHERE exporter = $1`
 
 // election is the result of elect: a round that this reconciler runs, if mine; otherwise the time until the next one.
@@ -225,7 +222,8 @@ type election struct {
 
 func (r *Reconciler) elect(ctx context.Context) (t election, err error) {
 	t.mine, t.wait = true, r.config.Interval
-	err = r.config.DB.QueryRow(ctx, electionSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(r.config.RequestsPerHour)).
+	err = r.config.DB.QueryRow(ctx, electionSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(r.config.RequestsPerHour),
+		r.config.Allowance, allowanceHours).
 		Scan(&t.number, &t.budget)
 	if errors.Is(err, pgx.ErrNoRows) {
 		var seconds float64
@@ -233,13 +231,4 @@ func (r *Reconciler) elect(ctx context.Context) (t election, err error) {
 		t.mine, t.wait = false, min(max(time.Duration(seconds*float64(time.Second)), 0), r.config.Interval)
 	}
 	return t, machine.Wrap("start a round", err)
-}
-
-// spend deducts requests from the budget.
-func (r *Reconciler) spend(ctx context.Context, reads int) error {
-	if reads == 0 {
-		return nil
-	}
-	_, err := r.config.DB.Exec(context.WithoutCancel(ctx), spendSQL, r.config.Exporter, reads)
-	return machine.Wrap("deduct requests", err)
 }

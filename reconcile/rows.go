@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/machine"
@@ -35,7 +36,7 @@ const (
 
 	place = `d.id, d.state, d.lease_token, d.accepted_at, greatest(d.next_attempt_at, (SELECT h.since FROM weir.home h WHERE h.one)),
        d.state = 'rejected' AND d.from_state = 'leased' AND d.attempts <= 1`
-	intent = `o.exporter, o.subject_kind, o.subject_ref,
+	intent = `d.first_attempt_at IS NULL, d.cleared_at, o.inserted_at, o.tenant_key, o.exporter, o.subject_kind, o.subject_ref,
        o.destination_account, o.mode, o.mapping_version, o.identity, o.payload`
 	// A provider recognises a resend for a day. Only a person's decision sends an item later than that, and nothing
 	// else can make an item count twice.
@@ -108,18 +109,17 @@ func (r *Reconciler) each(ctx context.Context, do func(*row) error, sql string, 
 	defer rows.Close()
 	for rows.Next() {
 		var v row
-		var accepted *time.Time
+		var accepted, cleared pgtype.Timestamptz
 		var identity []byte
 		it := &v.item
-		err := rows.Scan(&it.ID, &v.state, &it.Token, &accepted, &v.since, &v.refused, &v.repeated, &it.Exporter, &it.SubjectKind, &it.SubjectRef,
+		err := rows.Scan(&it.ID, &v.state, &it.Token, &accepted, &v.since, &v.refused, &v.repeated,
+			&it.Untried, &cleared, &it.InsertedAt, &it.TenantKey, &it.Exporter, &it.SubjectKind, &it.SubjectRef,
 			&it.Account, &it.Mode, &it.MappingVersion, &identity, (*[]byte)(&it.Payload))
 		if err != nil {
 			return err
 		}
 		copy(it.Identity[:], identity)
-		if accepted != nil {
-			v.accepted = *accepted
-		}
+		v.accepted, it.ClearedAt = accepted.Time, cleared.Time
 		if err := do(&v); err != nil {
 			return err
 		}

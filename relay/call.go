@@ -40,6 +40,7 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 		outcomes, ended.Hung = l.deliverKeyed(ctx, items, start)
 	}
 	ended.Took = time.Since(start)
+	l.heedPeers(ctx, items, outcomes, on)
 	timed(items, ended.Took)
 	l.hooks.called(items, Interval{start, start.Add(ended.Took)})
 	l.sent.Store(start.UnixNano())

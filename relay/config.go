@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/connect"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -84,6 +85,9 @@ type LaneConfig struct {
 	Horizon time.Duration
 	// History says which attempts the lane records. Defaults to machine.Setbacks.
 	History machine.History
+	// Reconcile says how the provider's sums are read for old items, if Exporter is an exporter.Billing and a
+	// reconcile.Source. The relay sets DB, Exporter, Records, Owner and Logger. Defaults to reconcile.Defaults.
+	Reconcile *reconcile.Config
 }
 
 // DB is a pool of connections to the database.
@@ -228,6 +232,9 @@ func New(c Config) (*Relay, error) {
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, m.lane(lc.Name, lc.Exporter))
 		l.peers, l.trouble, l.hooks, l.redact = r.peers, r.trouble, newObserver(c.Hooks), c.Redact
+		if l.old, err = newOldItems(c, lc, l.store.Policy().Horizon); err != nil {
+			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
+		}
 		r.lanes = append(r.lanes, l)
 		r.waker.lanes[lc.Name] = l
 	}

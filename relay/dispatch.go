@@ -28,6 +28,10 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 			l.handBack(it, c.probe, 0, "the payloads before it fill the relay's memory")
 			continue
 		}
+		if o, held := l.old.holds(&it); held {
+			l.notSent(it, c.probe, o)
+			continue
+		}
 		if why := it.Exhausted(l.store.Policy()); why != "" {
 			l.notSent(it, c.probe, exhausted(why))
 			continue

@@ -87,6 +87,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 
 // rounds sweeps until a whole sweep finds nothing. It returns an error if the lane stands still then.
 func (d *drain) rounds(ctx, sending context.Context) (err error) {
+	var old error
 	for before := -1; d.items > before; {
 		before, d.deferred = d.items, 0
 		if err := d.round(ctx, sending); err != nil {
@@ -94,6 +95,10 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 		}
 		if why, _ := d.flow.Paused(time.Now()); why != "" { // no item would do as a probe
 			break
+		}
+		var cleared int
+		if cleared, old = d.clearOldNow(ctx); cleared > 0 {
+			before = -1
 		}
 		wait(ctx, d.deferred)
 	}
@@ -106,7 +111,7 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 	if s.HaltedBy != 0 || s.Paused != "" && d.items > 0 {
 		return errors.New(s.Standstill())
 	}
-	return nil
+	return old
 }
 
 // round sends what a sweep finds, and what is next in line after that, until all is settled.

@@ -108,7 +108,7 @@ const (
 func (h *homeWatch) run(ctx context.Context, worked func() bool) {
 	looked, suspected := time.Time{}, false
 	for ctx.Err() == nil {
-		if suspected || worked() || h.current() == nil || time.Since(looked) >= homeInterval {
+		if suspected || worked() || h.current() == nil || time.Since(looked) >= min(homeInterval, h.base.Policy().Horizon/4) {
 			looked = time.Now()
 			err := h.check(ctx)
 			suspected = err != nil // after a failed check, the database may return as a copy

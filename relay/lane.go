@@ -30,6 +30,7 @@ type lane struct {
 	store   *machine.Store             // reads, and has the policy
 	home    *homeWatch                 // has the store that claims and settles
 	peers   *presence                  // the other relays; nil in some tests
+	old     *oldItems                  // nil unless the provider bills
 	trouble *troubles                  // the steps that fail
 	log     *slog.Logger
 	metrics *laneMetrics

@@ -70,6 +70,7 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 		return err
 	}
 	p.take(me, began)
+	p.see(me, others, began)
 	served := slices.Collect(maps.Keys(me.Lanes))
 	for _, r := range others {
 		served = slices.AppendSeq(served, maps.Keys(r.Lanes))
@@ -79,8 +80,8 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 		return err
 	}
 	p.mu.Lock()
-	known, waiting := p.others, p.unserved
-	p.others, p.unserved, p.at = others, unserved, time.Now()
+	known, waiting := p.compared, p.unserved
+	p.compared, p.unserved, p.at = others, unserved, time.Now()
 	p.mu.Unlock()
 	for _, r := range others {
 		if !slices.ContainsFunc(known, func(k home.Relay) bool { return k.Owner == r.Owner && k.StartedAt.Equal(r.StartedAt) }) {
@@ -99,6 +100,9 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 func (l *lane) waits() string {
 	if t, found := l.trouble.hindrance(troubledAfter); found && (t.Lane == "" || t.Lane == l.name) {
 		return "can't send: " + t.String()
+	}
+	if why := l.old.waits(); why != "" {
+		return why
 	}
 	s := l.status()
 	if s.HaltedBy != 0 {
@@ -126,27 +130,26 @@ func (p *presence) failed(ctx context.Context, err error) {
 	p.mu.Unlock()
 	p.trouble.failed(p.log, "", StepRelays, "weir.relays not updated; others may think that this relay has ended", err)
 	began, me := time.Now(), p.self()
-	lanes, err := p.glance(ctx)
+	seen, err := p.glance(ctx)
 	if err != nil || !p.joined {
 		return
 	}
 	for name, lane := range me.Lanes {
 		if lane.Aside != "" { // only a successful report allows it to send again
-			lanes[name] = lane
+			seen.Lanes[name] = lane
 		}
 	}
-	me.Lanes = lanes
-	p.take(me, began)
+	p.take(seen, began)
 }
 
 // free reports whether a lane that this relay has left to another one is free now.
 func (p *presence) free(ctx context.Context) bool {
-	lanes, err := p.glance(ctx)
+	seen, err := p.glance(ctx)
 	if err != nil {
 		return false
 	}
 	for name, lane := range p.self().Lanes {
-		if lane.Aside != "" && lanes[name].Aside == "" {
+		if lane.Aside != "" && seen.Lanes[name].Aside == "" {
 			return true
 		}
 	}
@@ -182,18 +185,15 @@ type presence struct {
 	until    time.Time     // the others consider this relay alive at least until then
 	changed  chan struct{} // closed when until or a lane's Aside changes
 	at       time.Time     // of the last report; zero if it failed, and others and unserved are out of date
-	others   []home.Relay
-	unserved []string // lanes with open items that no relay has
+	compared []home.Relay  // the others as of the last report
+	unserved []string      // lanes with open items that no relay has
+	view
 }
 
 func newPresence(c Config, store *machine.Store) *presence {
 	me := home.Relay{Owner: c.Owner, Version: c.Version, StartedAt: time.Now().Truncate(time.Microsecond), Lanes: map[string]home.Lane{}, Meters: c.Meters}
 	for _, l := range c.Lanes {
-		lane := home.Lane{Type: l.Type, Order: l.Order}
-		if scoped, ok := l.Exporter.(exporter.Scoped); ok {
-			lane.Scope = scoped.Scope()
-		}
-		me.Lanes[l.Name] = lane
+		me.Lanes[l.Name] = l.Describe()
 	}
 	return &presence{db: c.Pool, store: store, log: c.Logger, me: me, trouble: &troubles{}, changed: make(chan struct{})}
 }
@@ -214,13 +214,16 @@ func (p *presence) take(me home.Relay, began time.Time) {
 	p.changed = make(chan struct{})
 }
 
-// glance reads which lanes this relay would have to leave to others.
-func (p *presence) glance(ctx context.Context) (map[string]home.Lane, error) {
+// glance reads the other relays, and returns this one with the lanes that it would have to leave to them.
+func (p *presence) glance(ctx context.Context) (home.Relay, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	me := p.self()
-	others, err := home.Others(ctx, p.db, me)
-	return me.Yield(others), err
+	began := time.Now()
+	me, others, err := home.Glance(ctx, p.db, p.self())
+	if err == nil {
+		p.see(me, others, began)
+	}
+	return me, err
 }
 
 // sends reports whether every lane may send.
@@ -240,6 +243,8 @@ func (p *presence) holds(lane string) (why string, changed <-chan struct{}) {
 	switch {
 	case leaseLeft(p.until) <= 0:
 		why = "another relay may send this lane's usage elsewhere, since weir.relays can't be read and written"
+	case p.me.Lanes[lane].Aside != "" && p.me.Destinations.Forbids(lane, p.me.Lanes[lane]) != "":
+		why = p.me.Lanes[lane].Aside + ": " + home.MoveAdvice(lane)
 	case p.me.Lanes[lane].Aside != "":
 		why = p.me.Lanes[lane].Aside + ": correct the settings of one of them, or stop that one, and this one takes over"
 	}
@@ -251,19 +256,6 @@ func (p *presence) known() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return leaseLeft(p.until) > 0
-}
-
-// scopes returns the scope of this relay in a lane, and the scopes of others that differ.
-func (p *presence) scopes(lane string) (ours machine.Scope, others []machine.Scope) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	ours = p.me.Lanes[lane].Scope
-	for _, r := range p.others {
-		if theirs, both := r.Lanes[lane]; both && !ours.Equal(theirs.Scope) {
-			others = append(others, theirs.Scope)
-		}
-	}
-	return ours, others
 }
 
 // status returns the other relays, and the lanes that no relay has, or nil if that isn't known.

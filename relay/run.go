@@ -47,6 +47,9 @@ func (r *Relay) Run(ctx context.Context) error {
 	for _, l := range r.lanes {
 		l.queue.RequestSweep()
 		lanes.Go(func() { l.run(claiming, r.config.Grace) })
+		if l.clearsOld() {
+			lanes.Go(func() { l.watchOld(claiming) })
+		}
 	}
 	lanes.Go(func() { r.keepCensus(claiming) })
 	lanes.Go(func() { r.tick(claiming) })
@@ -172,6 +175,7 @@ func (p *PassResult) add(o PassResult) {
 
 // Pass claims up to limit items of a lane, sends them once, and returns when all outcomes are written. It needs neither
 // Run nor a stream, so tests and programs that embed weir can deliver step by step. Don't call it while Run is running.
+// It hands old items back (see machine.Age); the next call has the provider's sums clear them first.
 func (r *Relay) Pass(ctx context.Context, lane string, limit int) (PassResult, error) {
 	for _, l := range r.lanes {
 		if l.name == lane {
@@ -193,12 +197,15 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 		return PassResult{}, err
 	}
 	store = l.within(store)
-	lanes, err := l.peers.glance(ctx)
+	me, err := l.peers.glance(ctx)
 	if err != nil {
 		return PassResult{}, err
 	}
-	if why := lanes[l.name].Aside; why != "" {
+	if why := me.Lanes[l.name].Aside; why != "" {
 		return PassResult{}, fmt.Errorf("relay: lane %s: %s", l.name, why)
+	}
+	if _, err := l.clearOldNow(ctx); err != nil {
+		l.log.Warn("old items not cleared", "error", err)
 	}
 	c := claimed{lease: l.leased()}
 	c.pass = true

@@ -58,6 +58,9 @@ func (e *Exporter) Scope() machine.Scope { return machine.Scope{Mode: e.settings
 // Place implements exporter.Placed.
 func (e *Exporter) Place() map[string]string { return map[string]string{"url": e.settings.URL} }
 
+// Remembers implements exporter.Billing.
+func (e *Exporter) Remembers() time.Duration { return e.settings.Remembers() }
+
 // Close closes the idle connections.
 func (e *Exporter) Close() error {
 	e.transport.CloseIdleConnections()

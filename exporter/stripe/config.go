@@ -2,6 +2,9 @@ package stripe
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -162,6 +165,10 @@ func (e *Exporter) Scope() machine.Scope {
 	if len(e.cfg.Mapping.Features) > 0 {
 		s.Mappings = append([]string{e.cfg.Mapping.Version}, e.cfg.Mapping.AcceptedVersions...)
 		slices.Sort(s.Mappings)
+	}
+	if len(e.cfg.Mapping.Features)+len(e.cfg.Meters) > 0 {
+		rules, _ := json.Marshal([]any{e.cfg.Mapping, e.cfg.Meters}) // plain data, with sorted keys
+		s.Rules = fmt.Sprintf("%.8x", sha256.Sum256(rules))
 	}
 	return s
 }

@@ -30,6 +30,7 @@ func (c *Config) validate() (errs []error) {
 		c.validateDatabase(&wrong)
 		c.validateReplication(&wrong)
 		wrong.Add("policy", c.Policy.Validate())
+		wrong.Check(c.Reconcile.Allowance >= 0, "reconcile.read_allowance", "%d: must be at least 1, or 0 for the default", c.Reconcile.Allowance)
 		wrong.Check(c.Reconcile.RequestsPerHour > 0, "reconcile.requests_per_hour", "%d: must be at least 1", c.Reconcile.RequestsPerHour)
 		for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
 			c.validateLane(&wrong, name, c.Lanes[name])

@@ -136,6 +136,8 @@ func (p *operationPage) Title() string {
 	switch {
 	case p.Action == admin.Acknowledge.Name:
 		return "The difference is acknowledged."
+	case p.Action == admin.MoveAction:
+		return "The lane has a new destination."
 	case p.Acknowledgement != 0:
 		return fmt.Sprintf("Acknowledgement %d is taken back.", p.Acknowledgement)
 	case p.FinishedAt == nil:

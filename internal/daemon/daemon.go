@@ -46,7 +46,7 @@ func Run(ctx context.Context, with Config) error {
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(buildInfo(with.Version, with.Revision))
 	accounts := newStripeLanes(c, machine.NewStore(pool, c.Policy), log, registry)
-	sending, err := exporters(c, accounts, log)
+	sending, err := exporters(c, accounts, pool, log)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func serve(l *listener, address string, stop context.CancelCauseFunc) {
 }
 
 // exporters returns an exporter for each configured lane.
-func exporters(c *config.Config, accounts *stripeLanes, log *slog.Logger) ([]relay.LaneConfig, error) {
+func exporters(c *config.Config, accounts *stripeLanes, db machine.DB, log *slog.Logger) ([]relay.LaneConfig, error) {
 	var sending []relay.LaneConfig
 	for name, lane := range c.Lanes {
 		var made exporter.Exporter
@@ -177,7 +177,8 @@ func exporters(c *config.Config, accounts *stripeLanes, log *slog.Logger) ([]rel
 		if err != nil {
 			return nil, err
 		}
-		sending = append(sending, relay.LaneConfig{Name: name, Exporter: made, Order: lane.Order, Type: lane.Type, Horizon: lane.Horizon, History: lane.History})
+		sending = append(sending, relay.LaneConfig{Name: name, Exporter: made, Order: lane.Order, Type: lane.Type, Horizon: lane.Horizon, History: lane.History,
+			Reconcile: lanes.OldItems(c, db)})
 	}
 	slices.SortFunc(sending, func(x, y relay.LaneConfig) int { return strings.Compare(x.Name, y.Name) })
 	return sending, nil

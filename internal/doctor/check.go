@@ -27,6 +27,7 @@ type Doctor struct {
 	Version    string                                       // of this program
 
 	db       relay.DB       // nil if the database can't be reached
+	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding
 }

@@ -16,6 +16,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).rehearse,
 	(*Doctor).commit,
 	(*Doctor).lanes,
+	(*Doctor).oldItems,
 	(*Doctor).upkeep,
 	(*Doctor).retention,
 	(*Doctor).halves,
@@ -40,7 +41,7 @@ func (d *Doctor) Examine(ctx context.Context) []Finding {
 		d.db = pool
 		d.server(ctx)
 		d.collation(ctx)
-		if d.schema(ctx) {
+		if d.migrated = d.schema(ctx); d.migrated {
 			for _, check := range inSchema {
 				check(d, ctx)
 			}

@@ -22,6 +22,11 @@ func (d *Doctor) lanes(ctx context.Context) {
 		d.trouble(check, err)
 		return
 	}
+	destinations, err := home.ReadDestinations(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+		return
+	}
 	served := slices.Collect(maps.Keys(d.Config.Lanes))
 	for _, r := range relays {
 		served = slices.AppendSeq(served, maps.Keys(r.Lanes))
@@ -33,7 +38,9 @@ func (d *Doctor) lanes(ctx context.Context) {
 			if lane.Waits != "" {
 				d.add(check, Fail, "", "%s reported %s ago: lane %s %s", r.Owner, units.Age(max(0, time.Since(r.SeenAt))), name, lane.Waits)
 			}
-			if lane.Aside != "" {
+			if lane.Aside != "" && destinations.Forbids(name, lane) != "" {
+				d.add(check, Fail, home.MoveAdvice(name), "lane %s: relay %s sends nothing: %s", name, r.Owner, lane.Aside)
+			} else if lane.Aside != "" {
 				d.add(check, Fail, "correct the settings of one relay, or stop the one that sends: the other one then takes over", "lane %s: %s", name, lane.Aside)
 			}
 			if lane.Elsewhere > 0 {

@@ -72,6 +72,7 @@ SELECT n.object || ' ' || n.privilege
                ('weir.operations', 'SELECT'), ('weir.operations', 'INSERT'), ('weir.items', 'SELECT'),
                ('weir.attempts', 'SELECT'), ('weir.attempts', 'INSERT'), ('weir.attempts', 'DELETE'),
                ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'), ('weir.removals', 'SELECT'),
+               ('weir.buckets', 'SELECT'), ('weir.reconcilers', 'SELECT'), ('weir.reconcilers', 'INSERT'), ('weir.reconcilers', 'UPDATE'),
                ('weir.usage_events', 'SELECT'), ('weir.usage_events', 'DELETE'),
                ('weir.usage_memory', 'SELECT'), ('weir.usage_memory', 'UPDATE')) n (object, privilege)
  WHERE CASE WHEN to_regclass(n.object) IS NOT NULL THEN NOT has_table_privilege(n.object, n.privilege) END
@@ -90,10 +91,10 @@ SELECT 'weir ' || n.command || ' needs ' || n.object || ' ' || n.privilege
 // needsAfterwards returns the missing privileges that reconcilers and webhooks use.
 const needsAfterwards = `
 SELECT n.object || ' ' || p.privilege
-  FROM unnest('{weir.buckets,weir.drifts,weir.suspects,weir.reconcilers,weir.inbox,weir.awaiting,weir.polls,weir.proofs,weir.acknowledgements}'::text[]) n (object)
+  FROM unnest('{weir.buckets,weir.drifts,weir.suspects,weir.inbox,weir.awaiting,weir.polls,weir.proofs,weir.acknowledgements}'::text[]) n (object)
  CROSS JOIN unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p (privilege)
  WHERE CASE WHEN to_regclass(n.object) IS NOT NULL THEN NOT has_table_privilege(n.object, p.privilege) END
-   AND NOT (n.object IN ('weir.reconcilers', 'weir.acknowledgements') AND p.privilege = 'DELETE')
+   AND NOT (n.object = 'weir.acknowledgements' AND p.privilege = 'DELETE')
    AND NOT (n.object = 'weir.inbox' AND p.privilege IN ('UPDATE', 'DELETE'))`
 
 // needsIngest are those of usage.ingest.

@@ -2,10 +2,13 @@
 package lanes
 
 import (
+	"context"
 	"log/slog"
+	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/config"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
 	"github.com/weir-relay/weir/usage/count"
@@ -39,6 +42,15 @@ func Connections(c *config.Config) int {
 		n++
 	}
 	return n
+}
+
+// OldItems returns the settings with which a lane asks its provider about old items.
+func OldItems(c *config.Config, db machine.DB) *reconcile.Config {
+	r := c.Reconcile.Config
+	r.PeriodEnds = func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error) {
+		return count.PeriodEnds(ctx, db, tenants, times)
+	}
+	return &r
 }
 
 // ReconcileConfig returns the settings of a lane's reconciler.

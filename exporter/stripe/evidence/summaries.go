@@ -62,7 +62,7 @@ func (r *Records) Usage(item *machine.Item) (reconcile.Usage, bool) {
 func (r *Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter, error) {
 	meters, err := r.account.Meters(ctx)
 	if err != nil {
-		return nil, err
+		return nil, denied(err)
 	}
 	out := make(map[string]reconcile.Meter, len(meters))
 	for _, active := range []bool{false, true} { // active ones replace others
@@ -78,6 +78,14 @@ func (r *Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter
 		}
 	}
 	return out, nil
+}
+
+// denied marks an error as reconcile.ErrDenied if the key is valid, but lacks a permission.
+func denied(err error) error {
+	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
+		return fmt.Errorf("%w: %w", reconcile.ErrDenied, err)
+	}
+	return err
 }
 
 // summaryPage is a list of billing.meter_event_summary. The SDK's own type has a float64 for aggregated_value, which
@@ -119,7 +127,7 @@ func (r *Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (m
 		if refused, ok := errors.AsType[*api.RefusedError](err); ok && (refused.Status == http.StatusBadRequest || refused.Status == http.StatusNotFound) {
 			return nil, fmt.Errorf("%w: %w", reconcile.ErrUnknown, err)
 		}
-		return nil, err
+		return nil, denied(err)
 	}
 	if page.HasMore {
 		return nil, fmt.Errorf("stripe: %s: more than a page for %v: need one summary an hour", step, of.To.Sub(of.From))

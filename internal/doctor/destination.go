@@ -1,0 +1,42 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/relay"
+)
+
+// destination checks that a lane of this configuration sends live items where the lane has sent them so far.
+func (d *Doctor) destination(ctx context.Context, name string, e exporter.Exporter) {
+	if d.db == nil || !d.migrated {
+		return
+	}
+	check := "lane " + name
+	known, err := home.ReadDestinations(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+		return
+	}
+	ours := relay.LaneConfig{Exporter: e, Type: d.Config.Lanes[name].Type}.Describe()
+	if why := known.Forbids(name, ours); why != "" {
+		d.add(check, Fail, home.MoveAdvice(name), "a relay with this configuration sends nothing: %s", why)
+		return
+	}
+	relays, err := home.Relays(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+		return
+	}
+	for _, scope := range known.Beyond(name, ours) {
+		served := false
+		for _, r := range relays {
+			theirs, runs := r.Lanes[name]
+			served = served || runs && theirs.Aside == "" && theirs.Overlaps(scope)
+		}
+		if !served {
+			d.add(check, Fail, "start the relay that sends them, "+home.MoveAdvice(name), "live items wait: the lane has sent some, but neither this configuration nor a running relay can")
+		}
+	}
+}

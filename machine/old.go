@@ -1,0 +1,150 @@
+package machine
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// No fingerprint tells every copy of a database from its original. So a row that says "unsent" only proves that this
+// copy hasn't sent the item. That is enough while a billing provider would still recognise the identifier from any
+// other copy. After that the item is old, and is sent only once the provider's sums or a person have cleared it.
+
+// The codes in last_error of old items.
+const (
+	// CodeAwaitingSums: the item is pending, and a relay is asking the provider about it.
+	CodeAwaitingSums = "awaiting_sums"
+	// CodeUnverified: the item is uncertain, since the provider's sums can't tell whether it has the item.
+	CodeUnverified = "unverified"
+	// CodeAlreadyCounted: the item is uncertain, since the provider's sum seems to contain it.
+	CodeAlreadyCounted = "already_counted"
+)
+
+// Age is the rule by which the items of a billing provider's lane become old.
+type Age struct {
+	// Memory is how long the provider surely remembers an identifier.
+	Memory time.Duration
+	// Absent is Home.Absent.
+	Absent Span
+}
+
+// Exposed returns since when another copy of the database may have sent an item: since it was inserted, or cleared.
+//
+// While no relay worked here, another copy may also have enqueued usage that this one enqueues later: a window of raw
+// usage, or an item that a producer reports again. So the time of the usage counts too. used returns it, or zero.
+//
+// The items of an hour become old together. Otherwise weir would send a part of the hour, and then be unable to tell
+// that part from the rest in the provider's sum.
+func (a Age) Exposed(it *Item, used func() time.Time) time.Time {
+	if !it.ClearedAt.IsZero() {
+		return it.ClearedAt
+	}
+	since := it.InsertedAt
+	if absent := a.Absent; !absent.To.IsZero() && absent.From.Before(since) {
+		if at := used(); !at.IsZero() && at.Before(absent.To) && at.Before(since) {
+			if since = at; since.Before(absent.From) {
+				since = absent.From
+			}
+		}
+	}
+	if a.Memory >= 12*time.Hour {
+		since = since.Truncate(time.Hour)
+	}
+	return since
+}
+
+// Old reports whether the provider may have forgotten, at now, an item that is exposed since a time.
+func (a Age) Old(exposed, now time.Time) bool { return !now.Before(exposed.Add(a.Memory)) }
+
+// Span is a range of time. To is exclusive, and zero if the range is empty.
+type Span struct{ From, To time.Time }
+
+// Finding is what a reading of the provider's sums says about old pending items.
+type Finding struct {
+	IDs []int64
+	// At is when the reading began. It says nothing about items that were inserted or cleared later, such as one that
+	// has another item's id after a restore.
+	At time.Time
+	// Exposed is the earliest time at which another copy may have sent one of the items. Only for Distrust.
+	Exposed time.Time
+	// Cause is why they aren't cleared. Only for Distrust.
+	Cause
+}
+
+// foundSQL selects the items to which a finding applies.
+var foundSQL = `
+WITH found AS MATERIALIZED (
+    SELECT c.id
+      FROM weir.deliveries c
+     WHERE c.id = ANY ($1::bigint[])
+       AND c.state = 'pending'
+       AND coalesce(c.cleared_at, (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = c.id)) < $2
+       AND ` + atHome("$3") + `
+     ORDER BY c.id
+       FOR UPDATE OF c SKIP LOCKED
+)`
+
+var clearSQL = foundSQL + `
+UPDATE weir.deliveries d
+   SET from_state = 'pending',
+       cleared_at = $2,
+       next_attempt_at = clock_timestamp(),
+       last_error = CASE WHEN NOT starts_with(d.last_error, '` + CodeAwaitingSums + `') THEN d.last_error END
+  FROM found
+ WHERE d.id = found.id
+   AND d.state = 'pending'
+RETURNING d.id`
+
+// Clear records that the provider didn't have the items, and makes them due (T13). It returns the ids that it changed.
+func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {
+	return s.changed(ctx, "clear", clearSQL, f.IDs, f.At, s.home.History)
+}
+
+// distrustSQL counts the items as attempted since they are exposed, so that sending them needs a person who accepts the
+// risk. A token above 0 keeps their place in a line that stops for them. next_attempt_at is the time of the last attempt,
+// as in doubtSQL.
+var distrustSQL = foundSQL + `
+UPDATE weir.deliveries d
+   SET state = 'uncertain',
+       from_state = 'pending',
+       lease_token = greatest(d.lease_token, 1),
+       first_attempt_at = least(d.first_attempt_at, $4),
+       next_attempt_at = CASE WHEN d.first_attempt_at IS NULL THEN $4 ELSE clock_timestamp() END,
+       last_error = $5
+  FROM found
+ WHERE d.id = found.id
+   AND d.state = 'pending'
+RETURNING d.id`
+
+// Distrust leaves old items that the provider's sums don't clear to a person (T14). It returns the ids that it changed.
+func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
+	return s.changed(ctx, "distrust", distrustSQL, f.IDs, f.At, s.home.History, f.Exposed, f.Cause.String())
+}
+
+// StillOpen returns those of the ids whose items are pending or leased.
+func (s *Store) StillOpen(ctx context.Context, ids []int64) ([]int64, error) {
+	return s.changed(ctx, "find open items", `SELECT id FROM weir.deliveries WHERE id = ANY ($1::bigint[]) AND open`, ids)
+}
+
+// OldItems are the old items of a lane that have the same code.
+type OldItems struct {
+	Lane, Code string
+	Items      int64
+	Example    string // the last_error of one of them
+}
+
+const oldItemsSQL = `
+SELECT exporter, split_part(last_error, ':', 1), count(*), min(last_error)
+  FROM (SELECT exporter, last_error FROM weir.deliveries WHERE open AND state = 'pending'
+         UNION ALL
+        SELECT exporter, last_error FROM weir.deliveries WHERE attention AND state = 'uncertain') d
+ WHERE split_part(last_error, ':', 1) IN ('` + CodeAwaitingSums + `', '` + CodeUnverified + `', '` + CodeAlreadyCounted + `')
+ GROUP BY 1, 2
+ ORDER BY 1, 2`
+
+// OldItems counts the old items that wait for the provider's sums, or for a person.
+func (s *Store) OldItems(ctx context.Context) ([]OldItems, error) {
+	rows, err := s.db.Query(ctx, oldItemsSQL)
+	return Collect("count old items", rows, err, pgx.RowToStructByPos[OldItems])
+}

@@ -1,0 +1,63 @@
+-- +goose Up
+
+-- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
+ALTER TABLE weir.deliveries ADD COLUMN cleared_at timestamptz;
+
+-- The provider's sums clear an old pending item (pending>pending), or leave it to a person (pending>uncertain).
+CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW
+    WHEN (NEW.from_state IS DISTINCT FROM OLD.state
+          OR NEW.lease_token < OLD.lease_token
+          OR NEW.id <> OLD.id
+          OR NEW.exporter <> OLD.exporter
+          OR OLD.state || '>' || NEW.state NOT IN (
+             'pending>leased', 'leased>leased', 'leased>accepted', 'leased>pending', 'leased>uncertain',
+             'leased>rejected', 'leased>quarantined', 'accepted>confirmed', 'uncertain>accepted',
+             'uncertain>pending', 'uncertain>rejected', 'quarantined>pending', 'accepted>rejected',
+             'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined', 'pending>pending', 'pending>uncertain'))
+    EXECUTE FUNCTION weir.refuse_transition();
+
+ALTER TABLE weir.reconcilers
+    ADD spent jsonb NOT NULL DEFAULT '{}',                   -- {day in UTC: requests}, for the last 30 days
+    ADD clearing_until timestamptz;                          -- one relay at a time asks about old items
+
+ALTER TABLE weir.home
+    ADD absent tstzrange,                                    -- covers the recent times in which no relay worked here
+    ADD destinations jsonb NOT NULL DEFAULT '{}';            -- {lane: [where it has sent live items]}
+
+-- A lane has sent live items if some of the latest ones were accepted. Its destination is that of the relay that was
+-- seen last, or unknown until the next one has sent an item. Writing the row must not change whether it is a copy.
+UPDATE weir.home h
+   SET written_at = CASE WHEN h.copied THEN '-infinity' ELSE now() END,
+       absent = (SELECT range_merge(range_agg(g)) FROM unnest(h.gaps) g WHERE NOT lower_inf(g)),
+       destinations = coalesce((
+           SELECT jsonb_object_agg(sent.exporter, jsonb_build_array(coalesce(seen.lane, '{}') || '{"mode": "live"}'))
+             FROM (SELECT d.exporter, bool_or(d.provider_ref IS NOT NULL) AS named
+                     FROM (SELECT id, exporter, state, provider_ref FROM weir.deliveries ORDER BY id DESC LIMIT 10000) d
+                    WHERE d.state IN ('accepted', 'confirmed')
+                      AND (SELECT o.mode FROM weir.outbox o WHERE o.id = d.id) = 'live'
+                    GROUP BY d.exporter) sent
+             LEFT JOIN LATERAL (
+                   SELECT (r.lanes -> sent.exporter) - '{waits,sent_elsewhere,mappings,order}'::text[] AS lane
+                     FROM weir.relays r
+                    WHERE NOT r.lanes -> sent.exporter ? 'aside'
+                      AND r.lanes -> sent.exporter ->> 'mode' IS DISTINCT FROM 'test'
+                      AND r.lanes -> sent.exporter ->> 'type' IS DISTINCT FROM 'null'
+                    ORDER BY r.seen_at DESC
+                    LIMIT 1) seen ON true
+            WHERE sent.named OR seen.lane IS NOT NULL), '{}');
+
+-- +goose Down
+ALTER TABLE weir.home DROP absent, DROP destinations;
+ALTER TABLE weir.reconcilers DROP spent, DROP clearing_until;
+CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW
+    WHEN (NEW.from_state IS DISTINCT FROM OLD.state
+          OR NEW.lease_token < OLD.lease_token
+          OR NEW.id <> OLD.id
+          OR NEW.exporter <> OLD.exporter
+          OR OLD.state || '>' || NEW.state NOT IN (
+             'pending>leased', 'leased>leased', 'leased>accepted', 'leased>pending', 'leased>uncertain',
+             'leased>rejected', 'leased>quarantined', 'accepted>confirmed', 'uncertain>accepted',
+             'uncertain>pending', 'uncertain>rejected', 'quarantined>pending', 'accepted>rejected',
+             'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined'))
+    EXECUTE FUNCTION weir.refuse_transition();
+ALTER TABLE weir.deliveries DROP COLUMN cleared_at;

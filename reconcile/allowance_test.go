@@ -1,0 +1,62 @@
+package reconcile_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Bursts and rounds share one allowance, across restarts. A request counts for 30 days.
+func TestOneAllowanceForThirtyDays(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.config.Allowance = 10
+	spent := func() int64 {
+		return r.count(`SELECT sum(value::bigint)::bigint FROM weir.reconcilers, jsonb_each_text(spent)`)
+	}
+	customers := 0
+	burst := func(items, wantCleared int) {
+		t.Helper()
+		for range items {
+			customers++
+			r.enqueue(usage{customer: fmt.Sprint("cus_", customers), meter: "tokens", value: "1"})
+		}
+		began, cleared := time.Now(), 0
+		for reconciler := r.reconciler(); ; { // a new process; only the items from before began are old
+			done, err := reconciler.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
+			if cleared += done.Cleared; err != nil {
+				t.Fatal(err)
+			} else if done.Again == 0 {
+				break
+			}
+		}
+		if cleared != wantCleared {
+			t.Fatalf("%d of %d items are cleared, want %d", cleared, items, wantCleared)
+		}
+		ids, err := r.store.Sweep(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "test"}, 0, 100)
+		if err != nil || len(ids) != wantCleared {
+			t.Fatalf("%d items are due, %v; want %d", len(ids), err, wantCleared)
+		}
+		r.deliver(ids)
+		r.accept(ids)
+	}
+	burst(6, 6)
+	burst(6, 3) // a tenth is left to the rounds
+	r.round()
+	r.round()
+	if n := r.count(`SELECT count(*) FROM weir.deliveries WHERE state = 'confirmed'`); n != 1 || spent() != 10 {
+		t.Errorf("rounds have confirmed %d items, and %d requests are spent; want 1 and 10", n, spent())
+	}
+	age := func(days int) {
+		r.db.Exec(t, `UPDATE weir.reconcilers SET spent = jsonb_build_object((now() AT TIME ZONE 'UTC')::date - $1::integer, 10)`, days)
+	}
+	age(29)
+	burst(1, 0)
+	age(32)
+	burst(2, 2)
+	if spent() != 2 {
+		t.Errorf("%d requests are recorded, want only the 2 recent ones", spent())
+	}
+}

@@ -1,0 +1,234 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// backlog has the buckets of a lane that contain old items (see machine.Age).
+type backlog map[Key]*oldBucket
+
+// oldBucket is what weir knows about a bucket with old items.
+type oldBucket struct {
+	ids     []int64   // of the old items
+	tenant  string    // of the first of them
+	exposed time.Time // the earliest time at which another copy may have sent one
+	old     values
+	counted total  // what the provider's sum surely contains
+	open    values // what else it may contain, of weir's items
+	moving  bool   // some of that is on its way, or has only just arrived
+}
+
+const openSQL = `
+SELECT ` + columns + `
+  FROM weir.deliveries d
+  JOIN weir.outbox o ON o.id = d.id
+ WHERE d.open
+   AND d.exporter = $1`
+
+// eachOpen calls do for each open item that the lane could send. exposed is zero unless the item is old at now.
+func (r *Reconciler) eachOpen(ctx context.Context, age machine.Age, now time.Time, do func(v *row, u Usage, exposed time.Time)) error {
+	return machine.Wrap("read open items", r.each(ctx, func(v *row) error {
+		if u, ok := r.config.Records.Usage(&v.item); ok {
+			exposed := age.Exposed(&v.item, func() time.Time { return u.At })
+			if u.Cancels != nil || !age.Old(exposed, now) {
+				exposed = time.Time{}
+			}
+			do(v, u, exposed)
+		}
+		return nil
+	}, openSQL, r.config.Exporter))
+}
+
+// findOld returns the items that are old at now, by bucket.
+func (r *Reconciler) findOld(ctx context.Context, age machine.Age, now time.Time) (backlog, error) {
+	found := backlog{}
+	return found, r.eachOpen(ctx, age, now, func(v *row, u Usage, exposed time.Time) {
+		if exposed.IsZero() {
+			return
+		}
+		k := keyOf(v.item.Mode, u)
+		if found[k] == nil {
+			found[k] = &oldBucket{}
+		}
+		found[k].add(&v.item, u, exposed)
+	})
+}
+
+func (b *oldBucket) add(it *machine.Item, u Usage, exposed time.Time) {
+	if len(b.ids) == 0 || exposed.Before(b.exposed) {
+		b.tenant, b.exposed = it.TenantKey, exposed
+	}
+	b.ids = append(b.ids, it.ID)
+	b.old.add(u.Value)
+}
+
+// requests covers the buckets that don't rest. Those whose usage goes on the nearest invoice come first.
+func (r *Reconciler) requests(ctx context.Context, old backlog, now time.Time) []request {
+	buckets := map[Key]*bucket{}
+	for k := range old {
+		if !now.Before(r.clearing.rests[k].until) {
+			at(buckets, k).oldest = k.Hour
+		}
+	}
+	requests := plan(buckets, nil)
+	if r.config.PeriodEnds == nil {
+		return requests
+	}
+	// An invoice that has closed is no longer urgent.
+	tenants, times := make([]string, len(requests)), make([]time.Time, len(requests))
+	for i, q := range requests {
+		tenants[i], times[i] = old[q.at(q.from)].tenant, time.Unix(min(max(q.from, now.Add(-invoiceOpen).Unix()), q.to-1), 0)
+	}
+	ends, err := r.config.PeriodEnds(ctx, tenants, times)
+	if err != nil {
+		r.config.Logger.Warn("billing periods unknown; asking about the oldest usage first", "error", err)
+		return requests
+	}
+	for i := range requests {
+		if requests[i].oldest = ends[i]; ends[i].Before(now.Add(-invoiceOpen)) {
+			requests[i].oldest = ends[i].AddDate(1, 0, 0)
+		}
+	}
+	slices.SortStableFunc(requests, func(a, b request) int { return a.oldest.Compare(b.oldest) })
+	return requests
+}
+
+// invoiceOpen is how long after the end of its period an invoice takes usage, at most.
+const invoiceOpen = 72 * time.Hour
+
+// of returns the keys of the buckets that a request covers.
+func (old backlog) of(q request) (keys []Key) {
+	for hour := q.from; hour < q.to; hour += 3600 {
+		if k := q.at(hour); old[k] != nil {
+			keys = append(keys, k)
+		}
+	}
+	return keys
+}
+
+// account reads all that weir has for the buckets, in one snapshot. Call it after the provider was asked at asked: then
+// whatever may have reached the provider has left a trace.
+func (r *Reconciler) account(ctx context.Context, age machine.Age, asked time.Time, responses []response, old backlog) (backlog, error) {
+	out, since := backlog{}, asked
+	for _, a := range responses {
+		for _, k := range old.of(a.request) {
+			out[k] = &oldBucket{}
+		}
+		since = slices.MinFunc([]time.Time{since, time.Unix(a.from, 0)}, time.Time.Compare)
+	}
+	err := pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY`); err != nil {
+			return err
+		}
+		snapshot := &Reconciler{config: r.config}
+		snapshot.config.DB = tx
+		for _, a := range responses {
+			confirmed, err := snapshot.confirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0))
+			if err != nil {
+				return err
+			}
+			for _, k := range out.of(a.request) {
+				out[k].counted = confirmed[k.Hour.Unix()]
+			}
+		}
+		// Events are accepted after their hour has begun, but for the few minutes that clocks may differ.
+		return snapshot.accountItems(ctx, age, asked, since.Add(-time.Hour), out)
+	})
+	return out, machine.Wrap("read the hours of old items", err)
+}
+
+// accountItems adds the open and uncertain items to their buckets, and those that were accepted since a time.
+func (r *Reconciler) accountItems(ctx context.Context, age machine.Age, asked, since time.Time, buckets backlog) error {
+	type share struct{ counted, moving bool }
+	cancellations := map[[32]byte]share{}
+	add := func(v *row, u Usage, s share, cancelled bool) {
+		if u.Cancels != nil {
+			cancellations[*u.Cancels] = s
+			return
+		}
+		b := buckets[keyOf(v.item.Mode, u)]
+		switch {
+		case b == nil:
+		case s.counted && cancelled:
+			b.counted.subtract(u)
+		case s.counted:
+			b.counted.add(u)
+		default:
+			b.open.add(u.Value)
+			b.open.cancels, b.moving = b.open.cancels || cancelled, b.moving || s.moving
+		}
+	}
+	each := func(of func(*row) (s share, cancelled bool), sql string, args ...any) error {
+		return r.each(ctx, func(v *row) error {
+			if u, ok := r.config.Records.Usage(&v.item); ok && v.state != machine.Rejected {
+				s, cancelled := of(v)
+				add(v, u, s, cancelled)
+			}
+			return nil
+		}, sql, args...)
+	}
+	err := r.eachOpen(ctx, age, asked, func(v *row, u Usage, exposed time.Time) {
+		if exposed.IsZero() { // another copy may have sent it, even if this one hasn't
+			add(v, u, share{moving: !v.item.Untried}, false)
+		} else if b := buckets[keyOf(v.item.Mode, u)]; b != nil {
+			b.add(&v.item, u, exposed)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	limit := asked.Add(-r.config.Grace)
+	err = cmp.Or(
+		each(func(v *row) (share, bool) { return share{v.accepted.Before(limit), true}, false }, awaitingSQL, r.config.Exporter, since),
+		each(func(*row) (share, bool) { return share{}, false }, uncertainSQL, r.config.Exporter))
+	if err != nil || len(cancellations) == 0 {
+		return err
+	}
+	var targets [][]byte
+	for identity := range cancellations {
+		targets = append(targets, identity[:])
+	}
+	return each(func(v *row) (share, bool) { return cancellations[v.item.Identity], true }, byIdentitySQL, targets)
+}
+
+// values sums up the values of any number of items, in constant memory.
+type values struct {
+	n        int
+	first    []decimal.Decimal // up to maxDoubts of them
+	sum      decimal.Decimal
+	least    decimal.Decimal // above zero; zero if there is none
+	negative bool
+	cancels  bool // one of the items cancels usage
+}
+
+func (v *values) add(value decimal.Decimal) {
+	if v.n++; v.n <= maxDoubts {
+		v.first = append(v.first, value)
+	}
+	v.sum, v.negative = v.sum.Add(value), v.negative || value.IsNegative()
+	if value.IsPositive() && (v.least.IsZero() || value.LessThan(v.least)) {
+		v.least = value
+	}
+}
+
+// weights returns what the items add to a meter's number.
+func (v values) weights(f Formula) values {
+	if f != Count {
+		return v
+	}
+	one := decimal.NewFromInt(1)
+	return values{n: v.n, first: slices.Repeat([]decimal.Decimal{one}, len(v.first)), sum: decimal.NewFromInt(int64(v.n)), least: one, cancels: v.cancels}
+}
+
+func describe(k Key) string {
+	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, k.Hour.Format(time.RFC3339))
+}

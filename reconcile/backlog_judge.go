@@ -1,0 +1,59 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/shopspring/decimal"
+)
+
+// judge returns what the provider's sum proves about the old items of a bucket, all together. If it is CannotTell, later
+// reports whether the sum may tell once weir's other items of the hour have arrived.
+//
+// The hour need not be over. Whatever another copy sent so long ago that the provider has forgotten it is in the sum,
+// and the provider recognises whatever it sent since.
+func (b *oldBucket) judge(formula Formula, found decimal.Decimal) (v Verdict, why string, later bool) {
+	old, open := b.old.weights(formula), b.open.weights(formula)
+	rising := !old.negative && !open.negative && !open.cancels
+	numbers := b.counted.numbers(formula)
+	if formula == Last || formula == "" {
+		// Such a meter keeps one event. An old one that it hides can't change the bill by arriving again.
+		if found.IsZero() && b.counted.events == 0 || formula == Last && slices.ContainsFunc(numbers, func(n decimal.Decimal) bool { return same(n, found) }) {
+			return NotCounted, "", false
+		}
+		return CannotTell, fmt.Sprintf("the provider has %s, and its meter keeps only one event of the hour", found), b.moving
+	}
+	expected := numbers[0]
+	surplus := found.Sub(expected)
+	if same(expected, found) {
+		surplus = decimal.Zero
+	}
+	why = fmt.Sprintf("the provider has %s, and weir has sent %s", found, expected)
+	switch {
+	case open.cancels:
+		return CannotTell, why + "; a cancellation isn't settled", b.moving
+	case surplus.IsZero() && open.n == 0:
+		return NotCounted, "", false
+	case rising && found.IsZero() && !expected.IsNegative():
+		return NotCounted, "", false
+	case rising && !surplus.IsNegative() && (old.least.IsZero() || surplus.IsZero() || found.LessThan(expected.Add(old.least)) && !same(found, expected.Add(old.least))):
+		return NotCounted, "", false
+	case old.n+open.n <= maxDoubts && noneCounted(old.first, open.first, expected, found):
+		return NotCounted, "", false
+	case b.moving && !(rising && found.GreaterThan(expected.Add(open.sum)) && !same(found, expected.Add(open.sum))):
+		return CannotTell, why + "; more of the hour is on its way", true
+	case same(found, expected.Add(old.sum)) || same(found, expected.Add(old.sum).Add(open.sum)):
+		return Counted, why, false
+	}
+	return CannotTell, why, false
+}
+
+// noneCounted reports whether some of the other items make up the provider's sum, and no combination with an old one does.
+func noneCounted(old, others []decimal.Decimal, expected, found decimal.Decimal) bool {
+	var doubts []UncertainItem
+	for _, value := range slices.Concat(old, others) {
+		doubts = append(doubts, UncertainItem{Value: value})
+	}
+	decide(doubts, Sum, nil, expected, found)
+	return !slices.ContainsFunc(doubts[:len(old)], func(d UncertainItem) bool { return d.Verdict != NotCounted && !d.Value.IsZero() })
+}

@@ -1,0 +1,193 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Source is an exporter whose provider's sums can be read. A relay uses them to clear old items.
+type Source interface {
+	// Sums returns the provider's records of usage.
+	Sums() Records
+}
+
+// Cleared is the result of Clear.
+type Cleared struct {
+	Cleared   int // items that are due now
+	Uncertain int // items that wait for a person now
+	// Again is when to call Clear again, since old items remain. It is zero if none does.
+	Again time.Duration
+}
+
+// clearing is what a reconciler remembers from one call of Clear to the next. Losing it only costs requests.
+type clearing struct {
+	rests   map[Key]rest         // buckets whose sums may tell later
+	failing map[series]time.Time // since when their requests fail
+	stuck   bool                 // the last call got no response
+}
+
+type rest struct {
+	until time.Time
+	times int
+}
+
+// mostRests is how often a bucket waits for weir's other items of its hour, before a person decides.
+const mostRests = 3
+
+// Clear asks the provider about the old items of the lane (see machine.Age). Those that its sums lack become due. Those
+// that the sums contain or can't decide, and those for which the allowance is too small, become uncertain. If the
+// provider doesn't respond, the items stay pending, and Clear returns the error beside its result.
+//
+// One call makes requests for a few seconds. It must not be called concurrently. store is bound to the current history.
+//
+// ORDER: the time is read, then the provider is asked, then weir's own rows are read.
+func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machine.Age) (done Cleared, err error) {
+	done.Again = time.Second
+	left, mine, err := r.beginBurst(ctx, min(20*time.Second, age.Memory))
+	if err != nil || !mine {
+		return done, err
+	}
+	defer func() { err = errors.Join(err, r.endBurst(ctx)) }()
+	began := time.Now()
+	now, err := r.now(ctx)
+	if err != nil {
+		return done, err
+	}
+	old, err := r.findOld(ctx, age, now)
+	if err != nil {
+		return done, err
+	}
+	if len(old) == 0 || r.clearing.rests == nil {
+		r.clearing = clearing{rests: map[Key]rest{}, failing: map[series]time.Time{}}
+	}
+	maps.DeleteFunc(r.clearing.rests, func(k Key, _ rest) bool { return old[k] == nil })
+	c := &clearance{Reconciler: r, age: age, old: old, now: now}
+	requests := r.requests(ctx, old, now)
+	if len(requests) > left {
+		c.giveUp(requests[left:], "asking the provider would exceed reconcile.read_allowance")
+		requests = requests[:left]
+	}
+	// Reading weir's rows must not take most of the time.
+	responses, asking := c.ask(ctx, requests, max(time.Second, 2*time.Since(began)))
+	if err := errors.Join(r.deduct(ctx, len(responses), 0), c.judge(ctx, responses)); err != nil {
+		return done, errors.Join(asking, err)
+	}
+	if done.Cleared, err = apply(ctx, store, store.Clear, c.clear); err == nil {
+		done.Uncertain, err = apply(ctx, store, store.Distrust, c.distrust)
+	}
+	if err = errors.Join(asking, err); err == nil {
+		done.Again = c.again()
+	}
+	return done, err
+}
+
+// clearance is one call of Clear.
+type clearance struct {
+	*Reconciler
+	age machine.Age
+	now time.Time // by the database's clock, before the provider was asked
+	old backlog   // the buckets that aren't decided yet
+
+	clear, distrust []machine.Finding
+}
+
+// giveUp leaves the buckets of requests to a person.
+func (c *clearance) giveUp(requests []request, why string) {
+	for _, q := range requests {
+		for _, k := range c.old.of(q) {
+			c.leave(k, c.old[k], machine.CodeUnverified, why)
+		}
+		delete(c.clearing.failing, q.series)
+	}
+}
+
+func (c *clearance) leave(k Key, b *oldBucket, code, why string) {
+	c.distrust = append(c.distrust, machine.Finding{IDs: b.ids, At: c.now, Exposed: b.exposed, Cause: machine.Cause{Code: code, Detail: why}})
+	delete(c.old, k)
+}
+
+// judge decides the buckets that the responses cover.
+func (c *clearance) judge(ctx context.Context, responses []response) error {
+	if len(responses) == 0 {
+		return nil
+	}
+	buckets, err := c.account(ctx, c.age, c.now, responses, c.old)
+	if err != nil {
+		return err
+	}
+	cleared := machine.Finding{At: c.now}
+	for _, a := range responses {
+		for _, k := range buckets.of(a.request) {
+			b, rested := buckets[k], c.clearing.rests[k].times
+			switch verdict, why, later := b.judge(a.meter.Formula, a.sums[k.Hour.Unix()]); {
+			case a.err != nil:
+				c.leave(k, b, machine.CodeUnverified, a.err.Error())
+			case verdict == NotCounted:
+				cleared.IDs = append(cleared.IDs, b.ids...)
+				delete(c.old, k)
+			case verdict == Counted:
+				c.leave(k, b, machine.CodeAlreadyCounted, fmt.Sprintf("%s: %s", describe(k), why))
+			case later && rested < mostRests:
+				c.clearing.rests[k] = rest{c.now.Add(max(c.config.Grace, time.Second)<<rested + time.Second), rested + 1}
+			default:
+				c.leave(k, b, machine.CodeUnverified, fmt.Sprintf("%s: %s", describe(k), why))
+			}
+		}
+	}
+	slices.Sort(cleared.IDs)
+	c.clear = append(c.clear, cleared)
+	return nil
+}
+
+// again returns the time until the first undecided bucket can be asked about, or zero if there is none.
+func (c *clearance) again() (after time.Duration) {
+	for k := range c.old {
+		if d := max(c.clearing.rests[k].until.Sub(c.now), time.Millisecond); after == 0 || d < after {
+			after = d
+		}
+	}
+	return after
+}
+
+// A lane may hold an item while a finding is applied, only to hand it back. Asking again would cost a request, so apply
+// tries a few times.
+const (
+	applyTries = 20
+	applyPause = 100 * time.Millisecond
+)
+
+// apply writes findings, and returns how many items it changed.
+func apply(ctx context.Context, store *machine.Store, write func(context.Context, machine.Finding) ([]int64, error), findings []machine.Finding) (changed int, err error) {
+	for try := 0; len(findings) > 0 && try < applyTries; try++ {
+		if try > 0 && wait.For(ctx, applyPause) != nil {
+			return changed, ctx.Err()
+		}
+		var missed []machine.Finding
+		for _, f := range findings {
+			for ids := range slices.Chunk(f.IDs, portionSize) {
+				f.IDs = ids
+				written, err := write(ctx, f)
+				if changed += len(written); err != nil {
+					return changed, err
+				}
+				if len(written) == len(ids) {
+					continue
+				}
+				if f.IDs, err = store.StillOpen(ctx, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return slices.Contains(written, id) })); err != nil {
+					return changed, err
+				} else if len(f.IDs) > 0 {
+					missed = append(missed, f)
+				}
+			}
+		}
+		findings = missed
+	}
+	return changed, nil
+}
