@@ -25,8 +25,8 @@
 //	              └───────accept────▶ accepted ──confirm──▶ confirmed
 //
 // A person may also hold a pending item, which quarantines it until they requeue it. And they may abandon a rejected or
-// quarantined item, which keeps its state and is closed. In a billing provider's lane, an old pending item is sent only
-// after the provider's sums have cleared it; otherwise it becomes uncertain (see Age).
+// quarantined item, which keeps its state and is closed. In a billing provider's lane, the provider's sums must clear
+// an old pending item before it is sent. If they don't, distrust makes it uncertain (see Age).
 //
 // # Invariants
 //

@@ -13,14 +13,6 @@ import (
 // allowanceHours is the time that an allowance covers.
 const allowanceHours = 30 * 24
 
-// defaultAllowance is the least that Stripe gives an account.
-const defaultAllowance = 10_000
-
-// allowanceFor returns the default allowance: it grows in proportion with the pace of the rounds.
-func allowanceFor(requestsPerHour int) int {
-	return requestsPerHour * defaultAllowance / Defaults().RequestsPerHour
-}
-
 // recentSQL has the days of r, a row of weir.reconcilers, that count towards the allowance.
 const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests) WHERE s.day::date >= (now() AT TIME ZONE 'UTC')::date - 30`
 

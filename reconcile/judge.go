@@ -67,16 +67,6 @@ func unknown(b *bucket, formula Formula, why error) Comparison {
 	return f
 }
 
-// nearest returns the number that equals found, or the first.
-func nearest(numbers []decimal.Decimal, found decimal.Decimal) decimal.Decimal {
-	for _, n := range numbers {
-		if same(n, found) {
-			return n
-		}
-	}
-	return numbers[0]
-}
-
 // maxDoubts limits the search for combinations of uncertain items to 2^12.
 const maxDoubts = 12
 

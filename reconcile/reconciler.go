@@ -142,6 +142,14 @@ func Defaults() Config {
 	return Config{Grace: 15 * time.Minute, Interval: 15 * time.Minute, RequestsPerHour: 12, Keep: 60 * 24 * time.Hour, MaxItems: 200_000}
 }
 
+// defaultAllowance is the least that Stripe gives an account.
+const defaultAllowance = 10_000
+
+// allowanceFor returns the default allowance: it grows in proportion with the pace of the rounds.
+func allowanceFor(requestsPerHour int) int {
+	return requestsPerHour * defaultAllowance / Defaults().RequestsPerHour
+}
+
 func (c Config) withDefaults() (Config, error) {
 	if c.DB == nil || c.Records == nil || c.Exporter == "" {
 		return c, errors.New("reconcile: DB, Records and Exporter are required")

@@ -83,6 +83,16 @@ func (t *total) latest(found decimal.Decimal) (at *time.Time, value *string) {
 	return &second, &text
 }
 
+// nearest returns the number that equals found, or the first.
+func nearest(numbers []decimal.Decimal, found decimal.Decimal) decimal.Decimal {
+	for _, n := range numbers {
+		if same(n, found) {
+			return n
+		}
+	}
+	return numbers[0]
+}
+
 // digits is how many significant digits a provider's floating-point number gets right.
 const digits = 15
 

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/checkpoint"
@@ -232,7 +233,7 @@ func New(c Config) (*Relay, error) {
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, m.lane(lc.Name, lc.Exporter))
 		l.peers, l.trouble, l.hooks, l.redact = r.peers, r.trouble, newObserver(c.Hooks), c.Redact
-		if l.old, err = newOldItems(c, lc, l.store.Policy().Horizon); err != nil {
+		if l.old, err = newOldItems(lc.Exporter, l.store.Policy().Horizon, c.reconciling(lc)); err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
 		}
 		r.lanes = append(r.lanes, l)
@@ -248,6 +249,20 @@ func New(c Config) (*Relay, error) {
 	}
 	return r, nil
 }
+
+// reconciling returns the settings with which a lane reads its provider's sums, except for Records.
+func (c Config) reconciling(lane LaneConfig) (rc reconcile.Config) {
+	if lane.Reconcile != nil {
+		rc = *lane.Reconcile
+	}
+	rc.DB, rc.Exporter, rc.Owner, rc.Logger = beginner{c.Pool}, lane.Name, c.Owner, c.Logger
+	return rc
+}
+
+// beginner is a pool as package reconcile needs it.
+type beginner struct{ DB }
+
+func (b beginner) Begin(ctx context.Context) (pgx.Tx, error) { return b.BeginTx(ctx, pgx.TxOptions{}) }
 
 // UnsettledError reports that a stop gave up outcomes: the database didn't take them within Config.Grace, or a call
 // didn't return. After their leases have expired, the items are sent again under the same identifiers. Test with

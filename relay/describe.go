@@ -5,13 +5,14 @@ import (
 	"github.com/weir-relay/weir/home"
 )
 
-// Describe returns the lane as other relays and people see it: which items it sends, and where to.
-func (c LaneConfig) Describe() home.Lane {
-	lane := home.Lane{Type: c.Type, Order: c.Order}
-	if scoped, ok := c.Exporter.(exporter.Scoped); ok {
+// Describe returns a lane as other relays and people see it: which items its exporter sends, and where to. kind is
+// LaneConfig.Type.
+func Describe(kind string, e exporter.Exporter) home.Lane {
+	lane := home.Lane{Type: kind}
+	if scoped, ok := e.(exporter.Scoped); ok {
 		lane.Scope = scoped.Scope()
 	}
-	if placed, ok := c.Exporter.(exporter.Placed); ok {
+	if placed, ok := e.(exporter.Placed); ok {
 		lane.Place = placed.Place()
 	}
 	return lane

@@ -1,13 +1,8 @@
 package relay
 
 import (
-	"context"
-	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
@@ -28,8 +23,8 @@ type oldItems struct {
 const oldDelay = 10 * time.Minute
 
 // newOldItems returns nil unless the lane sends to a billing provider.
-func newOldItems(c Config, lc LaneConfig, horizon time.Duration) (*oldItems, error) {
-	billing, ok := lc.Exporter.(exporter.Billing)
+func newOldItems(e exporter.Exporter, horizon time.Duration, rc reconcile.Config) (*oldItems, error) {
+	billing, ok := e.(exporter.Billing)
 	if !ok {
 		return nil, nil
 	}
@@ -37,25 +32,15 @@ func newOldItems(c Config, lc LaneConfig, horizon time.Duration) (*oldItems, err
 	if remembers := billing.Remembers(); remembers > 24*time.Hour { // the default horizon is for a day
 		o.memory = max(horizon, remembers-time.Hour)
 	}
-	source, ok := lc.Exporter.(reconcile.Source)
+	source, ok := e.(reconcile.Source)
 	if !ok {
 		return o, nil
 	}
-	var rc reconcile.Config
-	if lc.Reconcile != nil {
-		rc = *lc.Reconcile
-	}
-	rc.DB, rc.Exporter, rc.Records, rc.Owner, rc.Logger = beginner{c.Pool}, lc.Name, source.Sums(), c.Owner, c.Logger
 	var err error
-	o.records = rc.Records
+	o.records, rc.Records = source.Sums(), source.Sums()
 	o.sums, err = reconcile.New(rc)
 	return o, err
 }
-
-// beginner is a pool as package reconcile needs it.
-type beginner struct{ DB }
-
-func (b beginner) Begin(ctx context.Context) (pgx.Tx, error) { return b.BeginTx(ctx, pgx.TxOptions{}) }
 
 // holds returns the outcome of an item that is too old to be sent. It may change it.FirstAttempt.
 func (o *oldItems) holds(it *machine.Item) (_ exporter.Outcome, held bool) {
@@ -90,76 +75,6 @@ func (o *oldItems) holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	return outcome, true
 }
 
-// clearsOld reports whether the lane asks the provider about old items.
-func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil }
-
-// watchOld clears old items whenever the lane finds some, until ctx ends.
-func (l *lane) watchOld(ctx context.Context) {
-	for again := l.awaitsSums(ctx); ; {
-		var due <-chan time.Time
-		if again > 0 {
-			due = time.After(again)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.old.found:
-		case <-due:
-		}
-		if l.home.wait(ctx) == nil || !l.turn(ctx) {
-			return
-		}
-		done, err := l.clearOld(ctx)
-		if again = done.Again; err != nil || done.Cleared+done.Uncertain == 0 {
-			wait(ctx, time.Second)
-		}
-	}
-}
-
-// awaitsSums returns a short time if an earlier process may have handed back old items, and otherwise zero.
-func (l *lane) awaitsSums(ctx context.Context) time.Duration {
-	all, err := l.store.OldItems(ctx)
-	if err != nil || slices.ContainsFunc(all, func(o machine.OldItems) bool { return o.Lane == l.name && o.Code == machine.CodeAwaitingSums }) {
-		return time.Millisecond
-	}
-	return 0
-}
-
-// clearOld asks the provider about old items, for a few seconds.
-func (l *lane) clearOld(ctx context.Context) (reconcile.Cleared, error) {
-	store := l.home.current()
-	if store == nil {
-		return reconcile.Cleared{Again: time.Second}, nil
-	}
-	done, err := l.old.sums.Clear(ctx, store, machine.Age{Memory: l.old.memory, Absent: store.Home().Absent})
-	if done.Cleared+done.Uncertain > 0 {
-		l.queue.RequestSweep()
-	}
-	if done.Cleared > 0 {
-		l.log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
-	}
-	if done.Uncertain > 0 {
-		l.log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor")
-	}
-	switch {
-	case err == nil:
-		l.old.failure.Store(nil)
-	case ctx.Err() == nil:
-		why := "has old items that wait for the provider's sums, which can't be read: " + l.redacted(err)
-		if l.old.failure.Swap(&why) == nil {
-			l.log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true)
-		}
-	}
-	return done, err
-}
-
-func (l *lane) redacted(err error) string {
-	if l.redact == nil {
-		return err.Error()
-	}
-	return l.redact(err.Error())
-}
-
 // waits returns why old items wait, or "".
 func (o *oldItems) waits() string {
 	if o != nil {
@@ -168,32 +83,4 @@ func (o *oldItems) waits() string {
 		}
 	}
 	return ""
-}
-
-// oldPatience is the longest time for which Drain and Pass wait until the provider can be asked again.
-const oldPatience = 5 * time.Second
-
-// clearOldNow clears the old items that can be cleared now, for a lane without watchOld. It returns how many it changed.
-func (l *lane) clearOldNow(ctx context.Context) (changed int, err error) {
-	if !l.clearsOld() {
-		return 0, nil
-	}
-	select {
-	case <-l.old.found:
-	default:
-		if l.awaitsSums(ctx) == 0 {
-			return 0, nil
-		}
-	}
-	for {
-		done, err := l.clearOld(ctx)
-		changed += done.Cleared + done.Uncertain
-		switch {
-		case err != nil:
-			return changed, fmt.Errorf("old items wait for the next run: %w", err)
-		case done.Again == 0 || done.Again > oldPatience:
-			return changed, nil
-		}
-		wait(ctx, done.Again)
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -179,7 +178,7 @@ type presence struct {
 	log     *slog.Logger
 	trouble *troubles
 
-	mu       sync.Mutex
+	view
 	me       home.Relay // as the others know it; its maps are never changed
 	joined   bool
 	until    time.Time     // the others consider this relay alive at least until then
@@ -187,13 +186,14 @@ type presence struct {
 	at       time.Time     // of the last report; zero if it failed, and others and unserved are out of date
 	compared []home.Relay  // the others as of the last report
 	unserved []string      // lanes with open items that no relay has
-	view
 }
 
 func newPresence(c Config, store *machine.Store) *presence {
 	me := home.Relay{Owner: c.Owner, Version: c.Version, StartedAt: time.Now().Truncate(time.Microsecond), Lanes: map[string]home.Lane{}, Meters: c.Meters}
 	for _, l := range c.Lanes {
-		me.Lanes[l.Name] = l.Describe()
+		lane := Describe(l.Type, l.Exporter)
+		lane.Order = l.Order
+		me.Lanes[l.Name] = lane
 	}
 	return &presence{db: c.Pool, store: store, log: c.Logger, me: me, trouble: &troubles{}, changed: make(chan struct{})}
 }
@@ -256,6 +256,13 @@ func (p *presence) known() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return leaseLeft(p.until) > 0
+}
+
+// scopes returns the scope of this relay in a lane, and the scopes of others that differ.
+func (p *presence) scopes(lane string) (ours machine.Scope, others []machine.Scope) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.me.Lanes[lane].Scope, p.leaves[lane]
 }
 
 // status returns the other relays, and the lanes that no relay has, or nil if that isn't known.

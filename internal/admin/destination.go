@@ -72,5 +72,5 @@ func (db *Database) describe(ctx context.Context, name string) (_ home.Lane, err
 		defer cancel()
 		asked.Check(ctx)
 	}
-	return relay.LaneConfig{Exporter: e, Type: settings.Type}.Describe(), exporter.Close(e)
+	return relay.Describe(settings.Type, e), exporter.Close(e)
 }

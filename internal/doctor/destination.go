@@ -19,7 +19,7 @@ func (d *Doctor) destination(ctx context.Context, name string, e exporter.Export
 		d.trouble(check, err)
 		return
 	}
-	ours := relay.LaneConfig{Exporter: e, Type: d.Config.Lanes[name].Type}.Describe()
+	ours := relay.Describe(d.Config.Lanes[name].Type, e)
 	if why := known.Forbids(name, ours); why != "" {
 		d.add(check, Fail, home.MoveAdvice(name), "a relay with this configuration sends nothing: %s", why)
 		return

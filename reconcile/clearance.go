@@ -1,0 +1,81 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// mostRests is how often a bucket waits for weir's other items of its hour, before a person decides.
+const mostRests = 3
+
+// clearance is one call of Clear.
+type clearance struct {
+	*Reconciler
+	age machine.Age
+	now time.Time // by the database's clock, before the provider was asked
+	old backlog   // the buckets that aren't decided yet
+
+	clear, distrust []machine.Finding
+}
+
+// giveUp leaves the buckets of requests to a person.
+func (c *clearance) giveUp(requests []request, why string) {
+	for _, q := range requests {
+		for _, k := range c.old.of(q) {
+			c.leave(k, c.old[k], machine.CodeUnverified, why)
+		}
+		delete(c.clearing.failing, q.series)
+	}
+}
+
+func (c *clearance) leave(k Key, b *oldBucket, code, why string) {
+	c.distrust = append(c.distrust, machine.Finding{IDs: b.ids, At: c.now, Exposed: b.exposed, Cause: machine.Cause{Code: code, Detail: why}})
+	delete(c.old, k)
+}
+
+// judge decides the buckets that the responses cover.
+func (c *clearance) judge(ctx context.Context, responses []response) error {
+	if len(responses) == 0 {
+		return nil
+	}
+	buckets, err := c.account(ctx, c.age, c.now, responses, c.old)
+	if err != nil {
+		return err
+	}
+	cleared := machine.Finding{At: c.now}
+	for _, a := range responses {
+		for _, k := range buckets.of(a.request) {
+			b, rested := buckets[k], c.clearing.rests[k].times
+			switch verdict, why, later := b.judge(a.meter.Formula, a.sums[k.Hour.Unix()]); {
+			case a.err != nil:
+				c.leave(k, b, machine.CodeUnverified, a.err.Error())
+			case verdict == NotCounted:
+				cleared.IDs = append(cleared.IDs, b.ids...)
+				delete(c.old, k)
+			case verdict == Counted:
+				c.leave(k, b, machine.CodeAlreadyCounted, fmt.Sprintf("%s: %s", describe(k), why))
+			case later && rested < mostRests:
+				c.clearing.rests[k] = rest{c.now.Add(max(c.config.Grace, time.Second)<<rested + time.Second), rested + 1}
+			default:
+				c.leave(k, b, machine.CodeUnverified, fmt.Sprintf("%s: %s", describe(k), why))
+			}
+		}
+	}
+	slices.Sort(cleared.IDs)
+	c.clear = append(c.clear, cleared)
+	return nil
+}
+
+// again returns the time until the first undecided bucket can be asked about, or zero if there is none.
+func (c *clearance) again() (after time.Duration) {
+	for k := range c.old {
+		if d := max(c.clearing.rests[k].until.Sub(c.now), time.Millisecond); after == 0 || d < after {
+			after = d
+		}
+	}
+	return after
+}

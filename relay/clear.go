@@ -1,0 +1,111 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// This file has a lane ask its provider about old items.
+
+// clearsOld reports whether the lane asks the provider about old items.
+func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil }
+
+// watchOld clears old items whenever the lane finds some, until ctx ends.
+func (l *lane) watchOld(ctx context.Context) {
+	for again := l.awaitsSums(ctx); ; {
+		var due <-chan time.Time
+		if again > 0 {
+			due = time.After(again)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.old.found:
+		case <-due:
+		}
+		if l.home.wait(ctx) == nil || !l.turn(ctx) {
+			return
+		}
+		done, err := l.clearOld(ctx)
+		if again = done.Again; err != nil || done.Cleared+done.Uncertain == 0 {
+			wait(ctx, time.Second)
+		}
+	}
+}
+
+// awaitsSums returns a short time if an earlier process may have handed back old items, and otherwise zero.
+func (l *lane) awaitsSums(ctx context.Context) time.Duration {
+	all, err := l.store.OldItems(ctx)
+	if err != nil || slices.ContainsFunc(all, func(o machine.OldItems) bool { return o.Lane == l.name && o.Code == machine.CodeAwaitingSums }) {
+		return time.Millisecond
+	}
+	return 0
+}
+
+// clearOld asks the provider about old items, for a few seconds.
+func (l *lane) clearOld(ctx context.Context) (reconcile.Cleared, error) {
+	store := l.home.current()
+	if store == nil {
+		return reconcile.Cleared{Again: time.Second}, nil
+	}
+	done, err := l.old.sums.Clear(ctx, store, machine.Age{Memory: l.old.memory, Absent: store.Home().Absent})
+	if done.Cleared+done.Uncertain > 0 {
+		l.queue.RequestSweep()
+	}
+	if done.Cleared > 0 {
+		l.log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
+	}
+	if done.Uncertain > 0 {
+		l.log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor")
+	}
+	switch {
+	case err == nil:
+		l.old.failure.Store(nil)
+	case ctx.Err() == nil:
+		why := "has old items that wait for the provider's sums, which can't be read: " + l.redacted(err)
+		if l.old.failure.Swap(&why) == nil {
+			l.log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true)
+		}
+	}
+	return done, err
+}
+
+func (l *lane) redacted(err error) string {
+	if l.redact == nil {
+		return err.Error()
+	}
+	return l.redact(err.Error())
+}
+
+// oldPatience is the longest time for which Drain and Pass wait until the provider can be asked again.
+const oldPatience = 5 * time.Second
+
+// clearOldNow clears the old items that can be cleared now, for a lane without watchOld. It returns how many it changed.
+func (l *lane) clearOldNow(ctx context.Context) (changed int, err error) {
+	if !l.clearsOld() {
+		return 0, nil
+	}
+	select {
+	case <-l.old.found:
+	default:
+		if l.awaitsSums(ctx) == 0 {
+			return 0, nil
+		}
+	}
+	for {
+		done, err := l.clearOld(ctx)
+		changed += done.Cleared + done.Uncertain
+		switch {
+		case err != nil:
+			return changed, fmt.Errorf("old items wait for the next run: %w", err)
+		case done.Again == 0 || done.Again > oldPatience:
+			return changed, nil
+		}
+		wait(ctx, done.Again)
+	}
+}
