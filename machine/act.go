@@ -32,7 +32,7 @@ type Act struct {
 	FinishedAt      *time.Time    `json:"finished_at"` // nil while it runs, and after an interruption
 }
 
-// LeftItem is an item that an act left alone, since it had changed after the preview.
+// LeftItem is an item that an act left alone, since it had changed after the preview, or the database refused.
 type LeftItem struct {
 	ID  int64  `json:"id"`
 	Now string `json:"now"` // what the act found instead, such as pending, abandoned or removed
@@ -127,4 +127,39 @@ func (a *Act) Save(ctx context.Context, tx pgx.Tx) error {
 		err = tx.QueryRow(ctx, saveActSQL, a.ID, string(text), a.Left, a.Acknowledgement, a.Done+a.Left == a.Asked).Scan(&a.FinishedAt)
 	}
 	return Wrap("record the act", err)
+}
+
+// MoveShown is TakeShown, and calls move for the items that are as they were shown. move returns the ids that it changed.
+// MoveShown returns the items that were moved, and the others. An item that the database refuses to move is among the
+// others, with the reason.
+func MoveShown(ctx context.Context, tx pgx.Tx, token string, digests []string, move func(DB, []Recovery) ([]int64, error)) (moved []Recovery, left []LeftItem, err error) {
+	shown, err := takePortion(ctx, tx, token, digests)
+	if err != nil || len(shown) == 0 {
+		return nil, nil, err
+	}
+	type result struct {
+		same []Recovery
+		left []LeftItem
+	}
+	parts, err := Apart(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db DB, shown []Shown) (r result, err error) {
+		if r.same, r.left, err = lockShown(ctx, db, shown); err != nil {
+			return r, err
+		}
+		ids, err := move(db, r.same)
+		if err == nil && len(ids) != len(r.same) {
+			err = ErrUnchanged
+		}
+		return r, err
+	})
+	var refused RowErrors
+	if err := refused.Keep(err); err != nil {
+		return nil, nil, err
+	}
+	for _, e := range refused {
+		left = append(left, LeftItem{e.ID, "refused by the database: " + e.Why()})
+	}
+	for _, r := range parts {
+		moved, left = append(moved, r.same...), append(left, r.left...)
+	}
+	return moved, left, nil
 }

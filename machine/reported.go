@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,10 @@ type Reported struct {
 // relay accepts one of them, either the acceptance is committed before, and the caller can reject the item, or the
 // relay finds what the caller has recorded about it.
 func LockReported(ctx context.Context, tx pgx.Tx, from Destination, identities [][32]byte) ([]Reported, error) {
+	return lockReported(ctx, tx, from, identities)
+}
+
+func lockReported(ctx context.Context, tx DB, from Destination, identities [][32]byte) ([]Reported, error) {
 	if len(identities) == 0 {
 		return nil, nil
 	}
@@ -91,4 +96,44 @@ func ParseIdentifier(identifier string) (identity [32]byte, ok bool) {
 	}
 	_, err := hex.Decode(identity[:], []byte(digits))
 	return identity, err == nil
+}
+
+// ReportApart rejects the accepted items among those that an error report names, after the report's own transaction has
+// failed. It returns the ids that it changed.
+//
+// Errors: RowErrors, after the other items are rejected.
+func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusal) ([]int64, error) {
+	type named struct {
+		Refusal
+		id int64
+	}
+	causes := map[[32]byte]Refusal{}
+	for _, r := range refusals {
+		causes[r.Identity] = r
+	}
+	var items []named
+	var id int64
+	var identity []byte
+	rows, err := db.Query(ctx, `SELECT id, identity FROM weir.outbox WHERE identity = ANY ($1::bytea[]) ORDER BY id`,
+		column(refusals, func(r *Refusal) []byte { return r.Identity[:] }))
+	err = Each("read reported items", rows, err, []any{&id, &identity}, func() error {
+		items = append(items, named{causes[[32]byte(identity)], id})
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	parts, err := Apart(ctx, db, items, func(n named) int64 { return n.id }, func(db DB, items []named) ([]int64, error) {
+		found, err := lockReported(ctx, db, from, column(items, func(n *named) [32]byte { return n.Identity }))
+		if err != nil {
+			return nil, err
+		}
+		found = slices.DeleteFunc(found, func(r Reported) bool { return r.State != Accepted })
+		ids, err := NewStore(db, DefaultPolicy()).Report(ctx, from, column(items, func(n *named) Refusal { return n.Refusal }))
+		if err == nil && len(ids) != len(found) {
+			err = ErrUnchanged
+		}
+		return ids, err
+	})
+	return slices.Concat(parts...), err
 }

@@ -30,6 +30,25 @@ func (s *Store) Confirm(ctx context.Context, claims []Ref) ([]int64, error) {
 	return s.changed(ctx, "confirm", confirmSQL, ids, tokens)
 }
 
+// ConfirmEach is Confirm, but returns ErrUnchanged if it has skipped an item that is still accepted under its claim.
+func (s *Store) ConfirmEach(ctx context.Context, claims []Ref) ([]int64, error) {
+	confirmed, err := s.Confirm(ctx, claims)
+	if err != nil || len(confirmed) == len(claims) {
+		return confirmed, err
+	}
+	_, ids, tokens := refs(claims)
+	skipped, err := s.changed(ctx, "confirm", `
+SELECT d.id
+  FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
+  JOIN weir.deliveries d ON d.id = s.id
+ WHERE d.lease_token = s.token
+   AND d.state = 'accepted'`, ids, tokens)
+	if len(skipped) > 0 {
+		err = Wrap("confirm", ErrUnchanged)
+	}
+	return confirmed, err
+}
+
 // Destination is where a lane sends its items.
 type Destination struct {
 	Exporter string // the lane

@@ -8,13 +8,43 @@ import (
 )
 
 // Remove deletes the rows of finished items with ids in (after, upTo], and announces the deletion to the stream. It
-// returns how many it removed. Keep the span small: one call is one transaction.
-func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (int64, error) {
-	rows, err := s.db.Query(ctx, removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
-	var removed int64
-	err = One("remove", rows, err, &removed)
+// returns how many it removed. Keep the span small: one call is one transaction, unless that fails.
+//
+// Errors: RowErrors, after the other items are removed.
+func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
+	remove := func(db DB, after, upTo int64) (n int64, err error) {
+		rows, err := db.Query(ctx, removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
+		err = One("remove", rows, err, &n)
+		return n, err
+	}
+	failure := Try(ctx, s.db, wholePatience, func(db DB) (err error) { removed, err = remove(db, after, upTo); return err })
+	if failure == nil {
+		return removed, nil
+	}
+	ids, err := s.changed(ctx, "remove", finishedIDsSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
+	if err != nil {
+		return 0, failure
+	}
+	parts, err := Apart(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) (int64, error) {
+		if len(ids) == 0 {
+			return remove(db, 0, 0)
+		}
+		return remove(db, ids[0]-1, ids[len(ids)-1])
+	})
+	removed = 0
+	for _, n := range parts {
+		removed += n
+	}
 	return removed, err
 }
+
+const finishedIDsSQL = `
+SELECT c.id
+  FROM weir.deliveries c
+ WHERE c.id > $1
+   AND c.id <= $2
+   AND ` + finished + `
+ ORDER BY c.id`
 
 // finished selects the items that may be removed: confirmed ones, accepted ones if the caller wants that ($4), and
 // abandoned ones unless the caller keeps them ($7). Their time counts from when they were finished, not from their
@@ -101,18 +131,20 @@ func (r Retention) at() *time.Time {
 
 // RemoveAll is Remove for all ids, in steps of span ids. It skips gaps. If it fails, the items that it has removed stay
 // removed.
+//
+// Errors: RowErrors, after the other items are removed.
 func (s *Store) RemoveAll(ctx context.Context, r Retention, span int64) (removed int64, err error) {
+	var refused RowErrors
 	for last := int64(0); ; last += span {
 		first, err := s.changed(ctx, "remove", `SELECT id FROM weir.deliveries WHERE id > $1 ORDER BY id LIMIT 1`, last)
 		if err != nil || len(first) == 0 {
-			return removed, err
+			return removed, refused.Or(err)
 		}
 		last = first[0] - 1
 		n, err := s.Remove(ctx, r, last, last+span)
-		if err != nil {
+		if removed += n; refused.Keep(err) != nil {
 			return removed, err
 		}
-		removed += n
 	}
 }
 

@@ -221,3 +221,37 @@ SELECT count(*)
  WHERE d.lease_token <> s.token`, ids, tokens)
 	return n, One("count late outcomes", rows, err, &n)
 }
+
+// Standing returns those of the claims that are still valid. After a settle, these are the items that it has skipped.
+func (s *Store) Standing(ctx context.Context, claims []Ref) (map[Ref]bool, error) {
+	_, ids, tokens := refs(claims)
+	rows, err := s.db.Query(ctx, `
+SELECT d.id, d.lease_token
+  FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
+  JOIN weir.deliveries d ON d.id = s.id
+ WHERE d.lease_token = s.token
+   AND d.state = 'leased'
+   AND `+atHome("$3"), ids, tokens, s.home.History)
+	standing := map[Ref]bool{}
+	var ref Ref
+	return standing, Each("find unsettled items", rows, err, []any{&ref.ID, &ref.Token}, func() error { standing[ref] = true; return nil })
+}
+
+var renewSQL = `
+UPDATE weir.deliveries d
+   SET from_state = 'leased',
+       lease_expires_at = clock_timestamp() + $3 * interval '1 second'
+  FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
+ WHERE d.id = s.id
+   AND d.lease_token = s.token
+   AND d.state = 'leased'
+   AND ` + atHome("$4") + `
+RETURNING d.id`
+
+// Renew makes the leases of the claims end so long from now. It is for items whose outcomes are known but can't be
+// written yet: the claims stay the same, and the items must not be sent again under them.
+func (s *Store) Renew(ctx context.Context, claims []Ref, lease time.Duration) error {
+	_, ids, tokens := refs(claims)
+	_, err := s.changed(ctx, "renew", renewSQL, ids, tokens, toSeconds(lease), s.home.History)
+	return err
+}

@@ -22,6 +22,8 @@ type Transaction struct {
 	Lock   int    // the strength of that lock, by the order of the modes; 0 if none
 
 	Age time.Duration // how long it has been open; 0 if this role may not see it
+
+	xid string
 }
 
 func (t Transaction) String() string {
@@ -38,7 +40,8 @@ func (t Transaction) String() string {
 // shareLock is the weakest Lock that keeps others from writing.
 const shareLock = 4
 
-// transactionsSQL begins with pg_locks, which every role may read, and which has prepared transactions too.
+// transactionsSQL begins with pg_locks, which every role may read, and which has prepared transactions too. The weak locks
+// of a session that waits itself, or of a statement of weir's that is running, don't count: ending it would free nothing.
 const transactionsSQL = `
 WITH locks AS (
 SELECT l.pid, l.virtualtransaction, l.transactionid, l.mode, 'weir.' || c.relname AS weirs,
@@ -60,7 +63,11 @@ SELECT o.virtualtransaction,
             ELSE format('prepared transaction %L of %s', p.gid, p.owner) END,
        CASE WHEN p.gid IS NULL THEN format('SELECT pg_terminate_backend(%s)', o.pid)
             ELSE format('ROLLBACK PREPARED %L', p.gid) || CASE WHEN p.database <> current_database() THEN format(' in database %I', p.database) ELSE '' END END,
-       o.xid IS NOT NULL, coalesce(o.weirs, ''), coalesce(o.strength, 0),
+       o.xid IS NOT NULL, coalesce(o.weirs, ''),
+       CASE WHEN o.strength < 4 AND (o.pid IN (SELECT pid FROM pg_locks WHERE NOT granted)
+                                     OR starts_with(a.application_name, 'weir') AND coalesce(a.state, 'active') = 'active')
+            THEN 0 ELSE coalesce(o.strength, 0) END,
+       coalesce(o.xid, ''),
        coalesce(extract(epoch FROM clock_timestamp() - coalesce(p.prepared, a.xact_start)), 0)::float8
   FROM open o
   LEFT JOIN pg_prepared_xacts p ON o.pid IS NULL AND p.transaction::text = o.xid
@@ -74,7 +81,7 @@ func Transactions(ctx context.Context, db DB) (found []Transaction, err error) {
 	if err == nil {
 		found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (t Transaction, err error) {
 			var age float64
-			err = row.Scan(&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &age)
+			err = row.Scan(&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &t.xid, &age)
 			t.Age = time.Duration(age * float64(time.Second))
 			return t, err
 		})
@@ -100,6 +107,8 @@ func IsLocked(err error) bool {
 // Unlocked returns a store whose settles skip rows that somebody else has locked, such as a person with SELECT … FOR
 // UPDATE. Otherwise one locked row would delay all other outcomes of the same statement (lesson 41). These settles lock
 // their rows first, which costs a write for each, so use them only after a settle has run into a lock.
+//
+// Deprecated: use Apart, which also deals with constraints and triggers.
 func (s *Store) Unlocked() *Store {
 	unlocked := *s
 	unlocked.unlocked = true
@@ -135,6 +144,8 @@ func (l Lock) String() string {
 
 // Locks returns those of the claims that are still valid. After a settle that skips locked rows, these are the locked
 // ones; the others were settled, or are stale.
+//
+// Deprecated: use Standing, and RowErrors.Explain.
 func (s *Store) Locks(ctx context.Context, claims []Ref) ([]Lock, error) {
 	_, ids, tokens := refs(claims)
 	rows, err := s.db.Query(ctx, `

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/pgerr"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -42,6 +43,7 @@ func (d *Doctor) lanes(ctx context.Context) {
 			}
 		}
 	}
+	d.rows(ctx)
 	unserved, err := machine.NewStore(d.db, d.Config.Policy).Unserved(ctx, served)
 	switch {
 	case err != nil:
@@ -55,6 +57,26 @@ func (d *Doctor) lanes(ctx context.Context) {
 		d.add(check, Fail, "add these lanes to the configuration, or correct the column exporter in the producer", "items wait for lanes that no relay has: %s", named)
 	default:
 		d.add(check, OK, "", "every waiting item has a lane")
+	}
+}
+
+// rows looks for single items that can't be changed: somebody has locked their rows, or the database has refused a bulk
+// statement for them. The relays report those that they can't claim or settle.
+func (d *Doctor) rows(ctx context.Context) {
+	const check = "lanes"
+	locked, err := machine.LockedRows(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+	}
+	for _, row := range locked {
+		d.add(check, Fail, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
+	}
+	refused, err := machine.Refused(ctx, d.db)
+	if err != nil && !pgerr.Missing(err) { // the check of privileges reports that
+		d.trouble(check, err)
+	}
+	for _, text := range refused {
+		d.add(check, Fail, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
 	}
 }
 

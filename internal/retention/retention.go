@@ -95,24 +95,29 @@ type Lane struct {
 // it has stopped, since other lanes may keep millions of old items.
 const WholeEvery = 24 * time.Hour
 
-// Remove removes the items that are due, and returns how many, also if it fails.
+// Remove removes the items that are due, and returns how many, also if it fails. Items that the database refuses to
+// remove stay, and the error names them.
 func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
 	if time.Since(l.whole) >= WholeEvery {
 		l.after = 0
 	}
 	whole := l.after == 0
+	var refused machine.RowErrors
 	old, err := walk(ctx, l.Store, l.Rule, l.after, func(ctx context.Context, after, upTo, due int64) (bool, error) {
 		if l.after = after; due == 0 {
 			return true, nil
 		}
 		n, err := l.Store.Remove(ctx, l.Rule, after, upTo)
 		removed += n
-		return true, err
+		return true, refused.Keep(err)
 	})
 	if whole && err == nil {
 		l.whole, l.Unconfirmed = time.Now(), old.Unconfirmed
 	}
-	return removed, err
+	if len(refused) > 0 { // the next walk tries them again
+		l.after = refused[0].ID - 1
+	}
+	return removed, refused.Or(err)
 }
 
 // Attempts removes the attempts of all lanes that are older than keep, and returns how many, also if it fails.

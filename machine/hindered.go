@@ -1,0 +1,87 @@
+package machine
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// This file lets weir doctor find rows that a bulk statement couldn't change, and rows that somebody keeps locked.
+
+// recordRefusalSQL puts the item's state into the event's kind. Once the item has another state, the refusal is over.
+const recordRefusalSQL = `
+INSERT INTO weir.events (kind, level, lane, item, text, by)
+SELECT 'refused_' || state, 'warn', exporter, id, $2, current_user
+  FROM weir.deliveries
+ WHERE id = $1
+    ON CONFLICT DO NOTHING`
+
+// record adds the first rows to weir.events, if it can. It leaves out locks, which LockedRows finds while they last.
+func (all RowErrors) record(ctx context.Context, db DB) {
+	for _, e := range all[:min(namedMost, len(all))] {
+		if !IsLocked(e) {
+			_ = Try(ctx, db, partPatience, func(db DB) error {
+				_, err := db.Exec(ctx, recordRefusalSQL, e.ID, "The database refused to change "+e.Error())
+				return err
+			})
+		}
+	}
+}
+
+// refusedFor is how long a recorded refusal counts. Retention and the reconciler try again well within it.
+const refusedFor = 3 * time.Hour
+
+const refusedSQL = `
+SELECT DISTINCT ON (e.item) e.text
+  FROM weir.events e
+  JOIN weir.deliveries d ON d.id = e.item AND e.kind = 'refused_' || d.state
+ WHERE e.at > now() - $1 * interval '1 second'
+   AND (d.abandoned_at IS NULL OR d.abandoned_at < e.at)
+ ORDER BY e.item, e.at DESC
+ LIMIT $2`
+
+// Refused describes some items that Apart couldn't change lately, and that haven't changed since.
+func Refused(ctx context.Context, db DB) ([]string, error) {
+	rows, err := db.Query(ctx, refusedSQL, toSeconds(refusedFor), namedMost)
+	return Collect("read refused items", rows, err, pgx.RowTo[string])
+}
+
+// LockedRow is an item whose row a transaction keeps locked.
+type LockedRow struct {
+	ID int64
+	By Transaction
+}
+
+// lockedFor is how long a transaction must last for LockedRows to report it.
+const lockedFor = time.Second
+
+// LockedRows returns some items whose rows are locked by transactions that last. If there is such a transaction, it may
+// have to read all of weir.deliveries, and gives that up after a few seconds.
+func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
+	holders, err := Transactions(ctx, db)
+	holders = slices.DeleteFunc(holders, func(t Transaction) bool { return t.Lock == 0 || t.xid == "" })
+	if err != nil || len(holders) == 0 {
+		return nil, err
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(lockedFor):
+	}
+	still, err := Transactions(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range holders {
+		if len(locked) == namedMost || !slices.ContainsFunc(still, func(s Transaction) bool { return s.xid == t.xid }) {
+			continue
+		}
+		_ = Try(ctx, db, Patience{Statement: wholePatience.Statement, Lock: partPatience.Lock}, func(db DB) error {
+			var id int64
+			rows, err := db.Query(ctx, `SELECT id FROM weir.deliveries WHERE xmax::text = $1 LIMIT 1`, t.xid)
+			return Each("find locked items", rows, err, []any{&id}, func() error { locked = append(locked, LockedRow{id, t}); return nil })
+		})
+	}
+	return locked, ctx.Err()
+}

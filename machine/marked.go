@@ -1,0 +1,47 @@
+package machine
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// A claim that the client gives up may commit all the same, and then nobody has its items until their leases expire. If
+// the server cancels it, the client learns either its result or that it has failed. So a statement that hangs is found
+// by a comment, and cancelled from another session.
+
+// Marked returns a store whose statements CancelMarked finds. mark must be unique, and only of letters and digits. The
+// store's Try takes no transaction.
+func (s *Store) Marked(mark string) *Store {
+	other := *s
+	other.db = marked{s.db, comment(mark)}
+	return &other
+}
+
+func comment(mark string) string { return "/* " + mark + " */" }
+
+type marked struct {
+	DB
+	comment string
+}
+
+func (m marked) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	return m.DB.Query(ctx, m.comment+sql, args...)
+}
+
+// cancelMarkedSQL spares statements that only wait for a synchronous standby or for their client: no row is at fault.
+const cancelMarkedSQL = `
+SELECT pg_cancel_backend(pid)
+  FROM pg_stat_activity
+ WHERE usename = session_user
+   AND state = 'active'
+   AND starts_with(query, $1)
+   AND query_start < clock_timestamp() - $2 * interval '1 second'
+   AND coalesce(wait_event, '') NOT IN ('SyncRep', 'ClientRead', 'ClientWrite')`
+
+// CancelMarked cancels the statements with this mark that have run for longer than after.
+func (s *Store) CancelMarked(ctx context.Context, mark string, after time.Duration) error {
+	_, err := s.db.Exec(ctx, cancelMarkedSQL, comment(mark), toSeconds(after))
+	return Wrap("cancel a statement that hangs", err)
+}

@@ -1,0 +1,133 @@
+package machine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// ErrUnchanged reports that a statement ended without an error, but skipped a row that met its conditions. Test with
+// errors.Is.
+var ErrUnchanged = errors.New("the statement skipped its row")
+
+// RowError reports that the database refuses a change to one item.
+type RowError struct {
+	ID  int64
+	Err error
+
+	cause, fix string // from Explain
+}
+
+func (e *RowError) Error() string { return fmt.Sprintf("item %d: %s", e.ID, e.Why()) }
+func (e *RowError) Unwrap() error { return e.Err }
+
+// Why returns the error without the item, on one line.
+func (e *RowError) Why() string {
+	why := cleanText(e.Err.Error(), 2*maxDetail)
+	if e.cause != "" {
+		why += "; " + cleanText(e.cause+": "+e.fix, 2*maxDetail)
+	}
+	return why
+}
+
+// RowErrors are the rows for which a statement has failed, while it works for others. Test with errors.As.
+type RowErrors []*RowError
+
+// namedMost is how many rows the text of RowErrors names.
+const namedMost = 3
+
+func (all RowErrors) Error() string {
+	var texts []string
+	for _, e := range all[:min(namedMost, len(all))] {
+		texts = append(texts, e.Error())
+	}
+	if more := len(all) - namedMost; more > 0 {
+		texts = append(texts, fmt.Sprintf("and %d more", more))
+	}
+	return "the database refuses to change " + strings.Join(texts, "; ")
+}
+
+// Unwrap returns the error of the first row.
+func (all RowErrors) Unwrap() error {
+	if len(all) == 0 {
+		return nil
+	}
+	return all[0]
+}
+
+// Fix returns what to do.
+func (RowErrors) Fix() string {
+	return "end the transaction, or correct or drop the constraint or trigger, that the message names; other items don't wait"
+}
+
+// Keep adds the rows that err is about, if it has RowErrors, and returns nil then. It returns any other error. So a loop
+// goes on after refused rows, and reports them at its end with Or.
+func (all *RowErrors) Keep(err error) error {
+	more, ok := errors.AsType[RowErrors](err)
+	if !ok {
+		return err
+	}
+	*all = append(*all, more...)
+	return nil
+}
+
+// Or returns err, or else the rows, or nil if there are none.
+func (all RowErrors) Or(err error) error {
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	return all
+}
+
+// Explain sorts the errors by item, and adds to the first ones the session or the triggers that may be the cause. It
+// leaves out what it can't read.
+func (all RowErrors) Explain(ctx context.Context, db DB) RowErrors {
+	slices.SortFunc(all, func(a, b *RowError) int { return cmp.Compare(a.ID, b.ID) })
+	for _, e := range all[:min(namedMost, len(all))] {
+		if pg, ok := errors.AsType[*pgconn.PgError](e.Err); !ok || pg.ConstraintName == "" {
+			_ = Try(ctx, db, partPatience, func(db DB) error { return e.explain(ctx, db) })
+		}
+	}
+	return all
+}
+
+// obstaclesSQL reads whether an item's row is locked, by which transaction, and the triggers that aren't weir's.
+const obstaclesSQL = `
+SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE id = d.id FOR UPDATE SKIP LOCKED), d.xmax::text,
+       (SELECT coalesce(string_agg(format('%I on %s', t.tgname, t.tgrelid::regclass), ', ' ORDER BY t.tgname), '')
+          FROM pg_trigger t
+          JOIN pg_proc p ON p.oid = t.tgfoid
+         WHERE t.tgrelid IN ('weir.deliveries'::regclass, 'weir.outbox'::regclass)
+           AND NOT t.tgisinternal
+           AND t.tgenabled <> 'D'
+           AND p.pronamespace <> 'weir'::regnamespace)
+  FROM weir.deliveries d
+ WHERE d.id = $1`
+
+func (e *RowError) explain(ctx context.Context, db DB) error {
+	var locked bool
+	var xmax, triggers string
+	rows, err := db.Query(ctx, obstaclesSQL, e.ID)
+	if err := One("find what keeps an item", rows, err, &locked, &xmax, &triggers); err != nil {
+		return err
+	}
+	if triggers != "" {
+		e.cause, e.fix = "triggers that aren't weir's", triggers
+	}
+	if !locked {
+		return nil
+	}
+	open, err := Transactions(ctx, db)
+	open = slices.DeleteFunc(open, func(t Transaction) bool { return t.Lock == 0 })
+	if i := slices.IndexFunc(open, func(t Transaction) bool { return t.xid == xmax }); i >= 0 {
+		e.cause, e.fix = "its row is locked by "+open[i].String(), open[i].End
+	} else if len(open) > 0 { // xmax names neither a savepoint's transaction nor those that share a lock
+		e.cause, e.fix = "its row is locked, probably by "+open[0].String(), open[0].End
+	}
+	return err
+}
