@@ -34,7 +34,7 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe}
 	start := time.Now()
 	var outcomes []exporter.Outcome
-	if key == "" || on.probe || l.flow.Holds(key) { // probes may take until their timeout
+	if l.key == nil || on.pass || !on.probe && l.flow.Holds(key) { // an isolated key may only be slow
 		outcomes = l.deliver(ctx, items)
 	} else {
 		outcomes, ended.Hung = l.deliverKeyed(ctx, items, start)
@@ -48,6 +48,7 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 	l.notices.duplicates(items, outcomes, now)
 	l.pace.note(items, outcomes, on.until.Add(-l.store.Policy().Lease), now)
 	if !on.pass {
+		l.tried(key, items, outcomes)
 		learnt := l.flow.Learn(ended, outcomes, now)
 		if learnt.Isolated {
 			l.log.Warn("key isolated, since the provider fails for it", "item", items[0].ID, "tenant", items[0].TenantKey,
@@ -57,6 +58,32 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 		l.activity.called(&items[0], outcomes, ended, learnt, now)
 	}
 	return outcomes
+}
+
+// codeTimeout is the code of a call without a response in time.
+const codeTimeout = "timeout"
+
+// failed reports whether the provider was asked, and didn't deal with the item.
+func failed(o *exporter.Outcome) bool {
+	return o.Health != exporter.Healthy && (o.Health != exporter.NotCalled || o.Code == codeTimeout)
+}
+
+// tried tells the queue for whom a call has worked.
+func (l *lane) tried(key string, items []machine.Item, outcomes []exporter.Outcome) {
+	for i := range items {
+		// A batch often has runs of one tenant. Only the last of each counts.
+		if i+1 == len(items) || items[i+1].TenantKey != items[i].TenantKey {
+			l.queue.Tried(turnOf(key, &items[i]), failed(&outcomes[i]))
+		}
+	}
+}
+
+// turnOf returns the name under which an item with this key waits for its turn.
+func turnOf(key string, it *machine.Item) string {
+	if key == "" {
+		return schedule.Unkeyed(it.TenantKey)
+	}
+	return key
 }
 
 // deliverKeyed is deliver, but gives up if the provider hangs for this key while it responds to others.
@@ -69,8 +96,7 @@ func (l *lane) deliverKeyed(ctx context.Context, items []machine.Item, start tim
 	l.flow.CallEnded(f, o.Health == exporter.Healthy || o.Health == exporter.Busy, time.Now())
 	hung = context.Cause(ctx) == errOvertaken && o.Kind == exporter.Retry && (o.Health == exporter.NotCalled || o.Health == exporter.Unreachable)
 	if hung {
-		// The key is isolated now, which decides when the item is sent again.
-		o.Code, o.Detail, o.After = "timeout", errOvertaken.Error(), schedule.FirstPause
+		o.Code, o.Detail, o.After = codeTimeout, errOvertaken.Error(), schedule.FirstPause
 		if o.Cost == machine.Counted {
 			o.Cost = machine.Waived
 		}

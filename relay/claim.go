@@ -24,7 +24,7 @@ type claimed struct {
 const sortSpan = 10 * time.Millisecond
 
 // sortPage is the number of items in one page of a sweep that only sorts them by their keys. It is small, since items
-// that have just committed wait for the page.
+// that have just committed wait for the page. While nothing may be claimed, a page has schedule.MaxClaim items.
 const sortPage = 100
 
 // unwokenLongest is how long the next item in a line waits at most if the relay that has settled the one before was
@@ -37,7 +37,7 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 	defer cancel()
 	now := time.Now()
 	sweep := l.queue.SweepDue(now)
-	if l.key != nil && (sweep || l.waiting.busy() || l.queue.Crowded(n, now)) {
+	if l.queue.Waits() || l.flow.Troubled(now) || l.sifting(now) || l.key != nil && (sweep || l.waiting.busy() || l.queue.Crowded(n, now)) {
 		return l.claimInTurn(ctx, store, n, sweep)
 	}
 	if !sweep || !l.wakesWentLast {
@@ -52,96 +52,180 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 	}
 	c := claimed{lease: l.leased(), more: true}
 	err := l.sweepPage(ctx, n, func(after int64) (found int, last int64, err error) {
-		if c.items, err = store.Sweep(ctx, l.claimer(), after, n); len(c.items) > 0 {
+		err = l.promptly(ctx, store, false, func(ctx context.Context, s *machine.Store) (err error) {
+			c.items, err = s.Sweep(ctx, l.claimer(), after, n)
+			return err
+		})
+		if err != nil && l.rowsFault(ctx, store) {
+			l.sweepFailed = time.Now()
+		}
+		if len(c.items) > 0 {
 			last = c.items[len(c.items)-1].ID
 		}
 		l.metrics.claimed(l.metrics.swept, len(c.items))
 		return len(c.items), last, err
 	})
+	if l.sweepFailed.After(now) && ctx.Err() == nil { // the next sweep names its items
+		l.flow.ClaimFailed()
+		return c, nil
+	}
 	return c, err
 }
 
-// claimInTurn claims up to n items if more are due than can be sent at once: each key has its turn. The log doesn't
-// have the keys, so claimInTurn looks them up first. Items that have to wait aren't claimed.
+// claimInTurn claims up to n items if more are due than can be sent at once, or if calls fail: each key has its turn.
+// Items that have to wait aren't claimed.
 func (l *lane) claimInTurn(ctx context.Context, store *machine.Store, n int, sweep bool) (claimed, error) {
-	began, more, sorted := time.Now(), sweep, false
-	for time.Since(began) < sortSpan {
-		wakes := l.queue.Take(schedule.MaxClaim, time.Now())
-		if len(wakes) == 0 {
-			break
-		}
-		more, sorted = true, true
-		if err := l.sort(ctx, store, wakes); err != nil {
-			l.wakesWentLast = true
-			return claimed{}, err
-		}
+	more, err := l.sortDue(ctx, store, sweep, max(n, sortPage))
+	if err != nil {
+		return claimed{}, err
 	}
-	l.wakesWentLast = !sweep || sorted && !l.wakesWentLast // with work for both, they alternate
-	if !l.wakesWentLast {
-		err := l.sweepPage(ctx, sortPage, func(after int64) (found int, last int64, err error) {
-			err = store.DueAfter(ctx, l.claimer(), after, sortPage, func(it *machine.Item) {
-				if !l.queue.HasTurn(it.ID) { // each poll finds a backlog again, and reading a key is dear
-					l.queue.Turn(l.keyOf(it), schedule.Wake{ID: it.ID, Swept: true})
-				}
-				found, last = found+1, it.ID
-			})
-			return found, last, err
-		})
-		if err != nil {
-			return claimed{}, err
+	usual, allowed := l.flow.Usual(), l.flow.Allowance(time.Now())
+	wakes := l.queue.Choose(n, func(key string) int {
+		if room := l.waiting.room(key, usual); room > 0 {
+			return min(room, allowed(key))
 		}
-	}
-	usual := l.flow.Usual()
-	wakes := l.queue.Choose(n, func(key string) int { return l.waiting.room(key, usual) })
+		return 0
+	})
 	if len(wakes) == 0 {
 		return claimed{more: more}, nil
 	}
 	return l.claimWoken(ctx, store, wakes)
 }
 
+// claimProbe claims the one item that may be sent while the breaker is open.
+func (l *lane) claimProbe(ctx context.Context, store *machine.Store) (claimed, error) {
+	more, err := l.lookAhead(ctx, store)
+	if err != nil {
+		return claimed{}, err
+	}
+	wakes := l.queue.ChooseProbe(l.waiting.spare)
+	if len(wakes) == 0 {
+		return claimed{more: more}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	return l.claimWoken(ctx, store, wakes)
+}
+
+// lookAhead sorts due items while few or none may be claimed, so that the next claim can choose among all of them.
+func (l *lane) lookAhead(ctx context.Context, store *machine.Store) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	return l.sortDue(ctx, store, l.queue.SweepDue(time.Now()), schedule.MaxClaim)
+}
+
+// sortDue lets woken items, and a page of the sweep, wait for the turns of their keys. The log doesn't have the keys, so
+// sortDue looks them up. more reports whether there may be more to sort.
+func (l *lane) sortDue(ctx context.Context, store *machine.Store, sweep bool, page int) (more bool, err error) {
+	began, sorted := time.Now(), false
+	for time.Since(began) < sortSpan {
+		wakes := l.queue.Take(schedule.MaxClaim, time.Now())
+		if len(wakes) == 0 {
+			break
+		}
+		sorted = true
+		if err := l.sort(ctx, store, wakes); err != nil {
+			l.wakesWentLast = true
+			return false, err
+		}
+	}
+	l.wakesWentLast = !sweep || sorted && !l.wakesWentLast // with work for both, they alternate
+	if l.wakesWentLast {
+		return sweep || sorted, nil
+	}
+	return true, l.sweepPage(ctx, page, func(after int64) (found int, last int64, err error) {
+		err = store.DueAfter(ctx, l.claimer(), after, page, func(it *machine.Item) {
+			if !l.queue.HasTurn(it.ID) && !l.sifted(it.ID) { // each poll finds a backlog again, and reading a key is dear
+				l.await(it, schedule.Wake{ID: it.ID, Swept: true})
+			}
+			found, last = found+1, it.ID
+		})
+		return found, last, err
+	})
+}
+
 // sort looks up the keys of woken items, and lets the items wait for the turns of their keys.
 func (l *lane) sort(ctx context.Context, store *machine.Store, wakes []schedule.Wake) error {
 	missing := make(map[int64]schedule.Wake, len(wakes))
-	ids := make([]int64, len(wakes))
-	for i, w := range wakes {
-		ids[i], missing[w.ID] = w.ID, w
+	for _, w := range wakes {
+		if !l.sifted(w.ID) {
+			missing[w.ID] = w
+		}
 	}
-	err := store.Due(ctx, l.claimer(), ids, func(it *machine.Item) {
-		l.queue.Turn(l.keyOf(it), missing[it.ID])
-		delete(missing, it.ID)
-	})
+	err := l.due(ctx, store, missing, l.await)
 	if err != nil {
 		return err
 	}
-	return l.lookUp(ctx, missing)
+	return l.lookUp(ctx, missing, false)
+}
+
+// await lets a due item wait for the turn of its key.
+func (l *lane) await(it *machine.Item, w schedule.Wake) {
+	w.Enqueued = it.InsertedAt
+	l.queue.Turn(turnOf(l.keyOf(it), it), w)
+}
+
+// due removes the items that a claim should get from wakes, and calls show for each.
+func (l *lane) due(ctx context.Context, store *machine.Store, wakes map[int64]schedule.Wake, show func(*machine.Item, schedule.Wake)) error {
+	if len(wakes) == 0 {
+		return nil
+	}
+	return store.Due(ctx, l.claimer(), slices.Collect(maps.Keys(wakes)), func(it *machine.Item) {
+		show(it, wakes[it.ID])
+		delete(wakes, it.ID)
+	})
 }
 
 // claimWoken claims those of the woken items that are due. A wake decides nothing.
 func (l *lane) claimWoken(ctx context.Context, store *machine.Store, wakes []schedule.Wake) (claimed, error) {
+	wakes = slices.DeleteFunc(wakes, func(w schedule.Wake) bool { return l.sifted(w.ID) })
+	c, missing, err := l.take(wakes, func(ids []int64) (items []machine.Item, err error) {
+		err = l.promptly(ctx, store, l.unclaimed.wary(time.Now()), func(ctx context.Context, s *machine.Store) (err error) {
+			items, err = s.Claim(ctx, l.claimer(), ids)
+			return err
+		})
+		return items, err
+	})
+	switch {
+	case err == nil:
+		return c, l.lookUp(ctx, missing, true)
+	case l.rowsFault(ctx, store):
+		l.home.suspect() // the connection may have been lost
+		l.unclaimed.add(slices.Collect(maps.Values(missing)), time.Now())
+		return c, nil
+	}
+	return claimed{}, err
+}
+
+// take calls claim with the ids of wakes, and returns its items and the wakes that it has missed.
+func (l *lane) take(wakes []schedule.Wake, claim func(ids []int64) ([]machine.Item, error)) (claimed, map[int64]schedule.Wake, error) {
 	c := claimed{lease: l.leased(), more: true, commit: make(map[int64]time.Time, len(wakes))}
 	missing := make(map[int64]schedule.Wake, len(wakes))
 	ids := make([]int64, len(wakes))
 	for i, w := range wakes {
 		ids[i], missing[w.ID], c.commit[w.ID] = w.ID, w, w.Commit
 	}
-	var err error
-	if c.items, err = store.Claim(ctx, l.claimer(), ids); err != nil {
-		return claimed{}, err
+	items, err := claim(ids)
+	if err != nil {
+		return c, missing, err
 	}
+	c.items = items
 	swept := 0
 	for i := range c.items {
 		if missing[c.items[i].ID].Swept {
 			swept++
 		}
 		delete(missing, c.items[i].ID)
+		delete(l.skipped, c.items[i].ID)
 	}
 	l.metrics.claimed(l.metrics.swept, swept)
 	l.metrics.claimed(l.metrics.woken, len(c.items)-swept)
-	return c, l.lookUp(ctx, missing)
+	return c, missing, nil
 }
 
-// lookUp reads the status of items that a claim has missed, and puts them back into the queue if they are still open.
-func (l *lane) lookUp(ctx context.Context, missing map[int64]schedule.Wake) error {
+// lookUp reads the status of items that are missing from a result, and puts them back into the queue if they are still
+// open. skipped reports that the result was an ordinary claim's.
+func (l *lane) lookUp(ctx context.Context, missing map[int64]schedule.Wake, skipped bool) error {
 	if len(missing) == 0 {
 		return nil
 	}
@@ -152,6 +236,9 @@ func (l *lane) lookUp(ctx context.Context, missing map[int64]schedule.Wake) erro
 		return err
 	}
 	l.sweepAgain(len(found))
+	if skipped {
+		found = l.siftSkipped(missing, found, time.Now())
+	}
 	hidden, due := l.queue.Missed(missing, found, time.Now())
 	if due > 0 {
 		l.home.suspect()
@@ -187,7 +274,7 @@ func (l *lane) sweepPage(ctx context.Context, n int, page func(after int64) (fou
 	l.queue.LookupBegan()
 	defer l.queue.LookedUp()
 	since := always
-	if l.key != nil { // items that wait for the turn of their key were due before
+	if l.key != nil || l.queue.Waits() { // items that wait for the turn of their key were due before
 		since = lasted + time.Second
 	}
 	next, err := l.store.NextDue(ctx, l.claimer(), since, schedule.QueueBound)

@@ -2,14 +2,12 @@ package relay
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/crash"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // dispatch sends claimed items, in a goroutine for each call, or for each key. It waits only for tokens of the rate
@@ -19,9 +17,6 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 	l.flow.Claimed(c.items)
 	l.metrics.takenOver(c.items, l.store.Policy())
 	l.hooks.claimed(c.items, Interval{c.until.Add(-l.store.Policy().Lease), now})
-	if c.probe {
-		c.items = l.probe(c.items, now)
-	}
 	ready := c.items[:0]
 	for _, it := range c.items {
 		if it.Unread {
@@ -47,34 +42,6 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 	for batch := range slices.Chunk(ready, l.limits.Batch) {
 		l.sendAlone(ctx, batch, c.lease)
 	}
-}
-
-// probe chooses one of the items as a probe, and hands the others back. It prefers an item whose key hasn't failed yet,
-// since the provider may fail only for some customers. If all keys have failed, and there may be more items behind
-// these, it chooses none, and the lane claims further items at once.
-func (l *lane) probe(items []machine.Item, now time.Time) []machine.Item {
-	chosen := -1
-	for _, i := range rand.Perm(len(items)) { // since the oldest may all belong to one customer
-		key := l.keyOf(&items[i])
-		if items[i].Exhausted(l.store.Policy()) != "" || !l.flow.Suspect(key, domain(key, &items[i]), now) {
-			chosen = i
-			break
-		}
-	}
-	if chosen < 0 && len(items) < schedule.ProbeReach && len(items) > 0 {
-		chosen = 0
-	}
-	for i := range items {
-		if i != chosen {
-			l.deferred = max(l.deferred, schedule.FirstPause)
-			l.handBack(items[i], false, schedule.FirstPause, "the provider is in trouble")
-		}
-	}
-	if chosen < 0 {
-		l.flow.CancelProbe()
-		return nil
-	}
-	return items[chosen : chosen+1]
 }
 
 // sendAlone sends items in one call, without waiting for others.
@@ -111,15 +78,22 @@ func (l *lane) sendKeyed(ctx context.Context, h claimedItem) {
 }
 
 // sendQueue sends the items of one key, one after the other, until none waits. They use only one slot, so a busy key
-// leaves the others to other keys. If the key becomes isolated, the waiting items are handed back.
+// leaves the others to other keys. After a failure, or if the lane is paused, the waiting items are handed back.
 func (l *lane) sendQueue(ctx context.Context, key string, next claimedItem) {
 	for more := true; more; {
 		start := time.Now()
 		items := []machine.Item{next.item}
-		l.finish(items, l.call(ctx, key, items, next.lease))
+		outcomes := l.call(ctx, key, items, next.lease)
+		l.finish(items, outcomes)
 		took := time.Since(start)
-		for next, more = l.waiting.next(key, took); more && !l.admits(key, &next); {
-			next, more = l.waiting.next(key, took)
+		paused, _ := l.flow.Paused(time.Now())
+		yields := !next.pass && (paused != "" || failed(&outcomes[0]))
+		for next, more = l.waiting.next(key, took); more; next, more = l.waiting.next(key, took) {
+			if yields {
+				l.handBack(next.item, next.probe, 0, "the call before it has failed, or the lane is paused")
+			} else if l.admits(key, &next) {
+				break
+			}
 		}
 	}
 	l.flow.FreeSlot()
@@ -130,7 +104,11 @@ func (l *lane) admits(key string, h *claimedItem) bool {
 	if h.pass {
 		return true
 	}
-	wait := l.flow.Admit(key, time.Now())
+	admit := l.flow.Admit
+	if h.probe {
+		admit = l.flow.Asked
+	}
+	wait := admit(key, time.Now())
 	if wait > 0 {
 		l.handBack(h.item, h.probe, wait, "the provider fails for its key")
 	}
@@ -149,7 +127,7 @@ func (l *lane) handBack(it machine.Item, probe bool, delay time.Duration, why st
 	l.notSent(it, probe, handedBack(delay, why))
 }
 
-// notSent settles an item without a call. probe reports whether the breaker waits for it.
+// notSent settles an item without a call. probe reports whether it was to be the breaker's probe.
 func (l *lane) notSent(it machine.Item, probe bool, o exporter.Outcome) {
 	if probe {
 		l.flow.CancelProbe()

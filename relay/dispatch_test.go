@@ -162,12 +162,8 @@ func TestRateIsKept(t *testing.T) {
 	})
 }
 
-// A probe that can't be sent, whatever the reason, leaves room for the next.
+// A probe that can't be sent, whatever the reason, leaves its turn to the next.
 func TestProbeIsNeverForgotten(t *testing.T) {
-	probing := func(l *lane) bool {
-		reason, next := l.flow.Paused(time.Now())
-		return reason != "" && next == nil
-	}
 	probe := func(c claimed) claimed { c.probe = true; return c }
 	synctest.Test(t, func(t *testing.T) {
 		block := make(chan struct{})
@@ -187,26 +183,22 @@ func TestProbeIsNeverForgotten(t *testing.T) {
 			"too late":   {items: items("b"), lease: lease{until: time.Now()}},
 		} {
 			if !l.room(time.Now()).Probe {
-				t.Fatalf("%s: want a probe", name)
+				t.Fatalf("before %s: want a probe", name)
 			}
 			l.dispatch(t.Context(), probe(c))
 			synctest.Wait()
-			if probing(l) {
-				t.Errorf("%s: the breaker waits for a probe that isn't under way", name)
-			}
 		}
-		l.room(time.Now())
+		if !l.room(time.Now()).Probe {
+			t.Fatal("want a probe")
+		}
 		l.dispatch(t.Context(), probe(claimOf(items("c"))))
 		synctest.Wait()
-		if !probing(l) {
-			t.Error("the breaker doesn't wait for its probe")
+		if room := l.room(time.Now()); room.Items != 0 {
+			t.Errorf("a probe was sent, and the next may follow at once: %+v", room)
 		}
 		close(block)
 		l.waitIdle(t.Context())
 		synctest.Wait()
-		if probing(l) {
-			t.Error("the breaker waits for a probe that has ended")
-		}
 		idle(t, l)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/crash"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Drain sends the items of all lanes until none is due, and returns when their outcomes are written. It is Run for a
@@ -60,6 +61,7 @@ type drain struct {
 	*lane
 	items  int       // claimed so far
 	paused time.Time // when it last began to wait for the provider
+	probed bool      // it has sent a probe since
 	result PassResult
 	err    error
 }
@@ -69,6 +71,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 	d.passing.Lock()
 	defer d.passing.Unlock()
 	clear(d.settled)
+	d.unclaimed.drain() // the sweep finds them again
 	began := time.Now()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -106,6 +109,9 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 	if s.HaltedBy != 0 || s.Paused != "" && d.items > 0 {
 		return errors.New(s.Standstill())
 	}
+	if refused := d.unclaimed.refusals(1); len(refused) > 0 {
+		return refused.Explain(ctx, d.peers.db)
+	}
 	return nil
 }
 
@@ -121,18 +127,35 @@ func (d *drain) round(ctx, sending context.Context) error {
 		// settled. So if the lane is idle here, the claim below sees all wakes.
 		held, _ := d.flow.Held()
 		idle := held == 0 && d.settling.depth() == 0
-		room := d.room(time.Now())
+		if _, sifting := d.unwritten.size(); sifting {
+			idle = false
+		}
+		if now := time.Now(); d.flow.Troubled(now) && d.queue.SweepDue(now) { // a probe is chosen among all due items
+			if _, err := d.lookAhead(sending, store); err != nil {
+				return err
+			}
+			if d.queue.SweepCursor() > 0 {
+				continue
+			}
+		}
+		var room schedule.Permit
+		if paused, _ := d.flow.Paused(time.Now()); paused == "" || held == 0 { // one probe decides whether to go on
+			room = d.room(time.Now())
+		}
 		if room.Items == 0 {
 			d.wait(ctx, time.Now().Add(settlePause), false)
 			continue
 		}
+		began := time.Now()
 		n, more, err := d.claimAndSend(sending, store, room)
-		d.items += n
+		if d.items += n; room.Probe && n > 0 {
+			d.paused, d.probed = began, true
+		}
 		switch {
 		case err != nil:
 			return err
 		case more:
-		case idle && !d.queue.Waits():
+		case idle: // items that still wait for their turn have isolated keys
 			return nil
 		default:
 			d.wait(ctx, time.Now().Add(settlePause), true)
@@ -148,13 +171,14 @@ const drainPause = 2 * time.Minute
 // the provider has taken nothing since the last one.
 func (d *drain) permitted(ctx context.Context) (*machine.Store, error) {
 	now := time.Now()
-	if why, next := d.flow.Paused(now); next != nil && next.After(now) {
+	held, _ := d.flow.Held()
+	if why, next := d.flow.Paused(now); held == 0 && next != nil && (next.After(now) || d.probed) {
 		if d.flow.Succeeded().Before(d.paused) || next.Sub(now) > drainPause {
 			s := d.status()
 			s.Paused = why
 			return nil, fmt.Errorf("%s: its items wait for the next run", s.Standstill())
 		}
-		d.paused = now
+		d.paused, d.probed = now, false
 		if wait(ctx, next.Sub(now)); ctx.Err() != nil {
 			return nil, fmt.Errorf("stopped during a pause (%s): %w", why, ctx.Err())
 		}

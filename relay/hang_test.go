@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,12 +17,12 @@ import (
 )
 
 // mute is a database that accepts statements and never responds.
-type mute struct{ asked, gaveUp int }
+type mute struct{ asked, gaveUp atomic.Int64 }
 
 func (m *mute) Query(ctx context.Context, _ string, _ ...any) (pgx.Rows, error) {
-	m.asked++
+	m.asked.Add(1)
 	<-ctx.Done()
-	m.gaveUp++
+	m.gaveUp.Add(1)
 	return nil, ctx.Err()
 }
 
@@ -46,7 +47,9 @@ func TestStatementsAreBounded(t *testing.T) {
 			return err
 		},
 		"settle": func(ctx context.Context, l *lane) error {
-			_, err := l.attempt(ctx, l.store, byKind([]settlement{accepted}, l.store.Policy()))
+			_, err := l.attempt(ctx, byKind([]settlement{accepted}, l.store.Policy()), func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
+				return l.promptly(ctx, l.store, false, do)
+			})
 			return err
 		},
 		"look for who is next in line": func(ctx context.Context, l *lane) error {
@@ -65,8 +68,9 @@ func TestStatementsAreBounded(t *testing.T) {
 				if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took > statementTimeout {
 					t.Errorf("ended after %v with %v, want its deadline after %v", took, err, statementTimeout)
 				}
-				if db.asked == 0 || db.asked != db.gaveUp {
-					t.Errorf("%d statements, %d of them given up", db.asked, db.gaveUp)
+				synctest.Wait()
+				if asked, gaveUp := db.asked.Load(), db.gaveUp.Load(); asked == 0 || asked != gaveUp {
+					t.Errorf("%d statements, %d of them given up", asked, gaveUp)
 				}
 			})
 		})

@@ -129,9 +129,19 @@ func (k *keyQueues) busy() bool {
 	return k.items >= queueLeast
 }
 
+// spare returns 1 if no item with key is in flight, and otherwise 0.
+func (k *keyQueues) spare(key string) int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.keys[key] != nil {
+		return 0
+	}
+	return 1
+}
+
 // room returns how many more items with key may be claimed. A queue is filled again once half of it has been sent.
 func (k *keyQueues) room(key string, usual time.Duration) int {
-	if key == "" {
+	if schedule.IsUnkeyed(key) {
 		return schedule.MaxClaim
 	}
 	k.mu.Lock()

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"cmp"
+	"crypto/rand"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,7 @@ type lane struct {
 	name    string
 	order   machine.Order
 	owner   string
+	mark    string // of its claims and settles, to find those that hang
 	export  exporter.Exporter
 	key     func(*machine.Item) string // nil if items may be in flight together
 	redact  func(string) string        // may be nil
@@ -41,8 +43,16 @@ type lane struct {
 	flow          *schedule.Flow        // how many items to claim
 	waiting       keyQueues             // claimed items that wait for others with their keys
 	settling      settleQueue           // outcomes that wait to be written
-	parked        parked                // outcomes whose rows are locked; only for settle
 	settled       map[machine.State]int // items by the state that they were settled in; only for settle
+
+	unclaimed     sieve[schedule.Wake] // items whose claims have failed
+	unwritten     sieve[settlement]    // outcomes whose settles have failed
+	telling       sync.Mutex           // held by tellRefused
+	skipped       map[int64]time.Time  // when a claim first skipped an item that was due; only for claims, like the following
+	sweepFailed   time.Time            // when a sweep last failed for its rows
+	partWentLast  bool                 // the last claim was of a part of unclaimed
+	newestClaimed int64                // the highest id so far
+	claimsRefused bool                 // the claim of a newer item is refused
 
 	history history
 	pace    pace
@@ -67,6 +77,7 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 		name:     c.Name,
 		order:    c.Order,
 		owner:    owner,
+		mark:     rand.Text(),
 		export:   c.Exporter,
 		limits:   c.Exporter.Limits(),
 		store:    store.Within(cmp.Or(c.Horizon, store.Policy().Horizon)),
@@ -83,6 +94,8 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	}
 	l.queue = schedule.NewQueue(schedule.QueueBound)
 	l.flow = schedule.NewFlow(l.limits)
+	l.unclaimed.id = func(w schedule.Wake) int64 { return w.ID }
+	l.unwritten.id = func(s settlement) int64 { return s.item.ID }
 	l.notices.log = l.log
 	l.history.keeps = c.History
 	return l

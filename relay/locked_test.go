@@ -57,7 +57,7 @@ func TestLockedRowsKeepNobodyBack(t *testing.T) {
 	enqueue(t, db.Pool(), "b", 100)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Leased: 2, machine.Accepted: 198})
 	pgtest.Eventually(t, patience, func() error {
-		if n := log.with("application=lunch"); n != 1 {
+		if n := log.with("application lunch"); n != 1 {
 			return fmt.Errorf("the log names who holds the lock %d times, want once", n)
 		}
 		return nil

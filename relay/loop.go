@@ -54,14 +54,14 @@ func (l *lane) claimLoop(ctx, sending context.Context) {
 			continue
 		}
 		room := l.room(time.Now())
-		if room.Items == 0 {
-			began := time.Now()
-			if l.wait(ctx, room.Again, false); room.Rated {
-				l.metrics.rateWait.Add(time.Since(began).Seconds())
-			}
-			continue
+		var more bool
+		var err error
+		switch {
+		case room.Items > 0:
+			_, more, err = l.claimAndSend(sending, store, room)
+		case l.looksAhead(time.Now()):
+			more, err = l.lookAhead(sending, store)
 		}
-		_, more, err := l.claimAndSend(sending, store, room)
 		if err != nil {
 			if ctx.Err() != nil {
 				return
@@ -70,26 +70,62 @@ func (l *lane) claimLoop(ctx, sending context.Context) {
 			l.claimFailed(ctx, failures, err)
 			continue
 		}
+		if room.Items == 0 {
+			if !more {
+				l.waitForRoom(ctx, room)
+			}
+			continue
+		}
 		failures = 0
 		l.noteProgress()
 		if more {
 			l.claimWorks()
 		} else {
-			l.wait(ctx, l.queue.Next(time.Now()), true)
+			l.wait(ctx, l.unclaimed.before(l.queue.Next(time.Now())), true)
 		}
+	}
+}
+
+// looksAhead reports whether a lane that may claim nothing should sort due items meanwhile: if calls fail or hang, the
+// oldest item isn't the one to send next.
+func (l *lane) looksAhead(now time.Time) bool {
+	return !l.settling.full() && (l.flow.Troubled(now) || l.key != nil && now.Sub(l.flow.Succeeded()) > schedule.FirstPause)
+}
+
+// waitForRoom waits until the lane may be able to claim again.
+func (l *lane) waitForRoom(ctx context.Context, room schedule.Permit) {
+	began := time.Now()
+	if l.wait(ctx, room.Again, false); room.Rated {
+		l.metrics.rateWait.Add(time.Since(began).Seconds())
 	}
 }
 
 // claimAndSend claims as many items as room allows, and sends them. more reports whether there may be more to do at
 // once.
 func (l *lane) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (items int, more bool, err error) {
-	claimed, err := l.claim(ctx, store, room.Items)
+	var claimed claimed
+	var p *part[schedule.Wake]
+	if !l.partWentLast { // parts of the sieve and ordinary claims alternate
+		p = l.unclaimed.next(room.Items, time.Now())
+	}
+	switch l.partWentLast = p != nil; {
+	case p != nil:
+		claimed, err = l.claimPart(ctx, store, p)
+	case room.Probe:
+		claimed, err = l.claimProbe(ctx, store)
+	default:
+		claimed, err = l.claim(ctx, store, room.Items)
+	}
+	if _, sifting := l.unclaimed.size(); sifting {
+		claimed.more = true
+	}
 	claimed.probe = room.Probe
 	if room.Probe && len(claimed.items) == 0 {
 		l.flow.CancelProbe()
 	}
 	if len(claimed.items) > 0 {
 		l.taken.Store(time.Now().UnixNano())
+		l.newestClaimed, l.claimsRefused = max(l.newestClaimed, claimed.items[len(claimed.items)-1].ID), false
 	}
 	l.dispatch(ctx, claimed)
 	return len(claimed.items), claimed.more, err
@@ -116,8 +152,10 @@ func (l *lane) claimFailed(ctx context.Context, failures int, err error) {
 
 // claimWorks reports that claims work.
 func (l *lane) claimWorks() {
-	l.trouble.works(l.log, l.name, l.claimStep())
-	if l.claimStep() == StepSweep { // a sweep finds the items of a failed claim too
+	if l.claimStep() == StepSweep {
+		l.trouble.works(l.log, l.name, StepSweep)
+	}
+	if !l.claimsRefused { // a sweep finds the items of a failed claim too
 		l.trouble.works(l.log, l.name, StepClaim)
 	}
 }
@@ -150,6 +188,8 @@ func (l *lane) wait(ctx context.Context, again time.Time, work bool) {
 		signal = l.queue.Signal
 		if !l.queue.Waits() {
 			freed = nil
+		} else if soon := time.Now().Add(schedule.ProbeEvery); soon.Before(again) {
+			again = soon // nothing signals the end of an isolated key's pause
 		}
 	}
 	var fires <-chan time.Time
@@ -168,7 +208,7 @@ func (l *lane) wait(ctx context.Context, again time.Time, work bool) {
 
 // room returns how many items may be claimed at now.
 func (l *lane) room(now time.Time) schedule.Permit {
-	if l.settling.full() {
+	if unwritten, _ := l.unwritten.size(); l.settling.full() || unwritten >= unwrittenMost {
 		return schedule.Permit{}
 	}
 	return l.flow.Room(now)

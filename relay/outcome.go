@@ -103,12 +103,8 @@ func (q *settleQueue) writingSince() time.Time {
 	return q.since
 }
 
-// parked has the outcomes whose rows somebody has locked, so that no other outcome has to wait for them (lesson 41).
-type parked struct {
-	waiting []settlement
-	again   time.Time
-	said    map[int32]bool // the pids that the log has named
-}
+// unwrittenMost is how many outcomes the database may refuse before the lane stops: it keeps them in memory.
+const unwrittenMost = 50_000
 
 // history is how a lane records its attempts. It is only for settle.
 type history struct {
@@ -125,10 +121,6 @@ type settleBatch struct {
 	reject     []machine.Failure
 	quarantine []machine.Hold
 	codes      map[int64]string // of the outcomes that weren't accepted
-}
-
-func (s *settleBatch) len() int {
-	return len(s.accept) + len(s.retry) + len(s.doubt) + len(s.reject) + len(s.quarantine)
 }
 
 // byKind sorts settlements by the kind of their outcomes.
@@ -165,38 +157,41 @@ func storable(s string) string {
 	return strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "")
 }
 
-// run writes the kinds that are left, with one statement each, and removes each kind that it has written. It calls tell
-// with the items that it changed, by their new state; the others were stale.
-func (s *settleBatch) run(ctx context.Context, store *machine.Store, tell func(machine.State, []int64)) error {
+// run writes each kind with one statement, up to the first that fails. It calls tell with the items that it changed, by
+// their new state.
+func (s *settleBatch) run(ctx context.Context, run runner, tell func(machine.State, []int64)) error {
 	as := func(state machine.State) func([]int64) { return func(ids []int64) { tell(state, ids) } }
-	err := settle(ctx, store.Accept, &s.accept, as(machine.Accepted))
+	err := settle(ctx, run, (*machine.Store).Accept, s.accept, as(machine.Accepted))
 	if err == nil {
-		err = settle(ctx, store.Retry, &s.retry, func(postponed []machine.Postponed) {
+		err = settle(ctx, run, (*machine.Store).Retry, s.retry, func(postponed []machine.Postponed) {
 			for _, p := range postponed {
 				tell(p.State, []int64{p.ID})
 			}
 		})
 	}
 	if err == nil {
-		err = settle(ctx, store.Doubt, &s.doubt, as(machine.Uncertain))
+		err = settle(ctx, run, (*machine.Store).Doubt, s.doubt, as(machine.Uncertain))
 	}
 	if err == nil {
-		err = settle(ctx, store.Reject, &s.reject, as(machine.Rejected))
+		err = settle(ctx, run, (*machine.Store).Reject, s.reject, as(machine.Rejected))
 	}
 	if err == nil {
-		err = settle(ctx, store.Quarantine, &s.quarantine, as(machine.Quarantined))
+		err = settle(ctx, run, (*machine.Store).Quarantine, s.quarantine, as(machine.Quarantined))
 	}
 	return err
 }
 
 // settle writes the outcomes of one kind.
-func settle[T, R any](ctx context.Context, write func(context.Context, []T) ([]R, error), items *[]T, tell func([]R)) error {
-	if len(*items) == 0 {
+func settle[T, R any](ctx context.Context, run runner, write func(*machine.Store, context.Context, []T) ([]R, error), items []T, tell func([]R)) error {
+	if len(items) == 0 {
 		return nil
 	}
-	written, err := write(ctx, *items)
+	var written []R
+	err := run(ctx, func(ctx context.Context, s *machine.Store) (err error) {
+		written, err = write(s, ctx, items)
+		return err
+	})
 	if err == nil {
-		*items = nil
 		tell(written)
 	}
 	return err

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -9,9 +10,6 @@ import (
 )
 
 // This file writes the outcomes of calls to the table.
-
-// lockedAgain is the pause before another attempt to write outcomes whose rows are locked.
-const lockedAgain = time.Second
 
 // settlePause is the least time from one settle to the next, so that the outcomes of calls that end one after the other
 // share a commit. An outcome that comes alone is written at once.
@@ -24,32 +22,40 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 	for last := false; ; {
 		select {
 		case <-done: // no further outcomes will come
+			if !last {
+				l.unwritten.hurry()
+			}
 			last = true
 		default:
 			l.gather(ctx, done, began)
 		}
 		batch := l.settling.take()
-		if len(l.parked.waiting) > 0 && (last || !time.Now().Before(l.parked.again)) {
-			locked, now := l.parked.waiting, time.Now()
-			l.unpark(ctx)
-			l.hooks.ended(locked, l.parked.waiting, now)
-		}
 		if len(batch) > 0 {
 			began = time.Now()
-			l.write(ctx, batch)
-			l.hooks.ended(batch, l.parked.waiting, began)
+			left := l.write(ctx, batch)
+			l.unwritten.add(left, time.Now())
+			l.hooks.ended(batch, left, began)
 			l.flow.Free() // the claim loop may be waiting for room
+		}
+		if ctx.Err() == nil {
+			if p := l.unwritten.next(settleBound, time.Now()); p != nil {
+				l.writePart(ctx, p)
+				continue
+			}
+		}
+		if len(batch) > 0 {
 			continue
 		}
 		if last || ctx.Err() != nil {
-			l.abandon(len(l.parked.waiting), "their rows are locked")
-			l.hooks.ended(l.parked.waiting, nil, time.Now())
-			l.parked.waiting = nil
+			why := cmp.Or(l.unwritten.refusals(1).Unwrap(), ctx.Err())
+			left := l.unwritten.drain()
+			l.abandon(len(left), why)
+			l.hooks.ended(left, nil, time.Now())
 			return
 		}
 		var fires <-chan time.Time
-		if len(l.parked.waiting) > 0 {
-			fires = time.After(time.Until(l.parked.again))
+		if at := l.unwritten.before(time.Time{}); !at.IsZero() {
+			fires = time.After(time.Until(at))
 		}
 		select {
 		case <-ctx.Done():
@@ -76,44 +82,35 @@ func (l *lane) gather(ctx context.Context, done <-chan struct{}, began time.Time
 	}
 }
 
-// unpark tries again to write outcomes whose rows were locked.
-func (l *lane) unpark(ctx context.Context) {
-	store, batch := l.ofHome(l.parked.waiting)
-	l.parked.waiting, l.parked.again = nil, time.Now().Add(lockedAgain)
-	if len(batch) == 0 {
-		return
-	}
-	if err := l.writeUnlocked(ctx, store, batch); err != nil {
-		l.parked.waiting = batch
-		l.log.Warn("outcomes of locked rows not written; retrying", "error", err)
-	}
-}
-
-// write settles a batch, with one statement for each kind of outcome. It retries until the database responds, which is
-// harmless thanks to the fence.
-func (l *lane) write(ctx context.Context, batch []settlement) {
+// write settles a batch, with one statement for each kind of outcome, and returns the outcomes that are left because the
+// statements fail for some of their rows. It retries until the database responds, which is harmless thanks to the
+// fence.
+func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement) {
 	store, batch := l.ofHome(batch)
 	if len(batch) == 0 {
-		return
+		return nil
 	}
-	rest := byKind(batch, l.store.Policy())
+	wary := l.unwritten.wary(time.Now())
+	promptly := func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
+		return l.promptly(ctx, store, wary, do)
+	}
 	for failures := 0; ; failures++ {
 		if now := l.home.current(); now == nil || now.Home().History != store.Home().History {
-			l.lost(rest.len())
+			l.lost(len(batch))
 			l.trouble.works(l.log, l.name, StepSettle)
-			return
+			return nil
 		}
 		l.note(ctx, store, batch)
-		err := l.tryWrite(ctx, store, batch, rest, failures == 0)
+		left, _, err := l.tryWrite(ctx, store, batch, failures == 0, promptly)
 		if err == nil {
 			l.trouble.works(l.log, l.name, StepSettle)
 			l.noteProgress()
 			l.wakeSuccessors(ctx, batch)
-			return
+			return left
 		}
 		if ctx.Err() != nil {
-			l.abandon(rest.len(), err.Error())
-			return
+			l.abandon(len(batch), err)
+			return nil
 		}
 		l.home.suspect()
 		l.trouble.failed(l.log, l.name, StepSettle, "outcomes were not written", err)
@@ -121,32 +118,43 @@ func (l *lane) write(ctx context.Context, batch []settlement) {
 	}
 }
 
-// tryWrite writes the rest of a batch, and parks outcomes whose rows are locked. first reports that no attempt has
-// failed before.
-func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settlement, rest *settleBatch, first bool) error {
-	// While outcomes are parked, more rows may be locked.
-	if len(l.parked.waiting) > 0 && l.writeUnlocked(ctx, store, batch) == nil {
-		return nil
+// runner runs a statement within some limits.
+type runner func(context.Context, func(context.Context, *machine.Store) error) error
+
+// tryWrite writes a batch once. left are the outcomes that still wait, since their statement has failed with failure, or
+// has skipped them. err reports that settles don't work for any row. first reports that no try has failed before.
+func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settlement, first bool, run runner) (left []settlement, failure, err error) {
+	changed, failure := l.attempt(ctx, byKind(batch, l.store.Policy()), run)
+	if failure == nil && changed == len(batch) {
+		return nil, nil, nil
 	}
-	want := rest.len()
-	changed, err := l.attempt(ctx, store, rest)
-	stale := 0
-	switch {
-	case err == nil && first:
-		stale = want - changed
-	case err == nil: // an earlier attempt may have written outcomes although its reply was lost
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	if failure != nil {
+		if _, err := store.Accept(ctx, nil); err != nil {
+			return nil, nil, failure
+		}
+	}
+	standing, err := store.Standing(ctx, claims(batch))
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, s := range batch {
+		if standing[s.item.Ref()] {
+			left = append(left, s)
+		}
+	}
+	stale := len(batch) - changed - len(left)
+	if stale > 0 && (!first || failure != nil) { // a statement may have written outcomes although its reply was lost
 		stale = l.overtaken(ctx, store, batch)
 	}
 	if stale > 0 {
 		l.metrics.stale.Add(float64(stale))
-		l.home.suspect()
 		l.log.Warn("late outcomes discarded", "items", stale,
 			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease")
 	}
-	if machine.IsLocked(err) {
-		return l.writeUnlocked(ctx, store, batch)
-	}
-	return err
+	l.home.suspect()
+	return left, cmp.Or(failure, machine.ErrUnchanged), nil
 }
 
 // overtaken returns how many items of a batch were claimed again. That is only a figure, so an error counts as none.
@@ -160,57 +168,26 @@ func (l *lane) overtaken(ctx context.Context, store *machine.Store, batch []sett
 	return n
 }
 
-// attempt writes the rest of a batch, and returns how many items it has changed.
-func (l *lane) attempt(ctx context.Context, store *machine.Store, rest *settleBatch) (changed int, err error) {
+// attempt writes a batch, and returns how many items it has changed.
+func (l *lane) attempt(ctx context.Context, batch *settleBatch, run runner) (changed int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	err = rest.run(ctx, store, func(state machine.State, ids []int64) {
+	err = batch.run(ctx, run, func(state machine.State, ids []int64) {
 		changed += len(ids)
 		l.settled[state] += len(ids)
 		l.hooks.wrote(state, ids)
 		l.metrics.settled(state, len(ids))
 		if state != machine.Accepted && state != machine.Pending { // they wait for a person
 			for _, id := range ids {
-				l.notices.setback(setback{state, l.metrics.code(rest.codes[id])}, id, time.Now())
+				l.notices.setback(setback{state, l.metrics.code(batch.codes[id])}, id, time.Now())
 			}
 		}
 	})
 	return changed, err
 }
 
-// writeUnlocked settles a batch except for the rows that are locked, which it parks.
-func (l *lane) writeUnlocked(ctx context.Context, store *machine.Store, batch []settlement) error {
-	if _, err := l.attempt(ctx, store.Unlocked(), byKind(batch, l.store.Policy())); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	byID := make(map[int64]settlement, len(batch))
-	for i := range batch {
-		byID[batch[i].item.ID] = batch[i]
-	}
-	locks, err := store.Locks(ctx, claims(batch))
-	if err != nil {
-		return err
-	}
-	for _, lock := range locks {
-		l.parked.waiting = append(l.parked.waiting, byID[lock.ID])
-		if l.parked.said[lock.PID] {
-			continue
-		}
-		if l.parked.said == nil || len(l.parked.said) > 100 {
-			l.parked.said = map[int32]bool{}
-		}
-		l.parked.said[lock.PID] = true
-		l.log.Warn("an item's row is locked, so its outcome waits", "item", lock.ID, "pid", lock.PID, "user", lock.User, "application", lock.Application,
-			"for", lock.For.Round(time.Second), "hint", "other outcomes don't wait; end that transaction, or SELECT pg_terminate_backend(pid)")
-	}
-	l.parked.again = time.Now().Add(lockedAgain)
-	return nil
-}
-
 // abandon gives up outcomes when the time for a stop is over.
-func (l *lane) abandon(items int, why string) {
+func (l *lane) abandon(items int, why error) {
 	if items == 0 {
 		return
 	}

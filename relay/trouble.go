@@ -32,15 +32,16 @@ const (
 	StepSchema     Step = "schema"     // the schema is complete
 	StepClock      Step = "clock"      // the database's clock agrees with the provider's
 	StepAttend     Step = "attend"     // weir.home records when a relay last worked here
+	StepRow        Step = "row"        // the database takes a lane's change to each item; otherwise only those items wait
 )
 
 // Steps lists the steps.
 var Steps = []Step{StepCommit, StepClaim, StepSweep, StepDue, StepSettle, StepPlace, StepLook, StepHome, StepStage, StepStream, StepCheckpoint,
-	StepRelays, StepSchema, StepClock, StepAttend}
+	StepRelays, StepSchema, StepClock, StepAttend, StepRow}
 
 // blocks reports whether items wait while the step fails.
 func (s Step) blocks() bool {
-	return !slices.Contains([]Step{StepStream, StepCheckpoint, StepRelays, StepSchema, StepClock, StepAttend}, s)
+	return !slices.Contains([]Step{StepStream, StepCheckpoint, StepRelays, StepSchema, StepClock, StepAttend, StepRow}, s)
 }
 
 // Blocks reports whether items wait because of the trouble.
@@ -48,7 +49,7 @@ func (t Trouble) Blocks() bool { return t.Step.blocks() }
 
 // ofLane reports whether the step belongs to a single lane.
 func (s Step) ofLane() bool {
-	return slices.Contains([]Step{StepClaim, StepSweep, StepDue, StepSettle, StepPlace}, s)
+	return slices.Contains([]Step{StepClaim, StepSweep, StepDue, StepSettle, StepPlace, StepRow}, s)
 }
 
 // Trouble is a step that fails.
@@ -147,10 +148,16 @@ func (t *troubles) works(log *slog.Logger, lane string, step Step) {
 
 // fails reports whether a step fails now.
 func (t *troubles) fails(lane string, step Step) bool {
+	_, ok := t.of(lane, step)
+	return ok
+}
+
+// of returns the trouble of a step, if it fails now.
+func (t *troubles) of(lane string, step Step) (Trouble, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, ok := t.open[place{lane, step}]
-	return ok
+	trouble, ok := t.open[place{lane, step}]
+	return trouble, ok
 }
 
 // hindrance returns the trouble that has blocked items for longer than patience, if there is any. Of several it returns

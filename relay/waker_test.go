@@ -125,7 +125,7 @@ func TestSettlesSorts(t *testing.T) {
 		batch = append(batch, settlement{it, o})
 	}
 	s := byKind(batch, policy)
-	if len(s.accept) != 1 || len(s.retry) != 2 || len(s.doubt) != 1 || len(s.reject) != 1 || len(s.quarantine) != 1 || s.len() != 6 {
+	if len(s.accept) != 1 || len(s.retry) != 2 || len(s.doubt) != 1 || len(s.reject) != 1 || len(s.quarantine) != 1 {
 		t.Fatalf("want each in its place, got %+v", s)
 	}
 	if s.accept[0].ProviderRef != "ev_1\uFFFD" || s.accept[0].Ref != it.Ref() {

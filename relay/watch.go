@@ -158,8 +158,12 @@ func (l *lane) passedOver(ctx context.Context, oldest time.Duration) error {
 	if err != nil {
 		return err
 	}
+	if isolated, _ := l.flow.Isolated(0, time.Now()); isolated > 0 && l.queue.HasTurn(item) || l.unwritten.holds(item) {
+		item = 0 // it waits for a probe of its key, or was sent
+	}
 	if item != 0 {
 		known, sweeping := l.queue.Knows(item)
+		known = known || l.unclaimed.holds(item)
 		if !sweeping && (!known || time.Since(l.combed) > overdueAgain) {
 			l.combed = time.Now()
 			l.queue.RequestSweep()

@@ -8,19 +8,19 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// breaker stops a lane's claims while the provider is in trouble, so that an outage uses up no attempts. While it is
-// open, it lets one item through at a time, as a probe, after a pause that doubles.
+// breaker stops a lane's claims while no call works, so that an outage uses up no attempts. While it is open, it lets
+// one item through every ProbeEvery, as a probe, whether or not earlier probes have ended. The queue chooses the item.
 type breaker struct {
 	mu          sync.Mutex
-	reason      string    // why the lane is paused; "" if it isn't
-	open        bool      // only probes pass
-	probing     bool      // a probe is under way
-	retryAt     time.Time // nothing passes before
-	pause       time.Duration
+	reason      string              // why the lane is paused; "" if it isn't
+	open        bool                // only probes pass
+	probeAt     time.Time           // no probe passes before
+	retryAt     time.Time           // nothing passes before, since the provider has asked for fewer calls
+	pause       time.Duration       // the last one that it has asked for
 	failing     map[string]struct{} // keys that have failed since lastSuccess, at most failureThreshold
 	blocked     map[string]struct{} // keys whose calls were blocked since then, at most blockAfter
-	refused     map[string]struct{} // keys that were refused as unauthorized since then, at most 2
 	lastSuccess time.Time           // with any key
+	lastFailure time.Time
 }
 
 // Reasons for which a lane is paused, as the metric lane_paused names them.
@@ -40,25 +40,28 @@ const (
 	// blockAfter is the threshold for calls that something between weir and the provider has blocked. A firewall that
 	// objects to the names of a few customers is no outage; one that blocks everybody is.
 	blockAfter = 50
-	// ProbeReach is how many items are claimed to find one for a probe whose key hasn't failed yet.
-	ProbeReach = 100
+	// ProbeEvery is the least time between two probes, before jitter.
+	ProbeEvery = 250 * time.Millisecond
+	// troubledFor is how long after a failure Troubled reports it.
+	troubledFor = 10 * time.Second
 	// limitedPause is the longest pause of the whole lane after a refusal that may be about one key alone. After it,
 	// another key is tried. If that is refused too, the pause doubles, up to longestLimited or to what the provider
 	// asks for.
 	limitedPause   = 30 * time.Second
 	longestLimited = 5 * time.Minute
-	// FirstPause is the pause after the breaker has opened. It doubles with every failed probe.
-	FirstPause   = time.Second
-	longestPause = time.Minute
-	// longestAlone is the longest pause while only one key has been refused as unauthorized. The refusal may be about
-	// that key alone, and then the first item of another one must not wait for long.
-	longestAlone = 2 * time.Second
+	// FirstPause is the first pause of a key that fails, and of a lane whose provider asks for fewer calls.
+	FirstPause = time.Second
 )
+
+// ProbeReach was the number of items that were claimed for one probe.
+//
+// Deprecated: a probe claims only the item that Queue.ChooseProbe returns.
+const ProbeReach = 100
 
 // Permit says how many items may be claimed.
 type Permit struct {
 	Items int
-	Probe bool      // only one of the items may be sent, and the breaker waits for its outcome
+	Probe bool      // the breaker is open, and the one item is its probe
 	Again time.Time // if Items is 0: when to ask again; zero: when something has changed
 	Rated bool      // the lane's own rate limit allows none
 }
@@ -75,18 +78,22 @@ func (b *breaker) allow(n int, now time.Time) Permit {
 			b.reason = ""
 		}
 		return Permit{Items: n}
-	case b.probing:
-		return Permit{}
+	case now.Before(b.probeAt):
+		return Permit{Again: b.probeAt}
 	}
-	b.probing = true
-	return Permit{Items: min(n, 1) * ProbeReach, Probe: true}
+	b.probeAt = now.Add(machine.Jitter(ProbeEvery))
+	if b.reason == RateLimited {
+		b.probeAt = now.Add(b.pause)
+	}
+	return Permit{Items: 1, Probe: true}
 }
 
-// CancelProbe records that the probe wasn't sent: no item was found for it, or the item has to wait.
+// CancelProbe records that the probe wasn't sent: no item was found for it, or the item has to wait. The next one may
+// pass at once.
 func (b *breaker) CancelProbe() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.probing = false
+	b.probeAt = time.Time{}
 }
 
 // record learns from a call for key. o is the call's strongest outcome, and probe reports that the call was the probe.
@@ -100,25 +107,22 @@ func (b *breaker) record(key string, o *exporter.Outcome, outcomes []exporter.Ou
 			waive(&outcomes[i])
 		}
 	}
-	if probe {
-		b.probing = false
-	}
 	switch o.Health {
 	case exporter.Healthy:
 		b.close()
 		b.lastSuccess = now
 	case exporter.Unreachable, exporter.Blocked:
+		b.lastFailure = now
 		if o.Health == exporter.Blocked {
 			remember(&b.blocked, key, blockAfter)
 		} else {
 			remember(&b.failing, key, failureThreshold)
 		}
 		if b.open || b.trouble() && now.Sub(b.lastSuccess) >= failureWindow {
-			b.trip(Unreachable, probe, now)
+			b.trip(Unreachable, now)
 		}
 	case exporter.Unauthorized:
-		remember(&b.refused, key, 2)
-		b.trip(Unauthorized, probe, now)
+		b.trip(Unauthorized, now)
 	case exporter.RateLimited:
 		if now.Before(b.retryAt) {
 			break
@@ -140,7 +144,7 @@ func (b *breaker) limit(o *exporter.Outcome, now time.Time) {
 		next = min(2*b.pause, longestLimited)
 	}
 	b.pause = min(next, max(o.Pause, FirstPause))
-	b.open, b.reason, b.retryAt = true, RateLimited, now.Add(machine.Jitter(b.pause))
+	b.open, b.reason, b.retryAt, b.probeAt = true, RateLimited, now.Add(machine.Jitter(b.pause)), time.Time{}
 }
 
 // trouble reports whether the provider fails for everybody, and not only for a few keys. mu must be held.
@@ -165,14 +169,18 @@ func (b *breaker) Succeeded() time.Time {
 	return b.lastSuccess
 }
 
-// failed reports whether key has failed since the provider last worked.
-func (b *breaker) failed(key string) bool {
+// Troubled reports whether the breaker is open, or a call has failed lately. Then it matters which item goes next.
+func (b *breaker) Troubled(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	_, failed := b.failing[key]
-	_, blocked := b.blocked[key]
-	_, refused := b.refused[key]
-	return failed || blocked || refused
+	return b.open || now.Sub(b.lastFailure) < troubledFor
+}
+
+// isOpen reports whether only probes pass.
+func (b *breaker) isOpen() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.open
 }
 
 // waive makes a failure cost no attempt: while the provider is in trouble, or fails for the item's key, the failure
@@ -186,28 +194,19 @@ func waive(o *exporter.Outcome) {
 
 // close lets everything pass again. mu must be held.
 func (b *breaker) close() {
-	b.reason, b.open, b.probing, b.retryAt, b.pause = "", false, false, time.Time{}, 0
+	b.reason, b.open, b.retryAt, b.pause = "", false, time.Time{}, 0
 	clear(b.failing)
 	clear(b.blocked)
-	clear(b.refused)
 }
 
-// trip opens the breaker, or lengthens the pause after a failed probe. Calls that were in flight when it opened don't
-// lengthen the pause. mu must be held.
-func (b *breaker) trip(reason string, probe bool, now time.Time) {
-	if b.open && !probe {
-		return
+// trip opens the breaker. A pause that the provider has asked for goes on. mu must be held.
+func (b *breaker) trip(reason string, now time.Time) {
+	if !b.open || b.reason == RateLimited {
+		b.probeAt = now.Add(machine.Jitter(ProbeEvery))
 	}
-	longest := longestPause
-	if reason == Unauthorized && len(b.refused) < 2 {
-		longest = longestAlone
+	if b.open = true; !now.Before(b.retryAt) {
+		b.reason = reason
 	}
-	b.pause = min(max(2*b.pause, FirstPause), longest)
-	if !b.open {
-		b.pause = FirstPause
-	}
-	b.open, b.reason = true, reason
-	b.retryAt = now.Add(machine.Jitter(b.pause))
 }
 
 // paused returns why the lane is paused, or "" if it isn't.
@@ -217,17 +216,16 @@ func (b *breaker) paused() string {
 	return b.reason
 }
 
-// Paused returns why the lane is paused, or "" if it isn't, and when the next item may pass. next is nil while a probe
-// is under way.
+// Paused returns why the lane is paused and when the next item may pass, or "" and nil if it isn't.
 func (b *breaker) Paused(now time.Time) (reason string, next *time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.reason != "" && !b.probing {
-		at := b.retryAt
-		if at.Before(now) {
-			at = now
-		}
-		next = &at
+	if b.reason == "" {
+		return "", nil
 	}
-	return b.reason, next
+	at := latest(now, b.retryAt)
+	if b.open {
+		at = latest(at, b.probeAt)
+	}
+	return b.reason, &at
 }

@@ -39,7 +39,7 @@ func TestBreakerTrips(t *testing.T) {
 				t.Errorf("failure %d: want it to count, got %v", i, outcomes[0].Cost)
 			}
 		}
-		if a := g.allow(10, time.Now()); a.Items != 0 || a.Again.Before(time.Now().Add(FirstPause)) || g.paused() != Unreachable {
+		if a := g.allow(10, time.Now()); a.Items != 0 || a.Again.Before(time.Now().Add(ProbeEvery)) || g.paused() != Unreachable {
 			t.Errorf("want a pause, got %+v, %q", a, g.paused())
 		}
 		outcomes := []exporter.Outcome{*outcome(exporter.Unreachable)}
@@ -107,39 +107,39 @@ func TestBreakerCountsFailuresInARow(t *testing.T) {
 	}
 }
 
-func TestBreakerProbesOneAtATime(t *testing.T) {
+// Probes come at a steady pace, however long the outage lasts, and whether or not earlier ones have ended.
+func TestBreakerProbesByTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := broken()
-		pause := FirstPause
-		for range 12 {
+		for i := range 100 {
 			until := g.allow(5, time.Now()).Again
-			if d := time.Until(until); d < pause || d > pause+pause/4 {
-				t.Fatalf("want a pause of %v and up to a quarter, got %v", pause, d)
+			if d := time.Until(until); d < ProbeEvery || d > ProbeEvery*5/4 {
+				t.Fatalf("want a pause of %v and up to a quarter, got %v", ProbeEvery, d)
 			}
-			// What was in flight when it broke lengthens nothing.
-			g.record("k", outcome(exporter.Unreachable), nil, false, time.Now())
 			time.Sleep(time.Until(until))
-			if a := g.allow(5, time.Now()); a.Items != ProbeReach || !a.Probe {
+			if a := g.allow(5, time.Now()); a.Items != 1 || !a.Probe {
 				t.Fatalf("want one probe, got %+v", a)
 			}
-			if a := g.allow(5, time.Now()); a.Items != 0 || !a.Again.IsZero() {
-				t.Fatalf("want no second probe, got %+v", a)
+			if i%2 == 0 {
+				g.record("k", outcome(exporter.Unreachable), nil, true, time.Now())
 			}
-			// Nor does it end the probe.
-			g.record("k", outcome(exporter.Unreachable), nil, false, time.Now())
-			if a := g.allow(5, time.Now()); a.Items != 0 {
-				t.Fatalf("want no second probe, got %+v", a)
-			}
-			g.record("k", outcome(exporter.Unreachable), nil, true, time.Now())
-			pause = min(2*pause, longestPause)
 		}
-		time.Sleep(2 * longestPause)
-		g.allow(5, time.Now())
 		g.record("k", outcome(exporter.Healthy), nil, true, time.Now())
 		if a := g.allow(5, time.Now()); a.Items != 5 || g.paused() != "" {
 			t.Errorf("want it open, got %+v, %q", a, g.paused())
 		}
 	})
+}
+
+// A pause that one probe is asked for holds, whatever becomes of the other probes in flight.
+func TestBreakerKeepsAPauseAmongProbes(t *testing.T) {
+	g, now := broken(), time.Now()
+	g.record("a", &exporter.Outcome{Kind: exporter.Retry, Health: exporter.RateLimited, Pause: 10 * time.Second}, nil, true, now)
+	g.record("b", outcome(exporter.Unreachable), nil, true, now)
+	g.CancelProbe()
+	if a := g.allow(5, now.Add(9*time.Second)); a.Items != 0 || g.paused() != RateLimited {
+		t.Errorf("want the pause kept, got %+v, %q", a, g.paused())
+	}
 }
 
 func TestBreakerProbeIsCancelled(t *testing.T) {
@@ -168,33 +168,6 @@ func TestBreakerUnauthorized(t *testing.T) {
 		g.record("k", outcome(exporter.Unreachable), nil, true, time.Now())
 		if a := g.allow(1, time.Now()); a.Items != 0 || a.Again.IsZero() || g.paused() != Unreachable {
 			t.Errorf("want another pause, got %+v, %q", a, g.paused())
-		}
-	})
-}
-
-// While the provider refuses only one customer, the first item of another one must not wait for long (lesson 35).
-func TestBreakerUnauthorizedForOneKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := &breaker{}
-		refused := func(key string) time.Duration {
-			g.record(key, outcome(exporter.Unauthorized), nil, true, time.Now())
-			wait := time.Until(g.allow(1, time.Now()).Again)
-			time.Sleep(wait)
-			return wait
-		}
-		for range 10 {
-			if wait := refused("a"); wait > longestAlone*5/4 {
-				t.Fatalf("others wait for %v because of one key", wait)
-			}
-		}
-		if !g.failed("a") || g.failed("b") {
-			t.Error("a probe would not prefer another key")
-		}
-		for range 10 {
-			refused("b")
-		}
-		if wait := refused("a"); wait < longestPause {
-			t.Errorf("all keys are refused, and the pause is only %v", wait)
 		}
 	})
 }
@@ -302,7 +275,7 @@ func TestBreakerIsNeverStuck(t *testing.T) {
 				for len(inFlight) > 0 {
 					settle()
 				}
-				time.Sleep(2 * longestPause)
+				time.Sleep(2 * longestLimited)
 				if a := g.allow(1, time.Now()); a.Items < 1 {
 					t.Fatalf("nothing is in flight, and nothing is admitted: %+v, %+v", a, g)
 				} else {

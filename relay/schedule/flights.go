@@ -16,15 +16,16 @@ const (
 	hangsMore  = 250 * time.Millisecond
 	// Hanging calls may keep one in hangingPart of the slots.
 	hangingPart = 4
-	// If all slots are taken and no response comes for silentUsual usual durations, at least for silent, the later
-	// calls are given up, to find out whether others get a response. One in silentPart of the slots keeps its call: if
-	// it is an outage, their timeouts will tell.
+	// If all slots are taken, a call without a response for silentUsual usual durations, at least for silent, is given
+	// up every ProbeEvery, to find out whether another gets one. One in silentPart of the calls stays: if it is an
+	// outage, their timeouts will tell. Before the first response, the wait is a part of the timeout, up to silentFirst.
+	silentFirst = 2500 * time.Millisecond
 	silent      = time.Second
 	silentUsual = 8
 	silentPart  = 2
 )
 
-// flights are the calls with keys that are in flight. If the provider hangs for some customers, their calls would take
+// flights are the calls of a Keyed exporter that are in flight. If the provider hangs for some customers, their calls would take
 // every slot until their timeouts, and everybody would wait (lesson 35). So hanging calls may keep only a part of the
 // slots; the others are given up if all slots are taken. That is safe at any time, since the item is sent again under
 // the same identifier.
@@ -102,23 +103,19 @@ func (f *flights) giveUp(slots int, usual, timeout time.Duration, now time.Time)
 	}
 	silence := max(silent, silentUsual*usual)
 	if usual == 0 {
-		silence = max(silent, timeout/silentUsual)
+		silence = min(max(silent, timeout/silentUsual), silentFirst)
 	}
 	later(now.Add(silence)) // some calls may not have begun yet
-	keep := max(1, slots/silentPart)
+	keep := max(1, len(all)/silentPart)
 	if len(all) <= keep {
 		return again
 	}
-	since := all[keep].began
-	if f.ended.After(since) {
-		since = f.ended
-	}
-	if at := since.Add(silence); now.Before(at) {
+	if at := latest(all[keep].began.Add(silence), f.ended.Add(ProbeEvery)); now.Before(at) {
 		later(at)
 		return again
 	}
-	f.drop(all[keep:], now)
-	return now.Add(silence)
+	f.drop(all[keep:keep+1], now)
+	return now.Add(ProbeEvery)
 }
 
 // drop cancels calls. mu must be held.

@@ -44,7 +44,6 @@ type Flow struct {
 // NewFlow returns the flow of a lane whose exporter has these limits.
 func NewFlow(limits exporter.Limits) *Flow {
 	f := &Flow{limits: limits, limiter: newLimiter(limits.Concurrency), Freed: make(chan struct{}, 1)}
-	f.isolation.most = limits.Concurrency / probePart
 	if limits.Rate > 0 {
 		// The calls of a twentieth of a second may begin at once: enough for a batch, and too few for the provider to
 		// mind.
@@ -56,6 +55,7 @@ func NewFlow(limits exporter.Limits) *Flow {
 // Room returns how many items may be claimed at now.
 func (f *Flow) Room(now time.Time) Permit {
 	limit := f.limiter.Limit()
+	f.isolation.share(min(f.limits.Concurrency/probePart, limit/hangingPart))
 	_, inFlight := f.Held()
 	calls := limit - inFlight
 	if calls <= 0 {
@@ -175,11 +175,10 @@ func (f *Flow) NotSent(key string, probe bool) {
 	f.isolation.cancelProbe(key)
 }
 
-// Suspect reports whether an item is a bad choice for a probe: its domain has failed since the provider last worked, or
-// its key has to wait.
-func (f *Flow) Suspect(key, domain string, now time.Time) bool {
-	return f.breaker.failed(domain) || f.isolation.waits(key, now)
-}
+// Suspect reports whether an item's key has to wait.
+//
+// Deprecated: Queue.ChooseProbe chooses probes.
+func (f *Flow) Suspect(key, _ string, now time.Time) bool { return f.isolation.waits(key, now) }
 
 // Call is a call that has ended.
 type Call struct {
@@ -211,10 +210,13 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 			waive(&outcomes[i])
 		}
 	}
-	if c.Hung {
-		n.Isolated = f.isolation.recordHung(c.Key, &ofKey, now)
+	if ofKey.Health != exporter.Healthy && f.breaker.isOpen() { // while nothing works, a failure says nothing about its key
+		f.isolation.cancelProbe(c.Key)
 	} else {
-		n.Isolated = f.isolation.record(c.Key, &ofKey, now)
+		n.Isolated = f.isolation.record(c.Key, &ofKey, f.breaker.Succeeded(), now)
+	}
+	if c.Probe && n.Cause.Health == exporter.NotCalled && !c.Hung {
+		f.breaker.CancelProbe()
 	}
 	n.Was = f.breaker.paused()
 	f.breaker.record(c.Domain, &ofAll, outcomes, c.Probe, now)

@@ -18,8 +18,8 @@ func TestBreakersLetGoApart(t *testing.T) {
 		least   time.Duration
 	}{
 		"rate limit":   {exporter.Outcome{Health: exporter.RateLimited, After: time.Second}, 1, time.Second},
-		"outage":       {exporter.Outcome{Health: exporter.Unreachable}, failureThreshold, FirstPause},
-		"refused keys": {exporter.Outcome{Health: exporter.Unauthorized}, 1, FirstPause},
+		"outage":       {exporter.Outcome{Health: exporter.Unreachable}, failureThreshold, ProbeEvery},
+		"refused keys": {exporter.Outcome{Health: exporter.Unauthorized}, 1, ProbeEvery},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -17,16 +17,16 @@ import (
 const (
 	isolateAfter   = 3               // failures of a key in a row
 	longestIsolate = 5 * time.Minute // between two probes of a key
-	isolatedMost   = 10000           // keys that are remembered; items of further keys are sent as usual
+	longestAlone   = 4 * time.Second // the same while no other key works either: it may be an outage
+	isolatedMost   = turnsBound      // keys that are remembered; items of further keys are sent as usual
 )
 
 // isolation holds back the items of single keys for which the provider fails, so that one customer's trouble affects
 // nobody else (lesson 35). A key is isolated after isolateAfter failures in a row. Then one item is let through at a
-// time, as a probe, after a pause that doubles. The key's other items go back to the table and keep their attempts.
+// time, as a probe, after a pause that doubles. The key's other items wait, and keep their attempts.
 type isolation struct {
-	most int // probes at a time; 0 is 1
-
 	mu      sync.Mutex
+	most    int // probes at a time; 0 is 1
 	keys    map[string]*troubled
 	probing int // keys with a probe under way
 }
@@ -39,6 +39,7 @@ const probePart = 16
 type troubled struct {
 	failures    int
 	since       time.Time // the first of them
+	failed      time.Time // the latest of them
 	retryAt     time.Time // nothing passes before; zero: not isolated
 	pause       time.Duration
 	probing     bool
@@ -75,11 +76,47 @@ func (s *isolation) Admit(key string, now time.Time) time.Duration {
 	case k.probing:
 		return k.pause
 	case s.probing >= max(1, s.most):
-		k.wait(now)
-		return k.retryAt.Sub(now)
+		return k.pause + FirstPause
 	}
 	s.setProbing(k, true)
 	return 0
+}
+
+// Asked returns how much longer the provider wants nothing for key. It is Admit for a probe of the breaker.
+func (s *isolation) Asked(key string, now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k := s.keys[key]; k != nil && now.Before(k.pausedUntil) {
+		return k.pausedUntil.Sub(now)
+	}
+	return 0
+}
+
+// Allowance returns a function that says how many items of a key one claim at now may take. It is for one call for each
+// key. So the items of an isolated key aren't claimed only to be handed back.
+func (s *isolation) Allowance(now time.Time) func(key string) int {
+	granted := 0
+	return func(key string) int {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		switch k := s.keys[key]; {
+		case k == nil || k.failures == 0 && k.retryAt.IsZero() || now.Before(k.pausedUntil):
+			return MaxClaim
+		case k.retryAt.IsZero():
+			return 1
+		case now.Before(k.retryAt) || k.probing || s.probing+granted >= max(1, s.most):
+			return 0
+		}
+		granted++
+		return 1
+	}
+}
+
+// share sets how many probes may be under way at a time.
+func (s *isolation) share(probes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.most = probes
 }
 
 // cancelProbe records that an admitted item of key wasn't sent.
@@ -91,9 +128,13 @@ func (s *isolation) cancelProbe(key string) {
 	}
 }
 
-// wait postpones the next probe, each time for twice as long.
-func (k *troubled) wait(now time.Time) {
-	k.pause = min(max(2*k.pause, FirstPause), longestIsolate)
+// wait postpones the next probe, each time for twice as long. worked is when the provider last took an item.
+func (k *troubled) wait(worked, now time.Time) {
+	longest := longestAlone
+	if worked.After(k.failed) {
+		longest = longestIsolate
+	}
+	k.pause = min(max(2*k.pause, FirstPause), longest)
 	k.retryAt = now.Add(machine.Jitter(k.pause))
 }
 
@@ -148,19 +189,9 @@ func (s *isolation) concernsKey(key string, o *exporter.Outcome, worked, now tim
 	return o.Health == exporter.RateLimited && o.Pause == 0 && now.Sub(worked) < failureWindow || !before.IsZero() && worked.After(before)
 }
 
-// recordHung records that a call of key was given up, since later calls were faster. One such call blocks as much as
-// many quick failures, so it isolates the key at once.
-func (s *isolation) recordHung(key string, o *exporter.Outcome, now time.Time) (isolated bool) {
-	s.mu.Lock()
-	if k := s.entry(key, now); k != nil {
-		k.failures = max(k.failures, isolateAfter-1)
-	}
-	s.mu.Unlock()
-	return s.record(key, o, now)
-}
-
-// record learns about a key from an outcome. isolated reports whether this outcome has isolated the key.
-func (s *isolation) record(key string, o *exporter.Outcome, now time.Time) (isolated bool) {
+// record learns about a key from an outcome. worked is when the provider last took an item. isolated reports whether
+// this outcome has isolated the key.
+func (s *isolation) record(key string, o *exporter.Outcome, worked, now time.Time) (isolated bool) {
 	if key == "" {
 		return false
 	}
@@ -186,12 +217,13 @@ func (s *isolation) record(key string, o *exporter.Outcome, now time.Time) (isol
 	}
 	k.failures++
 	k.last = o.Code
+	defer func() { k.failed = now }()
 	if k.failures < isolateAfter || !k.probing && !k.retryAt.IsZero() {
 		return false // too few failures yet, or the call was in flight when the key was isolated
 	}
 	isolated = k.retryAt.IsZero()
 	s.setProbing(k, false)
-	k.wait(now)
+	k.wait(worked, now)
 	return isolated
 }
 

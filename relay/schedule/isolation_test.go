@@ -18,7 +18,7 @@ func TestIsolation(t *testing.T) {
 			if wait := s.Admit("bad", time.Now()); wait != 0 {
 				t.Fatalf("after %d failures: want it sent, got a wait of %v", i-1, wait)
 			}
-			if isolated := s.record("bad", fail, time.Now()); isolated != (i == isolateAfter) {
+			if isolated := s.record("bad", fail, time.Now(), time.Now()); isolated != (i == isolateAfter) {
 				t.Errorf("failure %d: isolated %v", i, isolated)
 			}
 		}
@@ -30,12 +30,12 @@ func TestIsolation(t *testing.T) {
 			if wait < pause || wait > pause+pause/4 {
 				t.Fatalf("want a wait of %v and up to a quarter, got %v", pause, wait)
 			}
-			s.record("bad", fail, time.Now()) // was under way when it was isolated
+			s.record("bad", fail, time.Now(), time.Now()) // was under way when it was isolated
 			time.Sleep(wait)
 			if s.Admit("bad", time.Now()) != 0 || s.Admit("bad", time.Now()) == 0 {
 				t.Fatal("want one probe")
 			}
-			s.record("bad", fail, time.Now())
+			s.record("bad", fail, time.Now(), time.Now())
 		}
 		if n, longest := s.Isolated(5, time.Now()); n != 1 || longest[0].Key != "bad" || longest[0].Failures < isolateAfter {
 			t.Errorf("listed: %d, %+v", n, longest)
@@ -44,7 +44,7 @@ func TestIsolation(t *testing.T) {
 		if s.Admit("bad", time.Now()) != 0 {
 			t.Error("want a probe at once when the provider works again")
 		}
-		s.record("bad", work, time.Now())
+		s.record("bad", work, time.Now(), time.Now())
 		if n, _ := s.Isolated(5, time.Now()); n != 0 || s.Admit("bad", time.Now()) != 0 || s.Admit("bad", time.Now()) != 0 {
 			t.Error("want it free once it works")
 		}
@@ -56,7 +56,9 @@ func TestIsolatedKeysShareProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &isolation{most: 2}
 		for key := range 5 {
-			s.recordHung(fmt.Sprint(key), outcome(exporter.Unreachable), time.Now())
+			for range isolateAfter {
+				s.record(fmt.Sprint(key), outcome(exporter.Unreachable), time.Now(), time.Now())
+			}
 		}
 		time.Sleep(2 * FirstPause)
 		probes := 0
@@ -68,7 +70,7 @@ func TestIsolatedKeysShareProbes(t *testing.T) {
 		if probes != 2 {
 			t.Errorf("%d probes at a time, want 2", probes)
 		}
-		s.record("0", outcome(exporter.Healthy), time.Now())
+		s.record("0", outcome(exporter.Healthy), time.Now(), time.Now())
 		s.cancelProbe("1")
 		time.Sleep(longestIsolate)
 		if s.Admit("2", time.Now()) != 0 || s.Admit("3", time.Now()) != 0 || s.Admit("4", time.Now()) == 0 {
@@ -125,4 +127,19 @@ func TestPauseOfAKey(t *testing.T) {
 			t.Error("want it sent when the hour is over")
 		}
 	})
+}
+
+// If no other key works either, it may be an outage of a lane with few keys. Its end is noticed soon.
+func TestLoneKeyIsProbedOften(t *testing.T) {
+	s, now := &isolation{}, time.Now()
+	for range 50 {
+		wait := s.Admit("only", now)
+		if wait > longestAlone*5/4 {
+			t.Fatalf("the key waits for %v", wait)
+		}
+		if now = now.Add(wait); wait > 0 && s.Admit("only", now) != 0 {
+			t.Fatal("want a probe after the pause")
+		}
+		s.record("only", outcome(exporter.Unreachable), time.Time{}, now)
+	}
 }

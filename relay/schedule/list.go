@@ -17,6 +17,7 @@ type Wake struct {
 	Commit      time.Time     // of its transaction, by the server's clock; zero if unknown
 	firstMiss   time.Time     // when a claim first missed it; zero if none has
 	missBackoff time.Duration // the pause after the last miss
+	Enqueued    time.Time     // when its item was inserted, for Queue.Turn; zero if unknown
 	Swept       bool          // a sweep found it
 }
 

@@ -283,6 +283,20 @@ func (q *Queue) Choose(n int, room func(key string) int) []Wake {
 	return q.turns.take(n, room)
 }
 
+// ChooseProbe is Choose for the one item that may be sent while the breaker is open.
+func (q *Queue) ChooseProbe(room func(key string) int) []Wake {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.turns.choose(1, true, room)
+}
+
+// Tried records how a call for key has ended, which decides about the key's next turn.
+func (q *Queue) Tried(key string, failed bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.turns.record(key, q.turns.keys[key], failed)
+}
+
 // Waits reports whether any id waits for the turn of its key.
 func (q *Queue) Waits() bool {
 	q.mu.Lock()

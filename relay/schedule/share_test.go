@@ -22,7 +22,7 @@ func TestBulksShareTheRoom(t *testing.T) {
 		s.sweepEnded()
 	}
 	look()
-	for _, turn := range s.order {
+	for _, turn := range s.keys {
 		if n := len(turn.wakes); n < most/bulks/2 {
 			t.Errorf("key %s has %d of %d places", turn.key, n, most)
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 // turns holds the due ids of each key, and takes them from one key after the other, so that one customer's bulk keeps
-// nobody else waiting (lesson 35).
+// nobody else waiting (lesson 35). Its choice says which key is next.
 //
 // It is bounded. If it is full, a key with fewer ids than its share takes the place of others' latest ones. So every
 // key finds room, and each of several bulks gets as much. Ids that don't fit stay in the table, and short says when it
@@ -14,10 +14,10 @@ import (
 type turns struct {
 	most int
 
+	choice
 	keys  map[string]*turn
-	order []*turn
-	next  int // index in order
 	has   map[int64]struct{}
+	takes uint64 // the number of the latest take
 	left  bool   // ids of keys without a turn stayed in the table
 	sweep uint64 // the number of the latest sweep
 	short bool
@@ -25,11 +25,31 @@ type turns struct {
 
 // turn has the due ids of one key.
 type turn struct {
+	places
 	key   string
+	first int64  // its lowest id, while it is untried
+	last  int64  // its highest id so far
+	again []seen // ids that came after a higher one, mostly for another attempt; they go before wakes
 	wakes []seen
 	left  uint64 // the sweep during which ids of the key stayed in the table; 0: none did
 	low   int    // the key is short of ids if it has no more than this
-	room  int    // how many more ids take may choose from this key
+	room  int    // how many more ids may be chosen from this key
+	asked uint64 // the take for which room is valid
+}
+
+func (t *turn) len() int { return len(t.again) + len(t.wakes) }
+
+// pop removes and returns the key's oldest id, or its newest.
+func (t *turn) pop(newest bool) (s seen) {
+	switch last := len(t.wakes) - 1; {
+	case newest && last >= 0:
+		s, t.wakes = t.wakes[last], t.wakes[:last]
+	case len(t.again) > 0:
+		s, t.again = t.again[0], t.again[1:]
+	default:
+		s, t.wakes = t.wakes[0], t.wakes[1:]
+	}
+	return s
 }
 
 // seen is a Wake whose row has been seen. It is small, since there may be many.
@@ -56,7 +76,9 @@ func (s seen) wake() Wake {
 }
 
 func newTurns(most int) *turns {
-	return &turns{most: most, keys: map[string]*turn{}, has: map[int64]struct{}{}, sweep: 1}
+	s := &turns{most: most, keys: map[string]*turn{}, has: map[int64]struct{}{}, sweep: 1}
+	s.failures, s.works = map[string]int{}, map[string]struct{}{}
+	return s
 }
 
 func (s *turns) len() int { return len(s.has) }
@@ -79,86 +101,91 @@ func (s *turns) add(key string, w Wake) bool {
 		return false
 	}
 	if t == nil {
-		t = &turn{key: key}
+		t = &turn{key: key, first: w.ID, last: w.ID - 1}
 		s.keys[key] = t
-		s.order = append(s.order, t)
+		s.join(t)
 	}
-	t.wakes = append(t.wakes, seenOf(w))
+	s.grew(t, w)
+	if w.ID > t.last {
+		t.wakes, t.last = append(t.wakes, seenOf(w)), w.ID
+	} else {
+		t.again = append(t.again, seenOf(w))
+	}
 	s.has[w.ID] = struct{}{}
 	return true
 }
 
 // stay records that further ids of the key stay in the table.
-func (t *turn) stay(sweep uint64) { t.left, t.low = sweep, len(t.wakes)/2 }
+func (t *turn) stay(sweep uint64) { t.left, t.low = sweep, t.len()/2 }
 
 // makeRoom removes the latest ids of the key that has most, unless t has its share of the room. t is nil for a new key.
 // makeRoom reports whether there is room now.
 func (s *turns) makeRoom(t *turn) bool {
-	have, keys := 0, len(s.order)
+	have, keys := 0, len(s.keys)
 	if t == nil {
 		keys++
 	} else {
-		have = len(t.wakes)
+		have = t.len()
 	}
 	share := s.most / keys
 	if have >= share {
 		return false
 	}
-	longest := slices.MaxFunc(s.order, func(a, b *turn) int { return len(a.wakes) - len(b.wakes) })
-	keep := max(share, len(longest.wakes)/2)
-	if keep >= len(longest.wakes) {
+	longest := &turn{}
+	for e := s.all.Front(); e != nil; e = e.Next() {
+		if other := e.Value.(*turn); other.len() > longest.len() {
+			longest = other
+		}
+	}
+	keep := max(share, longest.len()/2)
+	if keep >= longest.len() {
 		return false
 	}
-	for _, w := range longest.wakes[keep:] {
+	all := slices.Concat(longest.again, longest.wakes)
+	for _, w := range all[keep:] {
 		delete(s.has, w.id)
 	}
-	longest.wakes = longest.wakes[:keep]
+	longest.again, longest.wakes, longest.last = nil, all[:keep], all[keep-1].id
 	longest.stay(s.sweep)
 	return true
 }
 
 // take removes and returns up to n wakes: one of each key in turn, and of no key more than room returns.
-func (s *turns) take(n int, room func(key string) int) []Wake {
-	var out []Wake
-	for _, t := range s.order {
-		t.room = -1
-	}
-	for idle := 0; len(out) < n && idle < len(s.order); {
-		t := s.order[s.next%len(s.order)]
-		s.next = (s.next + 1) % len(s.order)
-		if t.room < 0 && len(t.wakes) > 0 {
-			t.room = max(0, room(t.key))
+func (s *turns) take(n int, room func(key string) int) []Wake { return s.choose(n, false, room) }
+
+// choose is take. If probe is set, a chosen key has no further turn before the others, unless its call works.
+func (s *turns) choose(n int, probe bool, room func(key string) int) (out []Wake) {
+	s.takes++
+	keys := search{choice: &s.choice, ready: func(t *turn) bool {
+		if t.len() > 0 && t.asked != s.takes {
+			t.asked, t.room = s.takes, room(t.key)
 		}
-		if len(t.wakes) == 0 || t.room == 0 {
-			idle++
-			continue
+		return t.len() > 0 && t.room > 0
+	}}
+	for len(out) < n {
+		t := keys.next(probe)
+		if t == nil {
+			break
 		}
-		idle = 0
-		out = append(out, t.wakes[0].wake())
-		delete(s.has, t.wakes[0].id)
-		t.wakes = t.wakes[1:]
+		w := t.pop(s.takesNewest(t.key))
+		out = append(out, w.wake())
+		delete(s.has, w.id)
 		t.room--
-		s.short = s.short || t.left > 0 && len(t.wakes) <= t.low || s.left && len(s.has) <= s.most/2
-	}
-	if len(out) > 0 {
-		s.tidy()
+		s.short = s.short || t.left > 0 && t.len() <= t.low || s.left && len(s.has) <= s.most/2
+		if s.served(t); probe {
+			s.doubt(t)
+		}
+		s.tidy(t)
 	}
 	return out
 }
 
-// tidy removes keys that have no ids left, neither here nor in the table. The next key stays next.
-func (s *turns) tidy() {
-	before := 0
-	for i, t := range s.order {
-		if len(t.wakes) == 0 && t.left == 0 {
-			delete(s.keys, t.key)
-			if i < s.next {
-				before++
-			}
-		}
+// tidy removes a key that has no ids left, neither here nor in the table.
+func (s *turns) tidy(t *turn) {
+	if t.len() == 0 && t.left == 0 {
+		delete(s.keys, t.key)
+		s.leave(t)
 	}
-	s.order = slices.DeleteFunc(s.order, func(t *turn) bool { return len(t.wakes) == 0 && t.left == 0 })
-	s.next -= before
 }
 
 // sweepBegan records that a sweep of the whole table begins.
@@ -170,11 +197,11 @@ func (s *turns) sweepBegan() {
 // sweepEnded records that the sweep is complete. A key of which it left no ids in the table has none there.
 func (s *turns) sweepEnded() {
 	s.short = s.left && len(s.has) <= s.most/2
-	for _, t := range s.order {
+	for _, t := range s.keys {
 		if t.left < s.sweep {
 			t.left = 0
 		}
-		s.short = s.short || t.left > 0 && len(t.wakes) <= t.low
+		s.short = s.short || t.left > 0 && t.len() <= t.low
+		s.tidy(t)
 	}
-	s.tidy()
 }

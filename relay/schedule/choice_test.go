@@ -1,0 +1,101 @@
+package schedule
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// lesson 35: however many keys fail, and in whatever order their ids become known, a newer key is among the next few.
+func TestNewerKeyPassesFailingOnes(t *testing.T) {
+	const failing, good = 10_000, 50_000
+	for name, choose := range map[string]func(*Queue) []Wake{
+		"breaker open":   func(q *Queue) []Wake { return q.ChooseProbe(roomy) },
+		"breaker closed": func(q *Queue) []Wake { return q.Choose(1, roomy) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			q := NewQueue(QueueBound)
+			q.Tried("0", true)
+			q.Turn("good", Wake{ID: good})
+			for _, i := range rand.Perm(failing) {
+				q.Turn(fmt.Sprint(i), Wake{ID: int64(1 + i)})
+			}
+			for i := range failing { // they keep enqueuing
+				q.Turn(fmt.Sprint(i), Wake{ID: int64(good + 1 + i)})
+			}
+			for range ways {
+				if choose(q)[0].ID == good {
+					return
+				}
+			}
+			t.Errorf("the good key isn't among the first %d", ways)
+		})
+	}
+}
+
+// lesson 35: new failing keys keep coming in bursts, far more of them than there are probes.
+func TestKeyAmongBurstsOfFailingOnes(t *testing.T) {
+	q, id, now := NewQueue(QueueBound), int64(0), time.Now()
+	burst := func(name string, keys int) {
+		now = now.Add(100 * time.Millisecond)
+		for range keys {
+			id++
+			q.Turn(fmt.Sprint(name, id), Wake{ID: id, Enqueued: now})
+		}
+	}
+	burst("bad", 1000)
+	burst("good", 1)
+	good := id
+	for range 3 {
+		burst("bad", 100)
+		for range 3 {
+			if q.ChooseProbe(roomy)[0].ID == good {
+				return
+			}
+		}
+	}
+	t.Error("the good key isn't probed")
+}
+
+// lesson 35: no key is probed twice before each waiting one was probed once.
+func TestProbesGoRound(t *testing.T) {
+	const keys, each = 50, 3
+	q := NewQueue(QueueBound)
+	key := func(id int64) string { return fmt.Sprint(id % keys) }
+	for id := range int64(keys * each) {
+		q.Tried(key(id), id%4 == 0) // most have worked before
+		q.Turn(key(id), Wake{ID: id})
+	}
+	for round := range 2 * each {
+		probed := map[string]bool{}
+		for range keys {
+			w := q.ChooseProbe(roomy)[0]
+			if probed[key(w.ID)] {
+				t.Fatalf("round %d: key %s is probed twice, after %d keys", round, key(w.ID), len(probed))
+			}
+			probed[key(w.ID)] = true
+			q.Tried(key(w.ID), true)
+			q.Turn(key(w.ID), w)
+		}
+	}
+}
+
+// Items without a key may fail one by one. After a failure they go newest first, and those that have failed go last.
+func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
+	q := NewQueue(QueueBound)
+	for id := range int64(4) {
+		q.Turn(Unkeyed("t"), Wake{ID: id})
+	}
+	var order []int64
+	for range 6 {
+		w := q.ChooseProbe(roomy)[0]
+		order = append(order, w.ID)
+		q.Tried(Unkeyed("t"), true)
+		q.Turn(Unkeyed("t"), w)
+	}
+	if want := []int64{0, 3, 2, 1, 0, 3}; !slices.Equal(order, want) {
+		t.Errorf("want %v, got %v", want, order)
+	}
+}
