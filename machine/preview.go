@@ -116,6 +116,15 @@ SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
 //
 // Errors: ErrAltered, if the portion has none of the digests.
 func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (same []Recovery, left []LeftItem, err error) {
+	shown, err := takePortion(ctx, tx, token, digests)
+	if err != nil {
+		return nil, nil, err
+	}
+	return lockShown(ctx, tx, shown)
+}
+
+// takePortion removes and returns the next portion of a preview's items.
+func takePortion(ctx context.Context, tx pgx.Tx, token string, digests []string) ([]Shown, error) {
 	rows, err := tx.Query(ctx, takeShownSQL, token, Portion, toSeconds(ProofLife))
 	shown, err := Collect("read the preview's items", rows, err, func(row pgx.CollectableRow) (s Shown, err error) {
 		var identity []byte
@@ -124,15 +133,20 @@ func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (
 		return s, err
 	})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, digest := range Digests(shown) {
 		if !slices.Contains(digests, digest) {
-			return nil, nil, ErrAltered
+			return nil, ErrAltered
 		}
 	}
+	return shown, nil
+}
+
+// lockShown locks items, and returns those that are still as they were shown, and the others.
+func lockShown(ctx context.Context, tx DB, shown []Shown) (same []Recovery, left []LeftItem, err error) {
 	shown, ids, tokens := refs(shown)
-	rows, err = tx.Query(ctx, lockShownSQL, ids, tokens,
+	rows, err := tx.Query(ctx, lockShownSQL, ids, tokens,
 		column(shown, func(s *Shown) []byte { return s.Identity[:] }),
 		column(shown, func(s *Shown) string { return string(s.From) }))
 	changes := map[int64]string{}

@@ -103,7 +103,7 @@ func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, lim
 // dueShow returns the columns from which an exporter makes an item's key. It leaves out large payloads, since it may
 // return many items.
 const dueShow = `)
-SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version, o.identity,
+SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version, o.identity, o.inserted_at,
        CASE WHEN pg_column_size(o.payload) <= 2000 THEN CASE WHEN octet_length(o.payload::text) <= 8192 THEN o.payload END END
   FROM due
   JOIN weir.outbox o USING (id)`
@@ -144,7 +144,7 @@ func (s *Store) due(ctx context.Context, c Claimer, sql string, show func(*Item)
 		var it Item
 		var identity []byte
 		if err := rows.Scan(&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
-			&it.MappingVersion, &identity, (*[]byte)(&it.Payload)); err != nil {
+			&it.MappingVersion, &identity, &it.InsertedAt, (*[]byte)(&it.Payload)); err != nil {
 			return fmt.Errorf("find due items: %w", err)
 		}
 		copy(it.Identity[:], identity)

@@ -35,7 +35,15 @@ func keyOf(mode string, u Usage) Key {
 // portion is at most portionSize accepted items, confirmed in one transaction.
 type portion struct {
 	claims []machine.Ref // under which they were accepted
+	shares []share       // of each claim
 	tally  total
+}
+
+// share is what one accepted item adds to its bucket.
+type share struct {
+	machine.Ref
+	moment
+	back bool
 }
 
 const portionSize = 1000
@@ -62,6 +70,7 @@ func (b *bucket) add(claim machine.Ref, accepted time.Time, u Usage, back bool) 
 	}
 	p := &b.portions[len(b.portions)-1]
 	p.claims = append(p.claims, claim)
+	p.shares = append(p.shares, share{claim, moment{u.At.Unix(), u.Value}, back})
 	if back {
 		p.tally.subtract(u)
 	} else {

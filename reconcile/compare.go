@@ -256,6 +256,7 @@ func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed 
 // record confirms the buckets that agree, and records the drifts of those that differ. It returns how many items it
 // confirmed.
 func (r *Reconciler) record(ctx context.Context, findings []Comparison) (confirmed int, err error) {
+	var refused machine.RowErrors
 	for i := range findings {
 		f := &findings[i]
 		agrees := f.Status == Agrees
@@ -268,7 +269,7 @@ func (r *Reconciler) record(ctx context.Context, findings []Comparison) (confirm
 		case agrees:
 			n, err := r.confirm(ctx, f)
 			confirmed += n
-			if err != nil {
+			if refused.Keep(err) != nil {
 				return confirmed, err
 			}
 		case f.Status == Differs, f.Status == Unclear:
@@ -277,5 +278,5 @@ func (r *Reconciler) record(ctx context.Context, findings []Comparison) (confirm
 			}
 		}
 	}
-	return confirmed, nil
+	return confirmed, refused.Or(nil)
 }

@@ -1,13 +1,12 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
 )
@@ -43,44 +42,60 @@ var errChanged = errors.New("the bucket has changed since it was compared")
 // the bucket holds exactly what is confirmed, and the remaining items are compared again.
 func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int, err error) {
 	known := f.bucket.confirmed
+	var refused machine.RowErrors
+	var changed error
+	confirm := func(tx machine.DB, shares []share) (int, error) {
+		var claims []machine.Ref
+		var tally total
+		for _, s := range shares {
+			if claims = append(claims, s.Ref); s.back {
+				tally.subtract(Usage{At: time.Unix(s.at, 0), Value: s.value})
+			} else {
+				tally.add(Usage{At: time.Unix(s.at, 0), Value: s.value})
+			}
+		}
+		ids, err := machine.NewStore(tx, machine.DefaultPolicy()).ConfirmEach(ctx, claims)
+		if err != nil || len(claims) == 0 {
+			return 0, cmp.Or(changed, err) // a change ends Apart, since it is no row's fault
+		}
+		// Another round has confirmed some of the items, or a report has rejected one.
+		if len(ids) != len(claims) {
+			changed = errChanged
+			return 0, changed
+		}
+		next := total{}
+		next.plus(known)
+		next.plus(tally)
+		lastAt, lastValue := next.latest(f.Found)
+		tag, err := tx.Exec(ctx, addToBucketSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, tally.events,
+			tally.sum.String(), lastAt, lastValue, known.events, known.sum.String())
+		if err != nil {
+			return 0, fmt.Errorf("add to the bucket: %w", err)
+		}
+		if tag.RowsAffected() != 1 {
+			changed = errChanged
+			return 0, changed
+		}
+		known = next
+		return len(ids), nil
+	}
 	for _, p := range f.bucket.portions {
-		err := pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-			ids, err := machine.NewStore(tx, machine.DefaultPolicy()).Confirm(ctx, p.claims)
-			if err != nil {
-				return err
-			}
-			// Another round has confirmed some of the items, or a report has rejected one.
-			if len(ids) != len(p.claims) {
-				return errChanged
-			}
-			next := total{}
-			next.plus(known)
-			next.plus(p.tally)
-			lastAt, lastValue := next.latest(f.Found)
-			tag, err := tx.Exec(ctx, addToBucketSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, p.tally.events,
-				p.tally.sum.String(), lastAt, lastValue, known.events, known.sum.String())
-			if err != nil {
-				return fmt.Errorf("add to the bucket: %w", err)
-			}
-			if tag.RowsAffected() != 1 {
-				return errChanged
-			}
-			known = next
-			return nil
-		})
+		parts, err := machine.Apart(ctx, r.config.DB, p.shares, func(s share) int64 { return s.ID }, confirm)
+		for _, n := range parts {
+			confirmed += n
+			r.metrics.confirmed.Add(float64(n))
+		}
 		if errors.Is(err, errChanged) {
 			return confirmed, nil
 		}
-		if err != nil {
+		if refused.Keep(err) != nil {
 			return confirmed, fmt.Errorf("confirm the usage of %s on meter %s at %s: %w", f.Customer, f.Meter, f.Hour.Format(time.RFC3339), err)
 		}
-		confirmed += len(p.claims)
-		r.metrics.confirmed.Add(float64(len(p.claims)))
 	}
 	if _, err := r.config.DB.Exec(ctx, resolveSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour); err != nil {
 		return confirmed, fmt.Errorf("resolve drift: %w", err)
 	}
-	return confirmed, nil
+	return confirmed, refused.Or(nil)
 }
 
 // A bucket that differs is compared again after a delay that doubles, up to a day.

@@ -20,6 +20,9 @@ func (r *Reconciler) Run(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
+		case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
+			r.config.Logger.Error("reconcile: the database refuses to change some items", "error", err)
+			pause = 1
 		case err != nil:
 			r.config.Logger.Error("reconcile: round failed; results so far are saved", "error", err, "retry_in", time.Duration(pause)*r.config.Interval)
 			until = time.Duration(pause) * r.config.Interval

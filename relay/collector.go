@@ -26,7 +26,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descItems         = desc("items", "Items in the outbox, by exporter and state. Every relay has them, and the one that streams has them first.", "exporter", "state")
-	descTrouble       = desc("trouble", "1 while a step of the relay's work with the database fails, else 0, by exporter and step. Steps of a lane: claim, sweep, due, settle, place. Steps of the relay, without an exporter: commit, look, home, stage, stream, checkpoint, relays, schema, clock, attend.", "exporter", "step")
+	descTrouble       = desc("trouble", "1 while a step of the relay's work with the database fails, else 0, by exporter and step. Steps of a lane: claim, sweep, due, settle, place, row. Steps of the relay, without an exporter: commit, look, home, stage, stream, checkpoint, relays, schema, clock, attend.", "exporter", "step")
 	descOldest        = desc("oldest_open_age_seconds", "Seconds since the oldest open item was inserted, by exporter; 0 if there is none.", "exporter")
 	descAttention     = desc("attention_items", "Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.", "exporter", "state")
 	descWindow        = desc("lane_concurrency_limit", "Limit on concurrent calls to the provider, as adapted by the lane, by exporter.", "exporter")

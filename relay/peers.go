@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,11 +40,25 @@ func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 		if !p.sends() {
 			pause = min(pause, glanceEvery)
 		}
-		wait(ctx, max(pause, glanceEvery))
+		wait(ctx, glanceEvery)
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause - glanceEvery):
+		case <-p.news:
+			next = time.Now()
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	_ = home.Leave(ctx, p.db, p.self()) // if it fails, the others notice after home.PresentFor
+}
+
+// hurry makes the next report come soon.
+func (p *presence) hurry() {
+	select {
+	case p.news <- struct{}{}:
+	default:
+	}
 }
 
 // report records in weir.relays what this relay sends, and reads what the others do.
@@ -97,8 +112,15 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 
 // waits returns why the lane's items wait, and what to do, or "" if they don't.
 func (l *lane) waits() string {
+	var why []string
 	if t, found := l.trouble.hindrance(troubledAfter); found && (t.Lane == "" || t.Lane == l.name) {
-		return "can't send: " + t.String()
+		why = append(why, "can't send: "+t.String())
+	}
+	if t, found := l.trouble.of(l.name, StepRow); found {
+		why = append(why, "has items that wait: "+t.Error+" → "+t.Fix)
+	}
+	if len(why) > 0 {
+		return strings.Join(why, "; and it ")
 	}
 	s := l.status()
 	if s.HaltedBy != 0 {
@@ -175,6 +197,7 @@ type presence struct {
 	store   *machine.Store
 	log     *slog.Logger
 	trouble *troubles
+	news    chan struct{} // has a token if a report should not wait
 
 	mu       sync.Mutex
 	me       home.Relay // as the others know it; its maps are never changed
@@ -195,7 +218,7 @@ func newPresence(c Config, store *machine.Store) *presence {
 		}
 		me.Lanes[l.Name] = lane
 	}
-	return &presence{db: c.Pool, store: store, log: c.Logger, me: me, trouble: &troubles{}, changed: make(chan struct{})}
+	return &presence{db: c.Pool, store: store, log: c.Logger, me: me, trouble: &troubles{}, news: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
 // self returns this relay as the others know it.

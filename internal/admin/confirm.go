@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -97,19 +96,14 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator) (step, error) {
 	action, err := ActionNamed(p.Action, "")
 	return func(tx pgx.Tx, a *machine.Act) error {
-		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
+		same, left, err := machine.MoveShown(ctx, tx, p.Token, p.digests, func(part machine.DB, items []machine.Recovery) ([]int64, error) {
+			return action.perform(machine.NewStore(part, db.Settings.Policy), ctx, items, by)
+		})
 		if err != nil {
 			return err
 		}
 		if len(same)+len(left) == 0 {
 			return ErrLapsed
-		}
-		moved, err := action.perform(machine.NewStore(tx, db.Settings.Policy), ctx, same, by)
-		if err != nil {
-			return err
-		}
-		if len(moved) != len(same) {
-			return fmt.Errorf("%s: the database moved only %d of %d locked items, so weir took that back: run weir doctor", p.Action, len(moved), len(same))
 		}
 		for _, item := range same {
 			a.Moved[item.To]++

@@ -153,7 +153,8 @@ func (db *Database) handled(ctx context.Context, before time.Time) (found []Hand
 func (db *Database) remove(ctx context.Context, store *machine.Store, r machine.Retention, before time.Time, old []Handled) (*Removal, error) {
 	done := &Removal{Performed: true}
 	var err error
-	if done.Items, err = store.RemoveAll(ctx, r, removedSpan); err != nil {
+	var refused machine.RowErrors
+	if done.Items, err = store.RemoveAll(ctx, r, removedSpan); refused.Keep(err) != nil {
 		return nil, fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(int(done.Items), "item"), err)
 	}
 	for _, h := range old {
@@ -162,6 +163,9 @@ func (db *Database) remove(ctx context.Context, store *machine.Store, r machine.
 		if err != nil {
 			return nil, fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(int(done.Messages), "handled message"), err)
 		}
+	}
+	if len(refused) > 0 {
+		return nil, fmt.Errorf("gc: removed %s, but %w", units.Plural(int(done.Items), "item"), refused)
 	}
 	return done, nil
 }

@@ -1,11 +1,14 @@
 package reports
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -19,9 +22,39 @@ import (
 // Apply rejects the items that an error report names, and records failures that it can't settle, in one transaction. It
 // changes only items that were sent to the destination from. The report may name items of other lanes, accounts or
 // modes too: the reports of their own lanes settle those.
+//
+// If the database refuses to reject some items, Apply rejects the others and returns machine.RowErrors. The report then
+// counts as not handled, so that it is applied again.
 func Apply(ctx context.Context, db DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
+	var named []machine.Refusal
+	out, err = apply(ctx, db, from, report, log)
+	if !errors.Is(err, errItems) {
+		return out, err
+	}
+	for _, e := range report.Errors {
+		for _, identity := range e.Identities {
+			if e.Code != duplicate {
+				named = append(named, machine.Refusal{Identity: identity, Cause: machine.Cause{Code: e.Code, Detail: e.Message}})
+			}
+		}
+	}
+	rejected, apart := machine.ReportApart(ctx, db, from, named)
+	if apart != nil {
+		return Outcome{Rejected: rejected}, fmt.Errorf("apply report %s: %w", report.ID, apart)
+	}
+	out, err = apply(ctx, db, from, report, log)
+	out.Rejected = append(rejected, out.Rejected...)
+	return out, err
+}
+
+// errItems reports that a statement about the named items has failed.
+var errItems = errors.New("its items")
+
+// apply is Apply in one transaction.
+func apply(ctx context.Context, db DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
 	lane := from.Exporter
-	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+	err = machine.Try(ctx, db, machine.Patience{Statement: 5 * time.Second, Lock: 2 * time.Second}, func(begun machine.DB) error {
+		tx := begun.(pgx.Tx) // db can begin one
 		out = Outcome{}
 		if out.First, err = inbox.First(ctx, tx, Consumer(lane), report.ID); err != nil || !out.First {
 			return err
@@ -44,7 +77,7 @@ func Apply(ctx context.Context, db DB, from machine.Destination, report *evidenc
 		}
 		items, err := machine.LockReported(ctx, tx, from, slices.Collect(maps.Keys(why)))
 		if err != nil {
-			return err
+			return fmt.Errorf("%w: %w", errItems, err)
 		}
 		var refusals []machine.Refusal
 		for _, it := range items {
@@ -60,8 +93,9 @@ func Apply(ctx context.Context, db DB, from machine.Destination, report *evidenc
 				failures = append(failures, reportedFailure(lane, report, e, &it.Identity, 1))
 			}
 		}
-		if out.Rejected, err = machine.NewStore(tx, machine.DefaultPolicy()).Report(ctx, from, refusals); err != nil {
-			return err
+		out.Rejected, err = machine.NewStore(tx, machine.DefaultPolicy()).Report(ctx, from, refusals)
+		if err != nil || len(out.Rejected) != len(refusals) {
+			return fmt.Errorf("%w: %w", errItems, cmp.Or(err, machine.ErrUnchanged))
 		}
 		out.Reported = len(failures)
 		return reconcile.RecordReportedFailures(ctx, tx, failures)

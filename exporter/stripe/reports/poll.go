@@ -157,21 +157,22 @@ func (p *Poller) ask(ctx context.Context, m dueMeter, budget int) (made int, err
 // handle applies reports, the oldest first. If a list omits their data, each costs a request. It makes at least one
 // request, so that polling always progresses; all is false if the budget didn't suffice.
 func (p *Poller) handle(ctx context.Context, fresh []*evidence.ErrorReport, budget int) (made int, all bool, err error) {
+	var refused machine.RowErrors
 	for _, r := range slices.Backward(fresh) {
 		if len(r.Errors) == 0 {
 			if made >= max(budget, 1) {
-				return made, false, nil
+				return made, false, refused.Or(nil)
 			}
 			made++
 			if r, err = p.Exporter.Records().ErrorReport(ctx, r.ID); err != nil {
 				return made, false, err
 			}
 		}
-		if _, err := Apply(ctx, p.DB, p.Exporter.Destination(p.Lane), r, p.Logger); err != nil {
+		if _, err := Apply(ctx, p.DB, p.Exporter.Destination(p.Lane), r, p.Logger); refused.Keep(err) != nil {
 			return made, false, err
 		}
 	}
-	return made, true, nil
+	return made, true, refused.Or(nil)
 }
 
 // unknown returns the reports that are of the key's mode and have not been handled.
