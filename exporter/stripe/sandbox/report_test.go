@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -143,5 +144,31 @@ func TestWebhooksAreRepeated(t *testing.T) {
 	}
 	if err := s.Publish(t.Context()); err != nil || len(got) != 0 {
 		t.Errorf("delivered twice: %v", err)
+	}
+}
+
+// A customer has 100 combinations of dimensions on a meter. An event with another one is accepted, and not billed.
+func TestCombinationsAreLimited(t *testing.T) {
+	s, server := start(t, Config{})
+	sc := client(server.URL, "sk_test_weir")
+	send := func(identifier, customer, model string) string {
+		p := usage(identifier, customer, "1")
+		p.Payload["model"] = model
+		if _, err := sc.V1BillingMeterEvents.Create(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+		entry, _ := s.Entry(identifier)
+		return entry.Rejected
+	}
+	for i := range 100 {
+		send(fmt.Sprint("e", i), "cus_1", fmt.Sprint(i))
+	}
+	if code := send("new", "cus_1", "100"); code != "meter_event_dimension_count_too_high" {
+		t.Errorf("the 101st combination is refused with %q", code)
+	}
+	send("known", "cus_1", "7")
+	send("other", "cus_2", "100")
+	if totals := s.Totals(); totals.Billed != 102 || totals.Rejected != 1 {
+		t.Errorf("totals %+v", totals)
 	}
 }

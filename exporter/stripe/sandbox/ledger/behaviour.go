@@ -18,6 +18,13 @@ type Behaviour struct {
 	MaxDigits        int   `json:"max_digits,omitempty"`        // Significant digits in a value. Defaults to 15; negative: no limit.
 	WholeNumbersOnly bool  `json:"whole_numbers_only,omitempty"`
 
+	// MaxCombinations is how many combinations of dimensions a customer may have on a meter. Events with further ones
+	// are accepted, and refused later. Defaults to 100; negative: no limit.
+	MaxCombinations int `json:"max_combinations,omitempty"`
+
+	// ReportsNameRequests makes error reports name the Idempotency-Key of the stream's request, not the event.
+	ReportsNameRequests bool `json:"reports_name_requests,omitempty"`
+
 	// ReuseCancelled lets the identifier of a cancelled event be used again inside the uniqueness window.
 	ReuseCancelled bool `json:"reuse_cancelled,omitempty"`
 
@@ -62,6 +69,7 @@ func (b Behaviour) WithDefaults() Behaviour {
 	for _, p := range []*Phase{&b.ArchivedMeter, &b.UnknownMeter, &b.InvalidValue, &b.MissingKeys, &b.TimestampTooOld, &b.TimestampTooNew} {
 		*p = cmp.Or(*p, Sync)
 	}
+	b.MaxCombinations = cmp.Or(b.MaxCombinations, 100)
 	b.MaxDigits = cmp.Or(b.MaxDigits, 15)
 	b.StreamDuplicates = cmp.Or(b.StreamDuplicates, DropSilently)
 	return b

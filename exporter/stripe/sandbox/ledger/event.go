@@ -1,6 +1,11 @@
 package ledger
 
-import "time"
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
 
 // Event is a usage event on the sandbox's ledger; World.Accepted returns its content. Its fields are small, since
 // millions of events must fit in memory.
@@ -24,8 +29,9 @@ type Incoming struct {
 	EventName  string
 	Identifier string
 	Payload    []Field
-	Timestamp  int64 // seconds
-	Stamped    bool  // the request has a timestamp
+	Timestamp  int64  // seconds
+	Stamped    bool   // the request has a timestamp
+	Request    string // what an error report names instead of the identifier, or ""
 }
 
 func (in *Incoming) get(key string) (string, bool) {
@@ -109,9 +115,26 @@ const (
 
 // series holds the events of one customer and meter, in the order of acceptance.
 type series struct {
-	meter    *Meter
-	customer string
-	events   []*Event
+	meter        *Meter
+	customer     string
+	events       []*Event
+	combinations map[string]bool // of dimensions, over all events that were billed
+}
+
+// admits records the combination of an event's dimensions, unless the series has limit others.
+func (s *series) admits(e *Event, limit int) bool {
+	if e.rare == nil || len(e.rare.extra) == 0 || limit <= 0 {
+		return true
+	}
+	fields := slices.SortedFunc(slices.Values(e.rare.extra), func(a, b Field) int { return strings.Compare(a.Key, b.Key) })
+	combination := fmt.Sprintf("%q", fields)
+	if s.combinations == nil {
+		s.combinations = map[string]bool{}
+	}
+	if len(s.combinations) < limit {
+		s.combinations[combination] = true
+	}
+	return s.combinations[combination]
 }
 
 type seriesKey struct {

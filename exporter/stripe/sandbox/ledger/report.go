@@ -29,6 +29,7 @@ const (
 	CodeNoValue          = "meter_event_value_not_found"
 	CodeInvalidValue     = "meter_event_invalid_value"
 	CodeTooManyDigits    = "meter_event_value_too_many_digits"
+	CodeDimensions       = "meter_event_dimension_count_too_high"
 	CodeTooOld           = "timestamp_too_far_in_past"
 	CodeTooNew           = "timestamp_in_future"
 	CodeDuplicate        = "duplicate_meter_event"

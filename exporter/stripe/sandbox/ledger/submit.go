@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"strings"
@@ -51,7 +52,7 @@ func (w *World) Stream(events []Incoming, arrived, now time.Time) {
 		in := &events[i]
 		drop := func(p Problem) {
 			meter, _ := w.meterOf(in.EventName)
-			w.report(meter, in.Identifier, p, now)
+			w.report(meter, cmp.Or(in.Request, in.Identifier), p, now)
 		}
 		if p := in.Check(); p != nil {
 			drop(Problem{CodeInvalidValue, p.Message, p.Param})
@@ -91,10 +92,13 @@ func (w *World) accept(c *checked, arrived, now time.Time) *Event {
 	}
 	e.timestamp = c.Timestamp
 	e.acceptedAt = now.UnixNano()
+	if len(c.problems) == 0 && !e.series.admits(e, w.Behaviour.MaxCombinations) {
+		c.problems = []Problem{{CodeDimensions, "The customer has too many unique combinations of dimensions on this meter.", "payload"}}
+	}
 	if len(c.problems) > 0 {
 		e.state, e.unusual().rejected = rejected, c.problems[0].Code
 		w.totals.Rejected++
-		w.report(c.meter, e.identifier, c.problems[0], now)
+		w.report(c.meter, cmp.Or(c.Request, e.identifier), c.problems[0], now)
 		return e
 	}
 	e.state = billed

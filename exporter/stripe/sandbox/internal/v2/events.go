@@ -123,6 +123,11 @@ func CreateStream(c *wire.Call) *wire.Response {
 			}
 		}
 	}
+	if c.World.Behaviour.ReportsNameRequests {
+		for i := range c.Events {
+			c.Events[i].Request = c.Request.Header.Get("Idempotency-Key")
+		}
+	}
 	c.World.Stream(c.Events, c.Arrived, c.Now())
 	return wire.Object(struct{}{})
 }
