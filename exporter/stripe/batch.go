@@ -83,15 +83,25 @@ func appendJSON(b []byte, s string) []byte {
 	return append(append(append(b, '"'), s...), '"')
 }
 
-func newPost(ctx context.Context, url, token string, body []byte) (*http.Request, error) {
+// batchKey returns the Idempotency-Key of a batch. An error report may name the key instead of the event, so the key of
+// a single event ends with its identifier.
+func batchKey(batch []member, body []byte) string {
+	sum := sha256.Sum256(body)
+	key := "weir_batch_" + hex.EncodeToString(sum[:])
+	if len(batch) == 1 {
+		key += "-" + batch[0].item.Identifier()
+	}
+	return key
+}
+
+func newPost(ctx context.Context, url, token, key string, body []byte) (*http.Request, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	sum := sha256.Sum256(body)
 	r.Header.Set("Authorization", "Bearer "+token)
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("Idempotency-Key", "weir_batch_"+hex.EncodeToString(sum[:]))
+	r.Header.Set("Idempotency-Key", key)
 	r.Header.Set("Stripe-Version", sdk.APIVersion)
 	r.Header.Set("User-Agent", "weir")
 	return r, nil

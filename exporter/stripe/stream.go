@@ -169,7 +169,7 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 		if url == "" {
 			url = streamHost
 		}
-		posted, err := newPost(ctx, url+streamPath, token, body)
+		posted, err := newPost(ctx, url+streamPath, token, batchKey(batch, body), body)
 		if err != nil {
 			return ack{}, err
 		}

@@ -71,24 +71,25 @@ func (t *errorType) group() FailureGroup {
 			continue
 		}
 		g.Message = cmp.Or(g.Message, sanitize.Detail(s.Message))
-		identity, ours := identityIn(s.Request.Identifier)
-		if !ours {
-			identity, ours = identityIn(s.Request.IdempotencyKey)
-		}
-		if ours {
+		names := s.Request.Identifier + "-" + s.Request.IdempotencyKey
+		if identity, ok := identityIn(names); ok {
 			g.Identities = append(g.Identities, identity)
-		} else {
+		} else if names != "-" && !strings.Contains(names, "weir_") {
 			g.Unnamed++
 		}
 	}
 	return g
 }
 
-// identityIn returns the identity in an identifier, or in an Idempotency-Key, which begins with one: Stripe doesn't
-// document which of the two a report names.
-func identityIn(text string) (identity [32]byte, ours bool) {
-	identifier, _, _ := strings.Cut(text, "-")
-	return machine.ParseIdentifier(identifier)
+// identityIn returns the identity in an identifier, or in an Idempotency-Key that contains one: Stripe doesn't document
+// which of the two a report names.
+func identityIn(text string) (identity [32]byte, ok bool) {
+	for part := range strings.SplitSeq(text, "-") {
+		if identity, ok = machine.ParseIdentifier(part); ok {
+			break
+		}
+	}
+	return identity, ok
 }
 
 // count reads a number of events; anything else is 0.

@@ -89,7 +89,9 @@ type FailureGroup struct {
 	Message    string // of the first sample
 	Count      int64
 	Identities [][32]byte // of the items that samples name
-	Unnamed    int        // samples that name no item
+	// Unnamed counts the samples that name somebody else's request. Those that name a batch of weir's, or nothing, aren't
+	// among them: they may be items.
+	Unnamed int
 }
 
 // ErrorReport reads the report that an event brought. If Stripe refuses, the error is a *stripe.RefusedError.

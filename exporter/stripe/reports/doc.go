@@ -19,7 +19,8 @@
 //
 // # What a report doesn't settle
 //
-// Reports name only samples of the failed events. Failures without a name, and named items that aren't accepted yet,
-// are recorded in weir.suspects. Package reconcile finds the former by the sums; the latter are rejected once they are
-// accepted.
+// Reports name only samples of the failed events, and a sample may name a whole batch of the stream. A failure is
+// ignored only if its sample names somebody else's request. Other failures that lead to no item, and named items that
+// aren't accepted yet, are recorded in weir.suspects, for which weir doctor fails. Package reconcile finds the former by
+// the sums; the latter are rejected once they are accepted.
 package reports
