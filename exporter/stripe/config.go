@@ -2,6 +2,7 @@ package stripe
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/setting"
@@ -46,12 +48,21 @@ type Config struct {
 	Timeout time.Duration `yaml:"timeout"`
 	// How long the lane waits if Stripe asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
+	// How many combinations of dimensions a customer may have on a meter, over all events. Stripe drops events with
+	// further ones after accepting them, so weir quarantines their items. 0: Stripe's limit, 100. -1: no limit.
+	MaxCombinations int `yaml:"max_combinations"`
 	// Meters whose payload keys aren't Stripe's defaults, by event name.
 	Meters map[string]payload.MeterConfig `yaml:"meters" entry:"event_name"`
 	// Which meter gets the usage of a feature, for payloads that name a feature and no meter.
 	Mapping payload.Mapping `yaml:"mapping"`
 	// Originals finds the items that corrections name. If it is nil, the producer is trusted.
 	Originals Originals
+	// Usage lists the meters of raw usage that the lane sends, so that the account's checks cover their formulas.
+	Usage []account.Use
+	// Windows finds the aggregate of a window's item. If it is nil, only a meter that counts is refused for windows.
+	Windows Windows
+	// Combinations counts the combinations of dimensions. If it is nil, MaxCombinations has no effect.
+	Combinations Combinations
 	// Transport makes the calls. It must send each request only once, since a refusal counts as the response to
 	// everything that was sent. If it isn't an *http.Transport, it can't prove that a request was never sent, so its
 	// failures are ambiguous. Defaults to a clone of http.DefaultTransport that keeps up to Concurrency idle
@@ -62,6 +73,19 @@ type Config struct {
 	// OnModeMismatch is called with the identifier of an event whose response came from the wrong mode. Defaults to
 	// none.
 	OnModeMismatch func(identifier string)
+}
+
+// Windows knows the windows of raw usage.
+type Windows interface {
+	// Aggregate returns the aggregate of the window whose item has the subject_ref, or "" if it can't tell.
+	Aggregate(ctx context.Context, subjectRef string) (string, error)
+}
+
+// Combinations remembers which combinations of dimensions each customer has on each meter, for all relays.
+type Combinations interface {
+	// Reserve records the event's combination, unless its customer has limit others on the meter. It reports whether
+	// the combination is recorded, by this call or an earlier one.
+	Reserve(ctx context.Context, mode payload.Mode, ev *payload.Event, limit int) (bool, error)
 }
 
 // Key is a secret or restricted API key. Printed, logged or encoded, it shows only its prefix; string(key) is the key.
@@ -96,6 +120,7 @@ func (c Config) withDefaults() Config {
 			c.Rate = 950
 		}
 	}
+	c.MaxCombinations = cmp.Or(c.MaxCombinations, 100)
 	c.Timeout = cmp.Or(c.Timeout, Defaults().Timeout)
 	c.RateLimitDelay = cmp.Or(c.RateLimitDelay, Defaults().RateLimitDelay)
 	if c.Logger == nil {
@@ -120,6 +145,9 @@ func (c *Config) used() map[string]payload.MeterConfig {
 			used[f.Meter] = f.Keys(c.Meters)
 		}
 	}
+	for _, u := range c.Usage {
+		used[u.Event] = used[u.Event].WithDefaults()
+	}
 	return used
 }
 
@@ -142,6 +170,7 @@ func (c Config) Validate() error {
 	}
 	wrong.Check(c.Concurrency >= 0, "concurrency", "%d: must be at least 1, or 0 for the default", c.Concurrency)
 	wrong.Check(c.Rate >= 0 || c.Rate == -1, "rate", "%v: must be above 0, 0 for the default, or -1 for no limit", c.Rate)
+	wrong.Check(c.MaxCombinations >= -1, "max_combinations", "%d: must be at least 1, 0 for the default, or -1 for no limit", c.MaxCombinations)
 	wrong.Check(c.Timeout >= 0, "timeout", "%v: must be more than 0, or 0 for the default", c.Timeout)
 	wrong.Check(c.RateLimitDelay >= 0, "rate_limit_delay", "%v: must be more than 0, or 0 for the default", c.RateLimitDelay)
 	wrong = append(wrong, payload.ValidateMeters(c.Meters)...)

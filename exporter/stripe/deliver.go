@@ -13,6 +13,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/sanitize"
@@ -76,7 +77,7 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 	if held := checkTimestamp(time.Unix(ev.Timestamp, 0), item.ClaimedAt); held != nil && !e.sendsAnyway(item, held) {
 		return nil, held
 	}
-	if held := e.admitMeter(ctx, ev); held != nil && !e.sendsAnyway(item, held) {
+	if held := e.admitMeter(ctx, item, ev); held != nil && !e.sendsAnyway(item, held) {
 		return nil, held
 	}
 	if ev.Original != "" {
@@ -84,22 +85,34 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 			return nil, held
 		}
 	}
-	return ev, nil
+	return ev, e.admitCombination(ctx, ev)
 }
 
 // sendsAnyway reports whether to send an item that Stripe will probably refuse: it may have taken an earlier attempt,
-// and only its response can tell. The stream's responses can't.
+// and only its response can tell. The stream's responses can't. An item that Stripe would accept and bill wrongly is
+// never sent.
 func (e *Exporter) sendsAnyway(item *machine.Item, held *exporter.Outcome) bool {
-	return held.Kind == exporter.Quarantined && !item.FirstAttempt && !e.cfg.Stream
+	miscounted := held.Code == account.WrongFormula || held.Code == "meter_preaggregated"
+	return held.Kind == exporter.Quarantined && !miscounted && !item.FirstAttempt && !e.cfg.Stream
 }
 
 // admitMeter returns an outcome if the account or the event's meter has a problem. If that can't be checked again in
 // time, only this item waits: other items will show whether Stripe is in trouble.
-func (e *Exporter) admitMeter(ctx context.Context, ev *payload.Event) *exporter.Outcome {
+func (e *Exporter) admitMeter(ctx context.Context, item *machine.Item, ev *payload.Event) *exporter.Outcome {
+	if ev.Window && e.cfg.Windows != nil {
+		var err error
+		if ev.Aggregate, err = e.cfg.Windows.Aggregate(ctx, item.SubjectRef); err != nil {
+			return postpone("meters_unread", "its window's aggregate couldn't be read: "+err.Error(), 0)
+		}
+	}
 	p, halts, err := e.account.Admit(ctx, ev)
 	switch {
 	case p == nil:
 		return nil
+	case p.Code == account.Unread: // Stripe hasn't answered since the start, and a lane may have no other items to show it
+		held := postpone(p.Code, p.Detail, 0)
+		held.Health = exporter.Unreachable
+		return held
 	case err != nil:
 		return postpone("meters_unread", p.Detail+"; this couldn't be checked again: "+err.Error(), 0)
 	case halts:

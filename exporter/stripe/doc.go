@@ -70,11 +70,14 @@
 //	| feature_buffered, period_buffered            | correct the feature's cutover, if nobody else reported the usage  |
 //	| mode_mismatch, account_mismatch, no_account  | correct the lane's key or account, if the lane is wrong           |
 //	| invalid_value, dimensions_invalid            | correct the feature's format or dimensions, if they are wrong     |
+//	| dimension_limit                              | replace the item without its dimensions, or use another meter     |
 //	| timestamp_window                             | none: Stripe takes usage of the past 35 days; weir waits at most  |
 //	|                                              | a day for usage of the future                                     |
 //	| adjustment_window, no_received_at            | none: enqueue a negative value                                    |
 //	| meter_unknown, meter_inactive                | create or reactivate the meter, in Stripe                         |
 //	| meter_preaggregated, meter_keys              | use another meter; correct the configured payload keys            |
+//	| meter_formula                                | for a window, replace the meter in Stripe; a negative value can   |
+//	|                                              | only correct a meter that sums                                    |
 //
 // After Stripe has refused them: meter_inactive, customer_not_found, no_customer, no_value, adjustment_window,
 // original_not_found, or Stripe's own code.

@@ -68,7 +68,7 @@ func New(cfg Config) (*Exporter, error) {
 		reading: make(chan struct{}, 1), now: time.Now,
 	}
 	e.account = account.New(e.api, account.Config{
-		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(),
+		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(), Usage: cfg.Usage,
 		Stream: e.checkStream, Now: func() time.Time { return e.now() },
 	})
 	e.rotation = &rotation{exporter: e, client: calls}

@@ -66,12 +66,12 @@ func checkTimestamp(t, now time.Time) *exporter.Outcome {
 // Stripe's own codes that help a person.
 var codes = []string{
 	// Quarantined, or the lane pauses, before sending.
-	"account_mismatch", "adjustment_window", "attribution_unresolved", "dimensions_invalid", "feature_buffered", "feature_unmapped",
-	"invalid_value", "livemode_mismatch", "mapping_changed", "meter_inactive", "meter_keys", "meter_preaggregated", "meter_unknown",
+	"account_mismatch", "adjustment_window", "attribution_unresolved", "dimension_limit", "dimensions_invalid", "feature_buffered", "feature_unmapped",
+	"invalid_value", "livemode_mismatch", "mapping_changed", "meter_formula", "meter_inactive", "meter_keys", "meter_preaggregated", "meter_unknown",
 	"mode_mismatch", "no_account", "no_customer", "no_meter", "no_received_at", "no_timestamp", "no_value", "original_ineligible",
 	"payload_invalid", "period_buffered", "timestamp_window",
 	// Waiting, or not sent again.
-	"meters_unread", "original_open", "original_uncertain", "original_unread", "paced", "past_horizon", "timestamp_ahead",
+	"combinations_unread", "meters_unread", "original_open", "original_uncertain", "original_unread", "paced", "past_horizon", "timestamp_ahead",
 	// Stripe's own.
 	"account_invalid", "api_key_expired", "idempotency_key_in_use", "lock_timeout", "parameter_invalid_empty", "parameter_missing",
 	"parameter_unknown", "rate_limit", "resource_missing", "secret_key_required",

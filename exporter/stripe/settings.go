@@ -89,6 +89,11 @@ func (s *Settings) New(lane exporter.Lane) (exporter.Exporter, error) {
 
 // Exporter returns the lane's Exporter, which knows more than how to send. A relay sends with its Sender.
 func (s *Settings) Exporter(lane exporter.Lane) (*Exporter, error) {
+	return s.ExporterWith(lane, func(*Config) {})
+}
+
+// ExporterWith is Exporter, but lets complete set the fields of the Config that aren't settings.
+func (s *Settings) ExporterWith(lane exporter.Lane, complete func(*Config)) (*Exporter, error) {
 	if !s.Key.IsSet() {
 		return nil, errors.New("no Stripe key: set WEIR_STRIPE_KEY (or WEIR_LANES_<LANE>_KEY), stripe.key_file or stripe.key")
 	}
@@ -96,6 +101,7 @@ func (s *Settings) Exporter(lane exporter.Lane) (*Exporter, error) {
 	c := s.Config
 	c.CurrentKey = func() Key { return Key(s.Key.Reveal()) }
 	c.Logger = lane.Logger
+	complete(&c)
 	e, err := New(c)
 	if err != nil {
 		return nil, err

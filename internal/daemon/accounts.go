@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,17 +13,20 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/account"
+	"github.com/weir-relay/weir/exporter/stripe/combinations"
 	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/crash"
 	"github.com/weir-relay/weir/internal/lanes"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
-// stripeLanes are the Stripe lanes of a running relay. They check their accounts at the start, every hour, and whenever
-// an item uses a meter that was found unsafe.
+// stripeLanes are the Stripe lanes of a running relay. They check their accounts at the start, every hour, and when an
+// item needs it.
 type stripeLanes struct {
-	config    *config.Config
-	originals stripe.Originals
-	log       *slog.Logger
+	config *config.Config
+	db     machine.DB
+	log    *slog.Logger
 
 	lanes      []*stripeLane
 	mismatches *prometheus.CounterVec // exporter
@@ -38,11 +42,11 @@ type stripeLane struct {
 	said     string // what was logged last, so that hourly checks don't repeat it
 }
 
-func newStripeLanes(c *config.Config, originals stripe.Originals, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
+func newStripeLanes(c *config.Config, db machine.DB, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
 	s := &stripeLanes{
-		config:    c,
-		originals: originals,
-		log:       log,
+		config: c,
+		db:     db,
+		log:    log,
 		mismatches: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "weir", Subsystem: "stripe", Name: "mode_mismatches_total",
 			Help: "Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.",
@@ -61,7 +65,8 @@ func (s *stripeLanes) add(name string, settings *stripe.Settings) (exporter.Expo
 	made, err := lanes.Stripe(s.config, name, s.log, func(c *stripe.Config) {
 		mismatches := s.mismatches.WithLabelValues(name)
 		c.OnModeMismatch = func(string) { mismatches.Inc() }
-		c.Originals = s.originals
+		c.Originals = machine.NewStore(s.db, s.config.Policy)
+		c.Windows, c.Combinations = &count.Aggregates{DB: s.db}, &combinations.Table{DB: s.db}
 	})
 	if err != nil {
 		return nil, err
@@ -76,7 +81,7 @@ func (s *stripeLanes) add(name string, settings *stripe.Settings) (exporter.Expo
 const firstLook = 5 * time.Second
 
 // inspect checks the accounts before the first item is sent. It returns an error, which prevents the start, if the
-// account of a strict lane has errors.
+// account of a strict lane has errors, or if a meter would bill the windows of usage.meters wrongly.
 func (s *stripeLanes) inspect(ctx context.Context) error {
 	for _, l := range s.lanes {
 		asking, cancel := context.WithTimeout(ctx, firstLook)
@@ -86,6 +91,9 @@ func (s *stripeLanes) inspect(ctx context.Context) error {
 			return nil
 		}
 		l.report(found, err)
+		if i := slices.IndexFunc(found, func(f account.Issue) bool { return f.Code == account.WrongFormula }); i >= 0 {
+			return fmt.Errorf("%s: %s", found[i].Detail, found[i].Hint)
+		}
 		if wrong := broken(found); l.settings.Strict && len(wrong) > 0 {
 			return fmt.Errorf("lane %s is strict, and its Stripe account has errors: %s", l.name, strings.Join(wrong, "; "))
 		}
@@ -105,18 +113,18 @@ func (s *stripeLanes) watch(ctx context.Context) {
 // report sets the metrics from a check, and logs its issues if they are new.
 func (l *stripeLane) report(found []account.Issue, err error) {
 	if err != nil {
-		l.log.Warn("Stripe couldn't be asked about the lane's meters; delivering anyway", "error", err)
+		l.log.Warn("Stripe couldn't be asked about the lane's meters; delivering anyway, except windows and negative values until they are known", "error", err)
 		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
 		return
 	}
-	count := map[account.Severity]int{}
+	bySeverity := map[account.Severity]int{}
 	var said strings.Builder
 	for _, f := range found {
-		count[f.Severity]++
+		bySeverity[f.Severity]++
 		fmt.Fprintln(&said, f)
 	}
 	for _, severity := range []account.Severity{account.Error, account.Warning} {
-		l.findings.WithLabelValues(l.name, string(severity)).Set(float64(count[severity]))
+		l.findings.WithLabelValues(l.name, string(severity)).Set(float64(bySeverity[severity]))
 	}
 	if said.String() == l.said {
 		return

@@ -12,7 +12,14 @@ import (
 
 // New returns the exporter of a lane, with the settings and secrets of the configuration.
 func New(settings *config.Config, name string, log *slog.Logger) (exporter.Exporter, error) {
-	return open(settings, name, log, settings.Lanes[name].Settings.New)
+	if _, ok := settings.Lanes[name].Settings.(*stripe.Settings); !ok {
+		return open(settings, name, log, settings.Lanes[name].Settings.New)
+	}
+	e, err := Stripe(settings, name, log, nil)
+	if err != nil {
+		return nil, err
+	}
+	return e.Sender(), nil
 }
 
 // SettingsError is returned if a lane's settings are invalid.
@@ -31,10 +38,14 @@ func Stripe(settings *config.Config, name string, log *slog.Logger, prepare func
 	if !ok {
 		return nil, &SettingsError{name, fmt.Errorf("its type is %s, not stripe", settings.Lanes[name].Type)}
 	}
-	if prepare != nil {
-		prepare(&s.Config)
-	}
-	return open(settings, name, log, s.Exporter)
+	return open(settings, name, log, func(lane exporter.Lane) (*stripe.Exporter, error) {
+		return s.ExporterWith(lane, func(c *stripe.Config) {
+			c.Usage = Uses(settings, name)
+			if prepare != nil {
+				prepare(c)
+			}
+		})
+	})
 }
 
 // open reads a lane's secrets, and makes its exporter.

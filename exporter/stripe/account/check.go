@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
@@ -13,7 +14,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // Check checks whether Stripe accepts the key, whose key it is, and how the meters are configured. It returns an error
@@ -125,6 +125,7 @@ func (a *Account) checkAccount(ctx context.Context) ([]Issue, error) {
 			"use the key of the configured account, or set connect if it is connected to the key's",
 		}}, nil
 	}
+	a.own.Store(&own)
 	return nil, nil
 }
 
@@ -134,7 +135,7 @@ func (a *Account) checkMeters(meters []Meter) []Issue {
 	if len(meters) == 0 {
 		return []Issue{{
 			Error, "no_meters", "", "the account has no meters in mode " + string(a.config.Mode),
-			"create one in the dashboard, or use a key of the account that has them",
+			"create one in the dashboard, or use a key of the account that has them" + a.creatable(""),
 		}}
 	}
 	var issues []Issue
@@ -143,7 +144,7 @@ func (a *Account) checkMeters(meters []Meter) []Issue {
 		known[m.Event] = true
 		if m.Active {
 			active[m.Event] = true
-			issues = append(issues, a.checkMeter(m)...)
+			issues = slices.Concat(issues, a.checkMeter(m), a.checkUsage(m))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.config.Used)) {
@@ -155,12 +156,20 @@ func (a *Account) checkMeters(meters []Meter) []Issue {
 			})
 		default:
 			issues = append(issues, Issue{
-				Error, "meter_unknown", name, "the account has no meter with this event_name", "create it, or correct the name",
+				Error, "meter_unknown", name, "the account has no meter with this event_name", "create it, or correct the name" + a.creatable(name),
 			})
 		}
 	}
 	slices.SortStableFunc(issues, func(a, b Issue) int { return cmp.Compare(a.Meter, b.Meter) })
 	return issues
+}
+
+// creatable returns a hint if weir can create the meter, or for "" any meter.
+func (a *Account) creatable(event string) string {
+	if a.Needs(event) != "" || event == "" && len(a.config.Usage) > 0 {
+		return "; weir usage meters --apply creates the meters of usage.meters"
+	}
+	return ""
 }
 
 // checkMeter checks an active meter.
@@ -182,7 +191,7 @@ func (a *Account) checkMeter(m Meter) []Issue {
 		add(severity, "meter_keys", fmt.Sprintf("it reads customer and value from %q and %q, events are sent with %q and %q",
 			has.CustomerKey, has.ValueKey, sent.CustomerKey, sent.ValueKey), "configure the meter's own payload keys")
 	}
-	if m.Window != "" {
+	if m.Window != "" && a.Needs(m.Event) == "" { // otherwise checkUsage reports it
 		add(severity, "meter_preaggregated", fmt.Sprintf("of all events in one %s it counts only the latest", m.Window),
 			"use a meter without event_time_window: items add up, they don't replace each other")
 	}
@@ -195,10 +204,12 @@ func (a *Account) checkMeter(m Meter) []Issue {
 
 // Inspect is Check, and remembers what it finds for Admit. From then on, items whose meter would lose their usage or
 // bill it wrongly are quarantined before they are sent (meter_unknown, meter_inactive, meter_preaggregated,
-// meter_keys), and a lane with the wrong account waits. If Stripe can't be reached, Inspect keeps what it knew; if the
-// key may not read meters, it forgets it.
+// meter_keys, meter_formula), and a lane with the wrong account waits. If Stripe can't be reached, Inspect keeps what
+// it knew; if the key may not read meters, it forgets it.
 func (a *Account) Inspect(ctx context.Context) ([]Issue, error) {
-	meters, issues, err := a.inspect(ctx)
+	observed, call := api.Observe(ctx)
+	meters, issues, err := a.inspect(observed)
+	defer a.noteTry(err, call.Status) // after Learn: in between, events would pass unchecked
 	if err != nil {
 		return nil, err
 	}
@@ -215,22 +226,40 @@ func (a *Account) Inspect(ctx context.Context) ([]Issue, error) {
 	return issues, nil
 }
 
+// noteTry records the end of an inspection. A status that refuses the request for good, as from a proxy that only lets
+// events through, is no failure to wait for.
+func (a *Account) noteTry(err error, status int) {
+	if status >= 300 && status < 500 && status != http.StatusTooManyRequests {
+		err = nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.tried, a.failed = a.config.Now(), err
+}
+
 const (
 	inspectEvery = time.Hour   // Stripe limits reads
 	inspectAgain = time.Minute // after a failure
 )
 
-// Watch inspects the account every hour, and a minute after a failure, until ctx ends, and calls report with each
-// result. It begins with a wait: the caller makes the first inspection.
+// Watch inspects the account an hour after the latest inspection, and a minute after a failure, until ctx ends. It calls
+// report with each result, also with those of Admit. It begins with a wait: the caller makes the first inspection.
 func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
 	pause := inspectEvery
 	if a.lastRead().IsZero() {
 		pause = inspectAgain
 	}
-	for wait.For(ctx, pause) == nil {
-		asking, cancel := a.api.Bound(ctx)
-		issues, err := a.Inspect(asking)
-		cancel()
+	for {
+		var issues []Issue
+		var err error
+		select {
+		case <-ctx.Done():
+		case issues = <-a.refreshed:
+		case <-time.After(pause):
+			asking, cancel := a.api.Bound(ctx)
+			issues, err = a.Inspect(asking)
+			cancel()
+		}
 		if ctx.Err() != nil {
 			return
 		}

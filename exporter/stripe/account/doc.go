@@ -7,8 +7,11 @@
 //
 // # Invariants
 //
-//   - Nothing here writes to Stripe.
+//   - Only CreateMeter changes anything at Stripe.
 //   - Evidence against an item is at most a minute old. So if a person has fixed a meter, its items can be requeued at
 //     once.
-//   - Without evidence, everything may be sent: then Stripe's responses decide.
+//   - An event whose bill depends on the meter's formula (a window, a negative value) refreshes the evidence first, out
+//     of a reserve of 960 reads in 30 days. If every inspection so far has failed, it waits.
+//   - If the key may not read meters, or nobody has called Inspect, everything may be sent: then Stripe's responses
+//     decide.
 package account

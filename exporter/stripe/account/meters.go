@@ -3,6 +3,7 @@ package account
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	sdk "github.com/stripe/stripe-go/v82"
 
@@ -67,7 +68,32 @@ func (a *Account) Meters(ctx context.Context) ([]Meter, error) {
 			meters = append(meters, newMeter(m))
 		}
 	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.list, a.listed = slices.Clone(meters), a.config.Now()
 	return meters, nil
+}
+
+// KnownMeters is Meters, but makes no request if the meters were read about as recently as Watch reads them.
+func (a *Account) KnownMeters(ctx context.Context) ([]Meter, error) {
+	a.mu.Lock()
+	list, age := slices.Clone(a.list), a.config.Now().Sub(a.listed)
+	a.mu.Unlock()
+	if list == nil || age > inspectEvery+inspectAgain {
+		return a.Meters(ctx)
+	}
+	return list, nil
+}
+
+// ByEvent returns the meters by event name; if several have the same, the active one.
+func ByEvent(meters []Meter) map[string]*Meter {
+	byName := make(map[string]*Meter, len(meters))
+	for i := range meters {
+		if known := byName[meters[i].Event]; known == nil || !known.Active {
+			byName[meters[i].Event] = &meters[i]
+		}
+	}
+	return byName
 }
 
 // maxMeterText limits a meter's texts. It cuts none that weir can use.
@@ -93,8 +119,11 @@ func newMeter(m *sdk.BillingMeter) Meter {
 	return out
 }
 
-// ownerOfKey reads the id of the key's own account.
+// ownerOfKey reads the id of the key's own account, unless Stripe has told it already.
 func (a *Account) ownerOfKey(ctx context.Context) (string, error) {
+	if own := a.own.Load(); own != nil {
+		return *own, nil
+	}
 	ctx, cancel := a.api.Bound(ctx)
 	defer cancel()
 	owner, err := a.api.V1Accounts.Retrieve(ctx, nil)

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,25 +58,23 @@ func (r *Records) Usage(item *machine.Item) (reconcile.Usage, bool) {
 	return reconcile.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: value, At: time.Unix(ev.Timestamp, 0).UTC()}, true
 }
 
-// MetersByEvent returns the meters by event name; if several have the same name, the active one. Meters for
-// pre-aggregated events have no formula: they count only one of several events.
+// MetersByEvent returns the meters by event name; if several have the same name, the active one. It shares the list
+// that the lane checks its items against, so it seldom makes a request.
+//
+// Meters for pre-aggregated events have no formula: they count only one of several events. A meter of raw usage has the
+// formula that its windows need, so that hours differ if Stripe's own is another.
 func (r *Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter, error) {
-	meters, err := r.account.Meters(ctx)
+	meters, err := r.account.KnownMeters(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := make(map[string]reconcile.Meter, len(meters))
-	for _, active := range []bool{false, true} { // active ones replace others
-		for _, m := range meters {
-			if m.Active != active {
-				continue
-			}
-			formula := reconcile.Formula(m.Formula)
-			if m.Window != "" || !slices.Contains([]reconcile.Formula{reconcile.Sum, reconcile.Count, reconcile.Last}, formula) {
-				formula = ""
-			}
-			out[m.Event] = reconcile.Meter{ID: m.ID, Formula: formula}
+	for event, m := range account.ByEvent(meters) {
+		formula := reconcile.Formula(cmp.Or(r.account.Needs(event), m.Formula))
+		if m.Window != "" || !slices.Contains([]reconcile.Formula{reconcile.Sum, reconcile.Count, reconcile.Last}, formula) {
+			formula = ""
 		}
+		out[event] = reconcile.Meter{ID: m.ID, Formula: formula}
 	}
 	return out, nil
 }

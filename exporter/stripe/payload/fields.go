@@ -15,6 +15,9 @@ type Fields map[string]json.RawMessage
 // Adjustment is the subject_kind of items that cancel an event.
 const Adjustment = "adjustment"
 
+// windowKind is the subject_kind of the items that weir makes of raw usage.
+const windowKind = "window"
+
 // Max is the maximum size of a payload, in bytes: a thousand times what an event needs.
 const Max = 1 << 20
 

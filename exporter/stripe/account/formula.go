@@ -1,0 +1,93 @@
+package account
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+)
+
+// Use is a meter of raw usage whose windows go to one of the account's meters.
+type Use struct {
+	Name      string // in usage.meters
+	Aggregate string // sum, count, last, max or unique
+	Event     string // event_name of Stripe's meter
+}
+
+// FormulaFor returns the formula that Stripe's meter needs for the windows of an aggregate. Their items carry either a
+// level or an amount to add, so it is never count.
+func FormulaFor(aggregate string) string {
+	if aggregate == "last" {
+		return "last"
+	}
+	return "sum"
+}
+
+// Needs returns the formula that the configured usage needs of a meter, or "" if none goes there.
+func (a *Account) Needs(event string) string {
+	for _, u := range a.config.Usage {
+		if u.Event == event {
+			return FormulaFor(u.Aggregate)
+		}
+	}
+	return ""
+}
+
+// needsFormula reports whether Stripe would accept the event and bill it wrongly if its meter had the wrong formula.
+func needsFormula(ev *payload.Event) bool { return ev.Window || strings.HasPrefix(ev.Value, "-") }
+
+// Refuses returns why the meter would lose the event or bill it wrongly, or nil. A nil Meter doesn't exist.
+func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
+	if p := m.Problem(ev.Meter, ev.Keys); p != nil || !needsFormula(ev) {
+		return p
+	}
+	const another = "deactivate it, create one with the right formula (weir usage meters), then requeue"
+	switch {
+	case ev.Aggregate != "" && m.Formula != FormulaFor(ev.Aggregate):
+		return payload.Problemf("meter_formula", "meter %q has the formula %s, and the windows of aggregate %s need %s: %s",
+			ev.Meter, m.Formula, ev.Aggregate, FormulaFor(ev.Aggregate), another)
+	case ev.Window && m.Formula == "count":
+		return payload.Problemf("meter_formula", "meter %q has the formula count, and would bill a whole window as 1: %s", ev.Meter, another)
+	case !ev.Window && m.Formula != "sum":
+		return payload.Problemf("meter_formula", "meter %q has the formula %s, so the value %s would take nothing back: "+
+			"abandon this item, and cancel the original or correct the invoice", ev.Meter, m.Formula, ev.Value)
+	}
+	return nil
+}
+
+// Unfit returns why the active meter would bill the windows of u wrongly and what to do, or "".
+func (m *Meter) Unfit(u Use) (why, fix string) {
+	switch need := FormulaFor(u.Aggregate); {
+	case m.Formula != need:
+		return fmt.Sprintf("usage.meters.%s: Stripe's meter %s has the formula %s, and the windows of aggregate %s need %s", u.Name, m.Event, m.Formula, u.Aggregate, need),
+			"create another meter and name it in event"
+	case m.Window != "":
+		return fmt.Sprintf("usage.meters.%s: of all events in one %s Stripe's meter %s counts only the latest", u.Name, m.Window, m.Event),
+			"create one without event_time_window and name it in event"
+	}
+	return "", ""
+}
+
+// WrongFormula is the code of an Issue with a meter that would bill the configured usage wrongly.
+const WrongFormula = "meter_formula"
+
+// checkUsage checks an active meter against the usage that goes to it.
+func (a *Account) checkUsage(m Meter) (issues []Issue) {
+	var names []string
+	for _, u := range a.config.Usage {
+		if u.Event != m.Event {
+			continue
+		}
+		names = append(names, u.Name)
+		if why, fix := m.Unfit(u); why != "" {
+			issues = append(issues, Issue{Error, WrongFormula, m.Event, why, fix})
+		}
+	}
+	if len(names) > 1 && m.Formula == "last" {
+		issues = append(issues, Issue{
+			Error, "meter_shared", m.Event, "it keeps one level for a customer, and gets those of " + strings.Join(names, " and "),
+			"give each of these usage.meters an event of its own",
+		})
+	}
+	return issues
+}

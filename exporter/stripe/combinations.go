@@ -1,0 +1,24 @@
+package stripe
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+)
+
+// admitCombination returns an outcome if the event's dimensions are one combination too many. Stripe would accept such
+// an event, and drop it afterwards.
+func (e *Exporter) admitCombination(ctx context.Context, ev *payload.Event) *exporter.Outcome {
+	if len(ev.Dimensions) == 0 || e.cfg.Combinations == nil || e.cfg.MaxCombinations < 0 {
+		return nil
+	}
+	switch ok, err := e.cfg.Combinations.Reserve(ctx, e.mode, ev, e.cfg.MaxCombinations); {
+	case err != nil:
+		return postpone("combinations_unread", "its dimensions couldn't be recorded: "+err.Error(), 0)
+	case !ok:
+		return quarantine(payload.Problemf("dimension_limit", "%s has %d other combinations of dimensions on meter %q, and Stripe drops further ones",
+			ev.Customer, e.cfg.MaxCombinations, ev.Meter))
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+package combinations
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
+)
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
+
+func reserve(t *testing.T, db *pgtest.DB, model string, limit int) bool {
+	t.Helper()
+	ev := &payload.Event{Meter: "m", Usage: payload.Usage{Customer: "cus_1", Dimensions: map[string]string{"model": model, "az": "ä<"}}}
+	ok, err := (&Table{DB: db.Pool()}).Reserve(t.Context(), payload.Test, ev, limit)
+	if err != nil {
+		t.Error(err)
+	}
+	return ok
+}
+
+// Relays that reserve at once never exceed the limit, and agree about each combination.
+func TestRelaysShareTheLimit(t *testing.T) {
+	db := pgtest.Migrated(t)
+	var granted [12]atomic.Int32
+	var relays sync.WaitGroup
+	for i := range 2 * len(granted) {
+		relays.Go(func() {
+			if reserve(t, db, fmt.Sprint(i/2), 5) {
+				granted[i/2].Add(1)
+			}
+		})
+	}
+	relays.Wait()
+	relaysOf := map[int32]int{}
+	for i := range granted {
+		relaysOf[granted[i].Load()]++
+	}
+	if relaysOf[2] != 5 || relaysOf[0] != 7 {
+		t.Errorf("combinations by the number of relays that got them: %v", relaysOf)
+	}
+}
+
+// The combinations of items that were sent before the table existed count too.
+func TestEarlierItemsCount(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `SELECT weir.enqueue('t', 'r', 'test', '1', jsonb_build_object('customer', 'cus_1', 'meter', 'm', 'value', 1,
+		'timestamp', extract(epoch FROM now())::bigint, 'dimensions', '{"model": "old", "az": "ä<"}'::jsonb))`)
+	store := machine.NewStore(db.Pool(), machine.DefaultPolicy())
+	items, err := store.Claim(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{1})
+	if err != nil || len(items) != 1 {
+		t.Fatalf("claim: %v, %v", items, err)
+	}
+	if _, err := store.Accept(t.Context(), []machine.Acceptance{{Ref: items[0].Ref()}}); err != nil {
+		t.Fatal(err)
+	}
+	folder := os.DirFS("../../../migrations")
+	names, err := fs.Glob(folder, "*_combinations.sql")
+	if err != nil || len(names) != 1 {
+		t.Fatalf("found %v, %v", names, err)
+	}
+	migration, err := fs.ReadFile(folder, names[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	up, _, _ := strings.Cut(string(migration), "-- +goose Down")
+	db.Exec(t, `DROP TABLE weir.combinations;`+up)
+	if reserve(t, db, "new", 1) || !reserve(t, db, "old", 1) {
+		t.Error("the only place isn't that of the earlier item")
+	}
+}
