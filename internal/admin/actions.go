@@ -69,7 +69,7 @@ var (
 			return r.State
 		},
 		caution: func(r *machine.Record) string {
-			if mayBeBilled(r) {
+			if MayBeBilled(r) {
 				return "" // the preview's checks count these
 			}
 			return "an abandoned item is never billed, and you can't undo this."
@@ -143,10 +143,11 @@ func asSeen(move func(*machine.Store, context.Context, []machine.Version, machin
 
 // attempted returns a warning if an earlier attempt to send the item may have arrived.
 func attempted(r *machine.Record) string {
-	if !mayBeBilled(r) {
+	d := doubtOf(r)
+	if d == nil {
 		return ""
 	}
-	return "an earlier attempt may have arrived, so the item may be billed already. If you release it after policy.horizon, it becomes uncertain."
+	return d.why + ", so the item may be billed already. If you release it after policy.horizon, it becomes uncertain."
 }
 
 // consider returns what would happen to an item.

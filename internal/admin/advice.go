@@ -44,12 +44,9 @@ func Advice(r *machine.Record) []string {
 			command("the provider doesn't have it: send it again", "recover %d --as pending", r.ID),
 		}, resendRisk(r)...)
 	case machine.Rejected:
-		return []string{
-			explain(r) + " Then close this one:",
-			command("", "abandon %d", r.ID),
-		}
+		return warned(r, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
 	case machine.Quarantined:
-		return append(cure(r), command("or never send it", "abandon %d", r.ID))
+		return warned(r, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
 	}
 	return nil
 }
@@ -59,15 +56,28 @@ const replacedPrefix = "replaced: "
 
 // afterAbandon returns whether the usage of an abandoned item can be enqueued again.
 func afterAbandon(r *machine.Record) string {
+	d := doubtOf(r)
 	switch replaced := strings.HasPrefix(deref(r.AbandonReason), replacedPrefix); {
-	case replaced && mayBeBilled(r):
+	case replaced && d != nil:
 		return "WARNING: another item has replaced it, but it may be billed already. If the provider's records have both, correct the bill."
 	case replaced:
 		return "Another item has replaced it: don't enqueue it again."
-	case mayBeBilled(r):
-		return "WARNING: an earlier attempt may have arrived, so it may be billed already. Enqueue its usage again only if the provider's records lack it."
+	case d != nil:
+		return d.warning()
 	}
 	return "To bill it after all, enqueue it again with a new subject_ref."
+}
+
+func (d *doubt) warning() string {
+	return "WARNING: " + d.why + ", so it may be billed already. Enqueue its usage again only if the provider's records lack it."
+}
+
+// warned returns the advice, with a warning if the item may be billed already.
+func warned(r *machine.Record, advice ...string) []string {
+	if d := doubtOf(r); d != nil {
+		return append(advice, d.warning())
+	}
+	return advice
 }
 
 // Remembered is the time for which Stripe promises to recognise an identifier.
@@ -103,6 +113,8 @@ func cure(r *machine.Record) []string {
 			says, command("shows the lane's key", "config show"), requeue,
 			"If the key is right:", command(fmt.Sprintf("send it in %s mode", other), "replace %d --mode %s", r.ID, other),
 		}
+	case reason.Code == "dimension_limit":
+		return []string{says, command("bill it without its dimensions", `replace %d --payload '{"dimensions":null}'`, r.ID)}
 	case reason.Code == "original_unchecked":
 		return []string{says, command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
 	case reason.place == inSettings:

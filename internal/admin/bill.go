@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -8,6 +9,34 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
 )
+
+// doubt is why the provider may have billed an item that isn't accepted.
+type doubt struct {
+	why     string    // a clause
+	since   time.Time // when the provider can first have got it
+	guarded bool      // a relay counts the item's horizon from then, so it doesn't repeat the item too late
+}
+
+// doubtOf decides whether an item that isn't accepted may have been billed, and returns nil if it can't have been. Every
+// action and all advice go by it. Attempts doesn't tell: an outage and a recovery take attempts back.
+func doubtOf(r *machine.Record) *doubt {
+	const arrived = "an earlier attempt may have arrived"
+	d := &doubt{why: arrived, since: deref(cmp.Or(r.FirstAttemptAt, r.UnseenAttemptAt, &r.InsertedAt)), guarded: reasons[r.Code()].mend != mendDoubt}
+	switch {
+	case r.RejectedOnWord:
+		d.why = arrived + " (a person has rejected the item without evidence)"
+	case r.State == machine.Accepted, r.State == machine.Confirmed, r.State == machine.Rejected:
+		return nil
+	case r.UnseenAttemptAt != nil:
+		d.why = arrived + " from another copy of this database"
+	case r.State != machine.Uncertain && r.FirstAttemptAt == nil && d.guarded:
+		return nil
+	}
+	return d
+}
+
+// MayBeBilled reports whether the provider may have billed an item that isn't accepted.
+func MayBeBilled(r *machine.Record) bool { return doubtOf(r) != nil }
 
 // Move is the items of one lane and meter that would go from one state to another.
 type Move struct {

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/machine"
@@ -18,7 +19,7 @@ type draft struct {
 	bills   map[Bill]int // likewise
 	causes  causes
 	sends   sends
-	billed  int            // items that may be billed already
+	word    word
 	risked  map[int64]bool // see machine.Risked
 }
 
@@ -39,6 +40,11 @@ func (d *draft) add(r *machine.Record, result Result) {
 	if late && r.Now.Sub(deref(r.FirstAttemptAt)) < Remembered { // later, the action's caution says so
 		result.Caution = "its horizon begins anew. If it did arrive, and the provider has forgotten its identifier when it is sent, this bills it twice."
 	}
+	if result.Problem == "" && d.onWord() {
+		if against := d.word.weigh(r, result.To); against != "" {
+			result.Caution = strings.TrimSpace(result.Caution + " " + against)
+		}
+	}
 	if d.Items = append(d.Items, result); len(d.Items) <= foundMost {
 		brief := *r
 		brief.Payload = nil
@@ -50,8 +56,8 @@ func (d *draft) add(r *machine.Record, result Result) {
 	if result.Problem != "" {
 		return
 	}
-	if mayBeBilled(r) {
-		d.billed++
+	if MayBeBilled(r) {
+		d.Doubtful++
 	}
 	v, u := r.Version(), UsageOf(r)
 	if result.To == machine.Pending {
@@ -86,6 +92,9 @@ func (d *draft) sum() {
 		customers[b.Customer] = true
 	}
 	d.Matched, d.Ready, d.Risky, d.Customers = len(d.Items), len(d.shown), d.sends.risky, len(customers)
+	if d.onWord() && d.Ready > 0 {
+		d.Checks = append(d.Checks, d.word.answer())
+	}
 	slices.SortStableFunc(d.Moves, func(a, b Move) int { return cmp.Compare(a.Lane, b.Lane) })
 	slices.SortStableFunc(d.Bills, func(a, b Bill) int { return b.Value.Cmp(a.Value) })
 }

@@ -41,8 +41,9 @@ type Preview struct {
 	Act       *machine.Act `json:"-"` // nil until it is confirmed
 
 	Matched   int      `json:"matched"`
-	Ready     int      `json:"ready"`          // those that would change; 1 for Acknowledge
-	Risky     int      `json:"may_bill_twice"` // those that need Confirmation.MayBillTwice
+	Ready     int      `json:"ready"`                   // those that would change; 1 for Acknowledge
+	Risky     int      `json:"may_bill_twice"`          // those that need Confirmation.MayBillTwice
+	Doubtful  int      `json:"may_be_billed,omitempty"` // those that the provider may have billed already
 	Moves     []Move   `json:"moves,omitempty"`
 	Checks    []Answer `json:"checks,omitempty"`
 	Customers int      `json:"customers"`

@@ -83,6 +83,7 @@ type Successor struct {
 	NewID   int64       `json:"replacement_id,omitempty"`
 	Problem string      `json:"problem,omitempty"`
 	Risky   bool        `json:"may_bill_twice,omitempty"` // the old item may be billed already
+	Why     string      `json:"why,omitempty"`            // it is risky
 
 	saw machine.Version
 }
@@ -129,7 +130,9 @@ func (c *Correction) succeed(r *machine.Record) Successor {
 	if err := Sendable(s.New, r.Now); err != nil {
 		s.Problem = err.Error()
 	}
-	s.Risky = s.Problem == "" && mayBeBilled(r)
+	if d := doubtOf(r); d != nil && s.Problem == "" {
+		s.Risky, s.Why = true, d.why
+	}
 	return s
 }
 

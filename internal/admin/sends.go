@@ -23,17 +23,14 @@ func (s *sends) add(r *machine.Record, u Usage, toStripe, late bool) bool {
 	if toStripe && !u.At.IsZero() {
 		s.usage[r.TenantKey] = earlier(s.usage[r.TenantKey], u.At)
 	}
-	// Another copy of the database may have sent a restored item, and no horizon would keep it from being sent too late.
-	first, restored := deref(r.FirstAttemptAt), reasons[r.Code()].mend == mendDoubt
-	if first.IsZero() {
-		first = r.InsertedAt
+	d := doubtOf(r)
+	if d == nil {
+		return false
 	}
-	switch forget := first.Add(Remembered); {
-	case r.State != machine.Uncertain && !restored:
-		if r.FirstAttemptAt != nil {
-			s.tried++
-		}
-	case late || restored || !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
+	switch forget := d.since.Add(Remembered); {
+	case r.State != machine.Uncertain && d.guarded:
+		s.tried++
+	case late || !d.guarded || !toStripe || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
 		s.risky++
 		return true
 	default:

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 
@@ -36,21 +35,34 @@ func (a *app) printPreview(w io.Writer, p *admin.Preview, reason string) {
 		return
 	}
 	printEffects(w, p)
-	cautious, caution := 0, ""
-	for _, r := range p.Items {
-		if r.Caution != "" {
-			cautious++
-			caution = cmp.Or(caution, r.Caution) // the oldest item's
-		}
-	}
-	if cautious > 0 {
-		fmt.Fprintf(w, "\nCAUTION (%s): %s\n", units.Plural(cautious, "item"), caution)
-	}
+	printCautions(w, p.Items)
 	would := p.Action + " " + units.Plural(p.Ready, "item")
 	if len(out) > 0 {
 		would += fmt.Sprintf(", and leave out %d", len(out))
 	}
 	a.printOffer(w, p, would, reason)
+}
+
+// mostCautions limits the cautions that a preview prints: those with an age differ for every item.
+const mostCautions = 3
+
+// printCautions shows each caution once, with the number of its items, beginning with the oldest item's.
+func printCautions(w io.Writer, items []admin.Result) {
+	var cautions []string
+	count := map[string]int{}
+	for _, r := range items {
+		if count[r.Caution]++; r.Caution != "" && count[r.Caution] == 1 {
+			cautions = append(cautions, r.Caution)
+		}
+	}
+	rest := len(items) - count[""]
+	for _, caution := range cautions[:min(len(cautions), mostCautions)] {
+		fmt.Fprintf(w, "\nCAUTION (%s): %s\n", units.Plural(count[caution], "item"), caution)
+		rest -= count[caution]
+	}
+	if rest > 0 {
+		fmt.Fprintf(w, "… and cautions for %s: --json shows all\n", units.Plural(rest, "other item"))
+	}
 }
 
 // printEffects shows what moves, what was checked, and whose usage it is.

@@ -33,6 +33,8 @@ With --as, you say what you have found out yourself:
   --as rejected   the provider refused it
   --as pending    the provider doesn't have it: send it again
 
+The preview then says whether Stripe's sums agree with you.
+
 Stripe promises to recognise a repeated item for 24 hours after the first attempt. After that,
 --as pending bills an item twice if Stripe did receive it. So from the last of these hours on,
 and in other lanes, sending an item again also needs --may-bill-twice.

@@ -30,7 +30,8 @@ items are replaced in one transaction, or none. The operations of each item name
 output of weir list --json, and pass it to --from.
 
 The provider takes a replacement for another event. So if an earlier attempt to send an item may
-have arrived, replacing it also needs --may-bill-twice.
+have arrived, replacing it also needs --may-bill-twice. After a restore or a failover, that holds
+for every item that the other copy of the database may have sent.
 
 The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
@@ -148,8 +149,8 @@ func (a *app) printReplacements(w io.Writer, found *admin.Replacements, r *repla
 		return
 	}
 	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
-		fmt.Fprintf(w, "\nCAUTION (%s, beginning with item %d): an earlier attempt may have arrived. If so, both the item and its replacement are billed.\n"+
-			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.\n", units.Plural(found.Risky, "item"), found.Items[i].Old)
+		fmt.Fprintf(w, "\nCAUTION (%s, beginning with item %d): %s. If so, both the item and its replacement are billed.\n"+
+			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.\n", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why)
 	}
 	fmt.Fprintf(w, "\nWould replace %s. Nothing was changed. To do exactly this:\n  %s\n", units.Plural(found.Ready, "item"), a.again(found.Token, &r.fence))
 }
