@@ -45,6 +45,11 @@ type Record struct {
 	AbandonedBy        *string     `json:"abandoned_by,omitempty"`
 	AbandonReason      *string     `json:"abandon_reason,omitempty"`
 	Now                time.Time   `json:"-"`
+
+	// UnseenAttemptAt is since when another copy of the database may have sent an item that this copy never attempted.
+	UnseenAttemptAt *time.Time `json:"unseen_attempt_at,omitempty"`
+	// RejectedOnWord reports that a person has rejected the item when it was uncertain, without evidence.
+	RejectedOnWord bool `json:"-"`
 }
 
 // LeaseExpired reports whether the item is leased, and any relay may take it over.
@@ -106,12 +111,12 @@ func (p PayloadText) MarshalJSON() ([]byte, error) { return json.RawMessage(p).M
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *PayloadText) UnmarshalJSON(b []byte) error { return (*json.RawMessage)(p).UnmarshalJSON(b) }
 
-const recordsSQL = `
+var recordsSQL = `
 SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version,
        'weir_' || encode(o.identity, 'hex') AS identifier, %s AS payload, o.order_key, o.source, o.traceparent, o.inserted_at,
        d.from_state, d.attempts, d.next_attempt_at, d.first_attempt_at, d.lease_owner, d.lease_expires_at, d.lease_token,
        d.provider_ref, d.accepted_at, d.confirmed_at, d.last_error, d.quarantine_reason, d.abandoned_at, d.abandoned_by,
-       d.abandon_reason, clock_timestamp() AS now
+       d.abandon_reason, clock_timestamp() AS now, ` + billedSQL + `
 %s%s LIMIT %d`
 
 // Records returns the items that f selects.

@@ -24,8 +24,9 @@ var rows = map[string]map[string]string{
 	"buckets":     {"exporter": "'stripe'", "mode": "'test'", "meter": "'m'", "customer": "'c'", "hour": "'2026-11-30T10:00:00Z'"},
 	"drifts": {"exporter": "'stripe'", "mode": "'test'", "meter": "'m'", "customer": "'c'", "hour": "'2026-11-30T10:00:00Z'", "formula": "'sum'",
 		"expected": "1", "found": "2", "side": "'provider'", "why": "''", "candidates": "'[]'", "next_check_at": "now()"},
-	"suspects": {"exporter": "'stripe'", "event_id": "'evt_1'", "code": "'archived_meter'", "detail": "'archived_meter'", "events": "1"},
-	"polls":    {"exporter": "'stripe'", "meter": "'mtr_1'"},
+	"suspects":     {"exporter": "'stripe'", "event_id": "'evt_1'", "code": "'archived_meter'", "detail": "'archived_meter'", "events": "1"},
+	"combinations": {"mode": "'test'", "meter": "'m'", "customer": "'c'", "digests": "'{}'"},
+	"polls":        {"exporter": "'stripe'", "meter": "'mtr_1'"},
 	"acknowledgements": {"actor": "'a'", "reason": "'r'", "exporter": "'stripe'", "mode": "'test'", "meter": "'m'", "customer": "'c'",
 		"hour": "'2026-11-30T10:00:00Z'", "expected": "1", "found": "2", "events": "0", "value": "1"},
 	"proofs":           {"preview": "'p'", "item_id": "1", "lease_token": "1", "identity": "'i'", "to_state": "'accepted'", "why": "'w'"},
@@ -276,6 +277,8 @@ var violations = map[string][]string{
 	"staged_rows_pkey":                       {twice(insert("staged_rows", "position = 7"))},
 	"staged_rows_subscription_fkey":          {insert("staged_rows", "subscription = 'other'")},
 	"staged_rows_error_check":                {insert("staged_rows", "error = 'e'"), insert("staged_rows", "retry_at = now()")},
+
+	"combinations_pkey": {twice(insert("combinations"))},
 
 	"seen_pkey":   {twice(insert("seen"))},
 	"strays_pkey": {twice(insert("strays"))},

@@ -134,6 +134,11 @@ SELECT mode, meter, customer, hour, min(oldest), sum(cardinality(items))::bigint
 
 // waiting returns the buckets that have waited longest, without their items, and the number of items of each.
 func (r *Reconciler) waiting(ctx context.Context, s scope) (map[Key]*bucket, map[Key]int64, error) {
+	if len(r.warnedMeters()) > 0 { // they may have been created since
+		if _, err := r.meters(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
 	removed, err := machine.RemovedUntil(ctx, r.config.DB, r.config.Exporter)
 	if err != nil {
 		return nil, nil, err

@@ -250,7 +250,14 @@ func (s scope) span(buckets map[Key]*bucket, mode string, hour int64) {
 // Apply confirms the buckets that agree, and records the drifts of those that differ, as a round does. It returns how
 // many items it confirmed.
 func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed int, err error) {
-	return r.record(ctx, report.Comparisons)
+	if confirmed, err = r.record(ctx, report.Comparisons); err != nil {
+		return confirmed, err
+	}
+	now, err := r.now(ctx)
+	if err != nil {
+		return confirmed, err
+	}
+	return confirmed, r.resolveReported(ctx, now.Add(-r.config.Grace))
 }
 
 // record confirms the buckets that agree, and records the drifts of those that differ. It returns how many items it

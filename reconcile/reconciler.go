@@ -24,10 +24,8 @@ type Reconciler struct {
 	metrics laneMetrics
 	checked bool // a round of this process has checked weir.awaiting for unreadable items
 
-	mu         sync.Mutex // guards the fields below
-	meterCache map[string]Meter
-	metersAt   time.Time
-	warned     map[string]bool // meters that were logged as incomparable
+	mu     sync.Mutex      // guards the fields below
+	warned map[string]bool // meters that were logged as incomparable
 }
 
 // Formula is how a meter turns an hour's events into one number.
@@ -78,7 +76,7 @@ type Records interface {
 	// Usage returns what the item, as it was sent, should count for. It returns false if the item isn't in these
 	// records.
 	Usage(item *machine.Item) (Usage, bool)
-	// MetersByEvent returns the meters by event name.
+	// MetersByEvent returns the meters by event name. Every round calls it, so it should keep them for a while.
 	MetersByEvent(ctx context.Context) (map[string]Meter, error)
 	// Summaries returns the provider's sums by hour, in Unix seconds. An hour that is missing has no usage.
 	Summaries(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error)
@@ -161,21 +159,13 @@ func New(c Config) (*Reconciler, error) {
 	return &Reconciler{config: c, metrics: c.Metrics.lane(c.Exporter), warned: map[string]bool{}}, nil
 }
 
-// meterTTL is how long the provider's meters are cached: they hardly change.
-const meterTTL = 6 * time.Hour
-
+// meters returns the provider's meters. Those that have become comparable are no longer left out.
 func (r *Reconciler) meters(ctx context.Context) (map[string]Meter, error) {
+	meters, err := r.config.Records.MetersByEvent(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.meterCache != nil && time.Since(r.metersAt) < meterTTL {
-		return r.meterCache, nil
-	}
-	meters, err := r.config.Records.MetersByEvent(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r.meterCache, r.metersAt = meters, time.Now()
-	return meters, nil
+	maps.DeleteFunc(r.warned, func(meter string, _ bool) bool { return meters[meter].Formula != "" })
+	return meters, err
 }
 
 func (r *Reconciler) warnedMeters() []string {

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/lanes"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // causes finds out whether quarantined items would be quarantined again. It reads them as their lane would, and asks
@@ -28,6 +29,7 @@ type causes struct {
 type stripeLane struct {
 	*stripe.Exporter
 	meters    map[string]*account.Meter // nil until they are read
+	windows   *count.Aggregates
 	customers map[string]bool
 	silent    bool // a request has failed, so no more are made
 }
@@ -40,7 +42,7 @@ func (c *causes) lane(name string) *stripeLane {
 	l, known := c.lanes[name]
 	if !known && c.db.isStripe(name) {
 		if e, err := lanes.Stripe(c.db.Settings, name, c.db.Logger, nil); err == nil {
-			l = &stripeLane{Exporter: e, customers: map[string]bool{}}
+			l = &stripeLane{Exporter: e, windows: &count.Aggregates{DB: c.db}, customers: map[string]bool{}}
 		}
 		c.lanes[name] = l
 	}
@@ -73,29 +75,30 @@ func (l *stripeLane) try(ctx context.Context, r *machine.Record) (p *payload.Pro
 	case p != nil, place == inSettings:
 		return p, ""
 	case place == inMeter:
-		return l.tryMeter(ctx, ev)
+		return l.tryMeter(ctx, r, ev)
 	case place == inCustomer && ev.Cancel == nil:
 		return l.tryCustomer(ctx, ev.Customer)
 	}
 	return nil, "weir can't check " + r.Code()
 }
 
-func (l *stripeLane) tryMeter(ctx context.Context, ev *payload.Event) (*payload.Problem, string) {
+func (l *stripeLane) tryMeter(ctx context.Context, r *machine.Record, ev *payload.Event) (*payload.Problem, string) {
 	if l.meters == nil && !l.silent {
 		all, err := l.Account().Meters(ctx)
 		if l.silent = err != nil; !l.silent {
-			l.meters = map[string]*account.Meter{}
-		}
-		for _, m := range all {
-			if m.Active || l.meters[m.Event] == nil {
-				l.meters[m.Event] = &m
-			}
+			l.meters = account.ByEvent(all)
 		}
 	}
 	if l.meters == nil {
 		return nil, "Stripe didn't list its meters: run weir doctor"
 	}
-	return l.meters[ev.Meter].Problem(ev.Meter, ev.Keys), ""
+	if ev.Window {
+		var err error
+		if ev.Aggregate, err = l.windows.Aggregate(ctx, r.SubjectRef); err != nil {
+			return nil, err.Error()
+		}
+	}
+	return l.meters[ev.Meter].Refuses(ev), ""
 }
 
 func (l *stripeLane) tryCustomer(ctx context.Context, id string) (*payload.Problem, string) {

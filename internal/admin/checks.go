@@ -24,9 +24,9 @@ func (d *draft) check(ctx context.Context) error {
 		d.Checks = append(d.Checks, d.causes.answer())
 	case d.request.Action == Abandon:
 		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
-		if d.billed > 0 {
+		if d.Doubtful > 0 {
 			d.Checks = append(d.Checks, Answer{"Is it billed already?", fmt.Sprintf("Maybe. An earlier attempt may have arrived for %s, and abandoning takes nothing back. "+
-				"Look in the provider's records before you bill the usage in another way.", units.Plural(d.billed, "item")), true})
+				"Look in the provider's records before you bill the usage in another way.", units.Plural(d.Doubtful, "item")), true})
 		}
 	}
 	if len(d.sends.lanes) == 0 {

@@ -62,7 +62,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 		}
 	}
 	if d.onWord() {
-		if d.risked, err = machine.Risked(ctx, d.db); err != nil {
+		if err := d.hear(ctx, f); err != nil {
 			return err
 		}
 	}

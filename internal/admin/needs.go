@@ -239,6 +239,10 @@ func differences(s *monitor.Safety) (all []Need) {
 		n.More += "."
 		all = append(all, n)
 	}
+	if s.Dropped > 0 {
+		all = append(all, Need{Kind: "drift", Level: monitor.Warn, Text: "Stripe has dropped " + agreeing(s.Dropped, "event", "events") + " after accepting.",
+			More: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
+	}
 	for _, h := range s.Held {
 		why := HeldFor(h.Reason)
 		n := Need{Kind: "held", Level: monitor.Warn, Since: &h.Since, By: &h.Closes, More: why.Mend,

@@ -55,6 +55,7 @@ var reasons = map[string]struct {
 	"period_buffered":    {"Its period began before the feature's cutover", "If the former reporter doesn't bill it, correct the cutover and restart the relay", inSettings},
 	"mapping_changed":    {"The lane doesn't accept its mapping version", "Add the version to accepted_versions and restart the relay", inSettings},
 	"dimensions_invalid": {"Its dimensions aren't allowed", mendEither, inSettings},
+	"dimension_limit":    {"Its customer has too many combinations of dimensions on the meter", "Send it without dimensions, or to another meter, with weir replace. If Stripe allows you more, raise max_combinations and requeue it", elsewhere},
 	"invalid_value":      {"Its value isn't one that the meter takes", mendEither, inSettings},
 
 	"no_customer":         {"The meter finds no customer in it", mendEither, inMeter},
@@ -62,6 +63,7 @@ var reasons = map[string]struct {
 	"meter_unknown":       {"Stripe has no such meter", "Create the meter at Stripe", inMeter},
 	"meter_inactive":      {"Its meter isn't active", "Create or reactivate the meter at Stripe", inMeter},
 	"meter_preaggregated": {"Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window", inMeter},
+	"meter_formula":       {"Its meter's formula would bill it wrongly", "For a window, replace the meter at Stripe: weir usage meters says with which. A negative value only corrects a meter that sums: abandon it, and cancel the original", inMeter},
 	"meter_keys":          {"Its meter reads other payload keys", "Configure the meter's keys in the lane and restart the relay", inMeter},
 	"customer_not_found":  {"Stripe has no such customer", "Check the account of the lane's key. If the customer was deleted, name another one with weir replace, or abandon it", inCustomer},
 	"original_not_found":  {"Stripe doesn't have the event that it cancels", "Wait until Stripe has processed the event", elsewhere},
@@ -82,12 +84,6 @@ var reasons = map[string]struct {
 	"meter_event_customer_not_found": {words: "Stripe accepted it, and then found no such customer"},
 	"attempts_exhausted":             {words: "No attempt got a clear answer"},
 	"horizon_reached":                {words: "No clear answer came while it was safe to send it again"},
-}
-
-// mayBeBilled reports whether the provider may have an item that is pending or quarantined. Attempts doesn't tell: an
-// outage and a recovery take attempts back.
-func mayBeBilled(r *machine.Record) bool {
-	return (r.State == machine.Pending || r.State == machine.Quarantined) && (r.FirstAttemptAt != nil || reasons[r.Code()].mend == mendDoubt)
 }
 
 // Codes returns the codes of the reasons that weir has words for.

@@ -33,6 +33,7 @@ var owners = []struct {
 	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},
 	{"inbox", "inbox", "it records handled messages, and imports nothing of weir's"},
 	{"usage", "", "it records what happens, and imports nothing of weir's"},
+	{"exporter/stripe/combinations", "combinations", "it counts what Stripe limits"},
 	{"exporter/stripe/reports", "polls", "it keeps when it has asked for reports"},
 }
 

@@ -93,6 +93,9 @@ func (p *itemPage) Title() string {
 		machine.Rejected:    "isn't billed.",
 		machine.Quarantined: "is quarantined.",
 	}[p.State]
+	if p.State == machine.Rejected && admin.MayBeBilled(p.Record) {
+		says = "is rejected, but may be billed."
+	}
 	if p.AbandonedAt != nil {
 		says = "is abandoned: weir will never send it."
 	} else if p.LeaseExpired() {

@@ -99,7 +99,7 @@ func (p *previewPage) Title() string {
 	effect := ""
 	if billed := p.valueTo(machine.Pending); billed != "" {
 		effect = " and bill " + billed
-	} else if unbilled := p.valueTo(machine.Rejected, machine.Quarantined); unbilled != "" {
+	} else if unbilled := p.valueTo(machine.Rejected, machine.Quarantined); unbilled != "" && p.Doubtful == 0 {
 		effect = " and leave " + unbilled + " unbilled"
 	}
 	return "This would " + p.does(items) + effect + ". Nothing has changed yet."
@@ -127,7 +127,7 @@ func (p *previewPage) valueTo(states ...machine.State) string {
 func (p *previewPage) Whom() string {
 	billed, unbilled := p.valueTo(machine.Pending, machine.Accepted) != "", p.valueTo(machine.Rejected, machine.Quarantined) != ""
 	switch {
-	case billed == unbilled:
+	case billed == unbilled, unbilled && p.Doubtful > 0:
 		return "Whose usage it is"
 	case billed:
 		return "Who is billed"

@@ -20,7 +20,6 @@ import (
 	"github.com/weir-relay/weir/internal/crash"
 	"github.com/weir-relay/weir/internal/doctor"
 	"github.com/weir-relay/weir/internal/lanes"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -45,7 +44,7 @@ func Run(ctx context.Context, with Config) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(buildInfo(with.Version, with.Revision))
-	accounts := newStripeLanes(c, machine.NewStore(pool, c.Policy), log, registry)
+	accounts := newStripeLanes(c, pool, log, registry)
 	sending, err := exporters(c, accounts, log)
 	if err != nil {
 		return err

@@ -17,9 +17,9 @@ import (
 )
 
 // reconcilers returns one reconciler for each Stripe lane. If reconciling is switched off, they only compare windows of
-// raw usage that a failover leaves in doubt; without raw usage there are none.
+// raw usage that a failover leaves in doubt, and keep the gauges; without raw usage and webhooks there are none.
 func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) ([]*reconcile.Reconciler, error) {
-	if !c.Reconcile.Enabled && len(c.Usage.Meters) == 0 {
+	if lanes.Afterwards(c) == 0 {
 		return nil, nil
 	}
 	metrics, err := reconcile.NewMetrics(registry)

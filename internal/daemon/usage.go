@@ -5,17 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/config"
 	"github.com/weir-relay/weir/internal/connect"
 	"github.com/weir-relay/weir/internal/doctor"
@@ -24,18 +20,13 @@ import (
 )
 
 // usage returns the part of weir run that counts what producers insert into weir.usage. Without meters, it only watches
-// for usage that no relay counts. usage returns an error if the account has a meter that would bill windows wrongly.
+// for usage that no relay counts.
 func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[string]string, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (worker, error) {
 	plans := func() []count.Plan { return doctor.Plans(r.Relays()) }
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: pool, plans: plans, log: s.log}
 		registry.MustRegister(usageFails(u.found.Load))
 		return u, nil
-	}
-	for _, l := range s.lanes {
-		if err := l.takesWindows(ctx, c); err != nil {
-			return nil, err
-		}
 	}
 	counter := &count.Counter{
 		Cutter: count.Cutter{DB: pool, Modes: modes}, Plans: plans,
@@ -135,45 +126,6 @@ func (s *stripeLanes) meters(c *config.Config, modes map[string]string) json.Raw
 		addresses[l.name] = count.Address{Account: l.settings.Account, Mode: string(l.exporter.Mode()), MappingVersion: cmp.Or(l.settings.Mapping.Version, "1")}
 	}
 	return count.Describe(c.Usage.Meters, addresses)
-}
-
-// takesWindows returns an error if Stripe aggregates a configured meter in a way that makes the items of windows wrong:
-// an event of a window would count as one, or the latest would replace the others.
-func (l *stripeLane) takesWindows(ctx context.Context, c *config.Config) error {
-	asking, cancel := context.WithTimeout(ctx, firstLook)
-	defer cancel()
-	meters, err := l.exporter.Account().Meters(asking)
-	if err != nil {
-		l.log.Warn("Stripe couldn't be asked how it aggregates the meters of usage; counting anyway", "error", err)
-		return nil
-	}
-	for _, name := range slices.Sorted(maps.Keys(c.Usage.Meters)) {
-		m := c.Usage.Meters[name]
-		event := m.Event
-		switch {
-		case m.Lane != l.name:
-			continue
-		case m.Feature != "":
-			event = l.settings.Mapping.Features[m.Feature].Meter
-		case event == "":
-			event = name
-		}
-		need := "sum"
-		if m.Aggregate == "last" {
-			need = "last"
-		}
-		at := slices.IndexFunc(meters, func(s account.Meter) bool { return s.Active && s.Event == event })
-		switch {
-		case at < 0: // the check of the account says so
-		case meters[at].Formula != need:
-			return fmt.Errorf("usage.meters.%s: Stripe's meter %s has the formula %s, and the windows of aggregate %s need %s: create another meter and name it in event",
-				name, event, meters[at].Formula, m.Aggregate, need)
-		case meters[at].Window != "":
-			return fmt.Errorf("usage.meters.%s: of all events in one %s Stripe's meter %s counts only the latest: create one without event_time_window and name it in event",
-				name, meters[at].Window, event)
-		}
-	}
-	return nil
 }
 
 // usageMetrics returns the metrics of a counter.

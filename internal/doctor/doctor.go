@@ -21,6 +21,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).halves,
 	(*Doctor).forgotten,
 	(*Doctor).usage,
+	(*Doctor).bills,
 	(*Doctor).subscriptions,
 }
 

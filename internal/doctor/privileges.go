@@ -69,6 +69,7 @@ SELECT n.object || ' ' || n.privilege
                ('weir.home', 'SELECT'), ('weir.home', 'INSERT'), ('weir.home', 'UPDATE'),
                ('weir.relays', 'SELECT'), ('weir.relays', 'INSERT'), ('weir.relays', 'UPDATE'), ('weir.relays', 'DELETE'),
                ('weir.checkpoints', 'SELECT'), ('weir.checkpoints', 'INSERT'), ('weir.checkpoints', 'UPDATE'),
+               ('weir.combinations', 'SELECT'), ('weir.combinations', 'INSERT'), ('weir.combinations', 'UPDATE'),
                ('weir.operations', 'SELECT'), ('weir.operations', 'INSERT'), ('weir.items', 'SELECT'),
                ('weir.attempts', 'SELECT'), ('weir.attempts', 'INSERT'), ('weir.attempts', 'DELETE'),
                ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'), ('weir.removals', 'SELECT'),

@@ -25,6 +25,8 @@ type Safety struct {
 	Differ int64        `json:"differ"`
 	Oldest []Difference `json:"oldest_differences"`
 	Agree  int64        `json:"agree"` // in the last 48 hours
+	// Dropped is how many events the provider has reported as failed whose items may still be accepted.
+	Dropped int64 `json:"dropped,omitempty"`
 	// Compared are the lanes that are compared with their provider, and Unconfirmed is when the first item was accepted
 	// that waits for it.
 	Compared    []string   `json:"compared"`
@@ -104,6 +106,7 @@ SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
                    AND (exporter, mode, meter, customer, hour) NOT IN (SELECT exporter, mode, meter, customer, hour FROM drifts)
                  ORDER BY hour
                  LIMIT $1::integer) b) AS agree,
+       (SELECT sum(greatest(events, 1)) FROM (SELECT events FROM weir.suspects WHERE settled_at IS NULL LIMIT $1::integer) s) AS dropped,
        ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,
        (SELECT min(oldest) FROM (SELECT oldest FROM weir.awaiting ORDER BY id LIMIT $1::integer) a) AS unconfirmed,
        (` + heldSQL + `) AS held`

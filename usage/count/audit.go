@@ -96,6 +96,7 @@ WITH usage AS (
            sum((payload ->> 'value')::numeric) FILTER (WHERE state IN ('accepted', 'confirmed')) AS accepted_value
       FROM weir.items
      WHERE subject_kind = 'window' AND starts_with(subject_ref, $1 || '/')
+       AND starts_with(abandon_reason, 'replaced: ') IS NOT TRUE -- its replacement stands for it
      GROUP BY 1
 )
 SELECT $1, meter,
