@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -125,10 +126,13 @@ func (r *Reconciler) account(ctx context.Context, age machine.Age, asked time.Ti
 		}
 		since = slices.MinFunc([]time.Time{since, time.Unix(a.from, 0)}, time.Time.Compare)
 	}
-	err := pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY`); err != nil {
-			return err
-		}
+	pool, ok := r.config.DB.(interface {
+		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
+	})
+	if !ok {
+		return nil, errors.New("read the hours of old items: Config.DB must be a pool or a connection, not a transaction")
+	}
+	err := pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 		snapshot := &Reconciler{config: r.config}
 		snapshot.config.DB = tx
 		for _, a := range responses {

@@ -34,6 +34,9 @@ type Cleared struct {
 // ORDER: the time is read, then the provider is asked, then weir's own rows are read.
 func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machine.Age) (done Cleared, err error) {
 	done.Again = time.Second
+	if time.Now().Before(r.clearing.resumes) {
+		return done, r.clearing.why
+	}
 	left, mine, err := r.beginBurst(ctx, min(20*time.Second, age.Memory))
 	if err != nil || !mine {
 		return done, err
@@ -52,7 +55,7 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 		r.clearing = clearing{rests: map[Key]rest{}, failing: map[series]time.Time{}}
 	}
 	maps.DeleteFunc(r.clearing.rests, func(k Key, _ rest) bool { return old[k] == nil })
-	c := &clearance{Reconciler: r, age: age, old: old, now: now}
+	c := &clearance{Reconciler: r, age: age, found: old, old: maps.Clone(old), now: now}
 	requests := r.requests(ctx, old, now)
 	if len(requests) > left {
 		c.giveUp(requests[left:], "asking the provider would exceed reconcile.read_allowance")
@@ -61,15 +64,21 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 	// Reading weir's rows must not take most of the time.
 	responses, asking := c.ask(ctx, requests, max(time.Second, 2*time.Since(began)))
 	if err := errors.Join(r.deduct(ctx, len(responses), 0), c.judge(ctx, responses)); err != nil {
-		return done, errors.Join(asking, err)
+		return done, r.clearing.waste(err)
 	}
-	if done.Cleared, err = apply(ctx, store, store.Clear, c.clear); err == nil {
+	var refused machine.RowErrors
+	if done.Cleared, err = apply(ctx, store, store.Clear, c.clear); refused.Keep(err) == nil {
 		done.Uncertain, err = apply(ctx, store, store.Distrust, c.distrust)
 	}
-	if err = errors.Join(asking, err); err == nil {
-		done.Again = c.again()
+	if refused.Keep(err) != nil {
+		return done, r.clearing.waste(err)
 	}
-	return done, err
+	c.postpone(refused)
+	if r.clearing.wasted = 0; asking != nil {
+		return done, asking
+	}
+	done.Again = c.again()
+	return done, nil
 }
 
 // A lane may hold an item while a finding is applied, only to hand it back. Asking again would cost a request, so apply
@@ -80,7 +89,10 @@ const (
 )
 
 // apply writes findings, and returns how many items it changed.
+//
+// Errors: machine.RowErrors, after all other items are done.
 func apply(ctx context.Context, store *machine.Store, write func(context.Context, machine.Finding) ([]int64, error), findings []machine.Finding) (changed int, err error) {
+	var refused machine.RowErrors
 	for try := 0; len(findings) > 0 && try < applyTries; try++ {
 		if try > 0 && wait.For(ctx, applyPause) != nil {
 			return changed, ctx.Err()
@@ -90,13 +102,16 @@ func apply(ctx context.Context, store *machine.Store, write func(context.Context
 			for ids := range slices.Chunk(f.IDs, portionSize) {
 				f.IDs = ids
 				written, err := write(ctx, f)
-				if changed += len(written); err != nil {
+				if changed += len(written); refused.Keep(err) != nil {
 					return changed, err
 				}
-				if len(written) == len(ids) {
+				rest := slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
+					return slices.Contains(written, id) || slices.ContainsFunc(refused, func(e *machine.RowError) bool { return e.ID == id })
+				})
+				if len(rest) == 0 {
 					continue
 				}
-				if f.IDs, err = store.StillOpen(ctx, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return slices.Contains(written, id) })); err != nil {
+				if f.IDs, err = store.StillOpen(ctx, rest); err != nil {
 					return changed, err
 				} else if len(f.IDs) > 0 {
 					missed = append(missed, f)
@@ -105,5 +120,10 @@ func apply(ctx context.Context, store *machine.Store, write func(context.Context
 		}
 		findings = missed
 	}
-	return changed, nil
+	for _, f := range findings {
+		for _, id := range f.IDs {
+			refused = append(refused, &machine.RowError{ID: id, Err: machine.ErrUnchanged})
+		}
+	}
+	return changed, refused.Or(nil)
 }

@@ -20,6 +20,12 @@ const (
 	burstFailures = 3 // without a success end a call of Clear, so that an outage gets few requests
 )
 
+// Pinger are Records that can tell an outage of the provider from requests for sums that fail.
+type Pinger interface {
+	// Ping makes a request that is about no customer.
+	Ping(ctx context.Context) error
+}
+
 // askPatience is how long requests may fail while the provider responds to others, before a person decides.
 const askPatience = time.Minute
 
@@ -29,9 +35,6 @@ func (c *clearance) ask(ctx context.Context, requests []request, span time.Durat
 		return nil, nil
 	}
 	known, err := c.meters(ctx)
-	if err == nil && slices.ContainsFunc(requests, func(q request) bool { return known[q.meter].ID == "" }) {
-		known, err = c.config.Records.MetersByEvent(ctx) // it may be new
-	}
 	if errors.Is(err, ErrDenied) {
 		c.giveUp(requests, err.Error())
 		return nil, nil
@@ -44,7 +47,7 @@ func (c *clearance) ask(ctx context.Context, requests []request, span time.Durat
 			askable = append(askable, response{request: q, meter: m})
 			continue
 		}
-		for _, k := range c.old.of(q) { // without a meter nothing was billed; the exporter says what is missing
+		for _, k := range c.old.of(q) { // a meter that is missing, or new, has no old events; the exporter says what is missing
 			c.clear = append(c.clear, machine.Finding{IDs: c.old[k].ids, At: c.now})
 			delete(c.old, k)
 		}
@@ -118,11 +121,9 @@ func (c *clearance) failed(ctx context.Context, failed []response, why error) er
 			hopeless = append(hopeless, a.request)
 		}
 	}
-	if len(hopeless) > 0 && c.clearing.stuck && !errors.Is(why, ErrDenied) {
-		if _, err := c.config.Records.MetersByEvent(ctx); err != nil { // an outage
-			clear(c.clearing.failing)
-			return why
-		}
+	if p, ok := c.config.Records.(Pinger); ok && len(hopeless) > 0 && c.clearing.stuck && !errors.Is(why, ErrDenied) && p.Ping(ctx) != nil {
+		clear(c.clearing.failing) // an outage: no item can be sent anyway
+		return why
 	}
 	if c.giveUp(hopeless, why.Error()); len(hopeless) == len(failed) {
 		return nil

@@ -15,9 +15,10 @@ const mostRests = 3
 // clearance is one call of Clear.
 type clearance struct {
 	*Reconciler
-	age machine.Age
-	now time.Time // by the database's clock, before the provider was asked
-	old backlog   // the buckets that aren't decided yet
+	age   machine.Age
+	now   time.Time // by the database's clock, before the provider was asked
+	found backlog   // all buckets with old items
+	old   backlog   // the buckets that aren't decided yet
 
 	clear, distrust []machine.Finding
 }
@@ -59,7 +60,7 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 			case verdict == Counted:
 				c.leave(k, b, machine.CodeAlreadyCounted, fmt.Sprintf("%s: %s", describe(k), why))
 			case later && rested < mostRests:
-				c.clearing.rests[k] = rest{c.now.Add(max(c.config.Grace, time.Second)<<rested + time.Second), rested + 1}
+				c.clearing.rests[k] = rest{c.now.Add(max(c.config.Grace, time.Second)<<rested + time.Second), rested + 1, 0}
 			default:
 				c.leave(k, b, machine.CodeUnverified, fmt.Sprintf("%s: %s", describe(k), why))
 			}
@@ -68,6 +69,27 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 	slices.Sort(cleared.IDs)
 	c.clear = append(c.clear, cleared)
 	return nil
+}
+
+// refusedRest is how long the bucket of an item rests whose row the database has refused to change.
+const refusedRest = 30 * time.Second
+
+// postpone takes back the decision of the buckets with refused rows. Asking again costs a request, so they rest.
+func (c *clearance) postpone(refused machine.RowErrors) {
+	if len(refused) == 0 {
+		return
+	}
+	c.config.Logger.Error("old items wait", "error", refused, "retrying", true)
+	ids := map[int64]bool{}
+	for _, e := range refused {
+		ids[e.ID] = true
+	}
+	for k, b := range c.found {
+		if slices.ContainsFunc(b.ids, func(id int64) bool { return ids[id] }) {
+			was := c.clearing.rests[k]
+			c.old[k], c.clearing.rests[k] = b, rest{c.now.Add(refusedRest << min(was.refused, 7)), was.times, was.refused + 1}
+		}
+	}
 }
 
 // again returns the time until the first undecided bucket can be asked about, or zero if there is none.

@@ -20,7 +20,6 @@ import (
 	"github.com/weir-relay/weir/internal/crash"
 	"github.com/weir-relay/weir/internal/doctor"
 	"github.com/weir-relay/weir/internal/lanes"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -45,7 +44,7 @@ func Run(ctx context.Context, with Config) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(buildInfo(with.Version, with.Revision))
-	accounts := newStripeLanes(c, machine.NewStore(pool, c.Policy), log, registry)
+	accounts := newStripeLanes(c, pool, log, registry)
 	sending, err := exporters(c, accounts, pool, log)
 	if err != nil {
 		return err
@@ -164,7 +163,7 @@ func serve(l *listener, address string, stop context.CancelCauseFunc) {
 }
 
 // exporters returns an exporter for each configured lane.
-func exporters(c *config.Config, accounts *stripeLanes, db machine.DB, log *slog.Logger) ([]relay.LaneConfig, error) {
+func exporters(c *config.Config, accounts *stripeLanes, db *connect.Pool, log *slog.Logger) ([]relay.LaneConfig, error) {
 	var sending []relay.LaneConfig
 	for name, lane := range c.Lanes {
 		var made exporter.Exporter
