@@ -1,0 +1,54 @@
+-- The provider may report an item as failed before weir has written down that it was accepted. Such a report waits in
+-- weir.suspects; the transaction that accepts the item applies it (T10), whichever relay that is, and whatever else it is
+-- set to do. Only an UPDATE that sets accepted_at comes here, and mostly finds nothing in an index that is empty.
+CREATE OR REPLACE FUNCTION weir.apply_reports()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    named bytea[];
+BEGIN
+    IF TG_RELID <> 'weir.deliveries'::regclass THEN
+        RAISE EXCEPTION 'weir.apply_reports() is for weir.deliveries alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    named := ARRAY(SELECT s.identity FROM weir.suspects s WHERE s.identity IS NOT NULL AND s.settled_at IS NULL);
+    IF named = '{}' THEN
+        RETURN NULL;
+    END IF;
+    -- Whoever holds a row does the same with it: nobody waits here.
+    WITH late AS MATERIALIZED (
+        SELECT d.id, (SELECT min(s.detail) FROM weir.suspects s WHERE s.identity = o.identity AND s.settled_at IS NULL) AS detail
+          FROM weir.outbox o
+          JOIN weir.deliveries d ON d.id = o.id
+         WHERE o.identity = ANY (named)
+           AND d.state = 'accepted'
+         ORDER BY d.id
+           FOR UPDATE OF d SKIP LOCKED
+    )
+    UPDATE weir.deliveries d
+       SET state = 'rejected',
+           from_state = 'accepted',
+           last_error = l.detail
+      FROM late l
+     WHERE d.id = l.id
+       AND d.state = 'accepted';
+    WITH over AS MATERIALIZED (
+        SELECT s.id
+          FROM weir.suspects s
+          JOIN weir.outbox o ON o.identity = s.identity
+          JOIN weir.deliveries d ON d.id = o.id
+         WHERE s.identity = ANY (named)
+           AND s.settled_at IS NULL
+           AND d.state IN ('rejected', 'confirmed')
+         ORDER BY s.id
+           FOR UPDATE OF s SKIP LOCKED
+    )
+    UPDATE weir.suspects s
+       SET settled_at = clock_timestamp()
+      FROM over
+     WHERE s.id = over.id;
+    RETURN NULL;
+END
+$function$;

@@ -1,0 +1,31 @@
+-- Enqueues an item unless it exists, and returns its id. weir.stage() raises if it exists with another payload, and
+-- weir.vet() if it could never be sent.
+CREATE OR REPLACE FUNCTION weir.enqueue(tenant_key text, subject_ref text, mode text, mapping_version text, payload jsonb, subject_kind text DEFAULT 'usage'::text, exporter text DEFAULT 'stripe'::text, destination_account text DEFAULT ''::text, order_key text DEFAULT NULL::text, source text DEFAULT NULL::text, traceparent text DEFAULT NULL::text, quarantine_reason text DEFAULT NULL::text)
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    item   bigint;
+    before text := coalesce(current_setting('weir.unfit', true), '');
+BEGIN
+    PERFORM set_config('weir.unfit', 'refuse', true); -- an error takes it back too
+    INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
+                             mapping_version, payload, order_key, source, traceparent, quarantine_reason)
+    VALUES (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
+            mapping_version, payload, order_key, source, traceparent, quarantine_reason)
+    ON CONFLICT DO NOTHING
+    RETURNING id INTO item;
+    PERFORM set_config('weir.unfit', before, true);
+    IF item IS NULL THEN
+        SELECT o.id INTO STRICT item
+          FROM weir.outbox o
+         WHERE o.identity = weir.identity(tenant_key, subject_kind, subject_ref, exporter,
+                                          destination_account, mode, mapping_version);
+    END IF;
+    RETURN item;
+END
+$function$;

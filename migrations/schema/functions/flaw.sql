@@ -1,0 +1,26 @@
+-- One rule for every text that names something: what two people would read as one name is one text. NULL where it is
+-- kept, otherwise what breaks it. Package outbox has the same rule, and a test compares them at every code point.
+--
+-- Refused are controls, formats and all else that doesn't show; spaces other than U+0020, and that one at the ends;
+-- U+FFFD, which stands where a decoder has lost a character; and what isn't in normal form C.
+CREATE OR REPLACE FUNCTION weir.flaw(value text)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE PARALLEL SAFE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    hidden text := substring(value COLLATE "C" FROM '[\u0001-\u001f\u007f-\u00a0\u00ad\u034f\u0600-\u0605\u061c\u06dd\u070f'
+        '\u0890\u0891\u08e2\u115f\u1160\u1680\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f\u205f-\u206f\u2800\u3000'
+        '\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff0-\uffff\U000110bd\U000110cd\U00013430-\U0001343f\U0001bca0-\U0001bca3'
+        '\U0001d173-\U0001d17a\U000e0000-\U000e0fff]');
+BEGIN
+    RETURN CASE
+        WHEN hidden IS NOT NULL THEN format('holds U+%s at character %s, which can''t be seen or told from another',
+                                            lpad(upper(to_hex(ascii(hidden))), greatest(4, length(to_hex(ascii(hidden)))), '0'), strpos(value, hidden))
+        WHEN value LIKE ' %' THEN 'begins with a space'
+        WHEN value LIKE '% ' THEN 'ends with a space'
+        WHEN value IS NOT NFC NORMALIZED THEN 'isn''t in Unicode normal form C'
+    END;
+END
+$function$;

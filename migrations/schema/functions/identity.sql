@@ -1,0 +1,6 @@
+-- The identity of the seven, as the generated column computes it.
+CREATE OR REPLACE FUNCTION weir.identity(tenant_key text, subject_kind text, subject_ref text, exporter text, destination_account text, mode text, mapping_version text)
+ RETURNS bytea
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+RETURN sha256(decode(replace(((((((((((((tenant_key || ''::text) || subject_kind) || ''::text) || subject_ref) || ''::text) || exporter) || ''::text) || destination_account) || ''::text) || mode) || ''::text) || mapping_version), '\'::text, '\\'::text), 'escape'::text));

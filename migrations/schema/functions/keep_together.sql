@@ -1,0 +1,34 @@
+-- Whoever removes one half of an item must remove the other in the same statement, as retention does.
+CREATE OR REPLACE FUNCTION weir.keep_together()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    torn bigint;
+BEGIN
+    IF TG_RELID NOT IN ('weir.outbox'::regclass, 'weir.deliveries'::regclass) OR TG_WHEN <> 'AFTER' THEN
+        RAISE EXCEPTION 'weir.keep_together() belongs to weir''s tables alone' USING ERRCODE = 'insufficient_privilege';
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        SELECT id INTO torn FROM weir.outbox LIMIT 1;
+        IF NOT FOUND THEN
+            SELECT id INTO torn FROM weir.deliveries LIMIT 1;
+        END IF;
+    ELSIF TG_RELID = 'weir.outbox'::regclass THEN
+        SELECT r.id INTO torn FROM removed r
+         CROSS JOIN LATERAL (SELECT FROM weir.deliveries d WHERE d.id = r.id LIMIT 1) d LIMIT 1;
+    ELSE
+        SELECT r.id INTO torn FROM removed r
+         CROSS JOIN LATERAL (SELECT FROM weir.outbox o WHERE o.id = r.id LIMIT 1) o LIMIT 1;
+    END IF;
+    IF FOUND THEN
+        RAISE EXCEPTION 'weir.%: this would leave half of item %', TG_TABLE_NAME, torn
+            USING ERRCODE = 'restrict_violation',
+                  HINT = 'Use weir abandon to give items up, and weir gc to remove them.';
+    END IF;
+    RETURN NULL;
+END
+$function$;

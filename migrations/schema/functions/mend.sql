@@ -1,0 +1,45 @@
+-- Mends what Compare of package machine finds among ids. Outbox rows without a delivery came in past the trigger: by a
+-- subscription, or as a replica. They get one; those that an earlier home may have sent so long ago that the provider
+-- has forgotten it are held. Deliveries without an outbox row have nothing to send, and go.
+CREATE OR REPLACE FUNCTION weir.mend(ids bigint[], OUT staged bigint, OUT removed bigint)
+ RETURNS record
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM pg_subscription_rel
+                WHERE srrelid IN ('weir.outbox'::regclass, 'weir.deliveries'::regclass) AND srsubstate <> 'r') THEN
+        RAISE EXCEPTION 'a subscription is still copying weir''s tables' USING ERRCODE = 'object_in_use',
+              HINT = 'What is missing may be on its way: wait until it has come.';
+    END IF;
+    INSERT INTO weir.deliveries (id, identity_hash, exporter, state, quarantine_reason, order_key, source)
+    SELECT o.id, hashtextextended(encode(o.identity, 'hex'), 0), o.exporter,
+           CASE WHEN o.reason IS NULL THEN 'pending' ELSE 'quarantined' END, o.reason,
+           o.order_key, CASE WHEN o.order_key IS NULL THEN o.source ELSE coalesce(o.source, '') END
+      FROM (SELECT *, CASE WHEN inserted_at < clock_timestamp() - interval '23 hours'
+                           THEN coalesce(quarantine_reason, 'unstaged') ELSE quarantine_reason END AS reason
+              FROM weir.outbox
+             WHERE id = ANY (ids)) o
+     WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = o.id)
+     ORDER BY o.id
+        ON CONFLICT (id) DO NOTHING;
+    GET DIAGNOSTICS staged = ROW_COUNT;
+    WITH gone AS (
+        DELETE FROM weir.deliveries d
+         WHERE d.id = ANY (ids)
+           AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.id = d.id)
+     RETURNING d.exporter, d.state
+    ), counted AS (
+        SELECT exporter, state, count(*) AS n FROM gone GROUP BY exporter, state
+    ), announced AS ( -- to whoever counts what the log says
+        INSERT INTO weir.removals (removed)
+        SELECT jsonb_object_agg(exporter, states)
+          FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM counted GROUP BY exporter) e
+        HAVING count(*) > 0
+    )
+    SELECT coalesce(sum(n), 0) INTO removed FROM counted;
+END
+$function$;

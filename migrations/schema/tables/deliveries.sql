@@ -1,0 +1,87 @@
+-- Where each item stands. One narrow row an item, rewritten at every transition.
+--
+-- No index may name a column that a claim changes (state, lease_*, attempts, next_attempt_at), not even
+-- in its predicate: every claim would then be a non-HOT update. Indexes stand on generated columns instead.
+--
+-- A claim makes the row half as long again, and a sweep claims whole pages of rows at once: the fillfactor leaves
+-- room on each page for a second version of every row, or half of a sweep's updates would leave their pages.
+--
+-- There is no foreign key to weir.outbox: its check would lock, and so rewrite, the outbox row's header at
+-- every insert. Only weir.stage() and weir.mend() add rows, and retention removes both rows together.
+CREATE TABLE weir.deliveries (
+    id                bigint NOT NULL,                                       -- weir.outbox.id
+    lease_token       bigint NOT NULL DEFAULT 0,                             -- the fence: every claim raises it by a random step
+    next_attempt_at   timestamptz NOT NULL DEFAULT clock_timestamp(),        -- pending: due from then on
+    first_attempt_at  timestamptz,                                           -- the horizon starts here; moved by no retry
+    lease_expires_at  timestamptz,                                           -- leased: free for another claim after this
+    accepted_at       timestamptz,
+    confirmed_at      timestamptz,
+    abandoned_at      timestamptz,
+    attempts          integer NOT NULL DEFAULT 0,                            -- +1 at every claim, so a crash counts
+    open              boolean NOT NULL GENERATED ALWAYS AS (state = ANY (ARRAY['pending', 'leased'])) STORED,
+    attention         boolean NOT NULL GENERATED ALWAYS AS ((state = ANY (ARRAY['uncertain', 'rejected',
+        'quarantined'])) AND abandoned_at IS NULL) STORED,
+    exporter          text COLLATE "C" NOT NULL,
+    state             text NOT NULL,
+    from_state        text,                                                  -- what the last transition left; NULL: none yet
+    order_key         text COLLATE "C",                                      -- from weir.outbox, for ordered lanes
+    source            text COLLATE "C",                                      -- likewise; '' where there is only an order_key
+    lease_owner       text,
+    provider_ref      text,                                                  -- what the provider calls it
+    last_error        text,                                                  -- sanitised: code, status, at most 200 characters
+    quarantine_reason text,
+    abandoned_by      text,
+    abandon_reason    text,
+
+    -- Two transactions that enqueue one identity at once don't see each other's rows, but wait for each other here. An
+    -- item leaves this index when it has come to rest: by then its outbox row is visible, and weir.stage() finds it there.
+    identity_hash     bigint,
+
+    CONSTRAINT deliveries_pkey PRIMARY KEY (id),
+    CONSTRAINT deliveries_abandoned_check CHECK ((abandoned_at IS NULL) = (abandoned_by IS NULL)
+        AND (abandoned_at IS NULL) = (abandon_reason IS NULL) AND (abandoned_at IS NULL
+        OR (state = ANY (ARRAY['rejected', 'quarantined'])))),
+    CONSTRAINT deliveries_accepted_check CHECK ((state <> ALL (ARRAY['accepted', 'confirmed']))
+        OR accepted_at IS NOT NULL),
+    CONSTRAINT deliveries_attempts_check CHECK (attempts >= 0 AND attempts <= lease_token),
+    CONSTRAINT deliveries_confirmed_check CHECK ((state = 'confirmed') = (confirmed_at IS NOT NULL)),
+    CONSTRAINT deliveries_first_attempt_check CHECK (attempts = 0 OR first_attempt_at IS NOT NULL),
+    CONSTRAINT deliveries_from_state_check
+        CHECK (from_state = ANY (ARRAY['pending', 'leased', 'accepted', 'confirmed', 'uncertain', 'rejected',
+        'quarantined'])),
+    CONSTRAINT deliveries_last_error_check CHECK (length(last_error) <= 300),
+    CONSTRAINT deliveries_lease_check CHECK ((state = 'leased') = (lease_owner IS NOT NULL)
+        AND (lease_owner IS NULL) = (lease_expires_at IS NULL)),
+    CONSTRAINT deliveries_quarantined_check CHECK ((state = 'quarantined') = (quarantine_reason IS NOT NULL)),
+    CONSTRAINT deliveries_reason_check CHECK ((state <> ALL (ARRAY['uncertain', 'rejected']))
+        OR last_error IS NOT NULL),
+    CONSTRAINT deliveries_state_check CHECK (state = ANY (ARRAY['pending', 'leased', 'accepted', 'confirmed',
+        'uncertain', 'rejected', 'quarantined'])),
+    CONSTRAINT deliveries_times_check CHECK (GREATEST(next_attempt_at, first_attempt_at, lease_expires_at, accepted_at,
+        confirmed_at, abandoned_at) <= '2999-12-31 00:00:00+00'::timestamptz
+        AND LEAST(next_attempt_at, first_attempt_at, lease_expires_at, accepted_at, confirmed_at, abandoned_at) >=
+        '2000-01-01 00:00:00+00'::timestamptz)
+) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);
+
+-- The queue of the items that wait for a person.
+CREATE INDEX deliveries_attention_idx ON weir.deliveries (id) WHERE attention;
+
+-- The accepted items that wait for evidence, and how long each has waited. A claim changes neither column, so it
+-- stays HOT, and accepting an item, which is never HOT, writes one entry of 16 bytes more. A generated column
+-- would do the same, but adding one rewrites the table.
+CREATE INDEX deliveries_awaiting_idx ON weir.deliveries (accepted_at) WHERE accepted_at IS NOT NULL
+        AND confirmed_at IS NULL;
+
+CREATE INDEX deliveries_duplicate_idx ON weir.deliveries (exporter, id) WHERE starts_with(provider_ref, 'duplicate')
+        AND confirmed_at IS NULL;
+
+CREATE UNIQUE INDEX deliveries_identity_idx ON weir.deliveries (identity_hash) WHERE open OR attention;
+
+-- Sweeps: the open items of one exporter, in id order. Each stays as long as its item is open.
+CREATE INDEX deliveries_open_idx ON weir.deliveries (exporter, id) WHERE open;
+
+-- Ordered lanes: is an earlier item with this key still open? Empty where nobody orders.
+CREATE INDEX deliveries_order_idx ON weir.deliveries (exporter, source, order_key, id) WHERE open
+        AND (order_key IS NOT NULL OR source IS NOT NULL);
+
+CREATE INDEX deliveries_source_idx ON weir.deliveries (exporter, source, id) WHERE open AND source <> '';

@@ -1,0 +1,9 @@
+-- The last line of defence: no statement, whoever wrote it, takes an edge that the machine does not have.
+-- WHEN is evaluated without a call; AFTER, since BEFORE would lock, and so log, every row first.
+CREATE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW WHEN (new.from_state IS DISTINCT FROM old.state
+        OR new.lease_token < old.lease_token OR new.id <> old.id OR new.exporter <> old.exporter
+        OR (((old.state || '>') || new.state) <> ALL (ARRAY['pending>leased', 'leased>leased', 'leased>accepted',
+        'leased>pending', 'leased>uncertain', 'leased>rejected', 'leased>quarantined', 'accepted>confirmed',
+        'uncertain>accepted', 'uncertain>pending', 'uncertain>rejected', 'quarantined>pending', 'accepted>rejected',
+        'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined'])))
+        EXECUTE FUNCTION weir.refuse_transition();

@@ -1,0 +1,1 @@
+CREATE TRIGGER immutable BEFORE UPDATE ON weir.outbox FOR EACH STATEMENT EXECUTE FUNCTION weir.refuse_update();

@@ -1,0 +1,2 @@
+CREATE TRIGGER together AFTER DELETE ON weir.outbox REFERENCING OLD TABLE AS removed FOR EACH STATEMENT
+        EXECUTE FUNCTION weir.keep_together();
