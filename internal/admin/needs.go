@@ -17,7 +17,7 @@ import (
 type Need struct {
 	// Kind is stopped, unserved, lost, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held or polling.
 	Kind string `json:"kind"`
-	// Level is monitor.Info if the problem mends itself.
+	// Level is monitor.Info if the problem ends by itself.
 	Level monitor.Level `json:"level"`
 	Text  string        `json:"text"`
 	More  string        `json:"more"`
@@ -31,17 +31,31 @@ type Need struct {
 	Group *Group `json:"-"`
 }
 
-// needsOf returns the open problems, the most urgent first, and those that mend themselves last.
+// needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting) []Need {
-	urgent, mending := []Need{}, []Need{}
-	for _, n := range slices.Concat(unserved(f), losses(f, s), troubles(f), standstills(f), decisions(f, s, queue), differences(s), polling(f)) {
-		if n.Level == monitor.Info {
-			mending = append(mending, n)
-		} else {
-			urgent = append(urgent, n)
+	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), troubles(f), standstills(f), decisions(f, s, queue), differences(s), polling(f))...)
+	slices.SortStableFunc(all, byDeadline)
+	return all
+}
+
+// byDeadline puts first what must be fixed at once, then what has a deadline, earliest first, then warnings that have
+// none, and last what recovers by itself.
+func byDeadline(a, b Need) int {
+	rank := func(n Need) int {
+		switch {
+		case n.Level == monitor.Info:
+			return 3
+		case n.By != nil:
+			return 1
+		case n.Level == monitor.Bad:
+			return 0
 		}
+		return 2
 	}
-	return append(urgent, mending...)
+	if rank(a) == 1 && rank(b) == 1 {
+		return a.By.Compare(*b.By)
+	}
+	return cmp.Compare(rank(a), rank(b))
 }
 
 // agreeing writes a count with the words that agree with it.
@@ -66,7 +80,7 @@ func openItems(l *Lane, one, many string) string {
 
 func unserved(f *Flow) (all []Need) {
 	if !f.Runs() {
-		n := Need{Kind: "stopped", Level: monitor.Bad, Text: "No relay runs. Nothing is lost; nothing is sent either.", More: "Start `weir run`: it goes on where it stopped."}
+		n := Need{Kind: "stopped", Level: monitor.Bad, Text: "No relay runs. Nothing is lost; nothing is sent either.", More: "Start `weir run`: it continues where it stopped."}
 		if f.Last != nil {
 			n.Since, n.More = &f.Last.At, fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.More)
 		}
@@ -110,7 +124,7 @@ func losses(f *Flow, s *monitor.Safety) (all []Need) {
 	}
 	if n := countDrift(f); n > 0 {
 		all = append(all, Need{Kind: "counts", Level: monitor.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",
-			More: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this goes with their next audit."})
+			More: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this notice disappears after the next audit."})
 	}
 	if s.Unplaced != 0 || usageDrift(f) {
 		lost("The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
@@ -118,7 +132,7 @@ func losses(f *Flow, s *monitor.Safety) (all []Need) {
 	if len(s.Twice) > 0 {
 		all = append(all, Need{Kind: "twice", Level: monitor.Bad, Item: s.Twice[0],
 			Text: agreeing(int64(len(s.Twice)), "item was", "items were") + " sent again when the provider may have forgotten the first time.",
-			More: "This goes when the provider's sums agree. If they have too much, correct the bill there, and acknowledge the hour."})
+			More: "This notice disappears when the provider's sums agree. If they are too high, correct the bill there, and acknowledge the hour."})
 	}
 	return all
 }
@@ -152,7 +166,7 @@ func troubles(f *Flow) (all []Need) {
 	return all
 }
 
-// longPause is how long a paused lane is left to mend itself.
+// longPause is how long a paused lane is left to recover by itself.
 const longPause = time.Hour
 
 func standstills(f *Flow) (all []Need) {
@@ -160,12 +174,12 @@ func standstills(f *Flow) (all []Need) {
 		switch {
 		case l.HaltedBy != 0:
 			all = append(all, Need{Kind: "halted", Level: monitor.Warn, Lane: l.Lane, Item: l.HaltedBy, By: l.Closes,
-				Text: fmt.Sprintf("Lane `%s` stands still behind item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
-				More: "The lane keeps its order, and goes on when that item is settled."})
+				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
+				More: "The lane keeps its order, and continues when that item is settled."})
 		case l.Paused != nil:
 			n := Need{Kind: "paused", Lane: l.Lane, Since: &l.Paused.Pause.Since}
 			text := fmt.Sprintf("`%s` is paused, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
-			n.Text, n.More = "Mends itself: lane "+text, "Nothing is spent or lost meanwhile. It tries again by itself"
+			n.Text, n.More = "No action needed: lane "+text, "No attempts are used up, and nothing is lost. It tries again by itself"
 			if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
 				n.More += " in " + units.Age(next.Sub(f.Now))
 			}
@@ -175,7 +189,7 @@ func standstills(f *Flow) (all []Need) {
 			if n.More += "."; !l.MendsItself() {
 				n.Level, n.By, n.Text, n.More = monitor.Bad, l.Closes, "Lane "+text, "Give the lane valid credentials: `weir doctor` tries them. "+n.More
 			} else if f.Age(*n.Since) > longPause && l.Since != nil {
-				n.Level, n.By, n.Text, n.More = monitor.Warn, l.Closes, "Lane "+text, "That has lasted long: `weir doctor` tells whether the cause is on your side. "+n.More
+				n.Level, n.By, n.Text, n.More = monitor.Warn, l.Closes, "Lane "+text, "The pause has lasted over an hour: `weir doctor` tells whether the cause is on your side. "+n.More
 			}
 			all = append(all, n)
 		case l.Delay != nil:
@@ -209,8 +223,8 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []Need) {
 			uncertain += g.Items
 		}
 	}
-	n := Need{Kind: "queue", More: "The queue says what mends each.", Text: fmt.Sprintf("%s for a decision, for %s.",
-		agreeing(queue.Items-g.Items, "more item waits", "more items wait"), units.Plural(len(rest), "reason"))}
+	n := Need{Kind: "queue", More: "The queue says how to fix each.", Text: fmt.Sprintf("%s for a decision, for %s.",
+		agreeing(queue.Items-g.Items, "item waits", "items wait"), units.Plural(len(rest), "less common reason"))}
 	if uncertain > 0 {
 		n.More = agreeing(uncertain, "is", "are") + " uncertain. A resend is safe only within the provider's 24 h."
 	}
@@ -251,7 +265,7 @@ func differences(s *monitor.Safety) (all []Need) {
 	return all
 }
 
-// polling returns why no relay reads the log, if one is about to. What keeps them from it for good is a trouble.
+// polling returns why no relay reads the WAL, if one is about to. What keeps them from it for good is a trouble.
 func polling(f *Flow) []Need {
 	for _, r := range f.Relays {
 		if r.Report == nil || f.Leader() != nil {
@@ -262,7 +276,7 @@ func polling(f *Flow) []Need {
 			replication.Connecting: "weir keeps connecting. " + r.Report.Stream.Reason,
 		}[r.Report.Stream.Mode]
 		if why != "" {
-			return []Need{{Kind: "polling", Text: "Mends itself: no relay reads the log. Items are sent by sweep.", More: "That is slower by up to `relay.poll_interval`, and not less safe. " + why}}
+			return []Need{{Kind: "polling", Text: "No action needed: no relay reads the WAL. Items are found by polling.", More: "That is slower by up to `relay.poll_interval`, and just as safe. " + why}}
 		}
 	}
 	return nil

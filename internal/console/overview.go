@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
-// overviewPage answers whether the money is safe, whether it flows, and what to do.
+// overviewPage answers what to do, whether the money is safe, and whether it flows.
 type overviewPage struct {
 	*admin.Overview
 	Settings  *config.Config
