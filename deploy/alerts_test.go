@@ -75,7 +75,7 @@ func rules(t *testing.T) map[string]rule {
 	return all
 }
 
-// lesson 38: an alert that can't fire looks like one that needn't.
+// An alert that can't fire looks like one that needn't.
 func TestAlertsFire(t *testing.T) {
 	tests := string(read(t, "prometheus/alerts_test.yml"))
 	for name := range rules(t) {

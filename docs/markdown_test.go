@@ -53,7 +53,7 @@ func pages(t *testing.T) (all []page) {
 func TestLinesAreWrapped(t *testing.T) {
 	for _, p := range pages(t) {
 		for _, line := range p.lines {
-			whole := strings.HasPrefix(line, "|") || strings.HasPrefix(line, "Held by: ")
+			whole := strings.HasPrefix(line, "|")
 			if length := utf8.RuneCountInString(line); length > widest && !whole {
 				t.Errorf("%s: wrap at %d columns, not %d: %s", p.path, widest, length, line)
 			}
@@ -113,7 +113,7 @@ func TestNamedFilesExist(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(root, folder.FindString(path))); err != nil || !folder.MatchString(path) {
 				continue
 			}
-			if _, err := os.Stat(filepath.Join(root, path)); err != nil && !testName.MatchString("`"+path+"`") {
+			if _, err := os.Stat(filepath.Join(root, path)); err != nil {
 				t.Errorf("%s: there is no %s", p.path, path)
 			}
 		}

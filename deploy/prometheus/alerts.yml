@@ -49,8 +49,8 @@ groups:
           summary: 'a relay fails at the step {{ $labels.step }} of its work with the database; this alone stops no items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhindered
           description: >-
-            If WeirBlocked fires too, fix that first: it is the likely cause. stream: the relay can't read the log and
-            finds items by polling. checkpoint: the server keeps its log, and the disk fills. relays, attend: weir
+            If WeirBlocked fires too, fix that first: it is the likely cause. stream: the relay can't read the WAL and
+            finds items by polling. checkpoint: the server keeps WAL, and the disk fills. relays, attend: weir
             can't record which relays are at work, which it needs after a failover or a restore. `weir doctor` says
             how to fix it.
 
@@ -59,7 +59,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'weir''s schema lacks an index, a trigger or the like: producers'' inserts may fail'
+          summary: 'weir''s schema lacks an index, a trigger or another object: producers'' inserts may fail'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirschema
           description: >-
             `weir doctor` names what somebody has dropped, and `weir migrate up` prints the statements that restore
@@ -246,14 +246,14 @@ groups:
             please report it.
 
       - alert: WeirCheckpointStuck
-        # If there is nothing to count, the relay writes the checkpoint once in 16 MiB of log, however long that takes.
+        # If there is nothing to count, the relay writes the checkpoint once in 16 MiB of WAL, however long that takes.
         expr: max(weir_checkpoint_lag_bytes) > 32 * 1024 * 1024 and max(weir_checkpoint_age_seconds) > 60
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'the checkpoint is {{ $value | humanize1024 }}B of log behind what the relay has read'
+          summary: 'the checkpoint is {{ $value | humanize1024 }}B of WAL behind what the relay has read'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircheckpointstuck
-          description: 'The slot makes the server keep its log from that position on. The relay''s log says why.'
+          description: 'The slot makes the server keep WAL from that position on. The relay''s log says why.'
 
   - name: weir-slot
     rules:
@@ -263,7 +263,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'the slot keeps {{ $value | humanize1024 }}B of log on the server''s disk'
+          summary: 'the slot keeps {{ $value | humanize1024 }}B of WAL on the server''s disk'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotretainslog
           description: >-
             The relay reads too slowly or not at all (weir_replication_lag_bytes). `weir slot status` shows the slot.
@@ -274,17 +274,17 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of log for it'
+          summary: 'nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of WAL for it'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotforgotten
           description: >-
             A relay seems to have created it under another replication.slot. `weir slot status` shows it, with the
-            command that drops it. Until then, it keeps log until the disk is full.
+            command that drops it. Until then, it keeps WAL until the disk is full.
 
       - alert: WeirSlotAtRisk
         expr: max by (status) (weir_slot_wal_status{status=~"unreserved|lost"}) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'the slot is {{ $labels.status }}: the server has removed log that the slot needs, or is about to'
+          summary: 'the slot is {{ $labels.status }}: the server has removed WAL that the slot needs, or is about to'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotatrisk
           description: >-
             The relay creates another slot and sweeps the table, so no item is lost. Raise max_slot_wal_keep_size if
@@ -360,7 +360,7 @@ groups:
         annotations:
           summary: 'raw usage waits for more than five minutes before it is counted'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagelags
-          description: 'Rows come faster than the database counts them, or a cut hangs. See `weir usage status`.'
+          description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir usage status`.'
 
       - alert: WeirUsageDrifts
         expr: max(weir_usage_drift) > 0
@@ -395,7 +395,7 @@ groups:
         annotations:
           summary: '{{ $value }} windows of usage are held'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageheld
-          description: '`weir usage status` says why; docs/usage.md what to do.'
+          description: '`weir usage status` says why, and docs/usage.md says what to do.'
 
   - name: weir-retention
     rules:

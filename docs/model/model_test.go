@@ -9,7 +9,7 @@ import (
 )
 
 // TestModel runs the main check without and with failovers that lose commits, and a mutant of each to show that
-// the check can fail: without the fence, a late settle overwrites another worker's claim (lesson 23); with a
+// the check can fail: without the fence, a late settle overwrites another worker's claim; with a
 // counter as its token, it settles another item after a failover.
 func TestModel(t *testing.T) {
 	for _, tool := range []string{"spin", "gcc"} {

@@ -54,7 +54,7 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             timeoutSeconds: 5
-          # Not /healthz, which also fails while the database is away or a copy. A restart mends neither: it drops the
+          # Not /healthz, which also fails while the database is away or a copy. A restart fixes neither: it drops the
           # outcomes that wait to be written, and the metrics that say what is wrong.
           livenessProbe:
             httpGet: {path: /metrics, port: metrics}
