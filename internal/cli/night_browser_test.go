@@ -75,7 +75,7 @@ func TestNightInABrowser(t *testing.T) {
 	p.follows("WeirLanePaused")
 	p.Click(p.named("Lanes"))
 	p.Click("stripe_eu")
-	p.Wait("stripe_eu is paused", "It mends itself")
+	p.Wait("stripe_eu is paused", "It resumes by itself")
 	n.EndOutage()
 
 	p.follows("WeirUncertain")
@@ -93,7 +93,7 @@ func TestNightInABrowser(t *testing.T) {
 	p.follows("WeirLineHalted")
 	requeue := func(gone string) {
 		p.Click(p.named("Overview"))
-		p.ClickBeside("orders stands still", "Open item")
+		p.ClickBeside("orders is blocked", "Open item")
 		p.Wait("Stripe has no such customer")
 		p.Click(p.named("Preview: requeue"))
 		p.Wait("Is the cause gone? " + gone)
@@ -132,7 +132,7 @@ func TestNightInABrowser(t *testing.T) {
 
 	n.Check()
 	p.Click("Record")
-	p.Wait("5 acts", "19 asked for, 19 done, 0 left")
+	p.Wait("5 actions", "19 asked for, 19 done, 0 left")
 	p.Click("Overview")
 	p.Wait("Nothing needs you.")
 }

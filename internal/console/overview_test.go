@@ -32,6 +32,7 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 
 	p.commit(31, "apac", "acme", "")
 	p.get("/").has("Not billed until you act 31items") // it waits for no relay
+	p.shows("/", `(?s)What to do.*Is the money safe\?.*Is it flowing\?`)
 	p.shows("/", "One thing needs you", `\[unserved\]`, "31 items are addressed to lane apac, which no relay runs.", "from source checkout")
 	p.shows("/lanes", "No relay runs apac", "Waiting 31 ")
 
@@ -43,7 +44,7 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
 VALUES ('eu', 'test', 'tokens', 'cus_1', date_bin('1 hour', now(), '2000-01-01Z'), 'sum', 12480, 12730, 'provider', '', '[]', now())`)
 	p.shows("/", "Four things need you", `\[unserved reason queue drift paused\]`, "Not billed until you act 452items", "Preview: requeue 412",
-		"9 more items wait for a decision, for 1 reason", "Stripe has 250 tokens more", `Mends itself: lane eu is paused, because Stripe doesn't answer\. 20 items wait`)
+		"9 items wait for a decision, for 1 less common reason", "Stripe has 250 tokens more", `No action needed: lane eu is paused, because Stripe doesn't answer\. 20 items wait`)
 	p.db.Exec(t, anHourSQL)
 	p.looks("/", "/lanes/eu")
 
@@ -64,12 +65,12 @@ func TestLaneSaysWhyItStandsStill(t *testing.T) {
 	halts := p.commit(1, "line", "gone", "")
 	p.commit(2, "line", "acme", "")
 	p.relay()
-	p.shows("/lanes/eu", `eu is paused: Stripe doesn't answer\. It mends itself\. Since \d`, "The next try is in [1-9]",
+	p.shows("/lanes/eu", `eu is paused: Stripe doesn't answer\. It resumes by itself\. Since \d`, "The next try is in [1-9]",
 		"Why it paused.* acme timeout: no answer in time.*Tries since [1-9]")
 	p.down.Store(false)
 	p.shows("/lanes/eu", "last hour: 20 accepted", "Waiting 0 ")
-	p.shows("/lanes/line", fmt.Sprintf("line stands still behind item %d,", halts))
-	p.shows("/", `\[halted reason\]`, fmt.Sprintf(`Lane line stands still behind item %d\. 2 items wait`, halts), "Lane eu resumed after")
+	p.shows("/lanes/line", fmt.Sprintf("line is blocked by item %d,", halts))
+	p.shows("/", `\[halted reason\]`, fmt.Sprintf(`Lane line is blocked by item %d\. 2 items wait`, halts), "Lane eu resumed after")
 }
 
 func TestRelaysAreNotSummedWhileOneIsUnheard(t *testing.T) {
