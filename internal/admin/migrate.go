@@ -30,6 +30,9 @@ func (db *Database) Upgrade(ctx context.Context, o migrations.Options) (*Upgrade
 			u.Applied = append(u.Applied, v)
 		}
 	}
+	if len(u.Applied) > 0 && u.Applied[0].Number == firstRelease+1 {
+		u.Notes = firstReleaseNotes
+	}
 	u.Publication = !published && len(u.Applied) == 0
 	difference, err := migrations.Compare(ctx, db)
 	if err != nil {
@@ -41,10 +44,20 @@ func (db *Database) Upgrade(ctx context.Context, o migrations.Options) (*Upgrade
 	return u, err
 }
 
+// firstRelease is the latest migration of release 77ac999.
+const firstRelease = 2
+
+var firstReleaseNotes = []string{
+	"Rebuild Go producers that use package outbox of release 77ac999. If one of them enqueues an item again with a different payload, its whole transaction fails.",
+	"Relays keep all items of this database until you set lanes.<lane>.remove.",
+	"docs/upgrading.md lists what else differs from release 77ac999.",
+}
+
 // Upgrade says what Upgrade has done, and what the schema still lacks.
 type Upgrade struct {
 	Applied     []migrations.Version `json:"applied"`
-	Lacks       []migrations.Part    `json:"lacks"` // somebody has dropped, disabled or replaced them
+	Lacks       []migrations.Part    `json:"lacks"`           // somebody has dropped, disabled or replaced them
+	Notes       []string             `json:"notes,omitempty"` // what the operator has to do next
 	Publication bool                 `json:"publication_recreated"`
 	Unknown     []int64              `json:"unknown"` // migrations of a newer weir
 }

@@ -62,6 +62,9 @@ func printUpgrade(w io.Writer, u *admin.Upgrade) {
 	for _, v := range u.Applied {
 		fmt.Fprintf(w, "Applied %d %s.\n", v.Number, v.Name)
 	}
+	for _, note := range u.Notes {
+		fmt.Fprintln(w, note)
+	}
 	if u.Publication {
 		fmt.Fprintln(w, "Recreated the publication weir. The relay replaces its slot by itself.")
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -25,6 +26,23 @@ func (c *Config) Removals() (rules []machine.Retention) {
 		}
 	}
 	return rules
+}
+
+// RemovalsIn returns the Removals that apply to a database. Relays of release 77ac999 kept every item, so a database with
+// its items loses none by a default: the lanes that set neither remove nor keep are returned as unasked instead.
+func (c *Config) RemovalsIn(ctx context.Context, db machine.DB) (rules []machine.Retention, unasked []string, err error) {
+	inherited, err := machine.Inherited(ctx, db)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, rule := range c.Removals() {
+		if at := "lanes." + rule.Lane; inherited && c.Origin(at+".remove").Kind == "" && c.Origin(at+".keep").Kind == "" {
+			unasked = append(unasked, rule.Lane)
+		} else {
+			rules = append(rules, rule)
+		}
+	}
+	return rules, unasked, nil
 }
 
 // Confirms reports whether the relay confirms the accepted items of a lane.

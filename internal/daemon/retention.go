@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -88,8 +89,18 @@ func (r *remover) round(ctx context.Context) {
 }
 
 func (r *remover) items(ctx context.Context) (removed int64, failed error) {
+	if len(r.lanes) == 0 {
+		return 0, nil
+	}
+	_, unasked, err := r.settings.RemovalsIn(ctx, r.pool)
+	if err != nil {
+		return 0, err
+	}
 	for i := range r.lanes {
 		l := &r.lanes[i]
+		if slices.Contains(unasked, l.Rule.Lane) {
+			continue
+		}
 		n, err := l.Remove(ctx)
 		if removed, failed = removed+n, errors.Join(failed, err); err != nil {
 			r.unconfirmed.DeleteLabelValues(l.Rule.Lane)
