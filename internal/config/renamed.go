@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// renamed has the paths of earlier releases, and what their last key is called now.
+// renamed has the deprecated paths of release 77ac999, and the last key of the setting that each one sets.
 var renamed = map[string]string{
 	"policy.attempts":                         "max_attempts",
 	"policy.backoff_cap":                      "backoff_max",
@@ -21,27 +21,32 @@ var renamed = map[string]string{
 
 func lastKey(at string) string { return at[strings.LastIndex(at, ".")+1:] }
 
-func renaming(old, now string) string {
-	return old + " is now called " + now + ": rename it, as docs/upgrading.md says"
-}
+func withLastKey(at, key string) string { return strings.TrimSuffix(at, lastKey(at)) + key }
 
-// renamedPath returns the problem of a path that an earlier release had, or "". It quotes nothing of the input.
-func renamedPath(at string) string {
+// currentPath returns the path of the setting that a deprecated path sets. Other paths stay as they are.
+func currentPath(at string) string {
 	for old, now := range renamed {
 		if is, err := path.Match(old, at); is && err == nil {
-			return renaming(old, strings.TrimSuffix(old, lastKey(old))+now)
+			return withLastKey(at, now)
 		}
 	}
-	return ""
+	return at
 }
 
-// renamedVariable is renamedPath for a variable.
-func renamedVariable(name string, known []string) string {
-	for old, now := range renamed {
-		stem, is := strings.CutSuffix(name, strings.ToUpper(lastKey(old)))
-		if now = stem + strings.ToUpper(now); is && slices.Contains(known, now) {
-			return renaming(name, now)
+// currentKey is currentPath for a key of the group at, whose keys are known.
+func currentKey(at, key string, known []string) string {
+	if now := lastKey(currentPath(at + "." + key)); !strings.Contains(key, ".") && slices.Contains(known, now) {
+		return now
+	}
+	return key
+}
+
+// deprecatedVariables returns the variables of the deprecated path of a setting, if it has one.
+func deprecatedVariables(at string) []string {
+	for old := range renamed {
+		if was := withLastKey(at, lastKey(old)); was != at && currentPath(was) == at {
+			return variables(was)
 		}
 	}
-	return ""
+	return nil
 }
