@@ -1,0 +1,65 @@
+package machine
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+// Deprecated: use StateCounts.
+type Tally = StateCounts
+
+// Deprecated: use Removable.
+type Resting = Removable
+
+// Deprecated: use ItemStatus.
+type Sight = ItemStatus
+
+// Deprecated: removals are announced by rows of weir.removals, not by messages with this prefix.
+const RemovedPrefix = "weir.removed"
+
+// Deprecated: use FormatTable.
+func String() string { return FormatTable() }
+
+// current moves the values of deprecated fields to their successors.
+func (p Policy) current() Policy {
+	p.BackoffBase, p.BackoffMax, p.MaxAttempts = cmp.Or(p.Base, p.BackoffBase), cmp.Or(p.Cap, p.BackoffMax), cmp.Or(p.Attempts, p.MaxAttempts)
+	return p
+}
+
+// Deprecated: use Removable.
+func (s *Store) Resting(ctx context.Context, r Retention, after, upTo int64) ([]Resting, error) {
+	return s.Removable(ctx, r, after, upTo)
+}
+
+// Deprecated: use SnapshotBounds.
+func (s *Store) Running(ctx context.Context) (xmin, next uint64, err error) {
+	return s.SnapshotBounds(ctx)
+}
+
+// Deprecated: use Lookup.
+func (s *Store) Look(ctx context.Context, ids []int64) ([]Sight, error) {
+	rows, err := s.db.Query(ctx, `SELECT id, state, `+dueIn+`, false FROM weir.deliveries WHERE id = ANY ($1::bigint[])`, ids)
+	return collectStatuses("look up items", rows, err)
+}
+
+// Deprecated: use NextDue.
+func (s *Store) Upcoming(ctx context.Context, exporter string, limit int) ([]Sight, error) {
+	const century = 100 * 365 * 24 * time.Hour
+	return s.NextDue(ctx, Claimer{Exporter: exporter}, century, limit)
+}
+
+// Deprecated: use Survey.
+func (s *Store) Attention(ctx context.Context, exporters []string) (map[string]int64, error) {
+	survey, err := s.Survey(ctx, exporters)
+	if err != nil {
+		return nil, err
+	}
+	waiting := map[string]int64{}
+	for exporter, states := range survey.Attention {
+		for _, n := range states {
+			waiting[exporter] += n
+		}
+	}
+	return waiting, nil
+}

@@ -1,0 +1,67 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Deprecated: use the types that these are aliases of.
+type (
+	Doubt    = UncertainItem
+	Finding  = Comparison
+	Reading  = SummaryRequest
+	Report   = Examination
+	Standing = Status
+	Suspect  = ReportedFailure
+)
+
+// Deprecated: use InFlight.
+const Moving = InFlight
+
+// Deprecated: use RunIfDue.
+func (r *Reconciler) Turn(ctx context.Context) (wait time.Duration, err error) {
+	return r.RunIfDue(ctx)
+}
+
+// Deprecated: use RejectMissing.
+func (r *Reconciler) Missing(ctx context.Context, f *Finding, ids []int64, by machine.Operator) error {
+	return r.RejectMissing(ctx, f, ids, by)
+}
+
+// Deprecated: use RecordReportedFailures.
+func NoteSuspects(ctx context.Context, tx pgx.Tx, suspects []Suspect) error {
+	return RecordReportedFailures(ctx, tx, suspects)
+}
+
+// Deprecated: use Unresolved.
+type Open struct {
+	ProviderHasMore int64 `json:"provider_has_more"`
+	WeirHasMore     int64 `json:"weir_has_more"`
+	Unclear         int64 `json:"unclear"`
+	Suspects        int64 `json:"suspects"`
+}
+
+type querier = interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+}
+
+// queryOnly passes a querier to a function that takes a DB and only calls Query.
+type queryOnly struct {
+	DB
+	querier querier
+}
+
+func (q queryOnly) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	return q.querier.Query(ctx, sql, args...)
+}
+
+// Deprecated: use CountUnresolved.
+func CountOpen(ctx context.Context, db querier, exporter string) (Open, error) {
+	all, err := CountUnresolved(ctx, queryOnly{querier: db})
+	u := all[exporter]
+	return Open{u.ProviderHasMore, u.WeirHasMore, u.Unclear, u.ReportedFailures}, err
+}
