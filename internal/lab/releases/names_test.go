@@ -86,14 +86,17 @@ func settings(t *testing.T, b build) (names []string) {
 	return names
 }
 
-// settingBreaks returns the settings and variables of old that now doesn't know.
+// settingBreaks returns the settings and variables of old that are missing from now's reference, and that now refuses with
+// any of a few values.
 func settingBreaks(t *testing.T, old, now build) []string {
+	file := write(t, "weir.yaml", "lanes: {stripe: {stripe: {mapping: {version: v, features: {stripe: {meter: m}}}}}}")
 	known := func(name string) bool {
-		env := name + "=1"
-		if !strings.HasPrefix(name, "WEIR_") {
-			env = "WEIR_CONFIG=" + write(t, "weir.yaml", strings.ReplaceAll(name, ".", ": {")+": 1"+strings.Repeat("}", strings.Count(name, ".")))
-		}
-		return !strings.Contains(now.run(t, []string{env}, "config", "check").stderr, "unknown")
+		return slices.ContainsFunc([]string{"1", "1m", "1GiB", "http://127.0.0.1:1", "2026-01-01T00:00:00Z"}, func(value string) bool {
+			if strings.HasPrefix(name, "WEIR_") {
+				return now.run(t, []string{name + "=" + value}, "config", "show", "--config", file).code == 0
+			}
+			return now.run(t, nil, "config", "show", "--config", file, "--set", name+"="+value).code == 0
+		})
 	}
 	had := settings(t, old)
 	if !slices.Contains(had, "WEIR_POLICY_LEASE") || known("policy.nonsense") || known("WEIR_NONSENSE") {
