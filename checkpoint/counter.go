@@ -102,6 +102,10 @@ type Checkpoint struct {
 	Inexact   bool      // some changes couldn't be counted: Counts may be wrong
 	Drift     int64     // found by the last audit; 0: exact, or no audit yet
 	WrittenAt time.Time // when the row was last written or read; zero: not yet
+	// Deprecated: use LSN.
+	At replication.LSN
+	// Deprecated: use WrittenAt.
+	Written time.Time
 }
 
 // MarshalJSON writes the counts as {exporter: {state: n}}, which is how weir.checkpoints keeps them.
@@ -124,7 +128,7 @@ func (c *Counter) Checkpoint() (v Checkpoint, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v = Checkpoint{Source: c.source, LSN: c.at, Confirmed: c.confirmed, Counts: c.counts.Clone(), Inexact: c.inexact != 0, Drift: c.drift, WrittenAt: c.written}
-	return v, c.at != 0
+	return v.withDeprecated(), c.at != 0
 }
 
 // Confirmed implements replication.PositionStore.

@@ -63,7 +63,7 @@ SELECT system_identifier, timeline, lsn::text, counts::text, inexact, updated_at
 	if errors.Is(err, pgx.ErrNoRows) {
 		return Checkpoint{}, false, nil
 	}
-	return v, true, machine.Wrap("checkpoint: load", err)
+	return v.withDeprecated(), true, machine.Wrap("checkpoint: load", err)
 }
 
 func parseCounts(text string) (machine.Counts, error) {

@@ -83,6 +83,8 @@ type Coded interface {
 type Limits struct {
 	// Concurrency bounds the calls of Deliver in flight. At least 1.
 	Concurrency int
+	// Deprecated: set Concurrency. The relay reads Calls only if Concurrency is 0, and weir's exporters leave it 0.
+	Calls int
 	// Batch bounds the items of one call. At least 1.
 	Batch int
 	// Rate bounds the calls of Deliver a second. 0 means no bound.
@@ -149,6 +151,8 @@ const Duplicate = "duplicate"
 type Outcome struct {
 	Kind   Kind
 	Health Health
+	// Deprecated: set Health. The relay reads Signal only if Health is Healthy, and weir's exporters leave it so.
+	Signal Health
 	// Ref is the provider's own name for the item. Only for Accepted.
 	Ref string
 	// Code names the cause in a word, such as "http_503" or the provider's own code. Accepted may have one too, such as

@@ -52,7 +52,7 @@ func (it *Item) Exhausted(p Policy) string {
 	switch {
 	case it.PastHorizon:
 		return "horizon"
-	case it.Attempts > p.MaxAttempts:
+	case it.Attempts > p.current().MaxAttempts:
 		return "attempts"
 	}
 	return ""

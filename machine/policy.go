@@ -20,6 +20,10 @@ type Policy struct {
 	// How long after its first attempt weir may send an item again. Horizon and lease together must stay below the 24
 	// hours for which Stripe promises to know an identifier: a later resend might be billed twice.
 	Horizon time.Duration `yaml:"horizon"`
+	// Deprecated: set BackoffBase and BackoffMax. Unless they are 0, Base and Cap override them.
+	Base, Cap time.Duration
+	// Deprecated: set MaxAttempts. Unless it is 0, Attempts overrides it.
+	Attempts int
 }
 
 // DefaultPolicy returns the policy for Stripe, and for every provider that remembers identifiers for a day.
@@ -35,6 +39,7 @@ func DefaultPolicy() Policy {
 
 // Validate checks the fields, alone and in pairs.
 func (p Policy) Validate() error {
+	p = p.current()
 	var wrong setting.Problems
 	wrong.Positive("lease", p.Lease)
 	wrong.Positive("backoff_base", p.BackoffBase)
@@ -55,6 +60,7 @@ func (p Policy) Validate() error {
 //
 // Invariant: min(BackoffMax, BackoffBase·2^(attempts-1)) <= Backoff <= 1.25 · BackoffMax.
 func (p Policy) Backoff(attempts int) time.Duration {
+	p = p.current()
 	delay := min(p.BackoffBase, p.BackoffMax)
 	for i := 1; i < attempts && delay < p.BackoffMax; i++ {
 		delay += min(delay, p.BackoffMax-delay)

@@ -33,7 +33,9 @@ type DB interface {
 }
 
 // NewStore returns a store that works on db.
-func NewStore(db DB, policy Policy) *Store { return &Store{db: db, policy: policy, step: randomStep} }
+func NewStore(db DB, policy Policy) *Store {
+	return &Store{db: db, policy: policy.current(), step: randomStep}
+}
 
 // Policy returns the policy that NewStore got.
 func (s *Store) Policy() Policy { return s.policy }

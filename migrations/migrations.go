@@ -53,6 +53,9 @@ func UpWith(ctx context.Context, url string, o Options) error {
 			return err
 		}
 		if known == "" {
+			if err := refuseDependents(ctx, db); err != nil {
+				return err
+			}
 			if err := db.QueryRowContext(ctx, objectsSQL).Scan(&known); err != nil {
 				return err
 			}

@@ -134,6 +134,9 @@ type Comparison struct {
 
 	bucket  *bucket
 	refused bool // weir has sent something, and the provider gives no sum
+
+	// Deprecated: use Status.
+	Standing Status `json:"-"`
 }
 
 // Lacks reports whether the provider may have dropped items: it has less than weir, or gives no sum, as for a customer

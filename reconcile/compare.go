@@ -18,6 +18,11 @@ import (
 //
 // If the provider fails on the way, Examine returns the results so far beside the error.
 func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error) {
+	q.MaxRequests = cmp.Or(q.Reads, q.MaxRequests)
+	return withDeprecated(r.examineQuery(ctx, q))
+}
+
+func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, error) {
 	now, err := r.now(ctx)
 	if err != nil {
 		return nil, err
@@ -229,6 +234,9 @@ type Query struct {
 	Items map[int64]bool
 	// MaxRequests limits the requests to the provider.
 	MaxRequests int
+
+	// Deprecated: set MaxRequests. Unless it is 0, Reads overrides it.
+	Reads int
 }
 
 // Examination is the result of Examine.
@@ -238,6 +246,11 @@ type Examination struct {
 	Skipped     int          `json:"skipped"`  // requests that were not made: MaxRequests was reached, or the meter can't be compared
 	// Early says when the hours of uncertain items can be compared, if it is too early now.
 	Early map[int64]time.Time `json:"-"`
+
+	// Deprecated: use Comparisons, which is what Apply reads.
+	Findings []Comparison `json:"-"`
+	// Deprecated: use Requests and Skipped.
+	Reads, Left int `json:"-"`
 }
 
 // span adds the first and the last hour of a request that starts at hour, so that plan covers the hours between them.
@@ -278,4 +291,15 @@ func (r *Reconciler) record(ctx context.Context, findings []Comparison) (confirm
 		}
 	}
 	return confirmed, nil
+}
+
+// withDeprecated fills the deprecated fields of the result of Examine.
+func withDeprecated(e *Examination, err error) (*Examination, error) {
+	if e != nil {
+		e.Findings, e.Reads, e.Left = e.Comparisons, e.Requests, e.Skipped
+		for i := range e.Findings {
+			e.Findings[i].Standing = e.Findings[i].Status
+		}
+	}
+	return e, err
 }

@@ -124,6 +124,13 @@ type Config struct {
 	Metrics *Metrics
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
+
+	// Deprecated: set Records. Unless it is nil, Books overrides it.
+	Books Books
+	// Deprecated: set Grace. Unless it is 0, Settle overrides it.
+	Settle time.Duration
+	// Deprecated: set RequestsPerHour and MaxItems. Unless they are 0, these override them.
+	ReadsPerHour, Portion int
 }
 
 // Defaults returns what is taken for zeros.
@@ -154,7 +161,7 @@ func (c Config) withDefaults() (Config, error) {
 
 // New returns a reconciler. It does nothing before Run, RunIfDue or Examine.
 func New(c Config) (*Reconciler, error) {
-	c, err := c.withDefaults()
+	c, err := c.current().withDefaults()
 	if err != nil {
 		return nil, err
 	}
@@ -197,4 +204,29 @@ func (r *Reconciler) warnIncomparable(meter string, known bool) {
 		why = "the meter pre-aggregates: later usage replaces earlier usage"
 	}
 	r.config.Logger.Warn("reconcile: items on this meter can't be confirmed", "meter", meter, "why", why)
+}
+
+// Deprecated: use Records.
+type Books interface {
+	Mode() string
+	Usage(item *machine.Item) (Usage, bool)
+	MetersByEvent(ctx context.Context) (map[string]Meter, error)
+	Read(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error)
+}
+
+type booksAsRecords struct{ Books }
+
+func (b booksAsRecords) Summaries(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error) {
+	return b.Read(ctx, r)
+}
+
+// current moves the values of deprecated fields to their successors.
+func (c Config) current() Config {
+	if records, ok := c.Books.(Records); ok { // it may have more methods that the reconciler looks for
+		c.Records = records
+	} else if c.Books != nil {
+		c.Records = booksAsRecords{c.Books}
+	}
+	c.Grace, c.MaxItems, c.RequestsPerHour = cmp.Or(c.Settle, c.Grace), cmp.Or(c.Portion, c.MaxItems), cmp.Or(c.ReadsPerHour, c.RequestsPerHour)
+	return c
 }

@@ -90,7 +90,7 @@ func (l *lane) deliver(ctx context.Context, items []machine.Item) (outcomes []ex
 			outcomes = unknown("exporter_panic", fmt.Sprint(p))
 		}
 	}()
-	outcomes = l.export.Deliver(ctx, items)
+	outcomes = currentOutcomes(l.export.Deliver(ctx, items))
 	if len(outcomes) != len(items) {
 		return unknown("exporter_answer", fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
 	}

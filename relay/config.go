@@ -166,7 +166,7 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	if c.History != "" && !slices.Contains(machine.Histories, c.History) {
 		return fmt.Errorf("relay: lane %s: there is no history %q: use one of %q", c.Name, c.History, machine.Histories)
 	}
-	limits := c.Exporter.Limits()
+	limits := currentLimits(c.Exporter.Limits())
 	switch {
 	case c.Horizon != 0 && c.Horizon <= p.Lease:
 		return fmt.Errorf("relay: lane %s: the horizon is %v, but the lease ends after %v: lengthen the horizon or shorten the lease", c.Name, c.Horizon, p.Lease)

@@ -55,7 +55,7 @@ func (c *connection) create(ctx context.Context, positions PositionStore, source
 // standbys.
 func (c *connection) createCommand(slot string) string {
 	options := "SNAPSHOT 'export'"
-	if c.version >= 170000 {
+	if c.version >= 170000 && !c.config.NoFailover {
 		options += ", FAILOVER true"
 	}
 	return fmt.Sprintf("CREATE_REPLICATION_SLOT %s LOGICAL pgoutput (%s)", slot, options)

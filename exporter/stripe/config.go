@@ -39,6 +39,8 @@ type Config struct {
 	StreamURL string `yaml:"stream_url"`
 	// Maximum number of calls in flight. 0: 64, or 8 with stream.
 	Concurrency int `yaml:"concurrency"`
+	// Deprecated: set Concurrency. Unless it is 0, Calls overrides it.
+	Calls int
 	// Maximum number of calls a second. 0: a little below what Stripe allows the key, which is 1000 in live mode and 25
 	// in test mode. With stream it is 100 in live mode, which is 10000 events in full batches. -1: no limit.
 	Rate float64 `yaml:"rate"`
@@ -74,6 +76,7 @@ type RefusedError = api.RefusedError
 func Defaults() Config { return Config{Timeout: 30 * time.Second, RateLimitDelay: 30 * time.Second} }
 
 func (c Config) withDefaults() Config {
+	c.Concurrency, c.Mapping = cmp.Or(c.Calls, c.Concurrency), currentMapping(c.Mapping)
 	if c.Concurrency == 0 {
 		c.Concurrency = 64
 		if c.Stream {
@@ -125,6 +128,7 @@ func (c *Config) used() map[string]payload.MeterConfig {
 
 // Validate returns everything that is wrong with the configuration. The key may still be missing.
 func (c Config) Validate() error {
+	c.Concurrency, c.Mapping = cmp.Or(c.Calls, c.Concurrency), currentMapping(c.Mapping)
 	var wrong setting.Problems
 	mode, err := c.Key.Mode()
 	wrong.Check(c.Key == "" || err == nil, "key", "%v", err)

@@ -96,7 +96,11 @@ type Rule struct {
 // Retention returns the rules of the lanes that remove items.
 func (db *Database) Retention(ctx context.Context) ([]Rule, error) {
 	rules := []Rule{}
-	for _, r := range db.Settings.Removals() {
+	removals, _, err := db.Settings.RemovalsIn(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range removals {
 		old, err := retention.Count(ctx, machine.NewStore(db, db.Settings.Policy), r, 0)
 		if err != nil {
 			return nil, err

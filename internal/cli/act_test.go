@@ -22,7 +22,7 @@ func TestRequeue(t *testing.T) {
 		t.Errorf("the preview moved the item: %s", got)
 	}
 	c.run("requeue", arg(a), "--yes").wants(exitUsage, "--reason")
-	c.run("requeue", arg(a), "--yes", "--reason", "why").wants(exitUsage, "--yes needs --token")
+	c.run("release", arg(a), "--yes", "--reason", "why").wants(exitUsage, "--yes needs --token")
 	shown := c.run("requeue", arg(a), arg(done), "99").wants(exitFindings,
 		"item 3: it is accepted: requeue only takes items that are quarantined", "item 99: no such item")
 	c.run("requeue", "--yes", "--token", tokenIn(shown.stdout), "--reason", "meter made", "--actor", "ann").wants(exitOK, "requeue: 1 item moved, by ann")
@@ -121,7 +121,7 @@ func TestGC(t *testing.T) {
 		Performed bool
 		Items     int64
 	}
-	c.run("gc", "--yes").wants(exitUsage, "--token")
+	c.run("gc", "--yes", "--token", "").wants(exitUsage, "--token")
 	token := tokenIn(c.run("gc", "--keep", "0s", "--force").wants(exitOK, "Would remove 1 item").stdout)
 	stage(t, db, "rests since", machine.Confirmed)
 	c.run("gc", "--keep", "1h", "--force", "--yes", "--token", token).wants(exitFailed, "nothing was done")

@@ -46,8 +46,9 @@ type app struct {
 	sets        []string // --set
 	json        bool     // --json
 
-	began  bool           // the command line is valid
-	loaded *config.Config // set by config
+	began   bool           // the command line is valid
+	command string         // its command, such as "weir slot drop"
+	loaded  *config.Config // set by config
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, env []string) *app {

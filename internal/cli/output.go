@@ -22,6 +22,7 @@ func (a *app) emit(v any, text func(io.Writer)) error {
 	if err != nil {
 		return err
 	}
+	out = withDeprecatedFields(a.command, v, out)
 	var indented bytes.Buffer
 	if !deep(out) && json.Indent(&indented, out, "", "  ") == nil {
 		out = indented.Bytes()

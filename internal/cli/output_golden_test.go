@@ -56,7 +56,7 @@ reconcile --apply
 reconcile --acknowledge
 +reconcile --customer cus_2 --missing ID-dropped
 reconcile --customer cus_2 --missing ID-dropped --yes --token TOKEN --actor ann --reason support
-+reconcile --customer cus_6 --acknowledge --reason importer
++reconcile --customer cus_6 --acknowledge
 reconcile --customer cus_6 --acknowledge --yes --token TOKEN --actor ann --reason importer
 reconcile --customer cus_6 --acknowledge
 reconcile list
@@ -87,8 +87,7 @@ enqueue --example --dry-run
 enqueue --dry-run --json
 requeue --yes
 requeue --token x
-gc --yes
-slot drop --yes
+mend --yes
 list --state open
 list --limit 0
 gc --keep 1d

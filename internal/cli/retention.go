@@ -25,7 +25,11 @@ you give it to a relay.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
 				if list {
-					return a.listRemovable(ctx, db, db.Settings.Removals()...)
+					rules, _, err := db.Settings.RemovalsIn(ctx, db)
+					if err != nil {
+						return err
+					}
+					return a.listRemovable(ctx, db, rules...)
 				}
 				rules, err := db.Retention(ctx)
 				if err != nil {

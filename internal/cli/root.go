@@ -60,8 +60,8 @@ Exit codes:` + exitHelp(),
 		SilenceUsage:  true,
 		Args:          unknownCommand,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
-		PersistentPreRun: func(*cobra.Command, []string) {
-			a.began = true
+		PersistentPreRun: func(c *cobra.Command, _ []string) {
+			a.began, a.command = true, c.CommandPath()
 			a.config() //nolint:errcheck // sets log.format before the first line; a command that needs more calls it again
 		},
 	}
@@ -92,6 +92,7 @@ Exit codes:` + exitHelp(),
 			root.AddCommand(c)
 		}
 	}
+	a.keepDeprecated(root)
 	a.completeFlags(root)
 	return root
 }

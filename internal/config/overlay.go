@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"maps"
 	"reflect"
 	"regexp"
@@ -43,18 +42,14 @@ func (o *overlay) all(text []byte) {
 		if !variableName.MatchString(name) {
 			from.Place = prefix + redact.Quote(name)
 		}
-		o.refuse(from, "", cmp.Or(renamedVariable(name, o.known), "unknown variable"+setting.DidYouMean(name, append(o.known, fileVariable))))
+		o.refuse(from, "", "unknown variable"+setting.DidYouMean(name, append(o.known, fileVariable)))
 	}
 	var paths []string
 	for _, l := range o.settings {
 		paths = append(paths, l.path)
 	}
 	for _, f := range o.flags {
-		switch problem := renamedPath(f.Path); {
-		case slices.Contains(paths, f.Path):
-		case problem != "":
-			o.refuse(Origin{"flag", f.Name}, "", problem)
-		default:
+		if !slices.Contains(paths, currentPath(f.Path)) {
 			o.refuse(Origin{"flag", f.Name}, setting.Shown(f.Path, paths), "unknown setting"+setting.DidYouMean(f.Path, paths))
 		}
 	}
@@ -168,8 +163,8 @@ func (o *overlay) value(s leaf, n *yaml.Node) {
 			o.assign(&s, text)
 		}
 	}
-	for _, name := range variables(s.path) {
-		o.known = append(o.known, name)
+	o.known = append(o.known, variables(s.path)...)
+	for _, name := range append(variables(s.path), deprecatedVariables(s.path)...) {
 		text, ok := o.env[name]
 		if !ok {
 			continue
@@ -183,7 +178,7 @@ func (o *overlay) value(s leaf, n *yaml.Node) {
 		o.assign(&s, text)
 	}
 	for _, f := range o.flags {
-		if f.Path == s.path {
+		if currentPath(f.Path) == s.path {
 			s.from = Origin{"flag", f.Name}
 			o.assign(&s, f.Value)
 		}

@@ -59,17 +59,14 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 	}
 	given, lines := map[string]*yaml.Node{}, map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		key := n.Content[i]
+		key := new(*n.Content[i])
+		key.Value = currentKey(path, key.Value, known)
 		at := strings.TrimPrefix(path+"."+setting.Shown(key.Value, known), ".")
 		switch first, twice := lines[key.Value]; {
 		case twice:
 			r.refuse(r.place(key), at, fmt.Sprintf("is already set in line %d: keep one of them", first))
 			continue
 		case known != nil && !slices.Contains(known, key.Value):
-			if problem := renamedPath(path + "." + key.Value); problem != "" {
-				r.refuse(r.place(key), "", problem)
-				break
-			}
 			hint := setting.DidYouMean(key.Value, known)
 			if hint == "" {
 				hint = "; must be one of " + strings.Join(known, ", ")

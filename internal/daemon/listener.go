@@ -34,10 +34,10 @@ func listen(address string, r *relay.Relay, registry *prometheus.Registry, log *
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.listen, or off", address, err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(withDeprecatedMetrics(registry), promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
 	mux.HandleFunc("GET /healthz", answer(r.Health))
 	mux.HandleFunc("GET /readyz", answer(r.Ready))
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, r.Status()) })
+	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, servedStatus(r.Status())) })
 	mux.Handle("POST /audit", audit(r.Audit))
 	log.Info("listening", "address", socket.Addr().String(), "paths", "/metrics /healthz /readyz /status")
 	return &listener{socket: socket, server: harden(guard(mux, names(address)...), log)}, nil

@@ -14,7 +14,14 @@ const oldestChecked = 100_000
 // retention looks for items that should have been removed, and for lanes in which nothing ever will be.
 func (d *Doctor) retention(ctx context.Context) {
 	const check = "retention"
-	for _, rule := range d.Config.Removals() {
+	rules, unasked, err := d.Config.RemovalsIn(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+	}
+	for _, lane := range unasked {
+		d.add(check, Note, "to remove old items, set lanes."+lane+".remove", "lane %s keeps all items, since the database comes from release 77ac999", lane)
+	}
+	for _, rule := range rules {
 		lane, keep := rule.Lane, units.Duration(rule.Keep)
 		choose := "set lanes." + lane + ".remove to accepted or never, after reading docs/retention.md"
 		if d.Config.Confirms(lane) {

@@ -15,14 +15,11 @@ type Fields map[string]json.RawMessage
 // Adjustment is the subject_kind of items that cancel an event.
 const Adjustment = "adjustment"
 
-// Max is the maximum size of a payload, in bytes: a thousand times what an event needs.
+// Max is the maximum size of a new item's payload, in bytes: a thousand times what an event needs.
 const Max = 1 << 20
 
 // Parse reads the fields of a payload.
 func Parse(payload []byte) (Fields, *Problem) {
-	if len(payload) > Max {
-		return nil, Problemf("payload_invalid", "payload has %d bytes: need at most %d", len(payload), Max)
-	}
 	var f Fields
 	if err := json.Unmarshal(payload, &f); err != nil || f == nil {
 		return nil, Problemf("payload_invalid", "payload is not a JSON object")

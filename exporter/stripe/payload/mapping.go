@@ -18,6 +18,8 @@ type Mapping struct {
 	Version string `yaml:"version"`
 	// Earlier versions whose items these rules may send too.
 	AcceptedVersions []string `yaml:"accepted_versions"`
+	// Deprecated: set AcceptedVersions. stripe.New adds these to them.
+	Accepts []string
 	// The rules, by feature.
 	Features map[string]Feature `yaml:"features" entry:"feature"`
 }
@@ -46,6 +48,8 @@ type Feature struct {
 	// The cutover, as in 2026-01-01T00:00:00Z. Usage of a period that began before it belongs to the former reporter,
 	// and is quarantined. Empty: none.
 	Cutover time.Time `yaml:"cutover"`
+	// Deprecated: set Cutover. Unless it is zero, stripe.New takes Since for it.
+	Since time.Time
 	// Whether somebody else still reports the feature. Its items are then quarantined.
 	Buffered bool `yaml:"buffered"`
 }
@@ -225,7 +229,10 @@ type Usage struct {
 }
 
 // Usage reads usage.
-func (f Fields) Usage() (u Usage, p *Problem) {
+func (f Fields) Usage() (Usage, *Problem) { return f.usage(storedDimensions) }
+
+// usage accepts more than MaxDimensions dimensions if they have at most room bytes.
+func (f Fields) usage(room int) (u Usage, p *Problem) {
 	if u.Customer, p = f.Text("customer"); p != nil {
 		return u, p
 	}
@@ -235,7 +242,7 @@ func (f Fields) Usage() (u Usage, p *Problem) {
 	if u.Timestamp, p = f.Time("timestamp"); p != nil {
 		return u, p
 	}
-	if u.Dimensions, p = f.dimensions(); p != nil {
+	if u.Dimensions, p = f.dimensions(room); p != nil {
 		return u, p
 	}
 	if f.Get("original") != nil {

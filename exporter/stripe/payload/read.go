@@ -157,6 +157,9 @@ func (f Fields) Misplaced(kind string) *Problem {
 // Check returns why an item of the kind could never be sent with the payload, whatever the configuration. It returns
 // nil if it could, and if the producer itself rules it out.
 func Check(kind string, payload []byte) *Problem {
+	if len(payload) > Max {
+		return Problemf("payload_invalid", "payload has %d bytes: need at most %d", len(payload), Max)
+	}
 	f, p := Parse(payload)
 	if p != nil || f.Verdict() != nil {
 		return p
@@ -174,7 +177,7 @@ func Check(kind string, payload []byte) *Problem {
 	if kind == Adjustment {
 		_, p = f.Cancel()
 	} else {
-		_, p = f.Usage()
+		_, p = f.usage(0)
 	}
 	return p
 }

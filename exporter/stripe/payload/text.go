@@ -22,6 +22,10 @@ const MaxText = 100
 // weir couldn't read the long response, that would look like an outage.
 const MaxDimensions = 50
 
+// storedDimensions is the size in bytes up to which a stored item is sent with more than MaxDimensions dimensions, which
+// release 77ac999 allowed. MaxDimensions long ones make a larger request.
+const storedDimensions = 16 << 10
+
 // Key reports whether s may be a payload key. It is sent as payload[s], so brackets would change its meaning.
 func Key(s string) bool {
 	return s != "" && len(s) <= MaxText && !strings.ContainsFunc(s, func(r rune) bool {
@@ -45,7 +49,7 @@ func Clip(raw []byte) string {
 }
 
 // dimensions returns the dimensions, nil if there are none.
-func (f Fields) dimensions() (map[string]string, *Problem) {
+func (f Fields) dimensions(room int) (map[string]string, *Problem) {
 	raw := f.Get("dimensions")
 	if raw == nil {
 		return nil, nil
@@ -55,7 +59,7 @@ func (f Fields) dimensions() (map[string]string, *Problem) {
 	if json.Unmarshal(raw, &dimensions) != nil || json.Unmarshal(raw, &pointers) != nil || slices.Contains(slices.Collect(maps.Values(pointers)), nil) {
 		return nil, Problemf("dimensions_invalid", "dimensions is not an object of strings")
 	}
-	if len(dimensions) > MaxDimensions {
+	if len(dimensions) > MaxDimensions && len(raw) > room {
 		return nil, Problemf("dimensions_invalid", "dimensions has %d keys, at most %d fit", len(dimensions), MaxDimensions)
 	}
 	for key := range dimensions {
