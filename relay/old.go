@@ -19,7 +19,7 @@ type oldItems struct {
 	failure atomic.Pointer[string] // why the provider can't be asked; nil if it can
 }
 
-// oldDelay is how long an old item that was handed back isn't claimed again. Clearing makes it due at once.
+// oldDelay is how long an old item that was handed back isn't claimed again, at most. Clearing makes it due at once.
 const oldDelay = 10 * time.Minute
 
 // newOldItems returns nil unless the lane sends to a billing provider.
@@ -70,7 +70,7 @@ func (o *oldItems) holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	default:
 	}
 	it.FirstAttempt = it.Untried // so that the hand-back undoes all of the claim
-	outcome := handedBack(oldDelay, why)
+	outcome := handedBack(min(oldDelay, o.memory/8), why)
 	outcome.Code = machine.CodeAwaitingSums
 	return outcome, true
 }
