@@ -47,7 +47,8 @@ WITH locks AS (
 SELECT l.pid, l.virtualtransaction, l.transactionid, l.mode, 'weir.' || c.relname AS weirs,
        array_position('{RowShareLock,RowExclusiveLock,ShareUpdateExclusiveLock,ShareLock,ShareRowExclusiveLock,ExclusiveLock,AccessExclusiveLock}'::text[], l.mode) AS strength
   FROM pg_locks l
-  LEFT JOIN pg_class c ON c.oid = l.relation AND c.relnamespace = to_regnamespace('weir') AND c.relkind IN ('r', 'p')
+  LEFT JOIN pg_class c ON l.locktype = 'relation' -- a session that waits for a row holds a lock on its tuple
+                      AND c.oid = l.relation AND c.relnamespace = to_regnamespace('weir') AND c.relkind IN ('r', 'p')
                       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
  WHERE l.granted AND l.pid IS DISTINCT FROM pg_backend_pid()
 ), open AS (

@@ -32,7 +32,11 @@ func (d *Doctor) lanes(ctx context.Context) {
 				d.halted(ctx, name)
 			}
 			if lane.Waits != "" {
-				d.add(check, Fail, "", "%s reported %s ago: lane %s %s", r.Owner, units.Age(max(0, time.Since(r.SeenAt))), name, lane.Waits)
+				what, fix := lane.Waits, ""
+				if i := strings.LastIndex(what, " → "); i >= 0 {
+					what, fix = what[:i], what[i+len(" → "):]
+				}
+				d.add(check, Fail, fix, "%s reported %s ago: lane %s %s", r.Owner, units.Age(max(0, time.Since(r.SeenAt))), name, what)
 			}
 			if lane.Aside != "" {
 				d.add(check, Fail, "correct the settings of one relay, or stop the one that sends: the other one then takes over", "lane %s: %s", name, lane.Aside)
