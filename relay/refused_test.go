@@ -81,8 +81,8 @@ func TestRefusedRowCostsOnlyItself(t *testing.T) {
 func TestRefusedOutcomeStopsNoBacklog(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, strings.ReplaceAll(obstacles["check"].sql, "STATE", "accepted"))
-	start(t, db.URL(), keyedProvider{newProvider()}, nil).streams(t)
-	db.Exec(t, forCustomersSQL, "c", 500, 10_001)
+	start(t, db.URL(), newProvider(), nil).streams(t)
+	enqueue(t, db.Pool(), "", 10_001)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 10_000, machine.Leased: 1})
 	db.Exec(t, removeObstacleSQL)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 10_001})
