@@ -37,7 +37,11 @@ func (d *Doctor) lanes(ctx context.Context) {
 				d.halted(ctx, name)
 			}
 			if lane.Waits != "" {
-				d.add(check, Fail, "", "%s reported %s ago: lane %s %s", r.Owner, units.Age(max(0, time.Since(r.SeenAt))), name, lane.Waits)
+				what, fix := lane.Waits, ""
+				if i := strings.LastIndex(what, " → "); i >= 0 {
+					what, fix = what[:i], what[i+len(" → "):]
+				}
+				d.add(check, Fail, fix, "%s reported %s ago: lane %s %s", r.Owner, units.Age(max(0, time.Since(r.SeenAt))), name, what)
 			}
 			if lane.Aside != "" && destinations.Forbids(name, lane) != "" {
 				d.add(check, Fail, home.MoveAdvice(name), "lane %s: relay %s sends nothing: %s", name, r.Owner, lane.Aside)
