@@ -45,4 +45,5 @@
 //
 // If a relay dies, its items stay leased until their leases expire. If the reply to a settle is lost, it may be
 // repeated: it finds its row settled and changes nothing. If a statement fails, its items stay as they were.
+// A relay may renew the lease of an item whose outcome the database refuses.
 package machine

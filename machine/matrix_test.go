@@ -118,6 +118,11 @@ func deeds() []deed {
 		{Withhold, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
 			return one(f.HoldAll(ctx, []Version{{item, f.identity(item.ID)}}, operator))
 		}},
+		{Renew, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
+			before := f.row(item.ID).whole
+			err := f.Renew(ctx, []Ref{item}, time.Hour)
+			return f.row(item.ID).whole != before, err
+		}},
 		{Clear, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
 			return one(f.Clear(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour)}))
 		}},

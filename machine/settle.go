@@ -248,7 +248,7 @@ UPDATE weir.deliveries d
    AND ` + atHome("$4") + `
 RETURNING d.id`
 
-// Renew makes the leases of the claims end so long from now. It is for items whose outcomes are known but can't be
+// Renew makes the leases of the claims end so long from now (T15). It is for items whose outcomes are known but can't be
 // written yet: the claims stay the same, and the items must not be sent again under them.
 func (s *Store) Renew(ctx context.Context, claims []Ref, lease time.Duration) error {
 	_, ids, tokens := refs(claims)

@@ -67,6 +67,7 @@ const (
 	Requeue       Event = "requeue"        // a person has fixed the cause
 	Abandon       Event = "abandon"        // a person records that it will never be sent
 	Withhold      Event = "hold"           // a person keeps it back, or the schema does if it can't be sent
+	Renew         Event = "renew"          // the relay keeps its lease, since the database refuses the outcome
 	Clear         Event = "clear"          // it is old, and the provider's sums lack it
 	Distrust      Event = "distrust"       // it is old, and the provider's sums contain it or can't tell
 )
@@ -76,7 +77,7 @@ const None State = ""
 
 // Transition is one row of the machine.
 type Transition struct {
-	Row       string // T0 to T14
+	Row       string // T0 to T15
 	From      State
 	Event     Event
 	To        State
@@ -107,6 +108,7 @@ var Table = []Transition{
 	{"T12", Pending, Withhold, Quarantined, "lease_token, state", "its id is left out"},
 	{"T13", Pending, Clear, Pending, "state; older than the sums", "its id is left out"},
 	{"T14", Pending, Distrust, Uncertain, "state; older than the sums", "its id is left out"},
+	{"T15", Leased, Renew, Leased, "lease_token, state", "nothing; not an error"},
 }
 
 // Next returns the state to which event leads from from. If there is no such transition, the error is a
