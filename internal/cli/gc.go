@@ -26,9 +26,9 @@ func (a *app) gcCommand() *cobra.Command {
 		Long: `Remove items that were confirmed or abandoned before --keep. With --include-accepted, also remove
 accepted items, for databases in which nothing confirms them. All other items stay.
 
-While an item exists, weir recognises it if a producer enqueues it again. After its removal it
-would count as new and be billed again. Stripe accepts events that are up to 35 days old, so
---keep must be at least 36 days.
+While an item exists, enqueueing it again changes nothing. After its removal, weir keeps only its
+identity, and quarantines an item with that identity as removed, for a person to decide. Stripe
+accepts events that are up to 35 days old, so --keep must be at least 36 days.
 
 gc also removes the records of Stripe's error reports from weir.inbox, after at least 36 days:
 Stripe can send them again for 30. For your own consumers, see weir inbox prune.
@@ -49,7 +49,7 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 				return usagef("--keep %s: must not be negative", keep)
 			}
 			if r.Keep < config.LeastKeep && !force {
-				return usagef("--keep %s: Stripe accepts events that are up to 35 days old, so an item that a producer enqueues again would be billed twice: "+
+				return usagef("--keep %s: Stripe accepts events that are up to 35 days old, so an item that a producer enqueues again would need a person: "+
 					"use 36d or more, or add --force if no producer does that", keep)
 			}
 			if list && f.yes {
