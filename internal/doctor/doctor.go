@@ -39,6 +39,8 @@ func (d *Doctor) Examine(ctx context.Context) []Finding {
 		defer pool.Close()
 		d.db = pool
 		d.server(ctx)
+		d.pending(ctx)
+		d.wraparound(ctx)
 		d.collation(ctx)
 		if d.schema(ctx) {
 			for _, check := range inSchema {

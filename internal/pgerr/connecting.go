@@ -45,7 +45,8 @@ func unanswered(err error) string {
 	case errors.As(err, &name):
 		return "no address is known for the host: correct its name in {setting}, or fix the DNS"
 	case errors.As(err, &dial) && dial.Op == "dial":
-		return "check that the server runs and that {setting} names it: weir config show says where the value comes from"
+		return "check that the server runs and that {setting} names it: weir config show says where the value comes from; " +
+			"if the server has stopped, its log says why, such as a full disk"
 	case errors.Is(err, context.DeadlineExceeded):
 		return "the connection was accepted, but nothing responds: a pooler that is paused or has no server connection left " +
 			"(SHOW POOLS in its console; RESUME, or raise its pool size), or a server that hangs"

@@ -31,13 +31,17 @@ var fixes = []struct{ state, routine, fix string }{
 	{"53300", "InitializeSessionUserId", "the role has a limit of its own: ALTER ROLE {role} CONNECTION LIMIT -1, or a higher one"},
 	{"53300", "", "the server has no connection left: raise max_connections, or close connections"},
 	{"55000", "CheckMyDatabase", "from another database: ALTER DATABASE {database} ALLOW_CONNECTIONS true"},
-	{"57P03", "", "the server is starting or stopping: try again in a moment"},
+	{"57P03", "", "the server is starting or stopping: try again in a moment; if it lasts, read the server's log: a full disk keeps it from starting"},
+	{"54000", "GetNewTransactionId", wraparound},
+	{"54000", "GetNewMultiXactId", wraparound},
 	{"25006", "", "this is a standby or a read-only session: connect to the primary"},
 	{"55006", "", "it is in use: stop the relay that holds it first"},
 	{"55P03", "", "another transaction has it locked: weir doctor names it, with the statement that ends it"},
 	{"23", "", "a constraint refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
 	{"P0", "", "a trigger or function refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
 }
+
+const wraparound = "the server has run out of transaction ids: weir doctor names the database to vacuum"
 
 // unfired is what to do if the role may not set session_replication_role, the only privileged setting that weir sets.
 const unfired = "a setting switches off triggers, and only a superuser may change it: ALTER DATABASE {database} RESET session_replication_role, " +
