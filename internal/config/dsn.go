@@ -43,13 +43,35 @@ func (d DSN) String() string {
 		return "(redacted: not a connection string)"
 	}
 	var out []string
-	for _, p := range pairs {
-		if !slices.Contains(public, p[0]) {
-			p[1] = redact.Mark
-		}
+	for _, p := range hidden(pairs) {
 		out = append(out, p[0]+"="+p[1])
 	}
 	return strings.Join(out, " ")
+}
+
+// hidden returns the pairs with the values of all keywords that aren't public redacted. After a password, such a keyword
+// is redacted too: the pair may be the rest of a password that lacks its quotes.
+func hidden(pairs [][2]string) [][2]string {
+	shown, afterPassword := slices.Clone(pairs), false
+	for i, p := range pairs {
+		if slices.Contains(public, p[0]) {
+			continue
+		}
+		if shown[i][1] = redact.Mark; afterPassword {
+			shown[i][0] = redact.Mark
+		}
+		afterPassword = afterPassword || strings.HasSuffix(p[0], "password")
+	}
+	return shown
+}
+
+// queryPairs returns the keys and values of a URL's query as they are written, in their order.
+func queryPairs(u *url.URL) (pairs [][2]string) {
+	for part := range strings.FieldsFuncSeq(u.RawQuery, func(r rune) bool { return r == '&' }) {
+		key, value, _ := strings.Cut(part, "=")
+		pairs = append(pairs, [2]string{key, value})
+	}
+	return pairs
 }
 
 // The characters of hosts, users and database names. A password that isn't escaped ends up in these parts.
@@ -119,19 +141,14 @@ func (d DSN) redactedURL() string {
 	if _, both := u.User.Password(); !both && misplaced(u.User.Username()) {
 		u.User = url.User(redact.Mark)
 	}
-	query, changed := u.Query(), false
-	for name := range query {
-		if !keyword.MatchString(name) {
+	var query []string
+	for _, p := range hidden(queryPairs(u)) {
+		if !keyword.MatchString(p[0]) {
 			return "(redacted: not a connection string)"
 		}
-		if !slices.Contains(public, name) {
-			query.Set(name, redact.Mark)
-			changed = true
-		}
+		query = append(query, p[0]+"="+p[1])
 	}
-	if changed {
-		u.RawQuery = query.Encode()
-	}
+	u.RawQuery = strings.Join(query, "&")
 	return u.Redacted()
 }
 
@@ -165,7 +182,7 @@ func (d DSN) secrets() []string {
 				out = append(out, value, unescaped.Replace(value))
 			}
 		}
-		return out
+		return append(out, rests(pairs)...)
 	}
 	_, rest, isURL := strings.Cut(text, "://")
 	if !isURL {
@@ -189,6 +206,17 @@ func (d DSN) secrets() []string {
 			if !slices.Contains(public, name) {
 				out = append(out, values...)
 			}
+		}
+		out = append(out, rests(queryPairs(u))...)
+	}
+	return out
+}
+
+// rests returns the pairs that may be the rest of a password.
+func rests(pairs [][2]string) (out []string) {
+	for i, shown := range hidden(pairs) {
+		if shown[0] != pairs[i][0] {
+			out = append(out, pairs[i][0]+"="+pairs[i][1])
 		}
 	}
 	return out

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -31,6 +32,13 @@ var ErrStandby = errors.New("the server is a standby; weir waits for a primary")
 
 // ErrPooler is returned if a connection needs the server itself and reaches a pooler. Test with errors.Is.
 var ErrPooler = errors.New("a pooler stands between weir and the server")
+
+// errUnknownKeyword replaces the server's error, which names the keyword.
+var errUnknownKeyword = errors.New("the server doesn't know a keyword of the connection string, which isn't shown since it may be a part of the password: " +
+	"correct the keyword, or put the password in single quotes (in a URL, escape its special characters as %XX)")
+
+// passwordKeyword matches a password that isn't in quotes and that more keywords follow.
+var passwordKeyword = regexp.MustCompile(`(?is)password\s*=\s*[^'\s].*[\s&].*=`)
 
 // newServer splits the parameters of the connection string: the startup packet keeps those that poolers accept, and the
 // others become settings. weir's own settings win.
@@ -98,6 +106,9 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err
 			return false, fmt.Errorf("%w: %w", errHurried, err) // a tiny idle_in_transaction_session_timeout was faster
 		}
 		results, err = pg.Exec(ctx, greeting).ReadAll()
+	}
+	if unknown := code(err) == "42704" || code(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
+		return false, errUnknownKeyword
 	}
 	if err != nil {
 		return false, err

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -12,12 +13,16 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // parse parses a connection string, the same way for every kind of connection.
 func parse(url string) (*pgxpool.Config, error) {
 	config, err := pgxpool.ParseConfig(url)
+	if unparsed, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
+		unparsed.ConnString = "the connection string" // the driver would hide a password only up to its first space
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +116,9 @@ var always = map[string]string{
 	"idle_session_timeout":                "0",
 	"exit_on_error":                       "off",
 	"client_min_messages":                 "notice",
+
+	// Optional style checks of PL/pgSQL would refuse the functions that migrations create.
+	"plpgsql.extra_errors": "none",
 
 	// Compiling a statement takes longer than running any of weir's.
 	"jit": "off",
