@@ -8,11 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/config"
+	"github.com/weir-relay/weir/internal/lab/loopback"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -23,6 +25,7 @@ var repository string
 //
 // The tests run in parallel, so they share a working directory. It is one without a configuration file.
 func TestMain(m *testing.M) {
+	loopback.Only() // also when the binary is weir
 	if text := os.Getenv("WEIR_TEST_PANIC"); text != "" {
 		os.Exit(process(&mined{text: text}))
 	}
@@ -96,8 +99,19 @@ func (c *cli) run(args ...string) *result {
 func (c *cli) runContext(ctx context.Context, args ...string) *result {
 	c.t.Helper()
 	var stdout, stderr bytes.Buffer
-	code := run(ctx, args, strings.NewReader(c.stdin), &stdout, &stderr, c.env)
+	code := run(ctx, args, strings.NewReader(c.stdin), &stdout, &stderr, withoutStripe(c.env))
 	return &result{c.t, args, code, stdout.String(), stderr.String()}
+}
+
+// withoutStripe gives a key that has no URL one where nothing listens, instead of Stripe's. A file may name its own.
+func withoutStripe(env []string) []string {
+	has := func(prefix string) bool {
+		return slices.ContainsFunc(env, func(v string) bool { return strings.HasPrefix(v, prefix) })
+	}
+	if !has("WEIR_STRIPE_KEY") || has("WEIR_STRIPE_URL=") || has("WEIR_LANES_STRIPE_URL=") || has("WEIR_CONFIG=") {
+		return env
+	}
+	return append(slices.Clip(env), "WEIR_STRIPE_URL=http://127.0.0.1:1")
 }
 
 // wants checks the exit code, and that each text is in the output.

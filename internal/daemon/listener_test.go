@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -20,8 +21,8 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
-// listening returns as a relay does, though none runs, and is asked by its port.
-func listening(t *testing.T, address string) (port int) {
+// listening returns the listener of a relay that doesn't run.
+func listening(t *testing.T) *listener {
 	t.Helper()
 	registry := prometheus.NewRegistry()
 	r, err := relay.New(relay.Config{
@@ -31,13 +32,13 @@ func listening(t *testing.T, address string) (port int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := listen(address, r, registry, slog.New(slog.DiscardHandler))
+	l, err := listen("127.0.0.1:0", r, registry, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	go l.serve() //nolint:errcheck // it ends with close
 	t.Cleanup(l.close)
-	return l.socket.Addr().(*net.TCPAddr).Port
+	return l
 }
 
 // askRaw sends one request as it is written, and answers the status and the headers.
@@ -59,7 +60,7 @@ func askRaw(t *testing.T, address, request string) *http.Response {
 }
 
 func TestWebPagesAreKeptOut(t *testing.T) {
-	port := listening(t, "127.0.0.1:0")
+	address := listening(t).socket.Addr().String()
 	for name, tt := range map[string]struct {
 		request string // without its port
 		want    int
@@ -85,7 +86,7 @@ func TestWebPagesAreKeptOut(t *testing.T) {
 		"endless headers":        {"GET /status HTTP/1.1\nHost: 127.0.0.1\nX: " + strings.Repeat("x", 40<<10), 431},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := askRaw(t, fmt.Sprint("127.0.0.1:", port), tt.request)
+			got := askRaw(t, address, tt.request)
 			if got.StatusCode != tt.want {
 				t.Errorf("want %d, got %s", tt.want, got.Status)
 			}
@@ -98,29 +99,15 @@ func TestWebPagesAreKeptOut(t *testing.T) {
 
 // Prometheus and Kubernetes ask from other machines, by names that weir doesn't know: such as a service's.
 func TestScrapesByAnyName(t *testing.T) {
-	port := listening(t, "0.0.0.0:0")
-	address := outward(t, port)
+	l := listening(t)
+	outward := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 9464})
 	for path, want := range map[string]int{"/metrics": 200, "/healthz": 200, "/readyz": 503, "/status": 421} {
-		if got := askRaw(t, address, "GET "+path+" HTTP/1.1\nHost: relay.billing.svc:9464"); got.StatusCode != want {
-			t.Errorf("%s: want %d, got %s", path, want, got.Status)
+		got := httptest.NewRecorder()
+		l.server.Handler.ServeHTTP(got, httptest.NewRequestWithContext(outward, "GET", "http://relay.billing.svc:9464"+path, nil))
+		if got.Code != want {
+			t.Errorf("%s: want %d, got %d", path, want, got.Code)
 		}
 	}
-}
-
-// outward is this machine's address that isn't loopback.
-func outward(t *testing.T, port int) string {
-	t.Helper()
-	all, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range all {
-		if ip, ok := a.(*net.IPNet); ok && !ip.IP.IsLoopback() && ip.IP.To4() != nil {
-			return net.JoinHostPort(ip.IP.String(), fmt.Sprint(port))
-		}
-	}
-	t.Skip("this machine has no address but loopback")
-	return ""
 }
 
 func TestOneAuditAtATime(t *testing.T) {

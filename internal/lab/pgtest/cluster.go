@@ -2,20 +2,13 @@ package pgtest
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/testcontainers/testcontainers-go"
 
 	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // Cluster starts a server for this test alone, which may crash and restart it. The server is stopped when the test
@@ -71,9 +64,10 @@ func auto(ctx context.Context) (string, func() error, error) {
 }
 
 // Majors returns the installations of Postgres from version oldest on: the one that all tests use, and those in the
-// folders that WEIR_TEST_POSTGRES_BIN lists like PATH. The test is skipped if there is none.
+// folders that WEIR_TEST_POSTGRES_BIN lists like PATH. The test is Long, and is skipped if there is none.
 func Majors(t testing.TB, oldest int) []postgres.Binaries {
 	t.Helper()
+	Long(t)
 	var found []postgres.Binaries
 	if b, err := postgres.Find(t.Context()); err == nil && b.Major >= oldest {
 		found = append(found, b)
@@ -91,73 +85,4 @@ func Majors(t testing.TB, oldest int) []postgres.Binaries {
 		t.Skipf("needs Postgres %d or newer: name the folders of its programs in WEIR_TEST_POSTGRES_BIN", oldest)
 	}
 	return found
-}
-
-const (
-	defaultImage  = "postgres:17"
-	dockerTimeout = 3 * time.Minute // the image may have to be pulled
-)
-
-// docker starts a container. Testcontainers removes it even if this process is killed.
-func docker(ctx context.Context) (_ string, _ func() error, err error) {
-	// Testcontainers panics where it finds no Docker.
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("docker: %v", r)
-		}
-	}()
-	ctx, cancel := context.WithTimeoutCause(ctx, dockerTimeout, fmt.Errorf("container not ready after %v", dockerTimeout))
-	defer cancel()
-	image := os.Getenv("WEIR_TEST_IMAGE")
-	if image == "" {
-		image = defaultImage
-	}
-	password := rand.Text() // Docker publishes the port to whoever reaches this machine
-	container, err := testcontainers.Run(ctx, image,
-		testcontainers.WithEnv(map[string]string{"POSTGRES_PASSWORD": password}),
-		testcontainers.WithExposedPorts("5432/tcp"),
-		testcontainers.WithCmd("postgres",
-			"-c", "wal_level=logical",
-			"-c", "max_replication_slots=60",
-			"-c", "max_wal_senders=60",
-			"-c", "max_connections=500",
-			"-c", "fsync=off"))
-	if err != nil {
-		return "", nil, errors.Join(fmt.Errorf("run %s: %w", image, err), testcontainers.TerminateContainer(container))
-	}
-	stop := func() error { return testcontainers.TerminateContainer(container) }
-	url, err := containerURL(ctx, container, password)
-	if err == nil {
-		err = ready(ctx, url)
-	}
-	if err != nil {
-		return "", nil, errors.Join(fmt.Errorf("wait for %s: %w", image, err), stop())
-	}
-	return url, stop, nil
-}
-
-func containerURL(ctx context.Context, c *testcontainers.DockerContainer, password string) (string, error) {
-	host, err := c.Host(ctx)
-	if err != nil {
-		return "", err
-	}
-	port, err := c.MappedPort(ctx, "5432/tcp")
-	if err != nil {
-		return "", err
-	}
-	return "postgres://postgres:" + password + "@" + net.JoinHostPort(host, port.Port()) + "/postgres?sslmode=disable", nil
-}
-
-// ready waits until the server responds over TCP. The image's first server, which only runs the set-up scripts, doesn't
-// listen there.
-func ready(ctx context.Context, url string) error {
-	var refused error
-	err := wait.Until(ctx, 50*time.Millisecond, func() (bool, error) {
-		var conn *pgx.Conn
-		if conn, refused = pgx.Connect(ctx, url); refused != nil {
-			return false, nil
-		}
-		return true, conn.Close(ctx)
-	})
-	return errors.Join(err, refused)
 }

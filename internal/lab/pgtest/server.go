@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/lab/loopback"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -37,8 +38,9 @@ var shared struct {
 	err error
 }
 
-// Main runs the tests, calls after, and stops the server. Call it from TestMain.
+// Main runs the tests on loopback only, calls after, and stops the server. Call it from TestMain.
 func Main(m *testing.M, after ...func()) {
+	loopback.Only()
 	code := m.Run()
 	for _, f := range after {
 		f()

@@ -1,0 +1,12 @@
+package pgtest
+
+import "testing"
+
+// Long leaves a test to make test-all: it takes many seconds, or needs more than Go and Postgres. Call it first, in a
+// top-level test or in a helper that such a test calls.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
+}
