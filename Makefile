@@ -25,6 +25,15 @@ MODES     ?= session transaction
 TESTFLAGS ?=
 # What to test, as in make test PKG=./machine/...
 PKG       ?= ./...
+# Tests that take this long are listed after a run.
+SLOW      ?= 5s
+# What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
+SKIPS     ?= show
+# The newest major version of Postgres, and the packages that make test-newest tests on it.
+NEWEST    ?= 18
+CORE      ?= ./migrations ./outbox ./machine ./home ./checkpoint ./replication ./relay ./usage/count ./internal/connect ./internal/doctor
+# Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
+TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)
 IMAGE     ?= weir
 # How make docker builds, as in DOCKERBUILD='buildx build --push'.
 DOCKERBUILD ?= build
@@ -37,7 +46,7 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test poolers lint model peers fuzz cover bench cost gobench torture chaos scenarios scale rollout screenshots docker vuln licences chart release digests clean need-go need-tests
+.PHONY: help build demo test test-all test-newest poolers lint lint-format model peers fuzz cover bench cost gobench torture chaos scenarios scale rollout screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,22 +60,38 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 	@.ci/postgres
 	bin/weir demo
 
-test: need-tests ## Run all tests on a real Postgres (installs one if it is missing, on Debian and Ubuntu as root)
-	@{ command -v prometheus && command -v promtool && command -v amtool; } >/dev/null || .ci/postgres prometheus prometheus-alertmanager || echo "going on without the tests that need Prometheus"
-	@test -e /usr/lib/rabbitmq/bin/rabbitmq-server || .ci/postgres rabbitmq-server || echo "going on without the tests that need RabbitMQ"
-	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core || echo "going on without the tests that need a browser"
-	@.ci/producers || echo "going on without the producers whose drivers are missing"
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m -p $(PARALLEL) $(TESTFLAGS) $(PKG)
+SUITE = mkdir -p bin && $(GO) build -buildvcs=false -o bin/suite ./internal/lab/suite && \
+	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" CGO_ENABLED=1 bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt -allow .ci/skips
 
-poolers: need-tests ## Run all tests through a real PgBouncer, once in each of MODES
-	@command -v pgbouncer >/dev/null || .ci/postgres pgbouncer
-	@set -e; for mode in $(MODES); do echo "PgBouncer in $$mode mode:"; WEIR_TEST_POOLER=$$mode $(MAKE) --no-print-directory test; done
+test: need-tests ## Run the tests that need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
+	@$(SUITE) -leave bin/left-out.txt -- -short -race -timeout 20m $(TESTFLAGS) $(PKG)
 
-lint: need-go ## Check format, go vet and staticcheck
+test-all: test need-tools ## Run make test, then what it leaves out: brokers, browser, other languages, long tests (installs what they need)
+	@newest=$$(.ci/newest $(TOOLS) $(NEWEST)); export WEIR_TEST_POSTGRES_BIN=$${WEIR_TEST_POSTGRES_BIN-$$newest}; \
+	$(SUITE) $$(command -v micromamba >/dev/null || echo -allow .ci/skips-without-micromamba) -skips $(SKIPS) \
+		-finish bin/left-out.txt -- -race -timeout 30m $(TESTFLAGS)
+
+test-newest: need-go ## Run the short tests of CORE on Postgres NEWEST, from the system or from conda-forge
+	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN; \
+	$(SUITE) -leave /dev/null -- -short -vet=off -timeout 20m $(TESTFLAGS) $(CORE)
+
+poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once in each of MODES
+	@for mode in $(MODES); do echo "PgBouncer in $$mode mode:"; export WEIR_TEST_POOLER=$$mode; \
+		$(SUITE) -- -race -timeout 30m $(TESTFLAGS) $(PKG) || exit; \
+	done
+
+MODULES = $(patsubst %/go.mod,%,$(shell find . -name go.mod -not -path './bin/*' -not -path '*/testdata/*'))
+
+lint: lint-format $(addprefix lint/,$(MODULES)) ## Check format, go vet and staticcheck, in every module
+
+lint-format: need-go
 	@files=$$(gofmt -l .); test -z "$$files" || { echo "gofmt -w these:"; echo "$$files"; exit 1; } >&2
-	$(GO) vet ./...
-	CGO_ENABLED=0 $(GO) run $(STATICCHECK) ./...
-	cd internal/lab/peers && $(GO) vet . # a module of its own
+
+lint/./deploy/helm: export GOFLAGS += -trimpath # as make chart does, so that Helm is compiled once
+lint/./deploy/helm: export CGO_ENABLED = 0
+lint/%: need-staticcheck
+	cd $* && $(GO) vet ./...
+	cd $* && CGO_ENABLED=0 $(CURDIR)/bin/tools/staticcheck ./...
 
 model: ## Check the formal model, and that the checks find its mutants (minutes; installs spin)
 	docs/model/run.sh
@@ -115,9 +140,9 @@ screenshots: need-tests ## Take the pictures of docs/console.md anew
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -counters
 
-cover: need-tests ## Run all tests, and report their coverage
+cover: need-tests need-tools ## Run all tests, and report their coverage
 	@mkdir -p bin
-	$(GO) test -timeout 10m -p $(PARALLEL) -coverpkg ./... -coverprofile bin/cover.out $(PKG)
+	PATH="$(TOOLS)/bin:$$PATH" $(GO) test -timeout 30m -p $(PARALLEL) -coverpkg ./... -coverprofile bin/cover.out $(PKG)
 	@$(GO) tool cover -html bin/cover.out -o bin/cover.html
 	@$(GO) tool cover -func bin/cover.out | tail -1
 	@echo "line by line: bin/cover.html"
@@ -151,3 +176,9 @@ need-go:
 need-tests: need-go
 	@.ci/c-compiler
 	@.ci/postgres
+
+need-tools: need-tests
+	@.ci/tools $(TOOLS)
+
+need-staticcheck: need-go
+	@CGO_ENABLED=0 GOBIN=$(CURDIR)/bin/tools $(GO) install $(STATICCHECK)

@@ -20,6 +20,20 @@ jobs:
       - run: chown -R root . # git and weir refuse files of other users
       - run: .ci/run
 
+  newest: # the job above has no micromamba, with which .ci/run would get this version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container:
+      image: postgres:18
+      options: --init --shm-size 1g
+    steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates gcc git libc6-dev make
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
+        with: {go-version-file: go.mod, cache: false}
+      - run: chown -R root . && make test-newest
+
   compose:
     runs-on: ubuntu-24.04
     timeout-minutes: 20

@@ -51,9 +51,12 @@ func (b *Browser) Close() {
 	}
 }
 
-// Tab opens a tab for pages whose addresses begin with site, until the test ends. Without Chromium, it skips the test.
+// Tab opens a tab for pages whose addresses begin with site, until the test ends. Without Chromium or with -short, it skips the test.
 func (b *Browser) Tab(t testing.TB, site string) *Tab {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("needs a browser: make test-all runs it")
+	}
 	b.once.Do(b.start)
 	if b.ctx == nil {
 		t.Skip("chromium isn't installed")

@@ -16,6 +16,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 const items = 10_000
 
 func TestEveryDestinationAppliesEachItemOnce(t *testing.T) {
+	pgtest.Long(t)
 	s := newScene(t)
 	s.killBeforeSettling(items * 2 / 10)
 	for round := range 2 {

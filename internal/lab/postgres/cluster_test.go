@@ -93,6 +93,9 @@ func TestPasswordIsAsked(t *testing.T) {
 }
 
 func TestRestartKeepsDataAndPort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	tests := map[string]func(*Cluster) error{
 		"running":     func(*Cluster) error { return nil },
 		"after crash": (*Cluster).Crash,

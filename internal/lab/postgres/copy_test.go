@@ -18,6 +18,9 @@ func copied(t *testing.T) func(c *Cluster, err error) *Cluster {
 }
 
 func TestCopiesHoldTheDataAndTakeWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	c := start(t, Options{})
 	execute(t, c, "CREATE TABLE copied AS SELECT 'yes' AS answer")
 	if _, err := c.Clone(t.Context(), nil); err == nil {

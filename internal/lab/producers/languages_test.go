@@ -68,6 +68,9 @@ func (p program) try(t *testing.T, code string) error {
 }
 
 func TestLanguages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	for heading, p := range programs {
 		t.Run(heading, func(t *testing.T) {
 			if err := p.try(t, snippet(t, "producers.md", heading)); err != nil {
@@ -79,6 +82,9 @@ func TestLanguages(t *testing.T) {
 
 // The check notices the mistake that the page is there to prevent.
 func TestProducerWithoutATransactionFails(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	err := programs["psql"].try(t, strings.Replace(snippet(t, "producers.md", "psql"), "BEGIN;", "", 1))
 	if err == nil || !strings.Contains(err.Error(), "together: \n") {
 		t.Errorf("got %v", err)

@@ -49,9 +49,12 @@ while kill -0 $! && ! epmd -names; do sleep 0.05; done > /dev/null 2>&1
 kill $!
 rm -r "$HOME"`
 
-// Start starts a server, and returns when it takes connections. The test is skipped if RabbitMQ isn't installed.
+// Start starts a server, and returns when it takes connections. Without RabbitMQ or with -short, it skips the test.
 func Start(t testing.TB) *Node {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("needs a broker: make test-all runs it")
+	}
 	if _, err := os.Stat(program); err != nil {
 		t.Skip("needs RabbitMQ (Debian and Ubuntu: apt-get install rabbitmq-server)")
 	}

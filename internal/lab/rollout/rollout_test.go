@@ -156,6 +156,7 @@ ANALYZE`
 
 // The steps of docs/upgrading.md.
 func TestRollout(t *testing.T) {
+	pgtest.Long(t)
 	s := newSite(t, recording())
 	settled, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ITEMS"), "20000"))
 	s.must(err)
@@ -252,6 +253,7 @@ func (e slow) Deliver(ctx context.Context, items []machine.Item) []exporter.Outc
 
 // An index that is built concurrently outwaits an old snapshot, instead of beginning again.
 func TestIndexOutwaitsTheLockTimeout(t *testing.T) {
+	pgtest.Long(t)
 	s := newSite(t, nil)
 	tx, err := s.owner.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	s.must(err)
@@ -271,6 +273,7 @@ func TestIndexOutwaitsTheLockTimeout(t *testing.T) {
 
 // Autovacuum gives way only to those who wait longer than a migration does. This one crawls.
 func TestAutovacuumGivesWay(t *testing.T) {
+	pgtest.Long(t)
 	s := newSite(t, map[string]string{"autovacuum": "on", "autovacuum_naptime": "1s"})
 	s.exec(`ALTER TABLE weir.outbox SET (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1, fillfactor = 10)`)
 	s.exec(fmt.Sprintf(fillSQL, 20000) + `; SELECT pg_stat_force_next_flush()`)
