@@ -88,7 +88,8 @@ func (c *Cluster) Subscribe(ctx context.Context, primary *Cluster, database stri
 	publisher := fmt.Sprintf("host=127.0.0.1 port=%d user=postgres dbname=%s password=%s", primary.port, database, primary.password)
 	err := run(ctx, c.as, c.dataDir(), []string{"PGPASSWORD=" + c.password}, c.bin.Path("pg_createsubscriber"), "--pgdata", c.dataDir(),
 		"--config-file", filepath.Join(c.folder.path, configName), "--database", database, "--publisher-server", publisher,
-		"--subscriber-username", "postgres", "--subscriber-port", strconv.Itoa(c.port), "--socketdir", c.dataDir(), "--subscription", database)
+		"--subscriber-username", "postgres", "--subscriber-port", strconv.Itoa(c.port), "--socketdir", c.dataDir(), "--subscription", database,
+		"--publication", database)
 	if err == nil {
 		err = c.launch(ctx)
 	}
