@@ -42,6 +42,9 @@ func (r *rig) audit(drift int64) AuditResult {
 
 // With items moving all the while, every audit finds nothing.
 func TestAuditUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	for _, seed := range seeds(t) {
 		r := setUp(t)
 		w := watch(t, r.url, r.slot)

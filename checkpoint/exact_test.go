@@ -8,15 +8,15 @@ import (
 
 // seeds are the runs of the random tests.
 func seeds(t *testing.T) []uint64 {
-	if testing.Short() {
-		return []uint64{1}
-	}
 	return []uint64{1, 2, uint64(time.Now().UnixNano())}
 }
 
 // The counts are those at the row's position, whatever was committed, rolled back or truncated before it,
 // and over every orderly stop and start.
 func TestCountsAreExactAtEveryPosition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	for _, seed := range seeds(t) {
 		r := setUp(t)
 		w := watch(t, r.url, r.slot)

@@ -40,6 +40,9 @@ func victim(url, slot string) int {
 // A process that is killed at any moment has counted nothing twice and missed nothing: the next goes on
 // from the row, even if the server has an older position (lesson 22).
 func TestKilledAtAnyMoment(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	for _, seed := range seeds(t) {
 		r := setUp(t)
 		w := watch(t, r.url, r.slot)
@@ -49,9 +52,6 @@ func TestKilledAtAnyMoment(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		stop := traffic(t, r.pool, seed, 2, true)
 		rounds := 20
-		if testing.Short() {
-			rounds = 5
-		}
 		// While a deadlock holds up the traffic, a victim writes no row.
 		for n := 0; n < rounds || s.count.Load() < int64(rounds) && n < 20*rounds; n++ {
 			kill(t, r, time.Duration(random.IntN(150))*time.Millisecond)

@@ -77,6 +77,9 @@ func rules(t *testing.T) map[string]rule {
 
 // lesson 38: an alert that can't fire looks like one that needn't.
 func TestAlertsFire(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	tests := string(read(t, "prometheus/alerts_test.yml"))
 	for name := range rules(t) {
 		if !strings.Contains(tests, `ALERTS{alertname="`+name+`",alertstate="firing"}`) {
@@ -111,6 +114,9 @@ func TestRunbookHasEveryAlert(t *testing.T) {
 }
 
 func TestAlertmanager(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	const path = "prometheus/alertmanager.yml"
 	alerts, severities := rules(t), map[string]bool{}
 	for line := range strings.Lines(string(read(t, path))) {

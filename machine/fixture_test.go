@@ -42,7 +42,7 @@ func newFixture(t testing.TB, p Policy) *fixture {
 // clear empties the tables; ids begin at 1 again.
 func (f *fixture) clear() {
 	f.Helper()
-	f.db.Exec(f, `TRUNCATE weir.outbox, weir.deliveries, weir.operations RESTART IDENTITY`)
+	f.db.Exec(f, `TRUNCATE weir.outbox, weir.deliveries, weir.operations, weir.removed_items RESTART IDENTITY`)
 }
 
 // with is the same database under a subtest.

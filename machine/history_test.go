@@ -91,6 +91,7 @@ func TestTakeoverNeedsNoHistory(t *testing.T) {
 
 // The figures of docs/history.md, taken as in TestLogWrittenPerItem.
 func TestLogWrittenPerAttempt(t *testing.T) {
+	pgtest.Long(t)
 	c := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}})
 	if err := migrations.Up(t.Context(), c.URL("postgres")); err != nil {
 		t.Fatal(err)

@@ -59,6 +59,9 @@ func statements() []planned {
 // beginning, or 200,000 settled rows before 1,000 open ones. And none of them reads the settled rows: the
 // figures of the last are those of a run.
 func TestPlansAreByIndex(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	f := newFixture(t, DefaultPolicy())
 	conn := session(f)
 	prepare(t, conn) // while the tables are empty; the connection keeps its plans as long as it can
@@ -82,9 +85,6 @@ func TestPlansAreByIndex(t *testing.T) {
 	}
 	t.Run("empty", func(t *testing.T) { check(t, false) })
 	settled := 200_000
-	if testing.Short() {
-		settled = 20_000
-	}
 	settledBefore(f, settled, 1000)
 	t.Run("kept from the beginning", func(t *testing.T) { check(t, true) })
 	f.db.Exec(t, `ANALYZE weir.outbox, weir.deliveries`)
@@ -93,6 +93,9 @@ func TestPlansAreByIndex(t *testing.T) {
 
 // A sweep of an ordered lane reads the first item of each line, however many wait behind it.
 func TestSweepsReadFirstItems(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	f := newFixture(t, DefaultPolicy())
 	settledBefore(f, 0, 20_000)
 	f.db.Exec(t, `VACUUM ANALYZE weir.outbox, weir.deliveries`)

@@ -21,6 +21,7 @@ const owner = "relay-7d9f8c-abcde:12345"
 // Bounds of the log that an item writes in its life: staged by a transaction of its own, claimed and settled
 // a hundred at a time. Full page images are left out: they depend on how often the server checkpoints.
 func TestLogWrittenPerItem(t *testing.T) {
+	pgtest.Long(t)
 	c := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}})
 	if err := migrations.Up(t.Context(), c.URL("postgres")); err != nil {
 		t.Fatal(err)

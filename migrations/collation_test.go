@@ -82,6 +82,7 @@ func TestCollationOfFilledTables(t *testing.T) {
 // Rows may be older than the checks that refuse what can't be read. The migration fixes them: each would cost the
 // others of its claim, or of its list.
 func TestRowsOlderThanTheirChecks(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.New(t)
 	upTo(t, db, 3)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, traceparent)

@@ -36,6 +36,7 @@ var rows = map[string]map[string]string{
 	"reconcilers":      {"exporter": "'stripe'", "owner": "'w'", "next_pass_at": "now()", "reads": "1"},
 	"home":             {"history": "'1/00000001/1'", "tables": "'1 2 3'"},
 	"removals":         {"removed": "'{}'"},
+	"removed_items":    {"identity": "'i'", "exporter": "'stripe'"},
 	"usage":            {"tenant_key": "'t'", "meter": "'m'"},
 	"usage_partitions": {"name": "'usage_7'"},
 	"cursors":          {"source": "'mine'", "history": "'1/00000001/1'", "since": "'3:3:'"},
@@ -201,6 +202,8 @@ var violations = map[string][]string{
 	"relays_meters_check": {insert("relays", "meters = '{}'")},
 
 	"removals_pkey": {twice(insert("removals", "id = 1"))},
+
+	"removed_items_pkey": {twice(insert("removed_items"))},
 
 	"usage_tenant_key_has_1_to_255_bytes": {insert("usage", "tenant_key = ''"), insert("usage", "tenant_key = repeat('é', 128)")},
 	"usage_meter_has_1_to_100_bytes":      {insert("usage", "meter = ''"), insert("usage", "meter = repeat('m', 101)")},

@@ -68,6 +68,7 @@ func TestWaitNamesTheHolder(t *testing.T) {
 
 // lesson 48: several may begin at once, also through poolers.
 func TestManyMigrateAtOnce(t *testing.T) {
+	pgtest.Long(t)
 	for _, mode := range []string{"", "session", "transaction"} {
 		t.Run("pooler "+mode, func(t *testing.T) {
 			db := pgtest.New(t)

@@ -21,6 +21,14 @@ func TestSchemaIsWhatTheMigrationsMake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if one[int](t, db, `SELECT current_setting('server_version_num')::int / 10000`) > postgres.MinMajor {
+		// Newer servers write the statements differently, so only the names can be compared.
+		lacks, err := migrations.Lacks(t.Context(), pgtest.Open(t, db.URL(), nil))
+		if err != nil || len(lacks) > 0 || *update {
+			t.Errorf("schema.json has parts that the migrations don't make, or -update needs Postgres %d: %+v, %v", postgres.MinMajor, lacks, err)
+		}
+		return
+	}
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)

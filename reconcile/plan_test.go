@@ -15,6 +15,7 @@ import (
 
 // Among many finished rows, the statements read those that wait, and few others.
 func TestPlansReadWhatWaits(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `

@@ -13,6 +13,7 @@ import (
 // lesson 35: one customer's refusal keeps nobody else back for long, whatever it asks for, and the log isn't full of
 // it.
 func TestOneCustomerIsRefused(t *testing.T) {
+	pgtest.Long(t)
 	for name, o := range map[string]exporter.Outcome{
 		"for an hour":    {Health: exporter.RateLimited, Cost: machine.Unsent, Code: "http_429", Pause: time.Hour, After: time.Hour},
 		"as not allowed": {Health: exporter.Unauthorized, Cost: machine.Unsent, Code: "http_403", After: 100 * time.Millisecond},

@@ -89,6 +89,7 @@ func (moodyKeyed) Key(it *machine.Item) string { return it.TenantKey }
 // Producers that commit late and roll back, two relays that come and go, streams that are cut, a provider in all its
 // moods: every committed item is accepted once, and none is ever in flight twice.
 func TestChaos(t *testing.T) {
+	pgtest.Long(t)
 	for _, keys := range []bool{false, true} {
 		t.Run(fmt.Sprint("keys ", keys), func(t *testing.T) {
 			t.Parallel()

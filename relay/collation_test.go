@@ -13,6 +13,7 @@ import (
 // lesson 42: after an upgrade of the system's libraries the same text may sort elsewhere, under indexes that were built
 // before. A relay that goes on meanwhile finds the items of all its lanes.
 func TestSortOrderChangesUnderTheRelay(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Sorted(t, "en")
 	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 // lessons 2, 34: a synchronous standby that never responds is named as the cause, for as long as no commit comes
 // through. Reading, which works all the while, ends no trouble.
 func TestCommitsThatWaitForAStandby(t *testing.T) {
+	pgtest.Long(t)
 	_, pool := private(t, nil)
 	r := start(t, pool.Config().ConnString(), newProvider(), func(c *Config) { c.Replication.StatusInterval = 200 * time.Millisecond })
 	r.streams(t)
@@ -69,6 +70,7 @@ func TestNothingIsClaimedWhileCommitsWait(t *testing.T) {
 // A stream whose publication has come to leave something out stays silent. The relay finds out, polls meanwhile, and
 // says what fixes it.
 func TestPublicationChangesWhileStreaming(t *testing.T) {
+	pgtest.Long(t)
 	for name, harm := range map[string]string{
 		"table":      `ALTER PUBLICATION weir DROP TABLE weir.deliveries`,
 		"removals":   `ALTER PUBLICATION weir DROP TABLE weir.removals`,

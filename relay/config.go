@@ -194,7 +194,8 @@ type Relay struct {
 	stream  *replication.Stream // nil if the relay polls
 	lanes   []*lane
 
-	draining sync.Mutex // held by Drain
+	draining sync.Mutex  // held by Drain
+	stopping atomic.Bool // Run claims no more
 
 	census   census
 	compared atomic.Bool // the latest check of halves has succeeded

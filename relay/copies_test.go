@@ -77,6 +77,7 @@ type copied struct {
 // what can't have been billed goes at once, and the rest is held where people see it. In each Postgres that this
 // machine has.
 func TestCopies(t *testing.T) {
+	pgtest.Long(t)
 	installed := pgtest.Majors(t, postgres.MinMajor)
 	for _, bin := range installed {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) { testCopies(t, bin, installed) })

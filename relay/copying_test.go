@@ -106,6 +106,7 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 		}
 		subscriber.url = standby.URL("app")
 		execute(t, subscriber.url, `DROP SUBSCRIPTION app`)
+		execute(t, original.URL("app"), `DROP PUBLICATION app`) // of all tables: it would forbid the updates that age a copy
 	}
 	copies = append(copies, subscriber)
 

@@ -120,6 +120,7 @@ func (p pair) failOver(t *testing.T) {
 //
 // Behind a pooler in transaction mode, the relay's own connections live through it all.
 func TestFailoverWithCallsInFlight(t *testing.T) {
+	pgtest.Long(t)
 	for _, bin := range pgtest.Majors(t, postgres.MinMajor) {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) { failOverWithCallsInFlight(t, bin, func(p pair) string { return p.url }) })
 	}

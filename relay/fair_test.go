@@ -16,6 +16,7 @@ import (
 // lesson 35: one customer's bulk keeps nobody else waiting: neither those who come after it, nor those whose wakes it
 // has crowded out. While another customer's item waits, the bulk gets its own share and no more.
 func TestBulkOfOneCustomerKeepsNobodyWaiting(t *testing.T) {
+	pgtest.Long(t)
 	const bulk, others = 15_000, 10
 	for name, limits := range map[string]exporter.Limits{
 		"bounded by the rate": {Concurrency: 64, Batch: 1, Timeout: 10 * time.Second, Rate: 100},

@@ -226,6 +226,7 @@ func quietFor(t *testing.T, count *tracer, d time.Duration) {
 }
 
 func TestIdleRelayAsksNothing(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	r, count := traced(t, db.URL(), p, nil)

@@ -17,6 +17,7 @@ import (
 // lesson 35: the provider hangs on some customers, or refuses them, in whatever way. The others' items don't wait for
 // them.
 func TestWhateverHappensToSomeCustomers(t *testing.T) {
+	pgtest.Long(t)
 	refuse := func(o exporter.Outcome) func(context.Context) exporter.Outcome {
 		o.Kind = exporter.Retry
 		return func(context.Context) exporter.Outcome { return o }
@@ -75,6 +76,7 @@ func (p poisonedProvider) Deliver(ctx context.Context, items []machine.Item) []e
 
 // lesson 35: the provider responds with 500 for some customers, whose items are the oldest. The others' items are sent.
 func TestPoisonedCustomersKeepNobodyBack(t *testing.T) {
+	pgtest.Long(t)
 	for _, percent := range []int{1, 10, 50} {
 		t.Run(fmt.Sprint(percent), func(t *testing.T) {
 			db := pgtest.Migrated(t)

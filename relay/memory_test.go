@@ -23,6 +23,7 @@ func inUse() int64 {
 // lesson 15: what waits when a relay starts is taken in by the same bounds as what comes while it runs. Each item
 // carries a payload, so that all of them together would be many times the limit.
 func TestRestartWithABacklog(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		n     = 100_000
 		limit = 32 << 20

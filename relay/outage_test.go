@@ -30,6 +30,7 @@ func hasty() machine.Policy {
 // is billed once in the end.
 // lesson 25
 func TestProviderOutage(t *testing.T) {
+	pgtest.Long(t)
 	faults := map[string]func(s *sandbox.Sandbox, on bool){
 		"down": func(s *sandbox.Sandbox, on bool) { s.Down(on) },
 		"500 after taking it": func(s *sandbox.Sandbox, on bool) {
@@ -112,6 +113,7 @@ func (c *counting) Deliver(ctx context.Context, items []machine.Item) []exporter
 
 // lesson 25
 func TestRateLimitStorm(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Batch = 1
@@ -257,6 +259,7 @@ func TestLaneHasItsOwnHorizon(t *testing.T) {
 
 // The database goes away while outcomes wait to be written, and comes back.
 func TestDatabaseOutage(t *testing.T) {
+	pgtest.Long(t)
 	server, pool := private(t, nil)
 	url := server.URL("postgres")
 	p := newProvider()

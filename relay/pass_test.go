@@ -82,6 +82,7 @@ SELECT 't', $1::text || g, 'test', '1', '{}', 's', 'k' || g % $3::int FROM gener
 
 // Each item waits for the one before it in its line, and goes at once when that is settled.
 func TestLinesKeepTheirOrder(t *testing.T) {
+	pgtest.Long(t)
 	for _, tt := range []struct {
 		order machine.Order
 		keys  int // lines
@@ -120,6 +121,7 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 
 // A line deeper than the queue moves as fast as a short one.
 func TestDeepLine(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Batch = 1

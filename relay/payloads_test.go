@@ -20,6 +20,7 @@ func large(t *testing.T, db *pgtest.DB, n int) {
 
 // lesson 16: memory is bounded in bytes, not in items.
 func TestLargePayloadsTakeLittleMemory(t *testing.T) {
+	pgtest.Long(t)
 	const n = 120
 	for _, streams := range []bool{true, false} {
 		t.Run(fmt.Sprintf("streams %v", streams), func(t *testing.T) {

@@ -28,6 +28,7 @@ var _ exporter.Placed = placed{}
 // lesson 40: relays on one database whose settings send a lane's usage to different places share nothing of it: the
 // first sends all, the others say why they don't, and one of them takes over when it has gone.
 func TestOnePlaceGetsALanesUsage(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		here, there map[string]string
 		kind        string // of the second exporter

@@ -101,6 +101,7 @@ func TestRollbacksAndSavepoints(t *testing.T) {
 
 // lesson 16: whatever the size of a transaction, the lane holds what its bounds say.
 func TestGreatTransaction(t *testing.T) {
+	pgtest.Long(t)
 	const n = 200_000
 	db := pgtest.Migrated(t)
 	r := start(t, db.URL(), null.Exporter{}, nil)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestTwoRelays(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider() // of both
 	a := start(t, db.URL(), p, func(c *Config) { c.Owner = "a" })

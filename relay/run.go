@@ -55,6 +55,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	lanes.Go(func() { r.welcome(claiming) })
 
 	<-claiming.Done()
+	r.stopping.Store(true)
 	lanes.Wait()
 	stopStream()
 	stream.Wait()

@@ -190,8 +190,11 @@ func (r *Relay) Health() error {
 	return nil
 }
 
-// Ready returns an error until every lane has reached the database.
+// Ready returns an error until every lane has reached the database, and again when the relay begins to stop.
 func (r *Relay) Ready() error {
+	if r.stopping.Load() {
+		return errors.New("the relay is stopping")
+	}
 	for _, l := range r.lanes {
 		select {
 		case <-l.reached:

@@ -160,6 +160,7 @@ func TestStopWithoutADatabase(t *testing.T) {
 
 // Stopped at any moment, a relay leaves nothing leased and nothing running.
 func TestStopAtAnyMoment(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Batch = 7

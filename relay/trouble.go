@@ -2,6 +2,7 @@ package relay
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -59,6 +60,7 @@ type Trouble struct {
 	Error string    `json:"error"` // with DETAIL and HINT
 	Fix   string    `json:"fix,omitempty"`
 
+	err    error     // the latest failure
 	last   time.Time // of the latest failure; while one step fails, others may not be tried
 	worked bool      // it has worked since, but commits don't finish
 }
@@ -79,6 +81,7 @@ type troubles struct {
 	mu   sync.Mutex
 	open map[place]Trouble
 	said map[string]time.Time // when a kind of failure was last logged
+	last map[string]Trouble   // by lane: the latest statement that failed, even if its step has worked since
 }
 
 // place is where a step fails.
@@ -95,12 +98,15 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now, at := time.Now(), place{lane, step}
-	trouble := Trouble{Lane: lane, Step: step, Since: now, Error: pgerr.Text(err), Fix: pgerr.Fix(err), last: now}
+	trouble := Trouble{Lane: lane, Step: step, Since: now, Error: pgerr.Text(err), Fix: pgerr.Fix(err), err: err, last: now}
 	if known, ok := t.open[at]; ok {
 		trouble.Since = known.Since
 	}
 	if t.open == nil {
-		t.open, t.said = map[place]Trouble{}, map[string]time.Time{}
+		t.open, t.said, t.last = map[place]Trouble{}, map[string]time.Time{}, map[string]Trouble{}
+	}
+	if slices.Contains([]Step{StepClaim, StepSweep, StepSettle, StepLook, StepHome}, step) { // a statement has failed
+		t.last[lane] = trouble
 	}
 	t.open[at] = trouble
 	if waits, ok := t.open[place{lane, StepClaim}]; ok && step == StepSweep { // no claim is tried before a sweep works
@@ -151,6 +157,22 @@ func (t *troubles) fails(lane string, step Step) bool {
 	defer t.mu.Unlock()
 	_, ok := t.open[place{lane, step}]
 	return ok
+}
+
+// errPassedOver is what is left to explain overdue items when no statement fails.
+var errPassedOver = errors.New("another session has locked its row, or a trigger on weir.deliveries undoes the update: run weir doctor")
+
+// cause returns why the due items of a lane wait. An error that the database has returned lately, such as a full disk,
+// is evidence, and so comes before a guess.
+func (t *troubles) cause(lane string, lately time.Duration) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, failure := range []Trouble{t.last[lane], t.last[""]} {
+		if time.Since(failure.last) < lately {
+			return failure.err
+		}
+	}
+	return errPassedOver
 }
 
 // hindrance returns the trouble that has blocked items for longer than patience, if there is any. Of several it returns

@@ -57,6 +57,7 @@ const some = -1 // a value above zero
 
 // lesson 38: every metric has the value that its situation calls for. The situations follow each other on one relay.
 func TestMetricValues(t *testing.T) {
+	pgtest.Long(t)
 	server, pool := private(t, nil)
 	registry := prometheus.NewRegistry()
 	p := newProvider()

@@ -22,6 +22,7 @@ import (
 //
 // lessons 1, 2
 func TestWakesBeforeTheRowsAreVisible(t *testing.T) {
+	pgtest.Long(t)
 	for name, n := range map[string]int{"few": 10, "more than the queue holds": schedule.QueueBound + 2000} {
 		t.Run(name, func(t *testing.T) {
 			server, pool := private(t, nil)

@@ -175,8 +175,7 @@ func (l *lane) passedOver(ctx context.Context, oldest time.Duration) error {
 		l.trouble.works(l.log, l.name, StepDue)
 	case l.trouble.fails("", StepCommit): // this is the cause
 	default:
-		l.trouble.failed(l.log, l.name, StepDue, "due items can't be claimed", fmt.Errorf(
-			"item %d is due, but no claim gets it: another session has locked its row, or a trigger on weir.deliveries undoes the update: run weir doctor", item))
+		l.trouble.failed(l.log, l.name, StepDue, "due items can't be claimed", fmt.Errorf("item %d is due, but no claim gets it: %w", item, l.trouble.cause(l.name, overdueAfter)))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 // lesson 7: nothing that has to be in a publication keeps the slot going. All that is written is in another database,
 // which the slot never hears of, and the server forgets its log all the same.
 func TestBusyDatabaseBesideAnIdleOne(t *testing.T) {
+	pgtest.Long(t)
 	r := setUp(t).start().streaming()
 	other := pgtest.New(t)
 	other.Exec(t, `CREATE TABLE busy AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)`)

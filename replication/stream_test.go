@@ -75,6 +75,7 @@ func TestRollbacks(t *testing.T) {
 
 // lesson 16: a transaction of any size is handed on change by change.
 func TestMemoryStaysFlatInALargeTransaction(t *testing.T) {
+	pgtest.Long(t)
 	const rows, limit = 200_000, 16 << 20
 	r := setUp(t)
 	r.log.quiet = true
@@ -126,6 +127,7 @@ func TestStatusFlowsWhileTheHandlerIsBusy(t *testing.T) {
 // lesson 11: an idle outbox in a busy database keeps no WAL. lesson 4: filtered changes are confirmed too.
 // lesson 7: nor is there a heartbeat to forget.
 func TestIdleOutboxAdvancesInABusyDatabase(t *testing.T) {
+	pgtest.Long(t)
 	r := setUp(t).start().streaming()
 	r.exec(`CREATE TABLE busy (n int); INSERT INTO busy SELECT generate_series(1, 20000)`)
 	target := r.walPosition()

@@ -100,6 +100,9 @@ func TestFaulty(t *testing.T) {
 
 // An exporter that breaks the contract doesn't pass.
 func TestSuiteFindsFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFaulty$/^"+fault.found+"$")

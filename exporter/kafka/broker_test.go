@@ -22,6 +22,7 @@ import (
 
 // What the broker in this process shows also holds for Apache Kafka.
 func TestRealBroker(t *testing.T) {
+	pgtest.Long(t)
 	broker := realBroker(t)
 	t.Run("conformance", func(t *testing.T) {
 		name, c := realTopic(t, broker, "1048588")

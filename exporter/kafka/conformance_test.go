@@ -111,6 +111,9 @@ func connect(t *testing.T, s *Settings) *Exporter {
 }
 
 func TestConformance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	c := newCluster(t)
 	exportertest.Run(t, func(*testing.T) exportertest.Destination {
 		return exportertest.Destination{

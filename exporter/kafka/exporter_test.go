@@ -103,6 +103,9 @@ func oneBadRecord(t *testing.T, e *Exporter, c *contents) {
 
 // After an error that ends a producer, the next call works.
 func TestLostProducer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	c := newCluster(t)
 	e := connect(t, c.settings())
 	item := newItem(`{}`)

@@ -40,6 +40,9 @@ func cluster(t *testing.T) map[string]*broker {
 
 // A cluster that loses the stream's leader has every item once, and the lane goes on with the next leader.
 func TestLeaderIsLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	all := cluster(t)
 	s := Defaults()

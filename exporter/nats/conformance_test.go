@@ -38,6 +38,9 @@ func (c *contents) count(t *testing.T, id string) int {
 }
 
 func TestConformance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	b := start(t, nil)
 	stored := &contents{stream: b.stream(t, nil), ids: map[string]int{}}
 	exportertest.Run(t, func(t *testing.T) exportertest.Destination {

@@ -64,6 +64,9 @@ func TestMessage(t *testing.T) {
 
 // A restarted server still knows what a fit stream has stored.
 func TestRestartForgetsNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	b := start(t, nil)
 	stream := b.stream(t, nil)
 	e := connect(t, b.settings())

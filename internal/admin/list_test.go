@@ -131,6 +131,9 @@ func counted(ctx context.Context, tx pgx.Tx) (n int, err error) {
 
 // One item in a hundred waits, among WEIR_TEST_ITEMS. Counting them reads no item, however many there are.
 func TestQueueAmongManyItems(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	d := newDesk(t)
 	items, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ITEMS"), "10000"))
 	d.must(err)
@@ -173,6 +176,9 @@ func TestQueueAmongManyItems(t *testing.T) {
 }
 
 func TestPagesOfLargePayloadsMissNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	d := newDesk(t)
 	d.stage(7, "odd", `{"text": "`+strings.Repeat("x", 1_000_000)+`"}`)
 	var ids []int64

@@ -45,6 +45,7 @@ var reasons = map[string]struct {
 }{
 	machine.Held: {"Somebody has held it back with weir hold", "Release it when it may be sent", elsewhere},
 	"restored":   {"It was restored, and may have been sent before", mendDoubt, elsewhere},
+	"removed":    {"An item with its identity was removed, and may have been sent or written off", mendDoubt, elsewhere},
 	"unstaged":   {"It had no delivery row, and may have been sent before", mendDoubt, elsewhere},
 
 	"mode_mismatch":      {"It is for the other mode than the lane's key", "Configure a key of its mode, or change its mode with weir replace", inSettings},

@@ -12,9 +12,11 @@ import (
 
 // environment lists the packages that may read the process's environment.
 var environment = map[string]string{
-	"internal/cli":          "Main hands it to what reads the settings",
-	"internal/lab/postgres": "WEIR_POSTGRES_BIN, and what the server's programs inherit",
-	"internal/lab/pgtest":   "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
+	"internal/cli":                  "Main hands it to what reads the settings",
+	"internal/lab/postgres":         "WEIR_POSTGRES_BIN, and what the server's programs inherit",
+	"internal/lab/pgtest":           "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
+	"internal/lab/pgtest/container": "WEIR_TEST_IMAGE, likewise",
+	"internal/lab/loopback":         "it leaves alone the hosts that such variables name",
 }
 
 // reads are the functions of package os that look at the environment or change it.
@@ -22,11 +24,12 @@ var reads = []string{"Getenv", "LookupEnv", "Environ", "ExpandEnv", "Setenv", "U
 
 // connecting lists the packages that may connect to Postgres by themselves.
 var connecting = map[string]string{
-	"internal/connect":      "the other packages connect through this one: to the primary, with weir's settings, and without functions that others may have planted",
-	"internal/lab/postgres": "it starts the server, and checks whether that responds",
-	"internal/lab/pgtest":   "tests connect like any other program",
-	"internal/lab/chaos":    "it knows weir only by its documentation",
-	"internal/lab/torture":  "its connections are producers', or break on purpose",
+	"internal/connect":              "the other packages connect through this one: to the primary, with weir's settings, and without functions that others may have planted",
+	"internal/lab/postgres":         "it starts the server, and checks whether that responds",
+	"internal/lab/pgtest":           "tests connect like any other program",
+	"internal/lab/pgtest/container": "likewise",
+	"internal/lab/chaos":            "it knows weir only by its documentation",
+	"internal/lab/torture":          "its connections are producers', or break on purpose",
 }
 
 // connects are the driver's functions that make a connection.

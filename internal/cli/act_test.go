@@ -83,6 +83,9 @@ func TestAbandon(t *testing.T) {
 }
 
 func TestActInPages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)

@@ -114,6 +114,7 @@ func (e *estate) exec(t *testing.T, conn *pgx.Conn, sql string) {
 
 // What doctor says to do is what helps: the statement that it names is there to be pasted, and then all is well.
 func TestAdviceHelps(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	e := newEstate(t)
 	for _, tt := range advices {
@@ -145,6 +146,7 @@ func TestAdviceHelps(t *testing.T) {
 
 // The log of a relay that runs says the same, once.
 func TestLogAdvises(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	e := newEstate(t)
 	var said output
@@ -181,6 +183,7 @@ func TestLogAdvises(t *testing.T) {
 
 // A pooler without a connection to the server takes weir's, and says nothing.
 func TestAdviceBehindAPooler(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	e := newEstate(t)
 	e.exec(t, e.admin, `CREATE ROLE somebody LOGIN PASSWORD 'secret'`)

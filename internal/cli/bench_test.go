@@ -10,6 +10,9 @@ import (
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
 func TestBench(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, test := range []struct {
 		args   string

@@ -93,6 +93,9 @@ var documented = regexp.MustCompile("`((?:bin/)?weir [a-z][^`]*|curl [^`]*)`")
 // Every command that the documents show does, as it stands there, what they say of it, and so does the one that its preview prints.
 // Only what a person fills in is the test's: … and the words in capitals.
 func TestDocumentedCommands(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	found := map[string]bool{}
 	for _, path := range []string{repository + "/docs/operation.md", repository + "/docs/configuration.md", repository + "/README.md", repository + "/SECURITY.md", repository + "/docs/performance.md", repository + "/docs/runbook.md", repository + "/docs/deployment.md", repository + "/deploy/prometheus/alerts.yml"} {
@@ -176,6 +179,9 @@ func (s *shell) serve(script string) {
 
 // The examples of weir help are understood as they stand there. What they are about may be gone: they share a database.
 func TestHelpExamples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	b.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), 4710)`)

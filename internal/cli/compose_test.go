@@ -31,6 +31,7 @@ const composePatience = 3 * time.Minute
 // docker compose up --wait fails if a service ends for whose success nobody waits; and each service does what the file says, with the
 // program itself in the place of its image.
 func TestCompose(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	text, err := os.ReadFile(repository + "/docker-compose.yml")
 	if err != nil {

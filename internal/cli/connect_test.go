@@ -62,6 +62,7 @@ SELECT d.state, EXISTS (SELECT FROM pg_catalog.pg_replication_slots JOIN pg_cata
 
 // lessons 20, 32: through the pooler that the documents allow, everything works; only the log is read directly.
 func TestEverythingThroughAPooler(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, mode := range []string{"session", "transaction"} {
 		t.Run(mode, func(t *testing.T) {
@@ -77,6 +78,7 @@ func TestEverythingThroughAPooler(t *testing.T) {
 //
 // It runs alone: transactions of other tests would keep a slot waiting for longer than these settings let a session live.
 func TestImposedSettings(t *testing.T) {
+	pgtest.Long(t)
 	for _, mode := range []string{"", "transaction"} {
 		t.Run("pooler "+mode, func(t *testing.T) {
 			db := pgtest.New(t)
@@ -107,6 +109,7 @@ func TestImposedSettings(t *testing.T) {
 // What somebody puts into a schema under the name of a function, an operator, a type or a table of Postgres is never
 // called: it would run with weir's rights, which may be a superuser's.
 func TestNothingOfAnybodyElseIsCalled(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, mode := range []string{"", "transaction"} {
 		t.Run("pooler "+mode, func(t *testing.T) {

@@ -63,6 +63,7 @@ go() { exec ./program; }
 }
 
 func TestWebhookPage(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	tryPage(t, "webhook.md", "receiver.go", strings.NewReplacer("8080", freePort(t)), "")
 }

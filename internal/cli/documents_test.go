@@ -123,6 +123,7 @@ func libpqURL(t *testing.T, db *pgtest.DB) string {
 
 // The configurations that docs/configuration.md shows are read as they stand there, and its variables too.
 func TestDocumentedConfiguration(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	secret := func(dir string) string {
 		path := filepath.Join(dir, "stripe")

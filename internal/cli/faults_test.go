@@ -41,6 +41,7 @@ func moody(w http.ResponseWriter, r *http.Request) {
 
 // lesson 45: whatever fails, in whichever mode, each line is a record.
 func TestEveryLineParsesUnderFaults(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for mode, env := range map[string][]string{
 		"streaming":   nil,

@@ -143,6 +143,7 @@ func (m *mined) Write(p []byte) (int, error) {
 
 // lesson 45: a panic in any goroutine of a running relay ends the process with one record, and keeps secrets to itself.
 func TestPanicInTheRunningRelay(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for where, text := range map[string]string{
 		"the command": `"listening"`,

@@ -10,6 +10,9 @@ import (
 //
 // It runs alone: the server creates no slot, for any database, while the lock's transaction is open.
 func TestCommandsNameWhoHasATableLocked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	c, db := onDatabase(t)
 	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {

@@ -67,6 +67,7 @@ func TestInboxPrune(t *testing.T) {
 }
 
 func TestInboxPageCommands(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, handledSQL)

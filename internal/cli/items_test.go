@@ -176,6 +176,7 @@ func TestShow(t *testing.T) {
 
 // A list takes no more memory for items that hold more, nor for more items.
 func TestLongListsTakeLittleMemory(t *testing.T) {
+	pgtest.Long(t)
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)
 		SELECT 't', g::text, 'test', '1', jsonb_build_object('text', repeat('x', 1048000)), 'large' FROM generate_series(1, 100) g`)

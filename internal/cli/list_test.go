@@ -41,6 +41,7 @@ func TestListTakesTheConsolesFilters(t *testing.T) {
 }
 
 func TestExportHasAllPages(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)

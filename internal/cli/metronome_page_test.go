@@ -57,6 +57,7 @@ func awaitAccepted(t *testing.T, db *pgtest.DB, n int) {
 
 // Both an item and raw usage get to Metronome as its page says, in the lane's mode.
 func TestMetronomePage(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	steps := blocks(t, repository+"/docs/destinations/metronome.md", "## Try it")
 	api, db := metronometest.New(), pgtest.Migrated(t)

@@ -52,6 +52,9 @@ func (p *atBrowser) poses(name string, width int64, theme string) {
 // Seven troubles at once are repaired in the console of the relay itself, by the runbook's words alone. The session outlasts
 // the relay's restarts. Stripe's ledger then has what it should.
 func TestNightInABrowser(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	self, err := os.Executable()
 	must(err)

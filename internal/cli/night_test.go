@@ -56,6 +56,7 @@ func (p *onCall) does(command []string, pattern, reason string) {
 
 // Seven troubles at once are repaired in a shell, by the runbook's words alone. Stripe's ledger then has what it should.
 func TestNightInAShell(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	self, err := os.Executable()
 	must(err)

@@ -44,6 +44,7 @@ func (o *openMeter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // The recipe's meter counts the recipe's item once, for its tenant and its time.
 func TestOpenMeterRecipe(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	steps := blocks(t, repository+"/docs/destinations/webhook.md", "## OpenMeter")
 	var meter struct{ EventType, ValueProperty string }

@@ -86,6 +86,7 @@ func (s *shell) keep(script, says string) *output {
 }
 
 func TestConsoleForATeam(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	steps := blocks(t, repository+"/docs/console.md", "## For a team")
 	s := newShell(t, "WEIR_DATABASE_URL="+pgtest.Migrated(t).URL(), "WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m")

@@ -86,6 +86,7 @@ func pastable(text string) (lines []string) {
 
 // What weir show advises fits the reason, and each command can be pasted as it stands; so can the one that its preview prints.
 func TestAdviceCanBePasted(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	db.Vet(t)

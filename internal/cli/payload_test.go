@@ -35,6 +35,9 @@ func TestPayloadsTooDeepToRead(t *testing.T) {
 
 // Indented, a payload of half a megabyte would fill gigabytes.
 func TestPayloadsThatGrow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	text := nested(1_000, 1_000)
 	var out strings.Builder

@@ -124,6 +124,7 @@ func TestAcknowledgeWaitsForUncertainItems(t *testing.T) {
 
 // The relay itself: what Stripe refuses later comes back as a signed webhook, what it counts is confirmed.
 func TestRunReconciles(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	var to http.Handler = http.NotFoundHandler()
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { to.ServeHTTP(w, r) }))

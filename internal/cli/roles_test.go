@@ -63,6 +63,7 @@ var mayRun = map[string]string{
 
 // Each role of weir migrate roles logs in, does its job, and is refused those of the others.
 func TestRoles(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	jobs := []string{"producer", "relay", "operator", "reader", "consumer"}

@@ -19,6 +19,7 @@ import (
 
 // lesson 36: a key that was rolled, and a password that was changed, reach a running relay by their files.
 func TestRotatedSecrets(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	const first, second = "sk_test_firstfirstfirst", "sk_test_secondsecondsecond"

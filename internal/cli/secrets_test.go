@@ -119,6 +119,9 @@ func saved(dir, name, text string) string {
 
 // lesson 45: whatever secret stands in whatever wrong place, no command gives it away, neither as text nor as JSON.
 func TestMisplacedSecrets(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	t.Parallel()
 	usable := []string{"WEIR_DATABASE_URL=postgres://u:Usable99@127.0.0.1:1/d", "WEIR_STRIPE_KEY=sk_test_Usable99usable99", "WEIR_STRIPE_URL=http://127.0.0.1:1", "WEIR_HTTP_LISTEN=off"}
 	for place, put := range places {

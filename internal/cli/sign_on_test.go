@@ -47,6 +47,7 @@ func identityProvider(t *testing.T) string {
 }
 
 func TestSingleSignOn(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	proxy, err := exec.LookPath("oauth2-proxy")
 	if err != nil {

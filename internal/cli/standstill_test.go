@@ -76,6 +76,7 @@ UPDATE weir.deliveries SET from_state = state, state = 'uncertain', lease_owner 
 // lesson 34: each output is read from the real program. It runs alone: what stands still fails at more and more steps while other
 // tests keep this one waiting.
 func TestNothingStandsStillInSilence(t *testing.T) {
+	pgtest.Long(t)
 	grants := documentedGrants(t, repository+"/docs/operation.md")
 	sites := make([]*site, len(standstills))
 	for i, tt := range standstills {

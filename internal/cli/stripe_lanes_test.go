@@ -96,6 +96,7 @@ func TestRunWithoutStripe(t *testing.T) {
 
 // A correction waits for its original, by the relay's own database, and over the stream too.
 func TestRunCorrects(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, stream := range []string{"false", "true"} {
 		t.Run("stream "+stream, func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 
 // docs/subscriptions.md leads from a table to a bill as its steps stand there, with the roles of docs/operation.md.
 func TestSubscriptionSteps(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	page := repository + "/docs/subscriptions.md"
 	server := pgtest.Cluster(t, postgres.Options{})

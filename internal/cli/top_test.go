@@ -15,6 +15,7 @@ import (
 
 // The relay has no more than the documented grants.
 func TestTopFollowsARelay(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	s := newSite(t, documentedGrants(t, repository+"/docs/operation.md"), func(s *site) string { return s.db.Name() })
 	s.run("top", "--interval", "0").wants(exitUsage, "--interval")

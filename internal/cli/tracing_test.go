@@ -47,6 +47,7 @@ func collector(t *testing.T) (address string, said *output) {
 //
 // It doesn't run in parallel: the compiler would take the processors from tests that wait for a relay.
 func TestTracingPage(t *testing.T) {
+	pgtest.Long(t)
 	const trace, producer = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	page, text := repository+"/docs/tracing.md", map[string]string{}
 	for _, b := range blocks(t, page, "") {
@@ -119,6 +120,7 @@ func TestTracingPage(t *testing.T) {
 // The collector takes connections and never responds, and OpenTelemetry has complaints of its own. All items are sent,
 // and standard error has nothing but weir's log.
 func TestTracingWithADeadCollector(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	dead, err := net.Listen("tcp", "127.0.0.1:0")
 	must(err)

@@ -13,6 +13,7 @@ import (
 // docs/usage.md leads from a table of the application's to a bill, as its steps stand there. Only the database, the port
 // and Stripe are the test's.
 func TestUsageSteps(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	c := newCLI(t)
@@ -48,6 +49,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 
 // Each kind of drift reaches a person in every way that docs/usage.md names, and the runbook's statements end it.
 func TestUsageDriftIsTold(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	mends := blocks(t, repository+"/docs/runbook.md", "### WeirUsageDrifts")
 	for name, test := range map[string]struct{ cause, told, mend, counted string }{

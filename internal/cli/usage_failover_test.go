@@ -34,6 +34,7 @@ func billed(s *sandbox.Sandbox) map[string]string {
 // A failover loses the cut whose item was sent, and the hour gets another value. Stripe bills what the database has now,
 // whether that is more or less than before.
 func TestFailoverAfterItemsWereSent(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	primary := pgtest.Cluster(t, postgres.Options{})
 	if err := pgtest.Migrate(t.Context(), primary.URL("postgres")); err != nil {

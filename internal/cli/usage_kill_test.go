@@ -19,6 +19,7 @@ import (
 
 // A relay that is killed again and again bills each row once: what is inserted, counted, emitted and billed is one number.
 func TestUsageSurvivesKills(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	stripe := sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})

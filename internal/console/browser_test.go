@@ -181,6 +181,7 @@ func TestSlowPreviewShowsProgress(t *testing.T) {
 }
 
 func TestPagesSayWhenTheDatabaseIsGone(t *testing.T) {
+	pgtest.Long(t)
 	server := pgtest.Cluster(t, postgres.Options{})
 	if err := pgtest.Migrate(t.Context(), server.URL("postgres")); err != nil {
 		t.Fatal(err)
@@ -222,6 +223,7 @@ func (c *complaints) Errorf(format string, args ...any) { c.said += fmt.Sprintf(
 
 // The policy stops a script that has got into a page, and the checks of the other tests can fail.
 func TestBrowserFindsFaults(t *testing.T) {
+	pgtest.Long(t)
 	s := newSite(t)
 	var c complaints
 	if t.Run("a bad page", func(t *testing.T) {

@@ -44,6 +44,9 @@ ANALYZE`
 
 // With WEIR_TEST_ITEMS, which sets the number of items, it also holds each page to 50 ms.
 func TestWatchingScansNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	p := newPlant(t)
 	ctx := t.Context()
 	items, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ITEMS"), "10000"))

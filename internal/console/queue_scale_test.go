@@ -31,6 +31,9 @@ SELECT weir.refresh_attention()`
 
 // With WEIR_TEST_ITEMS, it also holds each page to 50 ms.
 func TestPagesAmongManyItems(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	s := newSite(t)
 	n := manyItems(t)
 	s.db.Exec(t, fmt.Sprintf(settledSQL, n))

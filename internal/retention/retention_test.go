@@ -136,6 +136,7 @@ SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'weir'::regna
 
 // The figures of docs/retention.md. Full page images are left out.
 func TestLogWrittenPerRemoval(t *testing.T) {
+	pgtest.Long(t)
 	const n = 20_000
 	url := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}}).URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {
@@ -151,12 +152,16 @@ func TestLogWrittenPerRemoval(t *testing.T) {
 		}
 		return position
 	}
-	before := after(`DO $$ BEGIN ` + items(n, "a", "confirmed", 50, 50) + ` END $$`)
-	l, began := Lane{Store: storeOn(t, url), Rule: machine.Retention{Keep: keep}}, time.Now()
-	removed, err := l.Remove(t.Context())
-	rate, bytes := n/time.Since(began).Seconds(), (after(`SELECT`)-before)/n
-	t.Logf("%.0f items a second, %d B an item", rate, bytes)
-	if err != nil || removed != n || bytes > 300 {
-		t.Errorf("want %d removed at up to 300 B each, got %d, %v", n, removed, err)
+	// A broker's items are forgotten. Those of other lanes also pay for their row in weir.removed_items.
+	after(`INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('w', '1', now(), '{"events": {"type": "kafka"}}')`)
+	for lane, most := range map[string]int64{"events": 300, "stripe": 600} {
+		before := after(`DO $$ BEGIN ` + items(n, lane, "confirmed", 50, 50) + ` END $$`)
+		l, began := Lane{Store: storeOn(t, url), Rule: machine.Retention{Keep: keep}}, time.Now()
+		removed, err := l.Remove(t.Context())
+		rate, bytes := n/time.Since(began).Seconds(), (after(`SELECT`)-before)/n
+		t.Logf("%s: %.0f items a second, %d B an item", lane, rate, bytes)
+		if err != nil || removed != n || bytes > most {
+			t.Errorf("%s: want %d removed at up to %d B each, got %d, %v", lane, n, most, removed, err)
+		}
 	}
 }

@@ -110,6 +110,7 @@ func TestEdgesOfSubscriptions(t *testing.T) {
 // Whatever is done to its edges in between, a tenant that ends with one period has paid for its maximum and its keys once.
 // While it has several, no item makes one of them cost more than that, and each is billed exactly unless a window is held.
 func TestEdgesAtRandom(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('max', 'max', 'test', '0'), ('unique', 'unique', 'test', '0')`)
 	db.Exec(t, `CREATE FUNCTION public.draw(tenant int, step int, of int) RETURNS int RETURN abs(hashtext(concat_ws(' ', tenant, step, of)) % of)`)

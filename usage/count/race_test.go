@@ -164,6 +164,7 @@ func (s *stage) finish(ctx context.Context, c *Cutter) error {
 
 // Whatever producers do at the same time, each committed row is in one window once, and billed once.
 func TestEveryRowOnce(t *testing.T) {
+	pgtest.Long(t)
 	s := newStage(t)
 	good, clumsy, slow := cutter(t, s.url), cutter(t, s.url), cutter(t, s.url)
 	slow.span, slow.Pace, slow.Items = 1, 1, 3
@@ -200,6 +201,7 @@ func TestEveryRowOnce(t *testing.T) {
 
 // A cut that is killed before or after any of its statements has happened whole, or not at all.
 func TestKilledAtEachStep(t *testing.T) {
+	pgtest.Long(t)
 	s := newStage(t)
 	p := producer{conn: s.connect(t), rand: rand.New(rand.NewPCG(2, 0)), now: s.now}
 	c := cutter(t, s.url)
@@ -236,6 +238,7 @@ func TestKilledAtEachStep(t *testing.T) {
 
 // Each mutant of the cut loses usage or counts it twice, and the audit notices.
 func TestMutants(t *testing.T) {
+	pgtest.Long(t)
 	cluster := newCluster(t)
 	admin, err := pgx.Connect(t.Context(), cluster.URL("postgres"))
 	if err != nil {

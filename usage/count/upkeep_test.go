@@ -26,6 +26,7 @@ func full(t *testing.T, db *pgtest.DB, name string, n int) {
 
 // A partition is proved a few pages at a time, also if its rows move in between, and stays until the last of them.
 func TestProofInSteps(t *testing.T) {
+	pgtest.Long(t)
 	for name, between := range map[string]string{
 		"undisturbed": `SELECT`,
 		"rewritten":   `CREATE INDEX falling ON weir.usage_a (value DESC); CLUSTER weir.usage_a USING falling`,
@@ -57,6 +58,7 @@ func TestProofInSteps(t *testing.T) {
 
 // A relay goes on until a partition is read that takes several steps.
 func TestLargePartitionGoes(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	full(t, db, "usage_a", 1000)
 	db.Exec(t, `DO $$ BEGIN EXECUTE replace(pg_get_functiondef('weir.trim_usage'::regproc), '16384', '2'); END $$`)
@@ -72,6 +74,7 @@ func TestLargePartitionGoes(t *testing.T) {
 
 // Usage is counted however long it takes to remove old rows.
 func TestCutsGoOnBesideRetention(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `CREATE OR REPLACE FUNCTION weir.trim_usage(keep interval) RETURNS integer LANGUAGE sql AS 'SELECT 0 FROM pg_advisory_xact_lock(1)'`)
 	release := hold(t, db, `SELECT pg_advisory_xact_lock(1)`)

@@ -36,14 +36,15 @@ type Options struct {
 	Listen  string    // http.listen in Config
 	Log     io.Writer // receives its output
 	Args    []string  // more arguments of `weir run`
-	Env     []string  // more variables than HOME
+	Env     []string  // more variables than HOME and HTTPS_PROXY
 }
 
 // Start runs a relay.
 func Start(o Options) (*Relay, error) {
 	command := exec.Command(o.Program, append([]string{"run", "--config", o.Config}, o.Args...)...)
 	command.Stdout, command.Stderr = o.Log, o.Log
-	command.Env = append([]string{"HOME=" + o.Home}, o.Env...)
+	// No request for loopback takes a proxy, so this one stops only a relay that falls back on a real provider.
+	command.Env = append([]string{"HOME=" + o.Home, "HTTPS_PROXY=http://127.0.0.1:1"}, o.Env...)
 	dieWithParent(command)
 	r := &Relay{listen: o.Listen, command: command, done: make(chan struct{})}
 	started := make(chan error)

@@ -1,22 +1,18 @@
 package stripemock
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 )
 
-const (
-	module  = "github.com/stripe/stripe-mock@v0.203.0"
-	program = "WEIR_TEST_STRIPE_MOCK"
-)
+const program = "WEIR_TEST_STRIPE_MOCK"
 
 // mock is the stripe-mock that the tests share: the first one starts it, TestMain stops it.
 var mock struct {
@@ -24,7 +20,6 @@ var mock struct {
 	url     string
 	why     string // it isn't there; "" where it is
 	process *exec.Cmd
-	folder  string
 }
 
 func TestMain(m *testing.M) {
@@ -32,9 +27,6 @@ func TestMain(m *testing.M) {
 	if mock.process != nil {
 		mock.process.Process.Kill() //nolint:errcheck // it may have ended by itself
 		mock.process.Wait()         //nolint:errcheck // killed
-	}
-	if mock.folder != "" {
-		os.RemoveAll(mock.folder)
 	}
 	os.Exit(code)
 }
@@ -77,26 +69,8 @@ func startMock() error {
 	return waitFor(mock.url)
 }
 
-// mockProgram is the program's path. It is installed into a folder of its own, not among the user's programs.
-func mockProgram() (string, error) {
-	if path := os.Getenv(program); path != "" {
-		return path, nil
-	}
-	folder, err := os.MkdirTemp("", "stripe-mock-")
-	if err != nil {
-		return "", err
-	}
-	mock.folder = folder
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
-	install := exec.CommandContext(ctx, "go", "install", module)
-	install.Dir = folder // outside of this module
-	install.Env = append(os.Environ(), "GOBIN="+folder, "GOFLAGS=")
-	if said, err := install.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go install %s: %w: %s", module, err, said)
-	}
-	return filepath.Join(folder, "stripe-mock"), nil
-}
+// mockProgram is the program's path. make test-all installs it.
+func mockProgram() (string, error) { return exec.LookPath(cmp.Or(os.Getenv(program), "stripe-mock")) }
 
 func freeAddress() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
