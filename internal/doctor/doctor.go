@@ -41,6 +41,8 @@ func (d *Doctor) Examine(ctx context.Context) []Finding {
 		defer pool.Close()
 		d.db = pool
 		d.server(ctx)
+		d.pending(ctx)
+		d.wraparound(ctx)
 		d.collation(ctx)
 		if d.migrated = d.schema(ctx); d.migrated {
 			for _, check := range inSchema {
