@@ -127,14 +127,20 @@ func laneModes(sending []relay.LaneConfig) map[string]string {
 
 // meters returns what the configuration says about the meters of raw usage.
 func (s *stripeLanes) meters(c *config.Config, modes map[string]string) json.RawMessage {
-	addresses := map[string]count.Address{}
+	meters, addresses := maps.Clone(c.Usage.Meters), map[string]count.Address{}
 	for name := range c.Lanes { // those without a mode take any
 		addresses[name] = count.Address{Mode: cmp.Or(modes[name], "test"), MappingVersion: "1"}
 	}
 	for _, l := range s.lanes {
 		addresses[l.name] = count.Address{Account: l.settings.Account, Mode: string(l.exporter.Mode()), MappingVersion: cmp.Or(l.settings.Mapping.Version, "1")}
+		for name, m := range meters {
+			if m.Lane == l.name {
+				m.MaxSeries = cmp.Or(m.MaxSeries, count.StripeSeries)
+				meters[name] = m
+			}
+		}
 	}
-	return count.Describe(c.Usage.Meters, addresses)
+	return count.Describe(meters, addresses)
 }
 
 // takesWindows returns an error if Stripe aggregates a configured meter in a way that makes the items of windows wrong:

@@ -44,7 +44,7 @@ func Attach(ctx context.Context, db Queryer, name, source string, mapping map[st
 	case !slices.Contains([]string{"r", "p", "v"}, t.kind):
 		return nil, fmt.Errorf("%s is neither a table nor a view", t.name)
 	case t.kind == "v" && !t.column:
-		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, as docs/usage.md shows, or attach the table", t.name)
+		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, as docs/attach.md shows, or attach the table", t.name)
 	}
 	if len(t.lacks) == 0 { // the last step checks it too, but by then the table is changed
 		var used bool

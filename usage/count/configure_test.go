@@ -49,7 +49,7 @@ func TestValidateMeters(t *testing.T) {
 		"meters.m.window":     func(m *Meter) { m.Window = 7 * time.Minute },
 		"meters.m.every":      func(m *Meter) { m.Every = time.Second },
 		"meters.m.grace":      func(m *Meter) { m.Grace = 1000 * time.Hour },
-		"meters.m.max_series": func(m *Meter) { m.MaxSeries = 0 },
+		"meters.m.max_series": func(m *Meter) { m.MaxSeries = -1 },
 		"meters.m.feature":    func(m *Meter) { m.Event, m.Feature = "a", "b" },
 		"meters.m.dimensions": func(m *Meter) { m.Dimensions = []string{"a b"} },
 	} {

@@ -36,24 +36,27 @@ const Kind = "window"
 // a person decides.
 const correctSQL = `
 WITH items AS MATERIALIZED (
-    SELECT tenant_key, coalesce(payload -> 'dimensions', '{}') AS dimensions, substring(subject_ref FROM '\d+$')::bigint AS revision,
+    SELECT tenant_key, subject_ref, substring(subject_ref FROM '\d+$')::bigint AS revision,
            regexp_match(subject_ref, '^([a-z0-9_]+?)/(.+?)/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/') AS named
       FROM weir.outbox
      WHERE id = ANY ($1::bigint[])
        AND subject_kind = '` + Kind + `'
 ), found AS MATERIALIZED (
     SELECT w.source, w.tenant_key, w.meter, w.from_at, w.dimensions
-      FROM items i
-      JOIN weir.windows w ON w.source = i.named[1] AND w.tenant_key = i.tenant_key AND w.meter = i.named[2] AND w.from_at = i.named[3]::timestamptz
-                         AND w.dimensions::jsonb = i.dimensions
-     WHERE w.revision < i.revision + 1000000
+      FROM items o
+      JOIN weir.windows w ON w.source = o.named[1] AND w.tenant_key = o.tenant_key AND w.meter = o.named[2]
+                         AND w.from_at >= o.named[3]::timestamptz AND w.from_at < o.named[3]::timestamptz + interval '1 second'
+                         AND ` + itemOfWindowSQL + `
+     WHERE w.revision < o.revision + 1000000
        AND w.aggregate IN ('sum', 'count', 'last')
 ), clear AS MATERIALIZED (
-    SELECT max(from_at) AS latest
-      FROM found
-    HAVING count(*) = cardinality($1::bigint[])
-       AND count(DISTINCT (source, tenant_key, meter, dimensions)) = 1
-       AND NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = min(found.tenant_key) AND e.at > min(found.from_at) AND e.at <= max(found.from_at))
+    SELECT latest
+      FROM (SELECT min(tenant_key) AS tenant, min(meter) AS meter, min(from_at) AS first, max(from_at) AS latest
+              FROM found
+            HAVING count(*) = cardinality($1::bigint[])
+               AND count(DISTINCT (source, tenant_key, meter, dimensions)) = 1) f,
+           weir.period(f.tenant, f.meter, f.first) p
+     WHERE f.latest < p.until
 )
 UPDATE weir.windows w
    SET revision = w.revision + 1000000,

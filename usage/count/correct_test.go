@@ -17,7 +17,7 @@ func TestCorrect(t *testing.T) {
 		want               string // the items of the correction
 	}{
 		"one window":          {`'sum', '{}'`, "t api 5 2026-03-10T12:10:00Z", "", "api/" + hour + "/" + end + "/1000002 3 2026-03-10T12:10:00Z"},
-		"a last value":        {`'last', '{}'`, "t api 5 2026-03-10T12:10:00Z", "", "api/" + hour + "/" + end + "/1000002 5 2026-03-10T12:10:00Z"},
+		"a last value":        {`'last', '{}'`, "t api 5 2026-03-10T12:10:00Z", "", "api/" + hour + "/" + end + "/1000002 5 2026-03-10T12:10:01Z"},
 		"several series":      {`'sum', '{n}'`, "t api 5 2026-03-10T12:10:00Z {\"n\":1}\n t api 6 2026-03-10T12:10:00Z {\"n\":2}", "", ""},
 		"two billing periods": {`'sum', '{}'`, "t api 5 2026-03-10T12:10:00Z\n t api 6 2026-03-10T12:40:00Z", "2026-03-10T12:30:00Z", ""},
 		"a highest value":     {`'max', '{}'`, "t api 5 2026-03-10T12:10:00Z", "", ""},

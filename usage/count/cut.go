@@ -56,6 +56,12 @@ type Cut struct {
 
 const firstSpan = 1 << 12
 
+// These statements act on the requests that changed edges, customers and meters leave in weir.flushes.
+var (
+	moveWindowsSQL = statement("move", nil)
+	reopenSQL      = statement("reopen", nil)
+)
+
 // Cut counts the usage that became visible since the last cut, and emits the windows that are due, in one transaction.
 // If there is nothing to do, it writes nothing.
 //
@@ -113,6 +119,11 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		to = now.before(work.first + cmp.Or(c.span, firstSpan))
 	}
 	done.Running = work.others
+	if work.flush { // BEFORE THE FOLD: rows for a new destination must find the old one's windows ended
+		if _, err := tx.Exec(ctx, moveWindowsSQL); err != nil {
+			return done, fmt.Errorf("end the windows of changed destinations: %w", err)
+		}
+	}
 	err = c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
 		done.Rows, err = fold(ctx, tx, source, from, to, except, work.strays, locks)
 		return err
@@ -127,6 +138,11 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		c.placed = c.placed || work.strays
 	}
 	if source == Own {
+		if work.flush {
+			if _, err := tx.Exec(ctx, reopenSQL); err != nil {
+				return done, fmt.Errorf("find the windows that a change affects: %w", err)
+			}
+		}
 		// Else usage from before the request may be left.
 		if err := c.emit(ctx, tx, work.flush && to.xmax == now.xmax, &done); err != nil {
 			return done, err
@@ -151,9 +167,6 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 // emit enqueues items for the windows that are due, and with flush, for those that somebody waits for.
 func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, flush bool, done *Cut) error {
 	if flush {
-		if _, err := tx.Exec(ctx, reopenSQL); err != nil {
-			return fmt.Errorf("judge the periods of changed edges: %w", err)
-		}
 		all := time.Since(c.hurried) >= time.Minute
 		if _, err := tx.Exec(ctx, hurrySQL, all); err != nil {
 			return fmt.Errorf("flush: %w", err)

@@ -169,6 +169,7 @@ func TestSchedule(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace, every)
 		VALUES ('plain', 'sum', 'test', '2 minutes', '1 week'), ('often', 'sum', 'test', '2 minutes', '5 minutes')`)
+	db.Exec(t, `INSERT INTO weir.edges SELECT 't', date_trunc('hour', now()) + days * interval '1 day' FROM unnest('{-9,9}'::int[]) days`) // no period ends nearby
 	c := cutter(t, db.URL())
 	for _, meter := range []string{"plain", "often"} {
 		for _, at := range []string{"now() - interval '1 day'", "now() + interval '1 day'"} {

@@ -23,7 +23,13 @@
 //   - The rows of all windows and strays are those that the cursor's snapshot shows.
 //   - An item has the difference between its window's total and what earlier items had, and the window's next revision
 //     in its identity.
-//   - A window that can't be billed is held, and says why. No window and no row stops the others.
+//   - The SQL function weir.period alone says where a billing period begins and ends, and by when its usage is sent.
+//   - All items of a window have one destination (weir.address). A maximum or a number of keys is billed once for each
+//     period, series and destination.
+//   - A window that can't be billed is held, says why, and rests until something changes. No window and no row stops the
+//     others.
+//
+// The statements of a cut are the files in the directory sql, in this order: move, fold, reopen, emit. Each runs in psql.
 //
 // # Failure
 //

@@ -41,39 +41,41 @@ var ErrNoWindow = errors.New("no window is kept for this item: weir hasn't count
 
 const itemWindowSQL = `
 SELECT o.id, coalesce(o.payload ->> 'value', ''), w.source, w.tenant_key, w.meter, w.dimensions, w.aggregate, w.from_at,
-       CASE WHEN isfinite(w.to_at) THEN w.to_at END, trim_scale(w.total)::text, w.rows
+       CASE WHEN isfinite(w.to_at) THEN w.to_at END, trim_scale(w.total)::text, w.rows, w.last_at,
+       coalesce(w.names, (SELECT m.dimensions FROM weir.meters m WHERE m.meter = w.meter AND m.valid_from <= w.from_at ORDER BY m.valid_from DESC LIMIT 1))
   FROM weir.outbox o
   JOIN weir.windows w ON w.tenant_key = o.tenant_key
                      AND w.source = split_part(o.subject_ref, '/', 1)
                      AND starts_with(o.subject_ref, concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), ''))
-                     AND w.dimensions::jsonb = coalesce(o.payload -> 'dimensions', '{}')
+                     AND ` + itemOfWindowSQL + `
  WHERE o.id = $1
    AND o.subject_kind = 'window'`
 
+// itemOfWindowSQL is whether the item o is one of the window w, or replaces one.
+const itemOfWindowSQL = `regexp_replace(o.subject_ref, '/[0-9~]+$', '') = (SELECT ref FROM weir.address(w))`
+
 // windowRowsSQL finds the rows of a window among those of the query %s, which has the rows that the source $1 has
 // counted.
-var windowRowsSQL = `
-WITH settings AS (` + settingsSQL + `)
-SELECT p.at, trim_scale(p.value)::text, p.dimensions::text, coalesce(p.key, ''), count(*) OVER ()
-  FROM (SELECT r.*, ` + namesSQL("r.tenant_key", "r.at") + ` AS names
-          FROM (%s) r
-          LEFT JOIN settings s ON s.meter = r.meter AND r.at >= s.valid_from AND r.at < s.valid_to
-         WHERE r.tenant_key = $2 AND r.meter = $3 AND r.at >= $4 AND r.at < coalesce($5::timestamptz, 'infinity')) p
- CROSS JOIN LATERAL (` + dimensionsSQL + `) d
- WHERE d.dimensions = $6
- ORDER BY p.at
+const windowRowsSQL = `
+SELECT r.at, trim_scale(r.value)::text, r.dimensions::text, coalesce(r.key, ''), count(*) OVER ()
+  FROM (%s) r, weir.series(r.dimensions, $8) d
+ WHERE r.tenant_key = $2 AND r.meter = $3 AND r.at BETWEEN $4 AND $5
+   AND d.dimensions = $6
+ ORDER BY r.at
  LIMIT $7`
 
 // Explain returns the window behind an item, and at most limit of its rows. It reads all rows that are kept.
 func Explain(ctx context.Context, db Queryer, item int64, limit int) (e Explanation, err error) {
-	err = db.QueryRow(ctx, itemWindowSQL, item).Scan(&e.Item, &e.Value, &e.Source, &e.TenantKey, &e.Meter, &e.Dimensions, &e.Aggregate, &e.From, &e.To, &e.Total, &e.Counted)
+	var last time.Time
+	var names []string
+	err = db.QueryRow(ctx, itemWindowSQL, item).Scan(&e.Item, &e.Value, &e.Source, &e.TenantKey, &e.Meter, &e.Dimensions, &e.Aggregate, &e.From, &e.To, &e.Total, &e.Counted, &last, &names)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = ErrNoWindow
 	}
 	if err != nil {
 		return e, fmt.Errorf("explain item %d: %w", item, err)
 	}
-	rows, err := db.Query(ctx, fmt.Sprintf(windowRowsSQL, rowsSQL(e.Source, countedSQL)), e.Source, e.TenantKey, e.Meter, e.From, e.To, e.Dimensions, limit)
+	rows, err := db.Query(ctx, fmt.Sprintf(windowRowsSQL, rowsSQL(e.Source, countedSQL)), e.Source, e.TenantKey, e.Meter, e.From, last, e.Dimensions, limit, names)
 	if err != nil {
 		return e, fmt.Errorf("explain item %d: %w", item, err)
 	}

@@ -2,7 +2,7 @@ package count
 
 import (
 	"context"
-	"fmt"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -38,32 +38,17 @@ func readGrouping(ctx context.Context, tx pgx.Tx) (g grouping, err error) {
 	return g, err
 }
 
-// whole returns a grouping that computes everything: an unknown meter may become any.
-func (g grouping) whole() grouping { return grouping{g.width, "true", "true", "true", "true", "true"} }
-
-// window returns SQL for the beginning of a row's window. That of an unknown meter is an hour.
-func (g grouping) window() string { return "date_bin(" + g.width + ", r.at, '2000-01-01Z')" }
-
-const groupSQL = `
-    SELECT r.part, r.tenant_key, r.meter, %s AS from_at,
-           %s::jsonb AS dimensions,
-           %s::text COLLATE "C" AS key,
-           count(*) AS rows,
-           sum(r.value) AS value,
-           CASE WHEN %t THEN sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE %s) END AS count,
-           CASE WHEN %t THEN max(r.value) FILTER (WHERE %s) END AS max,
-           CASE WHEN %t THEN max(ARRAY[extract(epoch FROM r.at), r.value]) FILTER (WHERE %s) END AS last,
-           min(r.at) AS first_at,
-           max(r.at) AS last_at
-      FROM rows r`
-
 // never is the condition for what no meter needs.
 const never = "false"
 
-// sql returns a query that adds up the rows, once it is grouped by the columns of by.
-func (g grouping) sql() string {
-	return fmt.Sprintf(groupSQL, g.window(), when(g.dimensions, "r.dimensions"), when(g.keys, "r.key"),
-		g.counts != never, g.counts, g.maxima != never, g.maxima, g.lasts != never, g.lasts)
+// variables returns the grouping as variables of fold.sql.
+func (g grouping) variables() variables {
+	return variables{
+		"width": g.width, "dimensions": when(g.dimensions, "r.dimensions"), "keys": when(g.keys, "r.key"), "grouped_by": g.by(),
+		"counts": g.counts, "any_counts": strconv.FormatBool(g.counts != never),
+		"maxima": g.maxima, "any_maxima": strconv.FormatBool(g.maxima != never),
+		"lasts": g.lasts, "any_lasts": strconv.FormatBool(g.lasts != never),
+	}
 }
 
 // by returns the columns to group by. Postgres would hash and compare a constant one too.

@@ -31,7 +31,7 @@ func TestStrays(t *testing.T) {
 	for aggregate, want := range map[string]string{
 		"sum":    window + `8 {"zone": "a"} 2026-03-10T12:20:00Z`,
 		"count":  window + `2 {"zone": "a"} 2026-03-10T12:20:00Z`,
-		"last":   window + `3 {"zone": "a"} 2026-03-10T12:20:00Z`,
+		"last":   window + `3 2026-03-10T12:20:00Z`,
 		"max":    `m/2026-03-01T00:00:00Z/2026-04-01T00:00:00Z/1 3 {"zone": "a"} 2026-03-10T12:20:00Z`,
 		"unique": `m/2026-03-01T00:00:00Z/2026-04-01T00:00:00Z/1 2 {"zone": "a"} 2026-03-10T12:20:00Z`,
 	} {

@@ -11,44 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// This file keeps a window that is locked, or whose item, strays or keys are, from stopping the others.
-
-// lockedWindowsSQL divides the usage that a cut has found into that of free windows, and that of windows of the source
-// %s which somebody else has locked.
-//
-// An INSERT waits for whoever has the row that it conflicts with. So unseen leaves out the keys that are there, and usage
-// that belongs to a locked stray gets a row beside it: with blanks after its dimensions, which as JSON are the same.
-const lockedWindowsSQL = `mine AS MATERIALIZED (
-    SELECT tenant_key, meter, from_at, dimensions
-      FROM weir.windows
-     WHERE source = '%[1]s'
-       AND (tenant_key, meter, from_at, dimensions) IN (SELECT tenant_key, meter, from_at, dimensions FROM located)
-       FOR UPDATE SKIP LOCKED
-), locked AS MATERIALIZED (
-    SELECT l.*
-      FROM located l
-      JOIN weir.windows w USING (tenant_key, meter, from_at, dimensions)
-     WHERE w.source = '%[1]s'
-       AND (tenant_key, meter, from_at, dimensions) NOT IN (SELECT * FROM mine)
-), free AS (
-    SELECT * FROM located WHERE (tenant_key, meter, from_at, dimensions) NOT IN (SELECT tenant_key, meter, from_at, dimensions FROM locked)
-), unseen AS (
-    SELECT *
-      FROM free f
-     WHERE (SELECT true FROM weir.seen k
-             WHERE (k.source, k.tenant_key, k.meter, k.from_at, k.dimensions, k.key) = ('%[1]s', f.tenant_key, f.meter, f.from_at, f.dimensions, f.key)) IS NULL
-), beside AS (
-    SELECT repeat(' ', coalesce(max(length(dimensions) - length(rtrim(dimensions))) + 1, 0)) AS blanks
-      FROM weir.strays t
-     WHERE source = '%[1]s'
-       AND (meter, tenant_key) IN (SELECT meter, tenant_key FROM placed)
-       AND NOT EXISTS (SELECT FROM known WHERE place = t.ctid)
-       AND NOT EXISTS (SELECT FROM weir.strays WHERE ctid = t.ctid FOR UPDATE SKIP LOCKED OFFSET 0)
-)`
-
-// noneLockedSQL is for cuts that wait for locks.
-const noneLockedSQL = `free AS NOT MATERIALIZED (SELECT * FROM located), locked AS NOT MATERIALIZED (SELECT * FROM located WHERE false),
-   unseen AS (SELECT * FROM free), beside AS (SELECT '' AS blanks)`
+// This file keeps a window whose item is locked from stopping the others. fold.sql deals with locked windows.
 
 // locksLast is how long cuts expect locked windows after they have met one. Meanwhile they don't wait for locks, and
 // only the first of them tries to place strays until the lock is gone.
@@ -59,7 +22,7 @@ const locksLast = time.Minute
 // lockedSQL holds the window that is due first, and that has waited for another transaction.
 const lockedSQL = `
 UPDATE weir.windows
-   SET held = $2, next_at = now() + interval '1 minute'
+   SET held = $2, owed = NULL, next_at = now() + interval '1 minute'
  WHERE (source, tenant_key, meter, from_at, dimensions) = (
        SELECT source, tenant_key, meter, from_at, dimensions
          FROM weir.windows

@@ -20,12 +20,14 @@ type Meter struct {
 	// How often a window emits what it has gained while it is still open, 1m or more. A window that ends earlier emits
 	// at its end.
 	Every time.Duration `yaml:"every"`
-	// How long a window waits for late usage after its end. What comes later is another item.
+	// How long a window waits for late usage after its end. What comes later is another item. At the end of a billing
+	// period or of a price, no window waits.
 	Grace time.Duration `yaml:"grace"`
 	// Dimensions that prices depend on. Each combination of their values is a series with windows of its own; weir
 	// ignores other dimensions.
 	Dimensions []string `yaml:"dimensions"`
-	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows.
+	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
+	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
 	MaxSeries int `yaml:"max_series"`
 	// Lane that sends the items.
 	Lane string `yaml:"lane"`
@@ -40,7 +42,7 @@ type Meter struct {
 
 // DefaultMeter returns the settings of a meter that has none.
 func DefaultMeter() Meter {
-	return Meter{Aggregate: "sum", Window: time.Hour, Every: 24 * time.Hour, Grace: 2 * time.Minute, MaxSeries: 1000, Lane: "stripe", Customers: "tenant"}
+	return Meter{Aggregate: "sum", Window: time.Hour, Every: 24 * time.Hour, Grace: 2 * time.Minute, Lane: "stripe", Customers: "tenant"}
 }
 
 // SetDefaults sets the defaults of a meter in a file.
@@ -52,6 +54,9 @@ type Address struct {
 	Mode           string // live or test
 	MappingVersion string // of the lane's mapping
 }
+
+// StripeSeries is how many combinations of dimensions Stripe takes for a customer and meter, over all their events.
+const StripeSeries = 100
 
 // plain is what weir.meters allows in the names of meters, key what a provider takes as a dimension.
 var (
@@ -75,7 +80,7 @@ func (m Meter) validate() error {
 		"%v doesn't divide an hour into windows of 1m or more", m.Window)
 	wrong.Check(m.Every >= time.Minute, "every", "%v: need 1m or more", m.Every)
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
-	wrong.Check(m.MaxSeries > 0, "max_series", "%d: need at least 1", m.MaxSeries)
+	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)

@@ -13,7 +13,7 @@ import (
 type Moved struct {
 	Meter string `json:"meter"`
 	From  string `json:"from"` // live or test
-	// Windows are those that have usage which isn't in an item yet. It is billed in the new mode.
+	// Windows are those of all sources that have no item yet. They are billed in the new mode; the others keep theirs.
 	Windows int64 `json:"windows"`
 }
 
@@ -23,7 +23,7 @@ WITH was AS (
 ), moved AS (
     UPDATE weir.meters SET mode = $1 WHERE mode <> $1 AND meter IN (SELECT meter FROM was)
 )
-SELECT meter, mode, (SELECT count(*) FROM weir.windows w WHERE w.source = 'usage' AND w.meter = was.meter AND w.next_at IS NOT NULL)
+SELECT meter, mode, (SELECT count(*) FROM weir.windows w WHERE w.meter = was.meter AND w.next_at IS NOT NULL AND w.revision = 0 AND w.destination IS NULL)
   FROM was
  ORDER BY meter`
 

@@ -1,6 +1,7 @@
 package count
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -71,6 +72,33 @@ func (m model) totals(rows []row) map[string]string {
 		totals[window] = total(m.meters[rows[0].meter].aggregate, rows).String()
 	}
 	return totals
+}
+
+// levels returns the last level of each tenant's meter after each edge, or in each month before the first: the sum of the
+// latest value of each series.
+func (m model) levels(rows []row) map[string]string {
+	rows = slices.SortedFunc(slices.Values(rows), func(a, b row) int { return cmp.Or(a.at.Compare(b.at), a.value.Cmp(b.value)) })
+	series := map[string]map[string]decimal.Decimal{}
+	levels := map[string]string{}
+	for _, r := range rows {
+		if m.meters[r.meter].aggregate != "last" {
+			continue
+		}
+		of := r.tenant + " " + r.meter
+		if series[of] == nil {
+			series[of] = map[string]decimal.Decimal{}
+		}
+		window := m.window(r)
+		series[of][window[strings.Index(window, "{"):]] = r.value
+		since := time.Date(r.at.UTC().Year(), r.at.UTC().Month(), 1, 0, 0, 0, 0, time.UTC)
+		for _, edge := range m.edges[r.tenant] {
+			if !edge.After(r.at) {
+				since = edge
+			}
+		}
+		levels[fmt.Sprint(of, " ", since.Unix())] = decimal.Sum(decimal.Zero, slices.Collect(maps.Values(series[of]))...).String()
+	}
+	return levels
 }
 
 func total(aggregate string, rows []row) (sum decimal.Decimal) {

@@ -39,6 +39,7 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
       FROM weir.windows w
       JOIN settings s ON s.meter = w.meter AND w.from_at >= s.valid_from AND w.from_at < s.valid_to
      WHERE w.next_at > now()
+       AND w.held IS NULL
        AND w.to_at + s.grace <= now()
        FOR UPDATE OF w SKIP LOCKED
 )

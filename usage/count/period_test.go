@@ -16,11 +16,17 @@ import (
 func TestPeriodsAreBilledOnce(t *testing.T) {
 	const (
 		edge    = `INSERT INTO weir.edges VALUES ('t', '2026-03-15Z')`
+		long    = `INSERT INTO weir.edges VALUES ('t', '2026-03-15Z'), ('t', '2026-06-15Z')`
+		price   = `INSERT INTO weir.edges VALUES ('t', '2026-03-15Z', 'price')`
 		noEdge  = `DELETE FROM weir.edges`
 		changed = `INSERT INTO weir.meters (meter, valid_from, aggregate, mode, width, dimensions) SELECT meter, '2026-03-15Z', aggregate, mode, '5 minutes', '{zone}' FROM weir.meters`
 	)
 	// A step is SQL, "use DAY VALUE KEY", or "bills MAX UNIQUE [HELD]": the sums of all items after everything has emitted.
 	for name, steps := range map[string][]string{
+		"a new price":                {price, "use 03-10 10 a", "bills 10 1", "use 03-20 10 a", "bills 10 1", "use 03-21 12 b", "bills 12 2", "use 04-01 1 a", "bills 13 3"},
+		"a new price, told late":     {"use 03-10 10 a", "use 03-20 12 b", price, "bills 12 2"},
+		"an edge of one meter":       {`INSERT INTO weir.edges VALUES ('t', '2026-03-15Z', 'period', '{max}')`, "use 03-10 10 a", "use 03-20 10 a", "bills 20 1"},
+		"after the last edge":        {edge, "use 03-16 10 a", "use 04-14 3 a", "bills 10 1", "use 04-16 7 a", "bills 17 2"},
 		"an edge in time":            {edge, "use 03-10 10 a", "use 03-20 10 a", "bills 20 2"},
 		"a deleted edge":             {edge, "use 03-10 10 a", "use 03-20 12 b", "use 03-20 1 a", noEdge, "bills 12 2", "use 03-21 15 b", "bills 15 2"},
 		"deleted after it is billed": {edge, "use 03-10 10 a", "use 03-20 10 a", "bills 20 2", noEdge, "use 03-21 1 a", "bills 10 1"},
@@ -28,7 +34,7 @@ func TestPeriodsAreBilledOnce(t *testing.T) {
 		"late, and owes nothing":     {"use 03-10 10 a", "bills 10 1", "use 03-16 5 a", edge, "use 03-20 7 a", "bills 17 2 late_edge"},
 		"an edge before all usage":   {"use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 11 1"},
 		"deleted, in the next month": {edge, "use 04-16 10 a", "bills 10 1", noEdge, "use 04-17 11 a", "bills 11 1"},
-		"deleted, with two months":   {edge, "use 03-16 10 a", "use 04-16 10 a", noEdge, "bills late_edge", edge, "bills 10 1"},
+		"deleted, with two months":   {long, "use 03-16 10 a", "use 04-16 10 a", noEdge, "bills late_edge", long, "bills 10 1"},
 		"an edge within what is billed": {"use 03-10 1 a", "use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 10 1 late_edge",
 			`UPDATE weir.edges SET at = '2026-03-21Z'`, "bills 11 1", "use 03-22 3 a", "bills 14 2"},
 		"late, with no more usage": {"use 03-10 5 a", "use 03-16 3 a", "bills 5 1", edge, "bills 5 1 late_edge"},
@@ -80,19 +86,19 @@ func TestMixedDimensionsAreHeld(t *testing.T) {
 	if emitted(t, db, c, strings.Replace(row, "03-10", "04-10", 1)) == "" {
 		t.Error("the next period is held too")
 	}
-	db.Exec(t, `UPDATE weir.windows SET held = NULL, next_at = NULL WHERE held = 'mixed_dimensions'`) // as docs/usage.md says
+	writeOff(t, db, HeldFilter{Held: "mixed_dimensions"})
 	if got := emitted(t, db, c, ""); got != "" || text(t, db.Pool(), `SELECT count(held)::text FROM weir.windows`) != "0" {
 		t.Errorf("a period that was billed by hand is held again, or has the items %q", got)
 	}
 }
 
-// The statement of docs/usage.md makes the periods of a subscription's metered prices those of its tenant.
+// The statement of docs/billing-periods.md makes the periods of a subscription's metered prices those of its tenant.
 func TestEdgesOfSubscriptions(t *testing.T) {
-	page, err := os.ReadFile("../../docs/usage.md")
+	page, err := os.ReadFile("../../docs/billing-periods.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	statement := regexp.MustCompile(`INSERT INTO weir.edges [^;]+`).FindString(string(page))
+	statement := regexp.MustCompile(`INSERT INTO weir.edges [^;]+jsonb_path_query[^;]+`).FindString(string(page))
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'max', 'test')`)
 	day := func(m time.Month, d int) int64 { return time.Date(2026, m, d, 9, 30, 7, 0, time.UTC).Unix() }
@@ -127,18 +133,18 @@ func TestEdgesAtRandom(t *testing.T) {
 		before := text(t, db.Pool(), `SELECT coalesce(max(id), 0)::text FROM billed`)
 		db.Exec(t, use, step)
 		emitted(t, db, c, "")
-		if got := text(t, db.Pool(), `SELECT count(*)::text FROM billed o, LATERAL (`+periodSQL("o.tenant_key", "o.at")+`) p WHERE o.id > $1 AND `+owed+` <
+		if got := text(t, db.Pool(), `SELECT count(*)::text FROM billed o, LATERAL (SELECT * FROM weir.period(o.tenant_key, o.meter, o.at)) p WHERE o.id > $1 AND `+owed+` <
 			(SELECT sum(value) FROM billed b WHERE (b.tenant_key, b.meter) = (o.tenant_key, o.meter) AND b.at >= p.begins AND b.at < p.ends)`, before); got != "0" {
 			t.Fatalf("step %d: %s items bill too much", step, got)
 		}
-		if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage o, LATERAL (`+periodSQL("o.tenant_key", "o.at")+`) p
+		if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage o, LATERAL (SELECT * FROM weir.period(o.tenant_key, o.meter, o.at)) p
 			WHERE (o.tenant_key, o.meter) NOT IN (SELECT tenant_key, meter FROM weir.windows WHERE held IS NOT NULL)
 			  AND `+strings.TrimSuffix(owed, ")")+` AND u.at >= p.begins AND u.at < p.ends) IS DISTINCT FROM
 			      (SELECT sum(value) FROM billed b WHERE (b.tenant_key, b.meter) = (o.tenant_key, o.meter) AND b.at >= p.begins AND b.at < p.ends)`); got != "0" {
 			t.Fatalf("step %d: %s rows are in periods whose bill is wrong, and nothing is held", step, got)
 		}
 	}
-	db.Exec(t, `DELETE FROM weir.edges; INSERT INTO weir.edges SELECT t, '2026-02-01Z'`+tenants)
+	db.Exec(t, `DELETE FROM weir.edges; INSERT INTO weir.edges SELECT t, unnest('{2026-02-01Z,2026-07-01Z}'::timestamptz[])`+tenants)
 	db.Exec(t, use, 15)
 	emitted(t, db, c, "")
 	if got := text(t, db.Pool(), `SELECT count(*)::text FROM (SELECT tenant_key, meter, sum(value) FROM billed GROUP BY 1, 2) o WHERE sum = `+owed); got != "120" {

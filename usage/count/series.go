@@ -18,8 +18,8 @@ type Series struct {
 	From       time.Time `json:"from"` // of its first window
 	Windows    int64     `json:"windows"`
 	Rows       int64     `json:"rows"`
-	// Total is what its windows bill, and Emitted how much of it is in items. For a meter of last values both are those
-	// of the latest window.
+	// Total is what its windows bill, and Emitted how much of it is in items. For a meter of last values they are the
+	// latest level of the series, and the latest one that isn't waiting to be sent.
 	Total   string `json:"total"`
 	Emitted string `json:"emitted"`
 	Held    int64  `json:"held"` // windows that are
@@ -35,7 +35,8 @@ type Filter struct {
 const seriesSQL = `
 SELECT source, tenant_key, meter, dimensions, aggregate, min(from_at), count(*), sum(rows)::bigint,
        trim_scale(CASE aggregate WHEN 'last' THEN (array_agg(total ORDER BY from_at DESC))[1] ELSE sum(total) END)::text,
-       trim_scale(CASE aggregate WHEN 'last' THEN (array_agg(emitted ORDER BY from_at DESC))[1] ELSE sum(emitted) END)::text,
+       trim_scale(CASE aggregate WHEN 'last' THEN coalesce((array_agg(total ORDER BY from_at DESC) FILTER (WHERE next_at IS NULL))[1], 0)
+                  ELSE sum(emitted) END)::text,
        count(held)
   FROM weir.windows
  WHERE ($1 = '' OR tenant_key = $1)

@@ -60,27 +60,38 @@ const keySQL = `format('%s %s %s %s', tenant_key, meter, to_char(from_at AT TIME
 // windowsSQL is the total of each window, by its key in the model.
 const windowsSQL = `SELECT ` + keySQL + `, trim_scale(total)::text FROM weir.windows`
 
-// itemsSQL is what the items of each window bill: their sum, or the latest of them.
+// itemsSQL is what the items of each window bill. Those of last values belong to no single window: see levelsSQL.
 const itemsSQL = `
-SELECT ` + keySQL + `, trim_scale(CASE aggregate WHEN 'last' THEN i.last ELSE i.sum END)::text
+SELECT ` + keySQL + `, trim_scale(CASE aggregate WHEN 'last' THEN total ELSE i.sum END)::text
   FROM weir.windows w
  CROSS JOIN LATERAL (
-       SELECT coalesce(sum((payload ->> 'value')::numeric), 0) AS sum, (array_agg((payload ->> 'value')::numeric ORDER BY id DESC))[1] AS last
+       SELECT coalesce(sum((payload ->> 'value')::numeric), 0) AS sum
          FROM weir.outbox o
         WHERE o.tenant_key = w.tenant_key
           AND o.subject_ref LIKE concat('usage/', w.meter, '/', to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), '/%')
           AND coalesce(o.payload -> 'dimensions', '{}') = w.dimensions::jsonb) i`
 
+// levelsSQL is the latest level that was sent for each tenant's meter after each edge, by its key in the model.
+const levelsSQL = `
+SELECT concat_ws(' ', tenant_key, meter, extract(epoch FROM since)::bigint), (array_agg(value ORDER BY at DESC, id DESC))[1]
+  FROM (SELECT id, tenant_key, payload ->> 'meter' AS meter, payload ->> 'value' AS value, (payload ->> 'timestamp')::timestamptz AS at FROM weir.outbox) o,
+       LATERAL (SELECT coalesce(max(e.at), date_trunc('month', o.at, 'UTC')) AS since FROM weir.edges e WHERE e.tenant_key = o.tenant_key AND e.at <= o.at) e
+ WHERE meter IN (SELECT meter FROM weir.meters WHERE aggregate = 'last')
+ GROUP BY 1`
+
 // prove returns an error if the windows, the items or the audit differ from what the committed rows say. All windows
 // must have emitted.
 func (m model) prove(ctx context.Context, db *pgxpool.Pool, committed []row) error {
-	want := m.totals(committed)
-	for _, of := range []struct{ what, sql string }{{"windows", windowsSQL}, {"items", itemsSQL}} {
+	totals := m.totals(committed)
+	for _, of := range []struct {
+		what, sql string
+		want      map[string]string
+	}{{"windows", windowsSQL, totals}, {"items", itemsSQL, totals}, {"levels", levelsSQL, m.levels(committed)}} {
 		got, err := pairs(ctx, db, of.sql)
 		if err != nil {
 			return fmt.Errorf("%s: %w", of.what, err)
 		}
-		if diff := difference(want, got); diff != "" {
+		if diff := difference(of.want, got); diff != "" {
 			return fmt.Errorf("%s:\n%s", of.what, diff)
 		}
 	}

@@ -1,0 +1,74 @@
+package count
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// WrongMaximum names a row that has made a maximum too high.
+type WrongMaximum struct {
+	TenantKey, Meter string
+	Dimensions       map[string]string // those of its series
+	At               time.Time         // of the row
+	// To is the highest true value in the row's window.
+	To decimal.Decimal
+	// Enqueued is a negative amount that somebody has already enqueued by hand to correct it. weir doesn't send it again.
+	Enqueued decimal.Decimal
+}
+
+// Lowered is a window whose maximum was corrected. Values are exact decimals.
+type Lowered struct {
+	Source string    `json:"source"`
+	From   time.Time `json:"from"`
+	Was    string    `json:"was"`
+	To     string    `json:"to"`
+}
+
+// ErrNoMaximum is returned by LowerMaximum if no window fits. Test for it with errors.Is.
+var ErrNoMaximum = errors.New("no window has a higher maximum")
+
+// lowerSQL changes the window of each source that has the time $4. What was enqueued by hand counts once, as emitted.
+const lowerSQL = `
+WITH found AS MATERIALIZED (
+    SELECT DISTINCT ON (source) source, from_at, dimensions, total, revision
+      FROM weir.windows w
+     WHERE tenant_key = $1 AND meter = $2 AND aggregate = 'max' AND dimensions = $3::jsonb::text
+       AND from_at <= $4 AND ($4 < to_at OR $4 <= last_at)
+     ORDER BY source, from_at DESC
+), wrong AS (
+    SELECT *, CASE WHEN row_number() OVER (ORDER BY revision DESC, source) = 1 THEN $6::text::numeric ELSE 0 END AS enqueued
+      FROM found
+     WHERE total > $5::text::numeric
+), lowered AS (
+    UPDATE weir.windows w
+       SET total = $5::text::numeric, emitted = w.emitted + f.enqueued, corrected = w.corrected - f.enqueued, next_at = now()
+      FROM wrong f
+     WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (f.source, $1, $2, f.from_at, f.dimensions)
+       AND w.total = f.total AND (f.enqueued = 0 OR w.revision > 0)
+ RETURNING w.source, w.from_at, trim_scale(f.total)::text, trim_scale(w.total)::text
+)
+SELECT * FROM lowered ORDER BY source`
+
+// LowerMaximum corrects a maximum. The next cut sends the difference to where the wrong value went, and a later value
+// above the corrected one is billed as usual.
+func LowerMaximum(ctx context.Context, tx pgx.Tx, m WrongMaximum) ([]Lowered, error) {
+	if m.Dimensions == nil {
+		m.Dimensions = map[string]string{}
+	}
+	rows, err := tx.Query(ctx, lowerSQL, m.TenantKey, m.Meter, m.Dimensions, m.At, m.To.String(), m.Enqueued.String())
+	lowered, err := machine.Collect("correct the maximum", rows, err, pgx.RowToStructByPos[Lowered])
+	if err == nil && len(lowered) == 0 {
+		err = fmt.Errorf("%w than %s at %s for this tenant, meter and dimensions", ErrNoMaximum, m.To, m.At.UTC().Format(time.RFC3339))
+		if !m.Enqueued.IsZero() {
+			err = fmt.Errorf("%w, or it has sent nothing that an item could have corrected", err)
+		}
+	}
+	return lowered, err
+}

@@ -1,0 +1,186 @@
+-- Enqueues what the windows that are due have gained since their last item: so many windows at most, and none that
+-- somebody else has locked. It returns the number of items and of held windows, and whether any window was due.
+--
+-- A provider takes 15 digits, 12 of them decimals. What a value has besides stays in the window, which emits it at once
+-- in another item if it is 1e-12 or more. Nothing here may fail because of one window: weir.outbox would refuse all.
+\set modes '''{"stripe": "test"}'''
+\set items 10000
+WITH due AS MATERIALIZED (
+    SELECT *
+      FROM weir.windows
+     WHERE next_at <= now()
+       AND meter NOT IN (SELECT m.meter FROM weir.meters m WHERE :modes::text::jsonb ->> m.exporter <> m.mode)
+     ORDER BY next_at
+     LIMIT :items
+       FOR UPDATE SKIP LOCKED
+), placed AS MATERIALIZED (
+    SELECT row_number() OVER () AS n, d.*, coalesce(d.first_at, d.from_at) AS earliest, a.*, p.edge, p.since AS opens, p.until AS closes
+      FROM due d, weir.address(d) a, weir.period(d.tenant_key, d.meter, d.last_at) p
+
+-- A maximum, or a number of unique keys, is billed once for each period, series and destination. Those have several
+-- windows after a change of price or meter, or if usage comes from several tables. Their totals don't add up. A window
+-- belongs to the period of its usage, whatever its own bounds are: if that lies in two, nobody can tell what each owes.
+), periods AS MATERIALIZED (
+    SELECT d.n, d.source, d.tenant_key, d.meter, d.aggregate, d.dimensions, d.from_at, d.address, p.begins, p.ends, o.*
+      FROM placed d, weir.period(d.tenant_key, d.meter, d.earliest) p, LATERAL (
+           WITH met AS MATERIALIZED (
+               SELECT w.*, coalesce(w.first_at, w.from_at) >= p.begins AS own,
+                      w.from_at > d.from_at AND w.revision = 0 AND w.next_at IS NOT NULL AND w.written_off IS NULL AS follows -- bills its own gain
+                 FROM weir.windows w
+                WHERE (w.tenant_key, w.meter, w.dimensions, w.aggregate) = (d.tenant_key, d.meter, d.dimensions, d.aggregate)
+                  AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends
+                  AND (SELECT address FROM weir.address(w)) IS NOT DISTINCT FROM d.address
+           )
+           SELECT bool_or(CASE WHEN own THEN last_at >= p.ends
+                               ELSE billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL END) AS torn,
+                  bool_or(from_at > d.from_at AND revision > 0) AS overtaken,
+                  CASE WHEN d.aggregate = 'max' OR count(*) FILTER (WHERE own AND NOT follows) = 1 THEN max(total) FILTER (WHERE own AND NOT follows)
+                       ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own AND NOT follows)
+                  END - sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS owed
+             FROM met) o
+     WHERE d.aggregate IN ('max', 'unique')
+), mixed AS MATERIALIZED ( -- periods whose series were told apart by different dimensions: their usage may overlap
+    SELECT tenant_key, meter, begins
+      FROM (SELECT DISTINCT tenant_key, meter, aggregate, begins, ends FROM periods) p
+     WHERE (SELECT count(DISTINCT w.names)
+              FROM weir.windows w
+             WHERE (w.tenant_key, w.meter, w.aggregate) = (p.tenant_key, p.meter, p.aggregate)
+               AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends) > 1
+), shares AS MATERIALIZED ( -- each window sends what it adds to the earlier ones; only the latest takes something back
+    SELECT n, torn, (tenant_key, meter, begins) IN (SELECT * FROM mixed) AS mixed,
+           so_far - coalesce(max(so_far) OVER (PARTITION BY tenant_key, meter, aggregate, dimensions, begins, address ORDER BY from_at, source
+                                               ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS change
+      FROM (SELECT *, CASE WHEN lead(n) OVER (PARTITION BY tenant_key, meter, aggregate, dimensions, begins, address ORDER BY from_at, source) IS NULL THEN owed
+                           WHEN NOT overtaken THEN greatest(owed, 0) END AS so_far
+              FROM periods) p
+
+-- The provider keeps one level for a customer and meter. So one window sends it for all that are due between two edges:
+-- the sum of each series' latest level, as of the latest window that is due or has sent one.
+), levels AS MATERIALIZED (
+    SELECT d.n, l.*
+      FROM (SELECT DISTINCT ON (tenant_key, meter, opens, address) *
+              FROM placed
+             WHERE aggregate = 'last'
+             ORDER BY tenant_key, meter, opens, address, last_at DESC, dimensions, source) d, LATERAL (
+           WITH RECURSIVE series (dimensions) AS (
+               SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (d.tenant_key, d.meter) AND w.aggregate = 'last'
+                UNION ALL
+               SELECT (SELECT min(w.dimensions) FROM weir.windows w
+                        WHERE (w.tenant_key, w.meter) = (d.tenant_key, d.meter) AND w.aggregate = 'last' AND w.dimensions > s.dimensions)
+                 FROM series s
+                WHERE s.dimensions IS NOT NULL
+           ), sent AS MATERIALIZED (
+               SELECT max(w.from_at) AS from_at, max(w.stamp) AS stamp, (max(ARRAY[extract(epoch FROM w.stamp), w.emitted]))[2] AS level
+                 FROM series s, LATERAL (
+                      SELECT from_at, date_trunc('second', coalesce(billed_at, last_at)) AS stamp, emitted
+                        FROM weir.windows w
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
+                         AND w.from_at >= least(d.opens, d.from_at) AND w.from_at < d.closes
+                         AND w.revision > 0 AND (w.destination = d.address) IS NOT FALSE
+                      OFFSET 0) w
+           ), latest AS MATERIALIZED (
+               SELECT w.*
+                 FROM series s, sent, LATERAL (
+                      SELECT total, last_at, names
+                        FROM weir.windows w
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
+                         AND w.from_at <= greatest(d.from_at, sent.from_at) AND w.last_at < d.closes
+                       ORDER BY w.from_at DESC, w.last_at DESC
+                       LIMIT 1) w
+           )
+           SELECT CASE WHEN (d.from_at > sent.from_at OR l.level <> sent.level) IS NOT FALSE AND l.level IS DISTINCT FROM d.written_off THEN l.level END AS level,
+                  l.at, sent.stamp AS previous,
+                  (SELECT w.ctid -- the first window after the next edge: the levels there may include this one
+                     FROM series s, LATERAL (
+                          SELECT ctid, from_at FROM weir.windows w
+                           WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last' AND w.from_at >= d.closes
+                           ORDER BY w.from_at
+                           LIMIT 1) w
+                    WHERE d.closes <= now()
+                    ORDER BY w.from_at
+                    LIMIT 1) AS successor
+             FROM sent, (SELECT sum(total) AS level, max(last_at) AS at
+                           FROM latest -- another list of dimensions ends all series
+                          WHERE (names = (SELECT names FROM latest ORDER BY last_at DESC LIMIT 1)) IS NOT FALSE) l) l
+
+), crowded AS MATERIALIZED ( -- tenants with too many series in one window
+    SELECT source, tenant_key, meter, from_at
+      FROM (SELECT DISTINCT source, tenant_key, meter, from_at FROM due WHERE dimensions <> '{}') d,
+           LATERAL (SELECT max_series FROM weir.meters m WHERE m.meter = d.meter ORDER BY valid_from DESC LIMIT 1) m
+     WHERE (SELECT count(*)
+              FROM (SELECT FROM weir.windows w
+                     WHERE w.source = d.source AND w.tenant_key = d.tenant_key AND w.meter = d.meter AND w.from_at = d.from_at
+                     LIMIT m.max_series + 1) w) > m.max_series
+), gained AS MATERIALIZED ( -- a union, since a join of these lists would take quadratic time without a hash
+    SELECT n, bool_or(torn) AS torn, bool_or(mixed) AS mixed, max(change) AS change, max(at) AS at, max(previous) AS previous,
+           (array_agg(successor) FILTER (WHERE successor IS NOT NULL))[1] AS successor
+      FROM (SELECT n, torn, mixed, change, NULL::timestamptz AS at, NULL::timestamptz AS previous, NULL::tid AS successor FROM shares
+             UNION ALL
+            SELECT n, NULL, NULL, level, at, previous, successor FROM levels
+             UNION ALL
+            SELECT n, NULL, NULL, CASE WHEN aggregate IN ('sum', 'count') THEN total - emitted - coalesce(written_off, 0) END, last_at, NULL, NULL FROM placed) g
+     GROUP BY n
+), valued AS (
+    SELECT d.*, g.torn, g.mixed, g.change, g.successor, d.ref || '/' || d.revision + 1 AS subject_ref,
+           trunc(g.change, greatest(0, least(12, 15 - length(trunc(abs(g.change))::text)))) AS item,
+           -- A provider may cut its lines at an edge or at the start of the edge's minute, and give the bound to either side:
+           -- so no item is stamped in between. A level gets a later second than the one before it, and a minute is kept
+           -- free for that.
+           least(greatest(least(date_trunc('second', g.at), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
+                          g.previous + interval '1 second', CASE WHEN safe THEN d.opens + interval '1 second' END),
+                 CASE WHEN safe THEN latest ELSE d.closes - interval '1 second' END) AS stamp
+      FROM placed d
+      JOIN gained g USING (n),
+           LATERAL (SELECT date_trunc('minute', d.closes, 'UTC') - interval '1 second' AS latest) l,
+           LATERAL (SELECT latest >= greatest(d.opens + interval '1 second', g.previous) AS safe) s
+), judged AS MATERIALIZED (
+    SELECT v.*,
+           CASE WHEN (v.torn OR v.mixed) AND (v.written_off IS NULL OR v.item <> 0) -- also if it seems to owe nothing
+                THEN CASE WHEN v.torn THEN 'late_edge' ELSE 'mixed_dimensions' END
+                WHEN v.change IS NULL OR v.item = 0 AND v.aggregate <> 'last' THEN 'nothing'
+                WHEN v.mapping_version IS NULL THEN 'no_meter'
+                WHEN v.address IS NULL THEN 'no_customer'
+                WHEN (v.source, v.tenant_key, v.meter, v.from_at) IN (SELECT * FROM crowded) THEN 'max_series'
+                WHEN abs(v.change) >= 1e15 OR v.aggregate = 'last' AND v.item <> v.change THEN 'too_many_digits'
+                WHEN weir.flaw(v.tenant_key) IS NOT NULL THEN 'tenant_key_invalid'
+                WHEN v.edge > v.earliest AND v.aggregate NOT IN ('max', 'unique') THEN 'late_edge' -- it has usage of both sides
+                WHEN (SELECT o.id FROM weir.outbox o
+                       WHERE o.identity = weir.identity(v.tenant_key, 'window', v.subject_ref, v.address ->> 'lane', v.address ->> 'account',
+                                                        v.address ->> 'mode', v.mapping_version)
+                       LIMIT 1) IS NOT NULL THEN 'item_exists' END AS verdict
+      FROM valued v
+), items AS (
+    INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload)
+    SELECT tenant_key, 'window', subject_ref, address ->> 'lane', address ->> 'account', address ->> 'mode', mapping_version,
+           jsonb_build_object('value', trim_scale(item)::text, 'timestamp', to_char(stamp AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'))
+           || CASE WHEN dimensions = '{}' OR aggregate = 'last' THEN '{}' ELSE jsonb_build_object('dimensions', dimensions::jsonb) END
+           || (address - '{lane,account,mode}'::text[])
+      FROM judged
+     WHERE verdict IS NULL
+     ORDER BY stamp, n
+), updated AS (
+    UPDATE weir.windows w
+       SET emitted = CASE WHEN j.verdict IS NOT NULL THEN w.emitted WHEN w.aggregate = 'last' THEN j.item ELSE w.emitted + j.item END,
+           revision = w.revision + (j.verdict IS NULL)::int,
+           billed_at = CASE WHEN j.verdict IS NULL THEN j.stamp ELSE w.billed_at END,
+           destination = CASE WHEN j.verdict <> 'nothing' THEN w.destination ELSE j.address END,
+           -- For a change of destination that left no request, as in a table that logical replication fills.
+           moved_at = coalesce(w.moved_at, CASE WHEN j.address <> j.configured AND least(j.closes, CASE WHEN w.aggregate NOT IN ('max', 'unique') THEN w.to_at END) > now()
+                                                THEN w.last_at + interval '1 microsecond' END),
+           held = nullif(j.verdict, 'nothing'),
+           owed = CASE WHEN j.verdict <> 'nothing' THEN coalesce(j.change, 0) END,
+           -- A held window rests until a change wakes it. The daily retry is for changes that leave no request.
+           next_at = CASE WHEN j.verdict = 'nothing' THEN NULL
+                          WHEN j.verdict IS NOT NULL THEN now() + interval '24 hours'
+                          WHEN abs(j.change - j.item) >= 1e-12 THEN now() END
+      FROM judged j
+     WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (j.source, j.tenant_key, j.meter, j.from_at, j.dimensions)
+), woken AS (
+    UPDATE weir.windows
+       SET next_at = now()
+     WHERE ctid = ANY (ARRAY(
+           SELECT ctid FROM weir.windows
+            WHERE ctid = ANY (ARRAY(SELECT successor FROM judged WHERE successor IS NOT NULL)) AND next_at IS NULL
+              FOR UPDATE SKIP LOCKED))
+)
+SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), count(*) > 0 FROM judged

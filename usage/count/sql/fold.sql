@@ -1,0 +1,184 @@
+-- Adds rows of usage to their windows. It returns how many it has counted, and how many of them the partitions have
+-- taken down. Only a pass that also moves the cursor may commit it.
+--
+-- The variables from width to grouped_by follow from the meters (group.go). strays is whether to place the strays whose
+-- meter is configured. With locks, usage of a window that somebody else has locked becomes a stray, and nothing waits.
+\set source '''usage'''
+\set rows 'SELECT tableoid AS part, * FROM weir.usage'
+\set width '''1 hour'''
+\set dimensions r.dimensions
+\set keys r.key
+\set counts true
+\set maxima true
+\set lasts true
+\set any_counts true
+\set any_maxima true
+\set any_lasts true
+\set grouped_by '1, 2, 3, 4, 5, 6'
+\set strays true
+\set locks true
+WITH rows AS NOT MATERIALIZED (
+    :rows
+), settings AS MATERIALIZED (
+    SELECT *, lead(valid_from, 1, 'infinity') OVER (PARTITION BY meter ORDER BY valid_from) AS valid_to FROM weir.meters
+), grouped AS MATERIALIZED ( -- computes only what the meters need
+    SELECT r.part, r.tenant_key, r.meter, date_bin(:width, r.at, '2000-01-01Z') AS from_at,
+           :dimensions ::jsonb AS dimensions,
+           :keys ::text COLLATE "C" AS key,
+           count(*) AS rows,
+           sum(r.value) AS value,
+           CASE WHEN :any_counts THEN sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE :counts) END AS count,
+           CASE WHEN :any_maxima THEN max(r.value) FILTER (WHERE :maxima) END AS max,
+           CASE WHEN :any_lasts THEN max(ARRAY[extract(epoch FROM r.at), r.value]) FILTER (WHERE :lasts) END AS last,
+           min(r.at) AS first_at,
+           max(r.at) AS last_at
+      FROM rows r
+     GROUP BY :grouped_by
+), again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown meters, and those that an edge tears apart
+    SELECT tenant_key, meter, from_at, bool_or(torn) AS torn
+      FROM (SELECT g.tenant_key, g.meter, g.from_at, s.meter IS NULL AS unknown,
+                   CASE WHEN g.first_at < g.last_at THEN
+                   least((SELECT until FROM weir.period(g.tenant_key, g.meter, g.first_at)),
+                         (SELECT min(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (g.tenant_key, g.meter) AND moved_at > g.first_at)) <= g.last_at END AS torn
+              FROM grouped g
+              LEFT JOIN settings s ON s.meter = g.meter AND g.from_at >= s.valid_from AND g.from_at < s.valid_to) g
+     WHERE unknown OR torn
+     GROUP BY 1, 2, 3
+), known AS ( -- strays whose meter has been configured
+    DELETE FROM weir.strays
+     WHERE :strays
+       AND ctid = ANY (ARRAY(
+           SELECT t.ctid
+             FROM weir.strays t
+             JOIN settings s ON t.meter = s.meter AND t.from_at >= s.valid_from AND t.from_at < s.valid_to
+            WHERE t.source = :source
+              FOR UPDATE OF t SKIP LOCKED))
+ RETURNING ctid AS place, *
+), pieces AS (
+    SELECT tenant_key, meter, from_at, NULL::timestamptz AS to_at, dimensions, key, rows, value, count, max, last, first_at, last_at
+      FROM grouped
+      LEFT JOIN again t USING (tenant_key, meter, from_at)
+     WHERE t.tenant_key IS NULL
+     UNION ALL
+    SELECT tenant_key, meter, from_at, NULL, dimensions, key, rows, value, count, max, last, first_at, last_at
+      FROM (SELECT r.tenant_key, r.meter, t.from_at, r.dimensions, r.key, count(*) AS rows, sum(r.value) AS value,
+                   sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) AS count, max(r.value) AS max,
+                   max(ARRAY[extract(epoch FROM r.at), r.value]) AS last, min(r.at) AS first_at, max(r.at) AS last_at
+              FROM rows r
+              JOIN again t ON t.tenant_key = r.tenant_key AND t.meter = r.meter AND t.from_at = date_bin(:width, r.at, '2000-01-01Z')
+             WHERE EXISTS (SELECT FROM again)
+             GROUP BY 1, 2, 3, 4, 5, CASE WHEN t.torn THEN r.at END) apart
+     UNION ALL
+    SELECT tenant_key, meter, from_at, to_at, dimensions::jsonb, key, rows, value, count, max,
+           ARRAY[extract(epoch FROM last_at), last], from_at, last_at
+      FROM known
+), placed AS MATERIALIZED ( -- by the meter's settings, and between the tenant's edges and changes of destination
+    SELECT p.tenant_key, p.meter, p.from_at, coalesce(p.to_at, p.from_at + coalesce(s.width, '1 hour')) AS to_at,
+           coalesce(p.dimensions, '{}') AS dimensions, coalesce(p.key, '') AS key,
+           p.rows, p.value, p.count, p.max, p.last, p.first_at, p.last_at,
+           greatest(b.since, (SELECT max(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND moved_at <= p.first_at)) AS since,
+           least(b.until, (SELECT min(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND moved_at > p.first_at)) AS until,
+           b.since AS opens, b.send_by, s.aggregate, s.every, s.grace, s.valid_from, s.valid_to,
+           CASE WHEN s.aggregate IN ('max', 'unique') AND isfinite(s.valid_from) -- a period keeps its dimensions: new series would bill it again
+                THEN (SELECT f.dimensions FROM settings f WHERE f.meter = s.meter AND f.aggregate = s.aggregate AND f.valid_to > b.begins ORDER BY f.valid_from LIMIT 1)
+                ELSE s.dimensions END AS names
+      FROM pieces p
+     CROSS JOIN weir.period(p.tenant_key, p.meter, p.first_at) b
+      LEFT JOIN settings s ON s.meter = p.meter AND p.from_at >= s.valid_from AND p.from_at < s.valid_to
+), located AS MATERIALIZED ( -- in a window of the meter
+    SELECT p.tenant_key, p.meter, p.aggregate, p.every, p.grace, p.opens, p.send_by, d.dimensions,
+           greatest(p.since, CASE WHEN p.aggregate IN ('max', 'unique') THEN p.valid_from ELSE p.from_at END) AS from_at,
+           least(p.until, CASE WHEN p.aggregate IN ('max', 'unique') THEN p.valid_to ELSE p.to_at END) AS to_at,
+           p.key, p.rows, p.value, p.count, p.max, p.last, p.first_at, p.last_at, p.names,
+           greatest(p.from_at, p.since) AS piece_from, least(p.to_at, p.until) AS piece_to, p.dimensions AS piece_dimensions
+      FROM placed p, weir.series(p.dimensions, p.names) d
+     WHERE p.aggregate IS NOT NULL
+), mine AS MATERIALIZED (
+    SELECT tenant_key, meter, from_at, dimensions
+      FROM weir.windows
+     WHERE :locks AND source = :source
+       AND (tenant_key, meter, from_at, dimensions) IN (SELECT tenant_key, meter, from_at, dimensions FROM located)
+       FOR UPDATE SKIP LOCKED
+), locked AS MATERIALIZED (
+    SELECT l.*
+      FROM located l
+      JOIN weir.windows w USING (tenant_key, meter, from_at, dimensions)
+     WHERE :locks AND w.source = :source
+       AND (tenant_key, meter, from_at, dimensions) NOT IN (SELECT * FROM mine)
+), free AS NOT MATERIALIZED (
+    SELECT * FROM located WHERE NOT :locks OR (tenant_key, meter, from_at, dimensions) NOT IN (SELECT tenant_key, meter, from_at, dimensions FROM locked)
+), unseen AS ( -- An INSERT waits for whoever has the row that it conflicts with, so this leaves out the keys that are there.
+    SELECT *
+      FROM free f
+     WHERE NOT :locks
+        OR (SELECT true FROM weir.seen k
+             WHERE (k.source, k.tenant_key, k.meter, k.from_at, k.dimensions, k.key) = (:source, f.tenant_key, f.meter, f.from_at, f.dimensions, f.key)) IS NULL
+), beside AS ( -- Usage of a locked stray gets a row beside it: with blanks after its dimensions, which as JSON are the same.
+    SELECT repeat(' ', coalesce(max(length(dimensions) - length(rtrim(dimensions))) + 1, 0)) AS blanks
+      FROM weir.strays t
+     WHERE :locks AND source = :source
+       AND (meter, tenant_key) IN (SELECT meter, tenant_key FROM placed)
+       AND NOT EXISTS (SELECT FROM known WHERE place = t.ctid)
+       AND NOT EXISTS (SELECT FROM weir.strays WHERE ctid = t.ctid FOR UPDATE SKIP LOCKED OFFSET 0)
+), keys AS (
+    INSERT INTO weir.seen (source, tenant_key, meter, from_at, dimensions, key)
+    SELECT DISTINCT :source, tenant_key, meter, from_at, dimensions, key
+      FROM unseen
+     WHERE aggregate = 'unique' AND key <> ''
+        ON CONFLICT DO NOTHING
+ RETURNING tenant_key, meter, from_at, dimensions
+), windows AS (
+    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, next_at)
+    SELECT :source, tenant_key, meter, from_at, dimensions, max(to_at), aggregate, sum(rows), sum(value),
+           CASE aggregate
+           WHEN 'sum' THEN sum(value)
+           WHEN 'count' THEN sum(count)
+           WHEN 'max' THEN max(max)
+           WHEN 'last' THEN (max(last))[2]
+           WHEN 'unique' THEN coalesce(min(k.fresh), 0) END,
+           min(names), min(first_at), max(last_at), min(opens),
+           least(now() + every, greatest(max(to_at), now()) + grace, min(send_by))
+      FROM free
+      LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k
+     USING (tenant_key, meter, from_at, dimensions)
+     GROUP BY tenant_key, meter, from_at, dimensions, aggregate, every, grace
+        ON CONFLICT (source, tenant_key, meter, from_at, dimensions) DO UPDATE
+       SET rows = w.rows + excluded.rows,
+           value = w.value + excluded.value,
+           total = CASE w.aggregate
+                   WHEN 'max' THEN greatest(w.total, excluded.total)
+                   WHEN 'last' THEN CASE WHEN (excluded.last_at, excluded.total) > (w.last_at, w.total) THEN excluded.total ELSE w.total END
+                   ELSE w.total + excluded.total END,
+           first_at = least(coalesce(w.first_at, w.from_at), excluded.first_at),
+           last_at = greatest(w.last_at, excluded.last_at),
+           next_at = least(w.next_at, excluded.next_at) -- unchanged while the window is open, so the update is HOT
+), strays AS (
+    INSERT INTO weir.strays AS w (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
+    SELECT :source, tenant_key, meter, from_at, dimensions::text || (SELECT blanks FROM beside), key, min(to_at),
+           sum(rows), sum(value), coalesce(sum(count), 0), coalesce(max(max), 0), coalesce((max(last))[2], 0), max(last_at)
+      FROM (SELECT tenant_key, meter, greatest(from_at, since) AS from_at, dimensions, key, least(to_at, until) AS to_at,
+                   rows, value, count, max, last, last_at
+              FROM placed
+             WHERE aggregate IS NULL
+             UNION ALL
+            SELECT tenant_key, meter, piece_from, piece_dimensions, key, piece_to, rows, value, count, max, last, last_at
+              FROM locked) p
+     GROUP BY tenant_key, meter, from_at, dimensions::text, key
+        ON CONFLICT (source, meter, tenant_key, from_at, dimensions, key) DO UPDATE
+       SET rows = w.rows + excluded.rows,
+           value = w.value + excluded.value,
+           count = w.count + excluded.count,
+           max = greatest(w.max, excluded.max),
+           last = CASE WHEN (excluded.last_at, excluded.last) > (w.last_at, w.last) THEN excluded.last ELSE w.last END,
+           last_at = greatest(w.last_at, excluded.last_at)
+), partitions AS (
+    UPDATE weir.usage_partitions p
+       SET rows = p.rows + g.rows,
+           value = p.value + g.value
+      FROM (SELECT c.relname, sum(rows) AS rows, sum(value) AS value
+              FROM grouped JOIN pg_class c ON c.oid = part
+             GROUP BY 1) g
+     WHERE p.name = g.relname
+ RETURNING g.rows
+)
+SELECT (SELECT coalesce(sum(rows), 0) FROM grouped)::bigint, (SELECT coalesce(sum(rows), 0) FROM partitions)::bigint

@@ -1,0 +1,34 @@
+-- Takes the requests that changed edges, customers and meters have left, and makes the windows due that they affect.
+-- The tenant '' stands for all, and the edge infinity for none. A tenant's request stays while somebody has locked one
+-- of its affected windows. A request for all doesn't, since every pass would then retry all held windows.
+WITH changed AS MATERIALIZED (
+    SELECT id, tenant_key, edge FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL FOR UPDATE SKIP LOCKED
+), affected AS MATERIALIZED (
+    SELECT *
+      FROM (-- A held window is tried again. An open one may have to be sent earlier.
+            SELECT w.ctid AS place, w.tenant_key, w.next_at,
+                   CASE WHEN w.held IS NOT NULL THEN now() ELSE (SELECT send_by FROM weir.period(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at))) END AS due
+              FROM weir.windows w
+             WHERE EXISTS (SELECT FROM changed) AND w.next_at > now()
+               AND (EXISTS (SELECT FROM changed WHERE tenant_key = '') OR w.tenant_key IN (SELECT tenant_key FROM changed))
+            OFFSET 0) waiting
+     WHERE due < next_at
+     UNION ALL
+    -- The periods from the one before an edge on may owe something else. They wait a minute, since somebody may be about
+    -- to insert the right edge.
+    SELECT w.place, c.tenant_key, NULL, now() + interval '1 minute'
+      FROM (SELECT tenant_key, min(edge) AS edge FROM changed WHERE isfinite(edge) GROUP BY 1) c,
+           (SELECT DISTINCT meter FROM weir.meters WHERE aggregate IN ('max', 'unique')) m,
+           weir.period(c.tenant_key, m.meter, c.edge - interval '1 second') p,
+           LATERAL (SELECT ctid AS place
+                      FROM weir.windows w
+                     WHERE (w.tenant_key, w.meter) = (c.tenant_key, m.meter) AND w.aggregate IN ('max', 'unique')
+                       AND w.next_at IS NULL AND w.last_at >= least(p.begins, p.anchor)
+                    OFFSET 0) w
+), tried AS MATERIALIZED (
+    SELECT a.*, EXISTS (SELECT FROM weir.windows WHERE ctid = a.place FOR UPDATE SKIP LOCKED OFFSET 0) AS free FROM affected a
+), taken AS (
+    DELETE FROM weir.flushes
+     WHERE id = ANY (ARRAY(SELECT id FROM changed WHERE tenant_key = '' OR tenant_key NOT IN (SELECT tenant_key FROM tried WHERE NOT free)))
+)
+UPDATE weir.windows w SET next_at = t.due FROM tried t WHERE t.free AND w.ctid = t.place
