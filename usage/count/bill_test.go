@@ -14,7 +14,7 @@ import (
 // billSQL is what a provider bills each customer's meter in each calendar month: the sum of the items, or for the meter
 // named last the value with the latest timestamp. If several have that timestamp, it lists them all.
 const billSQL = `
-SELECT coalesce(string_agg(concat_ws(' ', customer, meter, month, amount), ', ' ORDER BY customer, meter, month), '')
+SELECT coalesce(string_agg(concat_ws(' ', customer, meter, month, amount), ', ' ORDER BY customer COLLATE "C", meter, month), '')
   FROM (SELECT customer, meter, month, CASE meter WHEN 'last' THEN string_agg(value::text, ' or ') FILTER (WHERE age = 1) ELSE sum(value)::text END AS amount
           FROM (SELECT *, rank() OVER (PARTITION BY customer, meter, month ORDER BY at DESC) AS age
                   FROM (SELECT payload ->> 'customer' AS customer, payload ->> 'meter' AS meter, (payload ->> 'value')::numeric AS value,
@@ -106,15 +106,27 @@ func TestDestinations(t *testing.T) {
 		"a change that left no request": {running, "t max 50 2026-03-10T12:10:00Z", "= A max 03 50", `SET LOCAL session_replication_role = replica; ` + toB,
 			"t max 1 2026-03-11T12:10:00Z", "= A max 03 50", "t max 52 2026-03-12T12:10:00Z", "= A max 03 50, B max 03 52"},
 		"a replaced item": {running, "t max 50 2026-03-10T12:10:00Z", "= A max 03 50", toB, "= A max 03 50",
-			`INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
-			 SELECT tenant_key, subject_kind, subject_ref || '~' || id, mode, mapping_version, payload || '{"customer": "B"}' FROM weir.outbox`,
-			"t max 52 2026-03-12T12:10:00Z", "= A max 03 50, B max 03 52"},
+			replaceForB, "t max 52 2026-03-12T12:10:00Z", "= A max 03 50, B max 03 52"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)
 			play(t, db, append([]string{everyAggregate, toA}, steps...)...)
 		})
 	}
+}
+
+// replaceForB enqueues what weir replace would for the first item.
+const replaceForB = `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+SELECT tenant_key, subject_kind, subject_ref || '~' || id, mode, mapping_version, payload || '{"customer": "B"}' FROM weir.outbox WHERE id = 1`
+
+// An item for a wrong customer that is replaced after the right one was billed from zero isn't billed on top.
+func TestReplacedMaximum(t *testing.T) {
+	db := pgtest.Migrated(t)
+	play(t, db, everyAggregate, `INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'), ('t', '2199-01-01Z')`, "t max 50 2026-03-10T12:10:00Z", "= t max 03 50",
+		`INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'B')`, "t max 52 2026-03-12T12:10:00Z", "= B max 03 52, t max 03 50", replaceForB)
+	commit(t, db, func(tx pgx.Tx) error { return Replaced(t.Context(), tx, []int64{1}) })
+	play(t, db, "= B max 03 52, t max 03 50")
 }
 
 // In the hour of the change, a correction for an earlier time goes to the old customer, and new usage to the new one.

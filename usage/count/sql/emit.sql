@@ -14,15 +14,18 @@ WITH due AS MATERIALIZED (
      LIMIT :items
        FOR UPDATE SKIP LOCKED
 ), placed AS MATERIALIZED (
-    SELECT row_number() OVER () AS n, d.*, coalesce(d.first_at, d.from_at) AS earliest, a.*, p.edge, p.since AS opens, p.until AS closes
+    SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
+           coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, p.edge, p.since AS opens, p.until AS closes
       FROM due d, weir.address(d) a, weir.period(d.tenant_key, d.meter, d.last_at) p
 
 -- A maximum, or a number of unique keys, is billed once for each period, series and destination. Those have several
 -- windows after a change of price or meter, or if usage comes from several tables. Their totals don't add up. A window
 -- belongs to the period of its usage, whatever its own bounds are: if that lies in two, nobody can tell what each owes.
 ), periods AS MATERIALIZED (
-    SELECT d.n, d.source, d.tenant_key, d.meter, d.aggregate, d.dimensions, d.from_at, d.address, p.begins, p.ends, o.*
-      FROM placed d, weir.period(d.tenant_key, d.meter, d.earliest) p, LATERAL (
+    SELECT d.*, o.*
+      FROM placed d
+      LEFT JOIN LATERAL (
+           SELECT p.begins, p.ends, o.* FROM weir.period(d.tenant_key, d.meter, d.earliest) p, LATERAL (
            WITH met AS MATERIALIZED (
                SELECT w.*, coalesce(w.first_at, w.from_at) >= p.begins AS own,
                       w.from_at > d.from_at AND w.revision = 0 AND w.next_at IS NOT NULL AND w.written_off IS NULL AS follows -- bills its own gain
@@ -38,30 +41,30 @@ WITH due AS MATERIALIZED (
                        ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own AND NOT follows)
                   END - sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS owed
              FROM met) o
-     WHERE d.aggregate IN ('max', 'unique')
+            WHERE d.aggregate IN ('max', 'unique')
+           OFFSET 0) o ON true
 ), mixed AS MATERIALIZED ( -- periods whose series were told apart by different dimensions: their usage may overlap
     SELECT tenant_key, meter, begins
-      FROM (SELECT DISTINCT tenant_key, meter, aggregate, begins, ends FROM periods) p
+      FROM (SELECT DISTINCT tenant_key, meter, aggregate, begins, ends FROM periods WHERE begins IS NOT NULL) p
      WHERE (SELECT count(DISTINCT w.names)
               FROM weir.windows w
              WHERE (w.tenant_key, w.meter, w.aggregate) = (p.tenant_key, p.meter, p.aggregate)
                AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends) > 1
 ), shares AS MATERIALIZED ( -- each window sends what it adds to the earlier ones; only the latest takes something back
-    SELECT n, torn, (tenant_key, meter, begins) IN (SELECT * FROM mixed) AS mixed,
+    SELECT *, begins IS NOT NULL AND (tenant_key, meter, begins) IN (SELECT * FROM mixed) AS mixed,
            so_far - coalesce(max(so_far) OVER (PARTITION BY tenant_key, meter, aggregate, dimensions, begins, address ORDER BY from_at, source
-                                               ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS change
-      FROM (SELECT *, CASE WHEN lead(n) OVER (PARTITION BY tenant_key, meter, aggregate, dimensions, begins, address ORDER BY from_at, source) IS NULL THEN owed
+                                               ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS share
+      FROM (SELECT *, CASE WHEN lead(source) OVER (PARTITION BY tenant_key, meter, aggregate, dimensions, begins, address ORDER BY from_at, source) IS NULL THEN owed
                            WHEN NOT overtaken THEN greatest(owed, 0) END AS so_far
               FROM periods) p
 
 -- The provider keeps one level for a customer and meter. So one window sends it for all that are due between two edges:
 -- the sum of each series' latest level, as of the latest window that is due or has sent one.
 ), levels AS MATERIALIZED (
-    SELECT d.n, l.*
-      FROM (SELECT DISTINCT ON (tenant_key, meter, opens, address) *
-              FROM placed
-             WHERE aggregate = 'last'
-             ORDER BY tenant_key, meter, opens, address, last_at DESC, dimensions, source) d, LATERAL (
+    SELECT d.*, l.*
+      FROM (SELECT *, row_number() OVER (PARTITION BY tenant_key, meter, aggregate, opens, address ORDER BY last_at DESC, dimensions, source) = 1 AS sends
+              FROM shares) d
+      LEFT JOIN LATERAL (
            WITH RECURSIVE series (dimensions) AS (
                SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (d.tenant_key, d.meter) AND w.aggregate = 'last'
                 UNION ALL
@@ -101,7 +104,9 @@ WITH due AS MATERIALIZED (
                     LIMIT 1) AS successor
              FROM sent, (SELECT sum(total) AS level, max(last_at) AS at
                            FROM latest -- another list of dimensions ends all series
-                          WHERE (names = (SELECT names FROM latest ORDER BY last_at DESC LIMIT 1)) IS NOT FALSE) l) l
+                          WHERE (names = (SELECT names FROM latest ORDER BY last_at DESC LIMIT 1)) IS NOT FALSE) l
+            WHERE d.aggregate = 'last' AND d.sends
+           OFFSET 0) l ON true
 
 ), crowded AS MATERIALIZED ( -- tenants with too many series in one window
     SELECT source, tenant_key, meter, from_at
@@ -111,28 +116,20 @@ WITH due AS MATERIALIZED (
               FROM (SELECT FROM weir.windows w
                      WHERE w.source = d.source AND w.tenant_key = d.tenant_key AND w.meter = d.meter AND w.from_at = d.from_at
                      LIMIT m.max_series + 1) w) > m.max_series
-), gained AS MATERIALIZED ( -- a union, since a join of these lists would take quadratic time without a hash
-    SELECT n, bool_or(torn) AS torn, bool_or(mixed) AS mixed, max(change) AS change, max(at) AS at, max(previous) AS previous,
-           (array_agg(successor) FILTER (WHERE successor IS NOT NULL))[1] AS successor
-      FROM (SELECT n, torn, mixed, change, NULL::timestamptz AS at, NULL::timestamptz AS previous, NULL::tid AS successor FROM shares
-             UNION ALL
-            SELECT n, NULL, NULL, level, at, previous, successor FROM levels
-             UNION ALL
-            SELECT n, NULL, NULL, CASE WHEN aggregate IN ('sum', 'count') THEN total - emitted - coalesce(written_off, 0) END, last_at, NULL, NULL FROM placed) g
-     GROUP BY n
 ), valued AS (
-    SELECT d.*, g.torn, g.mixed, g.change, g.successor, d.ref || '/' || d.revision + 1 AS subject_ref,
+    SELECT d.*, g.change, d.ref || '/' || d.revision + 1 AS subject_ref,
            trunc(g.change, greatest(0, least(12, 15 - length(trunc(abs(g.change))::text)))) AS item,
            -- A provider may cut its lines at an edge or at the start of the edge's minute, and give the bound to either side:
            -- so no item is stamped in between. A level gets a later second than the one before it, and a minute is kept
            -- free for that.
-           least(greatest(least(date_trunc('second', g.at), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
-                          g.previous + interval '1 second', CASE WHEN safe THEN d.opens + interval '1 second' END),
+           least(greatest(least(date_trunc('second', coalesce(d.at, d.last_at)), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
+                          d.previous + interval '1 second', CASE WHEN safe THEN d.opens + interval '1 second' END),
                  CASE WHEN safe THEN latest ELSE d.closes - interval '1 second' END) AS stamp
-      FROM placed d
-      JOIN gained g USING (n),
+      FROM levels d,
+           LATERAL (SELECT CASE WHEN d.aggregate IN ('sum', 'count') THEN d.total - d.emitted - coalesce(d.written_off, 0)
+                                ELSE coalesce(d.share, d.level) END AS change) g,
            LATERAL (SELECT date_trunc('minute', d.closes, 'UTC') - interval '1 second' AS latest) l,
-           LATERAL (SELECT latest >= greatest(d.opens + interval '1 second', g.previous) AS safe) s
+           LATERAL (SELECT latest >= greatest(d.opens + interval '1 second', d.previous) AS safe) s
 ), judged AS MATERIALIZED (
     SELECT v.*,
            CASE WHEN (v.torn OR v.mixed) AND (v.written_off IS NULL OR v.item <> 0) -- also if it seems to owe nothing
@@ -157,7 +154,7 @@ WITH due AS MATERIALIZED (
            || (address - '{lane,account,mode}'::text[])
       FROM judged
      WHERE verdict IS NULL
-     ORDER BY stamp, n
+     ORDER BY stamp
 ), updated AS (
     UPDATE weir.windows w
        SET emitted = CASE WHEN j.verdict IS NOT NULL THEN w.emitted WHEN w.aggregate = 'last' THEN j.item ELSE w.emitted + j.item END,
