@@ -5,12 +5,12 @@ import "strings"
 // heldReasons are the reasons for which usage is held.
 var heldReasons = []Reason{
 	{Code: "unknown_meter", Words: "No meter of that name", Mend: "Correct the producer, or add the meter to `usage.meters`. The rows are kept."},
-	{Code: "invalid", Words: "A value is missing or out of range", Mend: "Insert the rows of the attached table again as they should be. Delete the invalid ones, and then their usage in `weir.strays`."},
+	{Code: "invalid", Words: "A value is missing or out of range", Mend: "Insert the rows of the attached table again as they should be. Then run `weir usage write-off --held invalid`."},
 	{Code: "no_meter", Words: "The meter's settings were deleted", Mend: "Restart a relay that has the meter."},
 	{Code: "no_customer", Words: "The tenant has no customer", Mend: "Insert the tenant into `weir.customers`."},
-	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Find out why, then raise the meter's `max_series`."},
-	{Code: "late_edge", Words: "A billing period ends within counted usage", Mend: "Move the row of `weir.edges` to a few seconds from now, or delete it."},
-	{Code: "mixed_dimensions", Words: "One period was counted with two lists of dimensions", Mend: "Insert the deleted row of `weir.edges` again, or bill the rest of the period by hand."},
+	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Stripe takes 100 for a customer and meter: use fewer dimensions, and run `weir usage write-off`. For other providers, raise `max_series`."},
+	{Code: "late_edge", Words: "A billing period ends within counted usage", Mend: "Correct the tenant's rows in `weir.edges`, or bill the usage by hand and run `weir usage write-off`."},
+	{Code: "mixed_dimensions", Words: "One period was counted with two lists of dimensions", Mend: "Insert the deleted row of `weir.edges` again, or bill the rest of the period by hand and run `weir usage write-off`."},
 	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Use a larger unit."},
 	{Code: "tenant_key_invalid", Words: "The tenant has characters that can't be seen", Mend: "Correct the producer, and record the usage again."},
 	{Code: "item_locked", Words: "An open transaction has written the window's item", Mend: "End it: `weir usage status` names it."},

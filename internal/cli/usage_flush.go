@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/admin"
+	"github.com/weir-relay/weir/internal/pgerr"
 	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/usage/count"
@@ -24,7 +25,7 @@ func (a *app) usageFlushCommand() *cobra.Command {
 a subscription or change a price.
 
 It returns when all usage that was committed before is in the outbox. A relay has to run. Then wait until
-weir list --tenant TENANT shows the items as accepted.`,
+weir list --tenant TENANT shows the items as accepted. It fails for a tenant that weir doesn't know.`,
 		Example: `  weir usage flush --tenant acme`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -35,6 +36,14 @@ weir list --tenant TENANT shows the items as accepted.`,
 				held, err := count.Flush(ctx, db, tenant, patience)
 				if err != nil {
 					return err
+				}
+				switch known, err := count.KnowsTenant(ctx, db, tenant); {
+				case pgerr.Missing(err):
+					fmt.Fprintln(a.screen, "This role may not read counted usage, so weir can't check that the tenant exists.")
+				case err != nil:
+					return err
+				case !known:
+					return fmt.Errorf("nothing was flushed: tenant %q has no usage, no customer and no edge: check its tenant_key with weir usage series", tenant)
 				}
 				progress, _ := count.ReadProgress(ctx, db) // the role need not read usage
 				for _, s := range progress.Sources {

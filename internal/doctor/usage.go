@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,6 +38,7 @@ func (d *Doctor) usage(ctx context.Context) {
 		return
 	}
 	d.meters(ctx)
+	d.series()
 	p, err := count.ReadProgress(ctx, d.db)
 	if err != nil {
 		d.trouble(check, err)
@@ -48,7 +51,7 @@ func (d *Doctor) usage(ctx context.Context) {
 		}
 	}
 	if len(held) > 0 {
-		d.add(check, Warn, "docs/usage.md says what to do about each reason", "%s held: not billed", strings.Join(held, ", "))
+		d.add(check, Fail, "remove the cause, as docs/usage.md says for each reason, or run weir usage write-off", "%s held: not billed", strings.Join(held, ", "))
 	}
 	for _, drift := range p.Drift {
 		d.add(check, Fail, count.MendDrift, "%s", drift)
@@ -66,6 +69,17 @@ func (d *Doctor) usage(ctx context.Context) {
 			d.add(check, Fail, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 		case len(held) == 0:
 			d.add(check, OK, "", "%d rows of %s are counted", s.Rows, s.Relation())
+		}
+	}
+}
+
+// series warns of meters that may send Stripe more combinations of dimensions than it takes.
+func (d *Doctor) series() {
+	for _, name := range slices.Sorted(maps.Keys(d.Config.Usage.Meters)) {
+		m := d.Config.Usage.Meters[name]
+		if lane := d.Config.Lanes[m.Lane]; lane != nil && lane.Type == "stripe" && m.MaxSeries > count.StripeSeries && len(m.Dimensions) > 0 && m.Aggregate != "last" {
+			d.add("usage", Warn, "remove max_series, and use fewer dimensions or split the meter",
+				"usage.meters.%s.max_series is %d, but Stripe takes only %d combinations of dimensions for a customer and meter", name, m.MaxSeries, count.StripeSeries)
 		}
 	}
 }
@@ -88,7 +102,7 @@ SELECT 'weir.usage_partitions UPDATE (rows, value)'
 SELECT 'weir.outbox INSERT' WHERE NOT has_any_column_privilege('weir.outbox', 'INSERT')
  UNION ALL
 SELECT f::text || ' EXECUTE'
-  FROM unnest('{weir.extend_usage,weir.trim_usage,weir.trim_windows,weir.adopt_usage,weir.identity,weir.flaw}'::regproc[]) f
+  FROM unnest('{weir.extend_usage,weir.trim_usage,weir.trim_windows,weir.adopt_usage,weir.identity,weir.flaw,weir.period,weir.series,weir.address}'::regproc[]) f
  WHERE NOT has_function_privilege(f, 'EXECUTE')`
 
 // uncountedFor is how long usage may wait for a cut before something is wrong.
