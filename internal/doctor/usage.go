@@ -50,9 +50,6 @@ func (d *Doctor) usage(ctx context.Context) {
 			held = append(held, fmt.Sprintf("%s of %s (%s)", units.Plural(int(w.Windows), "window"), cmp.Or(w.Meter, w.Source), w.Held))
 		}
 	}
-	if len(held) > 0 {
-		d.add(check, Fail, "remove the cause, as docs/usage.md says for each reason, or run weir usage write-off", "%s held: not billed", strings.Join(held, ", "))
-	}
 	for _, drift := range p.Drift {
 		d.add(check, Fail, count.MendDrift, "%s", drift)
 	}
@@ -70,6 +67,9 @@ func (d *Doctor) usage(ctx context.Context) {
 		case len(held) == 0:
 			d.add(check, OK, "", "%d rows of %s are counted", s.Rows, s.Relation())
 		}
+	}
+	if len(held) > 0 {
+		d.add(check, Fail, "remove the cause, as docs/usage.md says for each reason, or run weir usage write-off", "%s held: not billed", strings.Join(held, ", "))
 	}
 }
 

@@ -34,27 +34,10 @@ type Lowered struct {
 // ErrNoMaximum is returned by LowerMaximum if no window fits. Test for it with errors.Is.
 var ErrNoMaximum = errors.New("no window has a higher maximum")
 
-// lowerSQL changes the window of each source that has the time $4. What was enqueued by hand counts once, as emitted.
 const lowerSQL = `
-WITH found AS MATERIALIZED (
-    SELECT DISTINCT ON (source) source, from_at, dimensions, total, revision
-      FROM weir.windows w
-     WHERE tenant_key = $1 AND meter = $2 AND aggregate = 'max' AND dimensions = $3::jsonb::text
-       AND from_at <= $4 AND ($4 < to_at OR $4 <= last_at)
-     ORDER BY source, from_at DESC
-), wrong AS (
-    SELECT *, CASE WHEN row_number() OVER (ORDER BY revision DESC, source) = 1 THEN $6::text::numeric ELSE 0 END AS enqueued
-      FROM found
-     WHERE total > $5::text::numeric
-), lowered AS (
-    UPDATE weir.windows w
-       SET total = $5::text::numeric, emitted = w.emitted + f.enqueued, corrected = w.corrected - f.enqueued, next_at = now()
-      FROM wrong f
-     WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (f.source, $1, $2, f.from_at, f.dimensions)
-       AND w.total = f.total AND (f.enqueued = 0 OR w.revision > 0)
- RETURNING w.source, w.from_at, trim_scale(f.total)::text, trim_scale(w.total)::text
-)
-SELECT * FROM lowered ORDER BY source`
+SELECT source, from_at, trim_scale(was)::text, trim_scale(total)::text
+  FROM weir.lower_maximum($1, $2, $3, $4, $5::text::numeric, $6::text::numeric)
+ ORDER BY source COLLATE "C"`
 
 // LowerMaximum corrects a maximum. The next cut sends the difference to where the wrong value went, and a later value
 // above the corrected one is billed as usual.
