@@ -257,8 +257,10 @@ var violations = map[string][]string{
 	"customers_pkey": {twice(insert("customers"))},
 	"customers_customer_has_1_to_100_characters": {insert("customers", "customer = ''"), insert("customers", "customer = repeat('c', 101)")},
 
-	"edges_pkey":                {twice(insert("edges"))},
-	"edges_at_is_a_full_second": {insert("edges", "at = '2026-11-30T10:20:30.5Z'"), insert("edges", "at = 'infinity'"), insert("edges", "at = '1999-12-31Z'")},
+	"edges_kind_is_period_or_price":         {insert("edges", "kind = 'renewal'")},
+	"edges_meters_is_null_or_names_a_meter": {insert("edges", "meters = '{}'"), insert("edges", "meters = '{NULL}'")},
+	"edges_pkey":                            {twice(insert("edges"))},
+	"edges_at_is_a_full_second":             {insert("edges", "at = '2026-11-30T10:20:30.5Z'"), insert("edges", "at = 'infinity'"), insert("edges", "at = '1999-12-31Z'")},
 
 	"past_windows_pkey":      {twice(insert("past_windows"))},
 	"windows_pkey":           {twice(insert("windows"))},

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // Replace does what weir replace asks for: it shows the items that would replace quarantined ones. With the preview's
@@ -59,6 +60,17 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	act := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
 	_, err = db.record(ctx, act, yes.By, func(tx pgx.Tx, a *machine.Act) error {
 		a.Moved[machine.Quarantined] = len(ready)
+		var old []int64
+		for _, s := range ready {
+			if s.New.SubjectKind == count.Kind {
+				old = append(old, s.Old)
+			}
+		}
+		if len(old) > 0 {
+			if err := count.Replaced(ctx, tx, old); err != nil {
+				return err
+			}
+		}
 		return replaceAll(ctx, tx, ready, yes.By)
 	})
 	if err != nil {

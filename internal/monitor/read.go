@@ -28,7 +28,5 @@ func list[T any](ctx context.Context, db machine.DB, step, sql string, args ...a
 // Most is how many rows a read counts. A count that has reached it means: at least so many.
 const Most = 5000
 
-// closesSQL is when the invoice for usage of the tenant u.tenant at u.since closes: an hour after the tenant's next edge,
-// or after the end of the month.
-const closesSQL = `(coalesce((SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = u.tenant COLLATE "C" AND e.at > u.since),
-                (date_trunc('month', u.since AT TIME ZONE 'UTC') + interval '1 month') AT TIME ZONE 'UTC') + interval '1 hour')`
+// closesSQL is when the invoice for usage of the tenant u.tenant at u.since closes: an hour after its period or price ends.
+const closesSQL = `((SELECT until FROM weir.period(u.tenant COLLATE "C", NULL, u.since)) + interval '1 hour')`

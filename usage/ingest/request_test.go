@@ -67,9 +67,9 @@ func TestOfficialSDK(t *testing.T) {
 	}
 }
 
-// The event of docs/usage.md is what the page says.
+// The event of docs/http-and-files.md is what the page says.
 func TestDocumentedEvent(t *testing.T) {
-	page, err := os.ReadFile("../../docs/usage.md")
+	page, err := os.ReadFile("../../docs/http-and-files.md")
 	if err != nil {
 		t.Fatal(err)
 	}
