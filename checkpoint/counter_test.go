@@ -64,7 +64,7 @@ func TestTransactions(t *testing.T) {
 	}
 }
 
-// What was read of a transaction before the connection was lost comes again, and counts once (lesson 8).
+// What was read of a transaction before the connection was lost comes again, and counts once.
 func TestHalfATransaction(t *testing.T) {
 	b := begun()
 	b.Begin(time.Time{})

@@ -29,7 +29,7 @@ func TestCountsAreExactAtEveryPosition(t *testing.T) {
 			r.stop()
 			before := r.row()
 			if confirmed := r.confirmed(); confirmed != before.LSN {
-				t.Errorf("after an orderly stop the server knows %v, the row %v", confirmed, before.LSN) // lesson 6
+				t.Errorf("after an orderly stop the server knows %v, the row %v", confirmed, before.LSN) // or each deploy would replay changes
 			}
 			r.start().streaming()
 		}

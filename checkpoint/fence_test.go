@@ -74,7 +74,7 @@ func TestAnOlderCounterDoesNotOverwriteANewerRow(t *testing.T) {
 	}
 }
 
-// lesson 13: a promoted standby has the log up to its promotion, and the row came with it. So the stream goes on where
+// A promoted standby has the log up to its promotion, and the row came with it. So the stream goes on where
 // it was, with the slot that the standby had synchronised, and a counter that still knows the old timeline writes
 // nothing.
 func TestResumeFollowsAPromotion(t *testing.T) {
@@ -175,7 +175,7 @@ func TestRowOfAnotherLogIsCountedAgain(t *testing.T) {
 		"deleted":  `DELETE FROM weir.checkpoints`,
 		"system":   `UPDATE weir.checkpoints SET system_identifier = '1', counts = '{"x": {"pending": 5}}'`,
 		"timeline": `UPDATE weir.checkpoints SET timeline = 9, counts = '{"x": {"pending": 5}}'`,
-		"behind":   `SELECT pg_replication_slot_advance((SELECT slot FROM weir.checkpoints), pg_current_wal_lsn())`, // lesson 22
+		"behind":   `SELECT pg_replication_slot_advance((SELECT slot FROM weir.checkpoints), pg_current_wal_lsn())`, // leaves a gap that the stream never fills
 		"no slot":  `SELECT pg_drop_replication_slot((SELECT slot FROM weir.checkpoints))`,
 	} {
 		t.Run(name, func(t *testing.T) {

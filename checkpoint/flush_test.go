@@ -45,7 +45,7 @@ $$BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60); RE
 			if got := r.counter.Confirmed(); got != row.LSN {
 				t.Errorf("the counter confirms %v, the row is at %v", got, row.LSN)
 			}
-			if got := r.confirmed(); got > row.LSN { // lessons 3, 4
+			if got := r.confirmed(); got > row.LSN { // only a durable position may be confirmed
 				t.Errorf("the server was told %v, the row is at %v", got, row.LSN)
 			}
 			if n := r.logs.count("checkpoint not written"); n > 2*int(300*time.Millisecond/r.every) {
@@ -109,7 +109,7 @@ func TestWritesAreRare(t *testing.T) {
 	}
 }
 
-// In a busy database with an idle outbox the position goes on, by a step of idleStep or so (lesson 11).
+// In a busy database with an idle outbox the position goes on, by a step of idleStep or so.
 func TestIdleOutboxInABusyDatabase(t *testing.T) {
 	r := setUp(t)
 	r.countUpdates()

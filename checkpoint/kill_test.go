@@ -38,7 +38,7 @@ func victim(url, slot string) int {
 }
 
 // A process that is killed at any moment has counted nothing twice and missed nothing: the next goes on
-// from the row, even if the server has an older position (lesson 22).
+// from the row, even if the server has an older position.
 func TestKilledAtAnyMoment(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")

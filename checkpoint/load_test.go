@@ -50,7 +50,7 @@ func TestLoad(t *testing.T) {
 	if _, found, err := Load(t.Context(), r.pool, "weir"); found || err != nil {
 		t.Errorf("load of nothing: %v, %v", found, err)
 	}
-	want := replication.LSN(0x1_0000_000A) // lesson "LSN types": order across 4 GiB
+	want := replication.LSN(0x1_0000_000A) // order across 4 GiB
 	b := r.resumed(source, want-20)
 	commit(b, want, insert)
 	if err := b.Flush(t.Context()); err != nil {

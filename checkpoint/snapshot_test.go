@@ -15,7 +15,7 @@ import (
 
 // A slot's snapshot shows a commit that is in the log and still on its way through the server, here because
 // it waits for a standby. The table is not read before it has arrived: rows read too early would be taken for
-// rolled back, for good (lesson 2).
+// rolled back, for good.
 //
 //	slot:  waits for first ───▶ waits for second ─────────────────▶ snapshot
 //	first: ──────── rollback

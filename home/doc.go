@@ -8,7 +8,7 @@
 //
 // A database can exist more than once. A standby is promoted, a backup restored, a volume cloned, a server upgraded:
 // each time a copy continues, and the original may have sent items that are still pending in the copy. The provider
-// forgets after a day what it received, so a copy that simply continued would bill again (lessons 31, 39).
+// forgets after a day what it received, so a copy that simply continued would bill again.
 //
 // The table weir.home has one row, which travels with the database: the history in which the relays last worked. Before
 // its first claim, and whenever connections broke, a relay compares this row with the server and judges the difference:

@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// lesson 31: of several relays that find the same change, one adopts it and the others find it done: what may have been
+// Of several relays that find the same change, one adopts it and the others find it done: what may have been
 // sent elsewhere is counted from when somebody was seen last, and not from when the first of them wrote.
 func TestOneAdopts(t *testing.T) {
 	for kind, change := range map[Kind]string{
@@ -64,7 +64,7 @@ SELECT (SELECT count(*) FROM unnest(gaps)), coalesce(upper(gaps) - lower(gaps) >
 	}
 }
 
-// lesson 31: a server that was started while no relay was at work is an old copy of itself, unless producers went on
+// A server that was started while no relay was at work is an old copy of itself, unless producers went on
 // all the time. Those that found the copy before the relays did, and were there when it was started again, don't make
 // it the original.
 func TestOldCopyHasAHole(t *testing.T) {

@@ -36,7 +36,7 @@ type Claimer struct {
 // While another history continued without this one ($7), it may have sent items that are open here. In some of these
 // times ($8) usage may have been enqueued that is missing here, and that producers have reported again since. So an
 // item counts as attempted from the first such moment after its insertion, or after the usage itself, whichever is
-// older (lesson 31).
+// older.
 var (
 	unseenAttempt = `CASE WHEN $7::tstzmultirange <> '{}' AND d.cleared_at IS NULL
                 THEN least(lower($7::tstzmultirange * tstzmultirange(tstzrange(o.inserted_at, NULL))),
@@ -86,7 +86,7 @@ var claimSQL = ofOrders(func(o Order) pair {
 
 // Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
 // lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
-// with lower ids, so a relay always sweeps from 0 again (lesson 24).
+// with lower ids, so a relay always sweeps from 0 again.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
 	return s.claim(ctx, c, claimSQL[c.Order].byScan, after, limit)
 }

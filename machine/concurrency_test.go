@@ -136,7 +136,7 @@ func TestClaimUnderAnOldSnapshot(t *testing.T) {
 }
 
 // Of two workers that settle one claim twice, one writes.
-// lesson 23
+// Of several writers with the same claim, only one may decide the outcome.
 func TestConcurrentSettlesOfOneClaim(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	for i := range 30 {
@@ -155,7 +155,7 @@ func TestConcurrentSettlesOfOneClaim(t *testing.T) {
 }
 
 // Ids are given before commits, so an item may appear below those that have been sent. A sweep from 0 finds it.
-// lesson 24
+// Ids don't commit in order, so a cursor over ids would skip a late commit.
 func TestSweepFindsLateCommits(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	late, err := f.pool.Begin(t.Context())
@@ -172,7 +172,7 @@ func TestSweepFindsLateCommits(t *testing.T) {
 	if err != nil || len(items) != 1 || items[0].ID != high {
 		t.Fatalf("before the commit: want item %d, got %v, %v", high, items, err)
 	}
-	// A wake may come before the row can be seen: Lookup then doesn't find the item. lesson 1
+	// A wake may come before the row can be seen: Lookup then doesn't find the item.
 	if sights, err := f.Lookup(t.Context(), Claimer{Exporter: "stripe"}, []int64{low}); err != nil || len(sights) != 0 {
 		t.Errorf("before the commit: want no sight of item %d, got %v, %v", low, sights, err)
 	}

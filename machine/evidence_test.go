@@ -2,7 +2,7 @@ package machine
 
 import "testing"
 
-// lesson 26: evidence is about one claim. After a failover that lost commits, the id that somebody remembers is another
+// Evidence is about one claim. After a failover that lost commits, the id that somebody remembers is another
 // item's.
 func TestConfirmNamesTheClaim(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())

@@ -33,7 +33,7 @@ func settles() map[Event]func(ctx context.Context, f *fixture, claim Ref) (int, 
 }
 
 // A settle whose claim is out of date writes nothing, in whatever way it got out of date.
-// lesson 23
+// A worker whose item was taken over must not overwrite the newer outcome.
 func TestStaleSettleWritesNothing(t *testing.T) {
 	ways := map[string]func(f *fixture) (stale, real Ref){
 		"older token": func(f *fixture) (stale, real Ref) {

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/connect"
 )
 
-// lesson 43: whatever a database or a role is given with ALTER … SET, weir reads and writes the same. The table is the
+// Whatever a database or a role is given with ALTER … SET, weir reads and writes the same. The table is the
 // server's own: every parameter that a session may have, at the values that are farthest from its default.
 func TestImposedSettingsChangeNothing(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())

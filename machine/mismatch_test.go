@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// lesson 30: rows that came in past the trigger are found and staged; deliveries of rows that are gone are found and
+// Rows that came in past the trigger are found and staged; deliveries of rows that are gone are found and
 // removed.
 func TestCompareAndMend(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
@@ -42,7 +42,7 @@ func TestCompareAndMend(t *testing.T) {
 	}
 }
 
-// lesson 30: deliveries with nothing to send neither fill the pages of a sweep nor hide how long others have waited.
+// Deliveries with nothing to send neither fill the pages of a sweep nor hide how long others have waited.
 func TestOrphansStarveNobody(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	f.backlog(300)

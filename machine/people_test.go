@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// lesson 26: what a person saw is named by its identity and its latest claim. An id alone may be another item's by now.
+// What a person saw is named by its identity and its latest claim. An id alone may be another item's by now.
 func TestPeopleMoveWhatTheySaw(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	for name, tt := range map[string]struct {

@@ -51,7 +51,7 @@ func TestBackoffBounds(t *testing.T) {
 }
 
 // Items that failed together don't come back together.
-// lesson "thundering herd"
+// Without jitter, items that failed together would all come back in the same second.
 func TestJitterSpreads(t *testing.T) {
 	quarters := [4]int{}
 	for range 4000 {

@@ -48,7 +48,7 @@ SELECT c.id
 
 // finished selects the items that may be removed: confirmed ones, accepted ones if the caller wants that ($4), and
 // abandoned ones unless the caller keeps them ($7). Their time counts from when they were finished, not from their
-// insertion (lesson 24). An accepted item stays if its removal would keep an hour that differs from being compared
+// insertion. An accepted item stays if its removal would keep an hour that differs from being compared
 // again: see RemovedUntil.
 const finished = `$6 IN ('', c.exporter)
        AND (c.state = 'confirmed' AND c.confirmed_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'

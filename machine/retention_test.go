@@ -102,7 +102,7 @@ SELECT coalesce(d.state, 'no delivery') || CASE WHEN o.id IS NULL THEN ' without
 	return counts
 }
 
-// Exactly what a transaction removes, it announces. lesson 24
+// Exactly what a transaction removes, it announces.
 func TestRemoveAnnouncesWhatItRemoves(t *testing.T) {
 	type counts = map[string]map[State]int64
 	tests := map[string]struct {

@@ -81,7 +81,7 @@ func (s Scope) Overlaps(o Scope) bool {
 	return mode && account
 }
 
-// elsewhereSQL excludes items that only another relay can send (lesson 40). Items that nobody can send are claimed, and
+// elsewhereSQL excludes items that only another relay can send. Items that nobody can send are claimed, and
 // the exporter says why they can't be sent.
 const elsewhereSQL = `
        AND (SELECT coalesce(bool_or(s.ours), true)

@@ -55,7 +55,7 @@ func collectStatuses(step string, rows pgx.Rows, err error) ([]ItemStatus, error
 
 // SnapshotBounds returns which transactions may still hide rows. Every transaction that has written so far has an id
 // below next, and all those below xmin have ended. The log may show a change before its transaction is visible: with
-// synchronous replication, long before (lesson 2).
+// synchronous replication, long before.
 //
 // The snapshot's own xmax can't serve as next. It is one above the highest id that has ended, and a transaction that
 // hasn't may have a higher one. So SnapshotBounds takes an id itself, which costs one small record in the log.

@@ -90,7 +90,7 @@ func TestOldest(t *testing.T) {
 }
 
 // A transaction whose rows can't be seen yet is among the running ones, however quiet the database is else.
-// lesson 2
+// A commit reaches the WAL before snapshots can see it, with synchronous replication long before.
 func TestRunningKnowsWhoHidesRows(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	ctx := t.Context()

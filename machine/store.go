@@ -84,7 +84,7 @@ const maxStep = 1 << 40
 //
 // A counter would not fence off claims from before a restore, or from before a failover that lost commits: there the
 // same ids and counts come again, for other items, and a late outcome would settle one of them. Two histories draw the
-// same random step once in a trillion times (lesson 26).
+// same random step once in a trillion times.
 func randomStep() int64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails: it crashes the process instead

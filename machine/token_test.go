@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// lesson 26: a failover loses the latest commits, and the same ids come again for other items. The outcome of a call
+// A failover loses the latest commits, and the same ids come again for other items. The outcome of a call
 // from before must not settle one of them, even if they were claimed since.
 func TestClaimOfALostHistoryFitsNoOtherItem(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())

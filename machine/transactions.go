@@ -106,7 +106,7 @@ func IsLocked(err error) bool {
 }
 
 // Unlocked returns a store whose settles skip rows that somebody else has locked, such as a person with SELECT … FOR
-// UPDATE. Otherwise one locked row would delay all other outcomes of the same statement (lesson 41). These settles lock
+// UPDATE. Otherwise one locked row would delay all other outcomes of the same statement. These settles lock
 // their rows first, which costs a write for each, so use them only after a settle has run into a lock.
 //
 // Deprecated: use Apart, which also deals with constraints and triggers.

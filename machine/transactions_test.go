@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 41: a transaction that locks a whole table is named, with the statement that ends it.
+// A transaction that locks a whole table is named, with the statement that ends it.
 func TestHoldersAreNamed(t *testing.T) {
 	db := pgtest.Migrated(t)
 	look := func() []machine.Transaction {

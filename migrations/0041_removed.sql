@@ -1,7 +1,7 @@
 -- +goose Up
 
--- The identities of items that were removed, however that was done. An item's row is what keeps it from being billed
--- again, so its identity outlives the row. weir never deletes from this table.
+-- The identities of items that were deleted. An item's row is what keeps it from being billed again, so its identity
+-- outlives the row. weir never deletes from this table. TRUNCATE, with which tests start over, leaves nothing here.
 CREATE TABLE weir.removed_items (
     identity   bytea PRIMARY KEY,                            -- weir.outbox.identity
     removed_at timestamptz NOT NULL DEFAULT now(),
@@ -18,11 +18,6 @@ DECLARE
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass THEN
         RAISE EXCEPTION 'weir.note_removed() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF TG_OP = 'TRUNCATE' THEN
-        INSERT INTO weir.removed_items (identity, exporter)
-        SELECT o.identity, o.exporter FROM weir.outbox o
-            ON CONFLICT DO NOTHING;
-        RETURN NULL;
     END IF;
     brokers := ARRAY(SELECT l.key
                        FROM weir.relays r, jsonb_each(r.lanes) l
@@ -67,8 +62,6 @@ $$;
 REVOKE ALL ON FUNCTION weir.note_removed, weir.hold_removed FROM PUBLIC;
 
 CREATE TRIGGER note_removed AFTER DELETE ON weir.outbox REFERENCING OLD TABLE AS removed
-    FOR EACH STATEMENT EXECUTE FUNCTION weir.note_removed();
-CREATE TRIGGER note_emptied BEFORE TRUNCATE ON weir.outbox
     FOR EACH STATEMENT EXECUTE FUNCTION weir.note_removed();
 -- Triggers fire in the order of their names. This one follows stage, which inserts the rows that it updates.
 CREATE TRIGGER stage_removed AFTER INSERT ON weir.outbox REFERENCING NEW TABLE AS inserted

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// lesson 42: how text sorts changes with the system's libraries, under an index that was built before. By its bytes it
+// How text sorts changes with the system's libraries, under an index that was built before. By its bytes it
 // sorts the same for ever.
 func TestTextInIndexesSortsByItsBytes(t *testing.T) {
 	db := pgtest.Migrated(t)

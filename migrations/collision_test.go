@@ -14,7 +14,7 @@ func put(ref, payload string) string {
 		VALUES ('t', '%s', 'test', '1', '%s') ON CONFLICT DO NOTHING;`, ref, payload)
 }
 
-// Payloads that hash alike, by chance or because somebody made them so, are still two. lesson 29
+// Payloads that hash alike, by chance or because somebody made them so, are still two.
 func TestPayloadsThatCollide(t *testing.T) {
 	db := pgtest.Migrated(t)
 	for i, tt := range [][2]string{

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// lesson 31: an outbox that is older than weir.home is at home from its first row on, and a copy that is made right
+// An outbox that is older than weir.home is at home from its first row on, and a copy that is made right
 // after the migration knows whether relays were at work.
 func TestHomeOfALongExistingOutbox(t *testing.T) {
 	for _, claimed := range []bool{false, true} {

@@ -66,7 +66,7 @@ func TestWaitNamesTheHolder(t *testing.T) {
 	}
 }
 
-// lesson 48: several may begin at once, also through poolers.
+// Several may migrate at once, also through poolers, which would break a session's advisory lock.
 func TestManyMigrateAtOnce(t *testing.T) {
 	pgtest.Long(t)
 	for _, mode := range []string{"", "session", "transaction"} {

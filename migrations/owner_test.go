@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// The schema belongs to whoever owns the database, and that is seldom a superuser. lesson 28
+// The schema belongs to whoever owns the database, and that is seldom a superuser.
 func TestTheOwnerNeedsNoSuperuser(t *testing.T) {
 	db := pgtest.New(t)
 	owner := db.Name() + "_owner"

@@ -22,22 +22,22 @@ import (
 
 var update = flag.Bool("update", false, "rewrite privileges.txt")
 
-// documented are the roles of docs/operation.md.
+// documented are the roles of docs/roles.md.
 var documented = []string{"weir_relay", "weir_stream", "weir_reader", "weir_consumer", "weir_operator", "app"}
 
-// asDocumented runs the privileges of docs/operation.md as they stand there, but for the roles' names, which are the
+// asDocumented runs the privileges of docs/roles.md as they stand there, but for the roles' names, which are the
 // server's. It returns the name of each role.
 func asDocumented(t *testing.T, db *pgtest.DB) map[string]string {
 	t.Helper()
-	page, err := os.ReadFile("../docs/operation.md")
+	page, err := os.ReadFile("../docs/roles.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "### Privileges")
+	_, section, _ := strings.Cut(string(page), "## Privileges")
 	_, section, _ = strings.Cut(section, "```sql\n")
 	statements, _, found := strings.Cut(section, "```")
 	if !found {
-		t.Fatal("docs/operation.md has no SQL under Privileges")
+		t.Fatal("docs/roles.md has no SQL under Privileges")
 	}
 	statements = strings.ReplaceAll(statements, "PASSWORD '…'", "PASSWORD 'secret'")
 	names := map[string]string{}
@@ -62,7 +62,7 @@ func as(t *testing.T, db *pgtest.DB, role, statements string) *pgconn.PgError {
 }
 
 // Every object of the schema, and who may do what with it: a new one has to be put into the list, and so thought of.
-// lesson 28
+// Some functions run with the owner's rights, so no privilege may appear unnoticed.
 func TestPrivilegesAreListed(t *testing.T) {
 	const golden = "privileges.txt"
 	db := pgtest.Migrated(t)
@@ -92,11 +92,11 @@ func TestPrivilegesAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s isn't what the schema and docs/operation.md give %v: look at the difference, then run this test with -update.\n%s", golden, roles, got)
+		t.Errorf("%s isn't what the schema and docs/roles.md give %v: look at the difference, then run this test with -update.\n%s", golden, roles, got)
 	}
 }
 
-// A trigger function that runs as its owner would run there on a table of anybody's making. lesson 28
+// A trigger function that runs as its owner would run there on a table of anybody's making.
 func TestNobodyTakesTheSchemasFunctions(t *testing.T) {
 	db := pgtest.Migrated(t)
 	roles := asDocumented(t, db)
@@ -133,7 +133,7 @@ SELECT coalesce(array_agg(proname::text), '{}') FROM pg_proc
 	}
 }
 
-// What each role of docs/operation.md can do, and what it can't.
+// What each role of docs/roles.md can do, and what it can't.
 func TestDocumentedRoles(t *testing.T) {
 	db := pgtest.Migrated(t)
 	roles := asDocumented(t, db)

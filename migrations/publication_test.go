@@ -7,8 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson 16: the slot decodes what it takes to wake a lane, and nothing of the tables beside it. No payload is in it.
-// lesson 19: it isn't FOR ALL TABLES, which needs a superuser.
+// The slot decodes what it takes to wake a lane, and nothing of the tables beside it. No payload is in it.
+// It isn't FOR ALL TABLES, which needs a superuser.
 func TestPublicationIsNarrow(t *testing.T) {
 	db := pgtest.Migrated(t)
 	got := one[[]string](t, db, `

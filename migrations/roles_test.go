@@ -10,9 +10,9 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// Many tests take their roles from docs/operation.md, so they test what weir migrate roles grants.
+// Many tests take their roles from docs/roles.md, so they test what weir migrate roles grants.
 func TestPageQuotesTheGrants(t *testing.T) {
-	const file, mark = "../docs/operation.md", "-- what weir migrate roles --producer app grants\n\n"
+	const file, mark = "../docs/roles.md", "-- what weir migrate roles --producer app grants\n\n"
 	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ func pending(t *testing.T, db *pgtest.DB) string {
 		FROM weir.items WHERE state = 'pending'`)
 }
 
-// After a cutover or a restore the sequence stands behind the ids that are there. lesson 29
+// After a cutover or a restore the sequence stands behind the ids that are there.
 func TestSequenceBehind(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
@@ -42,7 +42,7 @@ func TestSequenceBehind(t *testing.T) {
 	}
 }
 
-// Rows that come in while a statement runs may have its next ids: then it fails, and nothing is lost. lesson 29
+// Rows that come in while a statement runs may have its next ids: then it fails, and nothing is lost.
 func TestIDsThatMeet(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, usage("a", "1"))
@@ -52,7 +52,7 @@ func TestIDsThatMeet(t *testing.T) {
 	}
 }
 
-// ON CONFLICT DO NOTHING skips items that exist with the same payload, and no others. lesson 29
+// ON CONFLICT DO NOTHING skips items that exist with the same payload, and no others.
 func TestAnotherPayload(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, usage("a", "1"))
@@ -76,7 +76,7 @@ func TestAnotherPayload(t *testing.T) {
 	}
 }
 
-// Two transactions that enqueue one identity at once don't see each other. lesson 29
+// Two transactions that enqueue one identity at once don't see each other.
 func TestTwoAtOnce(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -171,7 +171,7 @@ func TestProducersSetOnlyWhatIsTheirs(t *testing.T) {
 	}
 }
 
-// What has come back from a backup may have been sent so long ago that the provider would bill it again. lesson 30
+// What has come back from a backup may have been sent so long ago that the provider would bill it again.
 func TestRestoredRowsAreHeld(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, outbox("id = 7", "subject_ref = 'young'", "inserted_at = now() - interval '22 hours'"))
@@ -181,7 +181,7 @@ func TestRestoredRowsAreHeld(t *testing.T) {
 	}
 }
 
-// An item's rows come and go together. lesson 30
+// An item's rows come and go together.
 func TestHalvesStayTogether(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, usage("a", "1"))

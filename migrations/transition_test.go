@@ -100,7 +100,7 @@ func TestFromStateMustBeTrue(t *testing.T) {
 	}
 }
 
-// A token that falls would let a stale writer in. // lesson 23
+// A token that falls would let a stale writer in.
 func TestTokenNeverFalls(t *testing.T) {
 	db := pgtest.Migrated(t)
 	for _, tr := range machine.Table {

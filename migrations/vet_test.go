@@ -16,7 +16,7 @@ func now(changes ...string) string {
 }
 
 // A payload that could never be sent is held at the door of a plain INSERT, and refused by weir.enqueue(), in the same
-// words. lesson "numeric and time"
+// words.
 func TestVet(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Vet(t)

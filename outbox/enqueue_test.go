@@ -229,7 +229,7 @@ func TestInvalidItemSendsNothing(t *testing.T) {
 }
 
 // jsonb keeps numbers as numeric: no digit is lost on the way.
-// lesson "numeric and time"
+// A billed value must not lose digits on its way into the table.
 func TestPayloadIsExact(t *testing.T) {
 	db := pgtest.Migrated(t)
 	const exact = "123456789012345678901234567890.123456789012345678901234567890100"

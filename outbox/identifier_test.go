@@ -6,7 +6,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson 25
+// The provider deduplicates by the identifier, so Go and SQL must compute the same one.
 func TestIdentifierIsWhatPostgresComputes(t *testing.T) {
 	db := pgtest.Migrated(t)
 	items := []Item{

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// A changed payload under a known identifier would be dropped by the provider too. // lesson 25
+// A changed payload under a known identifier would be dropped by the provider too.
 func TestPayloadMismatch(t *testing.T) {
 	for name, enqueue := range ways {
 		t.Run(name, func(t *testing.T) {

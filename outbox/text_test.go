@@ -30,7 +30,7 @@ var flaws = map[string]string{ // text → what it is said to do
 	"\u212b":                "isn't in Unicode normal form C", // the sign of the ångström
 }
 
-// lesson 37
+// Two names that look the same must not become two items.
 func TestFlaws(t *testing.T) {
 	db := pgtest.Migrated(t)
 	for text, want := range flaws {
@@ -43,7 +43,7 @@ func TestFlaws(t *testing.T) {
 	}
 }
 
-// lesson 37: one rule for producers in every language, at every character there is.
+// One rule for producers in every language, at every character there is.
 func TestFlawsAgreeAtEveryCharacter(t *testing.T) {
 	db := pgtest.Migrated(t)
 	rows, err := db.Pool().Query(t.Context(), `
@@ -73,7 +73,7 @@ SELECT c, coalesce(weir.flaw('a' || chr(c) || 'a'), '')
 	}
 }
 
-// lesson 37: encoding/json puts U+FFFD for half a character, so that two names would become one.
+// encoding/json puts U+FFFD for half a character, so that two names would become one.
 func TestHalfCharactersNameNothing(t *testing.T) {
 	for _, half := range []string{`\ud83d`, `\ud83e`, `\ude00x`} {
 		var it Item

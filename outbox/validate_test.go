@@ -36,7 +36,7 @@ func with(change func(*Item)) Item {
 	return it
 }
 
-// lesson "numeric and time": NaN among them.
+// A value that could not be billed exactly is refused, such as NaN.
 func TestValidateRefuses(t *testing.T) {
 	for name, tt := range map[string]struct {
 		item  Item
@@ -99,7 +99,7 @@ func TestValidateRefuses(t *testing.T) {
 }
 
 // A payload that Stripe could never take is refused before it is sent to Postgres, with the field and the fix. Other
-// lanes' payloads are free, and so are those that the producer holds back itself. lesson "numeric and time"
+// lanes' payloads are free, and so are those that the producer holds back itself.
 func TestValidateReadsPayloads(t *testing.T) {
 	bad := map[string]string{"customer": "cus_1", "meter": "api_requests", "value": "1", "timestamp": "2026-03-01T12:00:00"}
 	_, err := Enqueue(t.Context(), nil, with(func(it *Item) { it.Payload = bad })) // no transaction is needed

@@ -17,7 +17,7 @@ type doubtful struct {
 }
 
 // Stripe's sum proves that an uncertain item was counted, or that it wasn't, or nothing.
-// lesson 25
+// An item that may have arrived is settled only by what the provider's sums prove.
 func TestEvidence(t *testing.T) {
 	const counted, not, unknown = reconcile.Counted, reconcile.NotCounted, reconcile.CannotTell
 	tests := []struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 41: an item that can't be confirmed keeps back neither its own hour's other items nor other hours.
+// An item that can't be confirmed keeps back neither its own hour's other items nor other hours.
 func TestRefusedItemStaysAcceptedAlone(t *testing.T) {
 	for name, refuse := range map[string]string{
 		"raises": `RAISE 'not this one'`,

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 35: one customer's refusal keeps nobody else back for long, whatever it asks for, and the log isn't full of
+// One customer's refusal keeps nobody else back for long, whatever it asks for, and the log isn't full of
 // it.
 func TestOneCustomerIsRefused(t *testing.T) {
 	pgtest.Long(t)

@@ -59,7 +59,7 @@ func TestKeyThatPanicsIsNone(t *testing.T) {
 	}
 }
 
-// lesson 23
+// A call that outlasts its lease would race with the relay that takes the item over.
 func TestNothingIsSentUnderAnEndingLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := loose(t, &scripted{exporter.Limits{Concurrency: 3, Batch: 2, Timeout: time.Second},

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 42: after an upgrade of the system's libraries the same text may sort elsewhere, under indexes that were built
+// After an upgrade of the system's libraries the same text may sort elsewhere, under indexes that were built
 // before. A relay that goes on meanwhile finds the items of all its lanes.
 func TestSortOrderChangesUnderTheRelay(t *testing.T) {
 	pgtest.Long(t)

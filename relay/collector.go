@@ -17,7 +17,7 @@ import (
 // come from the checkpoint or the census, and the slot is as the stream last saw it.
 //
 // Invariant: an unknown gauge is absent. If it kept its last value, everything would look fine while the database is
-// away (lesson 38).
+// away.
 type collector struct{ relay *Relay }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {

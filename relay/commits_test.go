@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lessons 2, 34: a synchronous standby that never responds is named as the cause, for as long as no commit comes
+// A synchronous standby that never responds is named as the cause, for as long as no commit comes
 // through. Reading, which works all the while, ends no trouble.
 func TestCommitsThatWaitForAStandby(t *testing.T) {
 	pgtest.Long(t)

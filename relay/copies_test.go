@@ -73,7 +73,7 @@ type copied struct {
 }
 
 // Each way to copy a database, made for real: the original continues, and sends the items that are open in the copy; a
-// day later, when the provider has forgotten it, a relay starts on the copy (lessons 31, 39). Nothing is billed twice,
+// day later, when the provider has forgotten it, a relay starts on the copy. Nothing is billed twice,
 // what can't have been billed goes at once, and the rest is held where people see it. In each Postgres that this
 // machine has.
 func TestCopies(t *testing.T) {

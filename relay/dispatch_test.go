@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// lesson 25
+// Stripe takes one call at a time for each customer and meter.
 func TestOneCallInFlightPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

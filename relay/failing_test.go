@@ -65,7 +65,7 @@ const forCustomersSQL = `
 INSERT INTO weir.outbox (tenant_key, subject_ref, order_key, mode, mapping_version, payload)
 SELECT $1::text || i % $2::int, gen_random_uuid(), $1::text || i % $2::int, 'test', '1', '{}' FROM generate_series(1, $3::int) i`
 
-// lesson 35: a good customer's item that is newer than the failing ones leaves within 5 seconds.
+// A good customer's item that is newer than the failing ones leaves within 5 seconds.
 func TestFailingCustomersStopNobody(t *testing.T) {
 	for name, tt := range map[string]struct {
 		customers, items                            int
@@ -148,7 +148,7 @@ func TestFailingCustomersStopNobody(t *testing.T) {
 	}
 }
 
-// lesson 35: in an outage each customer is tried once before any is tried again, at a few calls a second and without
+// In an outage each customer is tried once before any is tried again, at a few calls a second and without
 // using attempts, and the lane resumes at once after it.
 func TestOutageProbesEachCustomerInTurn(t *testing.T) {
 	const customers, each = 30, 3

@@ -113,7 +113,7 @@ func (p pair) failOver(t *testing.T) {
 	p.behind.Store(int64(p.standby.Port()))
 }
 
-// lessons 13, 26, 50: a standby is promoted that lacks the last commits, and with them items whose calls are in flight.
+// A standby is promoted that lacks the last commits, and with them items whose calls are in flight.
 // Ids and claims come again, and the outcomes of those calls settle nothing there. From 17 on the relay goes on from
 // the synchronised slot, before that it makes another one; either way each item of the new primary is sent once, and
 // counted.

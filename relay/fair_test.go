@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 35: one customer's bulk keeps nobody else waiting: neither those who come after it, nor those whose wakes it
+// One customer's bulk keeps nobody else waiting: neither those who come after it, nor those whose wakes it
 // has crowded out. While another customer's item waits, the bulk gets its own share and no more.
 func TestBulkOfOneCustomerKeepsNobodyWaiting(t *testing.T) {
 	pgtest.Long(t)

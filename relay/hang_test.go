@@ -31,7 +31,7 @@ func (m *mute) Exec(ctx context.Context, sql string, args ...any) (pgconn.Comman
 	return pgconn.CommandTag{}, err
 }
 
-// lesson "hangs": no statement of a lane waits for ever, so that a connection that is silently dead is left and
+// No statement of a lane waits for ever, so that a connection that is silently dead is left and
 // another one tried.
 func TestStatementsAreBounded(t *testing.T) {
 	accepted := settlement{item: machine.Item{ID: 1, Token: 1, OrderKey: "k"}, outcome: exporter.Outcome{Kind: exporter.Accepted}}

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// lesson 14
+// A relay that runs but makes no progress must not report good health.
 func TestHealth(t *testing.T) {
 	long := stuckAfter + time.Second + 1 // with the timeout of a call
 	tests := map[string]struct {

@@ -29,7 +29,7 @@ func (a *away) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, er
 	return a.DB.Query(ctx, sql, args...)
 }
 
-// lesson 39: connections break, and what comes back is a copy. The relay has looked in vain meanwhile, and looks again:
+// Connections break, and what comes back is a copy. The relay has looked in vain meanwhile, and looks again:
 // an ordered lane has no other way to find out why nothing can be claimed.
 func TestWhatComesBackIsLookedAt(t *testing.T) {
 	db := pgtest.Migrated(t)

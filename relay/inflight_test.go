@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson "bloat": no transaction is open while the provider is being asked, so that a slow provider holds no vacuum
-// back. lesson "acknowledged too early": until the provider has responded, the item is leased, and nothing else is
+// No transaction is open while the provider is being asked, so that a slow provider holds no vacuum
+// back. Until the provider has responded, the item is leased, and nothing else is
 // written.
 func TestNothingIsOpenWhileACallIsInFlight(t *testing.T) {
 	db := pgtest.Migrated(t)
@@ -46,7 +46,7 @@ SELECT count(*) FROM pg_stat_activity
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 1})
 }
 
-// lesson "TOAST": the log never carries a payload. The exporter gets it from the table, whole, also when the item is
+// The log never carries a payload. The exporter gets it from the table, whole, also when the item is
 // tried again and the update doesn't touch it.
 func TestLargePayloadIsWhole(t *testing.T) {
 	db := pgtest.Migrated(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// lesson 35: the provider hangs on some customers, or refuses them, in whatever way. The others' items don't wait for
+// The provider hangs on some customers, or refuses them, in whatever way. The others' items don't wait for
 // them.
 func TestWhateverHappensToSomeCustomers(t *testing.T) {
 	pgtest.Long(t)
@@ -74,7 +74,7 @@ func (p poisonedProvider) Deliver(ctx context.Context, items []machine.Item) []e
 	return p.keyedProvider.Deliver(ctx, items)
 }
 
-// lesson 35: the provider responds with 500 for some customers, whose items are the oldest. The others' items are sent.
+// The provider responds with 500 for some customers, whose items are the oldest. The others' items are sent.
 func TestPoisonedCustomersKeepNobodyBack(t *testing.T) {
 	pgtest.Long(t)
 	for _, percent := range []int{1, 10, 50} {

@@ -118,8 +118,7 @@ func (l *lane) noteProgress() {
 	l.progress.Store(time.Now().UnixNano())
 }
 
-// lastCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until
-// (lesson 38).
+// lastCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until.
 type lastCheck struct {
 	until     time.Time
 	oldest    time.Duration           // age of the oldest open item; 0 if there is none

@@ -31,7 +31,7 @@ func (l *lines) with(text string) int {
 	return strings.Count(l.all.String(), text)
 }
 
-// lesson 41: somebody has locked rows in a client, and gone to lunch. Only these rows' outcomes wait.
+// Somebody has locked rows in a client, and gone to lunch. Only these rows' outcomes wait.
 func TestLockedRowsKeepNobodyBack(t *testing.T) {
 	db := pgtest.Migrated(t)
 	p := newProvider()

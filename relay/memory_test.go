@@ -20,7 +20,7 @@ func inUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// lesson 15: what waits when a relay starts is taken in by the same bounds as what comes while it runs. Each item
+// What waits when a relay starts is taken in by the same bounds as what comes while it runs. Each item
 // carries a payload, so that all of them together would be many times the limit.
 func TestRestartWithABacklog(t *testing.T) {
 	pgtest.Long(t)

@@ -100,7 +100,7 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 
 // duplicates logs items that the provider had before any relay of this database can have sent them. An identifier
 // depends only on its item, so the relays of a clone send the same identifiers. Neither the clone nor its original can
-// see that both are alive; only the provider sees both (lesson 39).
+// see that both are alive; only the provider sees both.
 func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -28,7 +28,7 @@ func hasty() machine.Policy {
 
 // An outage of many rounds eats no more attempts than it takes to notice it, leaves nothing in doubt, and everything
 // is billed once in the end.
-// lesson 25
+// An outage must not use up the items' attempts.
 func TestProviderOutage(t *testing.T) {
 	pgtest.Long(t)
 	faults := map[string]func(s *sandbox.Sandbox, on bool){
@@ -111,7 +111,7 @@ func (c *counting) Deliver(ctx context.Context, items []machine.Item) []exporter
 	return c.Keyed.Deliver(ctx, items)
 }
 
-// lesson 25
+// Rate limits must not use up the items' attempts.
 func TestRateLimitStorm(t *testing.T) {
 	pgtest.Long(t)
 	db := pgtest.Migrated(t)
@@ -169,7 +169,7 @@ func TestRefusedKeyPausesTheLane(t *testing.T) {
 // A call that outlasts its lease: the item is sent again, and the late outcome is refused and counted, even if the
 // relay has lost its connections meanwhile.
 //
-// lesson 23
+// A worker whose item was taken over must not overwrite the newer outcome.
 func TestLateOutcomeIsStale(t *testing.T) {
 	t.Run("connected", func(t *testing.T) { lateOutcome(t, func(*pgtest.DB) {}) })
 	t.Run("connections lost", func(t *testing.T) {
@@ -224,7 +224,7 @@ func lateOutcome(t *testing.T, before func(*pgtest.DB)) {
 }
 
 // What was claimed after its last attempt, or past its horizon, is doubted and not sent.
-// lesson 25
+// An item that may have arrived and can't be sent again safely must wait for evidence.
 func TestExhaustedItemsAreDoubted(t *testing.T) {
 	db := pgtest.Migrated(t)
 	policy := hasty()

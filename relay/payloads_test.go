@@ -18,7 +18,7 @@ func large(t *testing.T, db *pgtest.DB, n int) {
 		SELECT 't', g::text, 'test', '1', jsonb_build_object('text', repeat('x', 1048000)) FROM generate_series(1, $1::int) g`, n)
 }
 
-// lesson 16: memory is bounded in bytes, not in items.
+// Memory is bounded in bytes, not in items.
 func TestLargePayloadsTakeLittleMemory(t *testing.T) {
 	pgtest.Long(t)
 	const n = 120

@@ -25,7 +25,7 @@ func (p placed) Place() map[string]string { return p.place }
 
 var _ exporter.Placed = placed{}
 
-// lesson 40: relays on one database whose settings send a lane's usage to different places share nothing of it: the
+// Relays on one database whose settings send a lane's usage to different places share nothing of it: the
 // first sends all, the others say why they don't, and one of them takes over when it has gone.
 func TestOnePlaceGetsALanesUsage(t *testing.T) {
 	pgtest.Long(t)
@@ -72,7 +72,7 @@ func TestOnePlaceGetsALanesUsage(t *testing.T) {
 	}
 }
 
-// lesson 40: of many that start together, all that send send to one place, whatever their owners are called.
+// Of many that start together, all that send send to one place, whatever their owners are called.
 func TestOnePlaceAtTheStart(t *testing.T) {
 	db := pgtest.Migrated(t)
 	enqueue(t, db.Pool(), "x", 2000)

@@ -21,7 +21,7 @@ func (s scoped) Scope() machine.Scope { return machine.Scope{Mode: s.mode, Accou
 
 var _ exporter.Scoped = scoped{}
 
-// lesson 40: relays on one database know each other, and say where their settings differ.
+// Relays on one database know each other, and say where their settings differ.
 func TestRelaysKnowEachOther(t *testing.T) {
 	db := pgtest.Migrated(t)
 	log := &lines{}
@@ -56,7 +56,7 @@ func TestRelaysKnowEachOther(t *testing.T) {
 	}
 }
 
-// lesson 40: a colleague's relay with a test key stands beside the live one, and a deploy brings mapping 2 while
+// A colleague's relay with a test key stands beside the live one, and a deploy brings mapping 2 while
 // mapping 1 still runs. Each sends what it can and leaves the rest to the other; what neither can is held for a person.
 func TestWhatAnotherRelayCanSendIsLeftToIt(t *testing.T) {
 	db := pgtest.Migrated(t)

@@ -50,7 +50,7 @@ func reports(t *testing.T, db *pgtest.DB, words ...string) {
 	})
 }
 
-// lesson 41: whatever refuses the claim or the outcome of one row costs only that row. The row is named, and goes on by
+// Whatever refuses the claim or the outcome of one row costs only that row. The row is named, and goes on by
 // itself.
 func TestRefusedRowCostsOnlyItself(t *testing.T) {
 	for state, stays := range map[machine.State]machine.State{machine.Leased: machine.Pending, machine.Accepted: machine.Leased} {

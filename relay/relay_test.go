@@ -39,7 +39,7 @@ func TestDelivers(t *testing.T) {
 	})
 }
 
-// lesson 24
+// Ids don't commit in order, so a cursor over ids would skip a late commit.
 func TestLateCommitWithALowID(t *testing.T) {
 	db := pgtest.Migrated(t)
 	p := newProvider()
@@ -61,7 +61,7 @@ func TestLateCommitWithALowID(t *testing.T) {
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 6})
 }
 
-// lesson 8
+// Rolling back to a savepoint must not lose the other rows of the transaction.
 func TestRollbacksAndSavepoints(t *testing.T) {
 	db := pgtest.Migrated(t)
 	p := newProvider()
@@ -99,7 +99,7 @@ func TestRollbacksAndSavepoints(t *testing.T) {
 	}
 }
 
-// lesson 16: whatever the size of a transaction, the lane holds what its bounds say.
+// Whatever the size of a transaction, the lane holds what its bounds say.
 func TestGreatTransaction(t *testing.T) {
 	pgtest.Long(t)
 	const n = 200_000
@@ -150,7 +150,7 @@ func TestRetriesComeBackByTheirTimers(t *testing.T) {
 }
 
 // A relay that died has left leases behind; another one takes the items when these have expired, by timer.
-// lesson 23
+// A dead relay's items must not stay leased for ever.
 func TestAbandonedLeases(t *testing.T) {
 	db := pgtest.Migrated(t)
 	policy := machine.DefaultPolicy()

@@ -197,7 +197,7 @@ func (l *lane) abandon(items int, why error) {
 }
 
 // ofHome returns the store that settles, and the part of the batch that was claimed in its history. The others were
-// claimed in a history that the database has left. Here, their outdated claims could look current (lesson 26).
+// claimed in a history that the database has left. Here, their outdated claims could look current.
 func (l *lane) ofHome(batch []settlement) (*machine.Store, []settlement) {
 	store := l.within(l.home.current())
 	foreign := func(s settlement) bool { return store == nil || s.item.History != store.Home().History }

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// lessons 12, 13, 22: the table is the truth, so what the slot doesn't tell any more is found by a sweep, once, without
+// The table is the truth, so what the slot doesn't tell any more is found by a sweep, once, without
 // a person, and the counts are right afterwards.
 func TestItemsOutliveTheSlot(t *testing.T) {
 	for name, harm := range map[string]string{

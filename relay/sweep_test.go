@@ -127,7 +127,7 @@ func TestDeletedRowIsForgotten(t *testing.T) {
 	})
 }
 
-// lesson 1: if an item's wake is lost, the lane finds out that it is due and not claimed, however busy it is with
+// If an item's wake is lost, the lane finds out that it is due and not claimed, however busy it is with
 // others.
 func TestLostWakeIsMadeUpFor(t *testing.T) {
 	db := pgtest.Migrated(t)

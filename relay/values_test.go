@@ -55,7 +55,7 @@ func values(t *testing.T, registry *prometheus.Registry) map[string]float64 {
 
 const some = -1 // a value above zero
 
-// lesson 38: every metric has the value that its situation calls for. The situations follow each other on one relay.
+// Every metric has the value that its situation calls for. The situations follow each other on one relay.
 func TestMetricValues(t *testing.T) {
 	pgtest.Long(t)
 	server, pool := private(t, nil)

@@ -20,7 +20,7 @@ import (
 // The walsender ships a commit at its flush; with a synchronous standby that doesn't respond, the rows stay invisible
 // for as long. A wake must live that long, and so must a sweep that stands for wakes that didn't fit.
 //
-// lessons 1, 2
+// A commit reaches the WAL before snapshots can see it, so a wake that finds no row must be kept.
 func TestWakesBeforeTheRowsAreVisible(t *testing.T) {
 	pgtest.Long(t)
 	for name, n := range map[string]int{"few": 10, "more than the queue holds": schedule.QueueBound + 2000} {
@@ -79,7 +79,7 @@ func TestWakesBeforeTheRowsAreVisible(t *testing.T) {
 }
 
 // What a person sends again is read from the log, too, before it is visible. Until then the item looks as if it were at
-// rest. lessons 1, 2
+// rest.
 func TestRequeuedBeforeItIsVisible(t *testing.T) {
 	server, pool := private(t, nil)
 	if _, err := pool.Exec(t.Context(), `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)

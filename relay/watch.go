@@ -32,7 +32,7 @@ const (
 )
 
 // watch checks regularly which items wait, and whether the relay could claim: an idle relay would find out only with
-// the next item (lesson 34).
+// the next item.
 func (r *Relay) watch(ctx context.Context) {
 	every := r.checkEvery()
 	tick := time.NewTicker(every)

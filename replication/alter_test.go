@@ -2,7 +2,7 @@ package replication
 
 import "testing"
 
-// lesson "schema change": the Relation message is the only sign of it. A table that is altered while it is streamed is
+// Only the Relation message announces a schema change. A table that is altered while it is streamed is
 // read on, before and after, in one connection.
 func TestTableIsAlteredWhileStreaming(t *testing.T) {
 	r := setUp(t).start().streaming()

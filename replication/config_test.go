@@ -22,7 +22,7 @@ func TestValidate(t *testing.T) {
 		{"slot with a quote", func(c *Config) { c.Slot = "w' (" }, "slot"},
 		{"publication with a quote", func(c *Config) { c.Publication = `w"` }, "publication"},
 		{"status interval", func(c *Config) { c.StatusInterval = time.Millisecond }, "status_interval"},
-		{"no timeout", func(c *Config) { c.WalSenderTimeout = -1 }, "wal_sender_timeout"}, // lesson 17
+		{"no timeout", func(c *Config) { c.WalSenderTimeout = -1 }, "wal_sender_timeout"}, // a dead process would keep the slot
 		{"backoff the wrong way round", func(c *Config) { c.BackoffMin = time.Hour }, "BackoffMin"},
 		{"rest", func(c *Config) { c.RetainedPause = -1 }, "RetainedPause"},
 		{"negative limit", func(c *Config) { c.MaxRetainedWAL = -1 }, "max_retained_wal"},
@@ -39,7 +39,7 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// lesson 17: the server gets at least two status updates within its timeout, whatever the status interval.
+// The server gets at least two status updates within its timeout, whatever the status interval.
 func TestStatusEvery(t *testing.T) {
 	for _, c := range []Config{{}, {StatusInterval: time.Hour}, {WalSenderTimeout: time.Second}, {StatusInterval: time.Second}} {
 		c = c.withDefaults()
@@ -49,7 +49,7 @@ func TestStatusEvery(t *testing.T) {
 	}
 }
 
-// lesson 10: pauses grow to their bound and no further, with jitter.
+// Pauses grow to their bound and no further, with jitter.
 func TestBackoff(t *testing.T) {
 	c := Config{}.withDefaults()
 	pauses := map[time.Duration]bool{}
@@ -67,7 +67,7 @@ func TestBackoff(t *testing.T) {
 	}
 }
 
-// lesson "slot names": the name is the same on every host, so that a process that moves finds its slot, and leaves none
+// The name is the same on every host, so that a process that moves finds its slot, and leaves none
 // behind to keep the log.
 func TestSlotIsTheSameOnEveryHost(t *testing.T) {
 	if c := (Config{}).withDefaults(); c.Slot != "weir" || c.Publication != "weir" {

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson 7: nothing that has to be in a publication keeps the slot going. All that is written is in another database,
+// Nothing that has to be in a publication keeps the slot going. All that is written is in another database,
 // which the slot never hears of, and the server forgets its log all the same.
 func TestBusyDatabaseBesideAnIdleOne(t *testing.T) {
 	pgtest.Long(t)

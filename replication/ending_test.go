@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
-// lesson 44: log files were removed by hand. The server says that the slot is reserved, and fails over it for ever.
+// Log files were removed by hand. The server says that the slot is reserved, and fails over it for ever.
 func TestSlotIsUnreadable(t *testing.T) {
 	r, cluster := setUpCluster(t, postgres.Options{})
 	r.start().streaming()
@@ -53,7 +53,7 @@ func TestSlotIsUnreadable(t *testing.T) {
 	r.stop()
 }
 
-// lesson 44: an error that repeats is a state with a name, whatever it is, and ends with its cause.
+// An error that repeats is a state with a name, whatever it is, and ends with its cause.
 func TestSameEndingOverAndOver(t *testing.T) {
 	r, cluster := setUpCluster(t, postgres.Options{})
 	r.start().streaming()

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// lesson 13: the standby that is promoted has no slot. Weir finds the new primary among its hosts, makes a
+// The standby that is promoted has no slot. Weir finds the new primary among its hosts, makes a
 // slot there and counts again; what only the old primary had is not counted.
 func TestFailover(t *testing.T) {
 	primary := pgtest.Cluster(t, postgres.Options{})
@@ -70,7 +70,7 @@ func bothHosts(t *testing.T, a, b string) string {
 	return first.String()
 }
 
-// lesson 13: a slot is synchronised only where it was made with the option, which servers before 17 refuse.
+// A slot is synchronised only where it was made with the option, which servers before 17 refuse.
 func TestSlotIsMadeForFailover(t *testing.T) {
 	for _, tt := range []struct {
 		version int

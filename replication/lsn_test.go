@@ -11,7 +11,7 @@ import (
 // in another.
 var crossings = []string{"1/0", "1/A", "1/FFFFFFF0", "2/0", "2/A", "9/FFFFFFFF", "A/0", "10/0", "FF/FFFFFFFF", "100/1", "7FFFFFFF/FFFFFFFF", "80000000/0", "FFFFFFFF/FFFFFFFE"}
 
-// lesson "LSN types": a position is one unsigned number of 64 bits, in order across each 4 GiB and without a sign.
+// A position is one unsigned number of 64 bits, in order across each 4 GiB and without a sign.
 func TestPositionsInOrder(t *testing.T) {
 	play(t, func(f *fake) {
 		var before LSN

@@ -101,7 +101,7 @@ func TestStatusTellsOfTheSlot(t *testing.T) {
 	r.stop()
 }
 
-// lesson 20: errors of poolers are told from those of the server.
+// Errors of poolers are told from those of the server.
 func TestPoolerInBetween(t *testing.T) {
 	for name, script := range map[string]func(*pgproto3.Backend){
 		"refuses the parameter": func(b *pgproto3.Backend) {

@@ -35,7 +35,7 @@ func (o *owned) use() (done func()) {
 	return func() { o.users.Add(-1) }
 }
 
-// lesson 9: one goroutine reads and writes the connection, whatever calls for a status update: the timer, a
+// One goroutine reads and writes the connection, whatever calls for a status update: the timer, a
 // request of the server, a flush of the position store, the end. A writer beside it would come while a read waits.
 func TestOneGoroutineOwnsTheConnection(t *testing.T) {
 	var conn *owned

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
-// lessons 18, 19, 20: what a person has to fix ends Run, with a hint.
-// lesson 7: and an incomplete publication is found at the start.
+// What a person has to fix ends Run, with a hint.
+// An incomplete publication is found at the start.
 func TestPermanentErrors(t *testing.T) {
 	tests := []struct {
 		name string

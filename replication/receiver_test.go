@@ -37,7 +37,7 @@ func TestMessagesInPieces(t *testing.T) {
 	})
 }
 
-// lesson 17: status goes out by its own timer, a third of the server's patience at most.
+// Status goes out by its own timer, a third of the server's patience at most.
 func TestStatusTimer(t *testing.T) {
 	play(t, func(f *fake) {
 		for range 10 {
@@ -74,7 +74,7 @@ func TestReplyAtOnce(t *testing.T) {
 	})
 }
 
-// lessons 3, 5: one position in all three fields, what the position store has kept, never falling, never zero.
+// One position in all three fields, what the position store has kept, never falling, never zero.
 func TestConfirmedPosition(t *testing.T) {
 	play(t, func(f *fake) {
 		f.positions.manual = true
@@ -102,7 +102,7 @@ func TestConfirmedPosition(t *testing.T) {
 	})
 }
 
-// lesson 5: a keepalive within a transaction is no position, and one that lags behind takes nothing back.
+// A keepalive within a transaction is no position, and one that lags behind takes nothing back.
 func TestKeepalivePosition(t *testing.T) {
 	play(t, func(f *fake) {
 		f.pass(deliveriesRelation(), beginMessage())
@@ -141,7 +141,7 @@ func TestLag(t *testing.T) {
 }
 
 // A peer that is silently dead is left: it owes replies.
-// lesson "hangs"
+// A connection that is silently dead must not block the stream for ever.
 func TestSilentServer(t *testing.T) {
 	play(t, func(f *fake) {
 		began := time.Now()
@@ -239,7 +239,7 @@ func TestOtherEnds(t *testing.T) {
 	}
 }
 
-// lesson 6: the position store is flushed, the server gets the position, and only then the stream ends.
+// The position store is flushed, the server gets the position, and only then the stream ends.
 func TestEndInOrder(t *testing.T) {
 	play(t, func(f *fake) {
 		f.positions.manual = true

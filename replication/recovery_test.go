@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
-// lesson 10: a terminated walsender (57P01) is followed by a new connection, in process.
+// A terminated walsender (57P01) is followed by a new connection, in process.
 func TestReconnects(t *testing.T) {
 	r := setUp(t).start().streaming()
 	for i := range 3 {
@@ -47,7 +47,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	second.stop()
 }
 
-// lesson 14: a slot that something else reads is waited for.
+// A slot that something else reads is waited for.
 func TestSlotInUseByAnother(t *testing.T) {
 	r := setUp(t).start().streaming()
 	r.stop()
@@ -69,8 +69,8 @@ func TestSlotInUseByAnother(t *testing.T) {
 	r.streaming().stop()
 }
 
-// lessons 12, 13: whatever has become of the slot, it is created again, and counted again, without a person.
-// lesson 22: a slot that is past what was counted leaves a gap, which is found.
+// Whatever has become of the slot, it is created again, and counted again, without a person.
+// A slot that is past what was counted leaves a gap, which is found.
 func TestSlotIsRecreated(t *testing.T) {
 	tests := []struct {
 		reason string
@@ -105,7 +105,7 @@ func TestSlotIsRecreated(t *testing.T) {
 	}
 }
 
-// lesson 12: a slot whose WAL is gone still exists; only wal_status shows it.
+// A slot whose WAL is gone still exists; only wal_status shows it.
 func TestSlotIsLost(t *testing.T) {
 	r, _ := setUpCluster(t, postgres.Options{Settings: map[string]string{"max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB"}})
 	r.start().streaming()
@@ -273,7 +273,7 @@ func TestResetFails(t *testing.T) {
 	}
 }
 
-// lesson 18: the publication is there, but the slot begins before it and can't see it.
+// The publication is there, but the slot begins before it and can't see it.
 func TestPublicationIsYoungerThanTheSlot(t *testing.T) {
 	r := setUp(t).start().streaming()
 	r.stop()

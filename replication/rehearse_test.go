@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// lesson 34: what doctor does beside a running relay leaves nothing.
+// What doctor does beside a running relay leaves nothing.
 func TestRehearse(t *testing.T) {
 	r := setUp(t).start().streaming()
 	got, err := Rehearse(t.Context(), r.config)

@@ -40,7 +40,7 @@ func TestChangesArriveInTheirOrder(t *testing.T) {
 	}
 }
 
-// lesson 8: what was rolled back doesn't come, and what stands beside it does.
+// With a savepoint, what was rolled back doesn't come, and what stands beside it does.
 func TestRollbacks(t *testing.T) {
 	r := setUp(t).start().streaming()
 	r.exec(`DO $$ BEGIN
@@ -73,7 +73,7 @@ func TestRollbacks(t *testing.T) {
 	r.stop()
 }
 
-// lesson 16: a transaction of any size is handed on change by change.
+// A transaction of any size is handed on change by change.
 func TestMemoryStaysFlatInALargeTransaction(t *testing.T) {
 	pgtest.Long(t)
 	const rows, limit = 200_000, 16 << 20
@@ -108,7 +108,7 @@ func TestMemoryStaysFlatInALargeTransaction(t *testing.T) {
 	r.stop()
 }
 
-// lesson 17: a busy handler doesn't keep the server from hearing of weir.
+// A busy handler doesn't keep the server from hearing of weir.
 func TestStatusFlowsWhileTheHandlerIsBusy(t *testing.T) {
 	r := setUp(t)
 	r.config.WalSenderTimeout = time.Second
@@ -124,8 +124,8 @@ func TestStatusFlowsWhileTheHandlerIsBusy(t *testing.T) {
 	r.stop()
 }
 
-// lesson 11: an idle outbox in a busy database keeps no WAL. lesson 4: filtered changes are confirmed too.
-// lesson 7: nor is there a heartbeat to forget.
+// An idle outbox in a busy database keeps no WAL. Filtered changes are confirmed too.
+// This needs no heartbeat table, which could be missing from the publication.
 func TestIdleOutboxAdvancesInABusyDatabase(t *testing.T) {
 	pgtest.Long(t)
 	r := setUp(t).start().streaming()
@@ -143,7 +143,7 @@ func TestIdleOutboxAdvancesInABusyDatabase(t *testing.T) {
 	r.stop()
 }
 
-// lesson 3: received and confirmed are two. The server never hears of more than the position store has kept.
+// Received and confirmed are two. The server never hears of more than the position store has kept.
 func TestConfirmedIsNeverAheadOfThePositionStore(t *testing.T) {
 	r := setUp(t)
 	r.positions.manual = true
@@ -176,7 +176,7 @@ func TestConfirmedIsNeverAheadOfThePositionStore(t *testing.T) {
 	r.stop()
 }
 
-// lesson 6: the position store's last word reaches the server, so nothing comes again after a clean restart.
+// The position store's last word reaches the server, so nothing comes again after a clean restart.
 func TestNothingComesTwiceAfterACleanRestart(t *testing.T) {
 	r := setUp(t)
 	r.positions.manual = true
@@ -207,7 +207,7 @@ func TestNothingComesTwiceAfterACleanRestart(t *testing.T) {
 	r.stop()
 }
 
-// lesson 21: a transaction that isn't durable in the position store comes again, whole.
+// A transaction that isn't durable in the position store comes again, whole.
 func TestUnconfirmedComesAgain(t *testing.T) {
 	r := setUp(t)
 	r.positions.manual = true

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
-// lesson "numeric and time": a change has what the row has, to the microsecond, from every version of the server.
+// A change has what the row has, to the microsecond, from every version of the server.
 func TestChangeIsTheRow(t *testing.T) {
 	for _, bin := range pgtest.Majors(t, postgres.MinMajor) {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) {

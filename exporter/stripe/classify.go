@@ -57,7 +57,7 @@ var rules = []rule{
 	// Taken.
 	{"created", func(a *response) bool { return a.taken },
 		exporter.Accepted, exporter.Healthy, machine.Counted, "created", backoff, fresh},
-	{"taken earlier", duplicate, // lesson 25
+	{"taken earlier", duplicate, // a duplicate is a success
 		exporter.Accepted, exporter.Healthy, machine.Counted, exporter.Duplicate, backoff, fresh},
 	{"cancelled earlier", cancelled,
 		exporter.Accepted, exporter.Healthy, machine.Counted, "cancelled_earlier", backoff, fresh},

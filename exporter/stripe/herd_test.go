@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// lesson "thundering herd": jitter comes on top of Retry-After. Items that got the same second come back spread over
+// Jitter comes on top of Retry-After. Items that got the same second come back spread over
 // the quarter after it, and none before.
 func TestRetryAfterIsSpread(t *testing.T) {
 	e := newExporter(t, "http://stripe.invalid", nil)

@@ -100,7 +100,7 @@ var answerTests = []struct {
 	// Taken.
 	{"200", responds(200, `{"object":"billing.meter_event","identifier":"IDENTIFIER"}`), "created", final(exporter.Accepted, "created")},
 	{"duplicate as v1 says it", responds(400, refusal("", "An event already exists with identifier IDENTIFIER."), "Stripe-Should-Retry", "false"),
-		"taken earlier", final(exporter.Accepted, "duplicate")}, // lesson 25
+		"taken earlier", final(exporter.Accepted, "duplicate")}, // a duplicate is a success
 	{"duplicate with v2's code", responds(400, refusal("duplicate_meter_event", "A meter event with a duplicate identifier has already been submitted.")),
 		"taken earlier", final(exporter.Accepted, "duplicate")},
 	{"duplicate of somebody else's", responds(400, refusal("", "An event already exists with identifier weir_00.")),
@@ -251,7 +251,7 @@ func checkOutcome(t *testing.T, got exporter.Outcome, by *rule, rule string, wan
 	}
 }
 
-// lesson 25: a duplicate is a success. lesson "hangs": a call ends in time.
+// A duplicate is a success. A call ends in time.
 func TestResponses(t *testing.T) {
 	covered := map[string]bool{}
 	for _, tt := range answerTests {

@@ -43,7 +43,7 @@ func billed(t *testing.T, s *sandbox.Sandbox, item *machine.Item) int {
 }
 
 // One failed attempt, then another: whatever became of the first, the item is billed once and ends accepted.
-// lesson "acknowledged too early": the exporter finds out about a lost response, and doesn't assume it.
+// The exporter finds out about a lost response, and doesn't assume it.
 func TestSecondAttemptSettlesIt(t *testing.T) {
 	tests := []struct {
 		name   string
@@ -54,7 +54,7 @@ func TestSecondAttemptSettlesIt(t *testing.T) {
 		code   string // of the second outcome
 	}{
 		{"500, not taken", fault.Action{Kind: fault.Fail, When: fault.Before}, 0, unreachable, machine.Counted, "created"},
-		{"500, taken", fault.Action{Kind: fault.Fail, When: fault.After}, 1, unreachable, machine.Counted, "duplicate"}, // lesson 25
+		{"500, taken", fault.Action{Kind: fault.Fail, When: fault.After}, 1, unreachable, machine.Counted, "duplicate"}, // a duplicate is a success
 		{"503 of a proxy", fault.Action{Kind: fault.Status, HTML: true}, 0, unreachable, machine.Counted, "created"},
 		{"answer lost", fault.Action{Kind: fault.Reset, When: fault.After}, 1, unreachable, machine.Counted, "created"},
 		{"answer cut short", fault.Action{Kind: fault.Truncate}, 1, unreachable, machine.Counted, "created"},

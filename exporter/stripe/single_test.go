@@ -103,7 +103,7 @@ func each(t *testing.T, name string, run func(*testing.T, *unlucky)) {
 	}
 }
 
-// lesson 27: nothing but weir repeats a request, so that a response is the response to all that was sent.
+// Nothing but weir repeats a request, so that a response is the response to all that was sent.
 func TestOneTransmission(t *testing.T) {
 	for name, lose := range map[string]http.HandlerFunc{
 		"closed":              cuts("", false),
@@ -127,7 +127,7 @@ func TestOneTransmission(t *testing.T) {
 	}
 }
 
-// lesson 27: in HTTP/2, a server has more ways to allow a repetition, even of a request that it has processed.
+// In HTTP/2, a server has more ways to allow a repetition, even of a request that it has processed.
 func TestOneTransmissionHTTP2(t *testing.T) {
 	for name, lose := range map[string]func(c wire2, stream uint32) (more bool){
 		"closed":             func(wire2, uint32) bool { return false },
@@ -150,7 +150,7 @@ func TestOneTransmissionHTTP2(t *testing.T) {
 	}
 }
 
-// lesson 27: a server closes each connection after its response, without announcing it. The next call may be lost, or
+// A server closes each connection after its response, without announcing it. The next call may be lost, or
 // use a new connection; it never arrives twice.
 func TestIdleConnectionsClose(t *testing.T) {
 	var mu sync.Mutex

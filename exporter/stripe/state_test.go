@@ -141,7 +141,7 @@ func TestNextState(t *testing.T) {
 	}{
 		// POST /v1/billing/meter_events
 		{name: "taken", serve: taken, want: row{machine.Accepted, "", 1, true, 0}},
-		{name: "duplicate", serve: responds(400, refusal("", "An event already exists with identifier IDENTIFIER.")), want: row{machine.Accepted, "", 1, true, 0}}, // lesson 25
+		{name: "duplicate", serve: responds(400, refusal("", "An event already exists with identifier IDENTIFIER.")), want: row{machine.Accepted, "", 1, true, 0}}, // a duplicate is a success
 		{name: "35 days, by Stripe's clock", serve: responds(400, refusal("", "The event timestamp cannot be more than 35 days in past.")),
 			want: row{machine.Rejected, "timestamp_too_far_in_past", 1, true, 0}},
 		{name: "35 days, by ours", serve: none, payload: usageAt(time.Now().Add(-36 * 24 * time.Hour)),
@@ -209,7 +209,7 @@ func TestNextState(t *testing.T) {
 	}
 }
 
-// What the next attempt does to an item whose outcome is open. lesson 46: past the horizon nothing is sent.
+// What the next attempt does to an item whose outcome is open. Past the horizon nothing is sent.
 func TestNextStateAfterDoubt(t *testing.T) {
 	lost := cuts("", true)
 	refused := responds(400, refusal("", "Something new."))

@@ -265,7 +265,7 @@ func TestStreamDoubts(t *testing.T) {
 	}
 }
 
-// lesson 27: Stripe may have taken an item of a refused batch all the same, so if its half can't be sent, it still
+// Stripe may have taken an item of a refused batch all the same, so if its half can't be sent, it still
 // doesn't get its horizon back.
 func TestStreamHalvesKeepTheHorizon(t *testing.T) {
 	for name, second := range map[string]http.HandlerFunc{
@@ -319,7 +319,7 @@ func TestStreamHalvesKeepTheRate(t *testing.T) {
 	})
 }
 
-// lesson 35: one event that a firewall blocks doesn't hold up the others, whatever the firewall's response is. If it
+// One event that a firewall blocks doesn't hold up the others, whatever the firewall's response is. If it
 // blocks everything, the search stops early.
 func TestStreamFindsTheBlockedOne(t *testing.T) {
 	for name, refuse := range map[string]http.HandlerFunc{

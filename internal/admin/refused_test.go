@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 41: an action moves every item that the database lets it move, and says why it left the others.
+// An action moves every item that the database lets it move, and says why it left the others.
 func TestActionLeavesOnlyRefusedItems(t *testing.T) {
 	for _, tt := range []struct {
 		action *Action

@@ -12,7 +12,7 @@ import (
 // notify finds SQL that uses the server's notifications.
 var notify = regexp.MustCompile(`\bpg_noti` + `fy\b|[\x60"';]\s*(NOTI` + `FY|LIST` + `EN)\s+[a-z"]|PERFORM\s+pg_noti` + `fy`)
 
-// lesson "LISTEN/NOTIFY": a commit that notifies takes a lock that all the commits of the server queue for. Relays are
+// A commit that notifies takes a lock that all the commits of the server queue for. Relays are
 // woken by the log instead, so that a producer's commit costs no more than its rows.
 func TestNobodyNotifies(t *testing.T) {
 	for _, text := range []string{"SELECT pg_noti" + "fy('a', '')", "`NOTI" + "FY weir`", "`LIST" + "EN weir`"} {

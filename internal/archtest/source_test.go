@@ -45,7 +45,7 @@ var starting = map[string]string{
 	"internal/lab/bench":      "the same, for figures",
 }
 
-// lesson 45: a panic in any goroutine of a running relay is logged.
+// A panic in any goroutine of a running relay is logged.
 func TestGoroutinesAreGuarded(t *testing.T) {
 	for _, p := range packages(t, "-deps", "./cmd/weir") {
 		name, ours := strings.CutPrefix(p.ImportPath, module)

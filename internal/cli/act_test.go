@@ -168,7 +168,7 @@ func tokenIn(text string) string {
 	return strings.Fields(rest)[0]
 }
 
-// lesson 26: what --yes does is what the preview showed. An item that has come since isn't touched, nor one that has moved, nor another
+// What --yes does is what the preview showed. An item that has come since isn't touched, nor one that has moved, nor another
 // one that has got its id.
 func TestPreviewIsFenced(t *testing.T) {
 	t.Parallel()

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
-// lesson 39: what a copy is, and what to do about it, is said by the commands that people run; package relay makes the copies.
+// What a copy is, and what to do about it, is said by the commands that people run; package relay makes the copies.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
@@ -36,7 +36,7 @@ func TestAdopt(t *testing.T) {
 	check(doctor.OK, "the one that weir knows", exitOK)
 }
 
-// lesson 39: a clone that is alive beside its original differs from it in nothing; what the provider has told a relay is passed on.
+// A clone that is alive beside its original differs from it in nothing; what the provider has told a relay is passed on.
 func TestLivingCopyIsNamed(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
@@ -49,7 +49,7 @@ func TestLivingCopyIsNamed(t *testing.T) {
 	}
 }
 
-// lesson 40: a relay that leaves a lane to another one, since its settings lead elsewhere, is named with that one.
+// A relay that leaves a lane to another one, since its settings lead elsewhere, is named with that one.
 func TestRelayThatStandsAsideIsNamed(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)

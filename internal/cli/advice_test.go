@@ -30,7 +30,7 @@ type advice struct {
 	mend  string // a statement in the fix, which helps when it is pasted
 }
 
-// The roles are those of docs/operation.md: weir_relay for database.url, weir_stream for database.replication_url.
+// The roles are those of docs/roles.md: weir_relay for database.url, weir_stream for database.replication_url.
 var advices = []advice{
 	{"a limit on the role", `ALTER ROLE weir_relay CONNECTION LIMIT 0`, "database", "role has a limit", `ALTER ROLE weir_relay CONNECTION LIMIT -1`},
 	{"a limit on the database", `ALTER DATABASE app CONNECTION LIMIT 0`, "database", "database has a limit", `ALTER DATABASE app CONNECTION LIMIT -1`},
@@ -51,7 +51,7 @@ var advices = []advice{
 	{"another publication without the key", `CREATE PUBLICATION third FOR TABLE weir.deliveries (state)`, "rehearsal", "", `ALTER PUBLICATION third DROP TABLE weir.deliveries`},
 	{"no replica identity", `ALTER TABLE weir.deliveries REPLICA IDENTITY NOTHING`, "rehearsal", "", `ALTER TABLE weir.deliveries REPLICA IDENTITY DEFAULT`},
 	{"a full replica identity", `ALTER TABLE weir.deliveries REPLICA IDENTITY FULL`, "rehearsal", "", `ALTER TABLE weir.deliveries REPLICA IDENTITY DEFAULT`},
-	// What is set on a role or a database changes nothing (lesson 43).
+	// What is set on a role or a database changes nothing.
 	{"another role by default", `ALTER ROLE weir_relay SET role = 'weir_reader'`, "", "", `ALTER ROLE weir_relay RESET role`},
 	{"another role by default for the log", `ALTER ROLE weir_stream SET role = 'weir_reader'`, "", "", `ALTER ROLE weir_stream RESET role`},
 	{"short timeouts", `ALTER DATABASE app SET idle_in_transaction_session_timeout = '1ms'`, "", "", `ALTER DATABASE app RESET idle_in_transaction_session_timeout`},

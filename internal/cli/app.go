@@ -137,7 +137,7 @@ func (a *app) pool(ctx context.Context) (*connect.Pool, error) {
 	return pool, nil
 }
 
-// relayPool returns the pool of a relay: for weir run, and for doctor, which must connect in the same way (lesson 32).
+// relayPool returns the pool of a relay: for weir run, and for doctor, which must connect in the same way.
 func (a *app) relayPool(ctx context.Context) (*connect.Pool, error) {
 	url, err := a.url()
 	if err != nil {

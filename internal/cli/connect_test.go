@@ -60,7 +60,7 @@ SELECT d.state, EXISTS (SELECT FROM pg_catalog.pg_replication_slots JOIN pg_cata
 	c.yes("slot", "drop").wants(exitOK, "Dropped slot")
 }
 
-// lessons 20, 32: through the pooler that the documents allow, everything works; only the log is read directly.
+// Through the pooler that the documents allow, everything works; only the log is read directly.
 func TestEverythingThroughAPooler(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -73,7 +73,7 @@ func TestEverythingThroughAPooler(t *testing.T) {
 	}
 }
 
-// lesson 43: what a role or database is given with ALTER … SET changes nothing, in the stream, the commands and the
+// What a role or database is given with ALTER … SET changes nothing, in the stream, the commands and the
 // migrations either. The machine's own statements have a table of every parameter.
 //
 // It runs alone: transactions of other tests would keep a slot waiting for longer than these settings let a session live.

@@ -65,7 +65,7 @@ func TestDoctor(t *testing.T) {
 	c.run("doctor").wants(exitOK, "ok    server: Postgres")
 
 	c.run("slot", "create").wants(exitOK)
-	expect(t, diagnose(c, exitOK), "slot", doctor.Warn, "nobody reads") // lesson 12
+	expect(t, diagnose(c, exitOK), "slot", doctor.Warn, "nobody reads") // an unread slot keeps WAL
 	c.yes("slot", "drop").wants(exitOK)
 
 	c.env = append(c.env, "WEIR_REPLICATION_ENABLED=false")
@@ -125,7 +125,7 @@ func TestDoctorFindsDatabaseTrouble(t *testing.T) {
 	})
 }
 
-// What the catalog says of a role isn't asked: the probe connects as the relay would (lesson 19).
+// What the catalog says of a role isn't asked: the probe connects as the relay would.
 func TestDoctorProbesTheRole(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
@@ -163,10 +163,10 @@ func TestDoctorProbesTheRole(t *testing.T) {
 // ingesting are the flags of a relay that takes usage over HTTP.
 var ingesting = []string{"--set", "usage.ingest.listen=127.0.0.1:1", "--set", "usage.ingest.token=" + strings.Repeat("0", 32)}
 
-// The privileges that docs/operation.md names are enough for the relay, and doctor says so.
+// The privileges that docs/roles.md names are enough for the relay, and doctor says so.
 func TestDoctorTakesTheDocumentedRoles(t *testing.T) {
 	t.Parallel()
-	documented := repository + "/docs/operation.md"
+	documented := repository + "/docs/roles.md"
 	text, err := os.ReadFile(documented)
 	if err != nil {
 		t.Fatal(err)

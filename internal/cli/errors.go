@@ -58,7 +58,7 @@ const (
 	exitFindings = 3
 )
 
-// exitCodes is the one table of exit codes, for the help, the manual and docs/operation.md.
+// exitCodes is the one table of exit codes, for the help, the manual and docs/commands.md.
 var exitCodes = [...]string{
 	exitOK:       "success; also a preview, which changes nothing",
 	exitFailed:   "failure, such as a database that is away, or a preview that has lapsed",

@@ -50,7 +50,7 @@ func babbler(t *testing.T, more string) string {
 	return "http://" + l.Addr().String()
 }
 
-// lesson 45: nothing writes to standard error but weir's logger. What net/http says of stray answers is a record without
+// Nothing writes to standard error but weir's logger. What net/http says of stray answers is a record without
 // what they hold, and so is the dump of a process that is told to quit.
 func TestForeignLines(t *testing.T) {
 	t.Parallel()
@@ -87,7 +87,7 @@ func TestForeignLines(t *testing.T) {
 	r.keeps("stray answer", "Grhk4", "Usable99")
 }
 
-// lesson 45: errors before anything runs are records too, where log.format can be found out.
+// Errors before anything runs are records too, where log.format can be found out.
 func TestStartupErrorsParse(t *testing.T) {
 	t.Parallel()
 	file := saved(t.TempDir(), "w.yaml", "log: {format: json}\npolicy: {leese: 1m}\n")
@@ -117,7 +117,7 @@ type explosive struct{}
 
 func (explosive) Read([]byte) (int, error) { panic("postgres://u:Grhk4xyzzy@h/d") }
 
-// lesson 45: a panic is a record too, and keeps what it was about to itself.
+// A panic is a record too, and keeps what it was about to itself.
 func TestPanicParses(t *testing.T) {
 	t.Parallel()
 	var stdout, stderr bytes.Buffer
@@ -141,7 +141,7 @@ func (m *mined) Write(p []byte) (int, error) {
 	return os.Stderr.Write(p)
 }
 
-// lesson 45: a panic in any goroutine of a running relay ends the process with one record, and keeps secrets to itself.
+// A panic in any goroutine of a running relay ends the process with one record, and keeps secrets to itself.
 func TestPanicInTheRunningRelay(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/doctor"
 )
 
-// lesson 12, lesson "slot names": a slot that a relay has left behind keeps the log for ever. It is named, with the command that drops it.
+// A slot that a relay has left behind keeps the log for ever. It is named, with the command that drops it.
 func TestForgottenSlotIsNamedAndDropped(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)

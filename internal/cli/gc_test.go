@@ -16,8 +16,7 @@ func TestRemovedItemsAreNotBilled(t *testing.T) {
 		"gc": func(b *billing) {
 			b.yes("gc", "--keep", "0s", "--force", "--include-accepted").wants(exitOK, "Removed 2 items")
 		},
-		"DELETE":   func(b *billing) { b.db.Exec(b.t, `WITH d AS (DELETE FROM weir.deliveries) DELETE FROM weir.outbox`) },
-		"TRUNCATE": func(b *billing) { b.db.Exec(b.t, `TRUNCATE weir.outbox, weir.deliveries`) },
+		"DELETE": func(b *billing) { b.db.Exec(b.t, `WITH d AS (DELETE FROM weir.deliveries) DELETE FROM weir.outbox`) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

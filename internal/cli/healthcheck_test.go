@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// lesson 14
+// A supervisor must be able to tell a relay that is alive from one that makes progress.
 func TestHealthcheck(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// lesson 41: no command that reads waits for ever for somebody's lock. It says who has it, and what ends that.
+// No command that reads waits for ever for somebody's lock. It says who has it, and what ends that.
 //
 // It runs alone: the server creates no slot, for any database, while the lock's transaction is open.
 func TestCommandsNameWhoHasATableLocked(t *testing.T) {

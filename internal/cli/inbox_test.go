@@ -111,7 +111,7 @@ func TestInboxPageStatement(t *testing.T) {
 // A relay prunes the consumers of its settings and no others, with the documented privileges.
 func TestRelayPrunesTheInbox(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, documentedGrants(t, repository+"/docs/operation.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
 	settings := "lanes: {stripe: {type: null}}\nreplication: {enabled: false}\n" + inboxPage(t)["yaml"]
 	s.env = override(s.env, []string{"WEIR_CONFIG=" + saved(t.TempDir(), "weir.yaml", settings)})
 	s.db.Exec(t, handledSQL)

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson 41: a gauge shows an outcome that the database refuses, and weir doctor names the item and the constraint.
+// A gauge shows an outcome that the database refuses, and weir doctor names the item and the constraint.
 func TestDoctorNamesARefusedOutcome(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, documentedGrants(t, repository+"/docs/operation.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
 	s.sql(`ALTER TABLE weir.deliveries ADD CONSTRAINT mine CHECK (id <> 2 OR state <> 'accepted')`)
 	for _, ref := range []string{"a", "b", "c"} {
 		s.enqueue(ref)
@@ -38,11 +38,11 @@ func TestDoctorNamesARefusedOutcome(t *testing.T) {
 	diagnose(s.cli, exitOK, "--offline")
 }
 
-// lesson 41: weir doctor names the session that has locked a row, and not one that waits for it.
+// weir doctor names the session that has locked a row, and not one that waits for it.
 //
 // It runs alone: the server creates no slot, for any database, while the lock's transaction is open.
 func TestDoctorNamesWhoHasARowLocked(t *testing.T) {
-	s := newSite(t, documentedGrants(t, repository+"/docs/operation.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'a', 'test', '1', '{}')`,
 		`SET session_replication_role = replica`, `UPDATE weir.deliveries SET next_attempt_at = now() - interval '1 minute'`, `RESET session_replication_role`)
 	tx, err := s.db.Pool().Begin(t.Context())

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson 36: a key that was rolled, and a password that was changed, reach a running relay by their files.
+// A key that was rolled, and a password that was changed, reach a running relay by their files.
 func TestRotatedSecrets(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()

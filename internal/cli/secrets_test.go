@@ -117,7 +117,7 @@ func saved(dir, name, text string) string {
 	return path
 }
 
-// lesson 45: whatever secret stands in whatever wrong place, no command gives it away, neither as text nor as JSON.
+// Whatever secret stands in whatever wrong place, no command gives it away, neither as text nor as JSON.
 func TestMisplacedSecrets(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// site is a database with a relay of its own, whose role has what docs/operation.md grants.
+// site is a database with a relay of its own, whose role has what docs/roles.md grants.
 type site struct {
 	*cli
 	db     *pgtest.DB
@@ -96,7 +96,7 @@ func positive(metrics, series string) bool {
 	return value != nil && value[1] != "0"
 }
 
-// documentedGrants are the privileges that docs/operation.md gives a relay's role.
+// documentedGrants are the privileges that docs/roles.md gives a relay's role.
 func documentedGrants(t *testing.T, file string) []string {
 	t.Helper()
 	text, err := os.ReadFile(file)

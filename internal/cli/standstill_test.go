@@ -28,7 +28,7 @@ type standstill struct {
 	status string // words of weir status
 }
 
-// Nothing stands still in silence. The table in docs/operation.md is made of this one.
+// Nothing stands still in silence. The table in docs/troubleshooting.md is made of this one.
 var standstills = []standstill{
 	{"row security on weir's tables", []string{`ALTER TABLE weir.deliveries ENABLE ROW LEVEL SECURITY`},
 		"rehearsal: row-level security policy", "row-level security policy", "row security would hide items", `weir_trouble{exporter="",step="look"}`, "TROUBLE: look has failed"},
@@ -73,11 +73,11 @@ UPDATE weir.deliveries SET from_state = state, state = 'uncertain', lease_owner 
 		"", "", "", "", ""},
 }
 
-// lesson 34: each output is read from the real program. It runs alone: what stands still fails at more and more steps while other
+// Each output is read from the real program. It runs alone: what stands still fails at more and more steps while other
 // tests keep this one waiting.
 func TestNothingStandsStillInSilence(t *testing.T) {
 	pgtest.Long(t)
-	grants := documentedGrants(t, repository+"/docs/operation.md")
+	grants := documentedGrants(t, repository+"/docs/roles.md")
 	sites := make([]*site, len(standstills))
 	for i, tt := range standstills {
 		sites[i] = newSite(t, grants, func(s *site) string { return s.db.Name() })
@@ -140,10 +140,10 @@ func lowercase(t *testing.T, path string, value any) {
 	}
 }
 
-// The table in docs/operation.md is the one above.
+// The table in docs/troubleshooting.md is the one above.
 func TestStandstillsAreDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(repository + "/docs/operation.md")
+	text, err := os.ReadFile(repository + "/docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,14 +166,14 @@ func TestStandstillsAreDocumented(t *testing.T) {
 	before, rest, _ := strings.Cut(string(text), begin)
 	was, after, found := strings.Cut(rest, end)
 	if !found {
-		t.Fatal("docs/operation.md has no place for the table")
+		t.Fatal("docs/troubleshooting.md has no place for the table")
 	}
 	if *rewrite {
-		if err := os.WriteFile(repository+"/docs/operation.md", []byte(before+begin+table.String()+end+after), 0o644); err != nil {
+		if err := os.WriteFile(repository+"/docs/troubleshooting.md", []byte(before+begin+table.String()+end+after), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	} else if was != table.String() {
-		t.Errorf("docs/operation.md has another table (go test -rewrite accepts this one):\n%s", table.String())
+		t.Errorf("docs/troubleshooting.md has another table (go test -rewrite accepts this one):\n%s", table.String())
 	}
 }
 

@@ -41,14 +41,14 @@ func TestRefusals(t *testing.T) {
 		"poll":            {text: "lanes: {a: {stripe: {poll_error_reports: true}}}\n", want: []string{"poll_error_reports", "needs reconcile.enabled"}},
 		"reads":           {text: "reconcile: {requests_per_hour: 0}\n", want: []string{"reconcile.requests_per_hour", "must be at least 1"}},
 		"slot":            {text: "replication: {slot: My-Slot}\n", want: []string{"replication.slot"}},
-		"status":          {text: "replication: {status_interval: 15s}\n", want: []string{"more than half of replication.wal_sender_timeout (20s)"}}, // lesson 17
+		"status":          {text: "replication: {status_interval: 15s}\n", want: []string{"more than half of replication.wal_sender_timeout (20s)"}}, // the server would drop the stream
 		"cap below base":  {text: "policy: {backoff_base: 1h}\n", want: []string{"policy.backoff_max: 15m is below policy.backoff_base (1h)"}},
 		"cap and horizon": {text: "policy: {backoff_max: 20h}\n", want: []string{"policy.backoff_max", "reaches policy.horizon (23h)"}},
 		"keep windows":    {text: "usage: {keep_windows: 30d}\n", want: []string{"usage.keep_windows", "36 days"}},
 		"horizon":         {text: "policy: {horizon: 23h59m}\n", want: []string{"policy.horizon", "add up to 24h or more"}},
 		"lane's horizon":  {text: "lanes: {a: {horizon: 25h}}\n", want: []string{"lanes.a.horizon: 25h and policy.lease (2m) add up to 24h or more"}},
 		"short horizon":   {text: "lanes: {a: {type: null, horizon: 2m}}\n", want: []string{"lanes.a.horizon: 2m isn't longer than policy.lease"}},
-		"lease and send":  {text: "lanes: {a: {stripe: {timeout: 90s}}}\n", want: []string{"policy.lease: 2m is less than twice lanes.a.stripe.timeout (1m30s)"}}, // lesson 23
+		"lease and send":  {text: "lanes: {a: {stripe: {timeout: 90s}}}\n", want: []string{"policy.lease: 2m is less than twice lanes.a.stripe.timeout (1m30s)"}}, // a call could outlast its lease
 		"listen":          {text: "http: {listen: '9464'}\n", want: []string{"http.listen", "host:port"}},
 		"publishable key": {env: "WEIR_STRIPE_KEY=pk_live_aaaaaaaaaaaaaaaa", want: []string{"publishable"}},
 		"no key":          {env: "WEIR_STRIPE_KEY=whatever-this-is-secret", want: []string{"env WEIR_STRIPE_KEY: lanes.stripe.stripe.key", "sk_live_"}},

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// lesson 36: a secret in a file is read anew, at most once a second; what is no key, or one of the other mode, changes nothing
+// A secret in a file is read anew, at most once a second; what is no key, or one of the other mode, changes nothing
 // and is told once.
 func TestRotating(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")

@@ -134,7 +134,7 @@ func (c *Config) takesWebhooks() bool {
 	return false
 }
 
-// poolerSign returns the part of the address that looks like a connection pooler's, or "" (lesson 20).
+// poolerSign returns the part of the address that looks like a connection pooler's, or "".
 func poolerSign(dsn DSN) string {
 	pg, err := pgx.ParseConfig(dsn.Reveal())
 	if dsn == "" || err != nil {

@@ -10,7 +10,7 @@ func TestWarnings(t *testing.T) {
 		text string
 		want string
 	}{
-		"pooler port":     {"database: {url: 'postgres://u@h:6432/d'}", "database.replication_url: port 6432"}, // lesson 20
+		"pooler port":     {"database: {url: 'postgres://u@h:6432/d'}", "database.replication_url: port 6432"}, // replication needs a direct connection
 		"pooler host":     {"database: {url: 'postgres://u@ep-x-pooler.example/d'}", "database.replication_url: ep-x-pooler.example"},
 		"clear text db":   {"database: {url: 'postgres://u@h/d'}", "change the traffic with h:"},
 		"one role":        {"database: {url: 'postgres://u@h/d'}", "database.replication_url: uses the same role as database.url, u."},

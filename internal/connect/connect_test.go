@@ -10,7 +10,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// lesson 43: a statement or a transaction that meets a session which idle_session_timeout has ended gets another one.
+// A statement or a transaction that meets a session which idle_session_timeout has ended gets another one.
 func TestIdleSessionsAreReplaced(t *testing.T) {
 	db := pgtest.New(t)
 	pool, err := connect.Open(t.Context(), db.URL(), 1, nil)

@@ -33,7 +33,7 @@ func host(t *testing.T, rawURL string) string {
 	return u.Host
 }
 
-// lessons 33, 51: of several hosts the primary is taken, wherever it stands, past one that accepts and says nothing;
+// Of several hosts the primary is taken, wherever it stands, past one that accepts and says nothing;
 // and after a failover the new one.
 func TestPrimaryOfSeveralHosts(t *testing.T) {
 	primary := pgtest.Cluster(t, postgres.Options{})
@@ -74,7 +74,7 @@ func TestPrimaryOfSeveralHosts(t *testing.T) {
 	})
 }
 
-// lesson 51: some servers are demoted without an end to their sessions. The first write that is refused ends all of the
+// Some servers are demoted without an end to their sessions. The first write that is refused ends all of the
 // pool's, so that the next looks for the primary again.
 func TestDemotedWriter(t *testing.T) {
 	db := pgtest.New(t)

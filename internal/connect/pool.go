@@ -178,7 +178,7 @@ func (t *tx) end(err error) error {
 
 // Direct makes one connection to the primary. more are settings beside the common ones; change, unless nil, changes the
 // configuration. Locks, slots and streams need such a connection. It returns ErrPooler if a pooler stands between, even
-// one that lets replication through (lesson 48).
+// one that lets replication through.
 func Direct(ctx context.Context, url string, more map[string]string, change func(*pgx.ConnConfig)) (*pgx.Conn, error) {
 	config, err := parse(url)
 	if err != nil {

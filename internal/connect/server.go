@@ -186,7 +186,7 @@ func code(err error) string {
 
 // onError reports whether a connection can be used after an error.
 func (s *server) onError(_ *pgconn.PgConn, err *pgconn.PgError) bool {
-	if err.Code == "25006" { // a primary was demoted, and has kept its connections (lesson 51)
+	if err.Code == "25006" { // a primary was demoted, and has kept its connections
 		s.stale()
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson "numeric and time": one row with a time that Go or JSON can't write doesn't cost the others.
+// One row with a time that Go or JSON can't write doesn't cost the others.
 func TestEveryTimeCanBeWritten(t *testing.T) {
 	db := pgtest.New(t)
 	pool, err := connect.Open(t.Context(), db.URL(), 1, nil)

@@ -106,7 +106,7 @@ var always = map[string]string{
 	"default_transaction_isolation":  "read committed",
 	"default_transaction_read_only":  "off",
 	"default_transaction_deferrable": "off",
-	// A policy would hide rows silently; this way it causes an error (lesson 34).
+	// A policy would hide rows silently; this way it causes an error.
 	"row_security": "off",
 
 	// The caller limits its waits itself, and weir needs its idle sessions.

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson 42: an upgrade of the system changes how text sorts, and nothing else says so.
+// An upgrade of the system changes how text sorts, and nothing else says so.
 func TestDoctorComparesCollationVersions(t *testing.T) {
 	look := func(db *pgtest.DB) Finding {
 		d := &Doctor{db: db.Pool()}

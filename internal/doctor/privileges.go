@@ -53,7 +53,7 @@ func (d *Doctor) privileges(ctx context.Context) {
 	case err != nil:
 		d.trouble("privileges", err)
 	case len(missing) > 0:
-		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/operation.md", pgx.Identifier{role}.Sanitize()),
+		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/roles.md", pgx.Identifier{role}.Sanitize()),
 			"role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(commands) > 0:
 		d.add("privileges", Note, "", "role %s has all that weir run needs; %s", role, strings.Join(commands, ", "))
@@ -134,7 +134,7 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 		case err != nil:
 			d.trouble(check, err)
 		case len(roles) > 0:
-			d.add(check, Warn, fmt.Sprintf("REVOKE INSERT ON %s FROM %s, then grant the columns that docs/operation.md lists", table.name, names),
+			d.add(check, Warn, fmt.Sprintf("REVOKE INSERT ON %s FROM %s, then grant the columns that docs/roles.md lists", table.name, names),
 				"%s may insert every column of %s: %s", names, table.name, table.harm)
 		default:
 			continue
@@ -155,7 +155,7 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 	for _, role := range slices.Sorted(maps.Keys(beyond)) {
 		sound = false
 		d.add(check, Warn, fmt.Sprintf("REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
-			"then grant what docs/operation.md lists for it", role), "%s may do more than docs/operation.md grants: %s", role, strings.Join(beyond[role], "; "))
+			"then grant what docs/roles.md lists for it", role), "%s may do more than docs/roles.md grants: %s", role, strings.Join(beyond[role], "; "))
 	}
 	if sound {
 		d.add(check, OK, "", "only the owner may choose the ids and times of items and usage")

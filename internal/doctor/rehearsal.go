@@ -16,7 +16,7 @@ import (
 )
 
 // rehearse is the check of weir doctor that does to an item everything that a relay does, with the relay's role and
-// connection, and rolls it back. The catalogs only say what is allowed; trying it shows what works (lesson 34).
+// connection, and rolls it back. The catalogs only say what is allowed; trying it shows what works.
 //
 // All that remains is a gap in the ids of weir.outbox, because sequences aren't rolled back.
 func (d *Doctor) rehearse(ctx context.Context) {
@@ -66,7 +66,7 @@ const rehearsalCheck = "rehearsal"
 func (d *Doctor) hindered(ctx context.Context, step string, err error) {
 	fix, who := Explain(err), ""
 	if pgerr.Missing(err) {
-		fix = "GRANT it to the relay's role: docs/operation.md lists what the role needs"
+		fix = "GRANT it to the relay's role: docs/roles.md lists what the role needs"
 	}
 	if fix == "" {
 		fix = "remove the cause that the message names: it also stops weir run"

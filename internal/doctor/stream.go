@@ -100,7 +100,7 @@ func (d *Doctor) publication(ctx context.Context) {
 	}
 }
 
-// slot checks that the slot works: it may exist and be invalid (lesson 12).
+// slot checks that the slot works: it may exist and be invalid.
 func (d *Doctor) slot(ctx context.Context, s replication.SlotInfo) {
 	name := d.Config.Replication.Slot
 	var database string
@@ -146,7 +146,7 @@ func (d *Doctor) reachLog(ctx context.Context) {
 }
 
 // probe connects for replication as the relay does. The catalogs don't say who may do that: managed servers have special roles
-// for it (lesson 19), and there may be a pooler in between (lesson 20).
+// for it, and there may be a pooler in between.
 func (d *Doctor) probe(ctx context.Context) {
 	const check = "replication"
 	ctx, cancel := context.WithTimeout(ctx, streamPatience)
@@ -187,7 +187,7 @@ func (d *Doctor) tryStream(ctx context.Context) {
 }
 
 // streamRole checks that the stream's role has REPLICATION and nothing else: whoever has its password can read the whole
-// server (lesson 49).
+// server.
 func (d *Doctor) streamRole(ctx context.Context, role string) {
 	const check = "stream role"
 	var same, super, granted bool

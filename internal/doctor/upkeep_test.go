@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// lesson "bloat": a transaction that stays open holds vacuum back, and the dead rows pile up. Doctor names whose it is.
+// A transaction that stays open holds vacuum back, and the dead rows pile up. Doctor names whose it is.
 func TestDoctorFindsWhatHoldsVacuumBack(t *testing.T) {
 	db := pgtest.New(t)
 	held, err := db.Pool().Begin(t.Context())

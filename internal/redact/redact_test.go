@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A secret that was loaded is found in every spelling, and JSON stays JSON (lesson 45).
+// A secret that was loaded is found in every spelling, and JSON stays JSON.
 func TestKnownSecrets(t *testing.T) {
 	for _, secret := range []string{
 		"hunter2", "swordfish", `p@ss/w#rd%41`, `quo"te\back'tick`, "käse&<brot>", "with space 1", "first line\nsecond line\nthird line\n", "123456",

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 41: an item that can't be deleted keeps no other, and goes once it can.
+// An item that can't be deleted keeps no other, and goes once it can.
 func TestRefusedItemStaysAlone(t *testing.T) {
 	for name, remove := range map[string]func(*testing.T, *Lane) (int64, error){
 		"retention": func(t *testing.T, l *Lane) (int64, error) { return l.Remove(t.Context()) },

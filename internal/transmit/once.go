@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// Once returns a copy of a request that goes out at most once. (lesson 27)
+// Once returns a copy of a request that goes out at most once.
 //
 // net/http repeats a request if a kept connection turns out to be dead, or if an HTTP/2 server says that it didn't
 // process it; even a POST, if it has an Idempotency-Key. The provider may have taken the first one, and refuse the second for

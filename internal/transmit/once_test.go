@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// lesson 46: if a call ended before its body was read, the body can't be sent any more.
+// If a call ended before its body was read, the body can't be sent any more.
 func TestWithdrawnBody(t *testing.T) {
 	r, body := Once(&http.Request{Method: http.MethodPost, Body: io.NopCloser(strings.NewReader("x"))})
 	if r.GetBody != nil || !body.Withdraw() {

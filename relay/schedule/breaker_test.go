@@ -51,7 +51,7 @@ func TestBreakerTrips(t *testing.T) {
 }
 
 // Calls that fail at the same moment don't all count: no more do than it takes to notice the outage.
-// lesson 25
+// An outage must not use up the items' attempts.
 func TestFailuresAtTheSameMoment(t *testing.T) {
 	for range 50 {
 		g := &breaker{}
@@ -76,7 +76,7 @@ func TestFailuresAtTheSameMoment(t *testing.T) {
 	}
 }
 
-// lesson 35: if something in front of the provider blocks some items for their content, that is no outage. If it blocks
+// If something in front of the provider blocks some items for their content, that is no outage. If it blocks
 // all, it is.
 func TestBreakerAndBlockedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestBreakerRateLimited(t *testing.T) {
 	})
 }
 
-// lesson 35: a long pause that may be asked of one customer stops the others for half a minute; where they are refused
+// A long pause that may be asked of one customer stops the others for half a minute; where they are refused
 // too, it is everybody's, and one item at a time finds out when it is over.
 func TestBreakerAskedForALongPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// lesson 35: however many keys fail, and in whatever order their ids become known, a newer key is among the next few.
+// However many keys fail, and in whatever order their ids become known, a newer key is among the next few.
 func TestNewerKeyPassesFailingOnes(t *testing.T) {
 	const failing, good = 10_000, 50_000
 	for name, choose := range map[string]func(*Queue) []Wake{
@@ -35,7 +35,7 @@ func TestNewerKeyPassesFailingOnes(t *testing.T) {
 	}
 }
 
-// lesson 35: new failing keys keep coming in bursts, far more of them than there are probes.
+// New failing keys keep coming in bursts, far more of them than there are probes.
 func TestKeyAmongBurstsOfFailingOnes(t *testing.T) {
 	q, id, now := NewQueue(QueueBound), int64(0), time.Now()
 	burst := func(name string, keys int) {
@@ -59,7 +59,7 @@ func TestKeyAmongBurstsOfFailingOnes(t *testing.T) {
 	t.Error("the good key isn't probed")
 }
 
-// lesson 35: no key is probed twice before each waiting one was probed once.
+// No key is probed twice before each waiting one was probed once.
 func TestProbesGoRound(t *testing.T) {
 	const keys, each = 50, 3
 	q := NewQueue(QueueBound)

@@ -26,7 +26,7 @@ const (
 )
 
 // flights are the calls of a Keyed exporter that are in flight. If the provider hangs for some customers, their calls would take
-// every slot until their timeouts, and everybody would wait (lesson 35). So hanging calls may keep only a part of the
+// every slot until their timeouts, and everybody would wait. So hanging calls may keep only a part of the
 // slots; the others are given up if all slots are taken. That is safe at any time, since the item is sent again under
 // the same identifier.
 type flights struct {

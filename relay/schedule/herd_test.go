@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// lesson "thundering herd": relays that get the same pause at the same moment don't return at the same moment, and
+// Relays that get the same pause at the same moment don't return at the same moment, and
 // none returns too early.
 func TestBreakersLetGoApart(t *testing.T) {
 	for name, tt := range map[string]struct {

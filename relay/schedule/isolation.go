@@ -22,7 +22,7 @@ const (
 )
 
 // isolation holds back the items of single keys for which the provider fails, so that one customer's trouble affects
-// nobody else (lesson 35). A key is isolated after isolateAfter failures in a row. Then one item is let through at a
+// nobody else. A key is isolated after isolateAfter failures in a row. Then one item is let through at a
 // time, as a probe, after a pause that doubles. The key's other items wait, and keep their attempts.
 type isolation struct {
 	mu      sync.Mutex

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// lesson 35: a key that fails alone is held back alone.
+// A key that fails alone is held back alone.
 func TestIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &isolation{}
@@ -51,7 +51,7 @@ func TestIsolation(t *testing.T) {
 	})
 }
 
-// lesson 35: probes share few calls, since each may last to its timeout.
+// Probes share few calls, since each may last to its timeout.
 func TestIsolatedKeysShareProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &isolation{most: 2}
@@ -79,7 +79,7 @@ func TestIsolatedKeysShareProbes(t *testing.T) {
 	})
 }
 
-// lesson 35: who asks for fewer calls may mean one customer, or everybody.
+// Who asks for fewer calls may mean one customer, or everybody.
 func TestWhoIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour) // a worked of zero is long ago
@@ -110,7 +110,7 @@ func TestWhoIsRefused(t *testing.T) {
 	})
 }
 
-// lesson 35: the pause that is asked for one key holds for it to the end, also when the provider works for others.
+// The pause that is asked for one key holds for it to the end, also when the provider works for others.
 func TestPauseOfAKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &isolation{}

@@ -131,7 +131,7 @@ func TestQueueRings(t *testing.T) {
 	})
 }
 
-// lesson 1
+// A wake may come before its row is visible. Dropping it would leave the item to a sweep.
 func TestQueueLooksAgainLessAndLessOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewQueue(10)

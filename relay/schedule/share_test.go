@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// lesson 35: a sweep reads the whole table, and keeps the others waiting. So each of ten bulks has about as many ids
+// A sweep reads the whole table, and keeps the others waiting. So each of ten bulks has about as many ids
 // here, and they are short of ids rarely: after half of their places.
 func TestBulksShareTheRoom(t *testing.T) {
 	const bulks, each, most = 10, 10_000, 10_000

@@ -132,7 +132,7 @@ func (q *Queue) Missed(wakes map[int64]Wake, found []machine.ItemStatus, now tim
 			q.requeue(w, now)
 		}
 	}
-	// The others aren't visible yet (lessons 1, 2).
+	// The others aren't visible yet.
 	for _, w := range wakes {
 		q.requeue(w, now)
 	}

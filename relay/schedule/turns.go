@@ -6,7 +6,7 @@ import (
 )
 
 // turns holds the due ids of each key, and takes them from one key after the other, so that one customer's bulk keeps
-// nobody else waiting (lesson 35). Its choice says which key is next.
+// nobody else waiting. Its choice says which key is next.
 //
 // It is bounded. If it is full, a key with fewer ids than its share takes the place of others' latest ones. So every
 // key finds room, and each of several bulks gets as much. Ids that don't fit stay in the table, and short says when it

@@ -17,7 +17,7 @@ func idsOf(wakes []Wake) []int64 {
 
 func roomy(string) int { return 1 << 20 }
 
-// lesson 35: each key has its turn, its ids keep their order, and who comes late waits for one round at most.
+// Each key has its turn, its ids keep their order, and who comes late waits for one round at most.
 func TestTurns(t *testing.T) {
 	s := newTurns(100)
 	for id := range int64(10) {
@@ -43,7 +43,7 @@ func TestTurns(t *testing.T) {
 	}
 }
 
-// lesson 35: a bulk makes room for those who have nothing here yet, and what was left in the table is looked for before
+// A bulk makes room for those who have nothing here yet, and what was left in the table is looked for before
 // the key runs dry.
 func TestTurnsLeaveRoom(t *testing.T) {
 	s := newTurns(100)

@@ -17,7 +17,7 @@ var (
 	lease = time.Date(2026, time.March, 1, 12, 2, 0, 0, time.UTC)
 )
 
-// lesson "TOAST": a value that the log leaves out is taken from the old row.
+// A value that the log leaves out is taken from the old row.
 func TestDecode(t *testing.T) {
 	item := Change{ID: 7, Exporter: "stripe", State: machine.Leased, From: machine.Pending, NextAttemptAt: due, LeaseExpiresAt: lease}
 	as := func(kind Kind, x Change) []Change { x.Kind = kind; return []Change{x} }
@@ -74,14 +74,13 @@ func TestDecodeTransaction(t *testing.T) {
 	if err != nil || e.Kind != BeginEvent || !e.Commit.Equal(commitTime) || !d.open {
 		t.Errorf("begin: %+v, open %v, %v", e, d.open, err)
 	}
-	e, err = d.Decode(commitMessage(0x2_0000_0000)) // lesson 5: the end, not the commit record's beginning
+	e, err = d.Decode(commitMessage(0x2_0000_0000)) // the end, not the commit record's beginning
 	if err != nil || e.Kind != CommitEvent || e.End != 0x2_0000_0000 || !e.Commit.Equal(commitTime) || d.open {
 		t.Errorf("commit: %+v, open %v, %v", e, d.open, err)
 	}
 }
 
-// lesson 10: columns are found by name, again whenever the server describes the table again.
-// lesson "schema change"
+// Columns are found by name, again whenever the server describes the table again.
 func TestDecodeAnotherColumnOrder(t *testing.T) {
 	d := opened(t)
 	must(t, d, relationMessage(oid, Schema, deliveries, "state", "added", "lease_expires_at", "id", "next_attempt_at", "exporter", "from_state"))
@@ -92,8 +91,8 @@ func TestDecodeAnotherColumnOrder(t *testing.T) {
 	}
 }
 
-// Nothing that can't be read is skipped: each names what was needed and what came. lesson "TOAST": where it is in
-// neither row that is an error, not an empty text. lesson "schema change": a missing column is one too.
+// Nothing that can't be read is skipped: each names what was needed and what came. If a TOASTed value is in
+// neither row that is an error, not an empty text. A missing column is one too.
 func TestDecodeErrors(t *testing.T) {
 	tests := []struct {
 		name      string
@@ -158,7 +157,7 @@ func TestDecodeOutsideOfATransaction(t *testing.T) {
 	}
 }
 
-// A change costs no memory. lesson 16
+// A change costs no memory.
 func TestDecodeAllocatesNothing(t *testing.T) {
 	d := opened(t)
 	messages := []raw{
@@ -174,7 +173,7 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 	}
 }
 
-// lesson "numeric and time": infinity is a time like others.
+// Infinity is a time like others.
 func TestInstant(t *testing.T) {
 	ancient, infinity := time.Unix(0, 0), time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 	for name, test := range map[string]struct {

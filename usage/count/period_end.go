@@ -2,20 +2,31 @@ package count
 
 import (
 	"context"
+	"slices"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
 )
 
-const periodEndSQL = `
-SELECT min(coalesce((SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = u.tenant AND e.at > u.at),
-                    (date_trunc('month', u.at AT TIME ZONE 'UTC') + interval '1 month') AT TIME ZONE 'UTC'))
-  FROM unnest($1::text[], $2::timestamptz[]) AS u (tenant, at)`
+const periodEndsSQL = `
+SELECT p.until
+  FROM unnest($1::text[], $2::timestamptz[]) WITH ORDINALITY AS u (tenant, at, n), weir.period(u.tenant, NULL, u.at) p
+ ORDER BY u.n`
 
-// FirstPeriodEnd returns the earliest end of the billing periods in which tenants had usage at these times: a tenant's
-// next edge, or without one the end of the month. It needs at least one tenant.
+// PeriodEnds returns, for each tenant, when the billing period or the price ends in which it had usage at its time. The
+// edges of all meters count.
+func PeriodEnds(ctx context.Context, db machine.DB, tenants []string, times []time.Time) ([]time.Time, error) {
+	rows, err := db.Query(ctx, periodEndsSQL, tenants, times)
+	return machine.Collect("read the ends of periods", rows, err, pgx.RowTo[time.Time])
+}
+
+// FirstPeriodEnd returns the earliest of the PeriodEnds, or zero if there are no tenants.
 func FirstPeriodEnd(ctx context.Context, db machine.DB, tenants []string, times []time.Time) (end time.Time, err error) {
-	rows, err := db.Query(ctx, periodEndSQL, tenants, times)
-	err = machine.One("read the ends of periods", rows, err, &end)
-	return end, err
+	ends, err := PeriodEnds(ctx, db, tenants, times)
+	if len(ends) == 0 {
+		return end, err
+	}
+	return slices.MinFunc(ends, time.Time.Compare), err
 }

@@ -32,7 +32,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// lesson "numeric and time": no NaN, no infinity, no exponent that grows.
+// No NaN, no infinity, no exponent that grows.
 func TestParseRefuses(t *testing.T) {
 	// Each case replaces one field of a good payload; an empty text removes it.
 	good := map[string]string{"customer": `"cus_1"`, "meter": `"tokens"`, "value": `1`, "timestamp": `1772366400`, "dimensions": `{}`}
@@ -111,7 +111,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// lesson "numeric and time": every digit is sent as it was enqueued.
+// Every digit is sent as it was enqueued.
 func TestValues(t *testing.T) {
 	for in, want := range map[string]string{
 		`0`: "0", `-0`: "0", `0e999`: "0", `"0.000"`: "0", `25`: "25", `"25"`: "25", `-3`: "-3", `"-2.50"`: "-2.5", `1e3`: "1000",

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lesson 41: an item that can't be rejected keeps back no other item of its report, and is rejected once it can be.
+// An item that can't be rejected keeps back no other item of its report, and is rejected once it can be.
 func TestRefusedItemKeepsBackNoOther(t *testing.T) {
 	r := newRig(t, sandbox.Config{})
 	group := evidence.FailureGroup{Code: "archived_meter", Count: 3}

@@ -17,7 +17,7 @@ import (
 // noon is the start of the clock in tests with fixed times.
 var noon = time.Date(2026, 3, 4, 12, 0, 0, 0, time.UTC)
 
-func TestEventValidation(t *testing.T) { // lesson 25
+func TestEventValidation(t *testing.T) {
 	long := strings.Repeat("x", 101)
 	for _, tc := range []struct {
 		name, body string
@@ -116,7 +116,7 @@ func TestBehaviourMovesRefusals(t *testing.T) {
 	}
 }
 
-func TestIdentifierIsFreeAgainAfterTheWindow(t *testing.T) { // lesson 25
+func TestIdentifierIsFreeAgainAfterTheWindow(t *testing.T) {
 	s, server := start(t, Config{})
 	sc := client(server.URL, "sk_test_weir")
 	send := func() error {

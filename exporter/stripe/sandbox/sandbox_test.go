@@ -86,7 +86,7 @@ func wantRefusal(t *testing.T, resp *http.Response, status int, param string) {
 	}
 }
 
-func TestEventIsAcceptedOnceAndLedgered(t *testing.T) { // lesson 25
+func TestEventIsAcceptedOnceAndLedgered(t *testing.T) {
 	s, server := start(t, Config{})
 	sc := client(server.URL, "sk_test_weir")
 	ctx := context.Background()

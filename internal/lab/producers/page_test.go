@@ -60,7 +60,7 @@ func application(t *testing.T) (*pgtest.DB, *url.URL) {
 			t.Error(err)
 		}
 	})
-	for _, grant := range regexp.MustCompile(`(?m)^(GRANT [^;]* TO )app;`).FindAllStringSubmatch(read(t, docs+"operation.md"), -1) {
+	for _, grant := range regexp.MustCompile(`(?m)^(GRANT [^;]* TO )app;`).FindAllStringSubmatch(read(t, docs+"roles.md"), -1) {
 		db.Exec(t, grant[1]+role)
 	}
 	u, err := url.Parse(db.URL())
