@@ -28,7 +28,17 @@ BEGIN
           FROM weir.windows w
          WHERE next_at IS NULL
            AND to_at < before
-           AND NOT EXISTS (SELECT FROM unsettled u WHERE u.tenant_key = w.tenant_key AND u.named[1] = w.source AND u.named[2] = w.meter AND u.named[3]::timestamptz = w.from_at)
+           AND NOT EXISTS (SELECT FROM unsettled u
+                            WHERE u.tenant_key = w.tenant_key AND u.named[1] = w.source AND u.named[2] = w.meter
+                              AND u.named[3]::timestamptz = date_trunc('second', w.from_at))
+           AND CASE WHEN aggregate IN ('max', 'unique')
+                    THEN (SELECT p.ends + CASE WHEN p.assumed THEN interval '1 year' ELSE '0' END < before FROM weir.period(w.tenant_key, w.meter, w.last_at) p)
+                    WHEN aggregate = 'last'
+                    THEN EXISTS (SELECT FROM weir.windows o
+                                  WHERE (o.tenant_key, o.meter, o.dimensions) = (w.tenant_key, w.meter, w.dimensions) AND o.aggregate = 'last' AND o.from_at > w.from_at)
+                      OR total = 0 AND NOT EXISTS (SELECT FROM weir.windows o
+                                  WHERE (o.tenant_key, o.meter, o.dimensions) = (w.tenant_key, w.meter, w.dimensions) AND o.aggregate = 'last' AND o.last_at < w.last_at)
+                    ELSE true END
          ORDER BY to_at
          LIMIT 10000
            FOR UPDATE SKIP LOCKED

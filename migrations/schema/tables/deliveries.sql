@@ -37,6 +37,9 @@ CREATE TABLE weir.deliveries (
     -- item leaves this index when it has come to rest: by then its outbox row is visible, and weir.stage() finds it there.
     identity_hash     bigint,
 
+    -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
+    cleared_at        timestamptz,
+
     CONSTRAINT deliveries_pkey PRIMARY KEY (id),
     CONSTRAINT deliveries_abandoned_check CHECK ((abandoned_at IS NULL) = (abandoned_by IS NULL)
         AND (abandoned_at IS NULL) = (abandon_reason IS NULL) AND (abandoned_at IS NULL

@@ -2,8 +2,13 @@
 CREATE TABLE weir.edges (
     tenant_key text COLLATE "C" NOT NULL,
     at         timestamptz NOT NULL,
+    kind       text NOT NULL DEFAULT 'period',                               -- period: a billing period begins; price: the period goes on
+    meters     text[],                                                       -- the meters that it holds for; NULL: all
 
     CONSTRAINT edges_pkey PRIMARY KEY (tenant_key, at),
     CONSTRAINT edges_at_is_a_full_second CHECK (at >= '2000-01-01 00:00:00+00'::timestamptz
-        AND at < '2200-01-01 00:00:00+00'::timestamptz AND (EXTRACT(epoch FROM at) % 1::numeric) = 0::numeric)
+        AND at < '2200-01-01 00:00:00+00'::timestamptz AND (EXTRACT(epoch FROM at) % 1::numeric) = 0::numeric),
+    CONSTRAINT edges_kind_is_period_or_price CHECK (kind = ANY (ARRAY['period', 'price'])),
+    CONSTRAINT edges_meters_is_null_or_names_a_meter CHECK (cardinality(meters) > 0
+        AND array_position(meters, NULL::text) IS NULL)
 );

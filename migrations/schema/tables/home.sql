@@ -15,6 +15,8 @@ CREATE TABLE weir.home (
     adopt_reason text,
     written_at   timestamptz NOT NULL DEFAULT now(),
     copied       boolean NOT NULL GENERATED ALWAYS AS (weir.copied(written_at)) STORED,
+    absent       tstzrange,
+    destinations jsonb NOT NULL DEFAULT '{}'::jsonb,
 
     CONSTRAINT home_pkey PRIMARY KEY (one),
     CONSTRAINT home_one_check CHECK (one)

@@ -44,7 +44,7 @@ CREATE TABLE weir.outbox (
     CONSTRAINT outbox_subject_kind_has_1_to_63_characters CHECK (length(subject_kind) >= 1
         AND length(subject_kind) <= 63),
     CONSTRAINT outbox_subject_kind_window_is_only_for_relays CHECK (subject_kind <> 'window'
-        OR has_table_privilege('weir.windows', 'UPDATE')),
+        OR has_any_column_privilege('weir.windows', 'UPDATE')),
     CONSTRAINT outbox_subject_ref_has_1_to_1024_characters CHECK (length(subject_ref) >= 1
         AND length(subject_ref) <= 1024),
     CONSTRAINT outbox_tenant_key_has_1_to_255_characters CHECK (length(tenant_key) >= 1 AND length(tenant_key) <= 255),

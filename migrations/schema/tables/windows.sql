@@ -4,27 +4,32 @@
 -- No index names a column that counting changes, next_at aside, which it leaves alone while a window is open: so the
 -- updates are HOT.
 CREATE TABLE weir.windows (
-    source     text COLLATE "C" NOT NULL,                                    -- weir.cursors.source
-    tenant_key text COLLATE "C" NOT NULL,
-    meter      text COLLATE "C" NOT NULL,
-    from_at    timestamptz NOT NULL,
-    dimensions text COLLATE "C" NOT NULL,                                    -- an object of strings, in jsonb's spelling
-    to_at      timestamptz NOT NULL,                                         -- infinity: a billing period whose end isn't known
-    aggregate  text NOT NULL,                                                -- as weir.meters had it
-    rows       bigint NOT NULL,                                              -- counted in it,
-    value      numeric NOT NULL,                                             -- and their sum: the other half of the audit
-    total      numeric NOT NULL,                                             -- what is billed: the sum, count, maximum, …
-    last_at    timestamptz NOT NULL,                                         -- when the latest of its usage happened
-    emitted    numeric NOT NULL DEFAULT 0,                                   -- of total, in items; of a last value, the one that was sent
-    revision   integer NOT NULL DEFAULT 0,                                   -- of the latest item; 0: none yet
-    next_at    timestamptz,                                                  -- emits then; NULL: nothing has changed since it did
-    held       text,                                                         -- why it doesn't
+    source      text COLLATE "C" NOT NULL,                                   -- weir.cursors.source
+    tenant_key  text COLLATE "C" NOT NULL,
+    meter       text COLLATE "C" NOT NULL,
+    from_at     timestamptz NOT NULL,
+    dimensions  text COLLATE "C" NOT NULL,                                   -- an object of strings, in jsonb's spelling
+    to_at       timestamptz NOT NULL,                                        -- infinity: a billing period whose end isn't known
+    aggregate   text NOT NULL,                                               -- as weir.meters had it
+    rows        bigint NOT NULL,                                             -- counted in it,
+    value       numeric NOT NULL,                                            -- and their sum: the other half of the audit
+    total       numeric NOT NULL,                                            -- what is billed: the sum, count, maximum, …
+    last_at     timestamptz NOT NULL,                                        -- when the latest of its usage happened
+    emitted     numeric NOT NULL DEFAULT 0,                                  -- of total, in items; of a last value, the one that was sent
+    revision    integer NOT NULL DEFAULT 0,                                  -- of the latest item; 0: none yet
+    next_at     timestamptz,                                                 -- emits then; NULL: nothing has changed since it did
+    held        text,                                                        -- why it doesn't
 
     -- What the items of a window carried beyond what the provider has billed for them: so they add up to emitted + corrected.
-    corrected  numeric NOT NULL DEFAULT 0,
-    first_at   timestamptz,                                                  -- when the earliest of its usage happened; NULL: from_at or later
-    billed_at  timestamptz,                                                  -- the timestamp of its latest item
-    names      text[],                                                       -- the meter's dimensions when it was made
+    corrected   numeric NOT NULL DEFAULT 0,
+    first_at    timestamptz,                                                 -- when the earliest of its usage happened; NULL: from_at or later
+    billed_at   timestamptz,                                                 -- the timestamp of its latest item
+    names       text[],                                                      -- the meter's dimensions when it was made
+    since       timestamptz,                                                 -- the part of the period that has one price: no window reaches beyond it
+    destination jsonb,                                                       -- where its items go, from the first one on: see weir.address()
+    moved_at    timestamptz,                                                 -- the tenant's usage of the meter has another destination from then on
+    owed        numeric,                                                     -- what it would have sent when it was held
+    written_off numeric,                                                     -- what a person has decided not to bill; NULL: no such decision
 
     CONSTRAINT windows_pkey PRIMARY KEY (source, tenant_key, meter, from_at, dimensions),
     CONSTRAINT windows_held_check CHECK (held IS NULL OR next_at IS NOT NULL),
@@ -36,7 +41,12 @@ CREATE TABLE weir.windows (
 
 CREATE INDEX windows_held_idx ON weir.windows (from_at) WHERE held IS NOT NULL;
 
+CREATE INDEX windows_moved_idx ON weir.windows (tenant_key, meter, moved_at) WHERE moved_at IS NOT NULL;
+
 CREATE INDEX windows_next_idx ON weir.windows (next_at) WHERE next_at IS NOT NULL;
 
 -- The windows that have emitted everything. A late row changes next_at, which has an index already.
 CREATE INDEX windows_past_idx ON weir.windows (to_at) WHERE next_at IS NULL;
+
+CREATE INDEX windows_series_idx ON weir.windows (tenant_key, meter, dimensions, from_at)
+        WHERE aggregate = ANY (ARRAY['last', 'max', 'unique']);

@@ -5,5 +5,5 @@ CREATE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW WHEN (new
         OR (((old.state || '>') || new.state) <> ALL (ARRAY['pending>leased', 'leased>leased', 'leased>accepted',
         'leased>pending', 'leased>uncertain', 'leased>rejected', 'leased>quarantined', 'accepted>confirmed',
         'uncertain>accepted', 'uncertain>pending', 'uncertain>rejected', 'quarantined>pending', 'accepted>rejected',
-        'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined'])))
-        EXECUTE FUNCTION weir.refuse_transition();
+        'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined', 'pending>pending',
+        'pending>uncertain']))) EXECUTE FUNCTION weir.refuse_transition();

@@ -1,0 +1,38 @@
+-- Where a window's items go. A destination is an object with the lane, the account, the mode, the customer, and the
+-- provider's meter or the feature. A window keeps that of its first item, unless a person has replaced its latest item.
+CREATE OR REPLACE FUNCTION weir.address(w weir.windows)
+ RETURNS TABLE(ref text, mapping_version text, configured jsonb, address jsonb)
+ LANGUAGE sql
+ STABLE ROWS 1
+AS $function$
+SELECT ref, mapping_version, configured, coalesce(
+       CASE WHEN w.revision > 0 AND w.destination IS DISTINCT FROM configured THEN (
+            WITH RECURSIVE sent (depth, next_ref, destination) AS ( -- the latest item, and those that replace it
+                SELECT 0, ref || '/' || w.revision, w.destination
+                 UNION ALL
+                SELECT s.depth + 1, o.subject_ref || '~' || o.id,
+                       o.payload - '{value,timestamp,dimensions}'::text[] || jsonb_build_object('lane', o.exporter, 'account', o.destination_account, 'mode', o.mode)
+                  FROM sent s,
+                       LATERAL (SELECT * FROM weir.outbox o
+                                 WHERE o.identity = ANY (ARRAY(
+                                       SELECT weir.identity(w.tenant_key, 'window', s.next_ref, coalesce(s.destination ->> 'lane', n.exporter), a, m, n.mapping_version)
+                                         FROM unnest(ARRAY[s.destination ->> 'account', n.account]) a, unnest('{live,test}'::text[]) m))
+                                 LIMIT 1) o)
+            SELECT destination FROM sent WHERE depth = (SELECT max(depth) FROM sent)) END,
+       w.destination, configured)
+  FROM (SELECT concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),
+                         CASE WHEN isfinite(w.to_at) THEN to_char(w.to_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') END,
+                         CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END) AS ref,
+               s.exporter, s.account, s.mapping_version,
+               CASE WHEN NOT s.needs_customer OR s.customer IS NOT NULL THEN
+               jsonb_build_object('lane', s.exporter, 'account', s.account, 'mode', s.mode, 'customer', coalesce(s.customer, w.tenant_key))
+               || CASE WHEN s.payload ? 'feature' THEN '{}' ELSE jsonb_build_object('meter', w.meter) END || s.payload END AS configured
+          FROM (SELECT) one
+          LEFT JOIN LATERAL (
+               SELECT m.*, (SELECT c.customer FROM weir.customers c WHERE c.tenant_key = w.tenant_key AND c.exporter = m.exporter) AS customer
+                 FROM weir.meters m
+                WHERE m.meter = w.meter AND m.valid_from <= w.from_at
+                ORDER BY m.valid_from DESC
+                LIMIT 1) s ON true
+        OFFSET 0) n
+$function$;

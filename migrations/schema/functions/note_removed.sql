@@ -1,0 +1,28 @@
+-- Only the items of a message broker's lane are forgotten, unless they were abandoned: a broker bills nothing, its
+-- consumers expect repeats, and such a lane may remove millions of items a day.
+CREATE OR REPLACE FUNCTION weir.note_removed()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    brokers text[];
+BEGIN
+    IF TG_RELID <> 'weir.outbox'::regclass THEN
+        RAISE EXCEPTION 'weir.note_removed() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    brokers := ARRAY(SELECT l.key
+                       FROM weir.relays r, jsonb_each(r.lanes) l
+                      GROUP BY l.key
+                     HAVING bool_and(coalesce(l.value ->> 'type', '') IN ('kafka', 'nats', 'rabbitmq')));
+    INSERT INTO weir.removed_items (identity, exporter)
+    SELECT o.identity, o.exporter
+      FROM removed o
+     WHERE o.exporter <> ALL (brokers)
+        OR (SELECT true FROM weir.operations p WHERE p.item_id = o.id AND p.action = 'abandon' LIMIT 1)
+        ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END
+$function$;

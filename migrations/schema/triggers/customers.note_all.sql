@@ -1,0 +1,1 @@
+CREATE TRIGGER note_all BEFORE TRUNCATE ON weir.customers FOR EACH STATEMENT EXECUTE FUNCTION weir.note_destination();

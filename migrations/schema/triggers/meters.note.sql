@@ -1,0 +1,1 @@
+CREATE TRIGGER note AFTER INSERT OR UPDATE ON weir.meters FOR EACH ROW EXECUTE FUNCTION weir.note_destination();

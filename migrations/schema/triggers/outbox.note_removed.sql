@@ -1,0 +1,2 @@
+CREATE TRIGGER note_removed AFTER DELETE ON weir.outbox REFERENCING OLD TABLE AS removed FOR EACH STATEMENT
+        EXECUTE FUNCTION weir.note_removed();
