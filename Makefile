@@ -3,6 +3,7 @@
 GO          ?= go
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
+APIDIFF     ?= golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 CYCLONEDX   ?= github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 # How many packages are tested at once. Each starts its own Postgres.
@@ -46,7 +47,7 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format model peers fuzz cover bench cost gobench torture chaos scenarios scale rollout screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest poolers lint lint-format model peers fuzz cover bench cost gobench torture chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -132,6 +133,10 @@ rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the las
 	rm -rf bin/_released && mkdir -p bin/_released && git archive $(RELEASED) | tar -x -C bin/_released
 	cd bin/_released && $(GO) build -buildvcs=false -o ../weir-released ./cmd/weir && rm -rf ../_released
 	WEIR_TEST_RELEASED=$(CURDIR)/bin/weir-released WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run Rollout ./internal/lab/rollout $(TESTFLAGS)
+
+releases: need-tests ## Check that programs and data of each release still work (needs git's history)
+	GOBIN=$(CURDIR)/bin/tools $(GO) install $(APIDIFF)
+	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -count=1 -timeout 20m ./internal/lab/releases
 
 screenshots: need-tests ## Take the pictures of docs/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
