@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestModel runs the main check without and with failovers that lose commits, and a mutant of each to show that
-// the check can fail: without the fence, a late settle overwrites another worker's claim (lesson 23); with a
-// counter as its token, it settles another item after a failover.
+// TestModel runs the main check, one with failovers that lose commits, and one with two copies of the database. A mutant
+// of each shows that the check can fail: without the fence, a late settle overwrites another worker's claim (lesson 23);
+// with a counter as its token, it settles another item after a failover; if age doesn't matter, a copy bills again.
 func TestModel(t *testing.T) {
 	for _, tool := range []string{"spin", "gcc"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -33,7 +33,9 @@ func TestModel(t *testing.T) {
 			found[strings.TrimSpace(cells[1])] = strings.TrimSpace(cells[3])
 		}
 	}
-	for run, want := range map[string]string{"one item": "holds", "two failovers": "holds", "fence": "FENCE", "counter": "BILLED"} {
+	for run, want := range map[string]string{
+		"one item": "holds", "two failovers": "holds", "two copies": "holds", "fence": "FENCE", "counter": "BILLED", "age": "ONCE",
+	} {
 		if found[run] != want {
 			t.Errorf("run %s found %q, want %q", run, found[run], want)
 		}

@@ -2,13 +2,13 @@
 # Checks the model: the runs that must hold, and the mutants and limits that must break the property they name.
 #
 #   run.sh              everything, as a table
-#   run.sh quick        what the Go test runs: one item, also with failovers, and a mutant of each that shows that the check can fail
+#   run.sh quick        what the Go test runs: one item, also with failovers and with a copy, and a mutant of each that shows that the check can fail
 #   run.sh trail NAME   the shortest counterexample found to the mutant or limit NAME, step by step
 #
 # It needs spin and a C compiler; as root on Debian, it installs them if they are missing.
 set -eu
 
-model=$(cd "$(dirname "$0")" && pwd)/weir.pml
+models=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
@@ -25,6 +25,7 @@ runs() {
 	two failovers   |holds |-DFAILOVERS=2 -DWORKERS=2 -DLEASE=1 -DHORIZON=1 -DOPERATORS=0
 	lost decisions  |holds |$failover -DOPERATORS=2
 	failover, rest  |holds |$failover -DOPERATORS=0 -DLIVE -DFAULTS=2
+	two copies      |holds |-DCOPIES
 
 	fence           |FENCE |-DMUTANT_FENCE
 	fence-billed    |ONCE  |-DMUTANT_FENCE
@@ -44,6 +45,9 @@ runs() {
 	restored-horizon|ONCE  |$failover -DOPERATORS=0 -DMUTANT_RESTORED_HORIZON
 	first-attempt   |TRUE  |$failover -DOPERATORS=0 -DMUTANT_FIRST_ATTEMPT
 	decision        |TRUE  |$failover -DOPERATORS=2 -DMUTANT_DECISION
+	age             |ONCE  |-DCOPIES -DMUTANT_AGE
+	late-clearance  |ONCE  |-DCOPIES -DMUTANT_LATE_CLEARANCE
+	cleared-for-good|ONCE  |-DCOPIES -DMUTANT_CLEARED_FOR_GOOD
 
 	frozen          |ONCE  |-DLIMIT_FROZEN
 	asleep          |ONCE  |-DLIMIT_ASLEEP
@@ -52,6 +56,7 @@ runs() {
 	forgotten-call  |ONCE  |$failover -DLIMIT_FORGOTTEN_CALL
 	repeat          |ONCE  |$failover -DOPERATORS=0 -DLIMIT_REPEAT
 	unnoticed       |ONCE  |$failover -DOPERATORS=0 -DMUTANT_HISTORY -DMUTANT_RESTORED_HORIZON
+	slow-sums       |ONCE  |-DCOPIES -DLAG=WINDOW
 	END
 }
 
@@ -72,7 +77,8 @@ tools() {
 pan() {
 	cd "$work"
 	rm -f -- "$work"/*
-	compile='-DSAFETY' search=''
+	model=$models/weir.pml compile='-DSAFETY' search=''
+	case $3 in *-DCOPIES*) model=$models/copies.pml ;; esac
 	case $3 in *-DLIVE*) compile='-DNFAIR=3' search='-a -f' ;; esac
 	property=''
 	# Breadth first finds the shortest counterexample, mostly before a compiler that optimises is done.
@@ -112,9 +118,9 @@ report() {
 	seconds=$(sed -n 's/.*elapsed time \([0-9.e+-]*\) seconds/\1/p' out | head -1)
 	printf '| %-16s| %-6s | %-10s | %10s | %7g | %6s |\n' "$1" "$2" "$found" "$(number 'states, stored')" "${seconds:-0}" "$(number 'total actual memory usage' | cut -d. -f1)"
 	[ "$found" = "$2" ] || { tail -40 out >&2; die "$1: expected $2, found $found"; }
-	if [ "$1" = "one item" ]; then
+	if [ "$1" = "one item" ] || [ "$1" = "two copies" ]; then
 		missing=$(vacuous)
-		[ -z "$missing" ] || die "one item: never took ${missing}of the table: what holds, holds of nothing"
+		[ -z "$missing" ] || die "$1: never took ${missing}of the table: what holds, holds of nothing"
 	fi
 }
 
@@ -131,16 +137,16 @@ trail() {
 	line=$(runs | grep "^$1 *|") || die "there is no run $1: take one of $(runs | cut -d'|' -f1 | tr -s ' \n' ' ')"
 	expect=$(echo "$line" | cut -d'|' -f2 | tr -d ' ') flags=$(echo "$line" | cut -d'|' -f3)
 	pan "$1" "$expect" "$flags"
-	[ -f weir.pml.trail ] || die "$1: no counterexample"
+	[ -f "${model##*/}.trail" ] || die "$1: no counterexample"
 	echo "$1 breaks $expect:"
 	# shellcheck disable=SC2086
-	spin -k weir.pml.trail -t -T $flags "-DPROPERTY=$expect" "$model" | sed '/^spin:/,$d;/^ltl/d;/^$/d'
+	spin -k "${model##*/}.trail" -t -T $flags "-DPROPERTY=$expect" "$model" | sed '/^spin:/,$d;/^ltl/d;/^$/d'
 }
 
 tools
 case ${1:-all} in
 all) table ;;
-quick) table '^one item \|^two failovers \|^fence \|^counter ' ;;
+quick) table '^one item \|^two failovers \|^two copies \|^fence \|^counter \|^age ' ;;
 trail) trail "${2:?run.sh: trail needs the name of a run}" ;;
 *) die "there is no $1: use nothing, quick, or trail NAME" ;;
 esac
