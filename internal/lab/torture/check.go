@@ -20,11 +20,8 @@ import (
 // check is the verdict of make torture: it compares what weir did with what really happened. It stops the relays in
 // order at the end, and checks that too.
 func (w *world) check(ctx context.Context) {
-	if w.history != nil {
-		if err := w.history.read(ctx); err != nil {
-			w.fail("harness: %w", err)
-			return
-		}
+	if !w.readHistory(ctx) {
+		return
 	}
 	rows, err := w.rows(ctx)
 	if err != nil {
@@ -40,7 +37,7 @@ func (w *world) check(ctx context.Context) {
 	w.checkUsage(ctx)
 	if w.history != nil {
 		for _, r := range rows {
-			w.checkHistory(r.identifier, w.history.rows[r.id], w.decisions[r.id])
+			w.checkHistory(r, w.history.rows[r.id], w.decisions[r.id])
 		}
 		w.checkOrder(rows)
 	}
@@ -51,6 +48,17 @@ func (w *world) check(ctx context.Context) {
 	w.checkLogs()
 }
 
+// readHistory reads the history to its end, and reports whether that has worked.
+func (w *world) readHistory(ctx context.Context) bool {
+	if w.history != nil {
+		if err := w.history.read(ctx); err != nil {
+			w.fail("harness: %w", err)
+			return false
+		}
+	}
+	return true
+}
+
 // row is an item's row at the end.
 type row struct {
 	id         int64
@@ -59,13 +67,19 @@ type row struct {
 	attempts   int
 	lastError  string
 	reason     string
+	inserted   time.Time
+	exposed    time.Time // the earliest time from which its age may count: all usage is older than any absence of relays
 }
 
 func (w *world) rows(ctx context.Context) (map[string]row, error) {
-	found, _ := w.db().Query(ctx, `SELECT id, identifier, state, attempts, coalesce(last_error, ''), coalesce(quarantine_reason, '') FROM weir.items WHERE exporter = 'stripe'`)
+	found, _ := w.db().Query(ctx, `
+SELECT id, identifier, state, attempts, coalesce(last_error, ''), coalesce(quarantine_reason, ''),
+       inserted_at, least(inserted_at, (SELECT lower(absent) FROM weir.home))
+  FROM weir.items
+ WHERE exporter = 'stripe'`)
 	rows := map[string]row{}
 	var r row
-	_, err := pgx.ForEachRow(found, []any{&r.id, &r.identifier, &r.state, &r.attempts, &r.lastError, &r.reason}, func() error {
+	_, err := pgx.ForEachRow(found, []any{&r.id, &r.identifier, &r.state, &r.attempts, &r.lastError, &r.reason, &r.inserted, &r.exposed}, func() error {
 		rows[r.identifier] = r
 		return nil
 	})
@@ -121,6 +135,9 @@ func (w *world) misplaced(it Item, r row, entry sandbox.Entry) string {
 			return "accepted, and not billed"
 		}
 	case machine.Uncertain:
+		if distrusted(r.lastError) {
+			return w.clearable(it)
+		}
 		return w.certain(r, entry)
 	case machine.Quarantined:
 		deleted := slices.ContainsFunc(w.provider.seen(r.identifier), func(c call) bool { return c.ref == "req_gone" })
@@ -177,7 +194,7 @@ func (w *world) lost(r row) int {
 		n++ // all usage is older than the copy, so the original may have sent it
 	}
 	for i := 1; i < len(versions); i++ {
-		if versions[i].state == machine.Leased && versions[i-1].state == machine.Leased {
+		if versions[i].takesOver(versions[i-1]) {
 			n++
 		}
 	}

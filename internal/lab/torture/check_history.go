@@ -12,12 +12,12 @@ import (
 )
 
 // checkHistory is the part of make torture's check that looks at the transitions between an item's versions.
-func (w *world) checkHistory(identifier string, versions []*version, decisions []decision) {
-	calls := w.provider.seen(identifier)
+func (w *world) checkHistory(r row, versions []*version, decisions []decision) {
+	calls := w.provider.seen(r.identifier)
 	var claim *version // the current claim
 	var before *version
 	for _, v := range versions {
-		why := ""
+		why, renewed := "", v.from == machine.Leased && v.state == machine.Leased && before != nil && !v.takesOver(before)
 		switch {
 		case before == nil:
 			why = misborn(v)
@@ -27,6 +27,10 @@ func (w *world) checkHistory(identifier string, versions []*version, decisions [
 			why = "it left another state than it says"
 		case !possible(v.from, v.state):
 			why = "the machine has no such transition"
+		case renewed:
+			why = misrenewed(before, v)
+		case v.from == machine.Pending && (v.state == machine.Pending || v.state == machine.Uncertain):
+			why = w.misjudged(r, before, v)
 		case v.state == machine.Leased:
 			why = misclaimed(before, v)
 		case before.insert && v.state == machine.Quarantined && v.lsn == before.lsn: // quarantined by the transaction that enqueued it
@@ -41,8 +45,11 @@ func (w *world) checkHistory(identifier string, versions []*version, decisions [
 			if why == "" && v.from == machine.Leased && !w.stepped {
 				why = usurped(claim, v, calls)
 			}
+			if why == "" && v.state == machine.Accepted && !w.stepped && w.sentOld(r, claim) {
+				why = "it was sent although it was old"
+			}
 		}
-		if v.state == machine.Leased {
+		if v.state == machine.Leased && !renewed {
 			claim = v
 		}
 		if why != "" {
@@ -51,7 +58,7 @@ func (w *world) checkHistory(identifier string, versions []*version, decisions [
 		before = v
 	}
 	if len(decisions) > 0 {
-		w.fail("item with identifier %s: the records have what never happened: %v", identifier, decisions)
+		w.fail("item with identifier %s: the records have what never happened: %v", r.identifier, decisions)
 	}
 }
 
@@ -101,6 +108,14 @@ func misclaimed(before, v *version) string {
 	return ""
 }
 
+// misrenewed returns what is wrong with the renewal of a lease, or "".
+func misrenewed(before, v *version) string {
+	if v.owner != before.owner || v.attempts != before.attempts || !v.first.Equal(before.first) || v.expires.Before(before.expires) {
+		return "a claim didn't raise the token, or a renewal did more than extend the lease"
+	}
+	return ""
+}
+
 // missettled returns what is wrong with any other transition, or "".
 func missettled(before, v *version) string {
 	switch {
@@ -116,7 +131,7 @@ func missettled(before, v *version) string {
 
 // unsent are the codes of outcomes without a request to the provider, or without any response.
 var unsent = []string{"handed_back", "unreachable", "cancelled", "exhausted", "past_horizon", "timestamp_ahead", "exporter_",
-	string(noValue), string(wrongMode), string(tooOld)}
+	machine.CodeAwaitingSums, string(noValue), string(wrongMode), string(tooOld)}
 
 // usurped returns why a settle can't come from the relay that held the lease: the provider didn't give it the response,
 // under this claim, on which the settle is based. This finds outcomes that are carried past their lease, although the

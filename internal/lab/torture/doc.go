@@ -14,6 +14,10 @@
 // abandon items, mend broken ones, and adopt a copy of the database. Rare cases are dealt like cards, so that twenty
 // seeds in a row include all of them.
 //
+// Half of the seeds begin with a trial, on a quiet lane or on a busy one: many failing customers before good ones, an
+// outcome that the database refuses, old items that an unseen original has billed, a rolling deploy of a mapping version,
+// or a restart of production beside a relay whose lane has the type null.
+//
 // # What is checked
 //
 //   - Each committed item is billed once, or is uncertain or quarantined for a reason that is true.
@@ -21,6 +25,7 @@
 //   - weir's audit of raw usage has the rows and the sum that the producers have committed, in windows and in items.
 //   - Every row moved only along machine.Table. Its lease_token rose at each claim and never otherwise. No claim came
 //     early, and only the holder of the lease settled.
+//   - No old item was sent before the provider's sums or a person had cleared it, and the sums decided only about old ones.
 //   - What only a person may do has a record that says who did it.
 //   - Lanes keep their order, and one customer's failing calls hold back nobody else's items.
 //   - Each strike hits. If it misses its moment for too long, the seed fails.

@@ -40,6 +40,7 @@ type version struct {
 	next            time.Time // next_attempt_at
 	first           time.Time // first_attempt_at; zero if none
 	expires         time.Time // lease_expires_at; zero if none
+	cleared         time.Time // cleared_at; zero if none
 	owner           string
 	providerRef     string
 	lastError       string
@@ -48,9 +49,14 @@ type version struct {
 }
 
 func (v *version) String() string {
-	return fmt.Sprintf("%s %v item %d: %s -> %s token=%d attempts=%d owner=%s first=%s next=%s expires=%s ref=%s reason=%s error=%q",
+	return fmt.Sprintf("%s %v item %d: %s -> %s token=%d attempts=%d owner=%s first=%s next=%s expires=%s cleared=%s ref=%s reason=%s error=%q",
 		clock(v.commit), v.lsn, v.id, v.from, v.state, v.token, v.attempts, v.owner, clock(v.first), clock(v.next), clock(v.expires),
-		v.providerRef, v.reason, v.lastError)
+		clock(v.cleared), v.providerRef, v.reason, v.lastError)
+}
+
+// takesOver reports whether v is a claim of an item whose lease has ended. A relay that renews its lease keeps the token.
+func (v *version) takesOver(before *version) bool {
+	return before.state == machine.Leased && v.state == machine.Leased && v.token != before.token
 }
 
 func clock(t time.Time) string {
@@ -138,6 +144,8 @@ func (h *history) version(relation uint32, tuple *pglogrepl.TupleData, begin *pg
 			v.first = moments(text)
 		case "lease_expires_at":
 			v.expires = moments(text)
+		case "cleared_at":
+			v.cleared = moments(text)
 		case "lease_owner":
 			v.owner = text
 		case "provider_ref":

@@ -42,7 +42,7 @@ func (w *world) aim() Item {
 	defer w.mu.Unlock()
 	w.aimed++
 	ref := fmt.Sprintf("%d/aim-%d", w.plan.Seed, w.aimed)
-	return Item{Ref: ref, Customer: fmt.Sprintf("cus_aim_%d", w.aimed), Meter: meters[0], Value: w.aimed, At: w.plan.At}
+	return Item{Ref: ref, Customer: fmt.Sprintf("cus_aim_%d", w.aimed), Meter: meters[0], Value: w.aimed, At: w.plan.At, Live: w.plan.Live}
 }
 
 // until polls a condition for at most moment, and returns errMissed if that was too short.

@@ -126,6 +126,6 @@ SELECT identifier, state FROM weir.items
 // harms.
 func (w *world) newOperator() error {
 	w.operator = filepath.Join(w.dir, "operator.yaml")
-	text := w.yaml(w.arena.url(relayRole, w.database), w.arena.url(streamRole, w.database), w.relays[0].listen, w.plan.Relays)
+	text := w.yaml(w.arena.url(relayRole, w.database), w.arena.url(streamRole, w.database), w.relays[0].listen, w.plan.Relays, w.lane)
 	return os.WriteFile(w.operator, []byte(text), 0o600)
 }

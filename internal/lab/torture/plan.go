@@ -19,6 +19,7 @@ type Plan struct {
 	Order  machine.Order
 	Pooler string // mode of the PgBouncer before the relays; "" without one
 	Stream bool   // send by the meter event stream
+	Live   bool   // the mode of the keys and the items is live, not test
 	// Poisoned is the number of customers for whom the provider always fails.
 	Poisoned int
 	Bulk     int // items of the one large transaction
@@ -28,8 +29,9 @@ type Plan struct {
 	// Local lets the relays commit without waiting for standbys, so that they see commits for which the producers still
 	// wait.
 	Local     bool
+	Trial     Trial
 	Producers [][]Transaction
-	Moods     []fault.Rule // of the provider, all the time
+	Moods     []fault.Rule // of the provider, from the end of the trial on
 	Tracks    [][]Strike   // tracks run at the same time, the strikes of a track one after the other
 }
 
@@ -102,6 +104,9 @@ func (p *Plan) deal() {
 	if p.Stream {
 		p.Poisoned = 0 // a batch contains items of all customers
 	}
+	if p.Bulk > 0 {
+		p.Horizon = longHorizon // its items would become old, and asking about a thousand customers takes minutes
+	}
 }
 
 // track picks strikes of some kinds: one that is dealt, and up to more others at random.
@@ -140,13 +145,14 @@ func draw(seed uint64, at time.Time, o Options) *Plan {
 		At:       at,
 		Relays:   pick(r, 1, 1, 2, 2, 2, 3),
 		Attempts: pick(r, 20, 20, 20, 20, 4),
-		Horizon:  pick(r, longHorizon, longHorizon, longHorizon, 4*time.Second),
+		Horizon:  pick(r, longHorizon, longHorizon, 4*time.Second, 4*time.Second),
 		Local:    r.IntN(2) == 0,
 	}
 	p.deal()
 	if o.Relays > 0 {
 		p.Relays = o.Relays
 	}
+	p.dealTrial(o.Strikes)
 	if o.Strikes != nil {
 		p.Poisoned = 0 // otherwise the findings might come from them
 	}

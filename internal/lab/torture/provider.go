@@ -21,6 +21,7 @@ import (
 // that happens to weir.
 type provider struct {
 	*sandbox.Sandbox
+	plan    *Plan
 	server  *http.Server
 	address string       // the same for all relays: with different addresses they would stand aside for each other
 	open    sync.RWMutex // held while a request is handled
@@ -33,7 +34,7 @@ type provider struct {
 
 // secretKey returns a relay's key; the one after the last relay's is the operator's. All belong to one account, and
 // tell the callers apart. They are valid nowhere else.
-func secretKey(relay int) string { return fmt.Sprintf("sk_test_weir%d", relay) }
+func (p *Plan) secretKey(relay int) string { return fmt.Sprintf("sk_%s_weir%d", mode(p.Live), relay) }
 
 // call is one request that carried an identifier.
 type call struct {
@@ -44,7 +45,7 @@ type call struct {
 }
 
 func newProvider(p *Plan) (*provider, error) {
-	config := sandbox.Config{Faults: slices.Concat(p.Moods, p.poison()), Seed: p.Seed}
+	config := sandbox.Config{Seed: p.Seed}
 	for _, name := range meters {
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
 	}
@@ -53,10 +54,10 @@ func newProvider(p *Plan) (*provider, error) {
 	config.IdempotencyWindow = config.UniquenessWindow
 	whose := map[string]int{}
 	for i := range p.Relays + 1 {
-		whose[secretKey(i)] = i
-		config.Keys = append(config.Keys, sandbox.Key{Secret: secretKey(i)})
+		whose[p.secretKey(i)] = i
+		config.Keys = append(config.Keys, sandbox.Key{Secret: p.secretKey(i)})
 	}
-	s := &provider{Sandbox: sandbox.New(config), whose: whose, calls: map[string][]*call{}, lost: map[string]bool{}}
+	s := &provider{Sandbox: sandbox.New(config), plan: p, whose: whose, calls: map[string][]*call{}, lost: map[string]bool{}}
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err

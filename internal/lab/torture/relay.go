@@ -44,16 +44,17 @@ func (w *world) newRelay(index int) (*relay, error) {
 	if r.logFile, err = os.Create(filepath.Join(w.dir, fmt.Sprintf("relay-%d.log", index))); err != nil {
 		return nil, err
 	}
-	return r, os.WriteFile(r.config, []byte(r.yaml()), 0o600)
+	return r, r.configure(w.lane)
 }
 
-func (r *relay) yaml() string {
+// configure writes the configuration that the relay reads at its next start.
+func (r *relay) configure(lane laneConfig) error {
 	w := r.world
-	return w.yaml(w.url(r.pool, relayRole), w.url(r.stream, streamRole), r.listen, r.index)
+	return os.WriteFile(r.config, []byte(w.yaml(w.url(r.pool, relayRole), w.url(r.stream, streamRole), r.listen, r.index, lane)), 0o600)
 }
 
 // yaml returns a configuration with two ways to the database, and with caller's key for the provider.
-func (w *world) yaml(url, replicationURL, listen string, caller int) string {
+func (w *world) yaml(url, replicationURL, listen string, caller int, lane laneConfig) string {
 	p := w.plan
 	return fmt.Sprintf(`database:
   url: %s
@@ -84,7 +85,24 @@ lanes:
     type: 'null'
   stripe:
     order: %s
-    stripe:
+%s`, url, replicationURL, w.slot(), lease, backoffBase, backoffCap, p.Attempts, p.Horizon, listen, usageMeter, p.Order, w.laneYAML(caller, lane))
+}
+
+// laneConfig is what trials change in the settings of the lane.
+type laneConfig struct {
+	nextVersion bool // the mapping has version 2, and accepts version 1
+	null        bool // the lane accepts items without sending them
+}
+
+func (w *world) laneYAML(caller int, lane laneConfig) string {
+	if lane.null {
+		return "    type: 'null'\n"
+	}
+	version := `version: "1"`
+	if lane.nextVersion {
+		version = `version: "2", accepted_versions: ["1"]`
+	}
+	return fmt.Sprintf(`    stripe:
       key: %s
       url: http://%s
       stream: %t
@@ -92,8 +110,12 @@ lanes:
       concurrency: 16
       timeout: %s
       rate_limit_delay: 150ms
-`, url, replicationURL, w.slot(), lease, backoffBase, backoffCap, p.Attempts, p.Horizon, listen, usageMeter, p.Order, secretKey(caller), w.provider.address, p.Stream, callTimeout)
+      mapping: {%s, features: {%[6]s: {meter: %[6]s}}}
+`, w.plan.secretKey(caller), w.provider.address, w.plan.Stream, callTimeout, version, meters[0])
 }
+
+// owner returns the lease_owner of a relay's process.
+func owner(index, incarnation int) string { return fmt.Sprintf("r%d.%d", index, incarnation) }
 
 func (r *relay) start() error {
 	r.mu.Lock()
@@ -109,7 +131,7 @@ func (r *relay) start() error {
 	var err error
 	r.process, err = process.Start(process.Options{
 		Program: r.world.arena.options.Program, Config: r.config, Home: r.world.dir, Listen: r.listen, Log: r.logFile,
-		Args: []string{"--set", fmt.Sprintf("relay.owner=r%d.%d", r.index, r.incarnation)},
+		Args: []string{"--set", "relay.owner=" + owner(r.index, r.incarnation)},
 	})
 	return err
 }

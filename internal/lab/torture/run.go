@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -109,15 +110,20 @@ UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', oid::text) FRO
 func (w *world) play(ctx context.Context) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Minute, fmt.Errorf("the run took more than 5 minutes"))
 	defer cancel()
-	for _, mood := range w.plan.Moods {
-		w.journal.note("the provider: %s, probability %v", mood.Name, mood.Match.Probability)
-	}
 	for _, r := range w.relays {
 		if err := r.start(); err != nil {
 			w.fail("start: %w", err)
 			return
 		}
 	}
+	if t := w.plan.Trial; t.Kind != "" {
+		if err := w.try(ctx); err != nil {
+			w.fail("trial %s (busy: %t): %w", t.Kind, t.Busy, err)
+			w.readHistory(ctx)
+			return
+		}
+	}
+	w.turnMoody()
 	watching, stopWatching := context.WithCancel(ctx)
 	var watch, acts sync.WaitGroup
 	watch.Go(func() { w.watch(watching) })
@@ -154,6 +160,16 @@ func (w *world) play(ctx context.Context) {
 	stopWatching()
 	watch.Wait()
 	w.check(ctx)
+}
+
+// turnMoody begins the provider's constant faults.
+func (w *world) turnMoody() {
+	for _, mood := range w.plan.Moods {
+		w.journal.note("the provider: %s, probability %v", mood.Name, mood.Match.Probability)
+	}
+	if err := w.addFaults(slices.Concat(w.plan.Moods, w.plan.poison())); err != nil {
+		w.fail("harness: %w", err)
+	}
 }
 
 func (w *world) close(ctx context.Context) []error {

@@ -109,7 +109,7 @@ func (w *world) takenFrom(ctx context.Context, r *relay, it Item) error {
 	}
 	versions := w.history.rows[id]
 	for i, v := range versions {
-		if v.from == machine.Leased && v.state == machine.Leased && ownerIndex(versions[i-1].owner) == r.index {
+		if i > 0 && v.takesOver(versions[i-1]) && ownerIndex(versions[i-1].owner) == r.index {
 			return nil
 		}
 	}

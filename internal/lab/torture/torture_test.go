@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"testing"
@@ -21,16 +22,19 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// What make torture runs by default, as CI does, leaves no strike out, and no order, way or trouble.
+// What make torture runs by default, as CI does, leaves no strike or trial out, and no order, way or trouble.
 func TestRound(t *testing.T) {
 	want, got := map[string]bool{}, map[string]bool{}
 	for _, kind := range slices.Concat(processStrikes, databaseStrikes, operatorStrikes, usageStrikes) {
 		want["strike "+kind] = true
 	}
+	for _, kind := range trials {
+		want[fmt.Sprint(Trial{kind, false})], want[fmt.Sprint(Trial{kind, true})] = true, true
+	}
 	for _, order := range machine.Orders {
 		want["order "+string(order)] = true
 	}
-	for _, other := range []string{"pooler ", "pooler session", "pooler transaction", "stream", "no stream", "one poisoned", "half poisoned", "more than the queue holds"} {
+	for _, other := range []string{"pooler ", "pooler session", "pooler transaction", "stream", "no stream", "one poisoned", "half poisoned", "more than the queue holds", "short horizon"} {
 		want[other] = true
 	}
 	for seed := uint64(1); seed <= round; seed++ {
@@ -40,8 +44,10 @@ func TestRound(t *testing.T) {
 				got["strike "+s.Kind] = true
 			}
 		}
+		got[fmt.Sprint(p.Trial)] = true
 		got["order "+string(p.Order)] = true
 		got["pooler "+p.Pooler] = true
+		got["short horizon"] = got["short horizon"] || p.Horizon < longHorizon
 		got["stream"] = got["stream"] || p.Stream
 		got["no stream"] = got["no stream"] || !p.Stream
 		got["one poisoned"] = got["one poisoned"] || p.Poisoned == 1

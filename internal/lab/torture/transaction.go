@@ -40,6 +40,9 @@ type Item struct {
 	Source   string
 	At       time.Time // of the usage
 	Flaw     flaw
+	Live     bool
+	// NextVersion: it names a feature of the mapping version that a rolling deploy adds.
+	NextVersion bool
 }
 
 // meters are the sandbox's meters.
@@ -55,7 +58,7 @@ func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 		it := Item{
 			Ref: fmt.Sprintf("%d/%d", p.Seed, made), Customer: fmt.Sprintf("cus_%d", r.IntN(customers)),
 			Meter: meters[r.IntN(len(meters))], Value: 1 + r.IntN(1000), Key: fmt.Sprint(r.IntN(20)),
-			Source: pick(r, "", "eu", "us", "asia"), At: p.At,
+			Source: pick(r, "", "eu", "us", "asia"), At: p.At, Live: p.Live,
 		}
 		if r.IntN(40) == 0 {
 			it.Flaw = pick(r, noValue, wrongMode, tooOld, staged)
@@ -103,27 +106,37 @@ func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 func (it Item) outbox() outbox.Item {
 	at := it.At
 	o := outbox.Item{
-		TenantKey: it.Customer, SubjectRef: it.Ref, Mode: "test", MappingVersion: "1", OrderKey: it.Key, Source: it.Source,
+		TenantKey: it.Customer, SubjectRef: it.Ref, Mode: mode(it.Live), MappingVersion: "1", OrderKey: it.Key, Source: it.Source,
 	}
 	value := fmt.Sprint(it.Value)
 	switch it.Flaw {
 	case noValue:
 		value = "many"
 	case wrongMode:
-		o.Mode = "live"
+		o.Mode = mode(!it.Live)
 	case tooOld:
 		at = at.Add(-50 * 24 * time.Hour)
 	case staged:
 		o.QuarantineReason = string(staged)
 	}
-	payload, err := json.Marshal(map[string]string{
-		"customer": it.Customer, "meter": it.Meter, "value": value, "timestamp": at.UTC().Format(time.RFC3339),
-	})
+	fields := map[string]string{"customer": it.Customer, "meter": it.Meter, "value": value, "timestamp": at.UTC().Format(time.RFC3339)}
+	if it.NextVersion {
+		o.MappingVersion, fields["feature"] = "2", it.Meter
+		delete(fields, "meter")
+	}
+	payload, err := json.Marshal(fields)
 	if err != nil {
 		panic(err) // strings only
 	}
 	o.Payload = json.RawMessage(payload)
 	return o
+}
+
+func mode(live bool) string {
+	if live {
+		return "live"
+	}
+	return "test"
 }
 
 func (it Item) identifier() string { return outbox.Identifier(it.outbox()) }

@@ -28,6 +28,7 @@ type world struct {
 	app       atomic.Pointer[pgxpool.Pool] // the producers'
 	pooler    *postgres.Pooler             // nil if relays connect to the server itself
 	operator  string                       // configuration file of the operator's commands
+	lane      laneConfig                   // of the operator, and of all relays outside a trial
 	provider  *provider
 	relays    []*relay
 	truth     *truth

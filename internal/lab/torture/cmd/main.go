@@ -25,7 +25,7 @@ func main() {
 	program := flag.String("program", "", "weir's executable; empty: it is built here, with the race detector")
 	dir := flag.String("dir", filepath.Join(os.TempDir(), "weir-torture"), "the folder that gets the evidence of failures")
 	keep := flag.Bool("keep", false, "keep the evidence of passed seeds too")
-	strikes := flag.String("strikes", "", "the only kinds of strikes, separated by commas; empty: all")
+	strikes := flag.String("strikes", "", "the only kinds of strikes and trials, separated by commas; empty: all")
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	flag.Parse()
 	var kinds []string
