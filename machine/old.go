@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -97,8 +98,10 @@ UPDATE weir.deliveries d
 RETURNING d.id`
 
 // Clear records that the provider didn't have the items, and makes them due (T13). It returns the ids that it changed.
+//
+// Errors: RowErrors, after the other items are changed.
 func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {
-	return s.changed(ctx, "clear", clearSQL, f.IDs, f.At, s.home.History)
+	return s.find(ctx, "clear", clearSQL, f)
 }
 
 // distrustSQL counts the items as attempted since they are exposed, so that sending them needs a person who accepts the
@@ -118,8 +121,18 @@ UPDATE weir.deliveries d
 RETURNING d.id`
 
 // Distrust leaves old items that the provider's sums don't clear to a person (T14). It returns the ids that it changed.
+//
+// Errors: RowErrors, after the other items are changed.
 func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
-	return s.changed(ctx, "distrust", distrustSQL, f.IDs, f.At, s.home.History, f.Exposed, f.Cause.String())
+	return s.find(ctx, "distrust", distrustSQL, f, f.Exposed, f.Cause.String())
+}
+
+// find writes a finding.
+func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
+	parts, err := Apart(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
+		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History}, more...)...)
+	})
+	return slices.Concat(parts...), err
 }
 
 // StillOpen returns those of the ids whose items are pending or leased.

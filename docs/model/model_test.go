@@ -9,7 +9,7 @@ import (
 )
 
 // TestModel runs the main check, one with failovers that lose commits, and one with two copies of the database. A mutant
-// of each shows that the check can fail: without the fence, a late settle overwrites another worker's claim (lesson 23);
+// of each shows that the check can fail: without the fence, a late settle overwrites another worker's claim;
 // with a counter as its token, it settles another item after a failover; if age doesn't matter, a copy bills again.
 func TestModel(t *testing.T) {
 	for _, tool := range []string{"spin", "gcc"} {

@@ -95,8 +95,13 @@ var documented = regexp.MustCompile("`((?:bin/)?weir [a-z][^`]*|curl [^`]*)`")
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	found := map[string]bool{}
-	for _, path := range []string{repository + "/docs/operation.md", repository + "/docs/configuration.md", repository + "/README.md", repository + "/SECURITY.md", repository + "/docs/performance.md", repository + "/docs/runbook.md", repository + "/docs/deployment.md", repository + "/deploy/prometheus/alerts.yml"} {
-		text, err := os.ReadFile(path)
+	for _, path := range []string{
+		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/commands.md", "docs/configuration.md", "docs/deployment.md",
+		"docs/failover.md", "docs/fix-items.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
+		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md", "docs/scheduled-jobs.md",
+		"docs/slot.md", "docs/troubleshooting.md",
+	} {
+		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {
 			t.Fatal(err)
 		}

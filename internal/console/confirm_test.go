@@ -25,7 +25,7 @@ func TestAllThatMatchAndTheTickedOnes(t *testing.T) {
 	s.counts(0, pendingItems)
 
 	done := s.post(ticked.Path, "reason", "meter reactivated").has("12 items requeued.")
-	s.linked(done, "How the items get on").lists(queue.listed()...)
+	s.linked(done, "Where the items are now").lists(queue.listed()...)
 	s.counts(12, pendingItems)
 	s.post(all.Path, "reason", "meter reactivated").has("400 items requeued. 12 had moved")
 	s.counts(412, pendingItems)
@@ -43,19 +43,19 @@ func TestConfirmationIsFenced(t *testing.T) {
 	}
 	s.as("Cookie", s.session(operatorToken)).post(preview.Path, "reason", "no form token").is(403)
 	s.post(preview.Path, "reason", " a ").is(422).has("Not done: write a reason").find(`aria-describedby="why-error" (aria-invalid="true" autofocus)>a<`)
-	s.get(preview.Path).has("support has looked at this; you may confirm it")
+	s.get(preview.Path).has("support has previewed this; you may confirm it")
 	s.counts(0, pendingItems)
 
 	s.byShell(admin.Abandon, "2", "3")
 	s.byShell(admin.Requeue, "4")
 	s.stage(2, "a", "meter_inactive")
 	s.post(preview.Path, "reason", "meter\r\nreactivated").lists(2, 3, 4).
-		has("7 items requeued. 3 had moved", "2 abandoned 3 abandoned 4 pending", "Looked at by support", "Confirmed by oncall")
+		has("7 items requeued. 3 had moved", "2 abandoned 3 abandoned 4 pending", "Previewed by support", "Confirmed by oncall")
 	s.post(preview.Path, "reason", "once more").has("Nothing more was done", "7 items requeued", "Why meter reactivated")
 	s.get("/queue").lists(12, 11)
 	s.counts(7, `weir.operations WHERE actor = 'oncall'`)
 
-	record := s.get("/operations").lists(3, 2, 1).has("13 asked for, 10 done, 3 left", "oncall support looked requeue quarantined → pending")
+	record := s.get("/operations").lists(3, 2, 1).has("13 asked for, 10 done, 3 left", "oncall support previewed requeue quarantined → pending")
 	s.linked(record, "CSV").has("support,oncall,requeue")
 	s.get("/operations?actor=support").lists(3)
 	s.get("/operations?item=2").lists(1)
@@ -71,7 +71,7 @@ func TestPreviewLapsesOrIsConfirmedInAShell(t *testing.T) {
 
 	preview := s.press(s.get("/queue"), "Preview: abandon 2")
 	s.must(s.admin.Confirm(t.Context(), admin.Confirmation{Token: preview.find(`weir abandon --yes (\S+)`), By: machine.Operator{Actor: "ada", Reason: "test account"}}))
-	s.linked(s.get(preview.Path).has("ada has confirmed this preview."), "See what came of it").has("2 items abandoned.", "Looked at by oncall", "Confirmed by ada")
+	s.linked(s.get(preview.Path).has("ada has confirmed this preview."), "See what came of it").has("2 items abandoned.", "Previewed by oncall", "Confirmed by ada")
 	s.get("/queue").has("Nothing in the queue needs you.", "ago, by ada")
 }
 
@@ -102,7 +102,7 @@ func TestLongActIsStoppedAndTakenUp(t *testing.T) {
 	s.stage(n, "a", "meter_inactive")
 	preview := s.post("/previews", "of", "act=requeue")
 	second, third := s.block(`SELECT FROM weir.deliveries WHERE id = 1500 FOR UPDATE`), s.block(`SELECT FROM weir.deliveries WHERE id = 2050 FOR UPDATE`)
-	operation := s.post(preview.Path, "reason", "meter reactivated").has("1,000 of "+number(n)+" items requeued so far.", "It goes on if you close the page").Path
+	operation := s.post(preview.Path, "reason", "meter reactivated").has("1,000 of "+number(n)+" items requeued so far.", "It continues if you close the page").Path
 	s.post(preview.Path+"/stop").has("1,000 of", "It was stopped", "Take it up again")
 	second()
 	s.post(preview.Path).is(200)

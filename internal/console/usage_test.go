@@ -101,7 +101,7 @@ INSERT INTO weir.customers (tenant_key, customer) SELECT t, 'cus_' || t FROM unn
 	p.shows("/usage"+period, "Every committed row is counted")
 	p.get("/usage"+period).has(counted+"+178 −50 on their way, −4 accepted and not compared yet, +232 in hours that differ 1,450.75",
 		"api/calls count 2 = 2 = 2 −2 −2 on their way 0", "seats last 1 row; last values don't add up",
-		"gpu_secnds not configured 11 −11 −11 held without a window 0", "15 rows cut, 15 in windows or held", "Insert the tenant into weir.customers")
+		"gpu_secnds not configured 11 −11 −11 held without a window 0", "15 rows counted, 15 in windows or held", "Insert the tenant into weir.customers")
 	p.get("/usage.csv" + period).has(",9,1279.751,0,1279.751,0.001,7,0,0,1272.75,50,4,0,0,0,232,0,1450.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=large").has("3 1,000.75 1,000.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=small").has("has no such window")
@@ -147,7 +147,7 @@ INSERT INTO weir.suspects (exporter, event_id, code, detail, events, identity) S
 INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads) VALUES ('stripe', 'relay-a', now(), 7.5);
 INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', 'tokens', 'cus_slow', date_bin('1 hour', now(), '2000-01-01Z'), now(), '{1}')`)
 	p.get("/reconcile").has("item 1 archived_meter", "its budget allowed 7 more requests", "1 not compared yet").find(`(<path class="later")`)
-	p.shows("/", "Confirmed by Stripe 100% of what it took; oldest not yet")
+	p.shows("/", "Confirmed by Stripe 100% of accepted items; oldest unconfirmed")
 
 	p.db.Exec(t, `DELETE FROM weir.windows WHERE meter = 'api/calls'`)
 	p.audit()
