@@ -12,7 +12,7 @@ import (
 // so it always checks the current text.
 type Docs struct {
 	insert string // README.md: $1 the tenant, $2 the subject_ref, $3 the payload
-	roles  string // docs/operation.md, "Privileges": the roles
+	roles  string // docs/roles.md, "Privileges": the roles
 	grants string // and what they may do
 }
 
@@ -40,7 +40,7 @@ func readDocs(root string) (d Docs, err error) {
 		}
 		d.insert = e.value.ReplaceAllLiteralString(d.insert, e.here)
 	}
-	privileges, err := block(filepath.Join(root, "docs", "operation.md"), "CREATE ROLE weir_relay")
+	privileges, err := block(filepath.Join(root, "docs", "roles.md"), "CREATE ROLE weir_relay")
 	text := regexp.MustCompile(`--[^\n]*`).ReplaceAllString(strings.ReplaceAll(privileges, "'…'", "'"+password+"'"), "")
 	app := regexp.MustCompile(`\bapp\b`)
 	for statement := range strings.SplitAfterSeq(text, ";") {

@@ -114,7 +114,7 @@ func (r *Weir) health() int {
 
 func (w *World) logOf(name string) string { return filepath.Join(w.dir, name+".log") }
 
-// pool puts PgBouncer in front of the database, as docs/operation.md allows. Debian's version doesn't support prepared
+// pool puts PgBouncer in front of the database, as docs/install.md allows. Debian's version doesn't support prepared
 // statements in transaction mode yet, so it runs in session mode.
 func (w *World) pool() (err error) {
 	if w.poolerPort, err = freePort(); err != nil {

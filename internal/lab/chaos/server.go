@@ -69,7 +69,7 @@ const (
 	password = "chaos"
 )
 
-// settings are those that docs/operation.md requires, and those that make a small cluster fast.
+// settings are those that docs/install.md requires, and those that make a small cluster fast.
 const settings = `
 listen_addresses = '127.0.0.1'
 unix_socket_directories = ''

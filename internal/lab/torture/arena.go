@@ -79,7 +79,7 @@ func run(ctx context.Context, url string, statements ...string) error {
 type Options struct {
 	// Program is weir's executable.
 	Program string
-	// Sources is the folder of weir's sources: docs/operation.md there has the roles.
+	// Sources is the folder of weir's sources: docs/roles.md there has the roles.
 	Sources string
 	// Dir gets a folder for each seed that fails.
 	Dir string
@@ -96,7 +96,7 @@ type Options struct {
 	Patience time.Duration
 }
 
-// The roles are those of docs/operation.md, with the privileges listed there, and the schema's owner. None of them is a
+// The roles are those of docs/roles.md, with the privileges listed there, and the schema's owner. None of them is a
 // superuser; only the harness is.
 const (
 	ownerRole    = "weir_owner"
@@ -112,12 +112,12 @@ var comment = regexp.MustCompile(`--[^\n]*`)
 // readRoles returns the statements under Privileges: those that create roles, once for a server, and those that grant
 // them privileges, in each database.
 func readRoles(sources string) (create, grant string, err error) {
-	path := filepath.Join(sources, "docs", "operation.md")
+	path := filepath.Join(sources, "docs", "roles.md")
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return "", "", err
 	}
-	_, section, _ := strings.Cut(string(page), "### Privileges")
+	_, section, _ := strings.Cut(string(page), "## Privileges")
 	_, section, _ = strings.Cut(section, "```sql\n")
 	section, _, found := strings.Cut(section, "```")
 	if !found {

@@ -220,9 +220,14 @@ func (w *world) checkLedger(rows map[string]row) {
 			w.fail("item %s was billed as %s %s %s, need %s %s %d", it.Ref, entry.Customer, entry.Meter, entry.Value, it.Customer, it.Meter, it.Value)
 		}
 	}
-	states := map[machine.State]int{}
+	states := map[string]int{}
 	for _, r := range rows {
-		states[r.state]++
+		kind := string(r.state)
+		if r.state == machine.Uncertain {
+			code, _, _ := strings.Cut(r.lastError, ":")
+			kind += " (" + code + ")"
+		}
+		states[kind]++
 	}
 	w.journal.note("%d items committed, %d billed, %d requests: %v", len(w.truth.committed), totals.Billed, totals.Received, states)
 }

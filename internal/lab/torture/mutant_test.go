@@ -78,7 +78,7 @@ var mutants = []mutant{
 const firstSeed = uint64(4)
 
 // TestMutants shows that the checks can fail: a harness that passes a broken weir proves nothing of a sound one.
-// lesson 1, 2, 3, 23.
+// The judge must notice a relay that loses a wake, confirms too early, or lets a late writer through.
 func TestMutants(t *testing.T) {
 	slow(t)
 	for _, m := range slices.Concat(mutants, usageMutants) {

@@ -101,6 +101,9 @@ func (p *Plan) deal() {
 	if p.Order == machine.StopTheLine {
 		p.Bulk, p.Poisoned = 0, 0 // one item is sent at a time, and none past a customer whose calls fail
 	}
+	if p.Order == machine.StopTheLine {
+		p.Horizon = max(p.Horizon, 12*time.Second) // the line must get far within one clearance of old items
+	}
 	if p.Stream {
 		p.Poisoned = 0 // a batch contains items of all customers
 	}

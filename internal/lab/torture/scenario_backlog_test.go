@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
-// A million items wait when the relay starts, and a transaction of 200,000 comes while it works. lesson 15, 16.
+// A million items wait when the relay starts, and a transaction of 200,000 comes while it works.
 func TestScenarioBacklog(t *testing.T) {
 	slow(t)
 	const (

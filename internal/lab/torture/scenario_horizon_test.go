@@ -42,7 +42,7 @@ func shortHorizon() *Plan {
 	return p
 }
 
-// Past the horizon an item isn't sent again, and says why. lesson 25.
+// Past the horizon an item isn't sent again, and says why.
 func TestScenarioHorizon(t *testing.T) {
 	slow(t)
 	a := open(t, Options{Program: build(t), Dir: t.TempDir()})

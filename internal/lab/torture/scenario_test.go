@@ -68,7 +68,7 @@ func slow(t *testing.T) {
 	}
 }
 
-// A standby becomes the primary, without the slot and without the latest settles. lesson 13.
+// A standby becomes the primary, without the slot and without the latest settles.
 func TestScenarioFailover(t *testing.T) {
 	slow(t)
 	a := open(t, Options{Program: build(t), Dir: t.TempDir()})
