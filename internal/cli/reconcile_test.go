@@ -37,7 +37,7 @@ func TestReconcile(t *testing.T) {
 	}
 	b.run("reconcile", "--customer", "cus_1", "--meter", "tokens", "--from", from, "--all").wants(exitOK, "agrees")
 	b.run("reconcile", "--acknowledge").wants(exitFailed, "use --missing")
-	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--reason", "r").wants(exitUsage, "--token")
+	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--reason", "r").wants(exitUsage, "reason of 3 to 500")
 	token := b.token("reconcile", "--missing", fmt.Sprint(bad))
 	b.state(bad, machine.Accepted)
 	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--token", token).wants(exitUsage, "--reason")
@@ -124,6 +124,7 @@ func TestAcknowledgeWaitsForUncertainItems(t *testing.T) {
 
 // The relay itself: what Stripe refuses later comes back as a signed webhook, what it counts is confirmed.
 func TestRunReconciles(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	var to http.Handler = http.NotFoundHandler()
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { to.ServeHTTP(w, r) }))
