@@ -62,6 +62,14 @@ type Placed interface {
 	Place() map[string]string
 }
 
+// Credentialed is a Placed exporter whose credentials decide the fact "account" of its place. While that can't be read,
+// the lane sends live items only with credentials that have sent them before.
+type Credentialed interface {
+	Placed
+	// Fingerprint returns a digest of the credentials, from which nobody can get them back.
+	Fingerprint() string
+}
+
 // Billing is an Exporter whose provider bills what it receives, and ignores a repeated identifier only for some time. The
 // relay doesn't send an item that is older than that, since another copy of the database may have sent it: see
 // machine.Age. If the Exporter is a reconcile.Source too, the provider's sums clear such items; otherwise a person does.

@@ -43,11 +43,18 @@ func (d Destinations) Forbids(name string, l Lane) string {
 		if differs == "" && l.Type == nowhere && known.Type != nowhere {
 			differs = "here its type is null, which sends nothing"
 		}
+		if account := known.Place["account"]; differs == "" && account != "" && l.Place["account"] == "" && !l.sharesKey(known) {
+			differs = "its account is " + account + ", and the account of the key here can't be read: if it is the same, name it in the lane's settings"
+		}
 		if differs != "" && l.Overlaps(known.Scope) {
 			return "the lane has sent live items elsewhere (" + differs + ")"
 		}
 	}
 	return ""
+}
+
+func (l Lane) sharesKey(o Lane) bool {
+	return slices.ContainsFunc(l.Keys, func(key string) bool { return slices.Contains(o.Keys, key) })
 }
 
 // MoveAdvice says what to do if Forbids keeps a relay from sending in a lane.
@@ -68,8 +75,13 @@ func (d Destinations) Beyond(name string, l Lane) (scopes []machine.Scope) {
 
 // Knows reports whether RecordDestination would change nothing.
 func (d Destinations) Knows(name string, l Lane) bool {
-	return slices.EqualFunc(d[name], d.with(name, l), func(a, b Lane) bool { return a.Type == b.Type && maps.Equal(a.Place, b.Place) })
+	return slices.EqualFunc(d[name], d.with(name, l), func(a, b Lane) bool {
+		return a.Type == b.Type && maps.Equal(a.Place, b.Place) && slices.Equal(a.Keys, b.Keys)
+	})
 }
+
+// mostKeys is how many earlier keys a destination remembers.
+const mostKeys = 16
 
 // with returns the lane's destinations after l has sent a live item. It only adds facts.
 func (d Destinations) with(name string, l Lane) []Lane {
@@ -85,6 +97,9 @@ func (d Destinations) with(name string, l Lane) []Lane {
 	if here.Type == "" {
 		here.Type = all[i].Type
 	}
+	if here.Keys = all[i].Keys; !l.sharesKey(all[i]) {
+		here.Keys = slices.Concat(l.Keys, here.Keys[:min(len(here.Keys), mostKeys)])
+	}
 	all[i] = here
 	return all
 }
@@ -93,7 +108,7 @@ func (d Destinations) with(name string, l Lane) []Lane {
 func (l Lane) destination() Lane {
 	place := map[string]string{}
 	maps.Copy(place, l.Place)
-	return Lane{Type: l.Type, Place: place, Scope: machine.Scope{Mode: live, Accounts: l.Accounts}}
+	return Lane{Type: l.Type, Place: place, Keys: l.Keys, Scope: machine.Scope{Mode: live, Accounts: l.Accounts}}
 }
 
 // Where describes where a lane sends, for people.

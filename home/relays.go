@@ -33,6 +33,8 @@ type Lane struct {
 	Order machine.Order `json:"order,omitempty"`
 	// Place is where the usage goes, by what decides it: url, account. Unknown facts are missing.
 	Place map[string]string `json:"place,omitempty"`
+	// Keys are fingerprints of credentials: the relay's own, or in a destination the latest that have sent there.
+	Keys []string `json:"keys,omitempty"`
 	// Aside is why the relay sends nothing in this lane: its usage goes elsewhere. "" if it sends.
 	Aside string `json:"aside,omitempty"`
 	// Waits is why the lane's items wait, and what to do, or "" if they don't.

@@ -29,16 +29,20 @@ type Misbilled struct {
 	Waiting   int // items that wait for a person, except those that a person holds back
 	Differing int // hours that differ from the provider's sums
 	Dropped   int // events that the provider has reported as failed, and whose items may still be accepted
+	// Unrecorded describes an item that waits since weir.combinations refuses its dimensions, or is "".
+	Unrecorded string
 }
 
 const misbilledSQL = `
 SELECT (SELECT count(*) FROM weir.deliveries WHERE attention AND exporter = ANY ($1) AND quarantine_reason IS DISTINCT FROM '` + Held + `'),
        (SELECT count(*) FROM weir.drifts WHERE exporter = ANY ($1) AND ` + DiffersSQL + `),
-       (SELECT coalesce(sum(greatest(events, 1)), 0)::bigint FROM weir.suspects WHERE exporter = ANY ($1) AND settled_at IS NULL)`
+       (SELECT coalesce(sum(greatest(events, 1)), 0)::bigint FROM weir.suspects WHERE exporter = ANY ($1) AND settled_at IS NULL),
+       coalesce((SELECT 'item ' || id || ' waits: ' || last_error FROM weir.deliveries
+                  WHERE open AND exporter = ANY ($1) AND starts_with(last_error, 'combinations_unread') LIMIT 1), '')`
 
 // CountMisbilled counts what is known to make the bills of the lanes wrong.
 func CountMisbilled(ctx context.Context, db DB, lanes []string) (m Misbilled, err error) {
 	rows, err := db.Query(ctx, misbilledSQL, lanes)
-	err = One("count what isn't billed", rows, err, &m.Waiting, &m.Differing, &m.Dropped)
+	err = One("count what isn't billed", rows, err, &m.Waiting, &m.Differing, &m.Dropped, &m.Unrecorded)
 	return m, err
 }

@@ -70,7 +70,8 @@ RETURNING d.id, d.lease_token, d.attempts,
           due.first_attempt_at IS NULL AND ` + unseenAttempt + ` IS NULL, clock_timestamp(),
           o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
           o.mapping_version, o.identity, o.payload, coalesce(o.order_key, ''), coalesce(o.source, ''),
-          coalesce(o.traceparent, ''), o.inserted_at, d.from_state = 'leased', due.first_attempt_at IS NULL, d.cleared_at`
+          coalesce(o.traceparent, ''), o.inserted_at, d.from_state = 'leased', due.first_attempt_at IS NULL, d.cleared_at,
+          CASE WHEN starts_with(d.last_error, '` + CodeRefusedBy + `') THEN d.last_error ELSE '' END`
 
 	claimLock = `       FOR UPDATE OF c SKIP LOCKED
 )`
@@ -127,7 +128,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) 
 		err := rows.Scan(&it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared)
+			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared, &it.Refusals)
 		if err != nil {
 			return nil, fmt.Errorf("claim: %w", err)
 		}

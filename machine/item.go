@@ -23,6 +23,8 @@ type Item struct {
 	Untried bool
 	// ClearedAt is when the provider was last known not to have the item, or zero: see Age.
 	ClearedAt time.Time
+	// Refusals is last_error, if that has the code CodeRefusedBy.
+	Refusals string
 	// TakenOver reports that the claim found an expired lease: the attempt before has no recorded outcome.
 	TakenOver bool
 	// ClaimedAt is the time of the claim, by the database's clock. Exporters compare the item's timestamps with it.

@@ -18,7 +18,8 @@ type Scope struct {
 	// Mappings are the mapping versions that items with a feature may have. Nil allows any; an empty list allows no
 	// feature.
 	Mappings []string `json:"mappings,omitzero"`
-	// Rules is a digest of all other settings that decide whether an item can be sent, or "". Equal ignores it.
+	// Rules is a digest of everything else that decides whether an item can be sent, or "". Only the exporter knows what
+	// these rules allow, so an item is in the scope until it is refused by them: see RefusedBy. Equal ignores it.
 	Rules string `json:"rules,omitempty"`
 }
 
@@ -85,11 +86,26 @@ func (s Scope) Overlaps(o Scope) bool {
 // the exporter says why they can't be sent.
 const elsewhereSQL = `
        AND (SELECT coalesce(bool_or(s.ours), true)
-              FROM weir.outbox o, jsonb_to_recordset($%d::text::jsonb) AS s (ours boolean, mode text, accounts text[], mappings text[])
+              FROM weir.outbox o, jsonb_to_recordset($%d::text::jsonb) AS s (ours boolean, mode text, accounts text[], mappings text[], rules text)
              WHERE o.id = c.id
                AND (s.mode IS NULL OR s.mode = o.mode)
                AND (s.accounts IS NULL OR o.destination_account = ANY (s.accounts))
-               AND (s.mappings IS NULL OR NOT o.payload ? 'feature' OR o.mapping_version = ANY (s.mappings)))`
+               AND (s.mappings IS NULL OR NOT o.payload ? 'feature' OR o.mapping_version = ANY (s.mappings))
+               AND (s.rules IS NULL OR strpos(coalesce(c.last_error, ''), '#' || s.rules) = 0))`
+
+// CodeRefusedBy is the code in last_error of a pending item that some relays can't send, and have left to others.
+const CodeRefusedBy = "left_to_others"
+
+// RefusedBy returns the cause with which a relay that can't send the item leaves it to others. It takes the item out of
+// the relay's scope. ok is false if it was out already: then no relay is left that could send it.
+func (it *Item) RefusedBy(s Scope, code string) (c Cause, ok bool) {
+	mark := "#" + s.Rules
+	marks := slices.DeleteFunc(strings.Fields(it.Refusals), func(word string) bool { return !strings.HasPrefix(word, "#") })
+	if slices.Contains(marks, mark) {
+		return c, false
+	}
+	return Cause{CodeRefusedBy, "relays with the rules " + strings.Join(append(marks, mark), " ") + " can't send it: " + code}, true
+}
 
 // leaving adds elsewhereSQL to a claim statement, and its parameter to the arguments.
 func (c *Claimer) leaving(sql string, args []any) (string, []any, error) {

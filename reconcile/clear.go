@@ -59,7 +59,7 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 	requests := r.requests(ctx, old, now)
 	if len(requests) > left {
 		c.giveUp(requests[left:], "asking the provider would exceed reconcile.read_allowance")
-		requests = requests[:left]
+		requests = nil // a person is told first
 	}
 	// Reading weir's rows must not take most of the time.
 	responses, asking := c.ask(ctx, requests, max(time.Second, 2*time.Since(began)))

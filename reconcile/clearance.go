@@ -25,12 +25,18 @@ type clearance struct {
 
 // giveUp leaves the buckets of requests to a person.
 func (c *clearance) giveUp(requests []request, why string) {
+	all := machine.Finding{At: c.now, Exposed: c.now, Cause: machine.Cause{Code: machine.CodeUnverified, Detail: why}}
 	for _, q := range requests {
 		for _, k := range c.old.of(q) {
-			c.leave(k, c.old[k], machine.CodeUnverified, why)
+			if all.IDs = append(all.IDs, c.old[k].ids...); c.old[k].exposed.Before(all.Exposed) {
+				all.Exposed = c.old[k].exposed
+			}
+			delete(c.old, k)
 		}
 		delete(c.clearing.failing, q.series)
 	}
+	slices.Sort(all.IDs)
+	c.distrust = append(c.distrust, all)
 }
 
 func (c *clearance) leave(k Key, b *oldBucket, code, why string) {

@@ -65,10 +65,13 @@ func (l *lane) clearOld(ctx context.Context) (reconcile.Cleared, error) {
 	}
 	switch {
 	case err == nil:
-		l.old.failure.Store(nil)
+		if l.old.failure.Swap(nil) != nil {
+			l.peers.hurry()
+		}
 	case ctx.Err() == nil:
 		why := "has old items that wait for the provider's sums, which can't be read: " + l.redacted(err)
 		if l.old.failure.Swap(&why) == nil {
+			l.peers.hurry()
 			l.log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true)
 		}
 	}

@@ -15,5 +15,8 @@ func Describe(kind string, e exporter.Exporter) home.Lane {
 	if placed, ok := e.(exporter.Placed); ok {
 		lane.Place = placed.Place()
 	}
+	if c, ok := e.(exporter.Credentialed); ok {
+		lane.Keys = []string{c.Fingerprint()}
+	}
 	return lane
 }

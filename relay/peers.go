@@ -2,7 +2,9 @@ package relay
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -24,8 +26,8 @@ const glanceEvery = time.Second
 
 // run reports to weir.relays that the relay is alive, from next until ctx ends. Then it removes the relay.
 func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
-	for ctx.Err() == nil {
-		if now := time.Now(); !now.Before(next) || p.free(ctx) {
+	for swept := time.Now(); ctx.Err() == nil; {
+		if now := time.Now(); !now.Before(p.nextReading(next)) || p.free(ctx) {
 			next = now.Add(home.PresentEvery)
 			if err := p.report(ctx, lanes); err == nil {
 				p.trouble.works(p.log, "", StepRelays)
@@ -35,7 +37,13 @@ func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 			}
 			p.tell(lanes)
 		}
-		pause := time.Until(next)
+		if now := time.Now(); p.alteredAfter(swept) { // items that were left to others may be this relay's now
+			for _, l := range lanes {
+				l.queue.RequestSweep()
+			}
+			swept = now
+		}
+		pause := time.Until(p.nextReading(next))
 		if !p.sends() {
 			pause = min(pause, glanceEvery)
 		}
@@ -163,14 +171,14 @@ func (p *presence) failed(ctx context.Context, err error) {
 	p.take(seen, began)
 }
 
-// free reports whether a lane that this relay has left to another one is free now.
+// free reports whether a lane that this relay has left to another one is free now, or isn't for another reason.
 func (p *presence) free(ctx context.Context) bool {
 	seen, err := p.glance(ctx)
 	if err != nil {
 		return false
 	}
 	for name, lane := range p.self().Lanes {
-		if lane.Aside != "" && seen.Lanes[name].Aside == "" {
+		if lane.Aside != "" && seen.Lanes[name].Aside != lane.Aside {
 			return true
 		}
 	}
@@ -215,7 +223,7 @@ func newPresence(c Config, store *machine.Store) *presence {
 	me := home.Relay{Owner: c.Owner, Version: c.Version, StartedAt: time.Now().Truncate(time.Microsecond), Lanes: map[string]home.Lane{}, Meters: c.Meters}
 	for _, l := range c.Lanes {
 		lane := Describe(l.Type, l.Exporter)
-		lane.Order = l.Order
+		lane.Order, lane.Rules = l.Order, fmt.Sprintf("%.4x", sha256.Sum256([]byte(c.Version+"\x00"+lane.Rules)))
 		me.Lanes[l.Name] = lane
 	}
 	return &presence{db: c.Pool, store: store, log: c.Logger, me: me, trouble: &troubles{}, news: make(chan struct{}, 1), changed: make(chan struct{})}

@@ -2,6 +2,8 @@ package relay
 
 import (
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -14,58 +16,48 @@ import (
 // A relay's view of the others may be half a minute old. That is good enough for a claim, which can be undone. This file
 // has the two outcomes that need more: a quarantine, and the first acceptance of a live item.
 
-// peerDelay is the pause before an item that was left to another relay is due again. That relay may only poll.
-const peerDelay = time.Second
-
-// heedPeers completes the outcomes of a call, before they are settled.
+// heedPeers completes the outcomes of a call, before they are settled. An item is quarantined only if every relay that
+// might send it has refused it, by a reading of the relays from after its claim.
 func (l *lane) heedPeers(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease) {
 	if l.peers == nil {
 		return
 	}
-	ctx, asked, why := context.WithoutCancel(ctx), false, ""
+	ctx = context.WithoutCancel(ctx)
+	current := sync.OnceValue(func() bool { return l.peers.unalteredSince(ctx, on.until.Add(-l.store.Policy().Lease)) })
 	for i := range outcomes {
-		switch {
-		case outcomes[i].Kind == exporter.Accepted && items[i].Mode == "live":
+		switch o := &outcomes[i]; {
+		case o.Kind == exporter.Accepted && items[i].Mode == "live":
 			l.peers.recordDestination(ctx, l.name)
-		case outcomes[i].Kind == exporter.Quarantined:
-			if !asked {
-				asked, why = true, l.peers.maySend(ctx, l.name, on.until.Add(-l.store.Policy().Lease))
-			}
-			if why != "" {
-				outcomes[i] = handedBack(peerDelay, why+"; here: "+outcomes[i].Code)
+		case o.Kind != exporter.Quarantined:
+		case !current():
+			*o = handedBack(peerDelay, "another relay may be able to send it")
+		default:
+			ours, others := l.peers.scopes(l.name)
+			rival := slices.ContainsFunc(others, func(s machine.Scope) bool { return s.Rules != ours.Rules && s.Overlaps(ours) })
+			if cause, first := items[i].RefusedBy(ours, o.Code); rival && first {
+				*o = handedBack(0, cause.Detail)
+				o.Code = cause.Code
 			}
 		}
 	}
 }
 
-// maySend returns why another relay may be able to send an item that this one claimed at claimed and can't send, or "" if
-// none is. It judges by a reading from after the claim.
-//
-// Scopes don't describe every rule. If the rules of relays differ, the one that started last decides what can't be sent.
-func (p *presence) maySend(ctx context.Context, lane string, claimed time.Time) (why string) {
-	p.reading.Lock()
-	p.mu.Lock()
-	current := p.read.After(claimed)
-	p.mu.Unlock()
-	var err error
-	if !current {
-		_, err = p.glance(ctx)
-	}
-	p.reading.Unlock()
+// peerDelay is the pause before an item is claimed again that was claimed by an old view of the relays.
+const peerDelay = 200 * time.Millisecond
 
+// unalteredSince reports whether the scopes of the other relays are still those of the time at, by a later reading.
+func (p *presence) unalteredSince(ctx context.Context, at time.Time) bool {
+	p.reading.Lock()
+	defer p.reading.Unlock()
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err != nil || p.altered.After(claimed) {
-		return "another relay may be able to send it"
-	}
-	ours := p.me.Lanes[lane]
-	for _, r := range p.others {
-		theirs, both := r.Lanes[lane]
-		if both && theirs.Aside == "" && ours.Overlaps(theirs.Scope) && r.StartedAt.After(p.me.StartedAt) && (theirs.Rules != ours.Rules || r.Version != p.me.Version) {
-			return "relay " + r.Owner + " has other rules, and may be able to send it"
+	old := !p.read.After(at)
+	p.mu.Unlock()
+	if old {
+		if _, err := p.glance(ctx); err != nil {
+			return false
 		}
 	}
-	return ""
+	return !p.alteredAfter(at)
 }
 
 // recordDestination records in weir.home where the lane has sent a live item, unless that is known. If that fails, the

@@ -148,3 +148,14 @@ func TestDrainPassesRefusedRows(t *testing.T) {
 	}
 	stands(t, db, map[machine.State]int{machine.Rejected: 48, machine.Pending: 1, machine.Leased: 1})
 }
+
+// However many rows the database refuses to lease, newer ones leave, and some of the refused ones are named.
+func TestManyRefusedClaims(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `ALTER TABLE weir.deliveries ADD CONSTRAINT mine CHECK (id > 5000 OR state <> 'leased')`)
+	enqueue(t, db.Pool(), "refused", 5000)
+	enqueue(t, db.Pool(), "good", 10)
+	start(t, db.URL(), newProvider(), nil)
+	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 10, machine.Pending: 5000})
+	reports(t, db, `constraint "mine"`)
+}

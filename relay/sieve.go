@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -42,6 +43,8 @@ type sieve[T any] struct {
 	added   time.Time
 	told    time.Time
 	tale    error // what explain has last found; nil if no row is refused
+
+	newestWent bool // the last part was the one with the highest id
 }
 
 // part is some rows of a sieve.
@@ -67,7 +70,7 @@ func (s *sieve[T]) add(rows []T, now time.Time) {
 	defer s.mu.Unlock()
 	s.added = now
 	s.count(rows, 1)
-	s.halve(slices.Clone(rows))
+	s.halve(rows)
 }
 
 // count adds n to has for each row. mu must be held.
@@ -83,8 +86,9 @@ func (s *sieve[T]) count(rows []T, n int) {
 	}
 }
 
-// halve adds rows as two parts. mu must be held.
+// halve adds rows as two parts, each in the order of ids. mu must be held.
 func (s *sieve[T]) halve(rows []T) {
+	rows = slices.SortedFunc(slices.Values(rows), func(a, b T) int { return cmp.Compare(s.id(a), s.id(b)) })
 	for half := range slices.Chunk(rows, (len(rows)+1)/2) {
 		s.parts = append(s.parts, &part[T]{rows: half})
 	}
@@ -94,21 +98,30 @@ func (s *sieve[T]) halve(rows []T) {
 func (s *sieve[T]) next(most int, now time.Time) *part[T] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.parts) > 0 {
-		p := s.parts[0]
-		s.trying = true
-		if len(p.rows) > most {
-			rows := p.rows[:most:most]
-			p.rows = p.rows[most:]
-			return &part[T]{rows: rows}
+	if p, at := s.soonest(); p != nil && !now.Before(at) { // rest leaves most of the time to the parts
+		return p
+	}
+	if len(s.parts) == 0 {
+		return nil
+	}
+	// However many rows fail, newer ones don't wait for all of them: every other part is the one with the highest id.
+	i := 0
+	if s.newestWent = !s.newestWent; s.newestWent {
+		for j, p := range s.parts {
+			if s.id(p.rows[len(p.rows)-1]) > s.id(s.parts[i].rows[len(s.parts[i].rows)-1]) {
+				i = j
+			}
 		}
-		s.parts = s.parts[1:]
-		return p
 	}
-	if p, at := s.soonest(); p != nil && !now.Before(at) {
-		return p
+	p := s.parts[i]
+	s.trying = true
+	if rest := len(p.rows) - most; rest > 0 {
+		rows := p.rows[rest:]
+		p.rows = p.rows[:rest:rest]
+		return &part[T]{rows: rows}
 	}
-	return nil
+	s.parts = slices.Delete(s.parts, i, i+1)
+	return p
 }
 
 // soonest returns the refused row that is next, and when. mu must be held.

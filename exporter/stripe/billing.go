@@ -1,6 +1,8 @@
 package stripe
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -9,10 +11,12 @@ import (
 )
 
 var (
-	_ exporter.Billing = (*Exporter)(nil)
-	_ exporter.Billing = (*Stream)(nil)
-	_ reconcile.Source = (*Exporter)(nil)
-	_ reconcile.Source = (*Stream)(nil)
+	_ exporter.Billing      = (*Exporter)(nil)
+	_ exporter.Billing      = (*Stream)(nil)
+	_ exporter.Credentialed = (*Exporter)(nil)
+	_ exporter.Credentialed = (*Stream)(nil)
+	_ reconcile.Source      = (*Exporter)(nil)
+	_ reconcile.Source      = (*Stream)(nil)
 )
 
 // Remembers implements exporter.Billing.
@@ -26,3 +30,11 @@ func (s *Stream) Remembers() time.Duration { return s.e.Remembers() }
 
 // Sums implements reconcile.Source.
 func (s *Stream) Sums() reconcile.Records { return s.e.Sums() }
+
+// Fingerprint implements exporter.Credentialed. A key is long and random, so a part of its hash tells nothing.
+func (e *Exporter) Fingerprint() string {
+	return fmt.Sprintf("%.6x", sha256.Sum256([]byte("weir\x00"+string(e.cfg.Key))))
+}
+
+// Fingerprint implements exporter.Credentialed.
+func (s *Stream) Fingerprint() string { return s.e.Fingerprint() }

@@ -50,6 +50,8 @@ func (d *draft) twice() Answer {
 		a.Answer = "No. They keep their horizon, within which Stripe recognises their identifiers. What isn't sent by then becomes uncertain again."
 	case !s.forget.IsZero():
 		a.Answer = fmt.Sprintf("Not if they are sent within %s: until then, Stripe recognises their identifiers.", units.Age(s.forget.Sub(s.now)))
+	case s.old > 0:
+		a.Answer = fmt.Sprintf("No. Another copy of the database may have sent %s, so a relay checks Stripe's sums before it sends them.", units.Plural(s.old, "old item"))
 	case s.tried > 0:
 		a.Answer = fmt.Sprintf("No. An earlier attempt may have arrived for %s, but weir repeats an item only within the lane's horizon. After that it becomes uncertain.", units.Plural(s.tried, "item"))
 	}

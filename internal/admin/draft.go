@@ -61,6 +61,9 @@ func (d *draft) add(r *machine.Record, result Result) {
 	}
 	v, u := r.Version(), UsageOf(r)
 	if result.To == machine.Pending {
+		if d.db.isStripe(r.Exporter) && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
+			d.sends.old++
+		}
 		if risky := d.sends.add(r, u, d.db.isStripe(r.Exporter), late); risky && d.onWord() {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}

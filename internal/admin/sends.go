@@ -12,6 +12,7 @@ type sends struct {
 	lanes  map[string]int       // items
 	usage  map[string]time.Time // the earliest of each tenant, in Stripe lanes
 	tried  int                  // items with an earlier attempt, whose horizon stays
+	old    int                  // items that Stripe's sums must clear first
 	risky  int                  // items that may have arrived, and that the provider may not recognise
 	forget time.Time            // when Stripe may forget the first of the uncertain items that aren't risky
 }

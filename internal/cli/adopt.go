@@ -95,6 +95,7 @@ func printLaneMove(w io.Writer, m *admin.LaneMove, actor string) {
 		return
 	}
 	fmt.Fprintf(w, "Relays with this configuration send no live items in lane %s. If you move the lane, all its open items go\n"+
-		"to the new destination, which doesn't know what the old one has received. A lane of type null drops them.\n\n"+
+		"to the new destination, which doesn't know what the old one has received. A lane of type null drops them.\n"+
+		"Relays with the old destination go on for up to half a minute: stop them first if that matters.\n\n"+
 		"  weir adopt --lane %[1]s %s --reason …\n", m.Lane, m.Token)
 }

@@ -29,7 +29,10 @@ type account struct {
 }
 
 func newAccount(t *testing.T) *account {
-	a := &account{Sandbox: sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}, UniquenessWindow: time.Nanosecond, IdempotencyWindow: -1})}
+	a := &account{Sandbox: sandbox.New(sandbox.Config{
+		Meters: []sandbox.Meter{{EventName: "tokens"}}, UniquenessWindow: time.Nanosecond, IdempotencyWindow: -1,
+		Keys: []sandbox.Key{{Secret: "sk_test_weir"}, {Secret: "sk_live_weir"}, {Secret: "rk_live_other", Account: "acct_other", Allow: []string{"/v1/billing"}}},
+	})}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/event_summaries") {
 			customer := r.URL.Query().Get("customer")

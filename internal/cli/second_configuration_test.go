@@ -40,14 +40,25 @@ func TestRollingDeployQuarantinesNothing(t *testing.T) {
 			t.Parallel()
 			stripe := newAccount(t)
 			v := stripe.volume(t)
-			v.configured(stripeLaneFile(stripe.url, "sk_test_weir", `mapping: {version: "1", features: {chat: {meter: tokens}}}`)).relay()
-			v.configured(stripeLaneFile(stripe.url, "sk_test_weir", "mapping: {"+tt.mapping+"}")).relay()
+			old := v.configured(stripeLaneFile(stripe.url, "sk_test_weir", `mapping: {version: "1", features: {chat: {meter: tokens}}}`))
+			next := v.configured(stripeLaneFile(stripe.url, "sk_test_weir", "mapping: {"+tt.mapping+"}"))
+			stopOld, stopNext := old.relay(), next.relay()
 			v.enqueues("new", "test", tt.version, "feature", tt.feature)
 			v.has(map[string]int{"accepted": 20})
 			stripe.wantBilled(t, 20)
 
+			// It doesn't matter which relay has started last, nor whether the other one is restarting.
+			stopOld()
+			old.relay()
+			stopNext()
+			v.enqueues("later", "test", tt.version, "feature", tt.feature)
+			v.enqueues("for both", "test", "1", "feature", "chat")
+			pgtest.Eventually(t, time.Minute, func() bool { return stripe.Totals().Billed >= 40 })
+			next.relay()
+			v.has(map[string]int{"accepted": 60})
+
 			v.enqueues("wrong", "test", "1", "feature", "nobody's")
-			v.has(map[string]int{"accepted": 20, "quarantined feature_unmapped": 20})
+			v.has(map[string]int{"accepted": 60, "quarantined feature_unmapped": 20})
 		})
 	}
 }
@@ -55,16 +66,17 @@ func TestRollingDeployQuarantinesNothing(t *testing.T) {
 // While production restarts, no relay with another destination takes the lane's live items.
 func TestLaneKeepsItsDestination(t *testing.T) {
 	t.Parallel()
-	for _, standby := range []string{"null", "another url", "a test key"} {
+	for _, standby := range []string{"null", "another url", "a test key", "a key that hides its account"} {
 		t.Run(standby, func(t *testing.T) {
 			t.Parallel()
 			stripe, other := newAccount(t), newAccount(t)
 			v := stripe.volume(t)
 			production := v.configured(stripeLaneFile(stripe.url, "sk_live_weir", ""))
 			second := v.configured(map[string]string{
-				"null":        "lanes:\n  stripe: {type: \"null\"}\n",
-				"another url": stripeLaneFile(other.url, "sk_live_weir", ""),
-				"a test key":  stripeLaneFile(stripe.url, "sk_test_weir", ""),
+				"null":                         "lanes:\n  stripe: {type: \"null\"}\n",
+				"another url":                  stripeLaneFile(other.url, "sk_live_weir", ""),
+				"a key that hides its account": stripeLaneFile(stripe.url, "rk_live_other", ""),
+				"a test key":                   stripeLaneFile(stripe.url, "sk_test_weir", ""),
 			}[standby])
 			v.enqueues("first", "live", "1", "meter", "tokens")
 			production.run("run", "--once").wants(exitOK)

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -23,6 +24,9 @@ func (d *Doctor) bills(ctx context.Context) {
 	}
 	if wrong.Waiting > 0 {
 		d.add(check, Fail, "weir queue says why, and what to do", "%s may go unbilled until a person acts", units.Plural(wrong.Waiting, "item"))
+	}
+	if wrong.Unrecorded != "" {
+		d.add(check, Fail, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", sanitize.Line(wrong.Unrecorded))
 	}
 	if wrong.Differing > 0 {
 		d.add(check, Fail, "weir reconcile list shows the hours", "Stripe's sums differ from weir's in %s", units.Plural(wrong.Differing, "hour"))
