@@ -28,6 +28,13 @@ type edit struct{ file, old, new string }
 
 var mutants = []mutant{
 	{
+		name:    "no item is ever old",
+		edits:   []edit{ageless},
+		strikes: []string{unseenOriginal},
+		seeds:   1,
+		notice:  []string{"billed again"},
+	},
+	{
 		name:    "a settle without the fencing token",
 		edits:   []edit{{"machine/settle.go", "   AND d.lease_token = s.token\n", ""}},
 		strikes: []string{"freeze-holder"},

@@ -70,7 +70,11 @@ var endless = mutant{name: "no horizon", edits: []edit{
 		"$8 * interval '1 second' < interval '0'"},
 	{"machine/claim.go", "+ $4 * interval '1 second' <= clock_timestamp(), false)",
 		"+ $4 * interval '1 second' <= clock_timestamp(), false) AND false"},
+	ageless,
 }}
+
+// ageless takes away the rule for old items, which would also keep an item from being sent past its horizon.
+var ageless = edit{"machine/old.go", "return !now.Before(exposed.Add(a.Memory))", "return false"}
 
 // TestMutantHorizon shows that a weir without a horizon is caught.
 func TestMutantHorizon(t *testing.T) {
