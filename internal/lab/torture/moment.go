@@ -26,6 +26,9 @@ const persistence = 30 * time.Second
 func (w *world) persist(ctx context.Context, f func() error) error {
 	for begun := time.Now(); ; {
 		err := f()
+		if adopted := w.adopted.Load(); adopted != nil && adopted.After(begun) {
+			begun = *adopted // until then no relay could send
+		}
 		if !errors.Is(err, errMissed) || time.Since(begun) > persistence {
 			return err
 		}

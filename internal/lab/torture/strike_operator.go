@@ -179,6 +179,10 @@ func (w *world) copy(ctx context.Context) error {
 	if err := w.replace(ctx); err != nil {
 		return err
 	}
+	defer func() {
+		now := time.Now()
+		w.adopted.Store(&now)
+	}()
 	it := w.aim()
 	if _, err := w.enqueueOne(ctx, it); err != nil {
 		return err

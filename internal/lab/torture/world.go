@@ -40,6 +40,8 @@ type world struct {
 	decisions map[int64][]decision        // people's decisions by item; read at the end
 	copied    bool                        // the database is a copy
 
+	adopted atomic.Pointer[time.Time] // when the last strike that copied the database ended; nil if none has
+
 	mu     sync.Mutex
 	faults []error // findings so far
 	aimed  int     // items that strikes have enqueued
