@@ -38,7 +38,7 @@ type Claimer struct {
 // item counts as attempted from the first such moment after its insertion, or after the usage itself, whichever is
 // older.
 var (
-	unseenAttempt = `CASE WHEN $7::tstzmultirange <> '{}' AND d.cleared_at IS NULL
+	unseenAttempt = `CASE WHEN $7::tstzmultirange <> '{}' AND (d.cleared_at > o.inserted_at) IS NOT TRUE
                 THEN least(lower($7::tstzmultirange * tstzmultirange(tstzrange(o.inserted_at, NULL))),
                            lower($8::tstzmultirange * tstzmultirange(tstzrange(coalesce(` + usedAt + `, 'infinity'), NULL)))) END`
 

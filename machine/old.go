@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -30,7 +31,8 @@ type Age struct {
 	Absent Span
 }
 
-// Exposed returns since when another copy of the database may have sent an item: since it was inserted, or cleared.
+// Exposed returns since when another copy of the database may have sent an item: since it was inserted, or since
+// the time that Clear or Backdate has recorded.
 //
 // While no relay worked here, another copy may also have enqueued usage that this one enqueues later: a window of raw
 // usage, or an item that a producer reports again. So the time of the usage counts too. used returns it, or zero.
@@ -38,10 +40,10 @@ type Age struct {
 // The items of an hour become old together. Otherwise weir would send a part of the hour, and then be unable to tell
 // that part from the rest in the provider's sum.
 func (a Age) Exposed(it *Item, used func() time.Time) time.Time {
-	if !it.ClearedAt.IsZero() {
+	if it.ClearedAt.After(it.InsertedAt) {
 		return it.ClearedAt
 	}
-	since := it.InsertedAt
+	since := cmp.Or(it.ClearedAt, it.InsertedAt)
 	if absent := a.Absent; !absent.To.IsZero() && absent.From.Before(since) {
 		if at := used(); !at.IsZero() && at.Before(absent.To) && at.Before(since) {
 			if since = at; since.Before(absent.From) {
@@ -133,6 +135,25 @@ func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...a
 		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History}, more...)...)
 	})
 	return slices.Concat(parts...), err
+}
+
+const backdateSQL = `
+UPDATE weir.deliveries d
+   SET from_state = 'pending',
+       cleared_at = s.since
+  FROM unnest($1::bigint[], $2::timestamptz[]) AS s (id, since)
+ WHERE d.id = s.id
+   AND d.state = 'pending'
+   AND d.cleared_at IS NULL`
+
+// Backdate records since when another copy of the database may have made the same items as tx has just made of older
+// rows: a window that was held, or the replacement of an item. Such an item is as old as what it is made of.
+func Backdate(ctx context.Context, tx DB, ids []int64, since []time.Time) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	_, err := tx.Exec(ctx, backdateSQL, ids, since)
+	return Wrap("record the age of new items", err)
 }
 
 // StillOpen returns those of the ids whose items are pending or leased.

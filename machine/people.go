@@ -172,13 +172,33 @@ SELECT at, actor, action, from_state, to_state, reason, coalesce(act_id, 0)
 // Replacement is an abandoned item and the item that was enqueued instead.
 type Replacement struct{ Old, New int64 }
 
-// Replaced records each replacement in weir.operations, at both of its items.
+// replacedSinceSQL returns the replacements of items that aren't fresh, and since when those items are exposed.
+const replacedSinceSQL = `
+SELECT coalesce(array_agg(added), '{}'), coalesce(array_agg(since), '{}')
+  FROM (SELECT r.added, coalesce(d.cleared_at, o.inserted_at) AS since
+          FROM unnest($1::bigint[], $2::bigint[]) r (gone, added)
+          JOIN weir.outbox o ON o.id = r.gone
+          JOIN weir.deliveries d ON d.id = r.gone) replaced
+ WHERE since < now() - interval '15 minutes'`
+
+// Replaced records each replacement in weir.operations, at both of its items. A replacement is as old as the item that it
+// replaces (see Age).
 func Replaced(ctx context.Context, db DB, all []Replacement, by Operator) error {
-	_, err := db.Exec(ctx, `
+	gone, added := column(all, func(r *Replacement) int64 { return r.Old }), column(all, func(r *Replacement) int64 { return r.New })
+	var ids []int64
+	var since []time.Time
+	rows, err := db.Query(ctx, replacedSinceSQL, gone, added)
+	if err := One("read the replaced items", rows, err, &ids, &since); err != nil {
+		return err
+	}
+	if err := Backdate(ctx, db, ids, since); err != nil {
+		return err
+	}
+	_, err = db.Exec(ctx, `
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 SELECT $1, 'replace', l.id, 'quarantined', l.state, l.text || ': ' || $4
   FROM unnest($2::bigint[], $3::bigint[]) WITH ORDINALITY r (gone, added, n)
  CROSS JOIN LATERAL (VALUES (1, r.gone, 'quarantined', 'replaced by item ' || r.added), (2, r.added, 'pending', 'replaces item ' || r.gone)) l (side, id, state, text)
- ORDER BY r.n, l.side`, by.Actor, column(all, func(r *Replacement) int64 { return r.Old }), column(all, func(r *Replacement) int64 { return r.New }), by.Reason)
+ ORDER BY r.n, l.side`, by.Actor, gone, added, by.Reason)
 	return Wrap("record the replacements", err)
 }

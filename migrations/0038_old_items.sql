@@ -1,6 +1,7 @@
 -- +goose Up
 
--- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
+-- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk. It is before
+-- the item's insertion if weir has made the item of older rows.
 ALTER TABLE weir.deliveries ADD COLUMN cleared_at timestamptz;
 
 -- The provider's sums clear an old pending item (pending>pending), or leave it to a person (pending>uncertain).

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -231,8 +230,4 @@ func (v values) weights(f Formula) values {
 	}
 	one := decimal.NewFromInt(1)
 	return values{n: v.n, first: slices.Repeat([]decimal.Decimal{one}, len(v.first)), sum: decimal.NewFromInt(int64(v.n)), least: one, cancels: v.cancels}
-}
-
-func describe(k Key) string {
-	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, k.Hour.Format(time.RFC3339))
 }

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -176,4 +177,9 @@ type Candidate struct {
 	State machine.State   `json:"state"`
 	Value decimal.Decimal `json:"value"`
 	Why   string          `json:"why"`
+}
+
+// describe names a bucket, for people.
+func describe(k Key) string {
+	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, k.Hour.Format(time.RFC3339))
 }

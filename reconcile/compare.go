@@ -277,28 +277,30 @@ func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed 
 // confirmed.
 func (r *Reconciler) record(ctx context.Context, findings []Comparison) (confirmed int, err error) {
 	var refused machine.RowErrors
+	var first error // a bucket that can't be written costs only itself
 	for i := range findings {
-		f := &findings[i]
-		agrees := f.Status == Agrees
-		if f.Status == Differs {
-			if agrees, err = r.correct(ctx, f); err != nil {
-				return confirmed, err
-			}
-		}
-		switch {
-		case agrees:
-			n, err := r.confirm(ctx, f)
-			confirmed += n
-			if refused.Keep(err) != nil {
-				return confirmed, err
-			}
-		case f.Status == Differs, f.Status == Unclear:
-			if err := r.recordDrift(ctx, r.config.DB, f); err != nil {
-				return confirmed, err
-			}
+		n, err := r.recordOne(ctx, &findings[i])
+		if confirmed += n; refused.Keep(err) != nil && first == nil {
+			first = fmt.Errorf("%s: %w", describe(findings[i].Key), err)
 		}
 	}
-	return confirmed, refused.Or(nil)
+	return confirmed, refused.Or(first)
+}
+
+func (r *Reconciler) recordOne(ctx context.Context, f *Comparison) (confirmed int, err error) {
+	agrees := f.Status == Agrees
+	if f.Status == Differs {
+		if agrees, err = r.correct(ctx, f); err != nil {
+			return 0, err
+		}
+	}
+	switch {
+	case agrees:
+		return r.confirm(ctx, f)
+	case f.Status == Differs, f.Status == Unclear:
+		return 0, r.recordDrift(ctx, r.config.DB, f)
+	}
+	return 0, nil
 }
 
 // withDeprecated fills the deprecated fields of the result of Examine.

@@ -34,3 +34,15 @@ func TestRefusedItemStaysAcceptedAlone(t *testing.T) {
 		})
 	}
 }
+
+// A drift that the database refuses to record keeps no other hour from being confirmed.
+func TestRefusedDriftCostsOnlyItsHour(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.db.Exec(t, `ALTER TABLE weir.drifts ADD CONSTRAINT mine CHECK (customer <> 'cus_a')`)
+	r.lose(usage{customer: "cus_a", meter: "tokens", value: "1"})
+	good := r.send(usage{customer: "cus_b", meter: "tokens", value: "1"})
+	if _, err := r.reconciler().RunIfDue(t.Context()); err == nil || !strings.Contains(err.Error(), "cus_a") || !strings.Contains(err.Error(), "mine") {
+		t.Errorf("want an error that names the hour and the constraint, got %v", err)
+	}
+	r.states(machine.Confirmed, good...)
+}

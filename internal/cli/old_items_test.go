@@ -276,3 +276,27 @@ func TestOldItemsThatNeedAPerson(t *testing.T) {
 		})
 	}
 }
+
+// What weir makes of old rows is old too, even in a copy in which a relay has always worked.
+func TestItemsMadeOfOldRows(t *testing.T) {
+	t.Parallel()
+	stripe, then := newAccount(t), ago(30*time.Hour)
+	file := stripeLaneFile(stripe.url, "sk_test_weir", "") + "usage: {meters: {tokens: {customers: table}}}\n"
+	original, clone := stripe.volume(t).configured(file), stripe.volume(t).configured(file)
+	for v, inserted := range map[*volume]time.Time{&original: time.Now(), &clone: then} {
+		v.holds("cus_replaced", 1, then, inserted)
+		v.confirm("it is wrong", "hold", "1").wants(exitOK)
+		v.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('acme', 'tokens', 10, $1)`, then)
+		v.run("run", "--once")
+		v.db.Exec(t, `UPDATE weir.windows SET next_at = now()`)
+		v.run("run", "--once")
+		v.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('acme', 'cus_held')`)
+	}
+	for _, v := range []volume{original, clone} {
+		v.yes("replace", "1", "--payload", `{"value": 6}`, "--reason", "the right value").wants(exitOK)
+		v.run("run", "--once")
+	}
+	original.has(map[string]int{"quarantined held": 1, "accepted": 2})
+	clone.has(map[string]int{"quarantined held": 1, "uncertain already_counted": 2})
+	stripe.wantBilled(t, 2)
+}

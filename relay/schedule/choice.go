@@ -22,6 +22,10 @@ const (
 	ways
 )
 
+// A call that hangs keeps its slot many times as long as one that works. So while keys fail, those that work get all but
+// one in workedShare turns first.
+const workedShare = 4
+
 // A key's items go oldest first, so a failing key uses up the horizons of only a few. But the fault may be with these
 // items. So after every newestEvery failures in a row, the newest is tried.
 const newestEvery = 16
@@ -48,6 +52,7 @@ type choice struct {
 	added   ring.List
 	began   byFirst
 	way     way // the next one
+	share   int // counts turns, up to workedShare
 
 	newest   int64     // the highest id so far
 	enqueued time.Time // when that item was enqueued
@@ -177,6 +182,13 @@ type search struct {
 // next returns the key whose turn it is, or nil. While no key has failed, they simply go in order. A probe goes to a key
 // that has failed only if no other waits.
 func (s *search) next(probe bool) *turn {
+	if !probe && len(s.failures) > 0 {
+		if s.share = (s.share + 1) % workedShare; s.share > 0 {
+			if t := s.by(worked); t != nil {
+				return t
+			}
+		}
+	}
 	for i := way(0); i < ways && (probe || len(s.failures) > 0); i++ {
 		w := s.way
 		s.way = (w + 1) % ways

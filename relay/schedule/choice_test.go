@@ -99,3 +99,24 @@ func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
 		t.Errorf("want %v, got %v", want, order)
 	}
 }
+
+// Keys that work keep most of the calls, however many untried keys wait beside them. Those aren't left out either.
+func TestWorkingKeysKeepMostTurns(t *testing.T) {
+	const untried, turns = 1000, 160
+	q := NewQueue(QueueBound)
+	q.Tried("bad", true)
+	q.Tried("good", false)
+	for id := range int64(untried) {
+		q.Turn(fmt.Sprint(id), Wake{ID: id})
+		q.Turn("good", Wake{ID: untried + id})
+	}
+	good := 0
+	for range turns {
+		if q.Choose(1, roomy)[0].ID >= untried {
+			good++
+		}
+	}
+	if good < turns*3/4 || good > turns*7/8 {
+		t.Errorf("the key that works has %d of %d turns", good, turns)
+	}
+}

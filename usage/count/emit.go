@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // This file enqueues an item for each window that is due, with the usage that it has gained since its last item.
@@ -27,7 +29,12 @@ func emit(ctx context.Context, tx pgx.Tx, modes string, items int, done *Cut) er
 		return fmt.Errorf("emit: %w", err)
 	}
 	var any bool
-	if err := tx.QueryRow(ctx, emitSQL, modes, items).Scan(&done.Items, &done.Held, &any); err != nil {
+	var late []int64
+	var since []time.Time
+	if err := tx.QueryRow(ctx, emitSQL, modes, items).Scan(&done.Items, &done.Held, &any, &late, &since); err != nil {
+		return fmt.Errorf("emit: %w", err)
+	}
+	if err := machine.Backdate(ctx, tx, late, since); err != nil {
 		return fmt.Errorf("emit: %w", err)
 	}
 	var next *time.Time

@@ -1,5 +1,6 @@
 -- Enqueues what the windows that are due have gained since their last item: so many windows at most, and none that
--- somebody else has locked. It returns the number of items and of held windows, and whether any window was due.
+-- somebody else has locked. It returns the number of items and of held windows, whether any window was due, and the
+-- items that another copy of the database may have made a while ago, with that time.
 --
 -- A provider takes 15 digits, 12 of them decimals. What a value has besides stays in the window, which emits it at once
 -- in another item if it is 1e-12 or more. Nothing here may fail because of one window: weir.outbox would refuse all.
@@ -15,7 +16,8 @@ WITH due AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ), placed AS MATERIALIZED (
     SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
-           coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, p.edge, p.since AS opens, p.until AS closes
+           coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*,
+           CASE WHEN d.held IS NULL THEN d.next_at ELSE least(d.last_at, d.next_at) END AS exposed, p.edge, p.since AS opens, p.until AS closes
       FROM due d, weir.address(d) a, weir.period(d.tenant_key, d.meter, d.last_at) p
 
 -- A maximum, or a number of unique keys, is billed once for each period, series and destination. Those have several
@@ -155,6 +157,7 @@ WITH due AS MATERIALIZED (
       FROM judged
      WHERE verdict IS NULL
      ORDER BY stamp
+ RETURNING id, tenant_key, subject_ref
 ), updated AS (
     UPDATE weir.windows w
        SET emitted = CASE WHEN j.verdict IS NOT NULL THEN w.emitted WHEN w.aggregate = 'last' THEN j.item ELSE w.emitted + j.item END,
@@ -172,6 +175,14 @@ WITH due AS MATERIALIZED (
                           WHEN abs(j.change - j.item) >= 1e-12 THEN now() END
       FROM judged j
      WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (j.source, j.tenant_key, j.meter, j.from_at, j.dimensions)
+), late AS MATERIALIZED ( -- grouping needs no join, which could only be a nested loop here
+    SELECT array_agg(id) AS ids, array_agg(exposed) AS since
+      FROM (SELECT max(id) AS id, max(exposed) AS exposed
+              FROM (SELECT tenant_key, subject_ref, id, NULL::timestamptz AS exposed FROM items
+                     UNION ALL
+                    SELECT tenant_key, subject_ref, NULL, exposed FROM judged WHERE verdict IS NULL) made
+             GROUP BY tenant_key, subject_ref) paired
+     WHERE exposed < now() - interval '15 minutes'
 ), woken AS (
     UPDATE weir.windows
        SET next_at = now()
@@ -180,4 +191,6 @@ WITH due AS MATERIALIZED (
             WHERE ctid = ANY (ARRAY(SELECT successor FROM judged WHERE successor IS NOT NULL)) AND next_at IS NULL
               FOR UPDATE SKIP LOCKED))
 )
-SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), count(*) > 0 FROM judged
+SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), count(*) > 0,
+       (SELECT ids FROM late), (SELECT since FROM late)
+  FROM judged
