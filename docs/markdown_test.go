@@ -102,7 +102,8 @@ func anchors(p page) (all []string) {
 	return all
 }
 
-// A path in code font, such as `deploy/prometheus/alerts.yml`, exists if its first folder does. The changelog may name what is gone.
+// A path in code font, such as `deploy/prometheus/alerts.yml`, exists if its first folder does. The changelog may name
+// what is gone, and bin/ has only what was built.
 func TestNamedFilesExist(t *testing.T) {
 	for _, p := range pages(t) {
 		if p.path == "CHANGELOG.md" {
@@ -110,7 +111,7 @@ func TestNamedFilesExist(t *testing.T) {
 		}
 		for _, found := range inCode.FindAllStringSubmatch(p.text(), -1) {
 			path, _, _ := strings.Cut(found[1], " ")
-			if _, err := os.Stat(filepath.Join(root, folder.FindString(path))); err != nil || !folder.MatchString(path) {
+			if _, err := os.Stat(filepath.Join(root, folder.FindString(path))); err != nil || !folder.MatchString(path) || strings.HasPrefix(path, "bin/") {
 				continue
 			}
 			if _, err := os.Stat(filepath.Join(root, path)); err != nil {

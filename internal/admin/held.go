@@ -14,7 +14,8 @@ var heldReasons = []Reason{
 	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Use a larger unit."},
 	{Code: "tenant_key_invalid", Words: "The tenant has characters that can't be seen", Mend: "Correct the producer, and record the usage again."},
 	{Code: "item_locked", Words: "An open transaction has written the window's item", Mend: "End it: `weir usage status` names it."},
-	{Code: "window_locked", Words: "An open transaction has locked the window", Mend: "End it: the relay's log names it."},
+	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger: `weir usage status` names it."},
+	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "Compare both by hand."},
 }
 

@@ -29,6 +29,7 @@ type Cutter struct {
 	Modes map[string]string
 
 	unmapped unmapped
+	aside    aside
 	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
 	locks    time.Time // until when windows may be locked
 	placed   bool      // a cut has tried to place strays since they were found locked
@@ -47,7 +48,7 @@ type Cut struct {
 	Next time.Time
 	// Locked is who has locked windows, whose usage is set aside. "" if nobody has.
 	Locked string
-	// Failure says why some rows of an attached table wait, while the others are counted. "" if none do.
+	// Failure says why some rows wait, while the others are counted. "" if none do.
 	Failure string
 	// Running reports that transactions were running. One whose commit is in the log already may become visible only
 	// now.
@@ -70,11 +71,22 @@ var (
 //
 // Errors: ErrBusy, *CopiedError.
 func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
+	cut, err := c.try(ctx, false)
+	if dataError(err) != "" {
+		if again, err := c.try(ctx, true); dataError(err) == "" {
+			return again, err
+		}
+	}
+	return cut, err
+}
+
+// try cuts in a transaction. With search, it first finds the tenants that have to be set aside.
+func (c *Cutter) try(ctx context.Context, search bool) (Cut, error) {
 	tx, err := c.DB.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	if err != nil {
 		return Cut{}, fmt.Errorf("cut: %w", err)
 	}
-	cut, err := c.cut(ctx, tx)
+	cut, err := c.cut(ctx, tx, search)
 	if err != nil {
 		_ = tx.Rollback(context.WithoutCancel(ctx)) // the connection may be gone
 		return Cut{}, fmt.Errorf("cut: %w", busy(err))
@@ -83,7 +95,7 @@ func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
 }
 
 // cut ends tx if it succeeds.
-func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
+func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err error) {
 	began := time.Now()
 	source := cmp.Or(c.Source, Own)
 	if _, err := tx.Exec(ctx, fmt.Sprintf(beginSQL, relation(source))); err != nil {
@@ -94,9 +106,15 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		return done, err
 	}
 	c.unmapped = c.unmapped.still(cursor.snapshot, began)
+	if search || began.After(c.aside.until) || cursor.failure == "" {
+		c.aside = aside{}
+	}
+	if err := c.aside.set(ctx, tx); err != nil {
+		return done, err
+	}
 	// A transaction that still runs shows no rows, and may have millions that the index would lead to.
 	from := cursor.snapshot.ending(now.running)
-	work, err := look(ctx, tx, source, c.modes(), from.ending(c.unmapped.ids), now)
+	work, err := look(ctx, tx, c.aside, source, c.modes(), from.ending(c.unmapped.ids), now)
 	if err != nil {
 		return done, err
 	}
@@ -107,8 +125,8 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		}
 		c.placed = c.placed && done.Locked != ""
 	}
-	work.strays = work.strays && (!locks || !c.placed)
-	if !work.any() && !cursor.moved && (cursor.failure == "" || len(c.unmapped.ids) > 0) {
+	work.strays = work.strays && (!locks || !c.placed) && len(c.aside.tenants) == 0
+	if !work.any() && !cursor.moved && (cursor.failure == "" || len(c.unmapped.ids)+len(c.aside.tenants) > 0) {
 		return Cut{Next: work.next, Running: work.others, Failure: cursor.failure}, tx.Rollback(ctx)
 	}
 	if err := cursor.lock(ctx, tx); err != nil {
@@ -119,36 +137,47 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 		to = now.before(work.first + cmp.Or(c.span, firstSpan))
 	}
 	done.Running = work.others
-	if work.flush { // BEFORE THE FOLD: rows for a new destination must find the old one's windows ended
-		if _, err := tx.Exec(ctx, moveWindowsSQL); err != nil {
-			return done, fmt.Errorf("end the windows of changed destinations: %w", err)
+	write := func(a aside) error {
+		if work.flush { // BEFORE THE FOLD: rows for a new destination must find the old one's windows ended
+			if _, err := tx.Exec(ctx, a.in(moveWindowsSQL)); err != nil {
+				return fmt.Errorf("end the windows of changed destinations: %w", err)
+			}
 		}
-	}
-	err = c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
-		done.Rows, err = fold(ctx, tx, source, from, to, except, work.strays, locks)
-		return err
-	})
-	if err != nil {
+		err := c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
+			done.Rows, err = fold(ctx, tx, a, source, from, to, except, work.strays, locks)
+			return err
+		})
 		if machine.IsLocked(err) {
 			c.locks, c.placed = time.Now().Add(locksLast), false
 		}
+		if err != nil || source != Own {
+			return err
+		}
+		if work.flush {
+			if _, err := tx.Exec(ctx, a.in(reopenSQL)); err != nil {
+				return fmt.Errorf("find the windows that a change affects: %w", err)
+			}
+		}
+		// Else usage from before the request may be left.
+		return c.emit(ctx, tx, a, work.flush && to.xmax == now.xmax, &done)
+	}
+	if search {
+		hurried := c.hurried
+		c.aside, err = findAside(ctx, tx, newRows(source, from, to, c.unmapped.ids), func(a aside) error {
+			defer func() { c.hurried, c.part = hurried, 0 }()
+			return write(a)
+		})
+		if err != nil {
+			return done, err
+		}
+	}
+	if err := write(c.aside); err != nil {
 		return done, err
 	}
 	if locks {
 		c.placed = c.placed || work.strays
 	}
-	if source == Own {
-		if work.flush {
-			if _, err := tx.Exec(ctx, reopenSQL); err != nil {
-				return done, fmt.Errorf("find the windows that a change affects: %w", err)
-			}
-		}
-		// Else usage from before the request may be left.
-		if err := c.emit(ctx, tx, work.flush && to.xmax == now.xmax, &done); err != nil {
-			return done, err
-		}
-	}
-	done.Failure = c.unmapped.failure()
+	done.Failure = cmp.Or(c.unmapped.failure(), c.aside.failure())
 	if err := cursor.move(ctx, tx, to.keeping(c.unmapped.ids), done.Rows, done.Failure); err != nil {
 		return done, err
 	}
@@ -165,21 +194,21 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx) (done Cut, err error) {
 }
 
 // emit enqueues items for the windows that are due, and with flush, for those that somebody waits for.
-func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, flush bool, done *Cut) error {
+func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, a aside, flush bool, done *Cut) error {
 	if flush {
 		all := time.Since(c.hurried) >= time.Minute
-		if _, err := tx.Exec(ctx, hurrySQL, all); err != nil {
+		if _, err := tx.Exec(ctx, a.in(hurrySQL), all); err != nil {
 			return fmt.Errorf("flush: %w", err)
 		}
 		if all {
 			c.hurried = time.Now()
 		}
 	}
-	if err := c.emitFree(ctx, tx, done); err != nil {
+	if err := c.emitFree(ctx, tx, a, done); err != nil {
 		return err
 	}
 	if flush {
-		if _, err := tx.Exec(ctx, flushedSQL); err != nil {
+		if _, err := tx.Exec(ctx, a.in(flushedSQL)); err != nil {
 			return fmt.Errorf("flush: %w", err)
 		}
 	}

@@ -18,27 +18,27 @@ const emitPlanSQL = `SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin
 var emitSQL = statement("emit", variables{"modes": "$1", "items": "$2"})
 
 // oursSQL excludes the windows that this relay's lanes can't send, since their keys are of the other mode. $1 has the
-// lanes' modes. Such windows stay due, for a relay that can.
-const oursSQL = `meter NOT IN (SELECT m.meter FROM weir.meters m WHERE $1::text::jsonb ->> m.exporter <> m.mode)`
+// lanes' modes. Such windows stay due, for a relay that can. So do those of tenants that are set aside.
+const oursSQL = `NOT :aside AND meter NOT IN (SELECT m.meter FROM weir.meters m WHERE $1::text::jsonb ->> m.exporter <> m.mode)`
 
 const nextSQL = `SELECT min(next_at) AS next_at FROM weir.windows WHERE next_at IS NOT NULL AND ` + oursSQL
 
 // emit enqueues at most items items, and notes in done what it did and when the next window is due.
-func emit(ctx context.Context, tx pgx.Tx, modes string, items int, done *Cut) error {
+func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done *Cut) error {
 	if _, err := tx.Exec(ctx, emitPlanSQL); err != nil {
 		return fmt.Errorf("emit: %w", err)
 	}
 	var any bool
 	var late []int64
 	var since []time.Time
-	if err := tx.QueryRow(ctx, emitSQL, modes, items).Scan(&done.Items, &done.Held, &any, &late, &since); err != nil {
+	if err := tx.QueryRow(ctx, a.in(emitSQL), modes, items).Scan(&done.Items, &done.Held, &any, &late, &since); err != nil {
 		return fmt.Errorf("emit: %w", err)
 	}
 	if err := machine.Backdate(ctx, tx, late, since); err != nil {
 		return fmt.Errorf("emit: %w", err)
 	}
 	var next *time.Time
-	if err := tx.QueryRow(ctx, `SELECT next_at, coalesce(next_at <= now(), false) FROM (`+nextSQL+`) n`, modes).Scan(&next, &done.More); err != nil {
+	if err := tx.QueryRow(ctx, `SELECT next_at, coalesce(next_at <= now(), false) FROM (`+a.in(nextSQL)+`) n`, modes).Scan(&next, &done.More); err != nil {
 		return fmt.Errorf("emit: %w", err)
 	}
 	if next != nil {

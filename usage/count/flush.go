@@ -68,7 +68,7 @@ UPDATE weir.windows
  WHERE ctid = ANY (ARRAY(
        SELECT ctid
          FROM weir.windows
-        WHERE next_at > now()
+        WHERE next_at > now() AND NOT :aside
           AND tenant_key IN (SELECT tenant_key FROM weir.flushes
                               WHERE done_at IS NULL AND edge IS NULL AND ($1 OR asked_at > now() - interval '1 minute'))
           FOR UPDATE SKIP LOCKED))`
@@ -84,7 +84,7 @@ UPDATE weir.flushes f
    SET done_at = now(),
        held = (SELECT count(*) FROM weir.windows w WHERE w.tenant_key = f.tenant_key AND w.held IS NOT NULL)
             + (SELECT count(*) FROM weir.strays s WHERE s.tenant_key = f.tenant_key)
- WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL FOR UPDATE SKIP LOCKED))
+ WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND NOT :aside FOR UPDATE SKIP LOCKED))
    AND tenant_key NOT IN (SELECT w.tenant_key FROM weir.windows w
                            WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)
                              AND w.tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL)))

@@ -12,24 +12,15 @@ import (
 
 // fold counts the rows of a source that became visible between two snapshots, except those of some transactions, and
 // returns their number. With locks, the usage of windows that somebody else has locked becomes strays.
-//
-// A visible row of the first range began after the older snapshot, and one of the second had not ended then: so each is
-// counted once. The ids are written out, since the planner finds the partitions by them. It joins the two ranges in a
-// bitmap, and reads the rows a page at a time.
-func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
-	others := ""
-	if len(except) > 0 {
-		others = " AND xact <> ALL ('{" + list(except) + "}'::xid8[])"
-	}
-	read := rowsSQL(source, fmt.Sprintf("(xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+
-		" OR "+among(from.running)+")"+others)
+func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
 	g, err := readGrouping(ctx, tx)
 	if err != nil {
 		return 0, fmt.Errorf("meters: %w", err)
 	}
 	values := g.variables()
-	values["rows"], values["source"] = read, "'"+source+"'" // weir.cursors takes only names that need no escapes
+	values["rows"], values["source"] = newRows(source, from, to, except), "'"+source+"'" // weir.cursors takes only names that need no escapes
 	values["strays"], values["locks"] = strconv.FormatBool(strays), strconv.FormatBool(locks)
+	values["aside"] = a.in(":aside")
 	sql := statement("fold", values)
 	var listed int64
 	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed); err != nil {
@@ -39,6 +30,19 @@ func fold(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, exce
 		return 0, fmt.Errorf("%d of %d rows are in partitions that weir.usage_partitions doesn't list: add them to it", rows-listed, rows)
 	}
 	return rows, nil
+}
+
+// newRows returns the query for the rows that became visible between two snapshots, except those of some transactions.
+//
+// A visible row of the first range began after the older snapshot, and one of the second had not ended then: so each is
+// counted once. The ids are written out, since the planner finds the partitions by them. It joins the two ranges in a
+// bitmap, and reads the rows a page at a time.
+func newRows(source string, from, to snapshot, except []uint64) string {
+	others := ""
+	if len(except) > 0 {
+		others = " AND xact <> ALL ('{" + list(except) + "}'::xid8[])"
+	}
+	return rowsSQL(source, fmt.Sprintf("(xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+" OR "+among(from.running)+")"+others)
 }
 
 // among returns the condition that a row belongs to one of the transactions.

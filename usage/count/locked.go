@@ -11,15 +11,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// This file keeps a window whose item is locked from stopping the others. fold.sql deals with locked windows.
+// This file keeps a window whose item is locked or refused from stopping the others. fold.sql deals with locked
+// windows.
 
 // locksLast is how long cuts expect locked windows after they have met one. Meanwhile they don't wait for locks, and
 // only the first of them tries to place strays until the lock is gone.
 const locksLast = time.Minute
 
-// Postgres doesn't say which of many items a statement has waited for, so half as many are tried until one is left.
+// Postgres doesn't say which of many items a statement has failed for, so half as many are tried until one is left.
 
-// lockedSQL holds the window that is due first, and that has waited for another transaction.
+// lockedSQL holds the window that is due first, and whose item couldn't be written.
 const lockedSQL = `
 UPDATE weir.windows
    SET held = $2, owed = NULL, next_at = now() + interval '1 minute'
@@ -32,14 +33,18 @@ UPDATE weir.windows
         LIMIT 1
           FOR UPDATE SKIP LOCKED)`
 
-// emitFree emits windows, at most Items of them. One whose item somebody else has written in a transaction that is
-// still open is held for a minute, and names that transaction.
-func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, done *Cut) error {
+// emitFree emits windows, at most Items of them. One whose item can't be written is held for a minute, and says why:
+// somebody else has written it in a transaction that is still open, or the database refuses it.
+func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, a aside, done *Cut) error {
+	try := func(n int) error {
+		return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return emit(ctx, tx, a, c.modes(), n, done) })
+	}
 	all := cmp.Or(c.Items, 10000)
 	for n := min(cmp.Or(c.part, all), all); ; n = max(n/2, 1) {
-		err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return emit(ctx, tx, c.modes(), n, done) })
+		err := try(n)
 		var pg *pgconn.PgError
-		if !errors.As(err, &pg) || pg.Code != "55P03" { // lock_not_available
+		locked, refusal := errors.As(err, &pg) && pg.Code == "55P03", dataError(err) // lock_not_available
+		if !locked && (refusal == "" || try(0) != nil) {
 			c.part = 2 * n
 			return err
 		}
@@ -48,12 +53,16 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, done *Cut) error {
 		}
 		c.part = 0
 		done.Items, done.Held, done.More = 0, 1, true
-		who, err := holder(ctx, tx, []string{"weir.outbox", "weir.deliveries"})
-		if err != nil {
-			return err
+		why := "item_refused: " + refusal
+		if locked {
+			who, err := holder(ctx, tx, []string{"weir.outbox", "weir.deliveries"})
+			if err != nil {
+				return err
+			}
+			why = "item_locked by " + cmp.Or(who, "an unknown transaction")
 		}
-		if _, err := tx.Exec(ctx, lockedSQL, c.modes(), "item_locked by "+cmp.Or(who, "an unknown transaction")); err != nil {
-			return fmt.Errorf("hold a window whose item is locked: %w", err)
+		if _, err := tx.Exec(ctx, a.in(lockedSQL), c.modes(), why); err != nil {
+			return fmt.Errorf("hold a window whose item can't be written: %w", err)
 		}
 		return nil
 	}

@@ -1,6 +1,7 @@
 package count
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -55,7 +56,8 @@ SELECT source, rows, cut_at, ` + copiedSQL + `,
        (SELECT xact FROM %[1]s WHERE xact >= pg_snapshot_xmax(snapshot) ORDER BY xact LIMIT 1) IS NOT NULL
        OR EXISTS (SELECT FROM pg_snapshot_xip(snapshot) running (xid)
                    WHERE pg_visible_in_snapshot(running.xid, pg_current_snapshot())
-                     AND running.xid = (SELECT xact FROM %[1]s WHERE xact >= running.xid ORDER BY xact LIMIT 1))
+                     AND running.xid = (SELECT xact FROM %[1]s WHERE xact >= running.xid ORDER BY xact LIMIT 1)),
+       coalesce(failure, '')
   FROM weir.cursors
  WHERE source = $1`
 
@@ -66,7 +68,7 @@ SELECT CASE WHEN to_regclass($1) IS NULL THEN 'the view is gone: create it again
             WHEN NOT has_table_privilege(to_regclass($1), 'SELECT') THEN 'the role lacks SELECT on it: grant it to the role of the relays'
             WHEN EXISTS (SELECT FROM marked WHERE NOT filled) THEN 'weir_xact has no default, so new rows don''t count: detach the table, or set the default pg_current_xact_id()'
             WHEN EXISTS (SELECT FROM marked WHERE NOT indexed) THEN 'weir_xact has no valid index, so each cut reads the whole table: create one'
-            ELSE coalesce((SELECT failure FROM weir.cursors WHERE 'weir.source_' || source = $1), '') END`
+            ELSE '' END`
 
 const doubtSQL = `
 SELECT count(*)
@@ -130,7 +132,9 @@ func progress(ctx context.Context, db Queryer, source string) (s SourceProgress,
 		}
 	}
 	var copied bool
-	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &copied, &s.Uncounted)
+	var failure string
+	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &copied, &s.Uncounted, &failure)
+	s.Problem = cmp.Or(s.Problem, failure)
 	if copied {
 		s.Problem = (&CopiedError{source}).Error()
 	}

@@ -6,10 +6,11 @@
 -- in another item if it is 1e-12 or more. Nothing here may fail because of one window: weir.outbox would refuse all.
 \set modes '''{"stripe": "test"}'''
 \set items 10000
+\set aside false
 WITH due AS MATERIALIZED (
     SELECT *
       FROM weir.windows
-     WHERE next_at <= now()
+     WHERE next_at <= now() AND NOT :aside
        AND meter NOT IN (SELECT m.meter FROM weir.meters m WHERE :modes::text::jsonb ->> m.exporter <> m.mode)
      ORDER BY next_at
      LIMIT :items

@@ -3,6 +3,7 @@
 --
 -- The variables from width to grouped_by follow from the meters (group.go). strays is whether to place the strays whose
 -- meter is configured. With locks, usage of a window that somebody else has locked becomes a stray, and nothing waits.
+-- So does all usage for which aside holds (aside.go).
 \set source '''usage'''
 \set rows 'SELECT tableoid AS part, * FROM weir.usage'
 \set width '''1 hour'''
@@ -17,6 +18,7 @@
 \set grouped_by '1, 2, 3, 4, 5, 6'
 \set strays true
 \set locks true
+\set aside false
 WITH rows AS NOT MATERIALIZED (
     :rows
 ), settings AS MATERIALIZED (
@@ -103,10 +105,14 @@ WITH rows AS NOT MATERIALIZED (
     SELECT l.*
       FROM located l
       JOIN weir.windows w USING (tenant_key, meter, from_at, dimensions)
-     WHERE :locks AND w.source = :source
+     WHERE :locks AND w.source = :source AND NOT :aside
        AND (tenant_key, meter, from_at, dimensions) NOT IN (SELECT * FROM mine)
+     UNION ALL
+    SELECT * FROM located WHERE :aside
 ), free AS NOT MATERIALIZED (
-    SELECT * FROM located WHERE NOT :locks OR (tenant_key, meter, from_at, dimensions) NOT IN (SELECT tenant_key, meter, from_at, dimensions FROM locked)
+    SELECT *
+      FROM located
+     WHERE NOT :aside AND (NOT :locks OR (tenant_key, meter, from_at, dimensions) NOT IN (SELECT tenant_key, meter, from_at, dimensions FROM locked))
 ), unseen AS ( -- An INSERT waits for whoever has the row that it conflicts with, so this leaves out the keys that are there.
     SELECT *
       FROM free f

@@ -3,6 +3,7 @@
 --
 -- A sum or a level moves at the time of the change, so a late row or a correction for an earlier time goes where the
 -- original went. A maximum and unique keys have no corrections by rows: they move right after their counted usage.
+\set aside false
 WITH changed AS MATERIALIZED (
     SELECT tenant_key, min(asked_at) AS at FROM weir.flushes WHERE done_at IS NULL AND edge = 'infinity' GROUP BY 1
 ), open AS MATERIALIZED (
@@ -13,7 +14,7 @@ WITH changed AS MATERIALIZED (
               FROM weir.windows w
              WHERE EXISTS (SELECT FROM changed)
                AND (w.next_at IS NOT NULL OR w.next_at IS NULL AND w.to_at > (SELECT min(at) FROM changed))
-               AND w.from_at <= now() AND w.moved_at IS NULL) w
+               AND w.from_at <= now() AND w.moved_at IS NULL AND NOT :aside) w
      WHERE to_at > changed_at
 ), moved AS MATERIALIZED (
     SELECT o.place, a.address, greatest(o.counted + interval '1 microsecond', CASE WHEN o.aggregate NOT IN ('max', 'unique') THEN o.changed_at END) AS at

@@ -1,15 +1,16 @@
 -- Takes the requests that changed edges, customers and meters have left, and makes the windows due that they affect.
 -- The tenant '' stands for all, and the edge infinity for none. A tenant's request stays while somebody has locked one
 -- of its affected windows. A request for all doesn't, since every pass would then retry all held windows.
+\set aside false
 WITH changed AS MATERIALIZED (
-    SELECT id, tenant_key, edge FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL FOR UPDATE SKIP LOCKED
+    SELECT id, tenant_key, edge FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL AND NOT :aside FOR UPDATE SKIP LOCKED
 ), affected AS MATERIALIZED (
     SELECT *
       FROM (-- A held window is tried again. An open one may have to be sent earlier.
             SELECT w.ctid AS place, w.tenant_key, w.next_at,
                    CASE WHEN w.held IS NOT NULL THEN now() ELSE (SELECT send_by FROM weir.period(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at))) END AS due
               FROM weir.windows w
-             WHERE EXISTS (SELECT FROM changed) AND w.next_at > now()
+             WHERE EXISTS (SELECT FROM changed) AND w.next_at > now() AND NOT :aside
                AND (EXISTS (SELECT FROM changed WHERE tenant_key = '') OR w.tenant_key IN (SELECT tenant_key FROM changed))
             OFFSET 0) waiting
      WHERE due < next_at

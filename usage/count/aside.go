@@ -1,0 +1,116 @@
+package count
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// aside are the tenants for whose windows a statement of a cut fails, as by somebody's constraint or trigger. Their usage
+// becomes strays, and their windows and requests stay as they are. So all other tenants are billed.
+type aside struct {
+	tenants []string
+	cause   string    // of the first
+	until   time.Time // cuts leave them out until then
+}
+
+const (
+	asideFor  = time.Minute
+	asideMost = 100 // more are the table's fault
+)
+
+// in returns a statement with its variable :aside replaced by the condition that a row's tenant is set aside.
+func (a aside) in(sql string) string {
+	condition := "false"
+	if len(a.tenants) > 0 {
+		condition = `(tenant_key IN (SELECT unnest(current_setting('weir.aside')::text[])))`
+	}
+	return strings.ReplaceAll(sql, ":aside", condition)
+}
+
+// set makes the tenants known to the statements of tx.
+func (a aside) set(ctx context.Context, tx pgx.Tx) error {
+	if len(a.tenants) == 0 {
+		return nil
+	}
+	_, err := tx.Exec(ctx, `SELECT set_config('weir.aside', $1::text[]::text, true)`, a.tenants)
+	return err
+}
+
+// failure says what waits, and after a colon what to do. It is "" if nothing does.
+func (a aside) failure() string {
+	if len(a.tenants) == 0 {
+		return ""
+	}
+	what := fmt.Sprintf("the database refuses a window of tenant %.100q (%s), and the usage of such tenants waits, %d in all", a.tenants[0], a.cause, len(a.tenants))
+	return strings.ReplaceAll(what, ": ", " ") + ": remove or correct the constraint or trigger"
+}
+
+// tenantsSQL lists the tenants that a cut may write for. %s is its new rows.
+const tenantsSQL = `
+SELECT coalesce(array_agg(tenant_key ORDER BY tenant_key), '{}')
+  FROM (SELECT tenant_key FROM (%s) r
+         UNION SELECT tenant_key FROM weir.windows WHERE next_at IS NOT NULL OR EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL)
+         UNION SELECT tenant_key FROM weir.strays
+         UNION SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL) t
+ WHERE tenant_key IS NOT NULL`
+
+var errTried = errors.New("only tried")
+
+// findAside halves the tenants until those are alone for whom write fails. Nothing that write does meanwhile stays. If it
+// fails with all tenants set aside, or for too many, the fault is not a tenant's, and that is the error.
+func findAside(ctx context.Context, tx pgx.Tx, rows string, write func(aside) error) (found aside, err error) {
+	var all []string
+	if err := tx.QueryRow(ctx, fmt.Sprintf(tenantsSQL, rows), pgx.QueryExecModeSimpleProtocol).Scan(&all); err != nil {
+		return found, err
+	}
+	try := func(from, to int) error {
+		others := aside{tenants: slices.Concat(all[:from], all[to:])}
+		err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+			if err := others.set(ctx, tx); err != nil {
+				return err
+			}
+			if err := write(others); err != nil {
+				return err
+			}
+			if _, err := tx.Exec(ctx, `SET CONSTRAINTS ALL IMMEDIATE`); err != nil {
+				return err
+			}
+			return errTried
+		})
+		if errors.Is(err, errTried) {
+			return nil
+		}
+		return err
+	}
+	var halve func(from, to int) error
+	halve = func(from, to int) error {
+		err := try(from, to)
+		switch cause := dataError(err); {
+		case cause == "" || from == to || len(found.tenants) == asideMost:
+			return err
+		case to-from == 1:
+			if found.tenants = append(found.tenants, all[from]); found.cause == "" {
+				found.cause = cause
+			}
+			return nil
+		}
+		if err := halve(from, (from+to)/2); err != nil {
+			return err
+		}
+		return halve((from+to)/2, to)
+	}
+	if err := try(0, 0); err != nil {
+		return aside{}, err
+	}
+	if err := halve(0, len(all)); err != nil {
+		return aside{}, err
+	}
+	found.until = time.Now().Add(asideFor)
+	return found, found.set(ctx, tx)
+}
