@@ -26,7 +26,10 @@ func (a *app) sandboxCommand() *cobra.Command {
 of what was billed, and fails on demand. Set WEIR_STRIPE_URL to make a lane use it.
 
 GET /_sandbox/summary and /_sandbox/ledger show what it has received. /_sandbox/faults, clock
-and down inject faults, move its clock and simulate an outage. When it stops, it prints totals.`,
+and down inject faults, move its clock and simulate an outage. When it stops, it prints totals.
+
+Create prices and subscriptions with a Stripe SDK, and move the clock to get invoices.
+docs/destinations/stripe.md says what the sandbox imitates, and what it refuses.`,
 		Example: `  weir sandbox --meter api_calls --meter tokens:last
   weir sandbox --fault '{"match":{"every":10},"action":{"kind":"reset","when":"after"}}'`,
 		Args: cobra.NoArgs,
@@ -41,6 +44,11 @@ and down inject faults, move its clock and simulate an outage. When it stops, it
 	flags.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
 	flags.StringVar(&o.concurrency, "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
 	flags.DurationVar(&o.uniqueness, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
+	flags.DurationVar(&o.processing, "processing-delay", 0, "how long until an event is in sums and on invoices")
+	flags.DurationVar(&o.invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
+	flags.DurationVar(&o.invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
+	flags.DurationVar(&o.invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
+	flags.StringVar(&o.readings, "invoice-readings", "", "switches for what Stripe doesn't document about invoices, as `JSON`")
 	flags.Uint64Var(&o.seed, "seed", 1, "seed for random faults")
 	return c
 }
@@ -55,6 +63,9 @@ type sandboxOptions struct {
 	concurrency string
 	uniqueness  time.Duration
 	seed        uint64
+	processing  time.Duration
+	invoicing   sandbox.Invoicing
+	readings    string
 }
 
 // config returns the flags as package sandbox takes them.
@@ -63,6 +74,16 @@ func (o *sandboxOptions) config() (sandbox.Config, error) {
 		Seed:             o.seed,
 		UniquenessWindow: o.uniqueness,
 		Concurrency:      sandbox.Concurrency(o.concurrency),
+		ProcessingDelay:  o.processing,
+		Invoicing:        o.invoicing,
+	}
+	if o.processing < 0 || o.invoicing.Grace == 0 {
+		return cfg, usagef("--processing-delay can't be negative, and --invoice-grace can't be 0: use 1s for the shortest grace")
+	}
+	if o.readings != "" {
+		if err := strict.Unmarshal([]byte(o.readings), &cfg.Invoicing.Readings); err != nil {
+			return cfg, usagef("--invoice-readings %s: %v", o.readings, err)
+		}
 	}
 	for _, k := range o.keys {
 		cfg.Keys = append(cfg.Keys, sandbox.Key{Secret: k})

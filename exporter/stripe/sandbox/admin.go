@@ -20,6 +20,7 @@ func (s *Sandbox) adminRoutes() http.Handler {
 	for pattern, handle := range map[string]func(*http.Request) (any, error){
 		"GET /_sandbox/health":         s.adminHealth,
 		"GET /_sandbox/summary":        s.adminSummary,
+		"GET /_sandbox/reads":          s.adminReads,
 		"GET /_sandbox/clock":          s.adminClock,
 		"POST /_sandbox/clock":         withBody(s.adminMoveClock),
 		"GET /_sandbox/faults":         s.adminFaults,
@@ -58,6 +59,10 @@ func withBody[T any](do func(T) (any, error)) func(*http.Request) (any, error) {
 
 func (s *Sandbox) adminHealth(*http.Request) (any, error) {
 	return map[string]any{"status": "ok", "down": s.down.Load(), "now": s.Now().UTC()}, nil
+}
+
+func (s *Sandbox) adminReads(*http.Request) (any, error) {
+	return map[string]int{"reads": s.Reads()}, nil
 }
 
 func (s *Sandbox) adminClock(*http.Request) (any, error) {

@@ -1,6 +1,9 @@
 package sandbox
 
-import "github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+import (
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+)
 
 // These types are those of package ledger, so that most tests need only one import.
 type (
@@ -12,6 +15,12 @@ type (
 	Entry            = ledger.Entry
 	Totals           = ledger.Totals
 	Usage            = ledger.Usage
+)
+
+// These types are those of package invoicing.
+type (
+	Invoicing = invoicing.Rules
+	Readings  = invoicing.Readings
 )
 
 // See package ledger.

@@ -39,7 +39,8 @@ type Config struct {
 	// ignores the keys.
 	IdempotencyWindow time.Duration
 
-	// ProcessingDelay is how long after its acceptance an event appears in summaries. Defaults to 0.
+	// ProcessingDelay is how long after its acceptance an event appears in summaries and on invoices. Stripe
+	// takes about a minute. Defaults to 0.
 	ProcessingDelay time.Duration
 
 	// ReportInterval is how long an error report collects later refusals. Defaults to 10 s.
@@ -57,6 +58,9 @@ type Config struct {
 
 	// Behaviour decides what Stripe doesn't document.
 	Behaviour Behaviour
+
+	// Invoicing decides when invoices are made, and what Stripe doesn't document about them.
+	Invoicing Invoicing
 
 	// Faults are rules that apply from the start.
 	Faults []fault.Rule
@@ -110,7 +114,7 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("webhook %q: need an http or https URL", h.URL))
 		}
 	}
-	return errors.Join(append(errs, c.Concurrency.validate(), c.Behaviour.Validate())...)
+	return errors.Join(append(errs, c.Concurrency.validate(), c.Behaviour.Validate(), c.Invoicing.Validate())...)
 }
 
 func (c Config) withDefaults() Config {

@@ -16,7 +16,7 @@
 //
 // Package fault decides which requests go wrong, and how; package ledger decides what is billed. If Stripe's
 // documentation doesn't specify something, Behaviour has a switch for it, whose default is what users have reported.
-// Nothing is stored on disk.
+// Package invoicing has prices, subscriptions and invoices, and switches of its own. Nothing is stored on disk.
 //
 // # Invariants
 //
@@ -32,6 +32,7 @@
 // The endpoints under /_sandbox/ need no key, and work in spite of faults and Down:
 //
 //	GET    health, clock, summary, faults
+//	GET    reads                            the number of GET requests to the API
 //	GET    ledger                           NDJSON of Entry; ?identifier=ID selects one, ?again=1 those billed twice
 //	POST   clock {"advance":"25h"}          or {"set":"2026-03-04T12:00:00Z"}
 //	POST   faults {"match":{"customer":"cus_*","first":2},"action":{"kind":"reset","when":"after"}}, or a list

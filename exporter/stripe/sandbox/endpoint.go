@@ -57,6 +57,9 @@ func (s *Sandbox) apiRoutes() http.Handler {
 	} {
 		s.route(mux, pattern, e)
 	}
+	for pattern, e := range invoicingEndpoints() {
+		s.route(mux, pattern, e)
+	}
 	mux.Handle("/_sandbox/", s.adminRoutes())
 	stream := s.streamRoutes()
 	mux.Handle(streamPath, stream)
@@ -81,7 +84,7 @@ func (s *Sandbox) route(mux *http.ServeMux, pattern string, e endpoint) {
 }
 
 func unknownURL(c *wire.Call) *wire.Response {
-	r := wire.Invalid("", "", "Unrecognized request URL (%s: %s). The sandbox serves Stripe's metering endpoints only.", c.Request.Method, c.Request.URL.Path)
+	r := wire.Invalid("", "", "Unrecognized request URL (%s: %s). The sandbox serves only Stripe's main endpoints for metering, subscriptions and invoices.", c.Request.Method, c.Request.URL.Path)
 	r.Status = http.StatusNotFound
 	return r
 }
@@ -118,7 +121,10 @@ func (s *Sandbox) serve(e *endpoint, w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if a != nil {
-		c.World = a.World
+		c.World, c.Books = a.World, a.books
+		if r.Method == http.MethodGet {
+			a.reads.Add(1)
+		}
 		c.World.Note(c.Events, c.Arrived)
 	}
 	plan := faulty{Plan: s.faults.Plan(visible(c)), call: c, w: w, closed: s.closed}
@@ -164,6 +170,9 @@ func (a *account) work(e *endpoint, c *wire.Call, plan faulty) *wire.Response {
 	plan.wait(fault.Before)
 	if plan.Fails(fault.Before) {
 		return wire.Internal()
+	}
+	if e.class == classOther { // a cancellation has no time in the ledger, so invoices that are due must be counted before it
+		a.books.At(c.Now(), nil)
 	}
 	response := e.handle(c)
 	plan.wait(fault.After)

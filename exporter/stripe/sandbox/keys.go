@@ -76,7 +76,13 @@ func (s *Sandbox) authenticate(r *http.Request, session bool) (*account, *wire.R
 		return nil, refuseKey(http.StatusUnauthorized, "", "Invalid API Key provided: %s", redact(secret))
 	}
 	if !key.allows(r.URL.Path) {
-		return nil, refuseKey(http.StatusForbidden, "", "The provided key '%s' does not have the required permissions for this endpoint.", redact(secret))
+		code, hint := "", ""
+		if name := permission(r); name != "" && s.cfg.Invoicing.PermissionCode {
+			code, hint = "more_permissions_required", " It needs the permission '"+name+"'."
+		} else if name != "" {
+			hint = " It needs the permission 'rak_" + name + "'."
+		}
+		return nil, refuseKey(http.StatusForbidden, code, "The provided key '%s' does not have the required permissions for this endpoint.%s", redact(secret), hint)
 	}
 	scope := ledger.Scope{Account: key.Account, Live: key.live()}
 	if connected := r.Header.Get("Stripe-Account"); connected != "" && connected != scope.Account {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
 
@@ -66,6 +67,8 @@ func (s *Sandbox) Close() { s.closing.Do(func() { close(s.closed) }) }
 // lock.
 type account struct {
 	*ledger.World
+	books    *invoicing.Books
+	reads    atomic.Int64 // GET requests
 	limiters limiters
 	lanes    lanes
 	kept     kept
@@ -77,8 +80,10 @@ func newAccount(scope ledger.Scope, cfg *Config, now time.Time) *account {
 		UniquenessWindow: cfg.UniquenessWindow, ProcessingDelay: cfg.ProcessingDelay,
 		ReportInterval: cfg.ReportInterval, ReportSamples: cfg.ReportSamples, Behaviour: cfg.Behaviour,
 	}
+	world := ledger.NewWorld(scope, rules, Seed{Meters: cfg.Meters, Customers: cfg.Customers}, now)
 	return &account{
-		World:    ledger.NewWorld(scope, rules, Seed{Meters: cfg.Meters, Customers: cfg.Customers}, now),
+		World:    world,
+		books:    invoicing.NewBooks(world, cfg.Invoicing),
 		limiters: newLimiters(cfg.Limits, scope.Live),
 		lanes:    lanes{rule: cfg.Concurrency, busy: map[lane]struct{}{}},
 		kept:     newKept(cfg.IdempotencyWindow, now),

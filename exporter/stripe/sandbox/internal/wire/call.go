@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
 
@@ -21,7 +22,8 @@ type Call struct {
 	Now            func() time.Time // the sandbox's clock
 	Body           []byte
 	IdempotencyKey string
-	World          *ledger.World // nil without a valid key
+	World          *ledger.World    // nil without a valid key
+	Books          *invoicing.Books // nil without a valid key
 	Events         []ledger.Incoming
 }
 

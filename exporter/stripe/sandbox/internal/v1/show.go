@@ -1,0 +1,154 @@
+package v1
+
+import (
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+)
+
+// embeddedLines is how many lines an invoice contains.
+const embeddedLines = 10
+
+func orNull[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return &v
+}
+
+func unix(t time.Time) *int64 {
+	if t.IsZero() {
+		return nil
+	}
+	return new(t.Unix())
+}
+
+// whole returns an amount if it has no fraction of a cent.
+func whole(d decimal.Decimal) *int64 {
+	if !d.IsInteger() {
+		return nil
+	}
+	return new(d.IntPart())
+}
+
+func choose(first bool, a, b string) string {
+	if first {
+		return a
+	}
+	return b
+}
+
+func showPrice(c *wire.Call, p *invoicing.Price) object {
+	o := object{
+		"id": p.ID, "object": "price", "active": true, "created": p.Created.Unix(), "currency": p.Currency, "livemode": c.World.Live,
+		"metadata": p.Metadata, "product": p.Product, "type": "recurring", "billing_scheme": choose(p.Tiers != nil, "tiered", "per_unit"),
+		"tiers_mode": orNull(p.TiersMode), "transform_quantity": nil, "unit_amount": nil, "unit_amount_decimal": nil,
+		"recurring": object{
+			"interval": p.Interval.Unit, "interval_count": p.Interval.Count, "meter": orNull(p.Meter),
+			"usage_type": choose(p.Meter != "", "metered", "licensed"),
+		},
+	}
+	if p.Tiers == nil {
+		o["unit_amount"], o["unit_amount_decimal"] = whole(p.Unit), p.Unit.String()
+	}
+	if p.DivideBy > 0 {
+		o["transform_quantity"] = object{"divide_by": p.DivideBy, "round": choose(p.RoundUp, "up", "down")}
+	}
+	return o
+}
+
+func showItem(c *wire.Call, s *invoicing.Subscription, it invoicing.Item) object {
+	o := object{
+		"id": it.ID, "object": "subscription_item", "created": it.Created.Unix(), "subscription": s.ID, "price": showPrice(c, it.Price),
+		"current_period_start": s.Start.Unix(), "current_period_end": s.End.Unix(), "billing_thresholds": nil, "metadata": object{},
+	}
+	if it.Price.Meter == "" {
+		o["quantity"] = it.Quantity
+	}
+	if it.Threshold > 0 {
+		o["billing_thresholds"] = object{"usage_gte": it.Threshold}
+	}
+	return o
+}
+
+func showItems(c *wire.Call, s *invoicing.Subscription) (items []object) {
+	for _, it := range s.Items {
+		items = append(items, showItem(c, s, it))
+	}
+	return items
+}
+
+func collection(sendInvoice bool) string {
+	return choose(sendInvoice, "send_invoice", "charge_automatically")
+}
+
+func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
+	o := object{
+		"id": s.ID, "object": "subscription", "customer": s.Customer, "status": s.Status, "livemode": c.World.Live, "metadata": s.Metadata,
+		"created": s.Created.Unix(), "start_date": s.Created.Unix(), "billing_cycle_anchor": s.Anchor.Unix(), "currency": s.Items[0].Price.Currency,
+		"billing_mode": object{"type": choose(s.Flexible, "flexible", "classic")}, "collection_method": collection(s.SendInvoice),
+		"cancel_at": unix(s.CancelAt), "cancel_at_period_end": s.CancelAtPeriodEnd, "canceled_at": unix(s.CanceledAt), "ended_at": unix(s.Ended),
+		"trial_start": nil, "trial_end": unix(s.TrialEnd), "trial_settings": object{"end_behavior": object{"missing_payment_method": s.WithoutPayment}},
+		"default_payment_method": orNull(s.PaymentMethod), "latest_invoice": orNull(s.LatestInvoice),
+		"billing_thresholds": nil, "pause_collection": nil, "schedule": nil, "test_clock": nil,
+		"items": listObject[object]{"list", showItems(c, s), false, "/v1/subscription_items?subscription=" + s.ID},
+	}
+	if !s.TrialEnd.IsZero() {
+		o["trial_start"] = s.Created.Unix()
+	}
+	if s.Pause.Behavior != "" {
+		o["pause_collection"] = object{"behavior": s.Pause.Behavior, "resumes_at": unix(s.Pause.Resumes)}
+	}
+	return o
+}
+
+func showLines(c *wire.Call, in *invoicing.Invoice) []object {
+	lines := []object{}
+	for _, l := range in.Lines {
+		details := object{"invoice_item": orNull(l.InvoiceItem), "proration": l.Proration, "subscription": in.Subscription}
+		kind := choose(l.Item != "", "subscription_item_details", "invoice_item_details")
+		if l.Item != "" {
+			details["subscription_item"] = l.Item
+		}
+		parent := object{"type": kind, "subscription_item_details": nil, "invoice_item_details": nil}
+		parent[kind] = details
+		o := object{
+			"id": l.ID, "object": "line_item", "invoice": in.ID, "amount": l.Amount, "currency": in.Currency, "livemode": c.World.Live,
+			"period": object{"start": l.Start.Unix(), "end": l.End.Unix()}, "parent": parent, "pricing": nil, "quantity": nil, "metadata": object{},
+		}
+		if l.Price != nil {
+			o["pricing"] = object{"type": "price_details", "price_details": object{"price": l.Price.ID, "product": l.Price.Product}}
+		}
+		var exact *string
+		if l.Quantity.Valid {
+			o["quantity"], exact = l.Quantity.Decimal.BigInt(), new(l.Quantity.Decimal.Round(12).String())
+		}
+		if c.Books.QuantityDecimal {
+			o["quantity_decimal"] = exact
+		}
+		lines = append(lines, o)
+	}
+	return lines
+}
+
+func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
+	lines, total := showLines(c, in), int64(0)
+	for _, l := range in.Lines {
+		total += l.Amount
+	}
+	return object{
+		"id": in.ID, "object": "invoice", "customer": in.Customer, "status": in.Status, "billing_reason": in.Reason, "livemode": c.World.Live,
+		"created": in.Created.Unix(), "period_start": in.Start.Unix(), "period_end": in.End.Unix(), "currency": in.Currency,
+		"subtotal": total, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
+		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": nil,
+		"parent": object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},
+		"status_transitions": object{
+			"finalized_at": unix(in.FinalizedAt), "paid_at": unix(in.PaidAt), "voided_at": unix(in.VoidedAt), "marked_uncollectible_at": unix(in.UncollectibleAt),
+		},
+		"lines": listObject[object]{"list", lines[:min(len(lines), embeddedLines)], len(lines) > embeddedLines, "/v1/invoices/" + in.ID + "/lines"},
+	}
+}

@@ -1,0 +1,113 @@
+package invoicing
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+)
+
+// Books are the prices, subscriptions and invoices of one account in one mode. Use their fields, their other methods and
+// what those return only inside At. Lists are oldest first.
+type Books struct {
+	Rules
+	Prices        []*Price
+	Subscriptions []*Subscription
+	Invoices      []*Invoice
+
+	mu       sync.Mutex
+	world    *ledger.World
+	now      time.Time // in whole seconds
+	exact    time.Time // the same, as the ledger records acceptances
+	products map[string]bool
+	planned  []*Invoice // their drafts don't exist yet
+	events   []Event
+	serial   int // of the latest event
+}
+
+// NewBooks returns empty books that bill the usage of a World.
+func NewBooks(w *ledger.World, r Rules) *Books {
+	return &Books{Rules: r.withDefaults(), world: w, products: map[string]bool{}}
+}
+
+// AddProduct returns the id of a new product.
+func (b *Books) AddProduct() string {
+	id := newID("prod")
+	b.products[id] = true
+	return id
+}
+
+// AddPrice creates a price, and a product for it if it names none.
+func (b *Books) AddPrice(p Price) (*Price, *ledger.Problem) {
+	if p.Meter != "" {
+		if _, missing := b.world.Meter(p.Meter); missing != nil {
+			return nil, ledger.Missing("billing meter", p.Meter, "recurring[meter]")
+		}
+	}
+	if p.Product == "" {
+		p.Product = b.AddProduct()
+	}
+	if !b.products[p.Product] {
+		return nil, ledger.Missing("product", p.Product, "product")
+	}
+	p.ID, p.Created = newID("price"), b.now
+	b.Prices = append(b.Prices, &p)
+	return &p, nil
+}
+
+// Price returns a price.
+func (b *Books) Price(id string) (*Price, *ledger.Problem) {
+	return find(b.Prices, "price", id, func(p *Price) bool { return p.ID == id })
+}
+
+// Subscription returns a subscription.
+func (b *Books) Subscription(id string) (*Subscription, *ledger.Problem) {
+	return find(b.Subscriptions, "subscription", id, func(s *Subscription) bool { return s.ID == id })
+}
+
+// Owner returns the subscription that has an item.
+func (b *Books) Owner(item string) (*Subscription, *ledger.Problem) {
+	return find(b.Subscriptions, "subscription item", item, func(s *Subscription) bool {
+		return slices.ContainsFunc(s.Items, func(it Item) bool { return it.ID == item })
+	})
+}
+
+// Invoice returns an invoice.
+func (b *Books) Invoice(id string) (*Invoice, *ledger.Problem) {
+	return find(b.Invoices, "invoice", id, func(in *Invoice) bool { return in.ID == id })
+}
+
+func find[T any](all []*T, object, id string, is func(*T) bool) (*T, *ledger.Problem) {
+	if i := slices.IndexFunc(all, is); i >= 0 {
+		return all[i], nil
+	}
+	return nil, ledger.Missing(object, id, "id")
+}
+
+// Events returns the events that can be listed: those of the last 30 days whose delay is over.
+func (b *Books) Events() []Event {
+	b.events = slices.DeleteFunc(b.events, func(e Event) bool { return b.now.Sub(e.Created) > 30*24*time.Hour })
+	return slices.DeleteFunc(slices.Clone(b.events), func(e Event) bool { return e.listed.After(b.now) })
+}
+
+// tell records an event. Of three in a row, the first gets the whole delay, and the third a third of it.
+func (b *Books) tell(e Event) {
+	e.ID, e.Created, e.listed = newID("evt"), b.now, b.now.Add(b.EventDelay/time.Duration(1+b.serial%3))
+	b.serial++
+	b.events = append(b.events, e)
+}
+
+func (b *Books) tellSubscription(what string, s *Subscription) {
+	then := *s
+	then.Items = slices.Clone(s.Items)
+	b.tell(Event{Type: "customer.subscription." + what, Subscription: &then})
+}
+
+func (b *Books) tellInvoice(what string, in *Invoice) {
+	then := *in
+	b.tell(Event{Type: "invoice." + what, Invoice: &then})
+}
+
+// Now returns the time of the current call of At, in whole seconds.
+func (b *Books) Now() time.Time { return b.now }

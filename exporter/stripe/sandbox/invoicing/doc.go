@@ -1,0 +1,17 @@
+// Package invoicing holds the sandbox's prices, subscriptions and invoices, and decides which usage is on which line.
+//
+// The ledger is authoritative for usage; an invoice keeps what the ledger had processed when the invoice was counted.
+// Nothing runs in the background: Books.At first does everything that has become due, in order, each at its own time.
+//
+//	period ends ──DraftDelay──► draft, counted ──Grace──► finalized, counted again if it is a plain renewal
+//
+// # Invariants
+//
+//   - A finalized invoice never changes its lines. Usage that comes later is on no invoice.
+//   - A change that is refused changes nothing.
+//
+// # What it refuses
+//
+// Schedules, test clocks, backdating, items with different intervals, thresholds by amount, previews, credit notes,
+// invoice items and edits of drafts. It has no taxes or discounts, and every payment succeeds.
+package invoicing

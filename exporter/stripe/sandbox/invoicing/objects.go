@@ -1,0 +1,132 @@
+package invoicing
+
+import (
+	"crypto/rand"
+	"fmt"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+)
+
+// The statuses of subscriptions and invoices, and the reasons of invoices, as Stripe spells them.
+const (
+	Trialing = "trialing"
+	Active   = "active"
+	Paused   = "paused"
+	Canceled = "canceled"
+
+	Draft         = "draft"
+	Open          = "open"
+	Paid          = "paid"
+	Void          = "void"
+	Uncollectible = "uncollectible"
+
+	reasonCreate    = "subscription_create"
+	reasonCycle     = "subscription_cycle"
+	reasonUpdate    = "subscription_update"
+	reasonThreshold = "subscription_threshold"
+)
+
+// Subscription is a customer's subscription. All its items have the same period. A zero time means none.
+type Subscription struct {
+	ID, Customer, Status string
+	Flexible             bool // the billing mode
+	SendInvoice          bool // its invoices stay open until they are paid by request
+	PaymentMethod        string
+	WithoutPayment       string // what a trial ends in without a payment method: create_invoice, pause or cancel
+	Metadata             map[string]string
+	Items                []Item
+	Pause                Pause
+	LatestInvoice        string
+
+	Created, Anchor, Start, End time.Time
+	TrialEnd                    time.Time
+	CancelAt, CanceledAt, Ended time.Time
+	CancelAtPeriodEnd           bool
+
+	pending []charge  // invoice items for the next invoice
+	changed bool      // a metered price has changed in this period
+	checked time.Time // when thresholds were last checked
+}
+
+// Pause is pause_collection.
+type Pause struct {
+	Behavior string // keep_as_draft, mark_uncollectible or void; "" for none
+	Resumes  time.Time
+}
+
+// Item is a subscription item.
+type Item struct {
+	ID        string
+	Price     *Price
+	Quantity  int64 // if it is licensed
+	Threshold int64 // usage_gte; 0 for none
+	Created   time.Time
+
+	since   time.Time       // it bills usage from then on
+	changed bool            // its price has changed in this period
+	billed  decimal.Decimal // by threshold invoices of this period
+}
+
+// Invoice is an invoice of a subscription.
+type Invoice struct {
+	ID, Customer, Subscription, Currency string
+	Status                               string // "" until the draft is created
+	Reason                               string
+	SendInvoice                          bool
+	Lines                                []Line
+
+	Created, Start, End                            time.Time
+	Finalizes                                      time.Time // by itself; zero if it doesn't
+	FinalizedAt, PaidAt, VoidedAt, UncollectibleAt time.Time
+
+	charges []charge
+}
+
+// Line is a line of an invoice.
+type Line struct {
+	ID          string
+	Item        string // the subscription item; "" for an invoice item
+	InvoiceItem string
+	Price       *Price // nil if it shows none
+	Quantity    decimal.NullDecimal
+	Amount      int64
+	Proration   bool
+	Start, End  time.Time
+}
+
+// charge is what an invoice bills for one item. It becomes one line, or several.
+type charge struct {
+	item, invoiceItem string
+	price             *Price
+	start, end        time.Time
+	shownStart        time.Time
+	quantity          decimal.Decimal
+	billed            decimal.Decimal     // of the quantity, by threshold invoices
+	prorated          decimal.NullDecimal // the amount of a proration
+	free              bool                // in a trial
+	counts, recounts  bool                // the quantity is read from the ledger for the draft; for finalizing
+}
+
+// Event is a change of a subscription or an invoice, with a copy of one of them.
+type Event struct {
+	ID, Type     string
+	Created      time.Time
+	Subscription *Subscription
+	Invoice      *Invoice
+
+	listed time.Time
+}
+
+func newID(prefix string) string { return prefix + "_" + rand.Text()[:24] }
+
+func refuse(param, format string, args ...any) *ledger.Problem {
+	return &ledger.Problem{Param: param, Message: fmt.Sprintf(format, args...)}
+}
+
+// Unsupported refuses something that Stripe can do, but the sandbox can't.
+func Unsupported(param, what string) *ledger.Problem {
+	return refuse(param, "The sandbox doesn't imitate %s.", what)
+}

@@ -1,0 +1,133 @@
+package invoicing
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+// renew ends a period at its planned end.
+func (b *Books) renew(s *Subscription) {
+	last := s.CancelAt.Equal(b.now)
+	unpaid := s.Status == Trialing && s.PaymentMethod == "" && !s.SendInvoice
+	switch {
+	case unpaid && !last && s.WithoutPayment == "pause":
+		s.Status = Paused
+		b.tellSubscription("paused", s)
+		return
+	case unpaid && s.WithoutPayment == "cancel":
+		b.end(s)
+		return
+	}
+	in := b.invoice(s, reasonCycle, b.usage(s, !last || b.LastInvoiceHasGrace))
+	if last {
+		b.end(s)
+	} else {
+		s.Status = Active
+		in.charges = append(in.charges, b.begin(s)...)
+		b.tellSubscription("updated", s)
+	}
+	in.Created = b.now.Add(b.DraftDelay.Truncate(time.Second))
+	b.planned = append(b.planned, in)
+}
+
+func (b *Books) end(s *Subscription) {
+	s.Status, s.Ended = Canceled, b.now
+	if s.CanceledAt.IsZero() {
+		s.CanceledAt = b.now
+	}
+	b.tellSubscription("deleted", s)
+}
+
+// begin starts a period now, and returns what is paid in advance for it.
+func (b *Books) begin(s *Subscription) (charges []charge) {
+	s.Start, s.changed, s.checked = b.now, false, b.now
+	s.plan()
+	for i := range s.Items {
+		it := &s.Items[i]
+		it.since, it.changed, it.billed = b.now, false, decimal.Zero
+		if it.Price.Meter == "" {
+			charges = append(charges, charge{
+				item: it.ID, price: it.Price, start: s.Start, end: s.End, quantity: decimal.NewFromInt(it.Quantity), free: s.Status == Trialing,
+			})
+		}
+	}
+	return charges
+}
+
+// plan sets the end of the current period.
+func (s *Subscription) plan() {
+	s.End = s.Items[0].Price.Interval.after(s.Anchor, s.Start)
+	if s.CancelAtPeriodEnd {
+		s.CancelAt = s.End
+	}
+	if !s.CancelAt.IsZero() && s.CancelAt.Before(s.End) {
+		s.End = s.CancelAt
+	}
+}
+
+// usage returns the charges for the metered items until now. grace lets them take usage while the invoice is a draft.
+func (b *Books) usage(s *Subscription, grace bool) (charges []charge) {
+	for _, it := range s.Items {
+		if it.Price.Meter == "" || !it.since.Before(b.now) {
+			continue
+		}
+		c := b.metered(s, it)
+		c.recounts = c.counts && grace && !it.changed && (!s.changed || b.FreezeOnlyChanged)
+		charges = append(charges, c)
+	}
+	return charges
+}
+
+func (b *Books) metered(s *Subscription, it Item) charge {
+	c := charge{item: it.ID, price: it.Price, start: it.since, end: b.now, billed: it.billed, free: s.Status == Trialing}
+	c.counts = !(c.free && b.EmptyTrialLines) && (!b.OldestItemBills || b.oldest(s, it))
+	if b.WholePeriodLines {
+		c.shownStart = s.Start
+	}
+	return c
+}
+
+// oldest reports whether no earlier item of the customer is on the item's meter.
+func (b *Books) oldest(of *Subscription, it Item) bool {
+	for _, s := range b.Subscriptions {
+		if s.Customer != of.Customer || s.Status == Canceled {
+			continue
+		}
+		if i := slices.IndexFunc(s.Items, func(other Item) bool { return other.Price.Meter == it.Price.Meter }); i >= 0 {
+			return s.Items[i].ID == it.ID
+		}
+	}
+	return true
+}
+
+// prorate adds an invoice item for the rest of a licensed item's period: a debit for the sign 1, a credit for -1.
+func (b *Books) prorate(s *Subscription, it Item, sign int64) {
+	if it.Price.Meter != "" || s.Status != Active {
+		return
+	}
+	quantity := decimal.NewFromInt(it.Quantity)
+	rest := decimal.NewFromInt(sign * (s.End.Unix() - b.now.Unix())).Div(decimal.NewFromInt(s.End.Unix() - s.Start.Unix()))
+	s.pending = append(s.pending, charge{
+		item: it.ID, invoiceItem: newID("ii"), price: it.Price, start: b.now, end: s.End, quantity: quantity,
+		prorated: decimal.NewNullDecimal(it.Price.cost(quantity).Mul(rest)),
+	})
+}
+
+// checkThresholds invoices all usage so far if an item has reached its threshold. The period goes on.
+func (b *Books) checkThresholds(s *Subscription) {
+	s.checked = b.now
+	reached := slices.ContainsFunc(s.Items, func(it Item) bool {
+		return it.Threshold > 0 && b.count(s.Customer, b.metered(s, it)).Sub(it.billed).GreaterThanOrEqual(decimal.NewFromInt(it.Threshold))
+	})
+	if !reached {
+		return
+	}
+	b.issue(b.invoice(s, reasonThreshold, b.usage(s, false)))
+	for i, it := range s.Items {
+		if it.Price.Meter != "" {
+			s.Items[i].billed = b.count(s.Customer, b.metered(s, it))
+		}
+	}
+}

@@ -1,0 +1,175 @@
+package invoicing
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+)
+
+// Subscribe creates a subscription. s has its customer, its modes, and perhaps TrialEnd or Anchor.
+func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
+	if _, missing := b.world.Customer(s.Customer); missing != nil {
+		return ledger.Missing("customer", s.Customer, "customer")
+	}
+	items, p := b.itemsAfter(s, c.Items)
+	if p == nil {
+		p = b.checkTimes(c, items)
+	}
+	trial, anchored := !s.TrialEnd.IsZero(), !s.Anchor.IsZero()
+	switch {
+	case p != nil:
+		return p
+	case trial && !s.TrialEnd.After(b.now):
+		return refuse("trial_end", "trial_end must be in the future.")
+	case anchored && (trial || licensed(items)):
+		return Unsupported("billing_cycle_anchor", "a later anchor together with a trial or a licensed price")
+	case anchored && (s.Anchor.Before(b.now) || s.Anchor.After(items[0].Price.Interval.add(b.now, 1))):
+		return refuse("billing_cycle_anchor", "billing_cycle_anchor must be within one interval from now.")
+	}
+	s.ID, s.Status, s.Created, s.Items = newID("sub"), Active, b.now, items
+	if trial {
+		s.Status, s.Anchor = Trialing, s.TrialEnd
+	} else if !anchored {
+		s.Anchor = b.now
+	}
+	b.settings(s, c)
+	charges := b.begin(s)
+	for _, it := range items {
+		if it.Price.Meter != "" && !s.Flexible { // a line without usage, for the period ahead
+			charges = append(charges, charge{item: it.ID, price: it.Price, start: s.Start, end: s.End, free: true})
+		}
+	}
+	b.Subscriptions = append(b.Subscriptions, s)
+	b.tellSubscription("created", s)
+	if len(charges) > 0 {
+		b.issue(b.invoice(s, reasonCreate, charges))
+	}
+	return nil
+}
+
+// Update changes a subscription.
+func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
+	items, p := b.itemsAfter(s, c.Items)
+	if p == nil {
+		p = b.checkTimes(c, items)
+	}
+	if p != nil {
+		return p
+	}
+	otherInterval := items[0].Price.Interval != s.Items[0].Price.Interval
+	switch {
+	case s.Status == Canceled:
+		return refuse("", "The subscription %s is canceled, and can't be changed.", s.ID)
+	case s.Status == Paused && (c.Items != nil || c.ResetAnchor || c.CancelAt != nil || c.CancelAtPeriodEnd != nil):
+		return Unsupported("", "this change of a paused subscription: resume it first")
+	case s.Status == Trialing && c.ResetAnchor && !c.EndTrial:
+		return refuse("billing_cycle_anchor", "The anchor can't be reset during a trial: set trial_end to now.")
+	case otherInterval && s.Flexible:
+		return Unsupported("items", "a change of the interval in flexible billing mode")
+	}
+	reset := c.ResetAnchor || s.Status == Trialing && c.EndTrial ||
+		s.Status == Active && !s.Flexible && (otherInterval || free(s.Items) && !free(items))
+	b.replaceItems(s, items, c.Proration != "none")
+	b.settings(s, c)
+	switch {
+	case reset:
+		b.reset(s, c.Proration != "none")
+	case c.Proration == "always_invoice" && len(s.pending) > 0:
+		b.issue(b.invoice(s, reasonUpdate, nil))
+	}
+	s.plan()
+	b.tellSubscription("updated", s)
+	return nil
+}
+
+// replaceItems bills what the old items leave behind. In classic mode their usage is never billed.
+func (b *Books) replaceItems(s *Subscription, items []Item, prorate bool) {
+	kept := func(in []Item, it Item) bool {
+		return slices.ContainsFunc(in, func(o Item) bool { return o.ID == it.ID && o.Price == it.Price && o.Quantity == it.Quantity })
+	}
+	for _, old := range s.Items {
+		if kept(items, old) {
+			continue
+		}
+		if prorate {
+			b.prorate(s, old, -1)
+		}
+		if old.Price.Meter == "" {
+			continue
+		}
+		s.changed = s.changed || slices.ContainsFunc(items, func(it Item) bool { return it.ID == old.ID })
+		if prorate && s.Flexible {
+			c := b.metered(s, old)
+			c.quantity = b.count(s.Customer, c)
+			c.item, c.invoiceItem, c.counts = "", newID("ii"), false
+			s.pending = append(s.pending, c)
+		}
+	}
+	for _, it := range items {
+		if prorate && !kept(s.Items, it) {
+			b.prorate(s, it, 1)
+		}
+	}
+	s.Items, s.checked = items, b.now
+}
+
+// reset ends the period now, invoices it at once, and begins the next one.
+func (b *Books) reset(s *Subscription, prorate bool) {
+	for _, it := range s.Items {
+		if prorate {
+			b.prorate(s, it, -1)
+		}
+	}
+	in := b.invoice(s, reasonUpdate, b.usage(s, false))
+	if s.Status == Trialing {
+		s.TrialEnd = b.now
+	}
+	s.Status, s.Anchor = Active, b.now
+	in.charges = append(in.charges, b.begin(s)...)
+	b.issue(in)
+}
+
+// Cancel ends a subscription now. Its usage is billed only with invoiceNow, and its drafts stop finalizing by themselves.
+func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *ledger.Problem {
+	switch {
+	case s.Status == Canceled:
+		return refuse("", "The subscription %s is canceled already.", s.ID)
+	case prorate && !invoiceNow && licensed(s.Items):
+		return Unsupported("prorate", "a credit that outlives its subscription: set invoice_now")
+	}
+	for _, in := range b.Invoices {
+		if in.Subscription == s.ID {
+			in.Finalizes = time.Time{}
+		}
+	}
+	if invoiceNow && s.Status != Paused {
+		for _, it := range s.Items {
+			if prorate {
+				b.prorate(s, it, -1)
+			}
+		}
+		if in := b.invoice(s, reasonCycle, b.usage(s, b.LastInvoiceHasGrace)); len(in.charges) > 0 {
+			b.draft(in)
+		}
+	}
+	s.CancelAt, s.CancelAtPeriodEnd, s.CanceledAt = time.Time{}, false, b.now
+	b.end(s)
+	return nil
+}
+
+// Resume begins a new period of a paused subscription. Usage until now is never billed.
+func (b *Books) Resume(s *Subscription) *ledger.Problem {
+	if s.Status != Paused {
+		return refuse("", "The subscription %s is %s: only a paused one can be resumed.", s.ID, s.Status)
+	}
+	if !s.CancelAt.After(b.now) {
+		s.CancelAt = time.Time{}
+	}
+	s.Status, s.Anchor = Active, b.now
+	if charges := b.begin(s); len(charges) > 0 {
+		b.issue(b.invoice(s, reasonCycle, charges))
+	}
+	b.tellSubscription("resumed", s)
+	return nil
+}
