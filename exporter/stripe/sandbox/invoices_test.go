@@ -261,6 +261,16 @@ func TestPausedUsageIsNeverBilled(t *testing.T) {
 	s.wants(75*day, "cycle paid 20")
 }
 
+func TestPausedSubscriptionIsCanceledInTime(t *testing.T) {
+	s := newShop(t, Config{})
+	end := opening.Add(5 * day).Unix()
+	sub := s.subscribe(fmt.Sprint("trial_period_days=2&trial_settings[end_behavior][missing_payment_method]=pause&cancel_at=", end))
+	s.wants(6*day, "")
+	if got := s.get(sub.ID); got.Status != stripe.SubscriptionStatusCanceled || got.EndedAt != end {
+		t.Errorf("it is %s, and ended at %d", got.Status, got.EndedAt)
+	}
+}
+
 func TestLines(t *testing.T) {
 	s := newShop(t, Config{Invoicing: Invoicing{Readings: Readings{QuantityDecimal: true, TransformedQuantity: true}}})
 	sub := s.subscribe("")

@@ -46,6 +46,9 @@ func (b *Books) next() (first time.Time, step func()) {
 		if earlier(s.Pause.Resumes) {
 			first, step = s.Pause.Resumes, func() { s.Pause = Pause{}; b.tellSubscription("updated", s) }
 		}
+		if s.Status == Paused && earlier(s.CancelAt) {
+			first, step = s.CancelAt, func() { b.end(s) }
+		}
 		if s.Status != Paused && earlier(s.End) {
 			first, step = s.End, func() { b.renew(s) }
 		}

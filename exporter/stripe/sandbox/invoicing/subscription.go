@@ -163,9 +163,6 @@ func (b *Books) Resume(s *Subscription) *ledger.Problem {
 	if s.Status != Paused {
 		return refuse("", "The subscription %s is %s: only a paused one can be resumed.", s.ID, s.Status)
 	}
-	if !s.CancelAt.After(b.now) {
-		s.CancelAt = time.Time{}
-	}
 	s.Status, s.Anchor = Active, b.now
 	if charges := b.begin(s); len(charges) > 0 {
 		b.issue(b.invoice(s, reasonCycle, charges))
