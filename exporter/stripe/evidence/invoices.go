@@ -1,0 +1,186 @@
+package evidence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	sdk "github.com/stripe/stripe-go/v82"
+
+	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// Invoices returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new
+// one for each comparison. It isn't safe for concurrent use.
+func (r *Records) Invoices() invoice.Provider {
+	return &invoices{Records: r, prices: map[string]*sdk.Price{}, subscriptions: map[string]*sdk.Subscription{}, denied: map[string]error{}}
+}
+
+type invoices struct {
+	*Records
+	prices        map[string]*sdk.Price
+	subscriptions map[string]*sdk.Subscription
+	denied        map[string]error // by permission; such a request isn't made again
+}
+
+// get makes a request that needs a permission.
+func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path string, query url.Values, into sdk.LastResponseSetter) error {
+	if err := r.denied[permission]; err != nil {
+		return err
+	}
+	if err := b.Spend(); err != nil {
+		return err
+	}
+	ctx, cancel := r.api.Bound(ctx)
+	defer cancel()
+	params := &sdk.Params{Context: ctx}
+	r.api.SetAccount(params)
+	service := r.api.V1Invoices
+	err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into)
+	if err == nil {
+		return nil
+	}
+	err = api.ReadError("read "+path, err)
+	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
+		err = fmt.Errorf("the key needs the permission %s: %w", permission, refused)
+		r.denied[permission] = err
+	}
+	return err
+}
+
+// each calls do for the finalized invoices of a list, newest first.
+func (r *invoices) each(ctx context.Context, b *invoice.Budget, query url.Values, do func(*invoiceJSON) error) error {
+	query.Set("limit", "100")
+	for {
+		var page listJSON[invoiceJSON]
+		if err := r.get(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
+			return err
+		}
+		for i := range page.Data {
+			if in := &page.Data[i]; in.Status != string(sdk.InvoiceStatusDraft) {
+				if err := do(in); err != nil {
+					return err
+				}
+			}
+		}
+		if !page.HasMore || len(page.Data) == 0 {
+			return nil
+		}
+		query.Set("starting_after", page.Data[len(page.Data)-1].ID)
+	}
+}
+
+// complete reads the lines that an invoice doesn't embed.
+func (r *invoices) complete(ctx context.Context, b *invoice.Budget, in *invoiceJSON) error {
+	if in.Live != (r.account.Mode() == payload.Live) {
+		return fmt.Errorf("stripe: an invoice has livemode %t, and the key is for mode %s: check the URL", in.Live, r.account.Mode())
+	}
+	for in.Lines.HasMore {
+		query := url.Values{"limit": {"100"}}
+		if n := len(in.Lines.Data); n > 0 {
+			query.Set("starting_after", in.Lines.Data[n-1].ID)
+		}
+		var page listJSON[lineJSON]
+		if err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s/lines", in.ID), query, &page); err != nil {
+			return err
+		}
+		in.Lines.Data, in.Lines.HasMore = append(in.Lines.Data, page.Data...), page.HasMore
+	}
+	return nil
+}
+
+// Lines implements invoice.Provider. A line whose price can't be read may be metered, so it is returned as skipped.
+func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget) (lines []invoice.Line, err error) {
+	var unpriced error
+	add := func(in *invoiceJSON) error {
+		if err := r.complete(ctx, b, in); err != nil {
+			return err
+		}
+		for _, l := range in.merge() {
+			price, err := cached(ctx, r, b, r.prices, "plan_read", "/v1/prices/%s", l.Price)
+			switch {
+			case err != nil:
+				l.Skip, unpriced = "its price couldn't be read: "+err.Error(), cmp.Or(unpriced, err)
+			case price.Recurring == nil || price.Recurring.Meter == "":
+				continue
+			default:
+				l.MeterID = price.Recurring.Meter
+				if t := price.TransformQuantity; t != nil {
+					l.DivideBy, l.RoundUp = t.DivideBy, t.Round == sdk.PriceTransformQuantityRoundUp
+				}
+			}
+			lines = append(lines, l)
+		}
+		return nil
+	}
+	if q.Invoice == "" {
+		query := url.Values{"created[gte]": {strconv.FormatInt(max(q.Since.Unix(), 0), 10)}}
+		if q.Customer != "" {
+			query.Set("customer", q.Customer)
+		}
+		err = r.each(ctx, b, query, add)
+		return lines, cmp.Or(err, unpriced)
+	}
+	var in invoiceJSON
+	switch err = r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", q.Invoice), nil, &in); {
+	case err != nil:
+	case in.Status == string(sdk.InvoiceStatusDraft):
+		err = errors.New("the invoice is still a draft: compare it once it is finalized")
+	case q.Customer != "" && in.Customer != q.Customer:
+		err = errors.New("the invoice belongs to another customer")
+	default:
+		err = add(&in)
+	}
+	return lines, cmp.Or(err, unpriced)
+}
+
+// cached reads an object by its id, unless known has it.
+func cached[T any, P interface {
+	*T
+	sdk.LastResponseSetter
+}](ctx context.Context, r *invoices, b *invoice.Budget, known map[string]P, permission, path, id string) (P, error) {
+	if known[id] == nil {
+		object := P(new(T))
+		if err := r.get(ctx, b, permission, sdk.FormatURLPath(path, id), nil, object); err != nil {
+			return nil, err
+		}
+		known[id] = object
+	}
+	return known[id], nil
+}
+
+// Terms implements invoice.Provider. It looks for threshold invoices, not for thresholds, which may have been removed.
+func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget) (terms invoice.Terms, err error) {
+	if l.Subscription == "" {
+		return terms, nil
+	}
+	s, err := cached(ctx, r, b, r.subscriptions, "subscription_read", "/v1/subscriptions/%s", l.Subscription)
+	if err != nil {
+		return terms, err
+	}
+	if terms.Trial = s.TrialEnd > 0 && l.Start.Before(minute(s.TrialEnd)) && l.End.After(minute(s.TrialStart)); terms.Trial || l.Total {
+		return terms, nil
+	}
+	query := url.Values{
+		"subscription": {l.Subscription}, "created[gte]": {strconv.FormatInt(l.Start.Unix(), 10)}, "created[lte]": {strconv.FormatInt(l.Fixed.Unix(), 10)},
+	}
+	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
+		if in.Reason != thresholdInvoice {
+			return nil
+		}
+		err := r.complete(ctx, b, in)
+		for _, earlier := range in.merge() {
+			if earlier.Item == l.Item && earlier.Price == l.Price && earlier.Start.Before(l.End) && earlier.End.After(l.Start) {
+				terms.Earlier = append(terms.Earlier, earlier.Quantity)
+			}
+		}
+		return err
+	})
+	return terms, err
+}

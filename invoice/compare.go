@@ -1,0 +1,184 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// Compare compares the metered lines of the invoices that q selects with the lane's items.
+func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
+	budget := &Budget{Max: q.MaxRequests}
+	var meters map[string]reconcile.Meter
+	noMeters := budget.Spend()
+	if noMeters == nil {
+		meters, noMeters = c.Records.MetersByEvent(ctx)
+	}
+	lines, incomplete := c.Provider.Lines(ctx, q, budget)
+	incomplete = cmp.Or(incomplete, noMeters)
+
+	report := &Report{Lines: results(lines, meters, noMeters, q.Meter)}
+	open := tallies(report.Lines, meters)
+	forgotten, err := c.count(ctx, open, report)
+	if err != nil {
+		return nil, fmt.Errorf("compare invoices: %w", err)
+	}
+	for _, series := range open {
+		for _, t := range series {
+			if !t.Start.After(forgotten) {
+				t.Why = "retention may have removed items of this period"
+				continue
+			}
+			judge(t, func(l *Line) (Terms, error) {
+				terms, err := c.Provider.Terms(ctx, l, budget)
+				incomplete = cmp.Or(incomplete, err)
+				return terms, err
+			})
+		}
+	}
+	if report.Requests = budget.Used; incomplete != nil {
+		report.Incomplete = incomplete.Error()
+	}
+	return report, ctx.Err()
+}
+
+// results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
+// the lines of other meters.
+func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, only string) []Result {
+	names := map[string]string{}
+	for name, m := range meters {
+		names[m.ID] = name
+	}
+	out := []Result{}
+	for _, l := range lines {
+		r := Result{Line: l, Meter: names[l.MeterID], Status: NotCompared, Why: l.Skip}
+		switch {
+		case only != "" && r.Meter != "" && r.Meter != only:
+			continue
+		case r.Why != "":
+		case noMeters != nil:
+			r.Why = "the meters couldn't be read: " + noMeters.Error()
+		case r.Meter == "":
+			r.Why = "the meter " + l.MeterID + " no longer takes events, or is unknown"
+		case meters[r.Meter].Formula == "":
+			r.Why = "the meter doesn't count every event by sum, count or last"
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+// tallies returns an empty tally for each line that can be compared, by customer.
+func tallies(results []Result, meters map[string]reconcile.Meter) map[string][]*tally {
+	open := map[string][]*tally{}
+	for i := range results {
+		r := &results[i]
+		if r.Why != "" {
+			continue
+		}
+		t := &tally{Result: r, formula: meters[r.Meter].Formula, cells: map[class]*cell{}, groups: map[group]*Cause{}}
+		for _, other := range open[r.Customer] {
+			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) {
+				t.shared, other.shared = true, true
+			}
+		}
+		open[r.Customer] = append(open[r.Customer], t)
+	}
+	for _, series := range open {
+		for _, t := range series {
+			for _, other := range series { // what another line bills isn't before this one's
+				if other.Meter == t.Meter && other.Start.Before(t.Start) && other.End.After(t.InvoiceStart) && !t.InvoiceStart.IsZero() {
+					t.InvoiceStart = other.End
+				}
+			}
+		}
+	}
+	return open
+}
+
+// count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
+func (c *Config) count(ctx context.Context, open map[string][]*tally, report *Report) (forgotten time.Time, err error) {
+	var starts []time.Time
+	for _, series := range open {
+		for _, t := range series {
+			if starts = append(starts, t.Start); !t.InvoiceStart.IsZero() {
+				starts = append(starts, t.InvoiceStart)
+			}
+		}
+	}
+	if starts == nil {
+		return forgotten, nil
+	}
+	since := slices.MinFunc(starts, time.Time.Compare)
+	cancels := map[[32]byte]*item{}
+	visit := func(it *item) {
+		switch u, readable := c.Records.Usage(&it.Item); {
+		case !readable:
+			if !it.abandoned && !markUnreadable(it, open) {
+				report.Unreadable++
+			}
+		case u.Cancels != nil:
+			if old := cancels[*u.Cancels]; old == nil || prevails(it, old) {
+				cancels[*u.Cancels] = new(*it)
+			}
+		default:
+			for _, t := range open[u.Customer] {
+				if t.Meter == u.Meter {
+					t.add(it, cancels[it.Identity], u)
+				}
+			}
+		}
+	}
+	err = pgx.BeginFunc(ctx, c.DB, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY`); err != nil {
+			return err
+		}
+		for _, cancellations := range []bool{true, false} { // they come first, so that no usage has to be kept
+			if err := c.eachItem(ctx, tx, since, payload.Adjustment, cancellations, visit); err != nil {
+				return err
+			}
+		}
+		forgotten, err = c.forgottenUntil(ctx, tx)
+		return err
+	})
+	return forgotten, err
+}
+
+// prevails reports whether a says more than b about the usage that both cancel.
+func prevails(a, b *item) bool {
+	arrived := func(it *item) bool { return it.accepted != nil && it.state != machine.Rejected }
+	if arrived(a) {
+		return !arrived(b) || a.accepted.Before(*b.accepted)
+	}
+	return b.abandoned
+}
+
+// markUnreadable marks the lines to which an item may belong, by what can be read of its payload. It returns false if
+// the item names no customer.
+func markUnreadable(it *item, open map[string][]*tally) bool {
+	f, p := payload.Parse(it.Payload)
+	if p != nil {
+		return false
+	}
+	customer, p := f.Text("customer")
+	if p != nil {
+		return false
+	}
+	meter, noMeter := f.Text("meter")
+	second, noTime := f.Time("timestamp")
+	for _, t := range open[customer] {
+		inside := t.Start.Unix() <= second && second < t.End.Unix()
+		if (noMeter != nil || meter == t.Meter) && (noTime == nil && inside || noTime != nil && it.InsertedAt.After(t.Start)) {
+			t.unreadable = it.ID
+		}
+	}
+	return true
+}

@@ -1,0 +1,15 @@
+package invoice
+
+import "github.com/weir-relay/weir/reconcile"
+
+// Config says whose invoices are compared with which items. All fields are required.
+type Config struct {
+	// DB reaches the database: a *pgxpool.Pool. It is only read.
+	DB reconcile.DB
+	// Lane is the exporter of the items.
+	Lane string
+	// Records tell what an item counts for, and which meters there are.
+	Records reconcile.Records
+	// Provider reads the invoices of the same account.
+	Provider Provider
+}

@@ -1,0 +1,134 @@
+package invoice
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/shopspring/decimal"
+)
+
+// reading is a tally in the unit of its line.
+type reading struct {
+	*tally
+	divided bool // the line shows its quantity after dividing by DivideBy
+}
+
+// read returns the reading that is nearer to the line: nobody knows which one the provider shows.
+func read(t *tally) reading {
+	plain, divided := reading{t, false}, reading{t, true}
+	sure, _ := t.choices()
+	distance := func(r reading) decimal.Decimal {
+		return decimal.Min(r.value(nil).Sub(t.Quantity).Abs(), r.value(sure).Sub(t.Quantity).Abs())
+	}
+	if t.DivideBy <= 1 || plain.matches(plain.value(nil)) {
+		return plain
+	}
+	// If what is missing is rounded away, the bill is right under both.
+	if distance(divided).LessThan(distance(plain)) || divided.matches(divided.value(nil)) && divided.matches(divided.value(sure)) {
+		return divided
+	}
+	return plain
+}
+
+func (r reading) scale(usage decimal.Decimal) decimal.Decimal {
+	if !r.divided {
+		return usage
+	}
+	units, rest := usage.QuoRem(decimal.NewFromInt(r.DivideBy), 0)
+	if r.RoundUp && rest.IsPositive() {
+		return units.Add(decimal.NewFromInt(1))
+	}
+	return units
+}
+
+func (r reading) value(c choice) decimal.Decimal {
+	usage, _ := r.usage(c)
+	return r.scale(usage)
+}
+
+// matches reports whether the provider would show value as the line's quantity. Tiers end at whole numbers, so only one
+// of a price's lines can lose a fraction. A quantity with decimals has 12 of them, and 15 significant digits.
+func (r reading) matches(value decimal.Decimal) bool {
+	if r.Truncated {
+		return value.Floor().Equal(r.Quantity)
+	}
+	return value.Sub(r.Quantity).Abs().LessThan(decimal.Max(decimal.New(1, -12), value.Shift(-15)))
+}
+
+// choices returns the groups that can't be on the line, and those that may be, in a fixed order.
+func (t *tally) choices() (sure, open choice) {
+	for _, g := range slices.SortedFunc(maps.Keys(t.groups), func(a, b group) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) }) {
+		if g.sure {
+			sure = append(sure, g)
+		} else {
+			open = append(open, g)
+		}
+	}
+	return sure, open
+}
+
+// explain returns the causes of a difference, and whether weir's items account for all of it. It tries every choice of
+// the groups that are present, which are few.
+func (r reading) explain() (causes []Cause, explained bool) {
+	sure, open := r.choices()
+	var fit choice
+	least, most := sure, sure
+	for set := range 1 << len(open) {
+		c := slices.Clone(sure)
+		for i, g := range open {
+			if set&(1<<i) != 0 {
+				c = append(c, g)
+			}
+		}
+		switch v := r.value(c); {
+		case r.matches(v) && (!explained || len(c) < len(fit)):
+			fit, explained = c, true
+		case v.LessThan(r.value(least)):
+			least = c
+		case v.GreaterThan(r.value(most)):
+			most = c
+		}
+	}
+	rest := func(code Code, c choice) []Cause {
+		return append(r.causes(c), Cause{Code: code, Quantity: r.Quantity.Sub(r.value(c)), Why: meanings[code]})
+	}
+	_, tied := r.usage(sure)
+	switch {
+	case explained:
+		return r.causes(fit), true
+	case slices.ContainsFunc(tied, func(level decimal.Decimal) bool { return r.matches(r.scale(level)) }):
+		return rest(SameSecond, sure), true
+	case r.Quantity.GreaterThan(r.value(most)):
+		return rest(MoreAtProvider, most), false
+	case r.Quantity.LessThan(r.value(least)):
+		return rest(LessAtProvider, least), false
+	}
+	causes = r.causes(sure)
+	for _, g := range open { // the line may have a part of any of them
+		c := *r.groups[g]
+		c.Quantity, c.Possible = r.value(append(slices.Clone(sure), g)).Sub(r.value(sure)), true
+		if !c.Quantity.IsZero() {
+			causes = append(causes, c)
+		}
+	}
+	if !slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }) { // only several together change a level
+		if r.Quantity.GreaterThan(r.value(sure)) {
+			return rest(MoreAtProvider, sure), false
+		}
+		return rest(LessAtProvider, sure), false
+	}
+	return causes, false
+}
+
+// causes returns what each group of a choice changes, after those before it. So the quantities add up.
+func (r reading) causes(c choice) (causes []Cause) {
+	for i, g := range c {
+		cause := *r.groups[g]
+		if cause.Quantity = r.value(c[:i+1]).Sub(r.value(c[:i])); !cause.Quantity.IsZero() {
+			causes = append(causes, cause)
+		}
+	}
+	return causes
+}

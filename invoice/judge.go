@@ -1,0 +1,74 @@
+package invoice
+
+import (
+	"fmt"
+
+	"github.com/shopspring/decimal"
+)
+
+// judge sets the status of a line. It calls terms only if the items don't explain why the line lacks usage, or if the
+// line has none at all.
+func judge(t *tally, terms func(*Line) (Terms, error)) {
+	r := read(t)
+	sure, _ := t.choices()
+	expected, arrived := r.value(nil), r.value(sure)
+	// Truncation can hide a fraction that is known to be missing, and fractions are billed.
+	equal := r.matches(expected) && (arrived.Equal(expected) || !r.matches(arrived))
+	var causes []Cause
+	explained := false
+	if !equal {
+		causes, explained = r.explain()
+	}
+	lacks := !equal && t.Quantity.LessThan(expected)
+	switch {
+	case explained:
+	case t.unreadable != 0:
+		t.Why = fmt.Sprintf("item %d may belong to this line, but the lane can't read it", t.unreadable)
+	case !equal && t.Doubt != "":
+		t.Why = t.Doubt
+	case lacks && t.shared:
+		t.Why = "another line bills the same meter, and may have the rest of the usage"
+	}
+	if t.Why == "" && lacks && (!explained || t.Quantity.IsZero()) {
+		found, err := terms(&t.Line)
+		switch {
+		case found.Trial:
+			t.Why = "the period is a trial, whose usage is free"
+		case explained:
+		case err != nil:
+			t.Why = fmt.Sprintf("the line has less than weir's %s, perhaps because of a trial or a threshold, which couldn't be read: %v", expected, err)
+		case len(found.Earlier) == 0 || t.Total:
+		case arrived.Equal(expected) && r.matches(expected.Sub(decimal.Sum(decimal.Zero, found.Earlier...))):
+			equal, t.Notes = true, append(t.Notes, "equal together with the period's threshold invoices")
+		default:
+			t.Why = fmt.Sprintf("the period has threshold invoices, and weir's %s is neither this line nor the sum of all", expected)
+		}
+	}
+	if t.Why != "" {
+		return
+	}
+	t.Status, t.Expected = Equal, decimal.NewNullDecimal(expected)
+	if !equal {
+		t.Status, t.Difference, t.Causes = Differs, decimal.NewNullDecimal(t.Quantity.Sub(expected)), causes
+	}
+	r.annotate(expected)
+}
+
+// annotate notes what a reader must know about a line that was compared.
+func (r reading) annotate(expected decimal.Decimal) {
+	note := func(format string, args ...any) { r.Notes = append(r.Notes, fmt.Sprintf(format, args...)) }
+	if r.divided {
+		note("compared after dividing the usage by %d, as the price does", r.DivideBy)
+	} else if r.DivideBy > 1 {
+		note("compared before the price divides the usage by %d", r.DivideBy)
+	}
+	if r.Truncated && !expected.IsInteger() {
+		note("the invoice shows no fraction, so a difference of less than 1 can't be seen")
+	}
+	if r.shared {
+		note("another line bills the same meter in this period: the customer may pay twice")
+	}
+	if r.before > 0 {
+		note("the line begins after its invoice's period, and no line was found for the usage before it (items: %d)", r.before)
+	}
+}

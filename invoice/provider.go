@@ -1,0 +1,79 @@
+package invoice
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+// Provider reads a provider's invoices. It calls Budget.Spend before each request.
+type Provider interface {
+	// Lines returns the metered lines of the finalized invoices that the query selects. With an error, it also returns
+	// the lines that it has read.
+	Lines(ctx context.Context, q Query, b *Budget) ([]Line, error)
+	// Terms returns why a line may lack usage on purpose. It is called only for lines that seem to lack some.
+	Terms(ctx context.Context, l *Line, b *Budget) (Terms, error)
+}
+
+// Query selects invoices.
+type Query struct {
+	Since       time.Time // created then or later; ignored with Invoice
+	Customer    string    // "" for any
+	Invoice     string    // its id; "" for any
+	Meter       string    // only lines of the meter with this event name; "" for any
+	MaxRequests int
+}
+
+// Line is what an invoice bills for one metered price and period. The lines of a price's tiers are one Line.
+type Line struct {
+	Invoice      string          `json:"invoice"`
+	Customer     string          `json:"customer"`
+	Subscription string          `json:"subscription,omitempty"`
+	Price        string          `json:"price,omitempty"`
+	Start        time.Time       `json:"period_start"` // a full minute
+	End          time.Time       `json:"period_end"`   // likewise; exclusive
+	Quantity     decimal.Decimal `json:"invoiced"`
+	Notes        []string        `json:"notes,omitempty"`
+
+	Item      string `json:"-"` // the provider's name for what the line bills, if it has one
+	MeterID   string `json:"-"` // as in reconcile.Meter; "" if it is unknown
+	Truncated bool   `json:"-"` // Quantity has lost its fraction
+	DivideBy  int64  `json:"-"` // if it is above 1, Quantity may have been divided by it, and rounded
+	RoundUp   bool   `json:"-"`
+
+	// The provider fixed the quantity at one of these times, which may be the same.
+	Drafted, Fixed time.Time `json:"-"`
+	// InvoiceStart is where the period of the whole invoice begins. It is before Start if the price began later.
+	InvoiceStart time.Time `json:"-"`
+	// Total means that Quantity is known to cover the whole period, whatever earlier invoices have billed.
+	Total bool `json:"-"`
+
+	// Skip is why the line can't be compared, or "".
+	Skip string `json:"-"`
+	// Doubt is why a difference that the items don't explain proves nothing, or "".
+	Doubt string `json:"-"`
+}
+
+// Terms are the reasons for which a line may have less than its period's usage.
+type Terms struct {
+	Trial bool
+	// Earlier has the quantities of invoices in the course of the period. They are running totals or remainders.
+	Earlier []decimal.Decimal
+}
+
+// Budget counts requests to a provider.
+type Budget struct{ Max, Used int }
+
+// ErrBudget is returned by Budget.Spend if no request is left. Test with errors.Is.
+var ErrBudget = errors.New("the maximum number of requests is reached")
+
+// Spend takes one request.
+func (b *Budget) Spend() error {
+	if b.Used >= b.Max {
+		return ErrBudget
+	}
+	b.Used++
+	return nil
+}

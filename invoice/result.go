@@ -1,0 +1,90 @@
+package invoice
+
+import "github.com/shopspring/decimal"
+
+// Report is the result of a comparison.
+type Report struct {
+	Lines    []Result `json:"lines"`
+	Requests int      `json:"requests"`
+	// Unreadable counts the items that name no customer and that the lane can't read. They count for no line.
+	Unreadable int `json:"unreadable_items"`
+	// Incomplete is why something that was asked for wasn't read from the provider, or "".
+	Incomplete string `json:"incomplete,omitempty"`
+}
+
+// Count returns the number of lines with a status.
+func (r *Report) Count(s Status) (n int) {
+	for i := range r.Lines {
+		if r.Lines[i].Status == s {
+			n++
+		}
+	}
+	return n
+}
+
+// Status is the result for a line.
+type Status string
+
+// The statuses.
+const (
+	Equal       Status = "equal"
+	Differs     Status = "differs"
+	NotCompared Status = "not_compared"
+)
+
+// Result is a line and weir's own number.
+type Result struct {
+	Line
+	Meter      string              `json:"meter,omitempty"` // event name
+	Status     Status              `json:"status"`
+	Expected   decimal.NullDecimal `json:"expected"`      // null if the line isn't compared
+	Difference decimal.NullDecimal `json:"difference"`    // invoiced minus expected; null unless it differs
+	Why        string              `json:"why,omitempty"` // it isn't compared
+	Causes     []Cause             `json:"causes,omitempty"`
+}
+
+// Cause is a part of a difference.
+type Cause struct {
+	Code     Code            `json:"code"`
+	Quantity decimal.Decimal `json:"quantity"`           // negative if the line lacks it
+	Possible bool            `json:"possible,omitempty"` // it may account for any part of Quantity, or for none
+	Items    int             `json:"items,omitempty"`
+	Examples []int64         `json:"examples,omitempty"` // the ids of a few of them
+	Why      string          `json:"why"`
+}
+
+// Code names a cause.
+type Code string
+
+// The causes.
+const (
+	Late           Code = "late"
+	JustBefore     Code = "just_before"
+	DuringGrace    Code = "during_grace"
+	Unsent         Code = "unsent"
+	Quarantined    Code = "quarantined"
+	Rejected       Code = "rejected"
+	Uncertain      Code = "uncertain"
+	Abandoned      Code = "abandoned"
+	AtStart        Code = "at_start"
+	AtEnd          Code = "at_end"
+	SameSecond     Code = "same_second"
+	MoreAtProvider Code = "more_at_provider"
+	LessAtProvider Code = "less_at_provider"
+)
+
+var meanings = map[Code]string{
+	Late:           "accepted after the invoice was fixed",
+	JustBefore:     "accepted just before the invoice was fixed, and perhaps not processed in time",
+	DuringGrace:    "accepted while the invoice was a draft, which takes no usage after a price change or a cancellation",
+	Unsent:         "still unsent",
+	Quarantined:    "quarantined",
+	Rejected:       "rejected",
+	Uncertain:      "uncertain",
+	Abandoned:      "abandoned, but may have been counted",
+	AtStart:        "in the period's first minute, so it may be on the previous invoice",
+	AtEnd:          "in the minute in which the period ends, so it may be on this invoice or the next",
+	SameSecond:     "several levels have the same second, and the provider took an earlier one",
+	MoreAtProvider: "the invoice has more than this lane sent: another sender, a repeat or an edit",
+	LessAtProvider: "accepted in time, but not on the line: dropped, cancelled, edited, or used before a price change",
+}
