@@ -65,6 +65,7 @@ reconcile --undo 1 --yes --token TOKEN --actor ann --reason wrong
 reconcile --undo 1
 operations --json
 +status
++invoices
 +gc
 +gc --keep 0d --force --include-accepted
 gc --keep 0d --force --include-accepted --yes --token TOKEN
