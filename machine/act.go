@@ -32,12 +32,6 @@ type Act struct {
 	FinishedAt      *time.Time    `json:"finished_at"` // nil while it runs, and after an interruption
 }
 
-// LeftItem is an item that an act left alone, since it had changed after the preview, or the database refused.
-type LeftItem struct {
-	ID  int64  `json:"id"`
-	Now string `json:"now"` // what the act found instead, such as pending, abandoned or removed
-}
-
 const leftMost = 1000
 
 func (a *Act) count() {

@@ -90,3 +90,6 @@ func (r Ref) claim() Ref { return r }
 
 // Ref returns the item's claim.
 func (it *Item) Ref() Ref { return Ref{it.ID, it.Token} }
+
+// Span is a range of time. To is exclusive, and zero if the range is empty.
+type Span struct{ From, To time.Time }

@@ -60,9 +60,6 @@ func (a Age) Exposed(it *Item, used func() time.Time) time.Time {
 // Old reports whether the provider may have forgotten, at now, an item that is exposed since a time.
 func (a Age) Old(exposed, now time.Time) bool { return !now.Before(exposed.Add(a.Memory)) }
 
-// Span is a range of time. To is exclusive, and zero if the range is empty.
-type Span struct{ From, To time.Time }
-
 // Finding is what a reading of the provider's sums says about old pending items.
 type Finding struct {
 	IDs []int64

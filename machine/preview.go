@@ -167,3 +167,9 @@ func lockShown(ctx context.Context, tx DB, shown []Shown) (same []Recovery, left
 	}
 	return same, left, nil
 }
+
+// LeftItem is an item that an act left alone, since it had changed after the preview, or the database refused.
+type LeftItem struct {
+	ID  int64  `json:"id"`
+	Now string `json:"now"` // what the act found instead, such as pending, abandoned or removed
+}

@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -186,71 +184,6 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	return nil
 }
 
-// Relay delivers a database's items.
-type Relay struct {
-	config  Config
-	log     *slog.Logger
-	store   *machine.Store
-	home    *homeWatch
-	peers   *presence
-	counter *checkpoint.Counter
-	waker   *waker
-	trouble *troubles
-	stream  *replication.Stream // nil if the relay polls
-	lanes   []*lane
-
-	draining sync.Mutex  // held by Drain
-	stopping atomic.Bool // Run claims no more
-
-	census   census
-	compared atomic.Bool // the latest check of halves has succeeded
-
-	mu        sync.Mutex
-	halves    HalvesStatus
-	forgotten []checkpoint.ForgottenSlot
-}
-
-// New returns a relay. It does nothing before Run, Drain or Pass.
-func New(c Config) (*Relay, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
-		return nil, err
-	}
-	m, err := newMetrics(c.Registerer)
-	if err != nil {
-		return nil, fmt.Errorf("relay: register metrics: %w", err)
-	}
-	r := &Relay{
-		config:  c,
-		log:     c.Logger,
-		store:   machine.NewStore(c.Pool, c.Policy),
-		counter: checkpoint.NewCounter(c.Pool, c.Logger),
-	}
-	r.home = newHomeWatch(c, r.store)
-	r.peers = newPresence(c, r.store)
-	r.trouble = &troubles{}
-	r.home.trouble, r.peers.trouble = r.trouble, r.trouble
-	r.waker = &waker{lanes: make(map[string]*lane), metrics: m}
-	for _, lc := range c.Lanes {
-		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, m.lane(lc.Name, lc.Exporter))
-		l.peers, l.trouble, l.hooks, l.redact = r.peers, r.trouble, newObserver(c.Hooks), c.Redact
-		if l.old, err = newOldItems(lc.Exporter, l.store.Policy().Horizon, c.reconciling(lc)); err != nil {
-			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
-		}
-		r.lanes = append(r.lanes, l)
-		r.waker.lanes[lc.Name] = l
-	}
-	if c.Replication != nil {
-		rc := *c.Replication
-		rc.DB, rc.Logger = c.Pool, c.Logger
-		r.stream = replication.New(rc, follower{r.counter, r.waker}, r.counter)
-	}
-	if err := c.Registerer.Register(&collector{r}); err != nil {
-		return nil, fmt.Errorf("relay: register metrics: %w", err)
-	}
-	return r, nil
-}
-
 // reconciling returns the settings with which a lane reads its provider's sums, except for Records.
 func (c Config) reconciling(lane LaneConfig) (rc reconcile.Config) {
 	if lane.Reconcile != nil {
@@ -264,18 +197,3 @@ func (c Config) reconciling(lane LaneConfig) (rc reconcile.Config) {
 type beginner struct{ DB }
 
 func (b beginner) Begin(ctx context.Context) (pgx.Tx, error) { return b.BeginTx(ctx, pgx.TxOptions{}) }
-
-// UnsettledError reports that a stop gave up outcomes: the database didn't take them within Config.Grace, or a call
-// didn't return. After their leases have expired, the items are sent again under the same identifiers. Test with
-// errors.As.
-type UnsettledError struct{ Items int64 }
-
-func (e *UnsettledError) Error() string {
-	return fmt.Sprintf("relay: stopped with %d items unsettled: they are sent again, under the same identifiers, after their leases have expired", e.Items)
-}
-
-// HalvesStatus has the numbers of items that lack one of their two rows, as of the last comparison of all items.
-type HalvesStatus struct {
-	Unstaged int `json:"unstaged"` // without a row in weir.deliveries: never sent
-	Orphaned int `json:"orphaned"` // without a row in weir.outbox: nothing to send
-}

@@ -196,3 +196,6 @@ func settle[T, R any](ctx context.Context, run runner, write func(*machine.Store
 	}
 	return err
 }
+
+// runner runs a statement within some limits.
+type runner func(context.Context, func(context.Context, *machine.Store) error) error

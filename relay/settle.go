@@ -118,9 +118,6 @@ func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement
 	}
 }
 
-// runner runs a statement within some limits.
-type runner func(context.Context, func(context.Context, *machine.Store) error) error
-
 // tryWrite writes a batch once. left are the outcomes that still wait, since their statement has failed with failure, or
 // has skipped them. err reports that settles don't work for any row. first reports that no try has failed before.
 func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settlement, first bool, run runner) (left []settlement, failure, err error) {

@@ -88,7 +88,7 @@ func printLeft(w io.Writer, act *machine.Act, most int) {
 	if act.Left == 0 {
 		return
 	}
-	fmt.Fprintf(w, "Left unchanged, because they had changed since the preview or the database refused: %s.\n", units.Plural(act.Left, "item"))
+	fmt.Fprintf(w, "Left unchanged, because the database refused or they had changed since the preview: %s.\n", units.Plural(act.Left, "item"))
 	for _, item := range act.LeftItems[:min(most, len(act.LeftItems))] {
 		fmt.Fprintf(w, "  item %d: %s\n", item.ID, item.Now)
 	}

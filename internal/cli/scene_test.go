@@ -30,6 +30,12 @@ func unsure(s *scene) map[string]string {
 	return map[string]string{"ID": arg(s.uncertain("cus_1", "7", true))}
 }
 
+// unverified is an old item that Stripe's sums couldn't clear.
+func unverified(s *scene) map[string]string {
+	s.db.Exec(s.t, `UPDATE weir.deliveries SET last_error = 'unverified' WHERE id = $1`, s.uncertain("cus_1", "7", false))
+	return nil
+}
+
 func old(s *scene) map[string]string {
 	stage(s.t, s.db, "a", machine.Accepted)
 	stage(s.t, s.db, "c", machine.Confirmed)

@@ -26,7 +26,7 @@ func TestMigrate(t *testing.T) {
 		t.Errorf("the preview lost the item")
 	}
 	var got struct{ Undone bool }
-	c.run("migrate", "down", "--yes").wants(exitUsage, "--token")
+	c.run("migrate", "down", "--token", "x").wants(exitUsage, "--token needs --yes")
 	c.yes("migrate", "down", "--json").json(&got)
 	if !got.Undone {
 		t.Error("want undone")

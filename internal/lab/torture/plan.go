@@ -203,3 +203,51 @@ func drawMoods(r *rand.Rand) []fault.Rule {
 	}
 	return moods
 }
+
+// Trial is a trouble that weir has to handle in a certain way and in time. A strike or a fault of the provider would
+// excuse a miss, so a trial comes before them. Its items are part of the run's final check like all others.
+type Trial struct {
+	Kind string // "" if the plan has none
+	Busy bool   // other customers' items flow meanwhile; otherwise the lane has nothing else
+}
+
+// The kinds of trials.
+const (
+	failingCustomers = "failing-customers"
+	refusedOutcome   = "refused-outcome"
+	unseenOriginal   = "unseen-original"
+	rollingDeploy    = "rolling-deploy"
+	nullStandby      = "null-standby"
+)
+
+var trials = []string{failingCustomers, refusedOutcome, unseenOriginal, rollingDeploy, nullStandby}
+
+// dealTrial deals each kind once on a quiet lane and once on a busy one in a round. If only names kinds, every seed has
+// one of the trials among them.
+func (p *Plan) dealTrial(only []string) {
+	var all []Trial
+	if len(only) == 0 {
+		all = make([]Trial, round-1-2*len(trials))
+	}
+	for _, kind := range among(trials, only) {
+		all = append(all, Trial{Kind: kind}, Trial{Kind: kind, Busy: true})
+	}
+	if len(all) == 0 {
+		return
+	}
+	if p.Trial = dealt(p.Seed, all...); p.Trial.Kind == "" {
+		return
+	}
+	p.Horizon = longHorizon
+	if p.Order == machine.StopTheLine { // there one item is meant to stop all others
+		p.Order = machine.PerKey
+	}
+	switch p.Trial.Kind {
+	case failingCustomers:
+		p.Stream = false // a batch contains items of all customers
+	case nullStandby:
+		p.Live, p.Relays = true, max(p.Relays, 2)
+	case rollingDeploy:
+		p.Relays = max(p.Relays, 2)
+	}
+}

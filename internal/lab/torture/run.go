@@ -10,11 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/wait"
-
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -212,4 +211,27 @@ func (w *world) drop(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// try plays the plan's trial. Its error is a finding.
+func (w *world) try(ctx context.Context) (err error) {
+	t := w.plan.Trial
+	if err := w.atWork(ctx, w.relays...); err != nil {
+		return err
+	}
+	play := map[string]func(context.Context) error{
+		failingCustomers: w.failingCustomers, refusedOutcome: w.refusedOutcome, unseenOriginal: w.unseenOriginal,
+		rollingDeploy: w.rollingDeploy, nullStandby: w.nullStandby,
+	}[t.Kind]
+	if t.Busy {
+		first := w.aimAt("cus_steady", 4, 20)
+		if err := w.delivers(ctx, first); err != nil {
+			return err
+		}
+		stop := w.flow(ctx)
+		defer func() { err = errors.Join(err, stop()) }()
+	}
+	w.journal.note("trial: %+v", t)
+	defer w.journal.note("the trial is over")
+	return play(ctx)
 }

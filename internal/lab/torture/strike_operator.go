@@ -82,14 +82,6 @@ func (w *world) hold(ctx context.Context) error {
 	return w.persist(ctx, func() error { return w.decide(ctx, it, "release") })
 }
 
-// reaches waits until an item is in a state.
-func (w *world) reaches(ctx context.Context, it Item, state machine.State) error {
-	return until(ctx, func(ctx context.Context) bool {
-		_, now := w.token(ctx, it)
-		return now == string(state)
-	})
-}
-
 // part creates items of which one half is missing, as after a subscription or a restore, and has weir mend them: one
 // was never staged, and one has lost its intent.
 func (w *world) part(ctx context.Context) error {

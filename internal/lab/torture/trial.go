@@ -12,77 +12,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Trial is a trouble that weir has to handle in a certain way and in time. A strike or a fault of the provider would
-// excuse a miss, so a trial comes before them. Its items are part of the run's final check like all others.
-type Trial struct {
-	Kind string // "" if the plan has none
-	Busy bool   // other customers' items flow meanwhile; otherwise the lane has nothing else
-}
-
-// The kinds of trials.
-const (
-	failingCustomers = "failing-customers"
-	refusedOutcome   = "refused-outcome"
-	unseenOriginal   = "unseen-original"
-	rollingDeploy    = "rolling-deploy"
-	nullStandby      = "null-standby"
-)
-
-var trials = []string{failingCustomers, refusedOutcome, unseenOriginal, rollingDeploy, nullStandby}
-
-// dealTrial deals each kind once on a quiet lane and once on a busy one in a round. If only names kinds, every seed has
-// one of the trials among them.
-func (p *Plan) dealTrial(only []string) {
-	var all []Trial
-	if len(only) == 0 {
-		all = make([]Trial, round-1-2*len(trials))
-	}
-	for _, kind := range among(trials, only) {
-		all = append(all, Trial{Kind: kind}, Trial{Kind: kind, Busy: true})
-	}
-	if len(all) == 0 {
-		return
-	}
-	if p.Trial = dealt(p.Seed, all...); p.Trial.Kind == "" {
-		return
-	}
-	p.Horizon = longHorizon
-	if p.Order == machine.StopTheLine { // there one item is meant to stop all others
-		p.Order = machine.PerKey
-	}
-	switch p.Trial.Kind {
-	case failingCustomers:
-		p.Stream = false // a batch contains items of all customers
-	case nullStandby:
-		p.Live, p.Relays = true, max(p.Relays, 2)
-	case rollingDeploy:
-		p.Relays = max(p.Relays, 2)
-	}
-}
-
-// try plays the plan's trial. Its error is a finding.
-func (w *world) try(ctx context.Context) (err error) {
-	t := w.plan.Trial
-	if err := w.atWork(ctx, w.relays...); err != nil {
-		return err
-	}
-	play := map[string]func(context.Context) error{
-		failingCustomers: w.failingCustomers, refusedOutcome: w.refusedOutcome, unseenOriginal: w.unseenOriginal,
-		rollingDeploy: w.rollingDeploy, nullStandby: w.nullStandby,
-	}[t.Kind]
-	if t.Busy {
-		first := w.aimAt("cus_steady", 4, 20)
-		if err := w.delivers(ctx, first); err != nil {
-			return err
-		}
-		stop := w.flow(ctx)
-		defer func() { err = errors.Join(err, stop()) }()
-	}
-	w.journal.note("trial: %+v", t)
-	defer w.journal.note("the trial is over")
-	return play(ctx)
-}
-
 // flow commits items of a few customers until stop is called.
 func (w *world) flow(ctx context.Context) (stop func() error) {
 	var over atomic.Bool // a cancelled commit would have an unknown outcome
@@ -183,4 +112,12 @@ func refs(items []Item) []string {
 		all[i] = it.Ref
 	}
 	return all
+}
+
+// reaches waits until an item is in a state.
+func (w *world) reaches(ctx context.Context, it Item, state machine.State) error {
+	return until(ctx, func(ctx context.Context) bool {
+		_, now := w.token(ctx, it)
+		return now == string(state)
+	})
 }
