@@ -104,7 +104,7 @@ func TestTriggerHasTheTablesEdges(t *testing.T) {
 	}
 	slices.Sort(got)
 	slices.Sort(want)
-	if !slices.Equal(got, want) {
+	if want = slices.Compact(want); !slices.Equal(got, want) { // two events may share an edge
 		t.Errorf("edges of the trigger:\n%v\nedges of the table:\n%v", got, want)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/weir-relay/weir/internal/admin"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // scene is a database in which a documented command has something to do, a Stripe, and a person's shell.
@@ -32,8 +33,20 @@ func unsure(s *scene) map[string]string {
 
 // unverified is an old item that Stripe's sums couldn't clear.
 func unverified(s *scene) map[string]string {
-	s.db.Exec(s.t, `UPDATE weir.deliveries SET last_error = 'unverified' WHERE id = $1`, s.uncertain("cus_1", "7", false))
+	id := s.uncertain("cus_1", "7", false)
+	s.db.Exec(s.t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
+	s.db.Exec(s.t, `UPDATE weir.deliveries SET last_error = 'unverified' WHERE id = $1`, id)
+	s.db.Exec(s.t, `ALTER TABLE weir.deliveries ENABLE TRIGGER transition`)
 	return nil
+}
+
+// stray is usage of a meter that isn't configured.
+func stray(s *scene) map[string]string {
+	happens(s.t, s.db, time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC), "seets", "3")
+	if _, err := (&count.Cutter{DB: s.db.Pool()}).Cut(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+	return map[string]string{"METER": "seets"}
 }
 
 func old(s *scene) map[string]string {
