@@ -1,7 +1,12 @@
 package machine
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // A statement about many rows fails as a whole if one row fails: by a constraint, a trigger or a lock. weir doesn't ask
@@ -38,4 +43,35 @@ func Apart[T, R any](ctx context.Context, db DB, rows []T, id func(T) int64, do 
 	}
 	refused.Explain(ctx, db).record(ctx, db)
 	return done, refused
+}
+
+// SweepApart is Sweep from the first item on, but passes over items whose claim the database refuses. It returns an
+// error, such as RowErrors, only if it could claim no item.
+func (s *Store) SweepApart(ctx context.Context, c Claimer, limit int) ([]Item, error) {
+	items, err := s.Sweep(ctx, c, 0, limit)
+	if _, answered := errors.AsType[*pgconn.PgError](err); !answered {
+		return items, err
+	}
+	var refused RowErrors
+	for after := int64(0); len(items) < limit; {
+		var ids []int64
+		err = s.DueAfter(ctx, c, after, limit-len(items), func(it *Item) { ids, after = append(ids, it.ID), it.ID })
+		if err != nil || len(ids) == 0 {
+			break
+		}
+		parts, failure := Apart(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]Item, error) {
+			other := *s
+			other.db = db
+			return other.Claim(ctx, c, ids)
+		})
+		items = append(items, slices.Concat(parts...)...)
+		if err = refused.Keep(failure); err != nil {
+			break
+		}
+	}
+	if len(items) == 0 {
+		return nil, refused.Or(err)
+	}
+	slices.SortFunc(items, func(a, b Item) int { return cmp.Compare(a.ID, b.ID) })
+	return items, nil
 }

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,6 +34,22 @@ func TestPassIsOneRound(t *testing.T) {
 			t.Errorf("%+v: want an error", bad)
 		}
 	}
+}
+
+func TestPassGetsPastARefusedClaim(t *testing.T) {
+	db := pgtest.Migrated(t)
+	r := build(t, db.URL(), newProvider(), nil)
+	enqueue(t, db.Pool(), "", 6)
+	db.Exec(t, `ALTER TABLE weir.deliveries ADD CONSTRAINT not_these CHECK (id NOT IN (1, 2, 4) OR state <> 'leased')`)
+	for _, want := range []int{2, 1} {
+		if got, err := r.Pass(t.Context(), "stripe", 2); err != nil || got.Accepted != want {
+			t.Errorf("want %d accepted, got %+v, %v", want, got, err)
+		}
+	}
+	if _, err := r.Pass(t.Context(), "stripe", 2); err == nil || !strings.Contains(err.Error(), "not_these") {
+		t.Errorf("want the constraint named, got %v", err)
+	}
+	eventually(t, db.Pool(), map[machine.State]int{machine.Pending: 3, machine.Accepted: 3})
 }
 
 func TestPassCountsWhatIsStale(t *testing.T) {

@@ -210,7 +210,7 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	}
 	c := claimed{lease: l.leased()}
 	c.pass = true
-	if c.items, err = store.Sweep(ctx, l.claimer(), 0, n); err != nil {
+	if c.items, err = store.SweepApart(ctx, l.claimer(), n); err != nil {
 		return PassResult{}, err
 	}
 	l.dispatch(ctx, c)
