@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -66,11 +67,20 @@ func (c *clearance) ask(ctx context.Context, requests []request, span time.Durat
 	return responses, c.failed(ctx, failed, why)
 }
 
-// inTurn puts requests that have failed behind the others. If all that were tried have failed, chance decides: the
-// provider may fail for any number of customers.
+// inTurn puts requests that have failed behind the others. If all that were tried have failed, the newest items and
+// chance decide by turns: the provider may fail for any number of customers.
 func (c *clearance) inTurn(requests []request) []request {
 	if c.clearing.stuck {
 		rand.Shuffle(len(requests), func(i, j int) { requests[i], requests[j] = requests[j], requests[i] })
+		if c.clearing.newest = !c.clearing.newest; c.clearing.newest {
+			newest := map[series]int64{}
+			for _, q := range requests {
+				for _, k := range c.old.of(q) {
+					newest[q.series] = slices.Max(append([]int64{newest[q.series]}, c.old[k].ids...))
+				}
+			}
+			slices.SortStableFunc(requests, func(a, b request) int { return cmp.Compare(newest[b.series], newest[a.series]) })
+		}
 		return requests
 	}
 	slices.SortStableFunc(requests, func(a, b request) int { return c.clearing.failing[a.series].Compare(c.clearing.failing[b.series]) })

@@ -7,6 +7,7 @@ type clearing struct {
 	rests   map[Key]rest         // buckets whose sums may tell later
 	failing map[series]time.Time // since when their requests fail
 	stuck   bool                 // the last call got no response
+	newest  bool                 // the latest call that was stuck began with the newest items
 
 	// Calls that pay for responses and then fail to use them pause for longer and longer, to spare the allowance.
 	wasted  int

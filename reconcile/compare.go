@@ -298,7 +298,7 @@ func (r *Reconciler) recordOne(ctx context.Context, f *Comparison) (confirmed in
 	case agrees:
 		return r.confirm(ctx, f)
 	case f.Status == Differs, f.Status == Unclear:
-		return 0, r.recordDrift(ctx, r.config.DB, f)
+		return 0, r.reportDrift(ctx, f)
 	}
 	return 0, nil
 }

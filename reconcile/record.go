@@ -117,6 +117,21 @@ VALUES ($1, $2, $3, $4, $5, $6, $7::text::numeric, $8::text::numeric, $9, $10, $
        acknowledge_reason = CASE WHEN d.resolved_at IS NULL THEN d.acknowledge_reason END,
        resolved_at = NULL`
 
+// reportDrift records a drift. If the database refuses its row, weir doctor names the bucket's first item instead.
+func (r *Reconciler) reportDrift(ctx context.Context, f *Comparison) error {
+	if f.bucket == nil || len(f.bucket.portions) == 0 || len(f.bucket.portions[0].shares) == 0 {
+		return r.recordDrift(ctx, r.config.DB, f)
+	}
+	_, err := machine.Apart(ctx, r.config.DB, f.bucket.portions[0].shares[:1], func(s share) int64 { return s.ID },
+		func(db machine.DB, first []share) (none struct{}, err error) {
+			if len(first) > 0 {
+				err = machine.Wrap(describe(f.Key), r.recordDrift(ctx, db, f))
+			}
+			return none, err
+		})
+	return err
+}
+
 func (r *Reconciler) recordDrift(ctx context.Context, db machine.DB, f *Comparison) error {
 	candidates := f.Candidates
 	if candidates == nil {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/monitor"
+	"github.com/weir-relay/weir/internal/sanitize"
 	"github.com/weir-relay/weir/internal/units"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -57,6 +59,7 @@ func (d *Doctor) usage(ctx context.Context) {
 		d.add(check, Warn, "relays compare the provider's sums, and bill the difference; if that takes more than a day, weir reconcile list says why",
 			"the provider has %s from before a failover, perhaps with another value", units.Plural(int(p.InDoubt), "item"))
 	}
+	failure := d.cutFailure(ctx)
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
@@ -64,6 +67,8 @@ func (d *Doctor) usage(ctx context.Context) {
 			d.add(check, Fail, mend, "%s: %s", s.Relation(), problem)
 		case s.Uncounted && age > uncountedFor:
 			d.add(check, Fail, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
+		case s.Uncounted && failure != "":
+			d.add(check, Fail, "remove the cause; the rows are kept", "there is usage in %s that isn't counted: %s", s.Relation(), failure)
 		case len(held) == 0:
 			d.add(check, OK, "", "%d rows of %s are counted", s.Rows, s.Relation())
 		}
@@ -71,6 +76,17 @@ func (d *Doctor) usage(ctx context.Context) {
 	if len(held) > 0 {
 		d.add(check, Fail, "remove the cause, as docs/usage.md says for each reason, or run weir usage write-off", "%s held: not billed", strings.Join(held, ", "))
 	}
+}
+
+// cutFailure returns why a relay's cuts fail, or "" if none says so or the role may not read their reports.
+func (d *Doctor) cutFailure(ctx context.Context) string {
+	fleet, _ := monitor.ReadFleet(ctx, d.db)
+	for _, r := range fleet.Relays {
+		if r.Report != nil && r.Report.Usage != nil && r.Report.Usage.Error != "" {
+			return sanitize.Line(r.Report.Usage.Error)
+		}
+	}
+	return ""
 }
 
 // series warns of meters that may send Stripe more combinations of dimensions than it takes.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +23,9 @@ type aside struct {
 const (
 	asideFor  = time.Minute
 	asideMost = 100 // more are the table's fault
+	// A cut's statement may hang after hangsAfter, and does after longestCut.
+	hangsAfter = 5 * time.Second
+	longestCut = time.Hour
 )
 
 // in returns a statement with its variable :aside replaced by the condition that a row's tenant is set aside.
@@ -62,17 +66,39 @@ SELECT coalesce(array_agg(tenant_key ORDER BY tenant_key), '{}')
 
 var errTried = errors.New("only tried")
 
-// findAside halves the tenants until those are alone for whom write fails. Nothing that write does meanwhile stays. If it
-// fails with all tenants set aside, or for too many, the fault is not a tenant's, and that is the error.
-func findAside(ctx context.Context, tx pgx.Tx, rows string, write func(aside) error) (found aside, err error) {
-	var all []string
-	if err := tx.QueryRow(ctx, fmt.Sprintf(tenantsSQL, rows), pgx.QueryExecModeSimpleProtocol).Scan(&all); err != nil {
-		return found, err
-	}
+// limitSQL has statements end after $1 ms if one of the tables that a cut writes to has a trigger that isn't weir's.
+// Without one, a statement that takes long has much to do.
+const limitSQL = `
+SELECT set_config('statement_timeout', $1, true)
+  FROM pg_trigger t
+  JOIN pg_proc p ON p.oid = t.tgfoid
+ WHERE t.tgrelid = ANY ('{weir.windows,weir.strays,weir.seen,weir.flushes,weir.outbox,weir.deliveries}'::regclass[])
+   AND NOT t.tgisinternal AND t.tgenabled <> 'D' AND p.pronamespace <> 'weir'::regnamespace
+ LIMIT 1`
+
+// limit ends statements of tx that hang in somebody's trigger.
+func limit(ctx context.Context, tx pgx.Tx, d time.Duration) error {
+	_, err := tx.Exec(ctx, limitSQL, strconv.FormatInt(d.Milliseconds(), 10))
+	return err
+}
+
+// tenants returns those that a cut of some rows may write for.
+func tenants(ctx context.Context, tx pgx.Tx, rows string) (all []string, err error) {
+	err = tx.QueryRow(ctx, fmt.Sprintf(tenantsSQL, rows), pgx.QueryExecModeSimpleProtocol).Scan(&all)
+	return all, err
+}
+
+// findAside halves the suspects until those are alone for whom write fails or hangs. Nothing that write does meanwhile
+// stays. If it fails with all of them set aside, or for too many, the fault is not theirs, and that is the error.
+func findAside(ctx context.Context, tx pgx.Tx, all []string, write func(aside) error) (found aside, err error) {
+	patience := longestCut
 	try := func(from, to int) error {
 		others := aside{tenants: slices.Concat(all[:from], all[to:])}
 		err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
 			if err := others.set(ctx, tx); err != nil {
+				return err
+			}
+			if err := limit(ctx, tx, patience); err != nil {
 				return err
 			}
 			if err := write(others); err != nil {
@@ -91,7 +117,7 @@ func findAside(ctx context.Context, tx pgx.Tx, rows string, write func(aside) er
 	var halve func(from, to int) error
 	halve = func(from, to int) error {
 		err := try(from, to)
-		switch cause := dataError(err); {
+		switch cause := refusal(err); {
 		case cause == "" || from == to || len(found.tenants) == asideMost:
 			return err
 		case to-from == 1:
@@ -105,9 +131,11 @@ func findAside(ctx context.Context, tx pgx.Tx, rows string, write func(aside) er
 		}
 		return halve((from+to)/2, to)
 	}
+	began := time.Now()
 	if err := try(0, 0); err != nil {
 		return aside{}, err
 	}
+	patience = time.Second + 4*time.Since(began)
 	if err := halve(0, len(all)); err != nil {
 		return aside{}, err
 	}

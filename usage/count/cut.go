@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -30,6 +31,8 @@ type Cutter struct {
 
 	unmapped unmapped
 	aside    aside
+	wrote    bool      // the latest cut has got as far as its windows
+	refused  int       // how many such cuts in a row the database has refused
 	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
 	locks    time.Time // until when windows may be locked
 	placed   bool      // a cut has tried to place strays since they were found locked
@@ -71,9 +74,15 @@ var (
 //
 // Errors: ErrBusy, *CopiedError.
 func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
+	c.wrote = false
 	cut, err := c.try(ctx, false)
-	if dataError(err) != "" {
-		if again, err := c.try(ctx, true); dataError(err) == "" {
+	if c.refused++; refusal(err) == "" || !c.wrote {
+		c.refused = 0
+	}
+	// Other relays and locks cause ErrBusy, but a trigger may raise any error.
+	if c.refused > 0 && (!errors.Is(err, ErrBusy) || c.refused%3 == 0) {
+		if again, err := c.try(ctx, true); refusal(err) == "" {
+			c.refused = 0
 			return again, err
 		}
 	}
@@ -106,8 +115,9 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		return done, err
 	}
 	c.unmapped = c.unmapped.still(cursor.snapshot, began)
+	var suspects []string
 	if search || began.After(c.aside.until) || cursor.failure == "" {
-		c.aside = aside{}
+		suspects, c.aside = c.aside.tenants, aside{}
 	}
 	if err := c.aside.set(ctx, tx); err != nil {
 		return done, err
@@ -137,6 +147,7 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		to = now.before(work.first + cmp.Or(c.span, firstSpan))
 	}
 	done.Running = work.others
+	c.wrote = true
 	write := func(a aside) error {
 		if work.flush { // BEFORE THE FOLD: rows for a new destination must find the old one's windows ended
 			if _, err := tx.Exec(ctx, a.in(moveWindowsSQL)); err != nil {
@@ -162,14 +173,20 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		return c.emit(ctx, tx, a, work.flush && to.xmax == now.xmax, &done)
 	}
 	if search {
-		hurried := c.hurried
-		c.aside, err = findAside(ctx, tx, newRows(source, from, to, c.unmapped.ids), func(a aside) error {
+		if suspects, err = tenants(ctx, tx, newRows(source, from, to, c.unmapped.ids)); err != nil {
+			return done, err
+		}
+	}
+	if hurried := c.hurried; len(suspects) > 0 {
+		c.aside, err = findAside(ctx, tx, suspects, func(a aside) error {
 			defer func() { c.hurried, c.part = hurried, 0 }()
 			return write(a)
 		})
-		if err != nil {
-			return done, err
-		}
+	} else {
+		err = limit(ctx, tx, hangsAfter)
+	}
+	if err != nil {
+		return done, err
 	}
 	if err := write(c.aside); err != nil {
 		return done, err

@@ -28,11 +28,14 @@ func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done
 	if _, err := tx.Exec(ctx, emitPlanSQL); err != nil {
 		return fmt.Errorf("emit: %w", err)
 	}
-	var any bool
+	var any, skipped bool
 	var late []int64
 	var since []time.Time
-	if err := tx.QueryRow(ctx, a.in(emitSQL), modes, items).Scan(&done.Items, &done.Held, &any, &late, &since); err != nil {
+	if err := tx.QueryRow(ctx, a.in(emitSQL), modes, items).Scan(&done.Items, &done.Held, &any, &late, &since, &skipped); err != nil {
 		return fmt.Errorf("emit: %w", err)
+	}
+	if skipped {
+		return fmt.Errorf("emit: %w", errSkipped)
 	}
 	if err := machine.Backdate(ctx, tx, late, since); err != nil {
 		return fmt.Errorf("emit: %w", err)

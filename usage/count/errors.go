@@ -11,6 +11,20 @@ import (
 // Nothing has changed: try again later. Test for it with errors.Is.
 var ErrBusy = errors.New("the usage is locked, or another relay counts it")
 
+// errSkipped ends a cut that would lose usage without an error of the database.
+var errSkipped = errors.New("a trigger has skipped a row")
+
+// refusal returns the message of any error with which the database has refused a statement, and "" for others.
+func refusal(err error) string {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.SeverityUnlocalized == "ERROR" {
+		return fmt.Sprintf("%.200s", pg.Message)
+	}
+	if errors.Is(err, errSkipped) {
+		return errSkipped.Error()
+	}
+	return ""
+}
+
 // CopiedError is returned by Cut if the usage came by a dump or a subscription. The transaction ids of the original mean
 // something else here, so counting on would lose usage or count it twice.
 type CopiedError struct{ Source string }

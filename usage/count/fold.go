@@ -23,8 +23,12 @@ func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to snaps
 	values["aside"] = a.in(":aside")
 	sql := statement("fold", values)
 	var listed int64
-	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed); err != nil {
+	var skipped bool
+	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed, &skipped); err != nil {
 		return 0, fmt.Errorf("count: %w", err)
+	}
+	if skipped {
+		return 0, fmt.Errorf("count: %w", errSkipped)
 	}
 	if source == Own && rows != listed {
 		return 0, fmt.Errorf("%d of %d rows are in partitions that weir.usage_partitions doesn't list: add them to it", rows-listed, rows)

@@ -43,8 +43,11 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, a aside, done *Cut) er
 	for n := min(cmp.Or(c.part, all), all); ; n = max(n/2, 1) {
 		err := try(n)
 		var pg *pgconn.PgError
-		locked, refusal := errors.As(err, &pg) && pg.Code == "55P03", dataError(err) // lock_not_available
-		if !locked && (refusal == "" || try(0) != nil) {
+		locked, cause := errors.As(err, &pg) && pg.Code == "55P03", dataError(err) // lock_not_available
+		if errors.Is(err, errSkipped) {
+			cause = errSkipped.Error()
+		}
+		if !locked && (cause == "" || try(0) != nil) {
 			c.part = 2 * n
 			return err
 		}
@@ -53,7 +56,7 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, a aside, done *Cut) er
 		}
 		c.part = 0
 		done.Items, done.Held, done.More = 0, 1, true
-		why := "item_refused: " + refusal
+		why := "item_refused: " + cause
 		if locked {
 			who, err := holder(ctx, tx, []string{"weir.outbox", "weir.deliveries"})
 			if err != nil {
@@ -61,7 +64,11 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, a aside, done *Cut) er
 			}
 			why = "item_locked by " + cmp.Or(who, "an unknown transaction")
 		}
-		if _, err := tx.Exec(ctx, a.in(lockedSQL), c.modes(), why); err != nil {
+		tag, err := tx.Exec(ctx, a.in(lockedSQL), c.modes(), why)
+		if err == nil && !locked && tag.RowsAffected() == 0 {
+			err = errSkipped
+		}
+		if err != nil {
 			return fmt.Errorf("hold a window whose item can't be written: %w", err)
 		}
 		return nil

@@ -23,7 +23,7 @@ func TestLookReadsOneRow(t *testing.T) {
 	if _, err := tx.Exec(t.Context(), fmt.Sprintf(beginSQL, relation(Own))); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := tx.Query(t.Context(), "EXPLAIN (ANALYZE, COSTS off, TIMING off) "+fmt.Sprintf(lookSQL, 3, 1<<40, among(nil), 3, 3, relation(Own), Own), pgx.QueryExecModeSimpleProtocol, "{}")
+	rows, err := tx.Query(t.Context(), "EXPLAIN (ANALYZE, COSTS off, TIMING off) "+fmt.Sprintf(aside{}.in(lookSQL), 3, 1<<40, among(nil), 3, 3, relation(Own), Own), pgx.QueryExecModeSimpleProtocol, "{}")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -131,7 +131,7 @@ func missettled(before, v *version) string {
 
 // unsent are the codes of outcomes without a request to the provider, or without any response.
 var unsent = []string{"handed_back", "unreachable", "cancelled", "exhausted", "past_horizon", "timestamp_ahead", "exporter_",
-	machine.CodeAwaitingSums, string(noValue), string(wrongMode), string(tooOld)}
+	machine.CodeAwaitingSums, machine.CodeRefusedBy, string(noValue), string(wrongMode), string(tooOld)}
 
 // usurped returns why a settle can't come from the relay that held the lease: the provider didn't give it the response,
 // under this claim, on which the settle is based. This finds outcomes that are carried past their lease, although the

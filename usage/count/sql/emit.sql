@@ -1,6 +1,6 @@
 -- Enqueues what the windows that are due have gained since their last item: so many windows at most, and none that
--- somebody else has locked. It returns the number of items and of held windows, whether any window was due, and the
--- items that another copy of the database may have made a while ago, with that time.
+-- somebody else has locked. It returns the number of items and of held windows, whether any window was due, the items
+-- that another copy of the database may have made a while ago, with that time, and whether a trigger has skipped a row.
 --
 -- A provider takes 15 digits, 12 of them decimals. What a value has besides stays in the window, which emits it at once
 -- in another item if it is 1e-12 or more. Nothing here may fail because of one window: weir.outbox would refuse all.
@@ -176,6 +176,7 @@ WITH due AS MATERIALIZED (
                           WHEN abs(j.change - j.item) >= 1e-12 THEN now() END
       FROM judged j
      WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (j.source, j.tenant_key, j.meter, j.from_at, j.dimensions)
+ RETURNING 1
 ), late AS MATERIALIZED ( -- grouping needs no join, which could only be a nested loop here
     SELECT array_agg(id) AS ids, array_agg(exposed) AS since
       FROM (SELECT max(id) AS id, max(exposed) AS exposed
@@ -183,7 +184,7 @@ WITH due AS MATERIALIZED (
                      UNION ALL
                     SELECT tenant_key, subject_ref, NULL, exposed FROM judged WHERE verdict IS NULL) made
              GROUP BY tenant_key, subject_ref) paired
-     WHERE exposed < now() - interval '15 minutes'
+     WHERE exposed < now() - interval '15 minutes' AND id IS NOT NULL
 ), woken AS (
     UPDATE weir.windows
        SET next_at = now()
@@ -193,5 +194,6 @@ WITH due AS MATERIALIZED (
               FOR UPDATE SKIP LOCKED))
 )
 SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), count(*) > 0,
-       (SELECT ids FROM late), (SELECT since FROM late)
+       (SELECT ids FROM late), (SELECT since FROM late),
+       (SELECT count(*) FROM items) < count(*) FILTER (WHERE verdict IS NULL) OR (SELECT count(*) FROM updated) < count(*)
   FROM judged

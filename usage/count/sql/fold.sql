@@ -1,5 +1,5 @@
--- Adds rows of usage to their windows. It returns how many it has counted, and how many of them the partitions have
--- taken down. Only a pass that also moves the cursor may commit it.
+-- Adds rows of usage to their windows. It returns how many it has counted, how many of them the partitions have taken
+-- down, and whether a trigger has skipped a window or stray. Only a pass that also moves the cursor may commit it.
 --
 -- The variables from width to grouped_by follow from the meters (group.go). strays is whether to place the strays whose
 -- meter is configured. With locks, usage of a window that somebody else has locked becomes a stray, and nothing waits.
@@ -158,17 +158,20 @@ WITH rows AS NOT MATERIALIZED (
            first_at = least(coalesce(w.first_at, w.from_at), excluded.first_at),
            last_at = greatest(w.last_at, excluded.last_at),
            next_at = least(w.next_at, excluded.next_at) -- unchanged while the window is open, so the update is HOT
+ RETURNING 1
+), astray AS MATERIALIZED (
+    SELECT tenant_key, meter, greatest(from_at, since) AS from_at, dimensions, key, least(to_at, until) AS to_at,
+           rows, value, count, max, last, last_at
+      FROM placed
+     WHERE aggregate IS NULL
+     UNION ALL
+    SELECT tenant_key, meter, piece_from, piece_dimensions, key, piece_to, rows, value, count, max, last, last_at
+      FROM locked
 ), strays AS (
     INSERT INTO weir.strays AS w (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
     SELECT :source, tenant_key, meter, from_at, dimensions::text || (SELECT blanks FROM beside), key, min(to_at),
            sum(rows), sum(value), coalesce(sum(count), 0), coalesce(max(max), 0), coalesce((max(last))[2], 0), max(last_at)
-      FROM (SELECT tenant_key, meter, greatest(from_at, since) AS from_at, dimensions, key, least(to_at, until) AS to_at,
-                   rows, value, count, max, last, last_at
-              FROM placed
-             WHERE aggregate IS NULL
-             UNION ALL
-            SELECT tenant_key, meter, piece_from, piece_dimensions, key, piece_to, rows, value, count, max, last, last_at
-              FROM locked) p
+      FROM astray
      GROUP BY tenant_key, meter, from_at, dimensions::text, key
         ON CONFLICT (source, meter, tenant_key, from_at, dimensions, key) DO UPDATE
        SET rows = w.rows + excluded.rows,
@@ -177,6 +180,7 @@ WITH rows AS NOT MATERIALIZED (
            max = greatest(w.max, excluded.max),
            last = CASE WHEN (excluded.last_at, excluded.last) > (w.last_at, w.last) THEN excluded.last ELSE w.last END,
            last_at = greatest(w.last_at, excluded.last_at)
+ RETURNING 1
 ), partitions AS (
     UPDATE weir.usage_partitions p
        SET rows = p.rows + g.rows,
@@ -187,4 +191,7 @@ WITH rows AS NOT MATERIALIZED (
      WHERE p.name = g.relname
  RETURNING g.rows
 )
-SELECT (SELECT coalesce(sum(rows), 0) FROM grouped)::bigint, (SELECT coalesce(sum(rows), 0) FROM partitions)::bigint
+SELECT (SELECT coalesce(sum(rows), 0) FROM grouped)::bigint, (SELECT coalesce(sum(rows), 0) FROM partitions)::bigint,
+       (SELECT count(*) FROM windows) + (SELECT count(*) FROM strays)
+       < (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions FROM free) f)
+       + (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions::text, key FROM astray) a)
