@@ -1,8 +1,9 @@
+-- +goose NO TRANSACTION
 -- +goose Up
 
 -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk. It is before
 -- the item's insertion if weir has made the item of older rows.
-ALTER TABLE weir.deliveries ADD COLUMN cleared_at timestamptz;
+ALTER TABLE weir.deliveries ADD COLUMN IF NOT EXISTS cleared_at timestamptz;
 
 -- The provider's sums clear an old pending item (pending>pending), or leave it to a person (pending>uncertain).
 CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW
@@ -18,12 +19,12 @@ CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH RO
     EXECUTE FUNCTION weir.refuse_transition();
 
 ALTER TABLE weir.reconcilers
-    ADD spent jsonb NOT NULL DEFAULT '{}',                   -- {day in UTC: requests}, for the last 30 days
-    ADD clearing_until timestamptz;                          -- one relay at a time asks about old items
+    ADD IF NOT EXISTS spent jsonb NOT NULL DEFAULT '{}', -- {day in UTC: requests}, for the last 30 days
+    ADD IF NOT EXISTS clearing_until timestamptz; -- one relay at a time asks about old items
 
 ALTER TABLE weir.home
-    ADD absent tstzrange,                                    -- covers the recent times in which no relay worked here
-    ADD destinations jsonb NOT NULL DEFAULT '{}';            -- {lane: [where it has sent live items]}
+    ADD IF NOT EXISTS absent tstzrange, -- covers the recent times in which no relay worked here
+    ADD IF NOT EXISTS destinations jsonb NOT NULL DEFAULT '{}'; -- {lane: [where it has sent live items]}
 
 -- A lane has sent live items if some of the latest ones were accepted. Its destination is that of the relay that was
 -- seen last, or unknown until the next one has sent an item. Writing the row must not change whether it is a copy.
@@ -45,11 +46,12 @@ UPDATE weir.home h
                       AND r.lanes -> sent.exporter ->> 'type' IS DISTINCT FROM 'null'
                     ORDER BY r.seen_at DESC
                     LIMIT 1) seen ON true
-            WHERE sent.named OR seen.lane IS NOT NULL), '{}');
+            WHERE sent.named OR seen.lane IS NOT NULL), '{}')
+ WHERE h.absent IS NULL AND h.destinations = '{}';
 
 -- +goose Down
-ALTER TABLE weir.home DROP absent, DROP destinations;
-ALTER TABLE weir.reconcilers DROP spent, DROP clearing_until;
+ALTER TABLE weir.home DROP COLUMN IF EXISTS absent, DROP COLUMN IF EXISTS destinations;
+ALTER TABLE weir.reconcilers DROP COLUMN IF EXISTS spent, DROP COLUMN IF EXISTS clearing_until;
 CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW
     WHEN (NEW.from_state IS DISTINCT FROM OLD.state
           OR NEW.lease_token < OLD.lease_token
@@ -61,4 +63,4 @@ CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH RO
              'uncertain>pending', 'uncertain>rejected', 'quarantined>pending', 'accepted>rejected',
              'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined'))
     EXECUTE FUNCTION weir.refuse_transition();
-ALTER TABLE weir.deliveries DROP COLUMN cleared_at;
+ALTER TABLE weir.deliveries DROP COLUMN IF EXISTS cleared_at;
