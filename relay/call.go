@@ -79,14 +79,6 @@ func (l *lane) tried(key string, items []machine.Item, outcomes []exporter.Outco
 	}
 }
 
-// turnOf returns the name under which an item with this key waits for its turn.
-func turnOf(key string, it *machine.Item) string {
-	if key == "" {
-		return schedule.Unkeyed(it.TenantKey)
-	}
-	return key
-}
-
 // deliverKeyed is deliver, but gives up if the provider hangs for this key while it responds to others.
 func (l *lane) deliverKeyed(ctx context.Context, items []machine.Item, start time.Time) (outcomes []exporter.Outcome, hung bool) {
 	ctx, giveUp := context.WithCancelCause(ctx)
@@ -130,20 +122,6 @@ func (l *lane) deliver(ctx context.Context, items []machine.Item) (outcomes []ex
 		}
 	}
 	return outcomes
-}
-
-// keyOf returns the exporter's key of an item. If the exporter panics, it returns "", and sending the item will show
-// the panic.
-func (l *lane) keyOf(it *machine.Item) (key string) {
-	if l.key == nil {
-		return ""
-	}
-	defer func() {
-		if recover() != nil {
-			key = ""
-		}
-	}()
-	return l.key(it)
 }
 
 // domain returns what is likely to fail together with an item: the items of its key, or only itself.

@@ -156,3 +156,11 @@ func (k *keyQueues) room(key string, usual time.Duration) int {
 	}
 	return room - len(q.waiting)
 }
+
+// turnOf returns the name under which an item with this key waits for its turn.
+func turnOf(key string, it *machine.Item) string {
+	if key == "" {
+		return schedule.Unkeyed(it.TenantKey)
+	}
+	return key
+}

@@ -133,3 +133,17 @@ func (l *lane) checked() *lastCheck {
 	}
 	return nil
 }
+
+// keyOf returns the exporter's key of an item. If the exporter panics, it returns "", and sending the item will show
+// the panic.
+func (l *lane) keyOf(it *machine.Item) (key string) {
+	if l.key == nil {
+		return ""
+	}
+	defer func() {
+		if recover() != nil {
+			key = ""
+		}
+	}()
+	return l.key(it)
+}

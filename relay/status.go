@@ -163,9 +163,6 @@ func (l *lane) progressed() time.Time {
 	return at
 }
 
-// troubledAfter is how long a step that blocks items may fail before the relay is unhealthy.
-const troubledAfter = 30 * time.Second
-
 // stuckAfter is how long a lane with work may make no progress before the relay is unhealthy.
 const stuckAfter = time.Minute
 

@@ -213,3 +213,6 @@ const statementTimeout = time.Minute
 
 // checkTimeout limits the time of a check. If the database doesn't respond by then, the status is unknown.
 const checkTimeout = 10 * time.Second
+
+// troubledAfter is how long a step that blocks items may fail before the relay is unhealthy.
+const troubledAfter = 30 * time.Second
