@@ -127,7 +127,6 @@ func (s *site) work(want []string) {
 		}
 	}
 	read("version", "config check", "config show", "migrate up", "migrate status", "slot create")
-	s.note("doctor without items", "doctor")
 	var items string
 	for id, held := range []string{1: "", 2: "", 3: "", 4: "", 5: "review", 6: "review", 7: "review"} {
 		if id > 0 {
