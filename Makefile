@@ -32,7 +32,7 @@ SLOW      ?= 5s
 SKIPS     ?= show
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
-CORE      ?= ./migrations ./outbox ./machine ./home ./checkpoint ./replication ./relay ./usage/count ./internal/connect ./internal/doctor
+CORE      ?= ./migrations ./outbox ./machine ./home ./checkpoint ./replication ./relay ./usage/count ./internal/base/connect ./internal/app/doctor
 # Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
 TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)
 IMAGE     ?= weir
@@ -127,7 +127,7 @@ scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a milli
 	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 30m -v ./internal/lab/torture
 
 scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
-	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/console $(TESTFLAGS)
+	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/app/console $(TESTFLAGS)
 
 rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the last release (needs git's history)
 	rm -rf bin/_released && mkdir -p bin/_released && git archive $(RELEASED) | tar -x -C bin/_released
@@ -140,7 +140,7 @@ releases: need-tests ## Check that programs and data of each release still work 
 
 screenshots: need-tests ## Take the pictures of docs/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
-	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/cli
+	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
 
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -counters
@@ -163,8 +163,8 @@ vuln: need-go ## Check for known vulnerabilities in the code that weir calls
 
 licences: need-go ## Update the licences that weir version --licences prints, after a change of go.mod
 	@mkdir -p bin
-	$(GO) run ./internal/licences/gather > bin/licences.txt
-	mv bin/licences.txt internal/licences/licences.txt
+	$(GO) run ./internal/app/licences/gather > bin/licences.txt
+	mv bin/licences.txt internal/app/licences/licences.txt
 
 release: build ## Build a release in bin/release, and publish nothing (needs goreleaser)
 	IMAGE=$(IMAGE) CYCLONEDX=$(CYCLONEDX) goreleaser release --clean $(RELEASEFLAGS)

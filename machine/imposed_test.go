@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/connect"
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // Whatever a database or a role is given with ALTER … SET, weir reads and writes the same. The table is the

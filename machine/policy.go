@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // Policy says how often and for how long an item is tried.

@@ -22,7 +22,7 @@ import (
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
 
-	"github.com/weir-relay/weir/internal/connect"
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 //go:embed *.sql

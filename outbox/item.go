@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/strict"
+	"github.com/weir-relay/weir/internal/base/strict"
 )
 
 // Item is one billable fact, to be sent once. Its JSON form is a line of `weir enqueue`.

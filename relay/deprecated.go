@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/weir-relay/weir/internal/connect"
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // Deprecated: use PassResult.

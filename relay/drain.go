@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/crash"
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/internal/crash"
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 )

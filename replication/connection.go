@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 
-	"github.com/weir-relay/weir/internal/connect"
-	"github.com/weir-relay/weir/internal/pgerr"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // connection is a replication connection that doesn't stream yet: it runs commands, and plain SQL with the simple

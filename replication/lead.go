@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/connect"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/weir-relay/weir/internal/connect"
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Create creates the slot for weir slot create, and counts the table, so that the first Run streams at once. It waits

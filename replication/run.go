@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 
-	"github.com/weir-relay/weir/internal/crash"
-	"github.com/weir-relay/weir/internal/pgerr"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
 

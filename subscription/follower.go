@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/internal/pgerr"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // Follower cuts a subscription whenever it may have new rows. Several relays may follow the same one.

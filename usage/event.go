@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/weir-relay/weir/internal/strict"
+	"github.com/weir-relay/weir/internal/base/strict"
 )
 
 // Event is a piece of raw usage: one thing that happened. Its JSON form is a line of `weir usage import`.

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // Check implements exporter.Checked. It logs in, and asks for the topic and how many replicas confirm a record.

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/weir-relay/weir/internal/secure"
+	"github.com/weir-relay/weir/internal/base/secure"
 )
 
 // open opens a connection to a broker.

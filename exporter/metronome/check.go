@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // Check implements exporter.Checked. It tries the token by asking for a billable metric.

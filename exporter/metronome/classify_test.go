@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/transmit"
+	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
 )
 

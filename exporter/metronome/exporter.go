@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/sanitize"
-	"github.com/weir-relay/weir/internal/transmit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/weir-relay/weir/internal/secure"
+	"github.com/weir-relay/weir/internal/base/secure"
 )
 
 // access returns the options by which the server knows weir, and weir the server, with the secrets as they are now.

@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-relay/weir/internal/crash"
+	"github.com/weir-relay/weir/internal/base/crash"
 )
 
 const (

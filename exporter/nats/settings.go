@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/secure"
-	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/internal/base/secure"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // Type makes lanes of type nats.

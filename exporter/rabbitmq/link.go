@@ -9,8 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/weir-relay/weir/internal/crash"
-	"github.com/weir-relay/weir/internal/secure"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/secure"
 )
 
 // link is a connection with one channel, which one call uses at a time.

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/evidence"
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/strict"
+	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/machine"
 )
 

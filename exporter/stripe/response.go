@@ -10,7 +10,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // response is all that weir knows about Stripe's response to a call. The rules read nothing else.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // Settings describe an account to which a lane reports usage.

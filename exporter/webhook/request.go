@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/strict"
+	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/machine"
 )
 

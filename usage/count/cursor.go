@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/catalog"
+	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Flush does what weir.flush_usage() does, through any pooler: it returns when all usage of the tenant that was committed

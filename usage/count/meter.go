@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/setting"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // Meter says how usage is counted and billed.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // usageRig is what weir bench usage measures on: a rig that knows how many rows of raw usage it has inserted.

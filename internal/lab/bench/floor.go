@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-relay/weir/internal/connect"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
 )
 

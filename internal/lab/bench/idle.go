@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // MeasureIdle counts the statements that an idle relay sends, by the server's log. The relay delivers items first, so

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // MeasureSoak keeps up a constant load, and checks that nothing is lost or billed twice.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/lanes"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // scene is a database with two relays, which have a lane for each destination.

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // drain starts a peer on a backlog, and returns how many items a second it delivers: from the first call to the commit

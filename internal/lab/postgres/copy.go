@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Restore takes a base backup, and starts it as a separate server. If the settings contain a recovery target, the new

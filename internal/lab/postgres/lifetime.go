@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Stop ends the server and removes its folder, unless Options.Keep is set. A second call does nothing.

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/internal/wait"
 )
 
 // Relay is a relay that runs as a separate process.

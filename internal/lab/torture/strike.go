@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/weir-relay/weir/internal/wait"
+	"github.com/weir-relay/weir/internal/base/wait"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 )

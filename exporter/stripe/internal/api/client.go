@@ -16,7 +16,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // Config says where Stripe is, and for whom the calls are.

@@ -7,7 +7,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/internal/sanitize"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // RefusedError means that Stripe refused a request that only reads. Test with errors.As.

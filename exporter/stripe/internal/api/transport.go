@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-relay/weir/internal/transmit"
+	"github.com/weir-relay/weir/internal/base/transmit"
 )
 
 // keepIdle is how long a connection is kept without a call. Load balancers close idle ones after a minute, and many

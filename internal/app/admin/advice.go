@@ -1,0 +1,175 @@
+package admin
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Advice returns what happens to the item next, or what a person can do, with the commands for it. Commands that change
+// something first show a preview.
+func Advice(r *machine.Record) []string {
+	if r.AbandonedAt != nil {
+		return []string{"Nothing: it is abandoned and will never be sent.", afterAbandon(r)}
+	}
+	switch r.State {
+	case machine.Pending:
+		hold := command("hold it back", "hold %d", r.ID)
+		if r.NextAttemptAt.After(r.Now) {
+			return []string{"Nothing: the relay sends it in " + units.Age(r.NextAttemptAt.Sub(r.Now)) + ".", hold}
+		}
+		return []string{
+			"Nothing: the relay will send it. If that takes long, check that the relay is running and that the lane isn't paused:",
+			command("", "status"), hold,
+		}
+	case machine.Leased:
+		return []string{"Nothing: a relay is sending it. If that relay has died, another one sends the item when the lease ends."}
+	case machine.Accepted:
+		return []string{"Nothing: the provider has accepted it."}
+	case machine.Confirmed:
+		return []string{"Nothing: the provider's records confirm it."}
+	case machine.Uncertain:
+		return append([]string{
+			explain(r),
+			command("", "recover %d", r.ID),
+			"If the sums prove nothing, look for the identifier or the usage in the provider's records. Then run one of these:",
+			command("the provider has it", "recover %d --as accepted", r.ID),
+			command("the provider refused it", "recover %d --as rejected", r.ID),
+			command("the provider doesn't have it: send it again", "recover %d --as pending", r.ID),
+		}, resendRisk(r)...)
+	case machine.Rejected:
+		return warned(r, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
+	case machine.Quarantined:
+		return warned(r, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
+	}
+	return nil
+}
+
+// replacedPrefix begins the reason for which Replace abandons an item.
+const replacedPrefix = "replaced: "
+
+// afterAbandon returns whether the usage of an abandoned item can be enqueued again.
+func afterAbandon(r *machine.Record) string {
+	d := doubtOf(r)
+	switch replaced := strings.HasPrefix(deref(r.AbandonReason), replacedPrefix); {
+	case replaced && d != nil:
+		return "WARNING: another item has replaced it, but it may be billed already. If the provider's records have both, correct the bill."
+	case replaced:
+		return "Another item has replaced it: don't enqueue it again."
+	case d != nil:
+		return d.warning()
+	}
+	return "To bill it after all, enqueue it again with a new subject_ref."
+}
+
+func (d *doubt) warning() string {
+	return "WARNING: " + d.why + ", so it may be billed already. Enqueue its usage again only if the provider's records lack it."
+}
+
+// warned returns the advice, with a warning if the item may be billed already.
+func warned(r *machine.Record, advice ...string) []string {
+	if d := doubtOf(r); d != nil {
+		return append(advice, d.warning())
+	}
+	return advice
+}
+
+// Remembered is the time for which Stripe promises to recognise an identifier.
+const Remembered = 24 * time.Hour
+
+// command returns a line that can be pasted into a shell. Its purpose is a comment.
+func command(why, format string, args ...any) string {
+	line := fmt.Sprintf("weir "+format, args...)
+	if why != "" {
+		line += "   # " + why
+	}
+	return line
+}
+
+// cure returns how to get a quarantined item sent. Sending it unchanged helps only if the cause isn't in the item itself.
+func cure(r *machine.Record) []string {
+	if p := flaw(r); p != nil {
+		lines := []string{"The provider would always refuse it: " + p.Detail + "."}
+		if change := correction(json.RawMessage(r.Payload), p.Code); change != "" {
+			return append(lines, command("if this is what was meant", "replace %d --payload %s", r.ID, sanitize.Argument(change)))
+		}
+		return append(lines, "Replace it, or all items with the same problem:",
+			command("explains how", "replace --help"), command("lists these items", "list --attention --reason-code %s", sanitize.Argument(r.Code())))
+	}
+	reason, says := ReasonFor(r.State, r.Code()), explain(r)
+	requeue := command("then send it", "requeue %d", r.ID)
+	switch {
+	case reason.Code == machine.Held:
+		return []string{says, command("send it", "release %d", r.ID)}
+	case reason.Code == "mode_mismatch":
+		other := map[string]string{"live": "test", "test": "live"}[r.Mode]
+		return []string{
+			says, command("shows the lane's key", "config show"), requeue,
+			"If the key is right:", command(fmt.Sprintf("send it in %s mode", other), "replace %d --mode %s", r.ID, other),
+		}
+	case reason.Code == "dimension_limit":
+		return []string{says, command("bill it without its dimensions", `replace %d --payload '{"dimensions":null}'`, r.ID)}
+	case reason.Code == "original_unchecked":
+		return []string{says, command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
+	case reason.place == inSettings:
+		return []string{says, command("", "config show"), requeue}
+	case reason.place == inMeter, reason.place == inCustomer:
+		return []string{says, command("checks the account and its meters", "doctor"), requeue}
+	case reason.place == inItem:
+		return []string{says}
+	}
+	return []string{says, requeue}
+}
+
+// explain returns why the item waits, and what mends that.
+func explain(r *machine.Record) string {
+	reason := ReasonFor(r.State, r.Code())
+	return reason.Words + ". " + reason.Mend + "."
+}
+
+// correction guesses what was meant by an invalid payload. It returns the keys to change as JSON, or "" if it has no guess.
+func correction(text json.RawMessage, code string) string {
+	f, p := payload.Parse(text)
+	if p != nil {
+		return ""
+	}
+	var change any
+	switch code {
+	case "timestamp_invalid":
+		change = f.GuessTime("timestamp")
+	case "invalid_value":
+		change = f.GuessValue()
+	}
+	if change == nil {
+		return ""
+	}
+	field := map[string]string{"timestamp_invalid": "timestamp", "invalid_value": "value"}[code]
+	guess, err := json.Marshal(map[string]any{field: change})
+	if err != nil {
+		return ""
+	}
+	return string(guess)
+}
+
+// resendRisk returns whether sending the item again could bill it twice.
+func resendRisk(r *machine.Record) []string {
+	if r.FirstAttemptAt == nil {
+		return nil
+	}
+	since := r.Now.Sub(*r.FirstAttemptAt)
+	if r.Exporter != "stripe" {
+		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
+			"sends to still knows its identifier. Stripe does for 24 hours; docs/destinations says it for the others.", units.Age(since))}
+	}
+	if since < Remembered {
+		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, Stripe recognises it and doesn't bill it twice.", units.Age(Remembered-since))}
+	}
+	return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. Stripe only promises to recognise the item for 24 hours: "+
+		"if it did arrive, --as pending bills it twice.", units.Age(since))}
+}

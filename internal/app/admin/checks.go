@@ -1,0 +1,118 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// check answers what a person asks before they confirm.
+func (d *draft) check(ctx context.Context) error {
+	switch {
+	case d.Ready == 0:
+	case d.request.Action == Requeue:
+		d.Checks = append(d.Checks, d.causes.answer())
+	case d.request.Action == Abandon:
+		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
+		if d.Doubtful > 0 {
+			d.Checks = append(d.Checks, Answer{"Is it billed already?", fmt.Sprintf("Maybe. An earlier attempt may have arrived for %s, and abandoning takes nothing back. "+
+				"Look in the provider's records before you bill the usage in another way.", units.Plural(d.Doubtful, "item")), true})
+		}
+	}
+	if len(d.sends.lanes) == 0 {
+		return nil
+	}
+	d.Checks = append(d.Checks, d.twice())
+	if err := d.inTime(ctx); err != nil {
+		return err
+	}
+	return d.howLong(ctx)
+}
+
+func (d *draft) twice() Answer {
+	a := Answer{Question: "Can it bill twice?", Answer: "No. The provider has taken none of them."}
+	switch s := &d.sends; {
+	case s.risky > 0 && d.request.Action == Recover:
+		a.Warn, a.Answer = true, fmt.Sprintf("Only if Stripe's sums still change. They lack %s, for which the 24 hours in which Stripe recognises an identifier are over, or nearly.", units.Plural(s.risky, "item"))
+	case s.risky > 0:
+		a.Warn, a.Answer = true, fmt.Sprintf("Yes. %s may have arrived before, and the provider may not recognise the identifier. Stripe promises to for 24 hours.", units.Plural(s.risky, "item"))
+	case d.onWord():
+		a.Answer = "No. They keep their horizon, within which Stripe recognises their identifiers. What isn't sent by then becomes uncertain again."
+	case !s.forget.IsZero():
+		a.Answer = fmt.Sprintf("Not if they are sent within %s: until then, Stripe recognises their identifiers.", units.Age(s.forget.Sub(s.now)))
+	case s.old > 0:
+		a.Answer = fmt.Sprintf("No. Another copy of the database may have sent %s, so a relay checks Stripe's sums before it sends them.", units.Plural(s.old, "old item"))
+	case s.tried > 0:
+		a.Answer = fmt.Sprintf("No. An earlier attempt may have arrived for %s, but weir repeats an item only within the lane's horizon. After that it becomes uncertain.", units.Plural(s.tried, "item"))
+	}
+	return a
+}
+
+// invoiceOpen is how long after the end of a period Stripe adds usage to its invoice, unless an account has set more.
+const invoiceOpen = time.Hour
+
+func (d *draft) inTime(ctx context.Context) error {
+	var tenants []string
+	var times []time.Time
+	for tenant, at := range d.sends.usage {
+		tenants, times = append(tenants, tenant), append(times, at)
+	}
+	if len(tenants) == 0 {
+		return nil
+	}
+	end, err := count.FirstPeriodEnd(ctx, d.db, tenants, times)
+	closes := end.Add(invoiceOpen).UTC()
+	const basis = "By weir.edges, or else the calendar month,"
+	a := Answer{Question: "Is it in time?", Warn: true}
+	switch {
+	case pgerr.Missing(err):
+		a.Answer = "Unknown: this role may not read weir.edges."
+	case err != nil:
+		return err
+	case closes.After(d.sends.now):
+		a.Warn, a.Answer = false, fmt.Sprintf("Yes. %s the first invoice closes at %s, in %s.", basis, closes.Format(time.RFC3339), units.Age(closes.Sub(d.sends.now)))
+	default:
+		a.Answer = fmt.Sprintf("Not for all. %s an invoice closed at %s: what comes later isn't on it.", basis, closes.Format(time.RFC3339))
+	}
+	d.Checks = append(d.Checks, a)
+	return nil
+}
+
+func (d *draft) howLong(ctx context.Context) error {
+	relays, err := home.Relays(ctx, d.db)
+	if err != nil {
+		return err
+	}
+	a := Answer{Question: "How long?"}
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(d.sends.lanes)) {
+		waits := "no relay runs it"
+		for _, r := range relays {
+			if l, runs := r.Lanes[name]; runs && waits != "" {
+				waits = cmp.Or(l.Aside, l.Waits)
+			}
+		}
+		says := "due at once"
+		if waits != "" {
+			a.Warn, says = true, "they wait: "+waits
+		} else if l := d.causes.lane(name); l != nil && l.Sender().Limits().Rate > 0 {
+			limits := l.Sender().Limits()
+			seconds := math.Ceil(float64(d.sends.lanes[name]) / (limits.Rate * float64(limits.Batch)))
+			says = "about " + units.Age(time.Duration(seconds)*time.Second) + " at its full rate"
+		}
+		parts = append(parts, "Lane "+name+": "+says+".")
+	}
+	a.Answer = strings.Join(parts, " ")
+	d.Checks = append(d.Checks, a)
+	return nil
+}

@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Confirmation is a person's yes to a preview, which may be somebody else's.
+type Confirmation struct {
+	Token        string
+	By           machine.Operator
+	MayBillTwice bool               // the separate yes that a preview with Risky items needs
+	Progress     func(*machine.Act) // is called after each transaction; may be nil
+}
+
+// Applied is what a confirmation has done.
+type Applied struct {
+	*machine.Act
+	Repeated bool `json:"repeated"` // it was finished before, and this is the result of then
+}
+
+// ErrLapsed is returned for a preview that wasn't confirmed within 10 minutes, or finished within an hour.
+var ErrLapsed = errors.New("this preview has lapsed, so nothing more was done: run the preview again")
+
+// riskRefused returns the error for a confirmation that lacks MayBillTwice.
+func riskRefused(items int) error {
+	return inputf("%s may be billed twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"))
+}
+
+// CheckReason returns an InputError unless reason is fit for the record.
+func CheckReason(reason string) error {
+	if _, err := text(reason); err != nil || utf8.RuneCountInString(strings.TrimSpace(reason)) < 3 || utf8.RuneCountInString(reason) > 500 {
+		return inputf("give a reason of 3 to 500 characters, for those who look later")
+	}
+	return nil
+}
+
+// Confirm does what a preview has shown, 1,000 items a transaction. Items that have changed since stay as they are; if
+// an hour has, nothing is done. After an error, or if ctx ends, what is done stays done, and the same call continues.
+//
+// Errors: InputError, machine.ErrNoPreview, machine.ErrAltered, ErrLapsed, *ChangedError.
+func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, error) {
+	if err := CheckReason(c.By.Reason); err != nil {
+		return nil, err
+	}
+	p, err := Previewed(ctx, db, c.Token)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.Act != nil && p.Act.FinishedAt != nil:
+		return &Applied{p.Act, true}, nil
+	case p.Lapsed:
+		return nil, ErrLapsed
+	case p.Ready == 0:
+		return nil, inputf("this preview has nothing to do")
+	case p.Risky > 0 && !c.MayBillTwice && p.Act == nil:
+		return nil, riskRefused(p.Risky)
+	}
+	prepare := db.portion
+	if p.Hour != nil {
+		prepare = db.decision
+	}
+	next, err := prepare(ctx, p, c.By)
+	if err != nil {
+		return nil, err
+	}
+	act := machine.Act{Token: p.Token, Action: p.Action, Selection: p.Selection, LookedBy: p.LookedBy, Asked: p.Ready}
+	for _, m := range p.Moves {
+		if !slices.Contains(act.From, m.From) {
+			act.From = append(act.From, m.From)
+		}
+	}
+	for {
+		done, err := db.record(ctx, act, c.By, next)
+		if err != nil {
+			return nil, err
+		}
+		if c.Progress != nil {
+			c.Progress(done)
+		}
+		if done.FinishedAt != nil {
+			return &Applied{Act: done}, nil
+		}
+	}
+}
+
+// portion returns the step that moves the next items of a preview.
+func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator) (step, error) {
+	action, err := ActionNamed(p.Action, "")
+	return func(tx pgx.Tx, a *machine.Act) error {
+		same, left, err := machine.MoveShown(ctx, tx, p.Token, p.digests, func(part machine.DB, items []machine.Recovery) ([]int64, error) {
+			return action.perform(machine.NewStore(part, db.Settings.Policy), ctx, items, by)
+		})
+		if err != nil {
+			return err
+		}
+		if len(same)+len(left) == 0 {
+			return ErrLapsed
+		}
+		for _, item := range same {
+			a.Moved[item.To]++
+		}
+		a.Left, a.LeftItems = a.Left+len(left), append(a.LeftItems, left...)
+		return nil
+	}, err
+}

@@ -1,0 +1,46 @@
+package admin
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+func TestItemsThatWaitNeedAPerson(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for name, c := range map[string]struct {
+		age                             time.Duration
+		keys                            int
+		othersPass, gone, paused, needs bool
+		standstill                      string
+	}{
+		"flows":        {age: time.Second},
+		"a hiccup":     {age: time.Second, keys: 4, standstill: "failing for 4 keys"},
+		"some fail":    {age: 2 * time.Minute, keys: 4, othersPass: true, standstill: "failing for 4 keys"},
+		"all fail":     {age: 2 * time.Minute, keys: 4, needs: true, standstill: "every send fails"},
+		"one is stuck": {age: 6 * time.Minute, keys: 1, othersPass: true, needs: true, standstill: "failing for 1 key"},
+		"old":          {age: 6 * time.Minute, needs: true, standstill: "behind"},
+		"killed":       {age: time.Second, gone: true, needs: true, standstill: "its relay may have died"},
+		"a pause":      {age: 6 * time.Minute, paused: true, standstill: "paused: unreachable"},
+		"a long pause": {age: 2 * time.Hour, paused: true, needs: true, standstill: "paused: unreachable"},
+	} {
+		since := now.Add(-c.age)
+		report := monitor.LaneReport{Isolated: c.keys, Longest: []schedule.Isolated{{Since: since}}}
+		if c.othersPass {
+			report.LastSuccess = &now
+		}
+		if c.paused {
+			report.Paused, report.Pause = schedule.Unreachable, &relay.Pause{Since: since}
+		}
+		f, l := &Flow{Fleet: monitor.Fleet{Now: now}}, &Lane{Backlog: monitor.Backlog{Lane: "eu", Since: &since}}
+		l.join(&monitor.Relay{Gone: c.gone, Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}})
+		f.add(l)
+		title := (&Overview{Flow: f, Needs: standstills(f)}).needed()
+		if l.Standstill() != c.standstill || (title != "Nothing needs you.") != c.needs {
+			t.Errorf("%s: got %q, %q", name, l.Standstill(), title)
+		}
+	}
+}

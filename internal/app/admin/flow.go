@@ -1,0 +1,265 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/replication"
+)
+
+// Flow is how items flow through relays and lanes, as the database knows it. What isn't known is nil.
+type Flow struct {
+	monitor.Fleet
+	Slot       *Slot                  `json:"slot"`
+	Checkpoint *checkpoint.Checkpoint `json:"checkpoint"`
+	Lanes      []*Lane                `json:"lanes"`
+	// Committed and Sent are the sums over the lanes that relays have.
+	Committed *float64 `json:"committed_per_second"`
+	Sent      *float64 `json:"sent_per_second"`
+	// BacklogErr is why the lanes' open items aren't known.
+	BacklogErr error `json:"-"`
+}
+
+// Lane is a lane that has a relay or items; if no relay runs, also one that is only configured.
+type Lane struct {
+	monitor.Backlog
+	Settings home.Lane `json:"settings"` // of its first relay
+	// States has the number of items at the checkpoint, and Waiting the open ones.
+	States  map[machine.State]int64 `json:"states"`
+	Waiting *int64                  `json:"waiting"`
+	// Committed and Sent are items a second. Sent isn't known while one of the relays is silent.
+	Committed *float64    `json:"committed_per_second"`
+	Sent      *float64    `json:"sent_per_second"`
+	Relays    []LaneRelay `json:"-"`
+	// Paused is the report of a relay whose breaker is open, or nil.
+	Paused *monitor.LaneReport `json:"paused"`
+	// Delay is why items wait although the lane is neither paused nor halted, or nil.
+	Delay *Delay `json:"-"`
+}
+
+// LaneRelay is a relay of a lane.
+type LaneRelay struct {
+	Owner, Aside string
+	Silent, Gone bool
+	Report       *monitor.LaneReport
+}
+
+// Flow reads the relays, the slot and the lanes, in four statements.
+func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
+	f = &Flow{}
+	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
+		return nil, err
+	}
+	name := db.Settings.Replication.Slot
+	if r := f.Leader(); r != nil { // whoever looks need not have the relays' settings
+		name = cmp.Or(r.Report.Stream.Slot, name)
+	}
+	if f.Slot, err = db.slotNamed(ctx, name); err != nil {
+		return nil, err
+	}
+	counted, found, err := checkpoint.Load(ctx, db, name)
+	if err != nil {
+		return nil, err
+	}
+	if found {
+		f.Checkpoint = &counted
+	}
+	all := map[string]*Lane{}
+	lane := func(name string) *Lane {
+		all[name] = cmp.Or(all[name], &Lane{Backlog: monitor.Backlog{Lane: name}})
+		return all[name]
+	}
+	for name, states := range counted.Counts.Nested() {
+		if len(states) > 0 {
+			lane(name).States = states
+		}
+	}
+	for i := range f.Relays {
+		r := &f.Relays[i]
+		// An idle relay that was killed would go unnoticed for longer.
+		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && f.Slot.Exists && !f.Slot.Active {
+			r.Report, r.Gone = nil, true
+		}
+		for name := range r.Lanes {
+			lane(name).join(r)
+		}
+	}
+	if len(f.Relays) == 0 {
+		for name := range db.Settings.Lanes {
+			lane(name)
+		}
+	}
+	var backlogs []monitor.Backlog
+	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.Relays)
+	for _, b := range backlogs {
+		lane(b.Lane).Backlog = b
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		f.add(all[name])
+	}
+	return f, nil
+}
+
+// plus returns a sum, which isn't known if one of its parts isn't.
+func plus(a, b *float64) *float64 {
+	if a == nil || b == nil {
+		return nil
+	}
+	return new(*a + *b)
+}
+
+func (l *Lane) join(r *monitor.Relay) {
+	if len(l.Relays) == 0 {
+		l.Settings, l.Sent = r.Lanes[l.Lane], new(0.0)
+	}
+	member := LaneRelay{Owner: r.Owner, Aside: r.Lanes[l.Lane].Aside, Silent: r.Silent, Gone: r.Gone}
+	if r.Report == nil {
+		l.Sent = nil
+	} else {
+		member.Report = new(r.Report.Lanes[l.Lane])
+		l.Sent, l.Committed = plus(l.Sent, &member.Report.Sent), cmp.Or(l.Committed, member.Report.Committed)
+		if why := member.Report.Paused; why != "" && (l.Paused == nil || why == schedule.Unauthorized) {
+			l.Paused = member.Report
+		}
+	}
+	l.Relays = append(l.Relays, member)
+}
+
+func (f *Flow) add(l *Lane) {
+	switch {
+	case f.BacklogErr == nil && (l.Since == nil || len(l.Relays) == 0 && l.Open < monitor.MostOpen):
+		l.Waiting = &l.Open
+	case f.Counts():
+		l.Waiting = new(l.States[machine.Pending] + l.States[machine.Leased])
+	}
+	if len(l.Relays) > 0 {
+		if !slices.ContainsFunc(f.Lanes, func(k *Lane) bool { return len(k.Relays) > 0 }) {
+			f.Committed, f.Sent = new(0.0), new(0.0)
+		}
+		f.Committed, f.Sent = plus(f.Committed, l.Committed), plus(f.Sent, l.Sent)
+	}
+	if l.Since != nil && l.Standstill() == "" {
+		l.Delay = l.progress().delay(f.Now)
+	}
+	f.Lanes = append(f.Lanes, l)
+}
+
+func (l *Lane) progress() progress {
+	p := progress{Backlog: l.Backlog, catchUp: l.CatchUp()}
+	for _, r := range l.Relays {
+		p.alive = p.alive || !r.Silent && !r.Gone
+		if r.Report != nil {
+			p.add(r.Report)
+		}
+	}
+	return p
+}
+
+// Counts reports whether the checkpoint's numbers are current: a relay reads the log.
+func (f *Flow) Counts() bool { return f.Checkpoint != nil && f.Slot.Active }
+
+// Runs reports whether any relay is heard.
+func (f *Flow) Runs() bool {
+	return slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return !r.Silent })
+}
+
+// Leader returns the relay that reads the log, or nil.
+func (f *Flow) Leader() (leader *monitor.Relay) {
+	for _, r := range f.Relays {
+		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && (leader == nil || r.Report.Stream.Since.After(leader.Report.Stream.Since)) {
+			leader = &r
+		}
+	}
+	return leader
+}
+
+// Age returns the time since t, by the database's clock.
+func (f *Flow) Age(t time.Time) time.Duration { return max(0, f.Now.Sub(t)) }
+
+// Runs reports whether any of the lane's relays is heard.
+func (l *Lane) Runs() bool {
+	return slices.ContainsFunc(l.Relays, func(r LaneRelay) bool { return !r.Silent })
+}
+
+// Provider names where the lane sends to.
+func (l *Lane) Provider() string {
+	if l.Settings.Type == "stripe" {
+		return "Stripe"
+	}
+	return "the provider"
+}
+
+// Standstill says in a few words why the lane's items wait, or is "".
+func (l *Lane) Standstill() string {
+	switch {
+	case !l.Runs():
+		return "no relay runs it"
+	case l.HaltedBy != 0:
+		return "halted by an item"
+	case l.Paused != nil:
+		return "paused: " + l.Paused.Paused
+	case l.Delay != nil:
+		return l.Delay.Brief
+	}
+	return ""
+}
+
+// Level returns how much the lane's standstill matters.
+func (l *Lane) Level() monitor.Level {
+	switch {
+	case !l.Runs() && l.Since != nil, l.Paused != nil && !l.MendsItself():
+		return monitor.Bad
+	case l.HaltedBy != 0 || l.Paused != nil:
+		return monitor.Warn
+	case l.Delay != nil:
+		return l.Delay.Level
+	}
+	return monitor.Info
+}
+
+// Cause says why a paused lane is.
+func (l *Lane) Cause() string {
+	return l.Provider() + map[string]string{
+		schedule.Unreachable:  " doesn't answer",
+		schedule.Unauthorized: " refuses its credentials",
+		schedule.RateLimited:  " asks for fewer calls",
+	}[l.Paused.Paused]
+}
+
+// MendsItself reports whether a paused lane goes on without a person.
+func (l *Lane) MendsItself() bool { return l.Paused.Paused != schedule.Unauthorized }
+
+// Allowed returns how many items a second the lane's relays may send, or 0 if no limit is known.
+func (l *Lane) Allowed() (rate float64) {
+	for _, r := range l.Relays {
+		if r.Report == nil || r.Report.Rate == 0 {
+			return 0
+		}
+		rate = max(rate, r.Report.Rate*float64(r.Report.Batch)) // the provider's limit is for all relays together
+	}
+	return rate
+}
+
+// CatchUp estimates how long the waiting items take: at the present rate, or after a pause at the allowed one. It is 0
+// if that can't be told.
+func (l *Lane) CatchUp() time.Duration {
+	if l.Waiting == nil || *l.Waiting == 0 || l.Committed == nil || l.Sent == nil || l.HaltedBy != 0 {
+		return 0
+	}
+	rate := *l.Sent
+	if l.Paused != nil {
+		rate = l.Allowed()
+	}
+	if rate-*l.Committed < 0.1 {
+		return 0
+	}
+	return time.Duration(max(1, float64(*l.Waiting)/(rate-*l.Committed))) * time.Second
+}

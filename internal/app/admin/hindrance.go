@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// next is Advice, unless something hinders the item that its own row doesn't show.
+func (db *Database) next(ctx context.Context, r *machine.Record) (lines []string) {
+	var err error
+	switch {
+	case r.State == machine.Pending, r.LeaseExpired():
+		var f *Flow
+		if f, err = db.Flow(ctx); err == nil {
+			lines, err = hindrance(r, f), f.BacklogErr
+		}
+	case r.State == machine.Accepted:
+		lines, err = db.disputed(ctx, r)
+	}
+	if lines == nil {
+		lines = Advice(r)
+	}
+	if err != nil {
+		lines = append(lines, "That may not be all, since its lane couldn't be read: "+sanitize.Detail(err.Error()))
+	}
+	return lines
+}
+
+// hindrance returns what keeps an item waiting for a relay, and what a person can do; or nil.
+func hindrance(r *machine.Record, f *Flow) (lines []string) {
+	l, name := &Lane{}, sanitize.Line(r.Exporter)
+	if i := slices.IndexFunc(f.Lanes, func(l *Lane) bool { return l.Lane == r.Exporter }); i >= 0 {
+		l = f.Lanes[i]
+	}
+	top := command("shows what holds the lane up", "top")
+	switch age := r.Now.Sub(r.InsertedAt); {
+	case !f.Runs():
+		lines = []string{"No relay runs. Start one that has the lane " + name + ", and the relay will send it.", command("lists the relays", "status")}
+	case !l.Runs():
+		lines = []string{"No relay runs its lane, " + name + ". Configure that lane, or correct the producer's exporter."}
+	case l.Level() != monitor.Info:
+		lines = []string{"Items wait in its lane (" + l.Standstill() + ").", top}
+	case age > behindAfter:
+		lines = []string{"It has waited for " + units.Age(age) + ".", top}
+	case !r.LeaseExpired():
+		return nil
+	}
+	if r.LeaseExpired() {
+		return append([]string{"Its lease has expired: its relay died or hangs. It may have arrived. The next relay of its lane takes it over."}, lines...)
+	}
+	return append(lines, command("hold it back", "hold %d", r.ID), command("or never send it", "abandon %d", r.ID))
+}
+
+// disputed returns what to do about an accepted item whose hour differs from the provider's sum, or nil.
+func (db *Database) disputed(ctx context.Context, r *machine.Record) ([]string, error) {
+	u := UsageOf(r)
+	if u.Customer == "" {
+		return nil, nil
+	}
+	fields, _ := payload.Parse(r.Payload) // it has a customer
+	meter, _ := fields.Text("meter")      // a feature may stand for any
+	hour := cmp.Or(u.At, r.InsertedAt).Truncate(time.Hour)
+	drifts, err := monitor.ReadDrifts(ctx, db, monitor.HourFilter{Lane: r.Exporter, Customer: u.Customer, Meter: meter, From: hour, To: hour.Add(time.Hour)}, 100)
+	for _, d := range drifts {
+		if !d.Differs() || d.Mode != r.Mode {
+			continue
+		}
+		says := fmt.Sprintf("has %s %s in its customer's hour, and weir has sent %s.", d.Found, d.Meter, d.Expected)
+		if d.Refused() {
+			says = "may have dropped it since: it gives no sum for its customer's hour (" + d.Why + ")."
+		}
+		return []string{sanitize.Line("The provider accepted it, but " + says), command("shows the hour", "reconcile list")}, nil
+	}
+	return nil, err
+}

@@ -1,0 +1,115 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// ofHour fills the preview of Acknowledge or Missing, for the only differing hour that the request selects. It fails if
+// the action would.
+func (d *draft) ofHour(ctx context.Context) error {
+	q := d.request.Hour
+	q.MaxRequests = cmp.Or(q.MaxRequests, d.request.MaxRequests)
+	found, err := d.db.Compare(ctx, d.request.Lane, q, false)
+	if err != nil {
+		return err
+	}
+	for _, l := range found {
+		for i := range l.Comparisons {
+			if c := &l.Comparisons[i]; c.Status != reconcile.Differs && !(d.request.Action == Missing && c.Lacks()) {
+				continue
+			}
+			if d.Hour != nil {
+				return inputf("more than one hour differs: select one with --lane, --customer, --meter, --from and --to")
+			}
+			d.Lane, d.Hour = l.Lane, &l.Comparisons[i]
+		}
+	}
+	h := d.Hour
+	if h == nil {
+		return errors.New("no hour differs: there is nothing to acknowledge or reject")
+	}
+	if d.request.Action == Missing {
+		err = d.ofMissing(ctx)
+	} else {
+		err = h.Acknowledgeable()
+		d.Matched, d.Ready = 1, 1
+		d.Checks = []Answer{
+			{"What is billed?", fmt.Sprintf("Nothing changes at Stripe: the customer is billed for %s, which is %s more than weir has sent.", h.Found, h.Found.Sub(h.Expected)), false},
+			{"What follows?", fmt.Sprintf("From now on, weir expects that sum. The next comparison confirms %s.", units.Plural(h.Items, "item")), false},
+			{"Can it be undone?", "Yes, with weir reconcile --undo.", false},
+		}
+	}
+	d.Selection, d.Fingerprint = Place(h.Key), h.Fingerprint(d.Action)
+	return err
+}
+
+func (d *draft) ofMissing(ctx context.Context) error {
+	f, err := d.db.choose(ctx, Missing, d.request.Names, machine.Filter{})
+	if err != nil {
+		return err
+	}
+	if d.Dropped = f.IDs; d.Dropped == nil {
+		return inputf("missing: name the items that Stripe lacks")
+	}
+	reconciler, err := d.db.reconciler(d.db.Pool, d.Lane)
+	if err != nil {
+		return err
+	}
+	if err := reconciler.ProveMissing(ctx, d.Hour, d.Dropped); err != nil {
+		return err
+	}
+	if _, err := d.db.find(ctx, f, func(r *machine.Record) { d.add(r, Missing.consider(r)) }); err != nil {
+		return err
+	}
+	d.sum()
+	d.Checks = []Answer{
+		{"Does it add up?", fmt.Sprintf("Yes. They make exactly the %s that Stripe lacks.", d.Hour.Expected.Sub(d.Hour.Found)), false},
+		{"Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.", true},
+		{"Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from Stripe, or an answer from its support.", true},
+	}
+	if d.Hour.Status == reconcile.Unclear {
+		d.Checks[0].Answer, d.Checks[0].Warn = "Only if Stripe has counted none of them. It gives no sum: "+d.Hour.Why, true
+	}
+	return nil
+}
+
+// decision asks Stripe for the previewed hour again. It returns the step that performs the action, or that fails if the
+// hour has changed.
+func (db *Database) decision(ctx context.Context, p *Preview, by machine.Operator) (step, error) {
+	k := p.Hour.Key
+	found, err := db.Compare(ctx, p.Lane, reconcile.Query{Meter: k.Meter, Customer: k.Customer, From: k.Hour, To: k.Hour.Add(time.Hour), MaxRequests: 2}, false)
+	if err != nil {
+		return nil, err
+	}
+	var now *reconcile.Comparison
+	for _, c := range found[0].Comparisons {
+		if c.Mode == k.Mode {
+			now = &c
+		}
+	}
+	return func(tx pgx.Tx, a *machine.Act) error {
+		if now == nil || now.Fingerprint(p.Action) != p.Fingerprint {
+			return &ChangedError{p.Token, now}
+		}
+		reconciler, err := db.reconciler(tx, p.Lane)
+		if err != nil {
+			return err
+		}
+		if p.Action == Missing.Name {
+			a.Moved[machine.Rejected] = len(p.Dropped)
+			return reconciler.RejectMissing(ctx, now, p.Dropped, by)
+		}
+		a.Acknowledgement, err = reconciler.Acknowledge(ctx, now, by)
+		return err
+	}, nil
+}

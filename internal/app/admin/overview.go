@@ -1,0 +1,97 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+)
+
+// Overview is what the console's first page and weir top show. What isn't known is nil.
+type Overview struct {
+	// Title answers whether the money is safe, and how much needs a person.
+	Title string `json:"title"`
+	// Lost are rows without a state, and counted usage that no window has. Twice are
+	// items that may be billed twice. Neither is known without an audit.
+	Lost  *int64 `json:"lost"`
+	Twice *int64 `json:"billed_twice"`
+	// Unbilled are the items of the queue, and the Unserved ones, whose lane no relay has.
+	Unbilled *int64 `json:"not_billed"`
+	Unserved int64  `json:"without_a_lane"`
+	Needs    []Need `json:"needs"`
+	*Flow
+	Safety    *monitor.Safety `json:"safety"`
+	Queue     *Waiting        `json:"queue"`
+	SafetyErr error           `json:"-"`
+	QueueErr  error           `json:"-"`
+}
+
+// Overview reads it in six statements. A part that fails leaves the others standing.
+func (db *Database) Overview(ctx context.Context) (*Overview, error) {
+	f, err := db.Flow(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("overview: %w", err)
+	}
+	o := &Overview{Flow: f}
+	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db)
+	o.Queue, o.QueueErr = Queue(ctx, db)
+	for _, l := range f.Lanes {
+		if !l.Runs() {
+			o.Unserved += *cmp.Or(l.Waiting, &l.Open)
+		}
+	}
+	if o.QueueErr == nil && f.BacklogErr == nil {
+		o.Unbilled = new(o.Queue.Items + o.Unserved)
+	}
+	s := cmp.Or(o.Safety, &monitor.Safety{})
+	if s.Audited != nil {
+		o.Lost = new(s.Unstaged + max(s.Unplaced, 0))
+	}
+	if s.Audited != nil || len(s.Twice) > 0 {
+		o.Twice = new(int64(len(s.Twice)))
+	}
+	o.Needs = needsOf(f, s, cmp.Or(o.Queue, &Waiting{}))
+	o.Title = o.safe() + " " + o.needed()
+	return o, nil
+}
+
+// Err returns why a part couldn't be read, or nil.
+func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr) }
+
+func (o *Overview) safe() string {
+	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
+	switch {
+	case lost > 0 && twice > 0:
+		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
+	case lost > 0:
+		return agreeing(lost, "row is", "rows are") + " lost."
+	case twice > 0:
+		return agreeing(twice, "item", "items") + " may be billed twice."
+	case o.Lost == nil:
+		return "No recent audit tells whether an item is lost."
+	case o.Safety.Unplaced < 0 || usageDrift(o.Flow):
+		return "Usage differs from what was counted of it."
+	}
+	return "No item is lost or billed twice."
+}
+
+func (o *Overview) needed() string {
+	n := 0
+	for _, need := range o.Needs {
+		if need.Level != monitor.Info {
+			n++
+		}
+	}
+	switch words := []string{"Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine"}; {
+	case o.Err() != nil:
+		return "What needs you can't be read in full."
+	case n == 0:
+		return "Nothing needs you."
+	case n == 1:
+		return "One thing needs you."
+	case n < 10:
+		return words[n-2] + " things need you."
+	}
+	return fmt.Sprintf("%d things need you.", n)
+}

@@ -1,0 +1,117 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// Compare does what weir reconcile asks for: it compares what the Stripe lanes have sent with Stripe's sums. lane
+// limits it to one of them. With apply, it confirms the items of hours that agree, and records those that differ.
+func (db *Database) Compare(ctx context.Context, lane string, q reconcile.Query, apply bool) (found []LaneExamination, err error) {
+	for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
+		if db.Settings.Lanes[name].Type != "stripe" || lane != "" && name != lane {
+			continue
+		}
+		reconciler, err := db.reconciler(db.Pool, name)
+		if err != nil {
+			return nil, err
+		}
+		l := LaneExamination{Lane: name}
+		if l.Examination, err = reconciler.Examine(ctx, q); err == nil && apply {
+			l.Confirmed, err = reconciler.Apply(ctx, l.Examination)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("lane %s: %w", name, err)
+		}
+		found = append(found, l)
+	}
+	if len(found) == 0 {
+		return nil, inputf("there is no Stripe lane %s: weir config show lists the lanes", lane)
+	}
+	return found, nil
+}
+
+// LaneExamination is the result of a comparison in one lane.
+type LaneExamination struct {
+	Lane string `json:"lane"`
+	*reconcile.Examination
+	Confirmed int `json:"items_confirmed"`
+}
+
+func (db *Database) reconciler(on reconcile.DB, lane string) (*reconcile.Reconciler, error) {
+	e, err := lanes.Stripe(db.Settings, lane, db.Logger, nil)
+	if err != nil {
+		return nil, err
+	}
+	made, err := reconcile.New(lanes.ReconcileConfig(db.Settings, on, lane, e, db.Logger))
+	if err != nil {
+		return nil, fmt.Errorf("lane %s: %w", lane, err)
+	}
+	return made, nil
+}
+
+// Undone is an acknowledgement that was taken back, or would be.
+type Undone struct {
+	Acknowledgement int64                      `json:"acknowledgement"`
+	Hour            *reconcile.Acknowledgement `json:"bucket,omitempty"`
+	Token           string                     `json:"token,omitempty"`
+	Undone          bool                       `json:"undone"`
+}
+
+// Undo shows an acknowledgement. With the preview's token, it takes the acknowledgement back. The preview protects against a
+// mistyped number, and against a copy of the database in which the number means another one.
+func (db *Database) Undo(ctx context.Context, acknowledgement int64, token string, by machine.Operator) (*Undone, error) {
+	k, err := reconcile.Acknowledged(ctx, db, acknowledgement)
+	if err != nil {
+		return nil, err
+	}
+	now := Token("undo", acknowledgement, k)
+	if token == "" {
+		return &Undone{Acknowledgement: acknowledgement, Hour: &k, Token: now}, nil
+	}
+	if err := Check(token, now); err != nil {
+		return nil, err
+	}
+	_, err = db.record(ctx, machine.Act{Action: "undo", Selection: Place(k.Key), Asked: 1}, by, func(tx pgx.Tx, a *machine.Act) error {
+		a.Acknowledgement = acknowledgement
+		return reconcile.Undo(ctx, tx, acknowledgement, by)
+	})
+	return &Undone{Acknowledgement: acknowledgement, Undone: true}, err
+}
+
+// Noted holds what earlier comparisons and Stripe's reports have left for a person to settle.
+type Noted struct {
+	Drifts   []reconcile.Drift        `json:"drifts"`
+	Failures []reconcile.ReportedItem `json:"failures"`
+	More     bool                     `json:"more"`
+}
+
+// Noted returns at most l.Limit drifts and as many failures. It doesn't ask Stripe.
+func (db *Database) Noted(ctx context.Context, l reconcile.Listing) (*Noted, error) {
+	want := l.Limit
+	l.Limit++ // to know whether there are more
+	drifts, err := reconcile.Drifts(ctx, db, l)
+	if err != nil {
+		return nil, err
+	}
+	failures, err := reconcile.ReportedFailures(ctx, db, l)
+	if err != nil {
+		return nil, err
+	}
+	return &Noted{drifts[:min(want, len(drifts))], failures[:min(want, len(failures))], len(drifts) > want || len(failures) > want}, nil
+}
+
+// Place names the hour of a customer on a meter.
+func Place(k reconcile.Key) string {
+	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))
+}

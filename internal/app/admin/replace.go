@@ -1,0 +1,214 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/outbox"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Replace does what weir replace asks for: it shows the items that would replace quarantined ones. With the preview's
+// token, it abandons these and enqueues the others: all that have no problem, or none. A replacement has a new
+// identifier, so an item that may be billed already needs yes.MayBillTwice.
+func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, yes Confirmation) (*Replacements, error) {
+	f, err := db.choose(ctx, Replace, names, f)
+	if err != nil {
+		return nil, err
+	}
+	var ready []Successor
+	out := &Replacements{Items: []Successor{}}
+	missing, err := db.find(ctx, f, func(r *machine.Record) {
+		s := c.succeed(r)
+		if s.Problem == "" {
+			ready = append(ready, s)
+		}
+		if s.Risky {
+			out.Risky++
+		}
+		out.Items = append(out.Items, s)
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range missing {
+		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
+	}
+	out.Ready, out.Token = len(ready), Token("replace", ready)
+	if yes.Token == "" {
+		return out, nil
+	}
+	if err := Check(yes.Token, out.Token); err != nil {
+		return nil, err
+	}
+	if out.Risky > 0 && !yes.MayBillTwice {
+		return nil, riskRefused(out.Risky)
+	}
+	out.Items, out.Performed = ready, true
+	act := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
+	_, err = db.record(ctx, act, yes.By, func(tx pgx.Tx, a *machine.Act) error {
+		a.Moved[machine.Quarantined] = len(ready)
+		var old []int64
+		for _, s := range ready {
+			if s.New.SubjectKind == count.Kind {
+				old = append(old, s.Old)
+			}
+		}
+		if len(old) > 0 {
+			if err := count.Replaced(ctx, tx, old); err != nil {
+				return err
+			}
+		}
+		return replaceAll(ctx, tx, ready, yes.By)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("replace: nothing was done: %w", err)
+	}
+	return out, nil
+}
+
+// Correction says how replacements differ from the items that they replace.
+type Correction struct {
+	Payload string // the payload keys to change, as a JSON object; "" for none
+	Mode    string // "" to keep it
+	Account string // "" to keep it
+	// Edited holds whole items that a person has edited, by id.
+	Edited map[int64]*machine.Record
+}
+
+// Successor is an item that replaces another one.
+type Successor struct {
+	Old     int64       `json:"id"`
+	New     outbox.Item `json:"replacement"`
+	NewID   int64       `json:"replacement_id,omitempty"`
+	Problem string      `json:"problem,omitempty"`
+	Risky   bool        `json:"may_bill_twice,omitempty"` // the old item may be billed already
+	Why     string      `json:"why,omitempty"`            // it is risky
+
+	saw machine.Version
+}
+
+// Replacements are items that were replaced, or would be.
+type Replacements struct {
+	Items     []Successor `json:"items"`
+	Performed bool        `json:"performed"`
+	Token     string      `json:"token"`
+	Ready     int         `json:"-"`                        // how many of Items have no problem
+	Risky     int         `json:"may_bill_twice,omitempty"` // how many of those are risky
+}
+
+// Replace replaces quarantined items. Database.Replace performs it, because it needs a Correction.
+var Replace = &Action{Name: "replace", From: []machine.State{machine.Quarantined}, to: always(machine.Quarantined)}
+
+// succeed returns the replacement of r.
+func (c *Correction) succeed(r *machine.Record) Successor {
+	s := Successor{Old: r.ID, saw: r.Version()}
+	if s.Problem = Replace.consider(r).Problem; s.Problem != "" {
+		return s
+	}
+	from := r
+	if edited := c.Edited[r.ID]; edited != nil {
+		if edited.Identifier != r.Identifier {
+			s.Problem = "this id belongs to another item now: run weir list again"
+			return s
+		}
+		from = edited
+	}
+	intent, err := merged(json.RawMessage(from.Payload), c.Payload)
+	if err != nil {
+		s.Problem = err.Error()
+		return s
+	}
+	s.New = outbox.Item{
+		TenantKey: from.TenantKey, SubjectKind: from.SubjectKind, SubjectRef: from.SubjectRef, Exporter: from.Exporter,
+		DestinationAccount: cmp.Or(c.Account, from.DestinationAccount), Mode: cmp.Or(c.Mode, from.Mode), MappingVersion: from.MappingVersion, Payload: intent,
+		OrderKey: deref(from.OrderKey), Source: deref(from.Source), Traceparent: deref(from.Traceparent),
+	}
+	if s.New.SubjectRef == r.SubjectRef {
+		s.New.SubjectRef = fmt.Sprintf("%s~%d", r.SubjectRef, r.ID)
+	}
+	if err := Sendable(s.New, r.Now); err != nil {
+		s.Problem = err.Error()
+	}
+	if d := doubtOf(r); d != nil && s.Problem == "" {
+		s.Risky, s.Why = true, d.why
+	}
+	return s
+}
+
+// merged returns a payload with the changed keys. null removes a key.
+func merged(text json.RawMessage, changes string) (json.RawMessage, error) {
+	if changes == "" {
+		return text, nil
+	}
+	var fields, new map[string]json.RawMessage
+	if err := strict.Unmarshal([]byte(changes), &new); err != nil {
+		return nil, fmt.Errorf("--payload: %w", err)
+	}
+	if new == nil {
+		return nil, errors.New("--payload: is null: need an object")
+	}
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return nil, err
+	}
+	maps.Copy(fields, new)
+	maps.DeleteFunc(fields, func(_ string, value json.RawMessage) bool { return bytes.Equal(value, []byte("null")) })
+	return json.Marshal(fields)
+}
+
+// Sendable returns why an item that is enqueued now could never be sent, or nil.
+func Sendable(it outbox.Item, now time.Time) error {
+	if err := it.Validate(); err != nil {
+		return err
+	}
+	text, err := json.Marshal(it.Payload)
+	if err != nil || it.QuarantineReason != "" || it.Exporter != "" && it.Exporter != "stripe" || it.SubjectKind == payload.Adjustment {
+		return err
+	}
+	if f, p := payload.Parse(text); p == nil && f.Verdict() == nil {
+		if u, p := f.Usage(); p == nil {
+			if p := payload.Window(time.Unix(u.Timestamp, 0), now); p != nil {
+				return errors.New("payload can't be sent: " + p.Detail)
+			}
+		}
+	}
+	return nil
+}
+
+// replaceAll abandons the old items and enqueues the new ones.
+func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Operator) error {
+	saw, items, pairs := make([]machine.Version, len(all)), make([]outbox.Item, len(all)), make([]machine.Replacement, len(all))
+	for i := range all {
+		saw[i], items[i] = all[i].saw, all[i].New
+	}
+	gone, err := machine.NewStore(tx, machine.DefaultPolicy()).AbandonAll(ctx, saw, machine.Operator{Actor: by.Actor, Reason: replacedPrefix + by.Reason})
+	if err != nil {
+		return err
+	}
+	if len(gone) != len(all) {
+		return fmt.Errorf("%s changed just now: run it again without --yes and --token", units.Plural(len(all)-len(gone), "item"))
+	}
+	receipts, err := outbox.Enqueue(ctx, tx, items...)
+	if err != nil {
+		return err
+	}
+	for i, r := range receipts {
+		if r.Existing {
+			return fmt.Errorf("item %d already has the subject_ref %s: choose another one", r.ID, all[i].New.SubjectRef)
+		}
+		all[i].NewID, pairs[i] = r.ID, machine.Replacement{Old: all[i].Old, New: r.ID}
+	}
+	return machine.Replaced(ctx, tx, pairs, by)
+}

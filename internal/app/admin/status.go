@@ -1,0 +1,242 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/replication"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Status is what weir status prints: an overview of items, slot and relays.
+type Status struct {
+	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
+	CountedAt time.Time                          `json:"counted_at"`
+	Stale     bool                               `json:"stale"`                    // the checkpoint is old, because no relay is streaming
+	States    map[string]map[machine.State]int64 `json:"states"`                   // by exporter
+	Oldest    map[string]float64                 `json:"oldest_open"`              // seconds, by exporter; without those that have no open items
+	Attention int64                              `json:"attention"`                // items that wait for a person
+	Halted    map[string]int64                   `json:"halted_by,omitempty"`      // the item behind which a lane stands still, by exporter
+	Unserved  []string                           `json:"unserved_lanes,omitempty"` // they have open items, and neither these settings nor a relay has them
+	Reconcile map[string]reconcile.Unresolved    `json:"reconcile"`                // by exporter; without those that have nothing unresolved
+	Slot      *Slot                              `json:"slot"`
+	Relays    []home.Relay                       `json:"relays"` // those that are alive
+	Meters    []count.Difference                 `json:"meter_differences"`
+	Relay     *RelayReport                       `json:"relay"` // nil if no relay responds on http.listen
+	Now       time.Time                          `json:"-"`     // by the database's clock
+}
+
+// Status returns an overview. It takes the number of items from the last checkpoint, or with recount, from the table.
+func (db *Database) Status(ctx context.Context, recount bool) (*Status, error) {
+	s, err := db.status(ctx, recount)
+	if err != nil {
+		return nil, fmt.Errorf("status: %w", err)
+	}
+	s.Relay = AskRelay(ctx, db.Settings.HTTP.Listen)
+	return s, nil
+}
+
+func (db *Database) status(ctx context.Context, recount bool) (s *Status, err error) {
+	s = &Status{Counted: "checkpoint", Oldest: map[string]float64{}}
+	if s.Now, err = machine.Now(ctx, db); err != nil {
+		return nil, err
+	}
+	if s.Attention, err = machine.CountAttention(ctx, db); err != nil {
+		return nil, err
+	}
+	view, found, err := checkpoint.Load(ctx, db, db.Settings.Replication.Slot)
+	if err != nil {
+		return nil, err
+	}
+	s.CountedAt = view.WrittenAt
+	if recount || !found {
+		s.Counted, s.CountedAt, view.Counts = "now", s.Now, machine.Counts{}
+		err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error { return checkpoint.Count(ctx, tx, view.Counts) })
+		if err != nil {
+			return nil, err
+		}
+	}
+	s.States = view.Counts.Nested()
+	waits, err := machine.NewStore(db, machine.DefaultPolicy()).Oldest(ctx, slices.Collect(maps.Keys(view.Counts)))
+	if err != nil {
+		return nil, err
+	}
+	for exporter, age := range waits {
+		s.Oldest[exporter] = age.Seconds()
+	}
+	// A role need not have the rights to these two.
+	if s.Reconcile, err = reconcile.CountUnresolved(ctx, db); pgerr.Missing(err) {
+		s.Reconcile = map[string]reconcile.Unresolved{}
+	} else if err != nil {
+		return nil, err
+	}
+	if s.Relays, err = home.Relays(ctx, db); err != nil && !pgerr.Missing(err) {
+		return nil, err
+	}
+	if err := db.standstills(ctx, s); err != nil {
+		return nil, err
+	}
+	if s.Meters, err = doctor.Differences(ctx, db); err != nil && !pgerr.Missing(err) {
+		return nil, err
+	}
+	if s.Slot, err = db.Slot(ctx); err != nil {
+		return nil, err
+	}
+	s.Stale = s.Counted == "checkpoint" && !s.Slot.Active
+	return s, nil
+}
+
+// standstills adds the lanes whose items go nowhere. It asks the database, since the relays may be out of reach.
+func (db *Database) standstills(ctx context.Context, s *Status) (err error) {
+	stops := map[string]bool{} // of every known lane, whether it has machine.StopTheLine
+	for name, lane := range db.Settings.Lanes {
+		stops[name] = lane.Order == machine.StopTheLine
+	}
+	for _, r := range s.Relays {
+		for name, lane := range r.Lanes {
+			stops[name] = stops[name] || lane.Order == machine.StopTheLine
+		}
+	}
+	store := machine.NewStore(db, db.Settings.Policy)
+	s.Halted = map[string]int64{}
+	for name := range stops {
+		if !stops[name] {
+			continue
+		}
+		id, err := store.Halts(ctx, name)
+		if err != nil {
+			return err
+		}
+		if id != 0 {
+			s.Halted[name] = id
+		}
+	}
+	s.Unserved, err = store.Unserved(ctx, slices.Collect(maps.Keys(stops)))
+	return err
+}
+
+// RelayReport holds the parts of a running relay's /status that a person needs.
+type RelayReport struct {
+	Owner  string           `json:"owner"`
+	Home   relay.HomeStatus `json:"home"`
+	Stream struct {
+		Mode     string `json:"mode"`
+		Reason   string `json:"reason"`
+		LagBytes uint64 `json:"lag_bytes"`
+	} `json:"stream"`
+	Lanes    []relay.LaneStatus `json:"lanes"`
+	Unserved []string           `json:"unserved_lanes"`
+	Troubles []relay.Trouble    `json:"troubles"`
+}
+
+// AskRelay returns the status of the relay that listens on address, or nil if none responds.
+func AskRelay(ctx context.Context, address string) *RelayReport {
+	if address == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/status", nil)
+	if err != nil {
+		return nil
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil
+	}
+	defer response.Body.Close()
+	var report RelayReport
+	if response.StatusCode != http.StatusOK || json.NewDecoder(response.Body).Decode(&report) != nil {
+		return nil
+	}
+	return &report
+}
+
+// Slot is the state of the slot on the server.
+type Slot struct {
+	Name          string     `json:"name"`
+	Exists        bool       `json:"exists"`
+	Active        bool       `json:"active"`
+	ActivePID     int32      `json:"active_pid,omitempty"`
+	WALStatus     string     `json:"wal_status,omitempty"`
+	Confirmed     string     `json:"confirmed,omitempty"` // LSN
+	Unconfirmed   int64      `json:"unconfirmed_bytes"`
+	RetainedBytes int64      `json:"retained_bytes"`
+	SafeBytes     *int64     `json:"safe_bytes,omitempty"`
+	InactiveSince *time.Time `json:"inactive_since,omitempty"`
+	Invalidation  string     `json:"invalidation,omitempty"`
+	Lost          bool       `json:"lost"`
+	Failover      bool       `json:"failover"`
+	// Forgotten holds slots with other names that relays have created and nobody reads.
+	Forgotten []checkpoint.ForgottenSlot `json:"forgotten_slots,omitempty"`
+}
+
+// Slot returns the state of the slot, and of those that relays have left behind.
+func (db *Database) Slot(ctx context.Context) (*Slot, error) {
+	s, err := db.slot(ctx)
+	if err == nil {
+		s.Forgotten, err = checkpoint.Forgotten(ctx, db, s.Name)
+	}
+	return s, err
+}
+
+func (db *Database) slot(ctx context.Context) (*Slot, error) {
+	return db.slotNamed(ctx, db.Settings.Replication.Slot)
+}
+
+func (db *Database) slotNamed(ctx context.Context, name string) (*Slot, error) {
+	i, err := replication.Inspect(ctx, db, name)
+	s := &Slot{
+		Name: name, Exists: i.Exists, Active: i.Active, ActivePID: i.ActivePID, WALStatus: i.WALStatus,
+		Unconfirmed: i.Unconfirmed, RetainedBytes: i.RetainedBytes, SafeBytes: i.SafeBytes, InactiveSince: i.InactiveSince,
+		Invalidation: i.Invalidation, Lost: i.Lost(), Failover: i.Failover,
+	}
+	if i.Confirmed > 0 {
+		s.Confirmed = i.Confirmed.String()
+	}
+	return s, err
+}
+
+// CreateSlot creates the slot and counts the existing items. It returns the position from which the server keeps WAL.
+func (db *Database) CreateSlot(ctx context.Context) (replication.LSN, error) {
+	return replication.Create(ctx, lanes.Replication(db.Settings, db.Logger), checkpoint.NewCounter(db.Pool, db.Logger))
+}
+
+// DroppedSlot is a slot that was dropped, or would be.
+type DroppedSlot struct {
+	Dropped bool   `json:"dropped"`
+	Slot    *Slot  `json:"slot"`
+	Token   string `json:"token"`
+}
+
+// DropSlot shows the slot. With the preview's token, it drops the slot, unless something has read it since.
+func (db *Database) DropSlot(ctx context.Context, token string) (*DroppedSlot, error) {
+	s, err := db.slot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d := &DroppedSlot{Slot: s, Token: Token("slot drop", s.Name, s.Exists, s.Confirmed)}
+	if token == "" {
+		return d, nil
+	}
+	if err := Check(token, d.Token); err != nil || !s.Exists {
+		return d, err
+	}
+	d.Dropped = true
+	return d, replication.Drop(ctx, lanes.Replication(db.Settings, db.Logger))
+}

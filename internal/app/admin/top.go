@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/relay"
+)
+
+// Top is what weir top shows.
+type Top struct {
+	*Overview
+	Latency map[string]Latency `json:"latency"` // by lane
+}
+
+// Latency estimates the milliseconds from commit to provider, in this minute and the one before.
+type Latency struct {
+	P50 *float64 `json:"p50_ms"`
+	P99 *float64 `json:"p99_ms"`
+}
+
+// Top returns the overview, and the latency of the lanes that have sent new items.
+func (db *Database) Top(ctx context.Context) (*Top, error) {
+	o, err := db.Overview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rollups, err := monitor.ReadRollups(ctx, db, time.Minute, o.Now.Add(-2*time.Minute))
+	if err != nil {
+		return nil, err
+	}
+	t, sums := &Top{o, map[string]Latency{}}, map[string]relay.Histogram{}
+	for _, r := range rollups {
+		h := sums[r.Lane].Plus(r.Latency, 1)
+		if sums[r.Lane] = h; h.Count() > 0 {
+			t.Latency[r.Lane] = Latency{new(h.Quantile(.5).Seconds() * 1000), new(h.Quantile(.99).Seconds() * 1000)}
+		}
+	}
+	return t, nil
+}

@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// UsageStatus is how far usage is counted, and which relays would bill it otherwise.
+type UsageStatus struct {
+	count.Progress
+	Differences []count.Difference `json:"differences"`
+}
+
+// UsageStatus reads how far usage is counted. It reads none of its rows.
+func (db *Database) UsageStatus(ctx context.Context) (s UsageStatus, err error) {
+	if s.Progress, err = count.ReadProgress(ctx, db); err != nil {
+		return s, err
+	}
+	s.Differences, err = doctor.Differences(ctx, db)
+	return s, err
+}
+
+// AdoptUsage previews what becomes of the usage in a copy of a database if the copy goes on counting. With the
+// preview's token, it lets the copy do that, unless other rows would be affected than the preview has shown.
+func (db *Database) AdoptUsage(ctx context.Context, copiedAt time.Time, token string) (*AdoptedUsage, error) {
+	a := &AdoptedUsage{}
+	var changed error
+	adoption, err := count.Adopt(ctx, db, copiedAt, func(now count.Adoption) bool {
+		a.Token = Token("usage adopt", copiedAt.UTC(), now.Counted, now.Uncounted)
+		if token != "" {
+			changed = Check(token, a.Token)
+		}
+		a.Done = token != "" && changed == nil
+		return a.Done
+	})
+	a.Adoption = adoption
+	if err == nil {
+		err = changed
+	}
+	return a, err
+}
+
+// SetMeterMode previews what changes if meters are billed in another mode, live or test: all of them if none is named.
+// With the preview's token, it changes them, unless other windows would be affected than the preview has shown.
+func (db *Database) SetMeterMode(ctx context.Context, mode string, meters []string, token string) (*MeterModes, error) {
+	m := &MeterModes{}
+	var changed error
+	moved, err := count.SetMode(ctx, db, mode, meters, func(now []count.Moved) bool {
+		m.Token = Token("usage mode", mode, now)
+		if token != "" {
+			changed = Check(token, m.Token)
+		}
+		m.Done = token != "" && changed == nil
+		return m.Done
+	})
+	m.Meters = moved
+	if err == nil {
+		err = changed
+	}
+	return m, err
+}
+
+// MeterModes are the meters whose mode was changed, or would be.
+type MeterModes struct {
+	Done   bool          `json:"done"`
+	Meters []count.Moved `json:"meters"`
+	Token  string        `json:"token"`
+}
+
+// AdoptedUsage is what became of a copy's usage, or would.
+type AdoptedUsage struct {
+	Done bool `json:"done"`
+	count.Adoption
+	Token string `json:"token"`
+}

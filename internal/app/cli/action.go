@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// actionCommands returns the commands that move items from one state to another.
+func (a *app) actionCommands() []*cobra.Command {
+	return []*cobra.Command{
+		a.actionCommand(admin.Requeue, &cobra.Command{
+			Short: "Send quarantined items after you have fixed the cause",
+			Long: `Send quarantined items after you have fixed the cause: created a meter, configured an
+account, changed a key. They are sent unchanged; weir replace sends them with changes.
+
+The preview lists the items and prints a token. --yes TOKEN sends exactly these.`,
+			Example: `  weir requeue 4711
+  weir requeue --reason-code meter_unknown
+  weir requeue --yes 7F3K-9QXM --reason "meter api_calls created"`,
+		}),
+		a.actionCommand(admin.Hold, &cobra.Command{
+			Short: "Hold back pending items until you release them",
+			Long: `Hold back pending items until you run weir release. They are quarantined with the reason
+held. Items that a relay is sending at the moment are listed, but stay as they are.
+
+The preview lists the items and prints a token. --yes TOKEN holds these back, except those
+that were sent in the meantime.`,
+			Example: `  weir hold --tenant t_42
+  weir hold --yes 7F3K-9QXM --reason "t_42 disputes its usage"`,
+		}),
+		a.actionCommand(admin.Release, &cobra.Command{
+			Short: "Send the items that weir hold has held back",
+			Long: `Send the items that weir hold has held back: all of them, or those that you name or filter.
+
+The preview lists the items and prints a token. --yes TOKEN sends exactly these.`,
+			Example: `  weir release
+  weir release --yes 7F3K-9QXM --reason "t_42 agrees"`,
+		}),
+		a.actionCommand(admin.Abandon, &cobra.Command{
+			Short: "Record that items will never be sent",
+			Long: `Record that rejected or quarantined items will never be sent. They keep their state, but
+weir list --attention no longer shows them. Pending items are quarantined first; a filter
+selects them only with --state pending.
+
+The preview lists the items and prints a token. --yes TOKEN abandons exactly these.`,
+			Example: `  weir abandon 4711
+  weir abandon --tenant t_42 --state pending
+  weir abandon --yes 7F3K-9QXM --reason "customer deleted, usage written off"`,
+		}),
+	}
+}
+
+func (a *app) actionCommand(act *admin.Action, c *cobra.Command) *cobra.Command {
+	s := &selection{act: act}
+	c.Use = act.Name + " [ID|IDENTIFIER…]"
+	c.RunE = func(c *cobra.Command, names []string) error { return a.act(c, s, names) }
+	s.flags(c)
+	s.guardFlags(c)
+	return c
+}
+
+// selection holds the flags of an action: which items it takes, and whether to perform it.
+type selection struct {
+	act      *admin.Action
+	filter   machine.Filter
+	states   []string
+	count    int  // --count
+	twice    bool // --may-bill-twice
+	requests int  // --max-requests
+	fence
+}
+
+func (s *selection) flags(c *cobra.Command) {
+	flags := c.Flags()
+	filterFlags(c, &s.filter)
+	flags.StringSliceVar(&s.states, "state", nil, "only items in these `states`, separated by commas")
+	flags.IntVar(&s.filter.Limit, "limit", 0, "maximum number of items, oldest first (0: all)")
+	s.fence.flags(flags)
+	s.byFlags(flags)
+}
+
+// guardFlags adds what a person says besides --yes.
+func (s *selection) guardFlags(c *cobra.Command) {
+	c.Flags().IntVar(&s.count, "count", 0, "do nothing unless the preview would change exactly this `number` of items")
+	if s.act == admin.Requeue || s.act == admin.Recover {
+		c.Flags().BoolVar(&s.twice, "may-bill-twice", false, "also send items that may have arrived, and that the provider may have forgotten")
+	}
+}
+
+func (s *selection) filtered() bool {
+	return s.filter.Narrowed() || len(s.states)+len(s.filter.States)+len(s.filter.IDs) > 0
+}
+
+// check refuses a command line that selects no items, or selects them in two ways.
+func (s *selection) check(names []string) error {
+	narrowed := s.filtered()
+	switch {
+	case len(names) == 0 && !narrowed && s.act != admin.Recover:
+		return usagef("%s: no items are selected: name ids or identifiers, or add a filter such as --tenant; weir list --attention shows the items that need you", s.act.Name)
+	case len(names) > 0 && narrowed:
+		return usagef("%s: use either ids or filters, not both", s.act.Name)
+	case !s.yes && s.filter.Reasons == nil && len(names) == 0 && strings.Contains(s.by.Reason, "_") && slices.Contains(admin.Codes(), s.by.Reason):
+		return usagef("--reason says why you act, and selects nothing: use --reason-code")
+	case s.filter.Limit < 0:
+		return usagef("--limit %d: must not be negative", s.filter.Limit)
+	}
+	for _, text := range s.states {
+		state := machine.State(text)
+		if !slices.Contains(s.act.From, state) {
+			return usagef("--state %q: %s only takes items that are %s", text, s.act.Name, s.act.Takes())
+		}
+		s.filter.States = append(s.filter.States, state)
+	}
+	return nil
+}
+
+// act shows what would happen to the items. With --yes it does what the preview has shown.
+func (a *app) act(c *cobra.Command, s *selection, names []string) error {
+	names = s.takeToken(names)
+	if err := s.confirmed(s.act.Name); err != nil {
+		return err
+	}
+	counted := func(p *admin.Preview) error {
+		if c.Flags().Changed("count") && p.Ready != s.count {
+			return fmt.Errorf("the preview would change %s, not %d, so nothing was done: look at it without --count", units.Plural(p.Ready, "item"), s.count)
+		}
+		return nil
+	}
+	if s.yes {
+		if len(names) > 0 || s.filtered() || s.filter.Limit != 0 {
+			return usagef("--token already selects the items of its preview: remove the ids and filters")
+		}
+		return a.apply(c, admin.Confirmation{Token: s.token, By: s.by, MayBillTwice: s.twice}, counted)
+	}
+	if s.act == admin.Release && len(names) == 0 && s.filter.Reasons == nil {
+		s.filter.Reasons = []string{machine.Held}
+	}
+	if err := s.check(names); err != nil {
+		return err
+	}
+	return a.on(c, func(ctx context.Context, db *admin.Database) error {
+		p, err := db.Preview(ctx, admin.Request{Action: s.act, Actor: whoActs(s.by), Names: names, Filter: s.filter, MaxRequests: s.requests})
+		if err == nil {
+			err = counted(p)
+		}
+		if err != nil {
+			return err
+		}
+		if p.Ready == 0 {
+			p.Token = "" // tells scripts that there is nothing to confirm
+		}
+		for lane, err := range p.Broken {
+			fmt.Fprintf(a.stderr, "lane %s: only some results are shown, because a request to Stripe failed: %v\n", lane, err)
+		}
+		show := a.printPreview
+		if s.act == admin.Recover {
+			show = a.printFindings
+		}
+		if err := a.emit(p, func(w io.Writer) { show(w, p, s.by.Reason) }); err != nil {
+			return err
+		}
+		// That the sums prove nothing is an answer, and no finding.
+		return findings(len(slices.DeleteFunc(p.LeftOut(), func(r admin.Result) bool { return r.Verdict != "" })))
+	})
+}

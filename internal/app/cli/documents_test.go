@@ -1,0 +1,197 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// block is one that a document shows as code.
+type block struct{ language, text string }
+
+// blocks are those of the document's section, or of all of it where heading is "".
+func blocks(t *testing.T, path, heading string) (found []block) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := string(text)
+	if heading != "" {
+		_, rest, ok := strings.Cut(page, "\n"+heading+"\n")
+		if !ok {
+			t.Fatalf("%s has no %s", path, heading)
+		}
+		page, _, _ = strings.Cut(rest, "\n## ")
+	}
+	for _, m := range regexp.MustCompile("(?ms)^```([a-z]*)\n(.*?)^```$").FindAllStringSubmatch(page, -1) {
+		found = append(found, block{m[1], m[2]})
+	}
+	return found
+}
+
+// README's steps work as they stand there, from the first command to the bill in the console. Only the database and the ports are
+// the test's.
+func TestREADMESteps(t *testing.T) {
+	t.Parallel()
+	steps := blocks(t, repository+"/README.md", "## Your first bill in five minutes")
+	if len(steps) < 3 || steps[0].language != "sh" || steps[1].language != "sql" {
+		t.Fatalf("README's steps have changed: %v", steps)
+	}
+	db := pgtest.New(t)
+	s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t))
+	port := freePort(t)
+	script := `set -e
+make() { test "$*" = build && test -x bin/weir; } # it is built: this test is weir
+trap 'kill $(jobs -p); wait' EXIT
+psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
+`
+	for _, step := range steps {
+		text := step.text
+		if step.language == "sql" {
+			text = "psql <<'SQL'\n" + text + "SQL\n"
+		}
+		text = strings.ReplaceAll(text, "postgres://localhost/app", "'"+db.URL()+"'")
+		text = strings.ReplaceAll(text, "bin/weir sandbox", "bin/weir sandbox --listen 127.0.0.1:12111")
+		text = strings.ReplaceAll(text, "12111", port)
+		text = strings.ReplaceAll(text, "bin/weir console", "bin/weir console >address --set http.console.listen=127.0.0.1:0 --set http.console.query_timeout=1m")
+		script += text
+	}
+	script += "touch done\nread -r stop\n" // what runs goes on until the test has looked
+	c, output := s.command(script)
+	stop, err := c.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- c.Wait() }()
+	state := func() (state string) {
+		db.Pool().QueryRow(t.Context(), `SELECT state FROM weir.items`).Scan(&state) //nolint:errcheck // it isn't there yet
+		return state
+	}
+	failed := false
+	var address []byte
+	pgtest.Eventually(t, time.Minute, func() bool {
+		select {
+		case err := <-ended:
+			failed = true
+			ended <- err
+		default:
+		}
+		_, err := os.Stat(filepath.Join(s.dir, "done"))
+		address, _ = os.ReadFile(filepath.Join(s.dir, "address"))
+		return failed || err == nil && state() == "accepted" && strings.HasSuffix(string(address), "\n")
+	})
+	if !failed {
+		signIn, v := strings.Fields(string(address))[1], newVisitor(nil)
+		site, _, _ := strings.Cut(signIn, "/signin")
+		if err := errors.Join(v.reads(signIn, "role operate"), v.reads(site+"/items", "cus_Q1"), v.reads(site+"/items", ">12.5 <")); err != nil {
+			t.Error(err)
+		}
+	}
+	stop.Close()
+	if err := <-ended; failed || state() != "accepted" {
+		t.Errorf("the item is %q, %v:\n%s", state(), err, output)
+	}
+}
+
+// libpqURL is the database's without what older psqls don't know.
+func libpqURL(t *testing.T, db *pgtest.DB) string {
+	t.Helper()
+	u, err := url.Parse(db.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	q := u.Query()
+	q.Del("require_auth")
+	u.RawQuery = q.Encode()
+	return u.String()
+}
+
+// The configurations that docs/configuration.md shows are read as they stand there, and its variables too.
+func TestDocumentedConfiguration(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	secret := func(dir string) string {
+		path := filepath.Join(dir, "stripe")
+		if err := os.WriteFile(path, []byte("sk_test_weir\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	for _, path := range []string{repository + "/docs/configuration.md", repository + "/README.md"} {
+		for _, b := range blocks(t, path, "") {
+			if b.language == "sh" && path == repository+"/docs/configuration.md" {
+				db := pgtest.Migrated(t)
+				s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t), "WEIR_STRIPE_URL=http://127.0.0.1:1")
+				s.serve(strings.NewReplacer("postgres://weir:…@db.internal/app", sanitize.Argument(db.URL()), "rk_live_…", "rk_test_weir", "weir run", "exec weir run").Replace(b.text))
+			}
+			if b.language != "yaml" {
+				continue
+			}
+			s := newShell(t, "WEIR_STRIPE_KEY=", "WEIR_DATABASE_URL=postgres://localhost/app")
+			text := regexp.MustCompile(`/run/secrets/stripe\w*`).ReplaceAllString(b.text, secret(s.dir))
+			if !strings.Contains(text, "key_file") || strings.Contains(text, "stripe: {}") {
+				s.env = append(s.env, "WEIR_STRIPE_KEY=sk_test_weir")
+			}
+			if err := os.WriteFile(filepath.Join(s.dir, "weir.yaml"), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			s.paste("weir config check")
+			var settings []struct{ Origin string }
+			if err := json.Unmarshal([]byte(s.paste("weir config show --json")), &settings); err != nil {
+				t.Error(err)
+			}
+			if !strings.Contains(s.paste("weir config show"), "weir.yaml") {
+				t.Errorf("%s: nothing comes from this file:\n%s", path, text)
+			}
+		}
+	}
+}
+
+// README's INSERT means the same item in every session: whoever runs it again in the same hour, from wherever, bills it once.
+func TestREADMEInsertIsOneItemInEverySession(t *testing.T) {
+	t.Parallel()
+	var insert string
+	for _, b := range blocks(t, repository+"/README.md", "## Your first bill in five minutes") {
+		if b.language == "sql" {
+			insert = b.text
+		}
+	}
+	db := pgtest.Migrated(t)
+	db.Vet(t)
+	tx, err := db.Pool().Begin(t.Context()) // in one transaction now() stays the same
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(context.WithoutCancel(t.Context())) //nolint:errcheck // nothing is to be kept
+	for _, session := range []string{
+		`TimeZone = 'UTC'`, `TimeZone = 'Asia/Kolkata'`, `TimeZone = 'America/St_Johns'`, `TimeZone = 'Pacific/Kiritimati'`,
+		`DateStyle = 'German'`, `DateStyle = 'SQL, DMY'`, `DateStyle = 'Postgres, MDY'`, `IntervalStyle = 'sql_standard'`,
+		`extra_float_digits = -15`, `lc_time = 'C'`, `lc_numeric = 'C'`, `bytea_output = 'escape'`,
+	} {
+		for _, sql := range []string{`SET LOCAL ` + session, insert} {
+			if _, err := tx.Exec(t.Context(), sql); err != nil {
+				t.Fatalf("%s: %v", session, err)
+			}
+		}
+		var items int
+		var state string
+		if err := tx.QueryRow(t.Context(), `SELECT count(*), min(state) FROM weir.items`).Scan(&items, &state); err != nil || items != 1 || state != "pending" {
+			t.Fatalf("%s: %d items, %s, %v; want one that is pending", session, items, state, err)
+		}
+	}
+}

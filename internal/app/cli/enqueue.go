@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/bulk"
+	"github.com/weir-relay/weir/outbox"
+)
+
+// enqueueCommand returns weir enqueue, which loads items from a file into the outbox.
+func (a *app) enqueueCommand() *cobra.Command {
+	var o enqueueOptions
+	c := &cobra.Command{
+		Use:   "enqueue [FILE|-]",
+		Short: "Enqueue items from an NDJSON or CSV file",
+		Long: `Enqueue items from NDJSON, with one item a line, or from CSV with a header.
+
+The keys or columns are tenant_key, subject_kind, subject_ref, exporter, destination_account,
+mode, mapping_version, payload, order_key, source, traceparent and quarantine_reason. In CSV,
+a column such as payload.customer sets the key customer of the payload. Its value is always a
+string, so that numbers keep all their digits.
+
+The first seven keys identify an item. You can enqueue the same file again, after a crash or by
+mistake: items that already exist don't change. An invalid line is reported with its number, and
+the other lines are still enqueued. A payload that Stripe would always refuse is invalid too.
+
+To send existing items somewhere else, you can also enqueue the output of weir list --json.`,
+		Example: `  weir enqueue usage.ndjson
+  weir enqueue usage.csv --mode live --mapping-version 2025-01 --errors bad.ndjson
+  psql -c "COPY (…) TO STDOUT" | weir enqueue - --dry-run`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			name := "-"
+			if len(args) > 0 {
+				name = args[0]
+			}
+			if o.example && (len(args) > 0 || o.format != "") {
+				return usagef("--example generates the items: remove the file and --format")
+			}
+			return a.enqueue(c.Context(), name, o)
+		},
+	}
+	flags := c.Flags()
+	o.loading.flags(flags, wording{things: "items", done: "enqueued", kept: "in the outbox", other: "another payload"})
+	flags.BoolVar(&o.example, "example", false, "enqueue made-up usage of 50 customers instead of a file")
+	d := &o.defaults
+	flags.StringVar(&d.TenantKey, "tenant-key", "", "tenant_key for lines without one")
+	flags.StringVar(&d.SubjectKind, "subject-kind", "", "subject_kind for lines without one (default: usage)")
+	flags.StringVar(&d.Exporter, "exporter", "", "exporter for lines without one (default: stripe)")
+	flags.StringVar(&d.DestinationAccount, "destination-account", "", "destination_account for lines without one")
+	flags.StringVar(&d.Mode, "mode", "", "mode for lines without one: live or test")
+	flags.StringVar(&d.MappingVersion, "mapping-version", "", "mapping_version for lines without one")
+	flags.StringVar(&d.Source, "source", "", "source for lines without one")
+	return c
+}
+
+// enqueueOptions holds the flags of enqueue.
+type enqueueOptions struct {
+	loading
+	example  bool
+	defaults outbox.Item
+}
+
+func (a *app) enqueue(ctx context.Context, name string, o enqueueOptions) (err error) {
+	var input io.ReadCloser
+	size := int64(-1)
+	if o.example {
+		usage, err := a.example(ctx, o.dryRun, o.defaults)
+		if err != nil {
+			return err
+		}
+		input = io.NopCloser(usage)
+	} else if input, size, err = a.open(name); err != nil {
+		return err
+	}
+	defer input.Close()
+	return load(ctx, a, o.loading, file{name, input, size}, bulk.Items, func(r *bulk.Record[outbox.Item]) error {
+		bulk.Complete(&r.Item, o.defaults)
+		return admin.Sendable(r.Item, time.Now())
+	})
+}

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"errors"
+	"net/url"
+	"path"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/machine"
+)
+
+// filterFlags adds the filters that list shares with the commands that change items, and with the console.
+func filterFlags(c *cobra.Command, f *machine.Filter) {
+	flags := c.Flags()
+	for _, field := range admin.Fields(f) {
+		if field.Flag != "" {
+			flags.Func(field.Flag, field.Usage, field.Add)
+		}
+	}
+	flags.Func("filter", "the filters in this `address` of the console, or in its query", func(text string) error { return addAddress(f, text) })
+	alias(c, "exporter", "lane")
+	alias(c, "quarantine-reason", "reason-code")
+}
+
+// alias gives a flag a second name, which the help doesn't list.
+func alias(c *cobra.Command, name, of string) {
+	flag := *c.Flags().Lookup(of)
+	flag.Name, flag.Hidden = name, true
+	c.Flags().AddFlag(&flag)
+}
+
+func addAddress(f *machine.Filter, text string) error {
+	text, _, _ = strings.Cut(text, "#")
+	page, query, whole := strings.Cut(text, "?")
+	if !whole && strings.Contains(text, "=") {
+		page, query = "", text
+	}
+	queue := strings.HasPrefix(path.Base(page), "queue")
+	values, err := url.ParseQuery(query)
+	if err != nil || len(values) == 0 && !queue {
+		return errors.New("write the address of the console's queue, or a query such as 'state=quarantined&tenant=t_42'")
+	}
+	f.Attention = f.Attention || queue
+	values.Del("n") // the size of a page selects nothing
+	return admin.AddFilter(f, values)
+}
+
+// addStates refuses a state that the machine doesn't have.
+func addStates(f *machine.Filter, texts []string) error {
+	for _, text := range texts {
+		if err := setting.Known(text, stateNames()); err != nil {
+			return usagef("--state %v", err)
+		}
+		f.States = append(f.States, machine.State(text))
+	}
+	return nil
+}
+
+func stateNames() (names []string) {
+	for _, s := range machine.States {
+		names = append(names, string(s))
+	}
+	return names
+}

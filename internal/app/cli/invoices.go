@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// invoicesCommand returns weir invoices, which compares Stripe's finalized invoices with the items.
+func (a *app) invoicesCommand() *cobra.Command {
+	var q invoice.Query
+	var lane, since string
+	c := &cobra.Command{
+		Use:   "invoices",
+		Short: "Compare Stripe's finalized invoices with the items",
+		Long: `Compare each metered line of Stripe's finalized invoices with what weir's items for that
+customer and meter add up to in the line's period. A line is equal, differs (by how much, and
+why), or is not compared (why). It compares quantities, never prices, and changes nothing.
+
+The key must be allowed to read invoices, prices, subscriptions and meters. Each request counts
+towards Stripe's limit on requests.
+
+The exit code is 3 if a line differs. Otherwise it is 1 if something couldn't be read.`,
+		Example: `  weir invoices
+  weir invoices --customer cus_42 --since 90d --json`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			age, err := units.ParseDuration(since)
+			if err != nil || age <= 0 {
+				return usagef("--since %q: write a duration such as 40d", since)
+			}
+			if err := atLeast1("--max-requests", q.MaxRequests); err != nil {
+				return err
+			}
+			q.Since = time.Now().Add(-age)
+			return a.on(c, func(ctx context.Context, db *admin.Database) error { return a.invoices(ctx, db, lane, q) })
+		},
+	}
+	flags := c.Flags()
+	flags.StringVar(&lane, "lane", "", "only this `lane` (default: all Stripe lanes)")
+	flags.StringVar(&q.Customer, "customer", "", "only this `customer`, cus_…")
+	flags.StringVar(&q.Invoice, "invoice", "", "only the invoice with this `id`, in_…, whatever its age")
+	flags.StringVar(&q.Meter, "meter", "", "only lines of the meter with this `event_name`")
+	flags.StringVar(&since, "since", "40d", "only invoices that were created within this `duration`")
+	flags.IntVar(&q.MaxRequests, "max-requests", 100, "maximum number of requests to Stripe for each lane")
+	return c
+}
+
+func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, q invoice.Query) error {
+	found, err := db.Invoices(ctx, lane, q)
+	if err != nil {
+		return err
+	}
+	err = a.emit(map[string]any{"lanes": found}, func(w io.Writer) {
+		for _, l := range found {
+			printInvoices(w, l, q.MaxRequests)
+		}
+	})
+	differ := 0
+	var incomplete error
+	for _, l := range found {
+		if differ += l.Count(invoice.Differs); l.Incomplete != "" {
+			incomplete = errors.New("lane " + l.Lane + ": the comparison is incomplete: " + sanitize.Line(l.Incomplete))
+		}
+	}
+	return cmp.Or(err, findings(differ), incomplete)
+}
+
+func printInvoices(w io.Writer, l admin.LaneInvoices, maxRequests int) {
+	const minute = "2006-01-02T15:04Z"
+	var rows [][]string
+	for i := range l.Lines {
+		r := &l.Lines[i]
+		expected, result, details := "-", "not compared", []string{r.Why}
+		if r.Status != invoice.NotCompared {
+			expected, result, details = r.Expected.Decimal.String(), "equal", nil
+		}
+		if r.Status == invoice.Differs {
+			result = "differs by " + r.Difference.Decimal.String()
+		}
+		for _, c := range r.Causes {
+			details = append(details, causeText(c))
+		}
+		rows = append(rows, []string{r.Invoice, r.Customer, cmp.Or(r.Meter, "-"), r.Start.Format(minute), r.End.Format(minute),
+			expected, r.Quantity.String(), result, strings.Join(append(details, r.Notes...), "; ")})
+	}
+	if len(rows) > 0 {
+		table(w, []string{"INVOICE", "CUSTOMER", "METER", "FROM", "TO", "WEIR", "INVOICED", "RESULT", "WHY"}, rows)
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintf(w, "lane %s: %s read with %s: %d equal, %d differ, %d not compared.\n", sanitize.Line(l.Lane), units.Plural(len(l.Lines), "line"),
+		units.Plural(l.Requests, "request"), l.Count(invoice.Equal), l.Count(invoice.Differs), l.Count(invoice.NotCompared))
+	if l.Unreadable > 0 {
+		fmt.Fprintf(w, "Left out %s without a customer that the lane can read.\n", units.Plural(l.Unreadable, "item"))
+	}
+	if l.Incomplete != "" {
+		fmt.Fprintf(w, "The comparison is incomplete: %s.\n", sanitize.Line(l.Incomplete))
+		if l.Requests == maxRequests {
+			fmt.Fprintln(w, "Raise --max-requests, or select fewer invoices.")
+		}
+	}
+}
+
+// causeText returns a cause in words, such as "-7 still unsent (1 item: 42)".
+func causeText(c invoice.Cause) string {
+	text := c.Quantity.String() + " " + c.Why
+	if c.Quantity.IsPositive() {
+		text = "+" + text
+	}
+	if c.Possible {
+		text = "up to " + text
+	}
+	if c.Items == 0 {
+		return text
+	}
+	ids := strings.Trim(fmt.Sprint(c.Examples), "[]")
+	if c.Items > len(c.Examples) {
+		ids += " …"
+	}
+	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
+}

@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// listCommand returns weir list, which lists items.
+func (a *app) listCommand() *cobra.Command {
+	var f machine.Filter
+	var l listing
+	var states []string
+	var watch bool
+	var every time.Duration
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List, watch or export items, newest first",
+		Long: `List the items that fit all filters, newest first. Repeat a filter for several values.
+
+--json prints the page with one line for each item. --format exports all pages.
+
+--watch reads the page again and again. A terminal shows it as it is; a pipe gets a line whenever
+an item has come or changed. What comes and goes between two looks isn't shown.`,
+		Example: `  weir list --attention
+  weir list --lane stripe --reason-code customer_not_found --age 1h
+  weir list --expired
+  weir list --source orders --order-key sub_42 --oldest-first
+  weir list --payload-has meter=tokens
+  weir list --filter 'https://weir.example.com/queue?state=quarantined&tenant=t_42'
+  weir list --attention --format csv > queue.csv`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			if err := addStates(&f, states); err != nil {
+				return err
+			}
+			if f.Limit, err = l.resolve(c, a.json); err != nil {
+				return err
+			}
+			if every <= 0 {
+				return usagef("--interval must be above 0")
+			}
+			f.Brief = l.format == ""
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				switch {
+				case watch:
+					return a.watchItems(ctx, db, f, l.format, every)
+				case l.format != "":
+					return admin.Export(ctx, db, a.stdout, l.format, f)
+				}
+				page, err := admin.List(ctx, db, f)
+				if err == nil {
+					a.printPage(page, f)
+				}
+				return err
+			})
+		},
+	}
+	flags := c.Flags()
+	flags.StringSliceVar(&states, "state", nil, "only items in these `states`, separated by commas")
+	flags.BoolVar(&f.Attention, "attention", false, "only items that wait for a person")
+	flags.BoolVar(&f.Expired, "expired", false, "only items whose lease has expired, which a relay will take over")
+	flags.BoolVar(&f.Abandoned, "include-abandoned", false, "also list abandoned items")
+	filterFlags(c, &f)
+	alias(c, "reason", "reason-code") // the commands that act have other uses for these two names
+	alias(c, "payload", "payload-has")
+	flags.Int64Var(&f.After, "after", 0, "only items with an `id` above this one")
+	flags.Int64Var(&f.Before, "before", 0, "only items with an `id` below this one")
+	flags.BoolVar(&f.OldestFirst, "oldest-first", false, "list the oldest items first")
+	flags.BoolVar(&watch, "watch", false, "keep the list up to date until you interrupt it")
+	flags.DurationVar(&every, "interval", 2*time.Second, "how often --watch looks")
+	l.flags(c)
+	return c
+}
+
+// listing holds the flags that say how much of a list to print, and how.
+type listing struct {
+	limit  int
+	format string // "" for text
+}
+
+func (l *listing) flags(c *cobra.Command) {
+	c.Flags().IntVar(&l.limit, "limit", 50, "maximum number of rows")
+	c.Flags().StringVar(&l.format, "format", "", "export in this `format`, csv or ndjson: all rows, unless you set --limit")
+}
+
+// resolve settles the format, and returns the limit: 0 for none.
+func (l *listing) resolve(c *cobra.Command, json bool) (int, error) {
+	switch {
+	case l.format != "" && l.format != "csv" && l.format != "ndjson":
+		return 0, usagef("--format %q: must be csv or ndjson", l.format)
+	case l.format != "" && json:
+		return 0, usagef("use either --format or --json, not both")
+	case l.format != "" && !c.Flags().Changed("limit"):
+		return 0, nil
+	case json:
+		l.format = "ndjson"
+	}
+	return l.limit, atLeast1("--limit", l.limit)
+}
+
+func (a *app) printPage(p *admin.Page, f machine.Filter) {
+	a.printItems(p.Items)
+	next := fmt.Sprint("--before ", p.Next)
+	if f.OldestFirst {
+		next = fmt.Sprint("--after ", p.Next)
+	}
+	switch {
+	case p.Searched > 0:
+		fmt.Fprintf(a.stderr, "Looked through the payloads of %d items. To go on, add %s.\n", p.Searched, next)
+	case len(p.Items) == 0:
+		fmt.Fprintln(a.stderr, "No items match.")
+	case p.Next != 0:
+		fmt.Fprintf(a.stderr, "There are more items: add %s, or raise --limit.\n", next)
+	}
+}
+
+// printItems prints one line for each item. It shortens texts only on a terminal: programs that read a pipe need all of them.
+func (a *app) printItems(found []*machine.Record) {
+	if len(found) == 0 {
+		return
+	}
+	cut := func(s string, n int) string {
+		if !a.terminal {
+			return s
+		}
+		return short(s, n)
+	}
+	var rows [][]string
+	for _, r := range found {
+		rows = append(rows, []string{
+			fmt.Sprint(r.ID), string(r.State), r.Exporter, cut(r.TenantKey, 24), cut(r.SubjectRef, 32), r.Mode,
+			fmt.Sprint(r.Attempts), units.Age(r.Now.Sub(r.InsertedAt)), cut(r.Reason(), 60),
+		})
+	}
+	table(a.stdout, []string{"ID", "STATE", "EXPORTER", "TENANT", "SUBJECT", "MODE", "ATTEMPTS", "AGE", "REASON"}, rows)
+}

@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/cobra/doc"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+)
+
+// manCommand returns weir man, which writes manual pages.
+func (a *app) manCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "man FOLDER",
+		Short:   "Write a manual page for each command",
+		Long:    "Write a manual page for each command into a folder, such as /usr/local/share/man/man1.",
+		Example: `  weir man man1`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			root := c.Root()
+			eachCommand(root, func(c *cobra.Command) {
+				c.DisableAutoGenTag = true
+				c.Long = "```\n" + cmp.Or(c.Long, c.Short) + "\n```" // it is laid out already, and isn't Markdown
+			})
+			err := os.MkdirAll(args[0], 0o755)
+			if err == nil {
+				err = doc.GenManTree(root, &doc.GenManHeader{Source: "weir " + root.Version, Manual: "weir"}, args[0])
+			}
+			if err != nil {
+				return fmt.Errorf("write manual pages: %w: name a folder to which you may write", err)
+			}
+			return a.emit(map[string]string{"folder": args[0]}, func(w io.Writer) { fmt.Fprintf(w, "Wrote the manual pages to %s.\n", args[0]) })
+		},
+	}
+}
+
+// completeFlags tells shells the values of flags. It never connects to the database.
+func (a *app) completeFlags(root *cobra.Command) {
+	fixed := func(values ...string) cobra.CompletionFunc {
+		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+	}
+	for name, complete := range map[string]cobra.CompletionFunc{
+		"state":       fixed(stateNames()...),
+		"reason-code": fixed(admin.Codes()...),
+		"as":          fixed("accepted", "pending", "rejected"),
+		"format":      fixed("csv", "ndjson"),
+		"lane": func(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
+			a.loaded = nil // --config is known only now
+			if c, err := a.config(); err == nil {
+				names = slices.Sorted(maps.Keys(c.Lanes))
+			}
+			return names, cobra.ShellCompDirectiveNoFileComp
+		},
+	} {
+		eachCommand(root, func(c *cobra.Command) {
+			c.RegisterFlagCompletionFunc(name, complete) //nolint:errcheck // not every command has the flag
+		})
+	}
+}
+
+func eachCommand(c *cobra.Command, do func(*cobra.Command)) {
+	do(c)
+	for _, below := range c.Commands() {
+		eachCommand(below, do)
+	}
+}

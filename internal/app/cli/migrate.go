@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/migrations"
+)
+
+// migrateCommand returns weir migrate, which updates the schema.
+func (a *app) migrateCommand() *cobra.Command {
+	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateStatusCommand(), a.migrateDownCommand())
+}
+
+func (a *app) migrateUpCommand() *cobra.Command {
+	told := ""
+	o := migrations.Options{
+		Waiting: func(holder string) {
+			fmt.Fprintf(a.stderr, "Waiting for another session that is migrating: %s\n", holder)
+		},
+		Blocked: func(holder string) {
+			if holder != told {
+				fmt.Fprintf(a.stderr, "A table is in use; letting others pass, and trying again. The oldest transaction: %s\n", sanitize.Line(holder))
+			}
+			told = holder
+		},
+	}
+	c := &cobra.Command{
+		Use:   "up",
+		Short: "Apply the migrations that the database lacks",
+		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
+dropped it. Several processes may run this at once: one works, and the others wait.
+
+Producers and relays go on meanwhile. A migration that doesn't get a lock within --lock-timeout
+lets them pass, and tries again, for ten minutes.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				u, err := db.Upgrade(ctx, o)
+				if err != nil {
+					return err
+				}
+				if err := a.emit(u, func(w io.Writer) { printUpgrade(w, u) }); err != nil {
+					return err
+				}
+				return findings(len(u.Lacks))
+			})
+		},
+	}
+	c.Flags().DurationVar(&o.LockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock, while producers and relays wait too")
+	return c
+}
+
+func printUpgrade(w io.Writer, u *admin.Upgrade) {
+	for _, v := range u.Applied {
+		fmt.Fprintf(w, "Applied %d %s.\n", v.Number, v.Name)
+	}
+	for _, note := range u.Notes {
+		fmt.Fprintln(w, note)
+	}
+	if u.Publication {
+		fmt.Fprintln(w, "Recreated the publication weir. The relay replaces its slot by itself.")
+	}
+	switch {
+	case len(u.Unknown) > 0:
+		fmt.Fprintf(w, "The schema is newer than this program, which doesn't know %s: use the version of weir that applied them.\n", doctor.Numbered(u.Unknown))
+	case len(u.Lacks) > 0:
+		fmt.Fprintln(w, "All migrations are applied, but somebody has since dropped, disabled or replaced parts of the schema. To restore them, run these one at a time as the schema's owner:")
+		for _, p := range u.Lacks {
+			fmt.Fprintf(w, "\n%s;\n", strings.TrimRight(p.Statement, ";\n"))
+		}
+	case len(u.Applied) == 0 && !u.Publication:
+		fmt.Fprintln(w, "The schema is up to date.")
+	}
+}
+
+func (a *app) migrateStatusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "List the migrations, and whether they are applied",
+		Args:  cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				versions, err := db.Migrations(ctx)
+				if err != nil {
+					return err
+				}
+				return a.emit(versions, func(w io.Writer) {
+					var rows [][]string
+					for _, v := range versions {
+						state := "missing"
+						if v.Applied {
+							state = "applied"
+						}
+						rows = append(rows, []string{fmt.Sprint(v.Number), v.Name, state})
+					}
+					table(w, []string{"VERSION", "NAME", "STATE"}, rows)
+				})
+			})
+		},
+	}
+}
+
+func (a *app) migrateDownCommand() *cobra.Command {
+	var f fence
+	c := &cobra.Command{
+		Use:   "down",
+		Short: "Undo the latest migration, and delete the data in its tables",
+		Long: `Undo the latest migration, and delete the data in its tables. Items that were not sent yet are
+never sent.
+
+The preview shows the migration and prints a token. --yes --token undoes exactly that one.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := f.confirmed("migrate down"); err != nil {
+				return err
+			}
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				d, err := db.Downgrade(ctx, f.token)
+				if err != nil {
+					return err
+				}
+				return a.emit(d, func(w io.Writer) {
+					switch {
+					case d.Migration == nil:
+						fmt.Fprintln(w, "No migration is applied: there is nothing to undo.")
+					case d.Undone:
+						fmt.Fprintf(w, "Undid %d %s.\n", d.Migration.Number, d.Migration.Name)
+						if d.Migration.Number == 1 {
+							fmt.Fprintln(w, "If there is a replication slot, it still makes the server keep WAL. To drop it: weir slot drop")
+						}
+					default:
+						fmt.Fprintf(w, "Would undo %d %s and delete the data in its tables, in %v.\nNothing was changed. To do exactly this:\n  %s\n",
+							d.Migration.Number, d.Migration.Name, a.loaded.Database.URL, a.again(d.Token, &f))
+					}
+				})
+			})
+		},
+	}
+	f.flags(c.Flags())
+	return c
+}

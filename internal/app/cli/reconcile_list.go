@@ -1,0 +1,121 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// driftsCommand returns weir reconcile list, which lists the differences and failures that weir status counts.
+func (a *app) driftsCommand() *cobra.Command {
+	var l reconcile.Listing
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List recorded differences, and failures that Stripe has reported",
+		Long: `List the hours in which Stripe's sums differed from weir's at the last comparison, and the
+failures that Stripe has reported and nobody has settled. weir status counts these. The list
+covers all lanes, even those that are no longer configured. It doesn't ask Stripe.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := atLeast1("--limit", l.Limit); err != nil {
+				return err
+			}
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				n, err := db.Noted(ctx, l)
+				if err != nil {
+					return err
+				}
+				return a.emit(n, func(w io.Writer) {
+					a.printDrifts(w, n.Drifts)
+					printFailures(w, n.Failures)
+					if len(n.Drifts)+len(n.Failures) == 0 {
+						fmt.Fprintln(w, "Nothing is recorded.")
+					}
+					if n.More {
+						fmt.Fprintln(w, "There are more: raise --limit, or add --lane.")
+					}
+				})
+			})
+		},
+	}
+	c.Flags().StringVar(&l.Exporter, "lane", "", "only this `lane`, configured or not (default: all)")
+	c.Flags().BoolVar(&l.Resolved, "resolved", false, "also list what is resolved")
+	c.Flags().IntVar(&l.Limit, "limit", 100, "maximum number of hours, and of failures, oldest first")
+	return c
+}
+
+func (a *app) printDrifts(w io.Writer, drifts []reconcile.Drift) {
+	if len(drifts) == 0 {
+		return
+	}
+	var rows [][]string
+	gone := false
+	for i := range drifts {
+		d := &drifts[i]
+		state := "open"
+		switch {
+		case d.Acknowledgement != nil && d.AcknowledgedBy != nil:
+			state = fmt.Sprintf("acknowledged by %s: %s (--undo %d)", *d.AcknowledgedBy, *d.AcknowledgeReason, *d.Acknowledgement)
+		case d.ResolvedAt != nil:
+			state = "resolved"
+		}
+		standing := reconcile.Differs
+		if d.Side == "unclear" {
+			standing = reconcile.Unclear
+		}
+		lane := d.Exporter
+		if a.loaded.Lanes[lane] == nil {
+			lane, gone = lane+" *", true
+		}
+		rows = append(rows, []string{lane, d.Hour.Format("2006-01-02T15:04Z"), d.Customer, d.Meter, d.Expected.String(), d.Found.String(), state,
+			explained(standing, d.Side, d.Why, d.Candidates)})
+	}
+	table(w, []string{"LANE", "HOUR", "CUSTOMER", "METER", "WEIR", "STRIPE", "STATE", "POSSIBLE CAUSE"}, rows)
+	if gone {
+		fmt.Fprintln(w, "* not in this configuration, so its hours are no longer compared")
+	}
+	fmt.Fprintln(w)
+}
+
+func printFailures(w io.Writer, failures []reconcile.ReportedItem) {
+	if len(failures) == 0 {
+		return
+	}
+	var rows [][]string
+	for _, f := range failures {
+		what := units.Plural(int(f.Events), "unnamed event")
+		if f.Item != nil {
+			what = fmt.Sprintf("item %d (%s)", *f.Item, *f.State)
+		}
+		rows = append(rows, []string{f.Exporter, f.ReportedAt.UTC().Format("2006-01-02T15:04Z"), f.Event, what, f.Detail})
+	}
+	table(w, []string{"LANE", "REPORTED", "REPORT", "CONCERNS", "FAILURE"}, rows)
+	fmt.Fprintln(w)
+}
+
+// explained returns what could have caused a difference. It names items only if no other cause is as likely.
+func explained(s reconcile.Status, side, why string, candidates []reconcile.Candidate) string {
+	switch {
+	case why != "":
+		return why
+	case len(candidates) == 0 && s == reconcile.Differs && side == "provider":
+		return "no item of weir's: somebody else may report usage here"
+	}
+	text := ""
+	for i, c := range candidates {
+		if i == 3 {
+			return fmt.Sprintf("%s, and %d more", text, len(candidates)-i)
+		}
+		if i > 0 {
+			text += ", "
+		}
+		text += fmt.Sprintf("%d (%s)", c.ID, c.State)
+	}
+	return text
+}

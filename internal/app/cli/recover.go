@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/machine"
+)
+
+// recoverCommand returns weir recover, which settles uncertain items.
+func (a *app) recoverCommand() *cobra.Command {
+	var as string
+	s := &selection{act: admin.Recover}
+	c := &cobra.Command{
+		Use:   "recover [ID|IDENTIFIER…] [--as accepted|pending|rejected]",
+		Short: "Settle uncertain items, by Stripe's sums or by your own findings",
+		Long: `Settle uncertain items: those that the provider may or may not have received.
+
+Without --as, recover asks Stripe for its sum of the hour to which each item belongs. If the
+sum includes all uncertain items of that hour, they are accepted. If it includes none, they are
+sent again. If it includes some, they stay uncertain. Items that Stripe has reported as failed
+are rejected. While other items of the hour are in flight, the sum proves nothing.
+
+One request covers 100 hours of a customer on a meter, so even thousands of items, as after a
+restored backup, take few requests. --max-requests limits them.
+
+The preview ends with a token. --yes TOKEN does exactly what the preview showed, and leaves
+items unchanged that have changed since. If it is interrupted, run it again to continue.
+
+With --as, you say what you have found out yourself:
+
+  --as accepted   the provider has the item
+  --as rejected   the provider refused it
+  --as pending    the provider doesn't have it: send it again
+
+The preview then says whether Stripe's sums agree with you.
+
+Stripe promises to recognise a repeated item for 24 hours after the first attempt. After that,
+--as pending bills an item twice if Stripe did receive it. So from the last of these hours on,
+and in other lanes, sending an item again also needs --may-bill-twice.
+
+With --as pending an item keeps its horizon, and becomes uncertain again if it isn't sent by then.
+From 10 minutes before the horizon on, it needs --may-bill-twice, and the horizon begins anew.`,
+		Example: `  weir recover
+  weir recover --lane stripe --error restored
+  weir recover --yes 7F3K-9QXM --reason "restored on Monday"
+  weir recover 4711 --as accepted`,
+		RunE: func(c *cobra.Command, names []string) error {
+			switch as {
+			case "":
+				if err := atLeast1("--max-requests", s.requests); err != nil {
+					return err
+				}
+				return a.act(c, s, names)
+			case "accepted", "pending", "rejected":
+			default:
+				return usagef("--as %q: must be accepted, pending or rejected", as)
+			}
+			if s.token != "" || s.yes {
+				return usagef("--token already says what to do: remove --as")
+			}
+			s.act = admin.RecoverAs(machine.State(as))
+			return a.act(c, s, names)
+		},
+	}
+	c.Flags().IntVar(&s.requests, "max-requests", 1000, "maximum number of requests to Stripe for each lane")
+	c.Flags().StringVar(&as, "as", "", "`state` to settle the items as: accepted, pending or rejected")
+	s.flags(c)
+	s.guardFlags(c)
+	return c
+}

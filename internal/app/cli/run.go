@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/daemon"
+)
+
+// runCommand returns weir run, which runs the relay.
+func (a *app) runCommand() *cobra.Command {
+	var once bool
+	c := &cobra.Command{
+		Use:   "run",
+		Short: "Run the relay until stopped",
+		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
+
+Several relays may run on one database. They share the work; one of them reads the write-ahead
+log, and another takes over when it ends.
+
+On a signal, the relay finishes the calls in flight, saves their outcomes, and returns all other
+items. A second signal stops it at once, and loses nothing either.
+
+The exit code is 0 if all outcomes are saved. It is 3 if the relay couldn't save some in time:
+those items are sent again, with the same identifiers.
+
+With --once, for a scheduled job, the relay counts raw usage, reads subscriptions, sends items
+until none is due, and ends. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return a.deliver(c.Context(), once) },
+	}
+	c.Flags().BoolVar(&once, "once", false, "send what is due, and end")
+	return c
+}
+
+func (a *app) deliver(ctx context.Context, once bool) error {
+	a.console.lines.Through(func(file io.Writer) io.Writer {
+		if _, blocks := file.(*os.File); !blocks {
+			return file
+		}
+		return newSpool(file, func(lost int64) {
+			slog.Warn("lines of the log dropped", "lines", lost, "hint", "nobody read the relay's standard error: check its log collector")
+		})
+	})
+	pool, err := a.relayPool(ctx)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	return daemon.Run(ctx, daemon.Config{
+		Settings: a.loaded,
+		Pool:     pool,
+		Version:  readBuild().Version,
+		Revision: readBuild().Revision,
+		Logger:   a.logger(a.loaded),
+		Guard:    a.withoutSecrets,
+		Once:     once,
+	})
+}

@@ -1,0 +1,161 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/base/strict"
+)
+
+// sandboxCommand returns weir sandbox, which runs a Stripe for tests.
+func (a *app) sandboxCommand() *cobra.Command {
+	var o sandboxOptions
+	c := &cobra.Command{
+		Use:   "sandbox",
+		Short: "Run a Stripe sandbox that can fail on demand",
+		Long: `Run a sandbox for Stripe's meters on this machine. It recognises repeated events, keeps a ledger
+of what was billed, and fails on demand. Set WEIR_STRIPE_URL to make a lane use it.
+
+GET /_sandbox/summary and /_sandbox/ledger show what it has received. /_sandbox/faults, clock
+and down inject faults, move its clock and simulate an outage. When it stops, it prints totals.
+
+Create prices and subscriptions with a Stripe SDK, and move the clock to get invoices.
+docs/destinations/stripe.md says what the sandbox imitates, and what it refuses.`,
+		Example: `  weir sandbox --meter api_calls --meter tokens:last
+  weir sandbox --fault '{"match":{"every":10},"action":{"kind":"reset","when":"after"}}'`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return a.sandbox(c.Context(), o) },
+	}
+	flags := c.Flags()
+	flags.StringVar(&o.listen, "listen", "127.0.0.1:12111", "`address` to listen on")
+	flags.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
+	flags.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
+	flags.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
+	flags.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
+	flags.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
+	flags.StringVar(&o.concurrency, "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
+	flags.DurationVar(&o.uniqueness, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
+	flags.DurationVar(&o.processing, "processing-delay", 0, "how long until an event is in sums and on invoices")
+	flags.DurationVar(&o.invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
+	flags.DurationVar(&o.invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
+	flags.DurationVar(&o.invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
+	flags.StringVar(&o.readings, "invoice-readings", "", "switches for what Stripe doesn't document about invoices, as `JSON`")
+	flags.Uint64Var(&o.seed, "seed", 1, "seed for random faults")
+	return c
+}
+
+type sandboxOptions struct {
+	listen      string
+	keys        []string
+	meters      []string
+	faults      []string
+	faultFile   string
+	limits      bool
+	concurrency string
+	uniqueness  time.Duration
+	seed        uint64
+	processing  time.Duration
+	invoicing   sandbox.Invoicing
+	readings    string
+}
+
+// config returns the flags as package sandbox takes them.
+func (o *sandboxOptions) config() (sandbox.Config, error) {
+	cfg := sandbox.Config{
+		Seed:             o.seed,
+		UniquenessWindow: o.uniqueness,
+		Concurrency:      sandbox.Concurrency(o.concurrency),
+		ProcessingDelay:  o.processing,
+		Invoicing:        o.invoicing,
+	}
+	if o.processing < 0 || o.invoicing.Grace == 0 {
+		return cfg, usagef("--processing-delay can't be negative, and --invoice-grace can't be 0: use 1s for the shortest grace")
+	}
+	if o.readings != "" {
+		if err := strict.Unmarshal([]byte(o.readings), &cfg.Invoicing.Readings); err != nil {
+			return cfg, usagef("--invoice-readings %s: %v", o.readings, err)
+		}
+	}
+	for _, k := range o.keys {
+		cfg.Keys = append(cfg.Keys, sandbox.Key{Secret: k})
+	}
+	for _, m := range o.meters {
+		name, formula, _ := strings.Cut(m, ":")
+		cfg.Meters = append(cfg.Meters, sandbox.Meter{EventName: name, Formula: formula})
+	}
+	if o.limits {
+		cfg.Limits = sandbox.StripeLimits()
+	}
+	for _, text := range o.faults {
+		var rule fault.Rule
+		if err := strict.Unmarshal([]byte(text), &rule); err != nil {
+			return cfg, usagef("--fault %s: %v", text, err)
+		}
+		cfg.Faults = append(cfg.Faults, rule)
+	}
+	if o.faultFile != "" {
+		text, err := os.ReadFile(o.faultFile)
+		if err != nil {
+			return cfg, usagef("--faults: %v", err)
+		}
+		var rules []fault.Rule
+		if err := strict.Unmarshal(text, &rules); err != nil {
+			return cfg, usagef("--faults %s: %v", o.faultFile, err)
+		}
+		cfg.Faults = append(cfg.Faults, rules...)
+	}
+	if err := cfg.Validate(); err != nil {
+		return cfg, usageError{err}
+	}
+	return cfg, nil
+}
+
+func (a *app) sandbox(ctx context.Context, o sandboxOptions) error {
+	cfg, err := o.config()
+	if err != nil {
+		return err
+	}
+	settings, err := a.config()
+	if err != nil {
+		return err
+	}
+	cfg.Logger = a.logger(settings)
+	listener, err := net.Listen("tcp", o.listen)
+	if err != nil {
+		return fmt.Errorf("sandbox: %w: choose another address with --listen", err)
+	}
+	key := "sk_test_weir"
+	if len(o.keys) > 0 {
+		key = o.keys[0]
+	}
+	fmt.Fprintf(a.stderr, `The Stripe sandbox listens on http://%s. To make weir use it:
+
+  export WEIR_STRIPE_URL=http://%[1]s WEIR_STRIPE_KEY=%s
+  weir run
+
+To see what it has received:
+
+  curl http://%[1]s/_sandbox/summary
+`, listener.Addr(), key)
+	if len(o.meters) == 0 {
+		fmt.Fprintln(a.stderr, "It has no meters, so it refuses every event: add some with --meter event_name.")
+	}
+	s := sandbox.New(cfg)
+	if err := s.Serve(ctx, listener); err != nil {
+		return err
+	}
+	totals := s.Totals()
+	return a.emit(totals, func(w io.Writer) {
+		fmt.Fprintf(w, "%d events billed, %d of them twice; %d refused late; %d identifiers in %d requests\n",
+			totals.Billed, totals.BilledAgain, totals.Rejected, totals.Identifiers, totals.Received)
+	})
+}

@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// showCommand returns weir show, which shows one item.
+func (a *app) showCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "show ID|IDENTIFIER",
+		Short: "Show one item: its data, its history, and what you can do",
+		Args:  oneItem,
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				it, err := db.Item(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				return a.emit(it, func(w io.Writer) { printItem(w, it) })
+			})
+		},
+	}
+}
+
+// oneItem refuses a command line that doesn't name exactly one item.
+func oneItem(_ *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return fmt.Errorf("need one id or identifier, got %d: find them with weir list", len(args))
+	}
+	return nil
+}
+
+func printItem(w io.Writer, it *admin.Item) {
+	var rows [][]string
+	add := func(name, value string) {
+		if value != "" {
+			rows = append(rows, []string{name, value})
+		}
+	}
+	text := func(s *string) string {
+		if s == nil {
+			return ""
+		}
+		return *s
+	}
+	when := func(t *time.Time) string {
+		if t == nil {
+			return ""
+		}
+		if left := t.Sub(it.Now); left > 0 {
+			return t.UTC().Format(time.RFC3339) + " (in " + units.Age(left) + ")"
+		}
+		return t.UTC().Format(time.RFC3339) + " (" + units.Age(it.Now.Sub(*t)) + " ago)"
+	}
+	add("id", fmt.Sprint(it.ID))
+	add("state", string(it.State))
+	add("identifier", it.Identifier)
+	add("exporter", it.Exporter)
+	add("tenant", it.TenantKey)
+	add("subject", it.SubjectKind+" "+it.SubjectRef)
+	add("destination", strings.TrimSpace(it.Mode+" "+it.DestinationAccount))
+	add("mapping version", it.MappingVersion)
+	add("order key", text(it.OrderKey))
+	add("source", text(it.Source))
+	add("traceparent", text(it.Traceparent))
+	add("inserted", when(&it.InsertedAt))
+	if it.State == machine.Pending {
+		add("due", when(&it.NextAttemptAt))
+	}
+	attempts := fmt.Sprint(it.Attempts)
+	if a := it.LastAttempt(); a != nil && a.Number > it.Attempts {
+		attempts += fmt.Sprintf(" of %d count towards policy.max_attempts", a.Number)
+	}
+	add("attempts", attempts)
+	add("first attempt", when(it.FirstAttemptAt))
+	add("held by", text(it.LeaseOwner))
+	add("held until", when(it.LeaseExpiresAt))
+	add("accepted", when(it.AcceptedAt))
+	add("confirmed", when(it.ConfirmedAt))
+	add("provider's id", text(it.ProviderRef))
+	add("quarantined for", text(it.QuarantineReason))
+	add("last error", it.LastFailure())
+	if it.AbandonedAt != nil {
+		add("abandoned", when(it.AbandonedAt)+" by "+text(it.AbandonedBy)+": "+text(it.AbandonReason))
+	}
+	table(w, nil, rows)
+
+	fmt.Fprintln(w, "\npayload")
+	printPayload(w, it.Payload)
+	printStory(w, it)
+	fmt.Fprintln(w, "\nnext")
+	for _, line := range it.Next {
+		fmt.Fprintln(w, "  "+line)
+	}
+}
+
+func printStory(w io.Writer, it *admin.Item) {
+	const layout = "2006-01-02T15:04:05.000Z"
+	fmt.Fprintln(w, "\nhistory")
+	for _, s := range it.Story {
+		at := ""
+		if !s.At.IsZero() {
+			at = s.At.UTC().Format(layout)
+		}
+		fmt.Fprintf(w, "  %*s  %s\n", len(layout), at, sanitize.Line(s.Text))
+		if s.Detail != "" {
+			fmt.Fprintf(w, "  %*s    %s\n", len(layout), "", sanitize.Line(s.Detail))
+		}
+	}
+	if it.Resent != "" {
+		fmt.Fprintln(w, "  "+sanitize.Line(it.Resent))
+	}
+}
+
+// printPayload prints a JSON object with one key on each line.
+func printPayload(w io.Writer, p machine.PayloadText) {
+	var indented strings.Builder
+	e := json.NewEncoder(&indented)
+	e.SetEscapeHTML(false)
+	if !deep(p) {
+		e.SetIndent("  ", "  ")
+	}
+	if err := e.Encode(p); err != nil {
+		indented.Write(p)
+	}
+	for line := range strings.SplitSeq(strings.TrimSpace(indented.String()), "\n") {
+		fmt.Fprintln(w, "  "+sanitize.Line(strings.TrimPrefix(line, "  ")))
+	}
+}

@@ -1,0 +1,183 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/base/wait"
+)
+
+// topCommand returns weir top, the console's overview for a terminal.
+func (a *app) topCommand() *cobra.Command {
+	var watch bool
+	var every time.Duration
+	c := &cobra.Command{
+		Use:   "top",
+		Short: "Show live what needs a person, and how each lane flows",
+		Long: `Show whether an item is lost or billed twice, what needs a person, and each lane's rates,
+latency and backlog. It asks only the database, so it shows all relays, from anywhere.
+
+A terminal is kept up to date until you interrupt it. Anything else gets one picture, or with
+--watch one after the other: with --json, a line each.
+
+Rates are means of 10 seconds, and latencies are estimated from the last two minutes.
+What isn't known is shown as –.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if every <= 0 {
+				return usagef("--interval %v: must be above zero", every)
+			}
+			if !c.Flags().Changed("watch") {
+				watch = a.terminal && !a.json
+			}
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				if watch {
+					return a.watchTop(ctx, db, every)
+				}
+				top, err := db.Top(ctx)
+				if err != nil {
+					return err
+				}
+				return cmp.Or(a.emit(top, func(w io.Writer) { printTop(w, top) }), top.Err())
+			})
+		},
+	}
+	c.Flags().BoolVar(&watch, "watch", false, "go on until you interrupt it (default: in a terminal)")
+	c.Flags().DurationVar(&every, "interval", 2*time.Second, "how often to look")
+	return c
+}
+
+// watchTop shows a picture again and again, until ctx ends. While the database is away, it says so in its place.
+func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Duration) error {
+	for {
+		asking, cancel := context.WithTimeout(ctx, 10*time.Second)
+		top, err := db.Top(asking)
+		cancel()
+		var picture strings.Builder
+		var value any = top
+		if err == nil {
+			printTop(&picture, top)
+		} else {
+			value = map[string]string{"error": err.Error()}
+			fmt.Fprintf(&picture, "Nothing is known now, and weir tries again: %s\n", errorLine(err))
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case a.json:
+			err = a.line(value)
+		case a.terminal:
+			width, height, _ := term.GetSize(int(os.Stdout.Fd()))
+			_, err = fmt.Fprint(a.stdout, "\x1b[H\x1b[J", fitScreen(picture.String(), width, height))
+		default:
+			_, err = fmt.Fprintln(a.stdout, picture.String())
+		}
+		if err != nil || wait.For(ctx, every) != nil {
+			return err
+		}
+	}
+}
+
+// errorLine returns an error in one line. That of a connection has a line for each address.
+func errorLine(err error) string {
+	return sanitize.Line(strings.Join(strings.Fields(err.Error()), " "))
+}
+
+// fitScreen cuts a text's end off, so that its beginning doesn't scroll away. A size of 0 isn't known.
+func fitScreen(text string, width, height int) (shown string) {
+	if width == 0 || height == 0 {
+		return text
+	}
+	for line := range strings.Lines(text) {
+		if height -= 1 + max(0, len([]rune(line))-2)/width; height < 2 {
+			return shown + "… weir top --watch=false shows all\n"
+		}
+		shown += line
+	}
+	return shown
+}
+
+// ifKnown formats what a pointer points to.
+func ifKnown[T any](format string, v *T) string {
+	if v == nil {
+		return "–"
+	}
+	return fmt.Sprintf(format, *v)
+}
+
+func printTop(w io.Writer, t *admin.Top) {
+	fmt.Fprintf(w, "%s\n%s UTC  lost %s  billed twice %s  not billed until you act %s", t.Title, t.Now.UTC().Format(time.TimeOnly),
+		ifKnown("%d", t.Lost), ifKnown("%d", t.Twice), ifKnown("%d", t.Unbilled))
+	if t.Slot.Exists {
+		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
+	}
+	fmt.Fprint(w, "\n\n")
+	if err := t.Err(); err != nil {
+		fmt.Fprintf(w, "Not read: %s\n\n", errorLine(err))
+	}
+	var lanes, relays [][]string
+	for _, l := range t.Lanes {
+		oldest, latency := "–", t.Latency[l.Lane]
+		if l.Since != nil {
+			oldest = units.Age(t.Age(*l.Since))
+		}
+		lanes = append(lanes, []string{l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), ifKnown("%.1f", latency.P50), ifKnown("%.1f", latency.P99),
+			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no")})
+	}
+	table(w, []string{"LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL"}, lanes)
+	for _, n := range t.Needs {
+		mark := map[monitor.Level]string{monitor.Bad: "!!", monitor.Warn: "!"}[n.Level]
+		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More))
+		if n.By != nil {
+			fmt.Fprintf(w, "   %s\n", deadlineOf(n, t.Now))
+		}
+		if command := commandFor(n); command != "" {
+			fmt.Fprintf(w, "   → %s\n", sanitize.Line(command))
+		}
+	}
+	for _, r := range t.Relays {
+		relays = append(relays, []string{r.Owner, r.Version, units.Age(t.Age(r.Heard)) + " ago", r.Does()})
+	}
+	if len(relays) > 0 {
+		fmt.Fprintln(w)
+		table(w, []string{"RELAY", "VERSION", "HEARD", "DOES"}, relays)
+	}
+}
+
+// deadlineOf says how long a problem can wait.
+func deadlineOf(n admin.Need, now time.Time) string {
+	switch left := n.By.Sub(now); {
+	case left <= 0:
+		return "The invoice closed " + units.Age(-left) + " ago."
+	case n.Resend || n.Kind == "drift" || n.Kind == "held":
+		return "Act within " + units.Age(left) + "."
+	default: // it counts from the items' insertion
+		return "Act within " + units.Age(left) + "; at once if the usage is of an earlier billing period."
+	}
+}
+
+// commandFor returns the command that shows more of a problem, or "".
+func commandFor(n admin.Need) string {
+	if n.Item != 0 {
+		return fmt.Sprint("weir show ", n.Item)
+	}
+	return map[string]string{
+		"unserved": "weir list --lane " + sanitize.Argument(n.Lane),
+		"reason":   "weir queue",
+		"queue":    "weir queue",
+		"drift":    "weir reconcile list",
+		"held":     "weir usage status",
+	}[n.Kind]
+}

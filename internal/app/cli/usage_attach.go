@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/usage/attach"
+)
+
+func (a *app) usageAttachCommand() *cobra.Command {
+	var source string
+	var columns []string
+	var apply bool
+	c := &cobra.Command{
+		Use:   "attach TABLE",
+		Short: "Count the new rows of a table of your own",
+		Long: `Count the new rows of a table of your own as usage, or those of a view. It prints the SQL that does
+it: keep it among your migrations, or run it with --apply.
+
+The table gets a column weir_xact, whose default is the transaction that writes the row, and an index
+on it. The view weir.source_NAME says what a row means: --map gives the SQL of each column of
+weir.usage that your table lacks. Rows that are there already don't count.
+
+No statement holds up your application for more than 2 seconds; --apply tries again for a minute. If it
+fails, the same command goes on from there.`,
+		Example: `  weir usage attach public.requests --name api_requests --map tenant_key=account --map at=created_at
+  weir usage attach public.calls --map tenant_key=account --map at=ended_at --map value=seconds \
+    --map dimensions.region=region --apply`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			mapping := map[string]string{}
+			for _, m := range columns {
+				column, sql, ok := strings.Cut(m, "=")
+				if !ok || mapping[column] != "" {
+					return usagef("--map %s: write COLUMN=SQL once for each column", m)
+				}
+				mapping[column] = sql
+			}
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				p, err := db.AttachUsage(ctx, args[0], source, mapping, apply, a.ran)
+				if err != nil {
+					return err
+				}
+				return a.emit(p, func(w io.Writer) { printPlan(w, p, "New rows of %s count. weir usage status shows them as %s.\n") })
+			})
+		},
+	}
+	c.Flags().StringVar(&source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
+	c.Flags().StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
+	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
+	return c
+}
+
+func (a *app) usageDetachCommand() *cobra.Command {
+	var loseUncounted, apply bool
+	c := &cobra.Command{
+		Use:   "detach NAME",
+		Short: "Stop counting the rows of a table of your own",
+		Long: `Stop counting the rows of a table that was attached, and remove what weir has added to it. It prints
+the SQL that does it, or runs it with --apply.
+
+What is counted is still billed. Relays have to count the last rows before the table can be detached;
+--apply waits a minute for them.`,
+		Example: `  weir usage detach api_requests --apply`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				p, err := db.DetachUsage(ctx, args[0], loseUncounted, apply, a.ran)
+				if err != nil {
+					return err
+				}
+				return a.emit(p, func(w io.Writer) { printPlan(w, p, "Rows of %s no longer count as %s.\n") })
+			})
+		},
+	}
+	c.Flags().BoolVar(&loseUncounted, "lose-uncounted", false, "detach it even if some rows were never counted, and never will be")
+	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
+	return c
+}
+
+// ran shows a step that was carried out.
+func (a *app) ran(step string) { fmt.Fprintln(a.screen, step) }
+
+// printPlan prints SQL for psql, or what has been done with it.
+func printPlan(w io.Writer, p *attach.Plan, done string) {
+	if p.Done {
+		fmt.Fprintf(w, done, p.Table, p.Source)
+		return
+	}
+	for _, lack := range p.Lacks {
+		fmt.Fprintf(w, "-- The role of database.url can't run this: %s.\n", lack)
+	}
+	fmt.Fprintln(w, strings.Join(p.Steps, "\n\n"))
+}

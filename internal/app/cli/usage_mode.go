@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
+
+// usageModeCommand returns weir usage mode, which changes the mode in which meters are billed.
+func (a *app) usageModeCommand() *cobra.Command {
+	var f fence
+	c := &cobra.Command{
+		Use:   "mode live|test [METER...]",
+		Short: "Bill meters of raw usage in live mode, or in test mode",
+		Long: `Bill meters of raw usage in live mode, or in test mode: all of them, or those that you name.
+
+The first relay that has a meter sets its mode, which is that of its key. A relay with a key of the
+other mode doesn't change it, since others may bill with it: it says so, and leaves the meter's usage to
+relays that can send it. So use this command when you go live.
+
+It shows what it would do, and prints a token: --yes --token does it.`,
+		Example: `  weir usage mode live
+  weir usage mode test tokens`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 || !slices.Contains([]string{"live", "test"}, args[0]) {
+				return usagef("name the mode: weir usage mode live, or weir usage mode test")
+			}
+			return nil
+		},
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := f.confirmed("usage mode"); err != nil {
+				return err
+			}
+			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+				m, err := db.SetMeterMode(ctx, args[0], args[1:], f.token)
+				if err != nil {
+					return err
+				}
+				return a.emit(m, func(w io.Writer) {
+					if len(m.Meters) == 0 {
+						fmt.Fprintf(w, "No such meter is billed in another mode than %s.\n", args[0])
+						return
+					}
+					var rows [][]string
+					for _, meter := range m.Meters {
+						rows = append(rows, []string{sanitize.Line(meter.Meter), meter.From, args[0], fmt.Sprint(meter.Windows)})
+					}
+					table(w, []string{"METER", "FROM", "TO", "WINDOWS TO BILL"}, rows)
+					if !m.Done {
+						fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(m.Token, &f))
+					}
+				})
+			})
+		},
+	}
+	f.flags(c.Flags())
+	return c
+}

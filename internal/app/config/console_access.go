@@ -1,0 +1,113 @@
+package config
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/setting"
+)
+
+var (
+	basePath = regexp.MustCompile(`^/([\w-]+/)*$`)
+	userLine = regexp.MustCompile(`^[\w.@+-]{1,100}[ \t]+(read|operate)[ \t]+[!-~]{32,}$`)
+)
+
+func (c *Config) validateConsole(wrong *setting.Problems) {
+	const at = setting.Path("http.console")
+	s := &c.HTTP.Console
+	checkAddress(wrong, at+".listen", s.Listen)
+	if host, port, err := net.SplitHostPort(s.Listen); err == nil {
+		taken := port != "0" && slices.Contains([]string{c.HTTP.Listen, c.HTTP.Webhooks, c.Usage.Ingest.Listen}, s.Listen)
+		wrong.Check(!taken, at+".listen", "%s is the address of another listener too: use one of its own", s.Listen)
+		wrong.Check(setting.Loopback(host) || s.CertificateFile != "" || len(s.Proxy.Addresses) > 0, at+".listen",
+			"other machines can reach %s, and could read its tokens on their way: set http.console.certificate_file and key_file, or http.console.proxy.addresses", s.Listen)
+		wrong.Check(setting.Loopback(host) || s.HasUsers(), at+".users", "is missing: a console that other machines can reach needs it, users_file or proxy.user_header")
+	}
+	wrong.Check(basePath.MatchString(s.BasePath), at+".base_path", "%s is not a path: begin and end it with a slash, as in /ops/weir/", s.BasePath)
+	wrong.Check(s.Users == "" || s.UsersFile == "", at+".users_file", "can't be used together with http.console.users: keep one of them")
+	err := c.learnUsers(s.Users)
+	wrong.Check(err == nil, at+".users", "%v", err)
+	wrong.Check((s.CertificateFile == "") == (s.KeyFile == ""), at+".key_file", "and http.console.certificate_file need each other: set both")
+	for _, address := range s.Proxy.Addresses {
+		network, err := parseNetwork(address)
+		wrong.Check(err == nil, at+".proxy.addresses", "%s is not an IP address or network: write it like 10.0.4.0/24", address)
+		wrong.Check(network.Bits() != 0 || s.Proxy.UserHeader == "", at+".proxy.addresses", "%s would let anybody claim any name: list only the proxy's addresses", address)
+	}
+	wrong.Check(s.Proxy.UserHeader == "" || len(s.Proxy.Addresses) > 0, at+".proxy.addresses", "is missing: without it, anybody could send proxy.user_header")
+	for _, key := range s.Redact {
+		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact", "%s is what pages show of a bill, and can't be hidden: remove it", setting.Text(key))
+	}
+	err = c.connection(s.DatabaseURL)
+	wrong.Check(err == nil, at+".database_url", "%v", err)
+}
+
+// ConsoleUsers returns the lines of http.console.users, or of its file.
+func (c *Config) ConsoleUsers() (*Rotating, error) {
+	s := &c.HTTP.Console
+	return c.rotating(s.Users, "http.console.users_file", s.UsersFile, c.learnUsers)
+}
+
+// User is a line of http.console.users.
+type User struct {
+	Name, Role string
+	Token      Secret
+}
+
+// Users returns the users in what ConsoleUsers holds.
+func (s Secret) Users() (users []User) {
+	for _, line := range s.Lines() {
+		if words := strings.Fields(line); userLine.MatchString(line) {
+			users = append(users, User{words[0], words[1], Secret(words[2])})
+		}
+	}
+	return users
+}
+
+// learnUsers checks the lines of users, and keeps their tokens out of logs.
+func (c *Config) learnUsers(s Secret) error {
+	for i, line := range s.Lines() {
+		if line != "" && line[0] != '#' && !userLine.MatchString(line) {
+			return fmt.Errorf("line %d is not a user: write a name, read or operate, and a token of 32 characters or more", i+1)
+		}
+	}
+	seen := map[Secret]bool{}
+	for _, u := range s.Users() {
+		c.secrets.Add(u.Token.Reveal())
+		if seen[u.Token] {
+			return errors.New("two lines have the same token, so the record couldn't say who has acted: give each their own")
+		}
+		seen[u.Token] = true
+	}
+	return nil
+}
+
+// ConsoleCertificate returns the console's certificate and its key in one text, as PEM. While only one of the two files has
+// been replaced, the old pair stays in use.
+func (c *Config) ConsoleCertificate() (*Rotating, error) {
+	s := &c.HTTP.Console
+	read := func() (Secret, error) {
+		certificate, err := readGuarded(s.CertificateFile, settingsSize)
+		if err != nil {
+			return "", fmt.Errorf("http.console.certificate_file %s: %w", shownPath(s.CertificateFile), reason(err))
+		}
+		key, err := readGuarded(s.KeyFile, settingsSize)
+		if err != nil {
+			return "", fmt.Errorf("http.console.key_file %s: %w", shownPath(s.KeyFile), reason(err))
+		}
+		if _, err := tls.X509KeyPair(certificate, key); err != nil {
+			return "", errors.New("http.console.certificate_file and key_file aren't a pair: write a certificate and its key into them, as PEM")
+		}
+		return Secret(string(certificate) + "\n" + string(key)), nil
+	}
+	found, err := read()
+	if err != nil {
+		return nil, err
+	}
+	return &Rotating{read: read, current: found, looked: time.Now()}, nil
+}

@@ -1,0 +1,127 @@
+package config
+
+import (
+	"errors"
+	"io/fs"
+	"reflect"
+	"strings"
+	"sync"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/setting"
+)
+
+// held is a secret of a lane, and implements exporter.SecretSource. If it is in a file, it has no text before Open.
+type held struct {
+	path  string
+	given Secret
+	file  string
+
+	mu    sync.Mutex
+	check func(string) error
+	now   *Rotating // nil before Open
+}
+
+// fileSuffix makes the key of a secret the key of its file.
+const fileSuffix = "_file"
+
+var secretType = reflect.TypeFor[exporter.Secret]()
+
+// secret sets a field of type exporter.Secret from two settings: the text, and the file that holds it.
+func (o *overlay) secret(s leaf, text, file *yaml.Node) {
+	h := &held{path: s.path}
+	s.value.Set(reflect.ValueOf(exporter.SecretFrom(h)))
+	s.value = reflect.ValueOf(&h.given).Elem()
+	o.value(s, text)
+	s.path, s.value = s.path+fileSuffix, reflect.ValueOf(&h.file).Elem()
+	o.value(s, file)
+	o.held = append(o.held, h)
+}
+
+// Text implements exporter.SecretSource.
+func (h *held) Text() string {
+	h.mu.Lock()
+	now := h.now
+	h.mu.Unlock()
+	if now == nil {
+		return h.given.Reveal()
+	}
+	return now.Current().Reveal()
+}
+
+// IsSet implements exporter.SecretSource.
+func (h *held) IsSet() bool { return h.given != "" || h.file != "" }
+
+// Require implements exporter.SecretSource.
+func (h *held) Require(check func(text string) error) error {
+	h.mu.Lock()
+	h.check = check
+	h.mu.Unlock()
+	return h.accept(Secret(h.Text()))
+}
+
+func (h *held) accept(s Secret) error {
+	h.mu.Lock()
+	check := h.check
+	h.mu.Unlock()
+	if s == "" || check == nil {
+		return nil
+	}
+	return check(s.Reveal())
+}
+
+// heldBy returns the secrets in the section of a lane's type.
+func (c *Config) heldBy(lane string) []*held {
+	var all []*held
+	for _, h := range c.held {
+		if strings.HasPrefix(h.path, "lanes."+lane+"."+c.Lanes[lane].Type+".") {
+			all = append(all, h)
+		}
+	}
+	return all
+}
+
+// Open reads the files with a lane's secrets. Later it reads them again when they change, and calls changed with the name of the
+// setting, and the new secret or the reason why the old one stays in use.
+func (c *Config) Open(lane string, changed func(name string, found Secret, err error)) error {
+	for _, h := range c.heldBy(lane) {
+		name := strings.TrimPrefix(h.path, "lanes."+lane+".")
+		now, err := c.rotating(h.given, name+fileSuffix, h.file, h.accept)
+		if err != nil {
+			return err
+		}
+		now.Changed = func(found Secret, err error) { changed(name, found, err) }
+		h.mu.Lock()
+		h.now = now
+		h.mu.Unlock()
+	}
+	return nil
+}
+
+func (c *Config) validateHeld(wrong *setting.Problems, lane string) {
+	for _, h := range c.heldBy(lane) {
+		wrong.Check(h.given == "" || h.file == "", setting.Path(h.path+fileSuffix), "can't be used together with %s: keep one of them", setting.Path(h.path))
+	}
+}
+
+// warnFile warns of a file with a secret that weir run will refuse. It may be missing where settings are only checked.
+func warnFile(path, file string, warn func(path, format string, args ...any)) {
+	if file == "" {
+		return
+	}
+	if err := guarded(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		warn(path, "isn't safe, so weir run refuses it: %v", err)
+	}
+}
+
+func (c *Config) warnHeld(lane string, warn func(path, format string, args ...any)) {
+	for _, h := range c.heldBy(lane) {
+		if h.given != "" && c.Origin(h.path).Kind == "file" {
+			key := h.path[strings.LastIndexByte(h.path, '.')+1:]
+			warn(h.path, "is in the configuration file: use the environment or %s%s to keep it out of backups and reviews", key, fileSuffix)
+		}
+		warnFile(h.path+fileSuffix, h.file, warn)
+	}
+}

@@ -1,0 +1,205 @@
+package config
+
+import (
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/machine"
+)
+
+// overlay applies the file, the variables and the flags to the defaults, in one walk through the structs, and records where each
+// value comes from. It doesn't use yaml's decoder, which would turn 1.5 into 1, quote secrets in its errors, and name only the
+// line, not the setting.
+type overlay struct {
+	*Config
+	reader
+	env   map[string]string // the variables that no setting has used yet
+	flags []Flag
+	known []string // the names of all variables
+}
+
+// Flag is a setting from the command line.
+type Flag struct {
+	Name  string // as it was typed, for messages: --database-url
+	Path  string
+	Value string
+}
+
+// all sets all settings, and reports variables and flags that match none.
+func (o *overlay) all(text []byte) {
+	o.group(reflect.ValueOf(o.Config).Elem(), o.parse(text), "")
+	for _, name := range slices.Sorted(maps.Keys(o.env)) {
+		from := Origin{"env", name}
+		if !variableName.MatchString(name) {
+			from.Place = prefix + redact.Quote(name)
+		}
+		o.refuse(from, "", "unknown variable"+setting.DidYouMean(name, append(o.known, fileVariable)))
+	}
+	var paths []string
+	for _, l := range o.settings {
+		paths = append(paths, l.path)
+	}
+	for _, f := range o.flags {
+		if !slices.Contains(paths, currentPath(f.Path)) {
+			o.refuse(Origin{"flag", f.Name}, setting.Shown(f.Path, paths), "unknown setting"+setting.DidYouMean(f.Path, paths))
+		}
+	}
+}
+
+// group sets the fields of the struct v. n is its node in the file, which may also have the keys more. It returns the entries
+// of n.
+func (o *overlay) group(v reflect.Value, n *yaml.Node, path string, more ...string) map[string]*yaml.Node {
+	var fields []reflect.StructField
+	var keys []string
+	for _, f := range reflect.VisibleFields(v.Type()) {
+		if key := f.Tag.Get("yaml"); key != "" && !f.Anonymous {
+			fields, keys = append(fields, f), append(keys, key)
+			if f.Type == secretType {
+				more = append(more, key+fileSuffix)
+			}
+		}
+	}
+	given := o.entries(n, path, slices.Concat(keys, more))
+	for i, f := range fields {
+		field, at := v.FieldByIndex(f.Index), strings.TrimPrefix(path+"."+keys[i], ".")
+		switch {
+		case f.Type == secretType:
+			o.secret(leaf{path: at, owner: v.Type(), field: f, value: field}, given[keys[i]], given[keys[i]+fileSuffix])
+		case f.Type.Kind() == reflect.Map:
+			o.names(field, given[keys[i]], at)
+		case f.Type.Kind() == reflect.Struct && f.Type != reflect.TypeFor[time.Time]():
+			o.group(field, given[keys[i]], at)
+		default:
+			o.value(leaf{path: at, owner: v.Type(), field: f, value: field}, given[keys[i]])
+		}
+	}
+	return given
+}
+
+// laneName matches what the schema allows in weir.outbox.exporter.
+var laneName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
+
+// names creates the entries of m, a map of structs.
+func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
+	given := o.entries(n, path, nil)
+	if path == "lanes" && len(given) == 0 {
+		given = map[string]*yaml.Node{"stripe": nil}
+	}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if path == "lanes" && !laneName.MatchString(name) {
+			o.refuse(o.place(given[name]), path, redact.Quote(name)+" is not a valid lane name: use up to 63 characters from a to z, 0 to 9 and _, and begin with a letter")
+			continue
+		}
+		if m.IsNil() {
+			m.Set(reflect.MakeMap(m.Type()))
+		}
+		entry := reflect.New(m.Type().Elem()).Elem()
+		switch e := entry.Addr().Interface().(type) {
+		case **Lane:
+			*e = o.lane(given[name], path+"."+name)
+		case exporter.Defaulted:
+			e.SetDefaults()
+			o.group(entry, given[name], path+"."+name)
+		default:
+			o.group(entry, given[name], path+"."+name)
+		}
+		m.SetMapIndex(reflect.ValueOf(name), entry)
+	}
+}
+
+// lane returns a lane with the settings of its type. It also reads the sections of other types, which have no effect: a lane may
+// be of type null for a while.
+func (o *overlay) lane(n *yaml.Node, path string) *Lane {
+	l := &Lane{Type: "stripe", Order: machine.BestEffort, Horizon: o.Policy.Horizon, History: machine.Setbacks, Remove: "confirmed", Keep: defaultKeep}
+	given := o.group(reflect.ValueOf(l).Elem(), n, path, o.typeNames()...)
+	others := slices.DeleteFunc(slices.Clone(o.types), func(t exporter.Type) bool {
+		if t.Name != l.Type {
+			return false
+		}
+		l.Settings = t.Settings()
+		o.section(l.Settings, given[t.Name], path+"."+t.Name)
+		return true
+	})
+	if l.Settings == nil { // a wrong type in the settings is refused before, and l has the default
+		o.refuse(Origin{}, path+".type", "is missing: "+setting.Known(l.Type, o.typeNames()).Error())
+	}
+	own := len(o.settings)
+	for _, t := range others {
+		o.section(t.Settings(), given[t.Name], path+"."+t.Name)
+	}
+	set := slices.DeleteFunc(o.settings[own:], func(s leaf) bool { return s.from.Kind == "" })
+	o.settings = o.settings[:own+len(set)]
+	return l
+}
+
+func (o *overlay) section(s exporter.Settings, n *yaml.Node, path string) {
+	o.group(reflect.ValueOf(s).Elem(), n, path)
+}
+
+func (c *Config) typeNames() []string {
+	var names []string
+	for _, t := range c.types {
+		names = append(names, t.Name)
+	}
+	return names
+}
+
+// value sets s from the file, then from a variable, then from a flag. The last one wins.
+func (o *overlay) value(s leaf, n *yaml.Node) {
+	if n != nil {
+		s.from = o.place(n)
+		if text, err := plain(n, s.field.Type.Kind() == reflect.Slice); err != nil {
+			o.refuse(s.from, s.path, err.Error())
+		} else {
+			o.assign(&s, text)
+		}
+	}
+	o.known = append(o.known, variables(s.path)...)
+	for _, name := range append(variables(s.path), deprecatedVariables(s.path)...) {
+		text, ok := o.env[name]
+		if !ok {
+			continue
+		}
+		delete(o.env, name)
+		if s.from.Kind == "env" {
+			o.refuse(Origin{"env", name}, s.path, "is also set by "+s.from.Place+": keep one of them")
+			continue
+		}
+		s.from = Origin{"env", name}
+		o.assign(&s, text)
+	}
+	for _, f := range o.flags {
+		if currentPath(f.Path) == s.path {
+			s.from = Origin{"flag", f.Name}
+			o.assign(&s, f.Value)
+		}
+	}
+	o.settings = append(o.settings, s)
+}
+
+func (o *overlay) assign(s *leaf, text string) {
+	if s.field.Tag.Get("oneof") == "types" {
+		if err := setting.Known(text, o.typeNames()); err != nil {
+			o.refuse(s.from, s.path, err.Error())
+			return
+		}
+	}
+	switch s.value.Interface().(type) {
+	case Secret:
+		o.secrets.Add(text)
+	case DSN:
+		o.secrets.Add(DSN(text).secrets()...)
+	}
+	if err := s.set(text); err != nil {
+		o.refuse(s.from, s.path, err.Error())
+	}
+}

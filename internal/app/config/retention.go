@@ -1,0 +1,64 @@
+package config
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/machine"
+)
+
+// LeastKeep is the time for which Stripe accepts events, plus a day; Metronome's is shorter. Until then a producer may
+// enqueue an item again, and only its row shows that it was sent.
+const LeastKeep = 36 * 24 * time.Hour
+
+// defaultKeep is as long as windows stay: a year's bills can be explained.
+const defaultKeep = 400 * 24 * time.Hour
+
+// Removals returns the rules of the lanes that remove items, in the order of their names.
+func (c *Config) Removals() (rules []machine.Retention) {
+	for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
+		if l := c.Lanes[name]; l.Remove != "never" {
+			accepted := l.Remove == "accepted"
+			rules = append(rules, machine.Retention{Lane: name, Keep: l.Keep, Accepted: accepted, KeepAbandoned: !accepted})
+		}
+	}
+	return rules
+}
+
+// RemovalsIn returns the Removals that apply to a database. Relays of release 77ac999 kept every item, so a database with
+// its items loses none by a default: the lanes that set neither remove nor keep are returned as unasked instead.
+func (c *Config) RemovalsIn(ctx context.Context, db machine.DB) (rules []machine.Retention, unasked []string, err error) {
+	inherited, err := machine.Inherited(ctx, db)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, rule := range c.Removals() {
+		if at := "lanes." + rule.Lane; inherited && c.Origin(at+".remove").Kind == "" && c.Origin(at+".keep").Kind == "" {
+			unasked = append(unasked, rule.Lane)
+		} else {
+			rules = append(rules, rule)
+		}
+	}
+	return rules, unasked, nil
+}
+
+// Confirms reports whether the relay confirms the accepted items of a lane.
+func (c *Config) Confirms(lane string) bool {
+	return c.Reconcile.Enabled && c.Lanes[lane].Type == "stripe"
+}
+
+func (c *Config) validateRetention(wrong *setting.Problems) {
+	for _, rule := range c.Removals() {
+		l, at := c.Lanes[rule.Lane], setting.Path("lanes."+rule.Lane)
+		least := 24 * time.Hour
+		if l.Type == "stripe" || l.Type == "metronome" {
+			least = LeastKeep
+		}
+		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal is sent again: use %v or more", l.Keep, least)
+		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
+			"accepted doesn't go with reconcile.enabled, where an item stays accepted only if its hour needs a person: use confirmed")
+	}
+}

@@ -1,0 +1,172 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/subscription"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// validate checks what the packages can't check for their own settings: how these fit together.
+func (c *Config) validate() (errs []error) {
+	var wrong setting.Problems
+	for _, l := range c.settings {
+		if d, ok := l.value.Interface().(time.Duration); ok {
+			wrong.Positive(setting.Path(l.path), d)
+		}
+	}
+	if len(wrong) == 0 {
+		c.validateDatabase(&wrong)
+		c.validateReplication(&wrong)
+		wrong.Add("policy", c.Policy.Validate())
+		wrong.Check(c.Reconcile.Allowance >= 0, "reconcile.read_allowance", "%d: must be at least 1, or 0 for the default", c.Reconcile.Allowance)
+		wrong.Check(c.Reconcile.RequestsPerHour > 0, "reconcile.requests_per_hour", "%d: must be at least 1", c.Reconcile.RequestsPerHour)
+		for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
+			c.validateLane(&wrong, name, c.Lanes[name])
+		}
+		c.validateUsage(&wrong)
+		c.validateIngest(&wrong)
+		c.validateInbox(&wrong)
+		c.validateRetention(&wrong)
+		wrong = append(wrong, subscription.Validate(c.Subscriptions)...)
+		c.validateHTTP(&wrong)
+		c.validateConsole(&wrong)
+		c.validateTracing(&wrong)
+	}
+	for _, problem := range wrong {
+		errs = append(errs, &Error{c.Origin(string(problem.Path)), string(problem.Path), problem.String()})
+	}
+	return errs
+}
+
+func (c *Config) validateReplication(wrong *setting.Problems) {
+	r := &c.Replication
+	wrong.Add("replication", r.Validate())
+	wrong.Check(r.StatusInterval <= r.WalSenderTimeout/2, "replication.status_interval",
+		"%v is more than half of replication.wal_sender_timeout (%v): one late confirmation would end the stream; lower it, or raise the timeout",
+		r.StatusInterval, r.WalSenderTimeout)
+	wrong.Check(r.MaxRetainedWAL == 0 || r.MaxRetainedWAL >= 64<<20, "replication.max_retained_wal",
+		"is less than the server may keep at any time: use 64MiB or more, or 0 for none")
+}
+
+// validateLane checks a lane's own settings, and how they fit the others.
+func (c *Config) validateLane(wrong *setting.Problems, name string, l *Lane) {
+	at := setting.Path("lanes." + name + "." + l.Type)
+	var found setting.Problems
+	if err := l.Settings.Validate(); errors.As(err, &found) {
+		wrong.Add(at, found)
+	} else {
+		wrong.Check(err == nil, at, "%v", err)
+	}
+	c.validateHeld(wrong, name)
+	horizon := setting.Path("policy.horizon")
+	if l.Horizon != c.Policy.Horizon {
+		horizon = setting.Path("lanes." + name + ".horizon")
+		wrong.Check(c.Policy.Lease < l.Horizon, horizon, "%v isn't longer than policy.lease (%v): lengthen it", l.Horizon, c.Policy.Lease)
+	}
+	if f, ok := l.Settings.(exporter.Forgetful); ok {
+		wrong.Check(l.Horizon+c.Policy.Lease < f.Remembers(), horizon,
+			"%v and policy.lease (%v) add up to %v or more, after which what lane %s sends to may forget an identifier, and take or bill a repeated item twice; shorten one of them",
+			l.Horizon, c.Policy.Lease, f.Remembers(), setting.Text(name))
+	}
+	timeout := c.timeout(name)
+	wrong.Check(c.Policy.Lease >= 2*timeout, "policy.lease",
+		"%v is less than twice %s.timeout (%v): another relay could claim an item that is still being sent; raise it, or lower the timeout",
+		c.Policy.Lease, at, timeout)
+	if s := c.stripe(name); s != nil {
+		wrong.Check(!s.PollErrorReports || c.Reconcile.Enabled, at+".poll_error_reports", "needs reconcile.enabled, because the reconciler polls the reports")
+	}
+}
+
+// timeout returns how long one call of a lane may take, or 0 if it has no such setting.
+func (c *Config) timeout(lane string) time.Duration {
+	path := "lanes." + lane + "." + c.Lanes[lane].Type + ".timeout"
+	for _, l := range c.settings {
+		if l.path == path {
+			timeout, _ := l.value.Interface().(time.Duration)
+			return timeout
+		}
+	}
+	return 0
+}
+
+// stripe returns the settings of a Stripe lane, or nil. Reconciling, http.webhooks and the features of usage are only for these.
+func (c *Config) stripe(lane string) *stripe.Settings {
+	if l, ok := c.Lanes[lane]; ok {
+		s, _ := l.Settings.(*stripe.Settings)
+		return s
+	}
+	return nil
+}
+
+func (c *Config) validateUsage(wrong *setting.Problems) {
+	wrong.Add("usage", count.ValidateMeters(c.Usage.Meters))
+	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
+		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, and late usage needs its window", c.Usage.KeepWindows)
+	for _, name := range slices.Sorted(maps.Keys(c.Usage.Meters)) {
+		m, at := c.Usage.Meters[name], setting.Path("usage.meters."+name)
+		_, ok := c.Lanes[m.Lane]
+		wrong.Check(ok, at+".lane", "there is no lane %s%s", m.Lane, setting.Text(setting.DidYouMean(m.Lane, slices.Collect(maps.Keys(c.Lanes)))))
+		if ok && m.Feature != "" {
+			s, known := c.stripe(m.Lane), false
+			if s != nil {
+				_, known = s.Mapping.Features[m.Feature]
+			}
+			wrong.Check(known, at+".feature", "%s is no feature of lanes.%s.stripe.mapping", m.Feature, setting.Text(m.Lane))
+		}
+	}
+}
+
+func (c *Config) validateHTTP(wrong *setting.Problems) {
+	h := &c.HTTP
+	checkAddress(wrong, "http.listen", h.Listen)
+	checkAddress(wrong, "http.webhooks", h.Webhooks)
+	wrong.Check(h.Webhooks == "" || h.Webhooks != h.Listen, "http.webhooks", "%s is also http.listen: webhooks come from the internet, and need an address of their own", h.Webhooks)
+}
+
+func (c *Config) validateDatabase(wrong *setting.Problems) {
+	d := &c.Database
+	wrong.Check(d.PoolSize > 0, "database.pool_size", "%d: must be at least 1", d.PoolSize)
+	err := c.connection(d.URL)
+	wrong.Check(err == nil, "database.url", "%v", err)
+	if d.ReplicationURL != d.URL {
+		err = c.connection(d.ReplicationURL)
+		wrong.Check(err == nil, "database.replication_url", "%v", err)
+	}
+}
+
+// connection returns what is wrong with a connection string.
+func (c *Config) connection(dsn DSN) error {
+	if dsn == "" {
+		return nil
+	}
+	const form = "write postgres://user:password@host:port/database, and escape special characters in the password as %XX"
+	if at := torn(dsn.Reveal()); at != "" && strings.Contains(dsn.Reveal(), "://") {
+		return fmt.Errorf("contains an unescaped %s that seems to belong to the password: write it as %%%02X; %s", at, at, form)
+	}
+	// The driver would block on a pipe, read a device forever, and believe a file that others may change.
+	for _, name := range dsn.files(c.driver) {
+		switch _, err := readGuarded(name, settingsSize); {
+		case err == nil, errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
+		default:
+			return fmt.Errorf("needs the file %s: %w", shownPath(name), reason(err))
+		}
+	}
+	settings, err := pgx.ParseConfig(dsn.Reveal())
+	if err != nil {
+		return fmt.Errorf("%v is not a connection string: %s", dsn, form) // the parser's own message may quote the password
+	}
+	c.secrets.Add(settings.Password) // it may come from a password file
+	return nil
+}

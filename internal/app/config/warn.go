@@ -1,0 +1,164 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/units"
+)
+
+// Warnings returns settings that are valid, but probably a mistake.
+func (c *Config) Warnings() []string {
+	var out []string
+	warn := func(path, format string, args ...any) {
+		out = append(out, path+": "+fmt.Sprintf(format, args...))
+	}
+	if pooled := poolerSign(c.Database.ReplicationURL); c.Replication.Enabled && pooled != "" {
+		warn("database.replication_url", "%s looks like a pooler, which doesn't pass on replication: use the server's own address", pooled)
+	}
+	c.warnConnections(warn)
+	c.warnTracing(warn)
+	c.warnConsole(warn)
+	if c.Replication.MaxRetainedWAL == 0 {
+		warn("replication.max_retained_wal", "is off: while nobody reads the slot, the server keeps all its WAL, until its disk is full, unless max_slot_wal_keep_size is set")
+	}
+	if host, _, err := net.SplitHostPort(c.HTTP.Listen); err == nil && !setting.Loopback(host) {
+		warn("http.listen", "other machines can reach %s without a password: only allow this in a network that you trust", c.HTTP.Listen)
+	}
+	if c.HTTP.Webhooks != "" && !c.takesWebhooks() {
+		warn("http.webhooks", "has no effect, because no lane has a stripe.webhook_secret")
+	}
+	if c.Usage.Ingest.Token != "" && c.Origin("usage.ingest.token").Kind == "file" {
+		warn("usage.ingest.token", "is in the configuration file: use the environment or token_file to keep it out of backups and reviews")
+	}
+	warnFile("usage.ingest.token_file", c.Usage.Ingest.TokenFile, warn)
+	for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
+		c.warnLane(name, c.Lanes[name], warn)
+	}
+	if need := len(c.Lanes) + 2; c.Database.PoolSize < need {
+		warn("database.pool_size", "%d is too small for %s, which would wait for each other: use at least %d", c.Database.PoolSize, units.Plural(len(c.Lanes), "lane"), need)
+	}
+	return out
+}
+
+func (c *Config) warnLane(name string, l *Lane, warn func(path, format string, args ...any)) {
+	at := "lanes." + name
+	if l.Type == "null" {
+		warn(at+".type", "is null: items are accepted without being sent, and never billed")
+	}
+	section := at + "." + l.Type
+	for _, s := range c.settings {
+		other := strings.HasPrefix(s.path, at+".") && !strings.HasPrefix(s.path, section+".") && strings.Count(s.path, ".") > 2
+		if other {
+			warn(s.path, "has no effect, because %s.type is %s", at, l.Type)
+		}
+	}
+	if timeout := c.timeout(name); c.Relay.ShutdownGrace < timeout {
+		warn("relay.shutdown_grace", "%v is shorter than %s.timeout (%v): a shutdown may interrupt a call, whose item then waits until its lease ends",
+			units.Duration(c.Relay.ShutdownGrace), section, units.Duration(timeout))
+	}
+	if d, ok := l.Settings.(exporter.Doubtful); ok {
+		var doubts setting.Problems
+		if err := d.Warnings(); errors.As(err, &doubts) {
+			for _, p := range doubts {
+				warn(section+"."+string(p.Path), "%s", p)
+			}
+		} else if err != nil {
+			warn(section, "%v", err)
+		}
+	}
+	c.warnHeld(name, warn)
+	if s := c.stripe(name); s != nil && s.WebhookSecret.IsSet() && c.HTTP.Webhooks == "" {
+		warn(section+".webhook_secret", "has no effect, because http.webhooks is off")
+	}
+}
+
+// warnConnections checks the encryption and the roles of the database connections.
+func (c *Config) warnConnections(warn func(path, format string, args ...any)) {
+	d := &c.Database
+	if hosts := unverified(d.URL); len(hosts) > 0 {
+		warn("database.url", unprotected, strings.Join(hosts, ", "))
+	}
+	if !c.Replication.Enabled || d.URL == "" {
+		return
+	}
+	if hosts := unverified(d.ReplicationURL); len(hosts) > 0 && d.ReplicationURL != d.URL {
+		warn("database.replication_url", unprotected, strings.Join(hosts, ", "))
+	}
+	relay, err := pgx.ParseConfig(d.URL.Reveal())
+	stream, err2 := pgx.ParseConfig(d.ReplicationURL.Reveal())
+	if err == nil && err2 == nil && relay.User == stream.User {
+		warn("database.replication_url", "uses the same role as database.url, %s. REPLICATION lets a role read the whole server, "+
+			"so use one that has no other privilege: CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '…'", relay.User)
+	}
+}
+
+const unprotected = "somebody in the network may read and change the traffic with %s: add sslmode=verify-full, and sslrootcert if the server's " +
+	"certificate is self-signed; sslmode=prefer, the default, and require don't verify the server"
+
+// unverified returns the hosts of a connection string whose certificates aren't verified. Connections on this machine need none.
+func unverified(dsn DSN) []string {
+	pg, err := pgx.ParseConfig(dsn.Reveal())
+	if dsn == "" || err != nil {
+		return nil
+	}
+	var out []string
+	ways := append([]*pgconn.FallbackConfig{{Host: pg.Host, Port: pg.Port, TLSConfig: pg.TLSConfig}}, pg.Fallbacks...)
+	for _, way := range ways {
+		// With verify-ca, the driver verifies the certificate in VerifyPeerCertificate.
+		verified := way.TLSConfig != nil && (!way.TLSConfig.InsecureSkipVerify || way.TLSConfig.VerifyPeerCertificate != nil)
+		network, _ := pgconn.NetworkAddress(way.Host, way.Port)
+		if !verified && network != "unix" && !setting.Loopback(way.Host) && !slices.Contains(out, way.Host) {
+			out = append(out, way.Host)
+		}
+	}
+	return out
+}
+
+// takesWebhooks reports whether a lane has a secret with which to verify webhooks.
+func (c *Config) takesWebhooks() bool {
+	for name := range c.Lanes {
+		if s := c.stripe(name); s != nil && s.WebhookSecret.IsSet() {
+			return true
+		}
+	}
+	return false
+}
+
+// poolerSign returns the part of the address that looks like a connection pooler's, or "".
+func poolerSign(dsn DSN) string {
+	pg, err := pgx.ParseConfig(dsn.Reveal())
+	if dsn == "" || err != nil {
+		return ""
+	}
+	if pg.Port == 6432 {
+		return "port 6432"
+	}
+	for _, sign := range []string{"pooler", "pgbouncer", "pgcat", "odyssey"} {
+		if strings.Contains(pg.Host, sign) {
+			return pg.Host
+		}
+	}
+	return ""
+}
+
+func (c *Config) warnConsole(warn func(path, format string, args ...any)) {
+	s := &c.HTTP.Console
+	if s.Users != "" && c.Origin("http.console.users").Kind == "file" {
+		warn("http.console.users", "is in the configuration file: use the environment or users_file to keep it out of backups and reviews")
+	}
+	warnFile("http.console.users_file", s.UsersFile, warn)
+	warnFile("http.console.key_file", s.KeyFile, warn)
+	if hosts := unverified(s.DatabaseURL); len(hosts) > 0 {
+		warn("http.console.database_url", unprotected, strings.Join(hosts, ", "))
+	}
+}

@@ -1,0 +1,110 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/base/setting"
+)
+
+// reader reads the YAML file with the settings, and collects all problems.
+type reader struct {
+	name string
+	errs []error
+}
+
+func (r *reader) refuse(from Origin, path, problem string) {
+	r.errs = append(r.errs, &Error{from, path, problem})
+}
+
+func (r *reader) place(n *yaml.Node) Origin {
+	return Origin{"file", fmt.Sprintf("%s:%d", r.name, n.Line)}
+}
+
+// parse returns the top node of the file, or nil if it is empty.
+func (r *reader) parse(text []byte) *yaml.Node {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	var document, second yaml.Node
+	switch err := decoder.Decode(&document); {
+	case errors.Is(err, io.EOF):
+		return nil
+	case err != nil:
+		r.refuse(Origin{"file", r.name}, "", redact.Quotations(strings.TrimPrefix(err.Error(), "yaml: ")))
+		return nil
+	}
+	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
+		r.refuse(Origin{"file", r.name}, "", "contains more than one YAML document: keep one, and remove the line ---")
+	}
+	return document.Content[0]
+}
+
+// entries returns the entries of n by their keys. It reports keys that aren't known, unless known is nil.
+func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*yaml.Node {
+	if n != nil && n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	if n == nil || n.Kind == yaml.ScalarNode && n.Tag == "!!null" {
+		return nil // everything below it may be commented out
+	}
+	if n.Kind != yaml.MappingNode {
+		r.refuse(r.place(n), path, "must contain keys, not "+kind(n))
+		return nil
+	}
+	given, lines := map[string]*yaml.Node{}, map[string]int{}
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key := new(*n.Content[i])
+		key.Value = currentKey(path, key.Value, known)
+		at := strings.TrimPrefix(path+"."+setting.Shown(key.Value, known), ".")
+		switch first, twice := lines[key.Value]; {
+		case twice:
+			r.refuse(r.place(key), at, fmt.Sprintf("is already set in line %d: keep one of them", first))
+			continue
+		case known != nil && !slices.Contains(known, key.Value):
+			hint := setting.DidYouMean(key.Value, known)
+			if hint == "" {
+				hint = "; must be one of " + strings.Join(known, ", ")
+			}
+			r.refuse(r.place(key), at, "unknown key"+hint)
+		}
+		given[key.Value], lines[key.Value] = n.Content[i+1], key.Line
+	}
+	return given
+}
+
+// plain returns a value as it is written, so that in 'type: null' it is the word null. If list is true, a list is allowed too, and
+// becomes words with commas between them.
+func plain(n *yaml.Node, list bool) (string, error) {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	switch {
+	case n.Kind == yaml.ScalarNode && n.Value == "" && n.Tag == "!!null":
+		return "", errors.New("has no value: add one, or remove the line")
+	case n.Kind == yaml.ScalarNode:
+		return n.Value, nil
+	case n.Kind == yaml.SequenceNode && list && !slices.ContainsFunc(n.Content, func(item *yaml.Node) bool { return item.Kind != yaml.ScalarNode }):
+		var words []string
+		for _, item := range n.Content {
+			words = append(words, item.Value)
+		}
+		return strings.Join(words, ","), nil
+	}
+	return "", errors.New("must be a single value, not " + kind(n))
+}
+
+func kind(n *yaml.Node) string {
+	switch n.Kind {
+	case yaml.SequenceNode:
+		return "a list"
+	case yaml.MappingNode:
+		return "keys"
+	}
+	return "the value " + redact.Quote(n.Value)
+}

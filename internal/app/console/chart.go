@@ -1,0 +1,252 @@
+package console
+
+import (
+	"fmt"
+	"math"
+	"net/http"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+)
+
+// timeline is the rollups of the last hour or day, in steps. The last step isn't over yet.
+type timeline struct {
+	Day  bool
+	Name string // hour or day
+	Err  error
+
+	from, now time.Time
+	step      time.Duration
+	steps     int
+	lanes     map[string][]monitor.Rollup // a step without a rollup has no time
+	all       []monitor.Rollup
+}
+
+// timeline reads the period that the parameter span names.
+func (c *Console) timeline(r *http.Request, period string) (*timeline, error) {
+	t := &timeline{Name: "hour", now: now(r), step: time.Minute, steps: 61, lanes: map[string][]monitor.Rollup{}}
+	switch period {
+	case "", "1h":
+	case "24h":
+		t.Day, t.Name, t.step, t.steps = true, "day", 15*time.Minute, 97
+	default:
+		return nil, badRequest("There is no span %q: use 1h or 24h.", period)
+	}
+	t.from, t.all = t.now.Truncate(t.step).Add(-time.Duration(t.steps-1)*t.step), make([]monitor.Rollup, t.steps)
+	var found []monitor.Rollup
+	found, t.Err = monitor.ReadRollups(r.Context(), c.read, t.step, t.from)
+	for _, u := range found {
+		if i := int(u.At.Sub(t.from) / t.step); i < t.steps {
+			t.lanes[u.Lane] = t.of(u.Lane)
+			t.lanes[u.Lane][i], t.all[i] = u, t.all[i].Plus(u)
+		}
+	}
+	return t, nil
+}
+
+func (t *timeline) of(lane string) []monitor.Rollup {
+	if t.lanes[lane] == nil {
+		return make([]monitor.Rollup, t.steps)
+	}
+	return t.lanes[lane]
+}
+
+func (t *timeline) at(step int) time.Time { return t.from.Add(time.Duration(step) * t.step) }
+
+// part is the number of steps between two labels, and in a row of a chart's table.
+func (t *timeline) part() int { return (t.steps - 1) / 6 }
+
+// Axis returns the times below a chart.
+func (t *timeline) Axis() (times []time.Time) {
+	for i := 0; i < t.steps; i += t.part() {
+		times = append(times, t.at(i))
+	}
+	return times
+}
+
+// over returns the sum of n steps from the first, and how many seconds of them have passed: at least ten, since relays
+// write what they did a moment later.
+func (t *timeline) over(steps []monitor.Rollup, first, n int) (sum monitor.Rollup, seconds float64) {
+	for _, u := range steps[first:min(first+n, t.steps)] {
+		if !u.At.IsZero() {
+			sum = sum.Plus(u)
+		}
+	}
+	return sum, max(10, min(time.Duration(n)*t.step, t.now.Sub(t.at(first))).Seconds())
+}
+
+// Charts are drawn this wide and high, and stretched by the style sheet.
+const chartWidth, chartHeight = 720.0, 144.0
+
+// box is a rectangle of a chart.
+type box struct {
+	Class         string
+	X, Y, W, Fill float64
+}
+
+func (t *timeline) box(class string, step int, share float64) box {
+	w := chartWidth / float64(t.steps)
+	return box{Class: class, X: math.Round(10*w*float64(step)) / 10, W: math.Ceil(10*w*min(share, 1)) / 10}
+}
+
+// curve is a line of a chart. Its value is NaN where it isn't known.
+type curve struct {
+	name  string
+	value func(u monitor.Rollup, seconds float64) float64
+}
+
+func orNaN[T int64 | float64](v *T) float64 {
+	if v == nil {
+		return math.NaN()
+	}
+	return float64(*v)
+}
+
+func millis(d time.Duration) float64 {
+	if d == 0 {
+		return math.NaN()
+	}
+	return d.Seconds() * 1000
+}
+
+var (
+	sentCurve      = curve{"Sent /s", func(u monitor.Rollup, s float64) float64 { return float64(u.Sent) / s }}
+	committedCurve = curve{"Committed /s", func(u monitor.Rollup, s float64) float64 { return orNaN(u.Committed) / s }}
+	rowsCurve      = curve{"Rows /s", func(u monitor.Rollup, s float64) float64 { return float64(u.UsageRows) / s }}
+	answerCurve    = curve{"Answer, ms p50", func(u monitor.Rollup, _ float64) float64 { return millis(u.Answers.Quantile(.5)) }}
+	medianCurve    = curve{"Latency, ms p50", func(u monitor.Rollup, _ float64) float64 { return millis(u.Latency.Quantile(.5)) }}
+	tailCurve      = curve{"Latency, ms p99", func(u monitor.Rollup, _ float64) float64 { return millis(u.Latency.Quantile(.99)) }}
+	oldestCurve    = curve{"Oldest due, s", func(u monitor.Rollup, _ float64) float64 { return orNaN(u.OldestSeconds) }}
+	lagCurve       = curve{"Behind, ms", func(u monitor.Rollup, _ float64) float64 { return orNaN(u.LagSeconds) * 1000 }}
+	keptCurve      = curve{"Log kept, MiB", func(u monitor.Rollup, _ float64) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }}
+)
+
+// chart is a picture of curves, their summary in words, and their numbers.
+type chart struct {
+	*timeline
+	Tall    bool
+	Summary string
+	Scale   []string // from the top
+	Area    string   // below the first line
+	Lines   []string
+	Boxes   []box
+	Heads   []string
+	Rows    []chartRow
+}
+
+type chartRow struct {
+	From   time.Time
+	Values []string
+}
+
+// chart draws curves, and shades the steps in which a lane was paused.
+func (t *timeline) chart(steps []monitor.Rollup, curves ...curve) *chart {
+	c := &chart{timeline: t}
+	values, top := make([][]float64, len(curves)), 0.0
+	for k, line := range curves {
+		most := 0.0
+		for i := range steps {
+			v := line.value(t.over(steps, i, 1))
+			if values[k] = append(values[k], v); v > most {
+				most = v
+			}
+		}
+		if top = max(top, most); most == 0 {
+			c.Summary += fmt.Sprintf("%s: nothing in the last %s. ", line.name, t.Name)
+		} else {
+			c.Summary += fmt.Sprintf("%s: at most %s in the last %s, lately %s. ", line.name, rounded(most), t.Name, rounded(line.value(t.over(steps, t.steps-2, 2))))
+		}
+		if t.now.Sub(t.at(t.steps-1)) < 20*time.Second { // a rate of so short a time would look like a drop
+			values[k] = values[k][:t.steps-1]
+		}
+		c.Heads = append(c.Heads, line.name)
+	}
+	unit := gridStep(top / 4)
+	for i := 4.0; i >= 0; i-- {
+		if unit >= 1000 && i > 0 {
+			c.Scale = append(c.Scale, rounded(i*unit/1000)+"k")
+		} else {
+			c.Scale = append(c.Scale, rounded(i*unit))
+		}
+	}
+	for k := range curves {
+		line, area := trace(values[k], t.steps, 4*unit)
+		if c.Lines = append(c.Lines, line); k == 0 {
+			c.Area = area
+		}
+	}
+	for i, u := range steps {
+		if u.PausedSeconds > 0 {
+			c.Boxes = joined(c.Boxes, t.box("band", i, 1))
+		}
+		if i%t.part() == 0 {
+			row := chartRow{From: t.at(i)}
+			for _, line := range curves {
+				row.Values = append(row.Values, rounded(line.value(t.over(steps, i, t.part()))))
+			}
+			c.Rows = append(c.Rows, row)
+		}
+	}
+	return c
+}
+
+// joined appends a box, or widens the last one if that reaches it.
+func joined(boxes []box, b box) []box {
+	if n := len(boxes) - 1; n >= 0 && boxes[n].Class == b.Class && b.X-boxes[n].X-boxes[n].W < 0.5 {
+		boxes[n].W = math.Round(10*(b.X+b.W-boxes[n].X)) / 10
+		return boxes
+	}
+	return append(boxes, b)
+}
+
+// gridStep returns a round number that is at least least.
+func gridStep(least float64) float64 {
+	for power := 0.1; ; power *= 10 {
+		for _, digit := range []float64{1, 2, 3, 5} {
+			if digit*power >= least {
+				return digit * power
+			}
+		}
+	}
+}
+
+// trace returns the paths of a line and of the area below it. Both have gaps where values are NaN.
+func trace(values []float64, steps int, top float64) (line, area string) {
+	for i, v := range values {
+		if math.IsNaN(v) {
+			continue
+		}
+		x, y := chartWidth*(float64(i)+.5)/float64(steps), chartHeight*(1-v/top)
+		if i == 0 || math.IsNaN(values[i-1]) { // it begins a little earlier, so that a single value shows
+			line += fmt.Sprintf("M%.1f %.1f", x-3, y)
+			area += fmt.Sprintf("M%.1f %.0fV%.1f", x-3, chartHeight, y)
+		}
+		point := fmt.Sprintf("L%.1f %.1f", x, y)
+		line, area = line+point, area+point
+		if i == len(values)-1 || math.IsNaN(values[i+1]) {
+			area += fmt.Sprintf("V%.0fZ", chartHeight)
+		}
+	}
+	return line, area
+}
+
+// heatRows are the upper ends of the heat map's rows, from the bottom.
+var heatRows = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond,
+	50 * time.Millisecond, 250 * time.Millisecond, time.Second, 10 * time.Second, time.Hour}
+
+// heat draws which share of each step's items took how long from commit to provider.
+func (t *timeline) heat() *chart {
+	c := t.chart(t.all, medianCurve, tailCurve)
+	c.Boxes, c.Scale = nil, []string{"> 10 s", "1–10 s", "0.25–1 s", "50–250 ms", "10–50 ms", "5–10 ms", "2–5 ms", "1–2 ms", "< 1 ms"}
+	for i, u := range t.all {
+		var below int64
+		for row, bound := range heatRows {
+			if n := u.Latency.Within(bound) - below; n > 0 {
+				cell := t.box("cell", i, .9)
+				cell.Y, cell.Fill = chartHeight-16*float64(row+1), math.Round(12+88*math.Sqrt(float64(n)/float64(u.Latency.Count())))/100
+				c.Boxes, below = append(c.Boxes, cell), below+n
+			}
+		}
+	}
+	return c
+}

@@ -1,0 +1,52 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/machine"
+)
+
+// fail shows an error as a page.
+func (c *Console) fail(w http.ResponseWriter, r *http.Request, f *frame, err error) {
+	if input, ok := errors.AsType[admin.InputError](err); ok {
+		err = badRequest("%v", input)
+	}
+	if p, ok := errors.AsType[*problem](err); ok {
+		if p.status == http.StatusForbidden {
+			c.logRefusal(r, p.Title)
+		}
+		f.view = &view{Template: "problem", Title: http.StatusText(p.status), Status: p.status, Data: p}
+		c.render(w, r, f)
+		return
+	}
+	if r.Context().Err() == nil {
+		c.log.Warn("a page of the console has failed", "path", r.URL.Path, "error", pgerr.Text(err))
+	}
+	told, answered := errors.AsType[*pgconn.PgError](err)
+	f.view = &view{Template: "error", Title: "Failed", Status: http.StatusServiceUnavailable, Busy: f.Down && r.Method == http.MethodGet, Data: struct {
+		Err               error
+		Down, Unreachable bool
+		Seen              *machine.Glance
+	}{err, f.Down, f.Down && (!answered || strings.HasPrefix(told.Code, "57P")), c.lastSeen.Load()}}
+	c.render(w, r, f)
+}
+
+// handle returns a handler that shows the error of serve as a page.
+func (c *Console) handle(serve func(http.ResponseWriter, *http.Request) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := serve(w, r); err != nil {
+			c.fail(w, r, &frame{}, err)
+		}
+	})
+}
+
+func (c *Console) logRefusal(r *http.Request, why string) {
+	c.log.Warn("the console has refused a request", "why", why, "method", r.Method, "path", sanitize.Detail(r.URL.Path), "user", userOf(r).Name, "from", r.RemoteAddr)
+}

@@ -1,0 +1,39 @@
+package console
+
+import (
+	"crypto/rand"
+	"sync"
+
+	"github.com/weir-relay/weir/internal/app/config"
+)
+
+// invitation signs in whoever has started the console, by codes that work once: an address stays in a browser's history.
+type invitation struct {
+	user config.User
+	show func(code string)
+
+	mu   sync.Mutex
+	code string
+}
+
+// Invite calls show with a path that signs in once, as the operator name, and with the next one whenever that was used.
+// Call it before the console serves.
+func (c *Console) Invite(name string, show func(path string)) {
+	c.invitation = &invitation{
+		user: config.User{Name: name, Role: roleOperate, Token: config.Secret(rand.Text())},
+		show: func(code string) { show(c.link("/signin", "code", code)) },
+		code: rand.Text(),
+	}
+	c.invitation.show(c.invitation.code)
+}
+
+func (i *invitation) redeem(code string) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if !sameSecret(code, i.code) {
+		return false
+	}
+	i.code = rand.Text()
+	i.show(i.code)
+	return true
+}

@@ -1,0 +1,200 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// anHourSQL is a busy hour that ended five minutes ago, with a short pause.
+const anHourSQL = `
+INSERT INTO weir.rollups (minutes, at, lane, committed, sent, paused_seconds, probes, latency, answers)
+SELECT 1, date_trunc('minute', now()) - n * interval '1 minute', 'eu', 29000 + 900 * sin(n / 4.0),
+       CASE n WHEN 40 THEN 9000 WHEN 39 THEN 48000 ELSE 29000 + 900 * sin(n / 4.0) END, 41 * (n = 40)::int, 5 * (n = 40)::int,
+       ARRAY[0, 900, 4000, 6000, 9000, 5000, 2000, 1000, 500, 90, 9, 1, 0, 0, 0, 0, 0, 0, 9000 * (n = 39)::int], ARRAY[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, n, 90, 9]
+  FROM generate_series(5, 60) n
+    ON CONFLICT DO NOTHING`
+
+func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
+	p := newPlant(t)
+	p.shows("/", `No relay runs\.`, `\[stopped\]`)
+	stop := p.relay()
+	p.audit()
+	p.shows("/", `No item is lost or billed twice\. Nothing needs you\.`, `\[\]`, "streams, leads", "Committed 0/s", "Sent 0/s")
+	p.commit(3, "ledger", "acme", "")
+	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `Latency, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
+	p.shows("/lanes/ledger?span=24h", "last day: 3 accepted, 0 to be repeated")
+
+	p.commit(31, "apac", "acme", "")
+	p.get("/").has("Not billed until you act 31items") // it waits for no relay
+	p.shows("/", `(?s)What to do.*Is the money safe\?.*Is it flowing\?`)
+	p.shows("/", "One thing needs you", `\[unserved\]`, "31 items are addressed to lane apac, which no relay runs.", "from source checkout")
+	p.shows("/lanes", "No relay runs apac", "Waiting 31 ")
+
+	p.down.Store(true)
+	p.commit(20, "eu", "<script>alert(1)</script>", "")
+	p.commit(412, "ledger", "acme", "meter_inactive")
+	p.commit(9, "ledger", "gone", "")
+	p.db.Exec(t, `
+INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
+VALUES ('eu', 'test', 'tokens', 'cus_1', date_bin('1 hour', now(), '2000-01-01Z'), 'sum', 12480, 12730, 'provider', '', '[]', now())`)
+	p.shows("/", "Four things need you", `\[unserved reason queue drift paused\]`, "Not billed until you act 452items", "Preview: requeue 412",
+		"9 items wait for a decision, for 1 less common reason", "Stripe has 250 tokens more", `No action needed: lane eu is paused, because Stripe doesn't answer\. 20 items wait`)
+	p.db.Exec(t, anHourSQL)
+	p.looks("/", "/lanes/eu")
+
+	stop()
+	p.shows("/", `No relay runs\.`, "The last one was relay-a", "Committed — ", "Sent — ")
+	p.shows("/lanes/eu", "No relay runs eu", "Rate — ")
+	p.get("/?span=week").is(http.StatusBadRequest).has("week")
+	p.get("/lanes/nowhere").is(http.StatusNotFound)
+
+	p.db.Exec(t, `DROP TABLE weir.audits`)
+	p.get("/").is(http.StatusOK).has("This part couldn't be read", "What needs you can't be read in full", "Lost — ", "Preview: requeue 412")
+}
+
+func TestLaneSaysWhyItStandsStill(t *testing.T) {
+	p := newPlant(t)
+	p.down.Store(true)
+	p.commit(20, "eu", "acme", "")
+	halts := p.commit(1, "line", "gone", "")
+	p.commit(2, "line", "acme", "")
+	p.relay()
+	p.shows("/lanes/eu", `eu is paused: Stripe doesn't answer\. It resumes by itself\. Since \d`, "The next try is in [1-9]",
+		"Why it paused.* acme timeout: no answer in time.*Tries since [1-9]")
+	p.down.Store(false)
+	p.shows("/lanes/eu", "last hour: 20 accepted", "Waiting 0 ")
+	p.shows("/lanes/line", fmt.Sprintf("line is blocked by item %d,", halts))
+	p.shows("/", `\[halted reason\]`, fmt.Sprintf(`Lane line is blocked by item %d\. 2 items wait`, halts), "Lane eu resumed after")
+}
+
+func TestRelaysAreNotSummedWhileOneIsUnheard(t *testing.T) {
+	p := newPlant(t)
+	report := func(n int, r monitor.Report, lane monitor.LaneReport) { // of tomorrow, so that it doesn't age
+		lane.Rate, lane.Batch = 100, 1
+		r.Lanes = map[string]monitor.LaneReport{"eu": lane}
+		p.db.Exec(t, `INSERT INTO weir.reports VALUES (to_timestamp($1), '', now() + interval '1 day', $2) ON CONFLICT (started_at) DO UPDATE SET report = $2`, n, r)
+	}
+	p.db.Exec(t, `
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+SELECT 'relay-' || n, '1', to_timestamp(n), now() + interval '1 day', '{"eu": {"type": "stripe"}}' FROM generate_series(1, 2) n`)
+	p.get("/lanes/eu").has("eu has a relay that hasn't reported")
+	report(1, monitor.Report{Stream: monitor.Stream{Mode: "creating"}},
+		monitor.LaneReport{Sent: 30, Isolated: 1, Longest: []schedule.Isolated{{Key: "cus_1 tokens", Code: "api_error"}}})
+	p.get("/lanes/eu").has("Rate — ", "relay-1 sends 30/s", "relay-2 hasn't reported", "It holds 1 key apart", "cus_1 tokens", "api_error")
+	report(2, monitor.Report{}, monitor.LaneReport{Sent: 12})
+	p.get("/lanes/eu").has("eu is sending.", "Rate 42/s of 100/s allowed")
+	p.shows("/", "Nothing needs you", "Sent 42/s", "Committed — ", `\[polling\]`)
+
+	troubled := monitor.Report{Troubles: []relay.Trouble{{Step: relay.StepClaim, Lane: "eu", Error: "permission denied", Fix: "grant it"}}}
+	report(2, troubled, monitor.LaneReport{})
+	p.get("/lanes/eu").has("A relay can't send in eu", "permission denied → grant it")
+	report(2, troubled, monitor.LaneReport{Paused: schedule.Unauthorized, Pause: &relay.Pause{}})
+	p.get("/lanes/eu").has("Stripe refuses its credentials. It needs you.")
+	p.shows("/", "Two things need you", `\[trouble paused polling\]`)
+}
+
+func TestLostAndBilledTwice(t *testing.T) {
+	p := newPlant(t)
+	ctx, store := t.Context(), machine.NewStore(p.pool, machine.DefaultPolicy())
+	p.get("/").has("No recent audit tells", "Lost — ", "Billed twice — ")
+	p.audit()
+
+	resend := func(after string) machine.Ref {
+		id := p.commit(1, "stripe", "acme", "")
+		ref := p.claim(id).Ref()
+		p.db.Exec(t, fmt.Sprintf(`SET LOCAL session_replication_role = replica; UPDATE weir.deliveries SET first_attempt_at = now() - interval '%s' WHERE id = %d`, after, id))
+		_, err := store.Doubt(ctx, []machine.Failure{{Ref: ref, Cause: machine.Cause{Code: "timeout"}}})
+		p.ok(err)
+		p.ok(store.Recover(ctx, ref, machine.RecoverRetry, machine.Operator{Actor: "ada", Reason: "send it again"}))
+		ref = p.claim(id).Ref()
+		_, err = store.Accept(ctx, []machine.Acceptance{{Ref: ref}})
+		p.ok(err)
+		return ref
+	}
+	resend("2 hours")
+	p.get("/").has("Lost 0 ", "Billed twice 0 ")
+	late := resend("25 hours")
+	p.get("/").has("1 item may be billed twice.", "Billed twice 1 ", fmt.Sprint("Open item ", late.ID))
+	_, err := store.Confirm(ctx, []machine.Ref{late})
+	p.ok(err)
+
+	p.db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER stage`)
+	p.commit(2, "stripe", "acme", "")
+	p.audit()
+	p.get("/").has("2 rows are lost.", "Lost 2 ", "Billed twice 0 ", "weir mend")
+	p.db.Exec(t, `UPDATE weir.audits SET at = now() - interval '27 hours'`)
+	p.get("/").has("Lost — ")
+}
+
+func (p *plant) claim(id int64) *machine.Item {
+	p.t.Helper()
+	items, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Claim(p.t.Context(), machine.Claimer{Exporter: "stripe", Owner: "relay-a"}, []int64{id})
+	if len(items) != 1 {
+		p.t.Fatalf("item %d wasn't claimed: %v", id, err)
+	}
+	return &items[0]
+}
+
+// reports stands in for a relay of the lane stripe. It was heard tomorrow, so that it doesn't age.
+func (p *plant) reports(r monitor.Report) {
+	p.db.Exec(p.t, `
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('relay-a', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe"}}')`)
+	p.db.Exec(p.t, `INSERT INTO weir.reports VALUES (to_timestamp(1), '', now() + interval '1 day', $1)`, r)
+}
+
+func TestDroppedUsageNeedsAPerson(t *testing.T) {
+	p := newPlant(t)
+	p.reports(monitor.Report{})
+	p.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+VALUES ('t', 'a', 'stripe', 'test', '1', '{"customer": "nocus", "meter": "tokens", "value": "500", "timestamp": 1700000000}')`)
+	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Accept(t.Context(), []machine.Acceptance{{Ref: p.claim(1).Ref()}})
+	p.ok(err)
+	p.get("/items/1").has("Nothing: the provider has accepted it")
+	p.db.Exec(t, `
+INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
+VALUES ('stripe', 'test', 'tokens', 'nocus', '2023-11-14 22:00Z', 'sum', 500, 0, 'unclear', 'No such customer', '[]', now())`)
+	p.get("/").has("One thing needs you", "may have dropped 500 tokens (No such customer)")
+	p.get("/reconcile").has("1 hour differs", "500 may not be billed", "Look for nocus")
+	p.get("/items/1").has("may have dropped it", "No such customer")
+
+	p.db.Exec(t, `UPDATE weir.drifts SET side = 'weir', found = 20`)
+	p.get("/items/1").has("but has 20 tokens")
+	p.db.Exec(t, `UPDATE weir.drifts SET side = 'unclear', found = 500`)
+	p.get("/reconcile").has("don't decide 1 hour")
+}
+
+func TestWrongCountsAreNoLoss(t *testing.T) {
+	p := newPlant(t)
+	p.reports(monitor.Report{Stream: monitor.Stream{Mode: "streaming", Drift: 9264}})
+	p.audit()
+	p.get("/").has("No item is lost", "Lost 0 ", "off by 9,264 items")
+}
+
+func TestPagesSayWhatHindersAnItem(t *testing.T) {
+	p := newPlant(t)
+	p.commit(2, "stripe", "acme", "")
+	p.commit(1, "strpie", "acme", "")
+	p.claim(2)
+	p.db.Exec(t, `SET LOCAL session_replication_role = replica;
+UPDATE weir.outbox SET inserted_at = now() - interval '3 hours';
+UPDATE weir.deliveries SET lease_expires_at = now() - interval '1 hour' WHERE id = 2`)
+	p.get("/items/2").has("waits for a relay to take it over", "Its lease has expired", "No relay runs.")
+
+	p.reports(monitor.Report{Stream: monitor.Stream{Mode: "streaming"}})
+	p.get("/items/3").has("No relay runs its lane, strpie", "Preview: abandon")
+	p.get("/items/1").has("Items wait in its lane (behind)")
+	for _, path := range []string{"/", "/lanes/stripe"} {
+		p.get(path).has("Lane stripe is behind", "Open item 1")
+	}
+
+	p.db.Exec(t, `SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')`) // which nobody reads
+	p.get("/").has("The relay of lane stripe may have died")
+}

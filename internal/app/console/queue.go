@@ -1,0 +1,155 @@
+package console
+
+import (
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/machine"
+)
+
+// queuePage shows the items that need a person.
+type queuePage struct {
+	*admin.Waiting
+	Now     time.Time
+	LastAct *machine.Act // if nothing waits
+
+	Filter  url.Values // without the position in the list
+	Words   string     // the same for people
+	Fields  []filterField
+	Matched int64
+	Exact   bool
+	Fresh   int64 // how many more match than when the page was opened; negative for fewer
+
+	Rows      []itemRow
+	Page      *admin.Page
+	Size      string // of a page, if the address names one
+	Offers    []offer
+	MayExport bool
+	FormToken string
+	ListErr   error
+}
+
+func (c *Console) queue(r *http.Request) (*view, error) {
+	ctx, query := r.Context(), r.URL.Query()
+	seen, _ := strconv.ParseInt(query.Get("seen"), 10, 64) // only in the address of live updates
+	query.Del("seen")
+	f, err := c.filter(r, query)
+	if err != nil {
+		return nil, err
+	}
+	f.Attention = true
+	all := unpaged(f)
+	p := &queuePage{Now: now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.masks(r)}
+	v := &view{Template: "queue", Title: "Queue", Nav: "Queue", Data: p}
+	if n := glanceOf(r).Attention; len(p.Filter) == 0 {
+		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
+	} else {
+		p.Matched, p.Exact, p.ListErr = admin.Count(ctx, c.read, f)
+	}
+	if p.ListErr == nil {
+		v.Live, v.Watch = []string{"fresh"}, "/queue?"+queryOf([]any{p.Filter, "seen", p.Matched})
+	}
+	if isLive(r) {
+		p.Fresh = p.Matched - seen
+		return v, nil
+	}
+	if p.Waiting, err = admin.Queue(ctx, c.read); err != nil {
+		return nil, err
+	}
+	if p.Items == 0 {
+		last, err := machine.Acts(ctx, c.read, machine.ActFilter{Limit: 1})
+		if len(last) > 0 {
+			p.LastAct = last[0]
+		}
+		return v, err
+	}
+	p.Fields, p.FormToken = p.fields(), userOf(r).FormToken
+	if p.ListErr == nil {
+		p.Page, p.ListErr = admin.List(ctx, c.read, f)
+	}
+	if p.ListErr == nil {
+		p.Rows, p.Offers = itemRows(p.Page.Items), offersFor(p.Page.Items...)
+	}
+	return v, nil
+}
+
+func (p *queuePage) Gone() int64 { return -p.Fresh }
+
+// Chosen reports whether the filter names a group's reason.
+func (p *queuePage) Chosen(g admin.Group) bool { return slices.Contains(p.Filter["reason"], g.Code) }
+
+// queueFile exports all items of the queue that match.
+func (c *Console) queueFile(r *http.Request) (*view, error) { return c.export(r, true) }
+
+// itemsFile exports the items that a list has shown.
+func (c *Console) itemsFile(r *http.Request) (*view, error) {
+	if r.URL.Query().Get("id") == "" {
+		return nil, badRequest("Name the items by id. weir list --format csv exports any others.")
+	}
+	return c.export(r, false)
+}
+
+func (c *Console) export(r *http.Request, attention bool) (*view, error) {
+	if c.masks(r) {
+		return nil, errMasked
+	}
+	f, err := c.filter(r, r.URL.Query())
+	f.Attention = attention
+	return &view{File: path.Base(r.URL.Path), Write: func(ctx context.Context, w io.Writer) error {
+		return admin.Export(ctx, c.act, w, path.Ext(r.URL.Path)[1:], f)
+	}}, err
+}
+
+// unpaged returns the filter of all pages of a list.
+func unpaged(f machine.Filter) machine.Filter {
+	f.Before, f.Limit = 0, 0
+	return f
+}
+
+// filterField is a field of the queue's form.
+type filterField struct {
+	Name, Label, Example string
+	Wide                 bool
+	Options              []string // nil for free text
+	Value                string
+}
+
+// fields returns the form's fields: the usual ones, and one for each further value in the address, so that none gets lost.
+func (p *queuePage) fields() []filterField {
+	var lanes, reasons []string
+	for _, g := range p.Groups {
+		lanes, reasons = append(lanes, g.Lanes...), append(reasons, g.Code)
+	}
+	options := func(name string, known ...string) []string {
+		return slices.Compact(slices.Sorted(slices.Values(append(known, p.Filter[name]...))))
+	}
+	fields := []filterField{
+		{Name: "state", Label: "State", Options: options("state", "quarantined", "rejected", "uncertain")},
+		{Name: "lane", Label: "Lane", Options: options("lane", lanes...)},
+		{Name: "reason", Label: "Reason", Wide: true, Options: options("reason", reasons...)},
+		{Name: "tenant", Label: "Tenant"},
+		{Name: "age", Label: "Waits at least", Example: "2h"},
+		{Name: "subject", Label: "Subject contains", Wide: true},
+		{Name: "source", Label: "Source"},
+		{Name: "key", Label: "Order key"},
+		{Name: "payload", Label: "Payload", Example: "key=value"},
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Filter)) {
+		for _, value := range p.Filter[name] {
+			if i := slices.IndexFunc(fields, func(f filterField) bool { return f.Name == name && f.Value == "" }); i >= 0 {
+				fields[i].Value = value
+			} else {
+				fields = append(fields, filterField{Name: name, Label: capital(name), Value: value})
+			}
+		}
+	}
+	return fields
+}

@@ -1,0 +1,110 @@
+package console
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/machine"
+)
+
+func TestQueueAddsUp(t *testing.T) {
+	s := newStripeSite(t)
+	s.get("/queue").is(200).has("Nothing in the queue needs you.")
+	s.stage(2, "a", "")
+	s.doubt(1)
+	s.stage(120, "a", "meter_inactive")
+	s.stage(4, "b", "timestamp_invalid")
+	s.byShell(admin.Abandon, "126")
+	s.counts(124, `weir.deliveries WHERE attention`)
+	s.get("/queue").has("124 items aren't billed until somebody acts.", "Queue 124 need a person", "Preview: requeue 120", "Preview: abandon 3", "Preview: recover 1",
+		admin.ReasonFor(machine.Quarantined, "meter_inactive").Mend)
+	s.get("/queue?reason=timestamp_invalid").lists(125, 124, 123).has("Preview: abandon all").lacks("requeue all", "recover all")
+	s.get("/queue?tenant=t_c&age=2h").has("None of the 124 items matches these filters. tenant t_c, age at least 2h Show all 124")
+
+	// Page by page, and in a file, it has what weir list has.
+	for _, query := range []string{"state=quarantined&tenant=t_a", "state=quarantined&state=uncertain&subject=ts:1&n=7", "state=quarantined&payload=customer%3Dcus_b"} {
+		values, _ := url.ParseQuery(query)
+		f, err := admin.ParseFilter(values)
+		s.must(nil, err)
+		f.Limit = 1000
+		found, err := admin.List(t.Context(), s.admin, f)
+		s.must(nil, err)
+		want := (&itemsPage{Rows: itemRows(found.Items)}).IDs()
+		p := s.get("/queue?" + query)
+		got := p.listed()
+		for strings.Contains(p.HTML, ">Older<") {
+			p = s.linked(p, "Older")
+			got = append(got, p.listed()...)
+		}
+		if len(want) == 0 || !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", query, got, want)
+		}
+		if csv, lines := s.linked(p, "CSV").HTML, s.linked(p, "NDJSON").HTML; strings.Count(csv, "\n") != len(want)+1 || strings.Count(lines, "\n") != len(want) {
+			t.Errorf("%s: want %d items in\n%s%s", query, len(want), csv, lines)
+		}
+	}
+}
+
+func TestWrongAddressesAreNamed(t *testing.T) {
+	s := newStripeSite(t)
+	for path, name := range map[string]string{
+		"/queue?tenat=a": `"tenat"`, "/queue?state=lost": `"lost"`, "/queue.csv?age=old": `"old"`, "/queue?tenant=a;b": "semicolon", "/items?hour=noon": `"noon"`,
+		"/items?q=%00": `"q"`, "/items?who=a": `"who"`, "/items.csv": "by id", "/operations?item=x": `"x"`,
+	} {
+		s.get(path).is(400).has(name)
+	}
+	for _, path := range []string{"/items/7", "/items/x", "/items/7/rows", "/operations/0", "/operations/7", "/previews/AAAA-AAAA", "/previewing/x", "/nothing", "/assets/x"} {
+		s.get(path).is(404)
+	}
+}
+
+func TestReadersSeeNoMaskedValue(t *testing.T) {
+	s := newStripeSite(t, "http.console.redact=email")
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload)
+		VALUES ('t', $1, 'test', '1', 'review', '{"value": 9007199254740993, "seats": [{"email": "ada@example.com"}]}')`, operatorToken)
+	s.get("/items/1").has("ada@example.com").lacks(operatorToken)
+	s.get("/queue.csv").has("ada@example.com").lacks(operatorToken)
+	s.reader().get("/items/1").has(`"email":"(hidden)"`, `"value":9007199254740993`).lacks("ada@")
+	for _, path := range []string{"/queue.csv", "/items.ndjson?id=1", "/queue?payload=email%3Da", "/queue?contains=" + url.QueryEscape(`{"a":1}`)} {
+		s.reader().get(path).is(403)
+	}
+	s.reader().post("/previews", "of", "act=requeue&payload=email%3Da").is(403)
+}
+
+func TestFailedPartLeavesTheRest(t *testing.T) {
+	s := newStripeSite(t)
+	s.stage(3, "a", "meter_inactive")
+	var timeout string
+	if s.must(nil, s.console.read.QueryRow(t.Context(), `SHOW statement_timeout`).Scan(&timeout)); timeout != "2min" {
+		t.Errorf("pages have a statement_timeout of %s, want http.console.query_timeout", timeout)
+	}
+	s.db.Exec(t, `ALTER TABLE weir.outbox RENAME TO elsewhere`)
+	s.get("/queue").is(200).has("3 items aren't billed", "This part couldn't be read.", "weir.outbox")
+
+	answer := s.open("GET", "/queue.ndjson")
+	if answer.Body.Close(); answer.StatusCode != 503 || answer.Header.Get("Content-Disposition") != "" {
+		t.Errorf("a failed export looks like a file: %s, %v", answer.Status, answer.Header)
+	}
+}
+
+func TestReadersSeeNoQuoteOfAMaskedValue(t *testing.T) {
+	s := newStripeSite(t, "http.console.redact=email")
+	s.db.Vet(t)
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+		VALUES ('t', 's', 'test', '1', '{"customer": {"email": "lovelace"}, "meter": "m", "value": 1, "timestamp": 1700000000}')`)
+	s.get("/items/1").has(`is not a string: {"email": "lovelace"}`)
+	s.reader().get("/items/1").has(`is not a string: {"email": (hidden)`).lacks("lovelace")
+	s.reader().get("/queue").is(200).lacks("lovelace")
+	s.reader().get("/queue?error=customer_invalid").is(403)
+	s.reader().post("/previews", "of", "act=requeue&id=1").is(200).lacks("lovelace")
+
+	preview := s.post("/previews", "of", "act=abandon&contains="+url.QueryEscape(`{"customer":{"email":"lovelace"}}`))
+	s.post(preview.Path, "reason", "a mistake").has("1 item abandoned.")
+	for _, path := range []string{preview.Path, "/operations", "/operations/1", "/operations.csv", "/operations.ndjson"} {
+		s.get(path).has("lovelace")
+		s.reader().get(path).has("payload (hidden)").lacks("lovelace")
+	}
+}

@@ -1,0 +1,181 @@
+package console
+
+import (
+	"cmp"
+	"embed"
+	"fmt"
+	"html"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"path"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// templateFiles has a file for each page. All pages share those whose names begin with _.
+//
+//go:embed templates/*.html
+var templateFiles embed.FS
+
+var funcs = template.FuncMap{
+	"below":     below,
+	"bytes":     units.Bytes,
+	"figure":    figure,
+	"prose":     prose,
+	"rounded":   rounded,
+	"perSecond": perSecond,
+	"atLeast":   atLeast,
+	"some":      some,
+
+	"number":  number,
+	"plural":  plural,
+	"span":    span,
+	"clock":   timeAs("15:04:05"),
+	"minute":  timeAs("15:04"),
+	"day":     timeAs("2 January"),
+	"stamp":   timeAs("2 Jan 15:04"),
+	"moment":  timeAs("2 Jan 15:04:05"),
+	"precise": timeAs("15:04:05.000"),
+	"zone":    func() template.HTML { return zoneTag },
+	"times":   withTimes,
+	"icon":    iconTag,
+	"glyph":   glyphTag,
+	"state":   stateTag,
+	"preview": previewButton,
+	"query":   func(pairs ...any) string { return queryOf(pairs) },
+	"cause":   pgerr.Text,
+	"remedy":  remedy,
+}
+
+func (c *Console) parse() (map[string]*template.Template, error) {
+	shared, err := template.New("").Funcs(funcs).Funcs(template.FuncMap{
+		"link":  c.link,
+		"asset": func(name string) string { return c.link("/assets/" + assets()[name].name) },
+	}).ParseFS(templateFiles, "templates/_*.html")
+	if err != nil {
+		return nil, err
+	}
+	files, err := fs.Glob(templateFiles, "templates/[a-z]*.html")
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]*template.Template{}
+	for _, file := range files {
+		page, err := shared.Clone()
+		if err != nil {
+			return nil, err
+		}
+		if all[strings.TrimSuffix(path.Base(file), ".html")], err = page.ParseFS(templateFiles, file); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// render sends a whole page.
+func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
+	f.User, f.Version, f.Patience = userOf(r), c.version, c.patience()
+	switch {
+	case len(f.Live) > 0:
+		f.Stream = c.link("/events", "page", cmp.Or(f.Watch, r.URL.RequestURI()))
+	case f.Glance != nil || f.Down:
+		f.Stream = c.link("/events")
+	}
+	page, err := c.execute(r, f.Template, "layout", f)
+	if err != nil {
+		c.log.Error("a page of the console can't be shown: please report it", "error", err)
+		http.Error(w, "This page can't be shown. weir's log says why: please report it.", http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	body := []byte(page)
+	if useGzip(w, r) {
+		body = compress(body)
+	}
+	w.WriteHeader(cmp.Or(f.Status, http.StatusOK))
+	w.Write(body) //nolint:errcheck // the client has gone
+}
+
+// execute returns the HTML of a template of a page.
+func (c *Console) execute(r *http.Request, page, name string, data any) (string, error) {
+	var out strings.Builder
+	if err := c.templates[page].ExecuteTemplate(&out, name, data); err != nil {
+		return "", fmt.Errorf("page %s: %w", page, err)
+	}
+	return c.withoutSecrets(withRoles(strings.Map(visible, c.maskQuotes(r, out.String())))), nil
+}
+
+// withoutSecrets redacts each text of a page by itself: what looks like a secret mustn't take markup with it.
+func (c *Console) withoutSecrets(page string) string {
+	redact := func(escaped string) string {
+		text := html.UnescapeString(escaped)
+		if clean := c.read.Settings.RedactData(text); clean != text {
+			return html.EscapeString(clean)
+		}
+		return escaped
+	}
+	if redact(page) == page {
+		return page
+	}
+	return betweenMarkup.ReplaceAllStringFunc(page, redact)
+}
+
+// In what html/template has written, <, > and " are always markup.
+var (
+	betweenMarkup = regexp.MustCompile(`[^<>"]+`)
+	tableTag      = regexp.MustCompile(`<t(able|head|body|r|h|d)\b[^>]*`)
+)
+
+// visible replaces characters that hide or reorder the text around them.
+func visible(r rune) rune {
+	if r != '\n' && r != '\t' && unicode.IsControl(r) || r > unicode.MaxASCII && unicode.Is(unicode.Cf, r) {
+		return unicode.ReplacementChar
+	}
+	return r
+}
+
+var tableRoles = map[string]string{"table": "table", "thead": "rowgroup", "tbody": "rowgroup", "tr": "row", "th": "columnheader", "td": "cell"}
+
+// withRoles spells out the roles of tables. Screen readers would lose them where a phone lays a table out as blocks.
+func withRoles(page string) string {
+	return tableTag.ReplaceAllStringFunc(page, func(tag string) string {
+		switch {
+		case strings.Contains(tag, ` role="`):
+			return tag
+		case strings.Contains(tag, `scope="row"`):
+			return tag + ` role="rowheader"`
+		}
+		return tag + ` role="` + tableRoles[strings.Fields(tag[1:])[0]] + `"`
+	})
+}
+
+type menuEntry struct{ Name, Path, Key, Badge string }
+
+// Menu returns the pages, and how much on each needs a person.
+func (f *frame) Menu() []menuEntry {
+	badge := func(n int64) string {
+		switch {
+		case n == 0:
+			return ""
+		case n > machine.GlanceLimit:
+			return number(machine.GlanceLimit) + "+"
+		}
+		return number(n)
+	}
+	known := cmp.Or(f.Glance, &machine.Glance{})
+	return []menuEntry{
+		{"Overview", "/", "o", ""},
+		{"Queue", "/queue", "q", badge(known.Attention)},
+		{"Lanes", "/lanes", "l", ""},
+		{"Items", "/items", "i", ""},
+		{"Usage", "/usage", "u", ""},
+		{"Reconcile", "/reconcile", "r", badge(known.Drifts)},
+		{"Record", "/operations", "w", ""},
+	}
+}

@@ -1,0 +1,92 @@
+package console
+
+import (
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/config"
+)
+
+type signInForm struct {
+	Title, Next    string
+	Invited, Wrong bool
+}
+
+func (c *Console) signInView(status int, form signInForm) *frame {
+	form.Invited = c.invitation != nil
+	return &frame{view: &view{Template: "signin", Title: "Sign in", Status: status, Data: form}}
+}
+
+// askToSignIn answers a request of somebody unknown.
+func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request) {
+	form := signInForm{Title: "Sign in to see this page.", Next: r.URL.RequestURI()}
+	if r.Method == http.MethodPost {
+		form = signInForm{Title: "Your session has ended. Nothing was done."}
+		if from, err := url.Parse(r.Referer()); err == nil {
+			form.Next = "/" + strings.TrimPrefix(from.RequestURI(), c.settings.BasePath)
+		}
+	}
+	if r.Method == http.MethodPost || r.Header.Get("Authorization") != "" {
+		c.logRefusal(r, "It has no session and no known token.")
+	}
+	f := c.signInView(http.StatusForbidden, form)
+	if r.Header.Get("Sec-Fetch-Site") == "cross-site" {
+		// A browser keeps its cookie back when it follows the link in an alert. It sends it with the next request.
+		f.Forward = c.link("/signin", "next", form.Next)
+	}
+	c.render(w, r, f)
+}
+
+func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) error {
+	code, next := r.FormValue("code"), r.FormValue("next")
+	_, known := c.identify(r)
+	switch {
+	case known:
+		http.Redirect(w, r, c.inside(next), http.StatusSeeOther)
+	case code == "":
+		c.render(w, r, c.signInView(http.StatusOK, signInForm{Title: "Sign in to weir.", Next: next}))
+	case c.invitation != nil && c.invitation.redeem(code):
+		c.beginSession(w, r, c.invitation.user, next)
+	default:
+		c.logRefusal(r, "Its code is used or wrong.")
+		c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "This address works only once, and has been used."}))
+	}
+	return nil
+}
+
+func (c *Console) signIn(w http.ResponseWriter, r *http.Request) error {
+	next := r.PostFormValue("next")
+	if u, ok := c.byToken(strings.TrimSpace(r.PostFormValue("token"))); ok {
+		c.beginSession(w, r, u, next)
+		return nil
+	}
+	c.logRefusal(r, "Its token is nobody's.")
+	c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "You aren't signed in.", Next: next, Wrong: true}))
+	return nil
+}
+
+func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.User, next string) {
+	c.log.Info("signed in to the console", "user", u.Name, "role", u.Role, "from", r.RemoteAddr)
+	http.SetCookie(w, c.cookie(r, newSession(u, time.Now().Add(sessionLength))))
+	http.Redirect(w, r, c.inside(next), http.StatusSeeOther)
+}
+
+func (c *Console) signOut(w http.ResponseWriter, r *http.Request) error {
+	cookie := c.cookie(r, "")
+	cookie.MaxAge = -1
+	http.SetCookie(w, cookie)
+	http.Redirect(w, r, c.link("/signin"), http.StatusSeeOther)
+	return nil
+}
+
+// inside returns an address of this console, whatever a stranger has written as next.
+func (c *Console) inside(next string) string {
+	u, err := url.Parse(next)
+	if err != nil {
+		return c.link("/")
+	}
+	return c.link((&url.URL{Path: path.Clean("/" + u.Path), RawQuery: u.Query().Encode()}).RequestURI())
+}

@@ -1,0 +1,154 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/exporter/stripe/account"
+	"github.com/weir-relay/weir/exporter/stripe/combinations"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// stripeLanes are the Stripe lanes of a running relay. They check their accounts at the start, every hour, and when an
+// item needs it.
+type stripeLanes struct {
+	config *config.Config
+	db     machine.DB
+	log    *slog.Logger
+
+	lanes      []*stripeLane
+	mismatches *prometheus.CounterVec // exporter
+	findings   *prometheus.GaugeVec   // exporter, severity
+}
+
+type stripeLane struct {
+	name     string
+	settings *stripe.Settings
+	exporter *stripe.Exporter
+	log      *slog.Logger
+	findings *prometheus.GaugeVec
+	said     string // what was logged last, so that hourly checks don't repeat it
+}
+
+func newStripeLanes(c *config.Config, db machine.DB, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
+	s := &stripeLanes{
+		config: c,
+		db:     db,
+		log:    log,
+		mismatches: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Namespace: "weir", Subsystem: "stripe", Name: "mode_mismatches_total",
+			Help: "Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.",
+		}, []string{"exporter"}),
+		findings: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Namespace: "weir", Subsystem: "stripe", Name: "account_issues",
+			Help: "Issues that the latest check of key, account and meters found, by exporter and severity: error, warning. weir doctor names them.",
+		}, []string{"exporter", "severity"}),
+	}
+	registry.MustRegister(s.mismatches, s.findings)
+	return s
+}
+
+// add returns the exporter of a lane.
+func (s *stripeLanes) add(name string, settings *stripe.Settings) (exporter.Exporter, error) {
+	made, err := lanes.Stripe(s.config, name, s.log, func(c *stripe.Config) {
+		mismatches := s.mismatches.WithLabelValues(name)
+		c.OnModeMismatch = func(string) { mismatches.Inc() }
+		c.Originals = machine.NewStore(s.db, s.config.Policy)
+		c.Windows, c.Combinations = &count.Aggregates{DB: s.db}, &combinations.Table{DB: s.db}
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.lanes = append(s.lanes, &stripeLane{
+		name: name, settings: settings, exporter: made, log: s.log.With("lane", name), findings: s.findings,
+	})
+	return made.Sender(), nil
+}
+
+// firstLook limits the check of one account before the start: the relay has to start even if Stripe is unreachable.
+const firstLook = 5 * time.Second
+
+// inspect checks the accounts before the first item is sent. It returns an error, which prevents the start, if the
+// account of a strict lane has errors, or if a meter would bill the windows of usage.meters wrongly.
+func (s *stripeLanes) inspect(ctx context.Context) error {
+	for _, l := range s.lanes {
+		asking, cancel := context.WithTimeout(ctx, firstLook)
+		found, err := l.exporter.Account().Inspect(asking)
+		cancel()
+		if ctx.Err() != nil {
+			return nil
+		}
+		l.report(found, err)
+		if i := slices.IndexFunc(found, func(f account.Issue) bool { return f.Code == account.WrongFormula }); i >= 0 {
+			return fmt.Errorf("%s: %s", found[i].Detail, found[i].Hint)
+		}
+		if wrong := broken(found); l.settings.Strict && len(wrong) > 0 {
+			return fmt.Errorf("lane %s is strict, and its Stripe account has errors: %s", l.name, strings.Join(wrong, "; "))
+		}
+	}
+	return nil
+}
+
+// watch keeps checking the accounts until ctx ends.
+func (s *stripeLanes) watch(ctx context.Context) {
+	var all crash.Group
+	for _, l := range s.lanes {
+		all.Go(func() { l.exporter.Account().Watch(ctx, l.report) })
+	}
+	all.Wait()
+}
+
+// report sets the metrics from a check, and logs its issues if they are new.
+func (l *stripeLane) report(found []account.Issue, err error) {
+	if err != nil {
+		l.log.Warn("Stripe couldn't be asked about the lane's meters; delivering anyway, except windows and negative values until they are known", "error", err)
+		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
+		return
+	}
+	bySeverity := map[account.Severity]int{}
+	var said strings.Builder
+	for _, f := range found {
+		bySeverity[f.Severity]++
+		fmt.Fprintln(&said, f)
+	}
+	for _, severity := range []account.Severity{account.Error, account.Warning} {
+		l.findings.WithLabelValues(l.name, string(severity)).Set(float64(bySeverity[severity]))
+	}
+	if said.String() == l.said {
+		return
+	}
+	l.said = said.String()
+	for _, f := range found {
+		level := slog.LevelWarn
+		if f.Severity == account.Error {
+			level = slog.LevelError
+		}
+		l.log.Log(context.Background(), level, f.Detail, "code", f.Code, "meter", f.Meter, "fix", f.Hint)
+	}
+	if len(found) == 0 {
+		l.log.Info("Stripe accepts the key, and the meters have no issues", "mode", l.exporter.Mode())
+	}
+}
+
+// broken returns the issues that make items fail or bill them wrongly.
+func broken(found []account.Issue) []string {
+	var out []string
+	for _, f := range found {
+		if f.Severity == account.Error {
+			out = append(out, f.String())
+		}
+	}
+	return out
+}

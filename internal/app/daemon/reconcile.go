@@ -1,0 +1,75 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weir-relay/weir/exporter/stripe/reports"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// reconcilers returns one reconciler for each Stripe lane. If reconciling is switched off, they only compare windows of
+// raw usage that a failover leaves in doubt, and keep the gauges; without raw usage and webhooks there are none.
+func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) ([]*reconcile.Reconciler, error) {
+	if lanes.Afterwards(c) == 0 {
+		return nil, nil
+	}
+	metrics, err := reconcile.NewMetrics(registry)
+	if err != nil {
+		return nil, err
+	}
+	var out []*reconcile.Reconciler
+	for _, l := range s.lanes {
+		settings := lanes.ReconcileConfig(c, pool, l.name, l.exporter, s.log)
+		settings.Metrics = metrics
+		if !c.Reconcile.Enabled {
+			settings.Duplicates = count.Kind
+		}
+		if l.settings.PollErrorReports {
+			poller := &reports.Poller{DB: pool, Lane: l.name, Exporter: l.exporter, Logger: l.log}
+			settings.Poll = poller.Poll
+		}
+		made, err := reconcile.New(settings)
+		if err != nil {
+			return nil, fmt.Errorf("lane %s: %w", l.name, err)
+		}
+		out = append(out, made)
+	}
+	return out, nil
+}
+
+// reconcileAll runs the reconcilers until ctx ends.
+func reconcileAll(ctx context.Context, all []*reconcile.Reconciler) {
+	var running crash.Group
+	for _, r := range all {
+		running.Go(func() { r.Run(ctx) })
+	}
+	running.Wait()
+}
+
+// webhooks listens for Stripe's webhooks, if http.webhooks is set.
+func (s *stripeLanes) webhooks(c *config.Config, pool *connect.Pool) (*listener, error) {
+	if c.HTTP.Webhooks == "" {
+		return &listener{}, nil
+	}
+	var hearing []reports.Lane
+	for _, l := range s.lanes {
+		if secret := l.settings.WebhookSecret; secret.IsSet() {
+			hearing = append(hearing, reports.Lane{Name: l.name, Exporter: l.exporter, Secret: secret.Reveal})
+		}
+	}
+	socket, err := net.Listen("tcp", c.HTTP.Webhooks)
+	if err != nil {
+		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.webhooks, or off", c.HTTP.Webhooks, err)
+	}
+	s.log.Info("listening for webhooks", "address", socket.Addr().String(), "lanes", len(hearing))
+	return &listener{socket: socket, server: harden(reports.Handler(pool, hearing, s.log), s.log)}, nil
+}

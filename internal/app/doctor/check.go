@@ -1,0 +1,84 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/replication"
+)
+
+// Doctor runs the checks and collects their findings.
+type Doctor struct {
+	Config     *config.Config
+	Connect    func(context.Context) (*connect.Pool, error) // as the relay does
+	Look       func(machine.DB) home.Looker                 // as the relay does
+	Stream     replication.Config
+	Exporter   func(lane string) (exporter.Exporter, error) // nil: the lanes' providers aren't asked
+	Afterwards bool                                         // reconcilers or webhooks run besides the lanes
+	Version    string                                       // of this program
+
+	db       relay.DB       // nil if the database can't be reached
+	migrated bool           // the database has this program's schema
+	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
+	findings []Finding
+}
+
+// Level says how serious a finding is.
+type Level string
+
+// The levels, from good to bad.
+const (
+	OK   Level = "ok"
+	Note Level = "note" // worth knowing
+	Warn Level = "warn" // works, but will cause trouble
+	Fail Level = "fail" // doesn't work
+)
+
+// Finding is a result of a check.
+type Finding struct {
+	Check string `json:"check"`
+	Level Level  `json:"level"`
+	What  string `json:"what"`
+	Fix   string `json:"fix,omitempty"`
+}
+
+func (d *Doctor) add(check string, l Level, fix, format string, args ...any) {
+	d.findings = append(d.findings, Finding{check, l, fmt.Sprintf(format, args...), fix})
+}
+
+// trouble reports that a check itself has failed.
+func (d *Doctor) trouble(check string, err error) {
+	d.add(check, Fail, Explain(err), "can't be checked: %s", pgerr.Text(err))
+}
+
+// UnreachableError is returned if a database can't be reached.
+type UnreachableError struct {
+	URL config.DSN
+	Err error
+}
+
+func (e *UnreachableError) Error() string { return fmt.Sprintf("connect to %v: %v", e.URL, e.Err) }
+func (e *UnreachableError) Unwrap() error { return e.Err }
+
+// Explain returns what to do about err, or "" if that is unknown or err itself says it.
+func Explain(err error) string {
+	if fix := pgerr.Fix(err); fix != "" {
+		return fix
+	}
+	if errors.Is(err, connect.ErrStandby) {
+		return "set database.url to the primary, or to all hosts: postgres://user@first,second/database"
+	}
+	if _, ok := errors.AsType[*UnreachableError](err); ok {
+		return "check that the server is running, and that database.url is right: weir config show says where it comes from"
+	}
+	return ""
+}

@@ -1,0 +1,238 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
+)
+
+// rehearse is the check of weir doctor that does to an item everything that a relay does, with the relay's role and
+// connection, and rolls it back. The catalogs only say what is allowed; trying it shows what works.
+//
+// All that remains is a gap in the ids of weir.outbox, because sequences aren't rolled back.
+func (d *Doctor) rehearse(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	tx, err := d.db.BeginTx(ctx, pgx.TxOptions{})
+	if err != nil {
+		d.hindered(ctx, "begin a transaction", err)
+		return
+	}
+	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // nothing is kept
+	// Neither this nor a relay that works on the same rows may block the other for long.
+	if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '5s'`); err != nil {
+		d.hindered(ctx, "begin a transaction", err)
+		return
+	}
+	r := &rehearsal{tx: tx, store: machine.NewStore(tx, d.Config.Policy), lane: d.anyLane(), version: d.Version}
+	for _, step := range []struct {
+		name string
+		do   func(context.Context) error
+	}{
+		{"stage an item", r.stage},
+		{"claim an item", r.claim},
+		{"settle an item", r.settle},
+		{"write the checkpoint", func(ctx context.Context) error { return r.checkpoint(ctx, d.Config.Replication.Slot) }},
+		{"join the other relays", r.join},
+	} {
+		if err := step.do(ctx); err != nil {
+			tx.Rollback(ctx) //nolint:errcheck // so that hindered doesn't find the rehearsal's own locks
+			d.hindered(ctx, step.name, err)
+			return
+		}
+	}
+	switch {
+	case r.item == nil:
+		d.add(rehearsalCheck, Note, "", "the role may claim and settle items; this wasn't tried with one, because it may not enqueue and no item is waiting")
+	case r.staged == 0:
+		d.add(rehearsalCheck, OK, "", "a waiting item was claimed and settled in every way, and all of that rolled back")
+	default:
+		d.add(rehearsalCheck, OK, "", "an item was enqueued, claimed and settled in every way, and all of that rolled back")
+	}
+}
+
+const rehearsalCheck = "rehearsal"
+
+// hindered reports why a step has failed, in the server's own words.
+func (d *Doctor) hindered(ctx context.Context, step string, err error) {
+	fix, who := Explain(err), ""
+	if pgerr.Missing(err) {
+		fix = "GRANT it to the relay's role: docs/roles.md lists what the role needs"
+	}
+	if fix == "" {
+		fix = "remove the cause that the message names: it also stops weir run"
+	}
+	if machine.IsLocked(err) || errors.Is(err, errPassedOver) {
+		who, fix = d.culprit(ctx, func(t machine.Transaction) int { return t.Lock }, fix)
+	}
+	if pgerr.Unpublishable(err) {
+		if culprits, err := d.lacks(ctx, unpublishable); err == nil && len(culprits) > 0 {
+			fix = strings.Join(culprits, "; ")
+		}
+	}
+	d.add(rehearsalCheck, Fail, fix, "a relay can't %s: %s%s", step, pgerr.Text(err), who)
+}
+
+// unpublishable returns the statements that make the server accept updates of weir.deliveries again. It refuses them if the
+// replica identity isn't the primary key, or if somebody's publication leaves out rows or columns.
+const unpublishable = `
+SELECT 'ALTER TABLE weir.deliveries REPLICA IDENTITY DEFAULT'
+  FROM pg_class
+ WHERE oid = 'weir.deliveries'::regclass AND relreplident <> 'd'
+ UNION ALL
+SELECT format('ALTER PUBLICATION %I DROP TABLE weir.deliveries', p.pubname)
+  FROM pg_publication p
+  JOIN pg_publication_rel r ON r.prpubid = p.oid
+  JOIN pg_class c ON c.oid = r.prrelid
+ WHERE c.oid = 'weir.deliveries'::regclass AND c.relreplident = 'd' AND p.pubname <> 'weir'
+   AND (r.prqual IS NOT NULL OR r.prattrs IS NOT NULL)`
+
+// anyLane returns the name of a configured lane.
+func (d *Doctor) anyLane() string {
+	for name := range d.Config.Lanes {
+		return name
+	}
+	return "stripe"
+}
+
+// rehearsal holds what the steps share.
+type rehearsal struct {
+	tx      pgx.Tx
+	store   *machine.Store
+	lane    string
+	version string        // of this program
+	staged  int64         // 0: the role may not enqueue
+	item    *machine.Item // nil: there is none to try it with
+}
+
+// stage enqueues an item if the role may do that. A relay's role need not.
+func (r *rehearsal) stage(ctx context.Context) error {
+	if err := r.store.Staging(ctx); err != nil {
+		return err
+	}
+	err := pgx.BeginFunc(ctx, r.tx, func(tx pgx.Tx) (err error) {
+		r.staged, err = machine.StageRehearsal(ctx, tx, r.lane)
+		return err
+	})
+	if pgerr.Missing(err) {
+		r.staged = 0
+		return nil
+	}
+	return err
+}
+
+// claim claims the enqueued item, or otherwise one that is waiting.
+func (r *rehearsal) claim(ctx context.Context) error {
+	claimer := machine.Claimer{Exporter: r.lane, Owner: "weir doctor"}
+	var items []machine.Item
+	var err error
+	if r.staged != 0 {
+		items, err = r.store.Claim(ctx, claimer, []int64{r.staged})
+	} else {
+		items, err = r.store.Sweep(ctx, claimer, 0, 1)
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(items) == 1:
+		r.item = &items[0]
+	case r.staged != 0:
+		return errors.New("the enqueued item can't be claimed: a trigger on weir.deliveries undoes the update; drop it")
+	default:
+		return r.overdue(ctx)
+	}
+	return nil
+}
+
+// overdue returns an error if an item is due and wasn't claimed.
+func (r *rehearsal) overdue(ctx context.Context) error {
+	id, err := r.store.Overdue(ctx, r.lane, 10*time.Second)
+	if err == nil && id != 0 {
+		err = fmt.Errorf("item %d is due and %w", id, errPassedOver)
+	}
+	return err
+}
+
+var errPassedOver = errors.New("can't be claimed: another session has locked its row, or a trigger on weir.deliveries undoes the update")
+
+// settle settles the item in every possible way, one after the other.
+func (r *rehearsal) settle(ctx context.Context) error {
+	ref, cause := machine.Ref{}, machine.Cause{Code: "rehearsal"}
+	want := 0
+	if r.item != nil {
+		ref, want = r.item.Ref(), 1
+	}
+	for _, way := range []struct {
+		state machine.State
+		do    func(s *machine.Store) (int, error)
+	}{
+		{machine.Accepted, func(s *machine.Store) (int, error) { return count1(s.Accept(ctx, []machine.Acceptance{{Ref: ref}})) }},
+		{machine.Pending, func(s *machine.Store) (int, error) {
+			return count1(s.Retry(ctx, []machine.Postponement{{Ref: ref, Cause: cause, Delay: time.Second}}))
+		}},
+		{machine.Uncertain, func(s *machine.Store) (int, error) {
+			return count1(s.Doubt(ctx, []machine.Failure{{Ref: ref, Cause: cause}}))
+		}},
+		{machine.Rejected, func(s *machine.Store) (int, error) {
+			return count1(s.Reject(ctx, []machine.Failure{{Ref: ref, Cause: cause}}))
+		}},
+		{machine.Quarantined, func(s *machine.Store) (int, error) {
+			return count1(s.Quarantine(ctx, []machine.Hold{{Ref: ref, Cause: cause}}))
+		}},
+	} {
+		err := aside(ctx, r.tx, func(tx pgx.Tx) error {
+			n, err := way.do(machine.NewStore(tx, r.store.Policy()))
+			if err == nil && n != want {
+				err = errors.New("the row didn't change: a trigger on weir.deliveries undoes the update; drop it")
+			}
+			if err == nil { // run the triggers that wait for the commit
+				_, err = tx.Exec(ctx, `SET CONSTRAINTS ALL IMMEDIATE`)
+			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("as %s: %w", way.state, err)
+		}
+	}
+	return nil
+}
+
+func count1[T any](changed []T, err error) (int, error) { return len(changed), err }
+
+var errAside = errors.New("rolled back")
+
+// aside calls do and rolls back its changes.
+func aside(ctx context.Context, tx pgx.Tx, do func(pgx.Tx) error) error {
+	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+		if err := do(tx); err != nil {
+			return err
+		}
+		return errAside
+	})
+	if errors.Is(err, errAside) {
+		return nil
+	}
+	return err
+}
+
+// checkpoint writes checkpoints as a relay does.
+func (r *rehearsal) checkpoint(ctx context.Context, slot string) error {
+	return aside(ctx, r.tx, func(tx pgx.Tx) error { return checkpoint.Rehearse(ctx, tx, slot) }) // which releases the row's lock
+}
+
+// join registers a relay with the others.
+func (r *rehearsal) join(ctx context.Context) error {
+	return aside(ctx, r.tx, func(tx pgx.Tx) error { // which releases the lock that relays take for it
+		_, _, err := home.Present(ctx, tx, home.Relay{Owner: "weir doctor", Version: r.version, StartedAt: time.Now(), Lanes: map[string]home.Lane{}})
+		return err
+	})
+}

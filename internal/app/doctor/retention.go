@@ -1,0 +1,47 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/app/retention"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// oldestChecked is how many of the oldest items the check of retention looks at.
+const oldestChecked = 100_000
+
+// retention looks for items that should have been removed, and for lanes in which nothing ever will be.
+func (d *Doctor) retention(ctx context.Context) {
+	const check = "retention"
+	rules, unasked, err := d.Config.RemovalsIn(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+	}
+	for _, lane := range unasked {
+		d.add(check, Note, "to remove old items, set lanes."+lane+".remove", "lane %s keeps all items, since the database comes from release 77ac999", lane)
+	}
+	for _, rule := range rules {
+		lane, keep := rule.Lane, units.Duration(rule.Keep)
+		choose := "set lanes." + lane + ".remove to accepted or never, after reading docs/retention.md"
+		if d.Config.Confirms(lane) {
+			choose = "run weir reconcile list, and settle the hours that differ"
+		}
+		rule.Keep += retention.WholeEvery + 2*d.Config.Retention.Interval // by then a relay has come by
+		old, err := retention.Count(ctx, machine.NewStore(d.db, d.Config.Policy), rule, oldestChecked)
+		switch {
+		case err != nil:
+			d.trouble(check, err)
+			return
+		case old.Due > 0:
+			d.add(check, Warn, "start a relay with these settings; if one runs, its log says why, and weir migrate roles grants what it lacks",
+				"nothing removes the old items of lane %s: at least %s stayed for more than %s", lane, units.Plural(int(old.Due), "item"), keep)
+		case old.Unconfirmed > 0:
+			d.add(check, Warn, choose, "lane %s keeps at least %s for more than %s, since nothing confirms them", lane, units.Plural(int(old.Unconfirmed), "accepted item"), keep)
+		case !rule.Accepted && !d.Config.Confirms(lane):
+			d.add(check, Note, choose, "lane %s removes only confirmed items, and the relay confirms none: its items stay", lane)
+		default:
+			d.add(check, OK, "", "lane %s removes %s items after %s, and none is overdue", lane, d.Config.Lanes[lane].Remove, keep)
+		}
+	}
+}

@@ -1,0 +1,264 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
+	"github.com/weir-relay/weir/replication"
+)
+
+// stream checks what the relay needs to read the write-ahead log.
+func (d *Doctor) stream(ctx context.Context) {
+	slot, err := replication.Inspect(ctx, d.db, d.Config.Replication.Slot)
+	if err != nil {
+		d.trouble("slot", err)
+		return
+	}
+	d.walSettings(ctx, slot)
+	d.publication(ctx)
+	d.slot(ctx, slot)
+	d.probe(ctx)
+}
+
+// forgotten looks for slots that relays have left behind.
+func (d *Doctor) forgotten(ctx context.Context) {
+	found, err := checkpoint.Forgotten(ctx, d.db, d.Config.Replication.Slot)
+	if err != nil {
+		d.trouble("slots", err)
+		return
+	}
+	for _, s := range found {
+		d.add("slots", Warn, s.Fix(), "%s", ForgottenText(s))
+	}
+}
+
+func (d *Doctor) walSettings(ctx context.Context, slot replication.SlotInfo) {
+	var level string
+	var slots, usedSlots, senders, usedSenders int
+	var keep int64
+	err := d.db.QueryRow(ctx, `
+SELECT current_setting('wal_level'),
+       current_setting('max_replication_slots')::int, (SELECT count(*) FROM pg_replication_slots),
+       current_setting('max_wal_senders')::int, (SELECT count(*) FROM pg_stat_replication),
+       (SELECT setting::bigint FROM pg_settings WHERE name = 'max_slot_wal_keep_size')`).
+		Scan(&level, &slots, &usedSlots, &senders, &usedSenders, &keep)
+	if err != nil {
+		d.trouble("wal_level", err)
+		return
+	}
+	if level != "logical" {
+		d.add("wal_level", Fail, "set wal_level = logical and restart the server (on a managed one, enable logical replication), or set replication.enabled to false",
+			"is %s, so the relay can't read the log, and polls the table instead", level)
+	} else {
+		d.add("wal_level", OK, "", "is logical")
+	}
+	if !slot.Exists && usedSlots >= slots {
+		d.add("max_replication_slots", Fail, "raise it and restart the server, or drop a slot that nobody reads", "all %d slots are in use", slots)
+	}
+	if !slot.Active && usedSenders >= senders {
+		d.add("max_wal_senders", Fail, "raise it and restart the server", "all %d senders are in use", senders)
+	}
+	limit := d.Config.Replication.MaxRetainedWAL
+	switch {
+	case keep < 0 && limit == 0:
+		d.add("max_slot_wal_keep_size", Warn, "set it, or replication.max_retained_wal", "isn't set, and neither is replication.max_retained_wal: a slot that nobody reads fills the server's disk")
+	case keep < 0:
+		d.add("max_slot_wal_keep_size", Note, "set it to what the disk can spare", "isn't set: replication.max_retained_wal (%s) protects the disk only while weir runs", units.Size(limit))
+	case keep < 1024: // MB
+		d.add("max_slot_wal_keep_size", Warn, "raise it to a few GB", "is only %d MB: if the relay stops for a short time, it loses the slot, and has to count all items again", keep)
+	default:
+		d.add("max_slot_wal_keep_size", OK, "", "is %d MB", keep)
+	}
+}
+
+// publication checks that the publication exists. Package replication checks its contents when it connects.
+func (d *Doctor) publication(ctx context.Context) {
+	name := d.Config.Replication.Publication
+	published, err := migrations.Published(ctx, d.db, name)
+	switch {
+	case err != nil:
+		d.trouble("publication", err)
+	case !published:
+		fix := "run weir migrate up, which recreates it"
+		if name != "weir" {
+			fix = fmt.Sprintf("define %s like the publication weir, or set replication.publication to weir", name)
+		}
+		d.add("publication", Fail, fix,
+			"%s doesn't publish the columns of weir.deliveries that the relay reads", name)
+	default:
+		d.add("publication", OK, "", "%s publishes weir.deliveries", name)
+	}
+}
+
+// slot checks that the slot works: it may exist and be invalid.
+func (d *Doctor) slot(ctx context.Context, s replication.SlotInfo) {
+	name := d.Config.Replication.Slot
+	var database string
+	if err := d.db.QueryRow(ctx, `SELECT current_database()`).Scan(&database); err != nil {
+		d.trouble("slot", err)
+		return
+	}
+	switch {
+	case !s.Exists:
+		d.add("slot", Note, "", "%s doesn't exist yet; the relay creates it when it starts", name)
+	case s.Lost():
+		d.add("slot", Warn, "start the relay: it creates a new one, and finds missed items in the table", "%s is invalid (%s %s)", name, s.WALStatus, s.Invalidation)
+	case !s.Logical || s.Plugin != "pgoutput":
+		d.add("slot", Fail, "choose another name with replication.slot", "%s is somebody else's: it isn't a pgoutput slot", name)
+	case s.Database != database:
+		d.add("slot", Fail, "choose another name with replication.slot: all databases of a server share the names of slots", "%s belongs to database %s, so a relay here can't stream from it", name, s.Database)
+	case !s.Active:
+		since := ""
+		if s.InactiveSince != nil {
+			since = " since " + s.InactiveSince.UTC().Format(time.RFC3339)
+		}
+		d.add("slot", Warn, "start the relay, or drop the slot with weir slot drop", "nobody reads %s%s; the server keeps %s of WAL for it", name, since, units.Bytes(s.RetainedBytes))
+	case s.WALStatus == "unreserved":
+		d.add("slot", Warn, "raise max_slot_wal_keep_size", "the server is about to invalidate %s, for which it keeps %s of WAL", name, units.Bytes(s.RetainedBytes))
+	default:
+		d.add("slot", OK, "", "process %d reads %s; the server keeps %s of WAL for it", s.ActivePID, name, units.Bytes(s.RetainedBytes))
+	}
+}
+
+// streamPatience limits each check of the stream. A URL may name several hosts, and each that hangs costs the connect
+// timeout, 10 s by default.
+const streamPatience = time.Minute
+
+// reachLog only checks that the relay can connect for replication.
+func (d *Doctor) reachLog(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, streamPatience)
+	defer cancel()
+	if _, _, _, err := replication.Probe(ctx, d.Stream); err != nil {
+		d.add("replication", Fail, probeFix(err), "can't connect for replication: %s", pgerr.Text(err))
+		return
+	}
+	d.add("replication", OK, "", "connects")
+}
+
+// probe connects for replication as the relay does. The catalogs don't say who may do that: managed servers have special roles
+// for it, and there may be a pooler in between.
+func (d *Doctor) probe(ctx context.Context) {
+	const check = "replication"
+	ctx, cancel := context.WithTimeout(ctx, streamPatience)
+	defer cancel()
+	source, user, database, err := replication.Probe(ctx, d.Stream)
+	if err != nil {
+		d.add(check, Fail, probeFix(err), "can't connect for replication: %s", pgerr.Text(err))
+		return
+	}
+	if d.sameDatabase(ctx, source.SystemID, database) {
+		d.tryStream(ctx)
+	}
+	d.streamRole(ctx, user)
+}
+
+// tryStream streams from a temporary slot.
+func (d *Doctor) tryStream(ctx context.Context) {
+	const check = "stream"
+	ctx, cancel := context.WithTimeout(ctx, streamPatience)
+	defer cancel()
+	tried, err := replication.Rehearse(ctx, d.Stream)
+	switch {
+	case err != nil:
+		d.add(check, Fail, probeFix(err), "the log can't be read: %s", pgerr.Text(err))
+	case tried.Full:
+		d.add(check, Note, "", "wasn't tried, because the server has no free slot; a running relay needs only the one that it has")
+	case tried.Waited:
+		who, end := d.culprit(ctx, func(t machine.Transaction) int {
+			if t.Writes { // a new slot waits for it
+				return 1
+			}
+			return 0
+		}, "wait")
+		d.add(check, Warn, end, "the server creates a slot only after all running transactions have ended; a relay that needs a new slot polls until then%s", who)
+	default:
+		d.add(check, OK, "", "the log can be read, as tried with a temporary slot")
+	}
+}
+
+// streamRole checks that the stream's role has REPLICATION and nothing else: whoever has its password can read the whole
+// server.
+func (d *Doctor) streamRole(ctx context.Context, role string) {
+	const check = "stream role"
+	var same, super, granted bool
+	err := d.db.QueryRow(ctx, `
+SELECT r.rolname = current_user, r.rolsuper,
+       EXISTS (SELECT FROM pg_class c
+                WHERE c.relnamespace = to_regnamespace('weir') AND c.relkind IN ('r', 'p', 'v')
+                  AND has_table_privilege(r.oid, c.oid, 'SELECT, INSERT, UPDATE, DELETE'))
+  FROM pg_roles r
+ WHERE r.rolname = $1`, role).Scan(&same, &super, &granted)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows): // a managed server or a pooler may use another name for it
+	case err != nil:
+		d.trouble(check, err)
+	case same: // config warns of it
+	case super:
+		d.add(check, Warn, fmt.Sprintf("ALTER ROLE %s NOSUPERUSER REPLICATION", pgx.Identifier{role}.Sanitize()), "%s is a superuser, but the stream only needs REPLICATION", role)
+	case granted:
+		d.add(check, Warn, "REVOKE its privileges on the tables in schema weir", "%s may use weir's tables, but the stream only needs REPLICATION", role)
+	default:
+		d.add(check, OK, "", "%s has REPLICATION and no other privilege here", role)
+	}
+}
+
+// sameDatabase checks that both connection strings lead to the same database.
+func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (same bool) {
+	var id, name string
+	err := d.db.QueryRow(ctx, `SELECT system_identifier::text, current_database() FROM pg_control_system()`).Scan(&id, &name)
+	var pg *pgconn.PgError
+	switch {
+	case errors.As(err, &pg) && pg.Code == "42501": // a managed server may refuse it
+		d.add("replication", OK, "", "connects")
+	case err != nil:
+		d.trouble("replication", err)
+	case id != system || name != database:
+		d.add("replication", Fail, "set both to the same database",
+			"database.url leads to database %s of system %s, database.replication_url to %s of %s", name, id, database, system)
+		return false
+	default:
+		d.add("replication", OK, "", "connects")
+	}
+	return err == nil || errors.As(err, &pg)
+}
+
+func probeFix(err error) string {
+	var permanent *replication.PermanentError
+	var pg *pgconn.PgError
+	if !errors.As(err, &pg) {
+		if errors.As(err, &permanent) {
+			return permanent.Hint
+		}
+		return "check database.replication_url: it must be the server's own address, not a pooler's"
+	}
+	if pg.Code == "08P01" {
+		return "set database.replication_url to the server's own address: there is a pooler in between"
+	}
+	if hint := Explain(err); hint != "" {
+		return hint
+	}
+	return fmt.Sprintf("look up SQLSTATE %s in the Postgres manual", pg.Code)
+}
+
+// ForgottenText describes a slot that nobody reads.
+func ForgottenText(s checkpoint.ForgottenSlot) string {
+	by := "by its name, a relay created it"
+	if s.Known {
+		by = "a relay has used it"
+	}
+	since := ""
+	if s.InactiveSince != nil {
+		since = " since " + s.InactiveSince.UTC().Format(time.RFC3339)
+	}
+	return fmt.Sprintf("nobody reads slot %s%s, and the server keeps %s of WAL for it; %s", s.Name, since, units.Bytes(s.RetainedBytes), by)
+}

@@ -1,0 +1,56 @@
+package doctor
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/subscription"
+)
+
+// subscriptions is the check of weir doctor whether the rows of subscriptions become items.
+func (d *Doctor) subscriptions(ctx context.Context) {
+	const check = "subscriptions"
+	all, err := subscription.ReadStatus(ctx, d.db)
+	if err != nil {
+		if len(d.Config.Subscriptions) > 0 || !pgerr.Missing(err) { // a relay that follows none need not read them
+			d.trouble(check, err)
+		}
+		return
+	}
+	found := map[string]subscription.Status{}
+	for name := range d.Config.Subscriptions {
+		found[name] = subscription.Status{}
+	}
+	for _, s := range all {
+		found[s.Name] = s
+	}
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		s := found[name]
+		_, follows := d.Config.Subscriptions[name]
+		var err error
+		if follows {
+			err = subscription.Rehearse(ctx, d.db, name)
+		}
+		if pgerr.Kind(err) != "" {
+			d.add(check, Fail, "compare its view and the grants with docs/subscriptions.md", "%s: %s", name, pgerr.Text(err))
+			continue
+		}
+		if err != nil {
+			s.Problem = err.Error()
+		}
+		switch problem, mend, _ := strings.Cut(s.Problem, ": "); {
+		case problem != "":
+			d.add(check, Fail, mend, "%s: %s", name, problem)
+		case s.Held > 0:
+			d.add(check, Warn, "correct the rows or the view; weir subscriptions lists them", "%s: %s can't become items", name, units.Plural(int(s.Held), "row"))
+		case !follows:
+			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)
+		default:
+			d.add(check, OK, "", "%s has enqueued %s", name, units.Plural(int(s.Items), "item"))
+		}
+	}
+}

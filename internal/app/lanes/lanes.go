@@ -1,0 +1,62 @@
+// Package lanes turns the settings into what a lane works with: its exporter, its reconciler, and the replication stream.
+package lanes
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/replication"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Replication returns the settings of the replication stream.
+func Replication(c *config.Config, log *slog.Logger) replication.Config {
+	r := c.Replication.Config
+	r.URL, r.Logger = c.Database.ReplicationURL.Reveal(), log
+	if c.Database.ReplicationURL == c.Database.URL {
+		r.URLSetting = "database.url"
+	}
+	return r
+}
+
+// Afterwards returns how many more lanes to count when sizing the pool, for the reconcilers and webhooks.
+func Afterwards(c *config.Config) int {
+	if c.Reconcile.Enabled || c.HTTP.Webhooks != "" || len(c.Usage.Meters) > 0 {
+		return 1
+	}
+	return 0
+}
+
+// Connections returns how many connections the relay's pool needs besides those of the lanes.
+func Connections(c *config.Config) int {
+	n := 1 + Afterwards(c) + len(c.Subscriptions) // one for package monitor
+	if len(c.Usage.Meters) > 0 {
+		n++
+	}
+	if c.Usage.Ingest.Listen != "" {
+		n++
+	}
+	return n
+}
+
+// OldItems returns the settings with which a lane asks its provider about old items.
+func OldItems(c *config.Config, db machine.DB) *reconcile.Config {
+	r := c.Reconcile.Config
+	r.PeriodEnds = func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error) {
+		return count.PeriodEnds(ctx, db, tenants, times)
+	}
+	return &r
+}
+
+// ReconcileConfig returns the settings of a lane's reconciler.
+func ReconcileConfig(c *config.Config, db reconcile.DB, lane string, e *stripe.Exporter, log *slog.Logger) reconcile.Config {
+	r := c.Reconcile.Config
+	r.DB, r.Exporter, r.Records, r.Owner, r.Logger = db, lane, e.Records(), c.Relay.Owner, log
+	r.Correct = count.Correct
+	return r
+}

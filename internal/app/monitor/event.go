@@ -1,0 +1,137 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+)
+
+// Level is how much something matters.
+type Level string
+
+// The levels.
+const (
+	Info Level = ""     // all is well
+	Warn Level = "warn" // it waits for somebody
+	Bad  Level = "bad"  // it is wrong, or gets worse
+)
+
+// Event is something that has happened, for people.
+type Event struct {
+	At    time.Time `json:"at"`
+	Kind  string    `json:"kind"`
+	Level Level     `json:"level"`
+	Lane  string    `json:"lane"`
+	Item  int64     `json:"item"`
+	Text  string    `json:"text"` // sentences, with names in back quotes
+	By    string    `json:"by"`
+}
+
+// Note records an event that happens now.
+func Note(ctx context.Context, db machine.DB, e Event) error {
+	_, err := db.Exec(ctx, `
+INSERT INTO weir.events (kind, level, lane, item, text, by)
+VALUES ($1, $2, $3, $4, $5, $6)
+    ON CONFLICT DO NOTHING`, e.Kind, string(e.Level), e.Lane, e.Item, sanitize.Line(e.Text), e.By)
+	return machine.Wrap("record an event", err)
+}
+
+const eventsSQL = `
+(SELECT at, kind, level, lane, item, text, by FROM weir.events ORDER BY at DESC LIMIT $1)
+  UNION ALL
+(SELECT at, 'act', '', '', 0, format('Operation %s, %s: "%s".', id, action, reason), actor FROM weir.acts ORDER BY id DESC LIMIT $1)
+  ORDER BY at DESC
+  LIMIT $1`
+
+// ReadEvents returns the latest events and acts of people, the newest first.
+func ReadEvents(ctx context.Context, db machine.DB, limit int) ([]Event, error) {
+	return list[Event](ctx, db, "read events", eventsSQL, limit)
+}
+
+// tellAgain is the least time between two events of one kind and lane: a pause may come and go every second.
+const tellAgain = time.Minute
+
+// mostEvents limits the events that wait to be written.
+const mostEvents = 100
+
+// journal turns the differences between a relay's samples into events.
+type journal struct {
+	events  []Event                 // not written yet
+	told    map[[2]string]time.Time // by kind and lane
+	paused  map[string]time.Time    // lanes whose pause was told, and since when
+	resumed map[string]time.Time    // lanes that are catching up, and since when
+}
+
+func newJournal() *journal {
+	return &journal{told: map[[2]string]time.Time{}, paused: map[string]time.Time{}, resumed: map[string]time.Time{}}
+}
+
+// add adds an event.
+func (j *journal) add(s *sample, e Event, format string, args ...any) {
+	e.At, e.By, e.Text = s.at, s.Owner, sanitize.Line(fmt.Sprintf(format, args...))
+	j.events = append(j.events[max(0, len(j.events)-mostEvents+1):], e)
+}
+
+// tell adds an event unless there has just been one like it, and reports whether it did.
+func (j *journal) tell(s *sample, e Event, format string, args ...any) bool {
+	key := [2]string{e.Kind, e.Lane}
+	if s.at.Sub(j.told[key]) < tellAgain {
+		return false
+	}
+	j.told[key] = s.at
+	j.add(s, e, format, args...)
+	return true
+}
+
+// follow tells what has changed since the sample before. r is the report of s.
+func (j *journal) follow(before, s *sample, r *Report) {
+	switch {
+	case s.streams() && !before.streams():
+		j.tell(s, Event{Kind: "streams"}, "`%s` took the slot, and reads the log.", s.Owner)
+	case !s.streams() && before.streams():
+		j.tell(s, Event{Kind: "polls", Level: Warn}, "`%s` no longer reads the log, and sends by sweep.", s.Owner)
+	}
+	for _, lane := range s.Unserved {
+		if !slices.Contains(before.Unserved, lane) {
+			j.tell(s, Event{Kind: "unserved", Level: Bad}, "Items wait for lane `%s`. No relay runs it.", lane)
+		}
+	}
+	for _, t := range r.Troubles {
+		if !slices.ContainsFunc(before.Troubles, func(k relay.Trouble) bool { return k.Step == t.Step && k.Lane == t.Lane }) {
+			j.tell(s, Event{Kind: "trouble " + string(t.Step), Lane: t.Lane, Level: Bad}, "The step `%s` fails: %s", t.Step, t.Error)
+		}
+	}
+	for i := range s.Lanes {
+		j.lane(s, &before.Lanes[i], &s.Lanes[i])
+	}
+}
+
+func (j *journal) lane(s *sample, was, l *relay.LaneStatus) {
+	since, paused := j.paused[l.Name]
+	resumed, behind := j.resumed[l.Name]
+	switch {
+	case l.Paused != "" && !paused:
+		if j.tell(s, Event{Kind: "paused", Lane: l.Name, Level: Warn, Item: l.HaltedBy}, "Lane `%s` paused: %s.", l.Name, l.Paused) {
+			j.paused[l.Name] = s.at
+			delete(j.resumed, l.Name)
+		}
+	case l.Paused == "" && paused:
+		j.add(s, Event{Kind: "resumed", Lane: l.Name}, "Lane `%s` resumed after %s.", l.Name, units.Age(s.at.Sub(since)))
+		j.resumed[l.Name] = s.at
+		delete(j.paused, l.Name)
+	case l.Paused == "" && behind && l.OldestSeconds != nil && *l.OldestSeconds < 5:
+		j.add(s, Event{Kind: "caught up", Lane: l.Name}, "Lane `%s` caught up within %s.", l.Name, units.Age(s.at.Sub(resumed)))
+		delete(j.resumed, l.Name)
+	}
+	for _, state := range machine.States {
+		if n := l.Attention[state]; n > 0 && was.Attention != nil && was.Attention[state] == 0 {
+			j.tell(s, Event{Kind: string(state), Lane: l.Name, Level: Warn}, "%s of lane `%s` became %s.", units.Plural(int(n), "item"), l.Name, state)
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package retention
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/machine"
+)
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
+
+const keep = 40 * 24 * time.Hour
+
+// items returns SQL that adds n items, which were enqueued and settled so many days ago.
+func items(n int, lane, state string, enqueued, settled int) string {
+	return fmt.Sprintf(`
+SET LOCAL session_replication_role = replica;
+ALTER TABLE weir.outbox DISABLE TRIGGER USER;
+WITH o AS (
+    INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload, inserted_at)
+    SELECT 't', gen_random_uuid(), '%s', 'test', '1', '{}', now() - interval '%d days' FROM generate_series(1, %d)
+    RETURNING id, exporter
+)
+INSERT INTO weir.deliveries (id, exporter, state, last_error, accepted_at, confirmed_at, quarantine_reason, abandoned_at, abandoned_by, abandon_reason)
+SELECT id, exporter, replace(s, 'abandoned', 'rejected'), 'e', at, CASE s WHEN 'confirmed' THEN at END, CASE s WHEN 'quarantined' THEN 'q' END,
+       CASE s WHEN 'abandoned' THEN at END, CASE s WHEN 'abandoned' THEN 'ada' END, CASE s WHEN 'abandoned' THEN 'r' END
+  FROM o, (VALUES ('%s', now() - interval '%d days')) v (s, at);
+ALTER TABLE weir.outbox ENABLE TRIGGER USER;`, lane, enqueued, n, state, settled)
+}
+
+func storeOn(t *testing.T, url string) *machine.Store {
+	settings := machine.SessionParameters()
+	delete(settings, "lock_timeout")
+	return machine.NewStore(pgtest.Open(t, url, settings), machine.DefaultPolicy())
+}
+
+func text(t *testing.T, db *pgtest.DB, sql string) (s string) {
+	t.Helper()
+	if err := db.Pool().QueryRow(t.Context(), sql).Scan(&s); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func everyState() (sql string) {
+	for _, state := range strings.Fields("pending uncertain rejected quarantined abandoned accepted confirmed") {
+		sql += items(1, "a", state, 100, 41)
+	}
+	return sql
+}
+
+func TestRemovesByTheRule(t *testing.T) {
+	db := pgtest.Migrated(t)
+	store := storeOn(t, db.URL())
+	db.Exec(t, everyState()+items(1, "b", "confirmed", 100, 100)+items(1, "a", "confirmed", 100, 39)+items(2500, "a", "confirmed", 50, 50))
+	for _, step := range []struct {
+		rule machine.Retention
+		old  Old
+		left string
+	}{
+		{machine.Retention{Lane: "a", Keep: keep, KeepAbandoned: true}, Old{2501, 1}, "{1,2,3,4,5,6,8,9}"},
+		{machine.Retention{Lane: "a", Keep: keep, Accepted: true}, Old{2, 0}, "{1,2,3,4,8,9}"},
+	} {
+		if old, err := Count(t.Context(), store, step.rule, 0); err != nil || old != step.old {
+			t.Errorf("count: want %+v, got %+v, %v", step.old, old, err)
+		}
+		l := Lane{Store: store, Rule: step.rule}
+		if n, err := l.Remove(t.Context()); err != nil || (Old{n, l.Unconfirmed}) != step.old {
+			t.Errorf("remove: want %+v, got %d, %d, %v", step.old, n, l.Unconfirmed, err)
+		}
+		if got := text(t, db, `SELECT array_agg(id ORDER BY id)::text FROM weir.outbox`); got != step.left {
+			t.Errorf("want %s left, got %s", step.left, got)
+		}
+	}
+}
+
+// A walk ends at young items. One that it has passed, here because it was locked, goes with the next whole walk.
+func TestWalkGoesOnAndBeginsAgain(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, items(1, "a", "confirmed", 50, 50)+items(1500, "b", "accepted", 50, 50)+items(2000, "a", "confirmed", 1, 1))
+	tx, err := db.Pool().Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(t.Context())
+	if _, err := tx.Exec(t.Context(), `SELECT FROM weir.deliveries WHERE id = 1 FOR UPDATE`); err != nil {
+		t.Fatal(err)
+	}
+	l := Lane{Store: storeOn(t, db.URL()), Rule: machine.Retention{Lane: "a", Keep: keep}}
+	removes := func(want int64) {
+		t.Helper()
+		if n, err := l.Remove(t.Context()); err != nil || n != want || l.after != page {
+			t.Fatalf("want %d removed and the second page last, got %d, behind id %d, %v", want, n, l.after, err)
+		}
+	}
+	removes(0)
+	if err := tx.Rollback(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	removes(0)
+	l.whole = l.whole.Add(-WholeEvery)
+	removes(1)
+}
+
+func TestAttemptsStayWhileTheyMatter(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, everyState()+`
+INSERT INTO weir.attempts (item_id, lease_token, at, number, may_have_arrived, outcome, exporter, relay)
+SELECT i, 1, now() - interval '1 day' * CASE i WHEN 9 THEN 39 ELSE 41 END, 1, true, 'lost', 'lane' || i % 2, 'r' FROM generate_series(1, 2500) i`)
+	if n, err := Attempts(t.Context(), storeOn(t, db.URL()), keep); err != nil || n != 2495 {
+		t.Errorf("removed %d, %v", n, err)
+	}
+	if got := text(t, db, `SELECT array_agg(item_id ORDER BY item_id)::text FROM weir.attempts`); got != "{1,2,3,4,9}" {
+		t.Errorf("want those of open and waiting items, and the young one, got %s", got)
+	}
+}
+
+func TestEveryTableHasItsRetention(t *testing.T) {
+	doc, err := os.ReadFile("../../../docs/retention.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, tables, _ := strings.Cut(string(doc), "## All tables")
+	for _, table := range strings.Fields(text(t, pgtest.Migrated(t), `
+SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition`)) {
+		if !strings.Contains(tables, "`"+table+"`") {
+			t.Errorf("docs/retention.md doesn't say what keeps weir.%s from growing", table)
+		}
+	}
+}
+
+// The figures of docs/retention.md. Full page images are left out.
+func TestLogWrittenPerRemoval(t *testing.T) {
+	pgtest.Long(t)
+	const n = 20_000
+	url := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}}).URL("postgres")
+	if err := pgtest.Migrate(t.Context(), url); err != nil {
+		t.Fatal(err)
+	}
+	pool := pgtest.Open(t, url, nil)
+	after := func(sql string) (position int64) {
+		if _, err := pool.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+		if err := pool.QueryRow(t.Context(), `SELECT pg_current_wal_insert_lsn() - '0/0'`).Scan(&position); err != nil {
+			t.Fatal(err)
+		}
+		return position
+	}
+	// A broker's items are forgotten. Those of other lanes also pay for their row in weir.removed_items.
+	after(`INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('w', '1', now(), '{"events": {"type": "kafka"}}')`)
+	for lane, most := range map[string]int64{"events": 300, "stripe": 600} {
+		before := after(`DO $$ BEGIN ` + items(n, lane, "confirmed", 50, 50) + ` END $$`)
+		l, began := Lane{Store: storeOn(t, url), Rule: machine.Retention{Keep: keep}}, time.Now()
+		removed, err := l.Remove(t.Context())
+		rate, bytes := n/time.Since(began).Seconds(), (after(`SELECT`)-before)/n
+		t.Logf("%s: %.0f items a second, %d B an item", lane, rate, bytes)
+		if err != nil || removed != n || bytes > most {
+			t.Errorf("%s: want %d removed at up to %d B each, got %d, %v", lane, n, most, removed, err)
+		}
+	}
+}

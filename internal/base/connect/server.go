@@ -1,0 +1,236 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+)
+
+// server is what connections with the same connection string share.
+type server struct {
+	url    string
+	more   map[string]string // settings beside the common ones
+	chosen bool              // the connection string sets default_query_exec_mode
+	pooled atomic.Bool       // a pooler was found: transactions begin with the settings
+	stale  func()            // called when a connection finds that its server is a standby now
+}
+
+// ErrStandby is returned for a server that can't be written to; of several hosts, the next one is tried. Test with
+// errors.Is.
+var ErrStandby = errors.New("the server is a standby; weir waits for a primary")
+
+// ErrPooler is returned if a connection needs the server itself and reaches a pooler. Test with errors.Is.
+var ErrPooler = errors.New("a pooler stands between weir and the server")
+
+// errUnknownKeyword replaces the server's error, which names the keyword.
+var errUnknownKeyword = errors.New("the server doesn't know a keyword of the connection string, which isn't shown since it may be a part of the password: " +
+	"correct the keyword, or put the password in single quotes (in a URL, escape its special characters as %XX)")
+
+// passwordKeyword matches a password that isn't in quotes and that more keywords follow.
+var passwordKeyword = regexp.MustCompile(`(?is)password\s*=\s*[^'\s].*[\s&].*=`)
+
+// newServer splits the parameters of the connection string: the startup packet keeps those that poolers accept, and the
+// others become settings. weir's own settings win.
+func newServer(url string, config *pgx.ConnConfig, more map[string]string) *server {
+	s := &server{url: url, more: maps.Clone(more), chosen: strings.Contains(url, "default_query_exec_mode"), stale: func() {}}
+	if s.more == nil {
+		s.more = map[string]string{}
+	}
+	for name, value := range config.RuntimeParams {
+		if slices.Contains(packet, name) {
+			continue
+		}
+		delete(config.RuntimeParams, name)
+		if _, ours := s.more[name]; !ours && !common(name) {
+			s.more[name] = value
+		}
+	}
+	// ALTER ROLE … SET role would switch to another role. weir works as the role that connects, unless the connection
+	// string says otherwise.
+	if _, chosen := s.more["role"]; !chosen && !strings.Contains(config.RuntimeParams["options"], "role") {
+		s.more["role"] = "none"
+	}
+	config.RuntimeParams["client_encoding"] = "UTF8"
+	config.OnPgError = s.onError
+	return s
+}
+
+// packet lists what a connection string may put into the startup packet. Poolers refuse options, and say so.
+var packet = []string{"application_name", "options"}
+
+// adapt changes the configuration of each connection before it is made.
+func (s *server) adapt(_ context.Context, config *pgx.ConnConfig) error {
+	defer crash.End()
+	if fresh, err := pgx.ParseConfig(s.url); err == nil {
+		config.Password = fresh.Password // the password file may have changed
+	}
+	pooled := s.pooled.Load()
+	if pooled && !s.chosen {
+		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // a prepared statement would stay in a session that isn't weir's
+	}
+	config.ValidateConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
+		found, err := s.greet(ctx, pg)
+		if err == nil && found && !pooled {
+			s.pooled.Store(true)
+			return ErrPooler
+		}
+		return err
+	}
+	return nil
+}
+
+// greet makes the settings of a new session, or reports that a pooler owns it.
+func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err error) {
+	defer crash.End()
+	// The key that cancels a connection's statements contains the pid of the process that serves it; a pooler hands out
+	// its own.
+	other := fmt.Sprintf("pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.<>) %d", int32(pg.PID()))
+	version := major(pg.ParameterStatus("server_version"))
+	greeting := "BEGIN; " + unhurried(version) + "; SELECT pg_catalog.pg_is_in_recovery(), " + other + ", " + settings(s.more, version, other) + "; COMMIT"
+	results, err := pg.Exec(ctx, greeting).ReadAll()
+	// A role's own statement_timeout applies until the greeting has reset it, and may be shorter than a busy server
+	// needs.
+	for tries := 0; tries < patience && hurried(ctx, err); tries++ {
+		if _, err = pg.Exec(ctx, "ROLLBACK").ReadAll(); err != nil {
+			return false, fmt.Errorf("%w: %w", errHurried, err) // a tiny idle_in_transaction_session_timeout was faster
+		}
+		results, err = pg.Exec(ctx, greeting).ReadAll()
+	}
+	if unknown := code(err) == "42704" || code(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
+		return false, errUnknownKeyword
+	}
+	if err != nil {
+		return false, err
+	}
+	if len(results) < 4 || len(results[len(results)-2].Rows) != 1 {
+		return true, nil // whatever responds, it isn't Postgres
+	}
+	answer := results[len(results)-2].Rows[0]
+	if string(answer[0]) == "t" {
+		return false, ErrStandby
+	}
+	if string(answer[1]) == "f" {
+		return false, nil
+	}
+	if _, err := pg.Exec(ctx, "BEGIN; SET LOCAL idle_in_transaction_session_timeout = 0").ReadAll(); err != nil {
+		return true, fmt.Errorf("%w that takes no transactions: put it into transaction or session mode: %w", ErrPooler, err)
+	}
+	_, err = pg.Exec(ctx, "ROLLBACK").ReadAll()
+	return true, err
+}
+
+// unhurried resets a role's own timeouts, before the other settings are made.
+func unhurried(version int) string {
+	if version >= 17 {
+		return "SET LOCAL transaction_timeout = 0; SET LOCAL statement_timeout = 0"
+	}
+	return "SET LOCAL statement_timeout = 0"
+}
+
+// patiently repeats begin if a timeout cancels it: a role's own statement_timeout applies until unhurried has run, and
+// may be shorter than a busy server needs.
+func patiently(ctx context.Context, begin func() error) error {
+	err := begin()
+	for tries := 0; tries < patience && hurried(ctx, err); tries++ {
+		err = begin()
+	}
+	return err
+}
+
+func hurried(ctx context.Context, err error) bool {
+	return code(err) == "57014" && ctx.Err() == nil
+}
+
+// patience is how often weir tries again if a role's own timeout strikes before weir has reset it.
+const patience = 20
+
+// errHurried is returned if a role's own timeout ends the session before weir has reset it.
+var errHurried = errors.New("the role's own timeouts end the session")
+
+// persist connects, and tries again if a role's own timeout ends the session: some timeouts end more than the statement.
+func persist[C any](ctx context.Context, connect func() (C, error)) (C, error) {
+	conn, err := connect()
+	for tries := 0; tries < patience && (code(err) == "25P04" || errors.Is(err, errHurried)) && ctx.Err() == nil; tries++ {
+		conn, err = connect()
+	}
+	return conn, err
+}
+
+// throughPooler connects, with or without a pooler between. The first connection that finds one is made again.
+func throughPooler[C any](ctx context.Context, connect func() (C, error)) (C, error) {
+	conn, err := persist(ctx, connect)
+	if errors.Is(err, ErrPooler) {
+		conn, err = persist(ctx, connect)
+	}
+	return conn, causeFirst(err)
+}
+
+// code returns the server's SQLSTATE, or "" if the error isn't the server's.
+func code(err error) string {
+	if told, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return told.Code
+	}
+	return ""
+}
+
+// onError reports whether a connection can be used after an error.
+func (s *server) onError(_ *pgconn.PgConn, err *pgconn.PgError) bool {
+	if err.Code == "25006" { // a primary was demoted, and has kept its connections
+		s.stale()
+		return false
+	}
+	return err.SeverityUnlocalized != "FATAL"
+}
+
+// attemptsError is the driver's error of a connection that was tried in several ways, with the most relevant attempt
+// first. The driver tries most servers with TLS, then without. That a server has no TLS isn't why it refuses a
+// password.
+type attemptsError struct {
+	err  error
+	text string
+}
+
+func (e *attemptsError) Error() string { return e.text }
+func (e *attemptsError) Unwrap() error { return e.err }
+
+// causeFirst puts the server's own errors first, and missing TLS last.
+func causeFirst(err error) error {
+	var failed *pgconn.ConnectError
+	if !errors.As(err, &failed) {
+		return err
+	}
+	several, ok := failed.Unwrap().(interface{ Unwrap() []error })
+	if !ok {
+		return err
+	}
+	attempts := slices.Clone(several.Unwrap())
+	slices.SortStableFunc(attempts, func(a, b error) int { return cmp.Compare(remoteness(a), remoteness(b)) })
+	text := fmt.Sprintf("failed to connect to `user=%s database=%s`:", failed.Config.User, failed.Config.Database)
+	for _, attempt := range attempts {
+		text += "\n\t" + attempt.Error()
+	}
+	return &attemptsError{err, text}
+}
+
+// remoteness ranks an attempt's error: the lowest is most likely the reason why none succeeded.
+func remoteness(err error) int {
+	var said *pgconn.PgError
+	switch {
+	case errors.As(err, &said):
+		return 0
+	case strings.Contains(err.Error(), ": tls error: "): // it has no type
+		return 2
+	}
+	return 1
+}

@@ -1,0 +1,264 @@
+// Package archtest holds what weir's packages may import, with a reason each. It has only tests.
+package archtest
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/weir-relay/weir/"
+
+// siblings says which packages of weir each one may import; tests are free. Arrows go downwards.
+var siblings = []struct {
+	name string
+	may  []string
+	why  string // it may import no others
+}{
+	{"outbox", []string{"exporter/stripe/payload", "internal/base/strict"}, "a producer imports it: it brings nothing of the relay along but the rules for payloads and JSON"},
+	{"outbox/gormoutbox", []string{"outbox"}, "it finds GORM's transaction, and leaves the rest to outbox"},
+	{"usage", []string{"internal/base/strict"}, "a producer imports it: it brings nothing of the relay along but the rule for JSON"},
+	{"usage/ingest", []string{"internal/base/crash", "internal/base/setting", "internal/base/strict", "usage"}, "it does what producers do, for those who can't reach the database"},
+	{"inbox", nil, "a consumer imports it: it brings nothing of the relay along"},
+	{"migrations", []string{"internal/base/connect"}, "the schema is what the others agree on, and depends on none of them"},
+	{"machine", []string{"internal/base/setting"}, "who may do what is decided in one place, by nothing but the row and the database's clock"},
+	{"replication/pgoutput", []string{"machine"}, "bytes in, changes out: it reaches nothing"},
+	{"replication", []string{"internal/base/connect", "internal/base/crash", "internal/base/pgerr", "internal/base/setting", "machine", "replication/pgoutput", "internal/base/wait"}, "the stream tells where to look, and never decides: it knows states, not lanes"},
+	{"checkpoint", []string{"internal/base/connect", "machine", "replication", "replication/pgoutput"}, "it counts what the stream reads, and knows nothing of sending"},
+	{"exporter", []string{"machine"}, "the contract speaks of items, not of how they were found"},
+	{"exporter/null", []string{"exporter", "machine"}, "an exporter sees the contract only"},
+	{"exporter/nats", []string{"exporter", "internal/base/crash", "internal/base/sanitize", "internal/base/secure", "internal/base/setting", "internal/base/units", "machine"}, "an exporter sees the contract only"},
+	{"exporter/exportertest", []string{"exporter", "internal/base/wait", "machine"}, "it tests any exporter, so it knows none"},
+	{"exporter/webhook", []string{"exporter", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/transmit", "machine"}, "an exporter sees the contract only"},
+	{"exporter/kafka", []string{"exporter", "internal/base/sanitize", "internal/base/secure", "internal/base/setting", "machine"}, "an exporter sees the contract only"},
+	{"exporter/rabbitmq", []string{"exporter", "internal/base/crash", "internal/base/sanitize", "internal/base/secure", "internal/base/setting", "machine"}, "an exporter sees the contract only"},
+	{"exporter/metronome", []string{"exporter", "exporter/stripe/payload", "internal/base/sanitize", "internal/base/setting", "internal/base/transmit", "machine"}, "an exporter sees the contract only, and usage has one payload wherever it is billed"},
+	{"exporter/stripe", []string{"exporter", "exporter/stripe/account", "exporter/stripe/evidence", "exporter/stripe/internal/api", "exporter/stripe/payload", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/transmit", "machine", "reconcile"}, "an exporter sees the contract only"},
+	{"exporter/stripe/account", []string{"exporter/stripe/internal/api", "exporter/stripe/payload", "internal/base/sanitize"}, "it knows meters, not items: whether an item is sent is the exporter's decision"},
+	{"exporter/stripe/combinations", []string{"exporter/stripe/payload", "machine"}, "it counts for the exporter, which knows no database"},
+	{"exporter/stripe/evidence", []string{"exporter/stripe/account", "exporter/stripe/internal/api", "exporter/stripe/payload", "internal/base/sanitize", "internal/base/strict", "invoice", "machine", "reconcile"}, "it shows the provider's records, and sends nothing"},
+	{"exporter/stripe/internal/api", []string{"exporter/stripe/payload", "internal/base/sanitize", "internal/base/transmit"}, "it carries questions and answers, and knows none of them"},
+	{"exporter/stripe/payload", []string{"internal/base/setting"}, "producers are held to it too: it reads text, and asks nobody"},
+	{"exporter/stripe/reports", []string{"exporter/stripe", "exporter/stripe/evidence", "exporter/stripe/payload", "inbox", "machine", "reconcile"}, "what a report says is fetched by the exporter's client, and handled once"},
+	{"exporter/stripe/sandbox", []string{"exporter/stripe/sandbox/fault", "exporter/stripe/sandbox/internal/v1", "exporter/stripe/sandbox/internal/v2", "exporter/stripe/sandbox/internal/wire", "exporter/stripe/sandbox/invoicing", "exporter/stripe/sandbox/ledger"},
+		"a stand-in that shared code with what it tests would share its mistakes"},
+	{"exporter/stripe/sandbox/internal/v1", []string{"exporter/stripe/sandbox/internal/wire", "exporter/stripe/sandbox/invoicing", "exporter/stripe/sandbox/ledger"}, "an endpoint words what the ledger says, and knows neither faults nor limits"},
+	{"exporter/stripe/sandbox/internal/v2", []string{"exporter/stripe/sandbox/internal/wire", "exporter/stripe/sandbox/ledger"}, "the same"},
+	{"exporter/stripe/sandbox/internal/wire", []string{"exporter/stripe/sandbox/invoicing", "exporter/stripe/sandbox/ledger"}, "the same"},
+	{"exporter/stripe/sandbox/invoicing", []string{"exporter/stripe/sandbox/ledger"}, "what is invoiced is decided by subscriptions, the ledger and the time alone"},
+	{"exporter/stripe/sandbox/ledger", nil, "what is billed is decided by events and the time alone"},
+	{"exporter/stripe/sandbox/fault", nil, "which fault a request meets is decided by the request and the rules alone"},
+	{"reconcile", []string{"machine", "internal/base/crash", "internal/base/wait"}, "it compares what was accepted with the provider's records, whichever provider's they are"},
+	{"invoice", []string{"exporter/stripe/payload", "machine", "reconcile"}, "it compares items with invoices, whichever provider's they are, and usage has one payload wherever it is billed"},
+	{"home", []string{"machine"}, "which copy of a database this is, the row and the server tell"},
+	{"usage/attach", []string{"internal/base/wait"}, "it writes SQL for a person to read, and counts nothing"},
+	{"subscription", []string{"internal/base/catalog", "internal/base/pgerr", "internal/base/setting"}, "it does what producers do, for those that don't know of weir"},
+	{"internal/app/retention", []string{"internal/base/wait", "machine"}, "it sets the pace; which rows may go is the machine's decision"},
+	{"internal/base/catalog", nil, "it knows views and tables, and nobody who reads them"},
+	{"usage/count", []string{"internal/base/catalog", "internal/base/crash", "internal/base/setting", "internal/base/wait", "machine", "internal/base/pgerr"}, "usage becomes items of the outbox: it knows nothing of how those are sent"},
+	{"relay", []string{"internal/base/connect", "internal/base/crash", "internal/base/pgerr", "machine", "home", "replication", "replication/pgoutput", "checkpoint", "exporter", "reconcile", "relay/schedule"}, "it joins the parts; which exporters there are is the program's business"},
+	{"relay/schedule", []string{"exporter", "machine"}, "it decides by what it is told, and asks nobody"},
+	{"internal/lab/sample", nil, "they are data"},
+	{"internal/lab/sample/generate", []string{"outbox"}, "it makes what a producer makes"},
+	{"internal/app/config", []string{"exporter", "exporter/stripe", "internal/base/redact", "internal/base/setting", "internal/base/units", "machine", "reconcile", "replication", "subscription", "usage/count", "usage/ingest"},
+		"each part says what can be set of it, and what is wrong with that; settings are read without starting anything"},
+	{"internal/base/setting", []string{"internal/base/redact", "internal/base/units"}, "whoever has settings checks them by it"},
+	{"internal/base/connect", []string{"internal/base/crash"}, "every part reaches Postgres by it, whatever it does there"},
+	{"internal/base/deprecated", nil, "it edits JSON, whoever has made it"},
+	{"examples", []string{"internal/lab/sample"}, "it is a deprecated name of the sample"},
+	{"internal/base/crash", nil, "whatever runs may panic"},
+	{"internal/base/wait", nil, "whatever runs may wait"},
+	{"internal/base/pgerr", nil, "it explains errors of Postgres, whoever met them"},
+	{"internal/app/daemon", []string{"checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/combinations", "exporter/stripe/reports", "inbox", "internal/app/config", "internal/base/connect", "internal/app/console", "internal/base/crash", "internal/app/doctor", "internal/app/lanes", "internal/app/monitor", "internal/app/otlp", "internal/app/retention", "internal/base/sanitize", "internal/base/wait", "machine", "migrations", "reconcile", "relay", "replication", "subscription", "tracing", "usage/count", "usage/ingest", "internal/base/deprecated"},
+		"it joins what runs together, and knows no command line"},
+	{"internal/app/admin", []string{"checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/payload", "exporter/stripe/reports", "home", "inbox", "internal/app/config", "internal/base/connect", "internal/app/doctor", "internal/app/lanes", "internal/app/monitor", "internal/base/pgerr", "internal/app/retention", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/units", "invoice", "machine", "migrations", "outbox", "reconcile", "relay", "relay/schedule", "replication", "subscription", "usage/attach", "usage/count"},
+		"it does what operators ask for, whoever asks: it knows no command line and no page"},
+	{"internal/app/doctor", []string{"checkpoint", "exporter", "home", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/app/retention", "internal/base/sanitize", "internal/base/units", "machine", "migrations", "relay", "replication", "subscription", "usage/count"},
+		"it tries what a relay does, and runs none; who asks prints what it finds"},
+	{"internal/app/lanes", []string{"exporter", "exporter/kafka", "exporter/metronome", "exporter/nats", "exporter/null", "exporter/rabbitmq", "exporter/stripe", "exporter/webhook", "internal/app/config", "machine", "reconcile", "replication", "usage/count", "exporter/stripe/account"}, "it turns settings into what the parts take, and starts none of them"},
+	{"internal/app/console", []string{"internal/app/admin", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "usage/count"},
+		"it shows what the database knows, and acts as the commands do: it knows no running relay"},
+	{"internal/app/bulk", []string{"internal/base/connect", "internal/base/setting", "internal/base/strict", "internal/base/units", "outbox", "usage"}, "it reads files and does what producers do: it knows no relay, and no command line"},
+	{"internal/app/monitor", []string{"exporter", "home", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "relay/schedule", "replication", "usage/count"},
+		"it looks at the parts, and none of them knows of it"},
+	{"internal/base/units", []string{"internal/base/redact"}, "whoever writes to people uses them"},
+	{"tracing", []string{"exporter", "internal/base/sanitize", "machine", "relay"}, "it sees attempts that have ended, as any hook does"},
+	{"internal/app/otlp", []string{"internal/base/crash", "internal/base/transmit"}, "it carries spans, and knows no item"},
+	{"internal/base/transmit", nil, "it knows HTTP, and no provider"},
+	{"internal/base/secure", nil, "it knows certificates, and nobody who has one"},
+	{"internal/base/strict", nil, "whoever reads JSON from outside uses it"},
+	{"internal/base/sanitize", nil, "whoever shows texts from outside uses it"},
+	{"internal/base/redact", nil, "what keeps secrets back knows none of those who have them"},
+	{"internal/app/licences", nil, "they are data"},
+	{"internal/app/licences/gather", nil, "it reads what go list says, not the program"},
+	{"internal/lab/postgres", []string{"internal/base/wait"}, "it runs any Postgres, with or without weir's schema"},
+	{"internal/lab/metronometest", nil, "a stand-in that shared code with what it tests would share its mistakes"},
+	{"internal/lab/browser", nil, "it sees pages as a person does"},
+	{"internal/lab/rabbit", []string{"internal/lab/postgres", "internal/base/wait"}, "it runs any RabbitMQ; it takes its ports as the private Postgres does"},
+	{"internal/lab/process", []string{"internal/lab/postgres", "internal/base/wait"}, "it runs weir as a process, and sees what a user sees; it takes its ports as the private server does"},
+	{"internal/lab/demo", []string{"internal/lab/sample", "exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "usage"},
+		"the demo runs the program that users run, not its packages"},
+	{"internal/lab/bench", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "internal/base/wait"},
+		"figures are taken from the program that users run, not from its packages"},
+	{"internal/lab/torture", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "internal/base/wait"},
+		"faults reach weir only from outside: what is tested is the program that users run"},
+	{"internal/lab/night", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/pgtest", "internal/lab/process"}, "its troubles reach weir only from outside, and it repairs none"},
+	{"internal/lab/torture/cmd", []string{"internal/lab/torture"}, "it reads the command line, nothing else"},
+	{"internal/lab/chaos", nil, "it judges weir by its documents, and shares nothing with it"},
+	{"internal/lab/chaos/cmd", []string{"internal/lab/chaos"}, "it reads the command line, nothing else"},
+	{"internal/lab/suite", nil, "it reads what go test prints"},
+	{"internal/lab/loopback", nil, "any test may use it"},
+	{"internal/lab/pgtest/container", []string{"internal/base/wait"}, "it runs any Postgres in Docker"},
+	{"internal/lab/pgtest", []string{"internal/base/connect", "internal/lab/loopback", "internal/lab/postgres", "migrations"}, "all tests use it, so it uses none of what they test but the schema and the way to it"},
+	{"internal/app/cli", []string{"..."}, "its commands reach every part"},
+	{strings.TrimSuffix(module, "/"), []string{"exporter", "internal/app/cli"}, "it is the way in for a main of somebody else"},
+	{"examples/exporter", []string{"exporter", "machine"}, "it shows what another module can do"},
+	{"cmd/weir", nil, "main can't be imported, so it holds nothing that another program could want"},
+}
+
+// homes are the packages that some packages from elsewhere are for.
+var homes = []struct {
+	imported string // with what lies below it
+	only     []string
+	why      string // it is for no others
+}{
+	{"os/signal", []string{"internal/app/cli", "internal/lab/chaos/cmd"}, "the process's signals belong to what main calls"},
+	{"flag", []string{"internal/lab/suite", "internal/lab/sample/generate", "internal/lab/chaos/cmd", "internal/lab/torture/cmd"}, "weir's flags are cobra's"},
+	{"github.com/spf13/cobra", []string{"internal/app/cli"}, "the command line is the program's business"},
+	{"github.com/stripe/stripe-go", []string{"exporter/stripe", "exporter/stripe/account", "exporter/stripe/evidence", "exporter/stripe/internal/api"}, "one exporter knows Stripe's client"},
+	{"github.com/twmb/franz-go", []string{"exporter/kafka"}, "one exporter knows Kafka's client"},
+	{"github.com/nats-io", []string{"exporter/nats"}, "one exporter knows the client of NATS"},
+	{"github.com/rabbitmq/amqp091-go", []string{"exporter/rabbitmq", "internal/lab/rabbit"}, "one exporter speaks AMQP"},
+	{"github.com/go-json-experiment/json", []string{"internal/base/strict"}, "one package knows which JSON is read in one way only"},
+	{"go.opentelemetry.io", []string{"outbox", "tracing", "internal/app/otlp"}, "tracing has no part in delivery"},
+	{"go.opentelemetry.io/otel/sdk", []string{"internal/app/otlp"}, "programs that import weir bring their own provider"},
+	{"go.yaml.in/yaml", []string{"internal/app/config"}, "one package reads the settings"},
+	{"gorm.io", []string{"outbox/gormoutbox"}, "only those who use GORM are linked with it"},
+	{"github.com/uptrace/bun", nil, "tests show that its transactions do"},
+	{"github.com/jmoiron/sqlx", nil, "tests show that its transactions do"},
+	{"github.com/lib/pq", nil, "a producer chooses its driver"},
+	{"github.com/pressly/goose", []string{"migrations"}, "one package changes the schema"},
+	{"github.com/prometheus", []string{"relay", "reconcile", "internal/app/daemon"}, "what is counted below those two is answered to them, so the packages there need no registry"},
+	{"github.com/jackc/pglogrepl", []string{"replication", "replication/pgoutput", "checkpoint", "internal/lab/bench", "internal/lab/torture"},
+		"the replication protocol is spoken in one place; the others take its LSN, and what measures and checks weir speaks it bare"},
+	{"github.com/chromedp", []string{"internal/lab/browser"}, "it drives a browser for tests"},
+	{"github.com/testcontainers", []string{"internal/lab/pgtest/container"}, "it starts containers for tests"},
+	{"database/sql", []string{"internal/base/connect", "migrations", "outbox", "outbox/gormoutbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
+	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/chaos"},
+		"it is for jitter and made-up data: nothing that identifies an item is random"},
+}
+
+// binary is what must not get into the program, with what lies below it.
+var binary = []struct{ imported, why string }{
+	{"testing", "tests stay tests"},
+	{module + "internal/lab/pgtest", "tests stay tests"},
+	{"github.com/testcontainers", "it brings Docker's client along"},
+	{"github.com/Shopify/toxiproxy", "it breaks connections for tests"},
+	{"github.com/twmb/franz-go/pkg/kfake", "it is a broker for tests"},
+	{"github.com/cloudevents", "it panics at some events"},
+	{"github.com/nats-io/nats-server", "it is a server for tests"},
+	{"github.com/lib/pq", "one driver speaks to Postgres"},
+	{"gorm.io", "it is for producers"},
+	{"google.golang.org/grpc", "it is large, and spans go by HTTP"},
+	{"net/http/pprof", "it shows memory to whoever asks"},
+	{"plugin", "the program is static"},
+	{"C", "the program is static"},
+}
+
+func TestSiblings(t *testing.T) {
+	may, why := map[string][]string{}, map[string]string{}
+	for _, rule := range siblings {
+		may[rule.name], why[rule.name] = rule.may, rule.why
+	}
+	seen := map[string]bool{}
+	for _, p := range packages(t, "./...") {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		seen[name] = true
+		for _, imported := range p.Imports {
+			sibling, ours := strings.CutPrefix(imported, module)
+			if ours && !slices.Contains(may[name], sibling) && !slices.Contains(may[name], "...") {
+				t.Errorf("%s imports %s: %s", name, sibling, cmp.Or(why[name], "say in siblings whether it may, and why no others"))
+			}
+		}
+	}
+	for name := range why {
+		if !seen[name] {
+			t.Errorf("siblings: there is no package %s", name)
+		}
+	}
+}
+
+func TestHomes(t *testing.T) {
+	for _, p := range packages(t, "./...") {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		for _, imported := range p.Imports {
+			for _, rule := range homes {
+				if within(imported, rule.imported) && !slices.Contains(rule.only, name) {
+					t.Errorf("%s imports %s: %s", name, imported, rule.why)
+				}
+			}
+		}
+	}
+}
+
+func TestBinary(t *testing.T) {
+	for _, p := range packages(t, "-deps", "./cmd/weir") {
+		for _, ban := range binary {
+			if within(p.ImportPath, ban.imported) {
+				t.Errorf("weir is linked with %s: %s", p.ImportPath, ban.why)
+			}
+		}
+	}
+}
+
+// within reports whether path is root or below it.
+func within(path, root string) bool {
+	return path == root || strings.HasPrefix(path, root+"/")
+}
+
+// listed is what go list says of a package.
+type listed struct {
+	ImportPath string
+	Dir        string
+	GoFiles    []string
+	Imports    []string
+	Export     string // the compiled package, if it was asked for
+}
+
+// packages lists packages as the program is built: without cgo.
+func packages(t *testing.T, args ...string) []listed {
+	t.Helper()
+	return list(t, []string{"CGO_ENABLED=0"}, args...)
+}
+
+func list(t *testing.T, environment []string, args ...string) []listed {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list", "-json=ImportPath,Dir,GoFiles,Imports,Export"}, args...)...)
+	cmd.Dir = "../../.."
+	cmd.Env = append(cmd.Environ(), environment...)
+	out, err := cmd.Output()
+	if err != nil {
+		var exit *exec.ExitError
+		if errors.As(err, &exit) {
+			t.Fatalf("go list: %v: %s", err, exit.Stderr)
+		}
+		t.Fatalf("go list: %v", err)
+	}
+	var all []listed
+	for d := json.NewDecoder(strings.NewReader(string(out))); ; {
+		var p listed
+		err := d.Decode(&p)
+		if errors.Is(err, io.EOF) {
+			return all
+		}
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		all = append(all, p)
+	}
+}

@@ -1,0 +1,102 @@
+package archtest
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// statementless lists the packages that contain no SQL statement at all: they call those that do.
+var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/app/bulk"}
+
+// owners lists the packages whose SQL may name weir's tables. All others may only read catalogs.
+var owners = []struct {
+	name string // with what lies below it
+	of   string // the only table; "" for all
+	why  string
+}{
+	{"machine", "", "it moves items from state to state"},
+	{"checkpoint", "", "it keeps positions and counts, and counts items"},
+	{"reconcile", "", "it compares items with the provider's records"},
+	{"invoice", "", "it compares items with the provider's invoices, and only reads"},
+	{"home", "", "it finds out which copy of the database this is"},
+	{"usage/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},
+	{"subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},
+	{"internal/app/monitor", "", "it keeps rollups, events and audits, and only reads the other tables"},
+	{"migrations", "", "it creates the tables"},
+	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},
+	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},
+	{"inbox", "inbox", "it records handled messages, and imports nothing of weir's"},
+	{"usage", "", "it records what happens, and imports nothing of weir's"},
+	{"exporter/stripe/combinations", "combinations", "it counts what Stripe limits"},
+	{"exporter/stripe/reports", "polls", "it keeps when it has asked for reports"},
+}
+
+var (
+	// statement matches a string that begins as SQL does: a whole statement, or a clause of one.
+	statement = regexp.MustCompile(`^\s*\(?(SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|TRUNCATE|LOCK|SET|ALTER|CREATE|DROP|FROM|JOIN|LEFT|CROSS|WHERE|AND|UNION|RETURNING)\s`)
+	// table matches a clause that reads or writes a table of weir's. DDL doesn't count: doctor prints it as advice.
+	table = regexp.MustCompile(`\b(FROM|JOIN|INTO|UPDATE|USING|TRUNCATE|ONLY)\s+weir\.(\w+)`)
+)
+
+// SQL stands where its tables belong, so that one package decides who may change a row, and how.
+func TestSQL(t *testing.T) {
+	for text, want := range map[string]bool{
+		"\nSELECT id\n  FROM weir.items":                         true,
+		"UPDATE weir.home SET seen_at = now()":                   true,
+		"  LEFT JOIN weir.outbox o ON true":                      true,
+		"run weir migrate up":                                    false,
+		"SELECT to_regclass('weir.deliveries')":                  false,
+		"psql -c 'SELECT FROM weir.items'":                       false,
+		"WITH gone AS (DELETE FROM weir.inbox) SELECT FROM gone": true,
+	} {
+		if got := statement.MatchString(text) && table.MatchString(text); got != want {
+			t.Errorf("%q: is SQL with a table of weir's: got %v, want %v", text, got, want)
+		}
+	}
+	for _, p := range packages(t, "./...") {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		for _, file := range p.GoFiles {
+			fset := token.NewFileSet()
+			tree, err := parser.ParseFile(fset, filepath.Join(p.Dir, file), nil, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ast.Inspect(tree, func(n ast.Node) bool {
+				literal, ok := n.(*ast.BasicLit)
+				if !ok || literal.Kind != token.STRING {
+					return true
+				}
+				text, err := strconv.Unquote(literal.Value)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if !statement.MatchString(text) {
+					return true
+				}
+				if slices.Contains(statementless, name) {
+					t.Errorf("%v: SQL: call a package that has the statement", fset.Position(n.Pos()))
+				} else if found := table.FindStringSubmatch(text); found != nil && !owns(name, found[2]) {
+					t.Errorf("%v: SQL on weir.%s: move the statement to the package to which the table belongs", fset.Position(n.Pos()), found[2])
+				}
+				return true
+			})
+		}
+	}
+}
+
+// owns reports whether the SQL of a package may name a table.
+func owns(name, table string) bool {
+	for _, owner := range owners {
+		if within(name, owner.name) && (owner.of == "" || owner.of == table) {
+			return true
+		}
+	}
+	return false
+}
