@@ -74,6 +74,9 @@ type Config struct {
 	// Start is the sandbox's initial time. Defaults to the wall clock's.
 	Start time.Time
 
+	// Clock takes the place of the wall clock, for a test that shares its time with other programs or stops it.
+	Clock func() time.Time
+
 	// Logger gets what no client can see, such as an undelivered webhook event. Defaults to none.
 	Logger *slog.Logger
 }
@@ -129,6 +132,9 @@ func (c Config) withDefaults() Config {
 	c.ReportInterval = cmp.Or(c.ReportInterval, 10*time.Second)
 	c.ReportSamples = cmp.Or(c.ReportSamples, 5)
 	c.Seed = cmp.Or(c.Seed, 1)
+	if c.Clock == nil {
+		c.Clock = time.Now
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -90,12 +90,13 @@ func newAccount(scope ledger.Scope, cfg *Config, now time.Time) *account {
 	}
 }
 
-// clock is the wall clock plus an offset.
+// clock is Config.Clock plus an offset.
 type clock struct {
+	base   func() time.Time
 	offset atomic.Int64 // nanoseconds
 }
 
-func (c *clock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
+func (c *clock) now() time.Time { return c.base().Add(time.Duration(c.offset.Load())) }
 
 // Now returns the sandbox's time, which everything uses but Entry.FirstReceived and webhook signatures.
 func (s *Sandbox) Now() time.Time { return s.clock.now() }
@@ -112,7 +113,7 @@ func (s *Sandbox) wake() {
 func (s *Sandbox) Advance(d time.Duration) { s.clock.offset.Add(int64(d)); s.wake() }
 
 // SetTime sets the sandbox's clock to t. It continues from there.
-func (s *Sandbox) SetTime(t time.Time) { s.clock.offset.Store(int64(time.Until(t))); s.wake() }
+func (s *Sandbox) SetTime(t time.Time) { s.clock.offset.Store(int64(t.Sub(s.clock.base()))); s.wake() }
 
 // AddFault adds a rule after the existing ones, and returns its id.
 func (s *Sandbox) AddFault(r fault.Rule) (int, error) { return s.faults.Add(r) }

@@ -30,6 +30,7 @@ func New(cfg Config) *Sandbox {
 	if err := cfg.Validate(); err != nil {
 		s.invalid = fmt.Errorf("sandbox: invalid configuration: %w", err)
 	}
+	s.clock.base = s.cfg.Clock
 	s.number.Store(uint64(time.Now().UnixNano()))
 	for _, k := range s.cfg.Keys {
 		k.Account = cmp.Or(k.Account, DefaultAccount)
