@@ -16,7 +16,7 @@ import (
 type mutant struct {
 	name    string
 	edits   []edit
-	trim    []edit   // of the functions behind weir.trim_usage
+	trim    []edit   // of SQL functions, such as those behind weir.trim_usage
 	strikes []string // the kinds that are drawn
 	relays  int      // one that stands by sweeps often, and would hide what is lost
 	seeds   uint64
@@ -108,7 +108,7 @@ func TestMutants(t *testing.T) {
 
 // The mutants change texts that are there: else nobody would find out before the next run of all scenarios.
 func TestMutantsFit(t *testing.T) {
-	for _, m := range slices.Concat(mutants, usageMutants, []mutant{endless}) {
+	for _, m := range slices.Concat(mutants, usageMutants, invoiceMutants, []mutant{endless}) {
 		for _, e := range slices.Concat(m.edits, m.trim) {
 			text, err := os.ReadFile(filepath.Join(root(t), e.file))
 			if err != nil || !strings.Contains(string(text), e.old) {

@@ -1,6 +1,7 @@
-// Command torture runs seeds of package torture, and says which failed.
+// Command torture runs seeds of package torture or of its invoice simulation, and says which failed.
 //
 //	go run ./internal/lab/torture/cmd -start 1 -seeds 20
+//	go run ./internal/lab/torture/cmd -invoices -seeds 300
 package main
 
 import (
@@ -10,6 +11,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,22 +20,28 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/internal/lab/torture"
+	"github.com/weir-relay/weir/internal/lab/torture/invoices"
 )
 
 func main() {
 	start := flag.Uint64("start", 1, "the first seed")
 	seeds := flag.Uint64("seeds", 20, "how many seeds")
-	program := flag.String("program", "", "weir's executable; empty: it is built here, with the race detector")
+	program := flag.String("program", "", "weir's executable; empty: it is built here")
 	dir := flag.String("dir", filepath.Join(os.TempDir(), "weir-torture"), "the folder that gets the evidence of failures")
 	keep := flag.Bool("keep", false, "keep the evidence of passed seeds too")
 	strikes := flag.String("strikes", "", "the only kinds of strikes and trials, separated by commas; empty: all")
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
+	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	flag.Parse()
+	k := faults
+	if *simulate {
+		k = simulation
+	}
 	var kinds []string
 	if *strikes != "" {
 		kinds = strings.Split(*strikes, ",")
 	}
-	failed, err := run(context.Background(), *start, *seeds, torture.Options{Program: *program, Sources: ".", Dir: *dir, Keep: *keep, Strikes: kinds, Relays: *relays})
+	failed, err := run(context.Background(), k, *start, *seeds, torture.Options{Program: *program, Sources: ".", Dir: *dir, Keep: *keep, Strikes: kinds, Relays: *relays})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "torture:", err)
 		os.Exit(2)
@@ -43,10 +52,37 @@ func main() {
 	}
 }
 
-// atOnce is how many seeds run at the same time. With two on two cores, some strikes miss their moments.
-const atOnce = 1
+// arena runs seeds one after the other, on a server of its own.
+type arena struct {
+	run   func(ctx context.Context, seed uint64) (summary string, err error)
+	close func() error
+}
 
-func run(ctx context.Context, start, seeds uint64, o torture.Options) (failed int, err error) {
+// kind is a kind of seeds.
+type kind struct {
+	flags  string   // that select it
+	build  []string // flags of go build
+	atOnce int      // how many seeds run at the same time
+	open   func(context.Context, torture.Options) (arena, error)
+}
+
+var (
+	// With two seeds on two cores, some strikes miss their moments.
+	faults = kind{build: []string{"-race"}, atOnce: 1, open: func(ctx context.Context, o torture.Options) (arena, error) {
+		a, err := torture.Open(ctx, o)
+		return arena{func(ctx context.Context, seed uint64) (string, error) { return "ok", a.Run(ctx, seed) }, a.Close}, err
+	}}
+	// A seed starts weir dozens of times, which the race detector would slow down.
+	simulation = kind{flags: " -invoices", atOnce: runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
+		a, err := invoices.Open(ctx, invoices.Options{Program: o.Program, Dir: o.Dir, Keep: o.Keep})
+		return arena{func(ctx context.Context, seed uint64) (string, error) {
+			result, err := a.Run(ctx, seed)
+			return "ok, " + result.String(), err
+		}, a.Close}, err
+	}}
+)
+
+func run(ctx context.Context, k kind, start, seeds uint64, o torture.Options) (failed int, err error) {
 	if o.Program == "" {
 		folder, err := os.MkdirTemp("", "weir-torture-build-")
 		if err != nil {
@@ -54,7 +90,7 @@ func run(ctx context.Context, start, seeds uint64, o torture.Options) (failed in
 		}
 		defer os.RemoveAll(folder)
 		o.Program = filepath.Join(folder, "weir")
-		build := exec.Command("go", "build", "-race", "-o", o.Program, "./cmd/weir")
+		build := exec.Command("go", slices.Concat([]string{"build"}, k.build, []string{"-o", o.Program, "./cmd/weir"})...)
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {
 			return 0, fmt.Errorf("build weir: %w", err)
@@ -64,25 +100,25 @@ func run(ctx context.Context, start, seeds uint64, o torture.Options) (failed in
 	next := make(chan uint64)
 	var mu sync.Mutex
 	var workers errgroup.Group
-	for range atOnce {
+	for range min(uint64(k.atOnce), seeds) {
 		workers.Go(func() error {
-			arena, err := torture.Open(ctx, o)
+			arena, err := k.open(ctx, o)
 			if err != nil {
 				for range next { // or nobody would take the rest
 				}
 				return err
 			}
-			defer arena.Close()
+			defer arena.close()
 			for seed := range next {
 				begun := time.Now()
-				err := arena.Run(ctx, seed)
+				summary, err := arena.run(ctx, seed)
 				took := time.Since(begun).Seconds()
 				mu.Lock()
 				if err == nil {
-					fmt.Printf("seed %d: ok, %.1f s\n", seed, took)
+					fmt.Printf("seed %d: %s, %.1f s\n", seed, summary, took)
 				} else {
 					failed++
-					fmt.Printf("FAILED after %.1f s: %v\nagain: go run ./internal/lab/torture/cmd -start %d -seeds 1\n", took, err, seed)
+					fmt.Printf("FAILED after %.1f s: %v\nagain: go run ./internal/lab/torture/cmd%s -start %d -seeds 1\n", took, err, k.flags, seed)
 				}
 				mu.Unlock()
 			}

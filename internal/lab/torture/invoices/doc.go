@@ -1,0 +1,26 @@
+// Package invoices simulates several billing periods, and checks each line of the finalized invoices against a model.
+//
+// A run is identified by its seed, which decides the meters, the subscriptions, how the sandbox reads what Stripe leaves
+// open, the producers' ledger, and every fault. The ledger is authoritative for what a customer owes, and the sandbox for
+// what was billed. The model shares no code with weir, and reads none of its tables.
+//
+//	plan ─▶ ledger ─▶ Postgres ◀─▶ weir run --once ─▶ sandbox ─▶ finalized lines ─┐
+//	           └─────────────────────────▶ model ─────────────────────────────────┴─▶ judge ◀─ weir invoices
+//
+// Time jumps: Postgres, under libfaketime, and the sandbox share a clock. Only around the moments at which subscriptions
+// renew or change does weir run, so the simulation doesn't test a running relay's timers.
+//
+// # What is checked
+//
+//   - A line equals the model if the seed's runs could deliver all its usage in time.
+//   - Otherwise it has all usage that was timely, and none that came after it was fixed.
+//   - weir reports exactly the difference between a line and the model, and none if there is none.
+//   - Stripe bills nothing for which the model has no line.
+//
+// weir's report isn't checked for an invoice item without a price, nor for a line that shows a longer period than its
+// price had: neither tells which usage it bills. Trials are free, and aren't judged.
+//
+// # Failure
+//
+// A seed that fails leaves a file with its story, weir's log, and the rows, windows and items of each wrong line.
+package invoices

@@ -1,0 +1,33 @@
+package invoices
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+const explainSQL = `
+SELECT format('item %s %s, enqueued %s, %s %s %s', o.subject_ref, o.payload, o.inserted_at, d.state, d.accepted_at, d.last_error)
+  FROM weir.outbox o JOIN weir.deliveries d USING (id)
+ WHERE o.tenant_key = $1 AND o.payload ->> 'meter' = $2
+ UNION ALL
+SELECT format('window %s to %s %s: total %s, emitted %s, held %s, due %s', from_at, to_at, dimensions, total, emitted, held, next_at)
+  FROM weir.windows
+ WHERE tenant_key = $1 AND meter = $2`
+
+// explain writes the ledger of a wrong line into the journal, and what weir has made of it.
+func (w *world) explain(ctx context.Context, problem error, l *line) {
+	w.note("%v\nIt ends by %s, and is fixed at %s. The tenant moves at %s. The meter: %+v", problem, l.period.ending, stamp(l.fixed), stamp(l.tenant.moved), *l.meter)
+	for _, r := range l.tenant.ledger[l.meter] {
+		fmt.Fprintf(&w.journal, "row at %s: %v %s %s, recorded %s, timely %t, lowers %t\n", stamp(r.at), r.value, r.region, r.key, stamp(r.recorded), w.timely(r, l), r.lowers != nil)
+	}
+	rows, _ := w.db.Query(ctx, explainSQL, l.tenant.key, l.meter.name) // the rows have the error
+	texts, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		texts = []string{err.Error()}
+	}
+	for _, text := range texts {
+		fmt.Fprintln(&w.journal, text)
+	}
+}

@@ -1,0 +1,91 @@
+package invoices
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// meter is a meter of weir and of Stripe. Both name it after its aggregate.
+type meter struct {
+	name          string
+	before, after settings
+	changed       time.Time // the first run with the settings after; zero if there is none
+}
+
+const (
+	sum     = "sum"
+	count   = "count"
+	last    = "last"
+	maximum = "max"
+	unique  = "unique"
+)
+
+// settings are those of a meter that a deploy may change.
+type settings struct {
+	window, every, grace time.Duration
+	byRegion             bool
+}
+
+func drawSettings(d dice) settings {
+	return settings{
+		window: pick(d, time.Hour, time.Hour, 15*time.Minute, time.Minute), every: pick(d, 24*time.Hour, 24*time.Hour, 10*time.Minute),
+		grace: pick(d, 2*time.Minute, 2*time.Minute, time.Hour, 100*time.Hour), byRegion: !d.oneIn(3),
+	}
+}
+
+func (p *plan) drawMeters(d dice) {
+	for _, name := range []string{sum, count, last, maximum, unique} {
+		m := &meter{name: name, before: drawSettings(d), after: drawSettings(d)}
+		if d.oneIn(3) {
+			m.changed, _ = p.healthyRun(d, func(at time.Time) bool { // the run stays within its hour, and no killed relay seems alive
+				return at.Truncate(time.Hour).Equal(at.Add(spread).Truncate(time.Hour)) && p.healthyAround(at)
+			})
+		}
+		p.meters = append(p.meters, m)
+	}
+}
+
+// healthyAround reports whether no run fails in the ten minutes before a time.
+func (p *plan) healthyAround(at time.Time) bool {
+	for _, r := range p.runs {
+		if r.fault != healthy && r.at.Before(at) && at.Sub(r.at) < 10*time.Minute {
+			return false
+		}
+	}
+	return true
+}
+
+// byRegion reports whether usage of a time has a series for each region. New dimensions hold from the next full hour.
+func (m *meter) byRegion(at time.Time) bool {
+	if m.changed.IsZero() || at.Before(m.changed.Truncate(time.Hour).Add(time.Hour)) {
+		return m.before.byRegion
+	}
+	return m.after.byRegion
+}
+
+// config returns weir's configuration file for a run.
+func (p *plan) config(at time.Time, database, stripe string) string {
+	var text strings.Builder
+	fmt.Fprintf(&text, `database: {url: %q, pool_size: 2}
+replication: {enabled: false}
+http: {listen: "off"}
+lanes:
+  stripe:
+    stripe: {key: %s, url: %q, stream: %t, concurrency: 4, rate: 100000}
+usage:
+  meters:
+`, database, key, stripe, p.stream)
+	for _, m := range p.meters {
+		s, dimensions := m.before, ""
+		if !m.changed.IsZero() && !at.Before(m.changed) {
+			s = m.after
+		}
+		if s.byRegion {
+			dimensions = "region"
+		}
+		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s]}\n",
+			m.name, s.window, s.every, s.grace, dimensions)
+	}
+	return text.String()
+}

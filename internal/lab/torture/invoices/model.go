@@ -1,0 +1,153 @@
+package invoices
+
+import (
+	"slices"
+	"time"
+)
+
+// This file is the model: what docs/usage.md and docs/billing-periods.md say that a customer owes.
+
+// line is a metered line that Stripe must finalize.
+type line struct {
+	tenant     *tenant
+	customer   string
+	meter      *meter
+	period     period
+	begins     time.Time // max and unique start from zero here
+	start, end time.Time // of its usage: a part of the period if the price changes
+	fixed      time.Time // Stripe counts it for the last time
+	removed    bool      // it is the invoice item of a price that was replaced
+}
+
+// lines returns the lines of the periods that end by the last moment. Trials are free, and have none.
+func (p *plan) lines() (all []*line) {
+	for _, t := range p.tenants {
+		for _, customer := range t.customers() {
+			for _, s := range t.subscriptions {
+				for _, period := range s.periods {
+					if period.trial || period.end.After(p.end().Add(spread)) {
+						continue
+					}
+					for _, m := range s.meters {
+						l := line{t, customer, m, period, period.start, period.start, period.end, p.fixed(period, m), false}
+						all = append(all, l.parts(s.flexible)...)
+					}
+				}
+			}
+		}
+	}
+	return all
+}
+
+// parts divides a line at a change of its price. In classic mode Stripe drops the usage before it.
+func (l line) parts(flexible bool) []*line {
+	if l.period.repriced != l.meter {
+		return []*line{&l}
+	}
+	old, at := l, l.period.repricedAt
+	old.end, old.fixed, old.removed = at, at, true
+	if l.start = at; flexible {
+		return []*line{&old, &l}
+	}
+	l.begins = at
+	return []*line{&l}
+}
+
+// fixed returns when the line of a period takes no more usage. Only a plain renewal has a grace for certain.
+func (p *plan) fixed(period period, m *meter) time.Time {
+	at := period.end
+	if period.ending == renewal || period.ending == cancelAtEnd {
+		at = at.Add(p.rules.DraftDelay)
+	}
+	frozen := period.repriced == m || period.repriced != nil && !p.rules.FreezeOnlyChanged
+	if frozen || period.ending == anchorReset || period.ending.cancels() && !p.rules.LastInvoiceHasGrace {
+		return at
+	}
+	return at.Add(p.rules.Grace)
+}
+
+// rows returns the part of the ledger on which the line depends.
+func (l *line) rows() []*row {
+	return slices.DeleteFunc(slices.Clone(l.tenant.ledger[l.meter]), func(r *row) bool {
+		switch {
+		case !r.at.Before(l.end):
+			return true
+		case l.meter.name == last: // a series keeps its level in later periods
+			return false
+		case l.meter.name == sum || l.meter.name == count:
+			return r.at.Before(l.start) || !l.bills(r)
+		}
+		return r.at.Before(l.begins) || !l.bills(r)
+	})
+}
+
+// bills reports whether a row goes to the line's customer. A correction has the time of its original.
+func (l *line) bills(r *row) bool { return l.tenant.customer(r.at) == l.customer }
+
+// value returns what the line bills for some of its rows.
+func (l *line) value(rows []*row) (q quantity) {
+	switch l.meter.name {
+	case last:
+		return l.level(rows)
+	case maximum, unique: // after a price change, only what exceeds the period so far
+		return l.reached(rows, l.end) - l.reached(rows, l.start)
+	}
+	for _, r := range rows {
+		q += l.adds(r)
+	}
+	return max(q, 0)
+}
+
+// adds returns what a row adds to a sum or a count.
+func (l *line) adds(r *row) quantity {
+	switch {
+	case l.meter.name == sum:
+		return r.value
+	case r.value < 0:
+		return -unit
+	}
+	return unit
+}
+
+// level returns the sum of each series' latest value, or 0 if the line has no row. New dimensions end all series.
+func (l *line) level(rows []*row) (q quantity) {
+	rows = slices.SortedFunc(slices.Values(rows), func(a, b *row) int { return b.at.Compare(a.at) })
+	latest := slices.IndexFunc(rows, func(r *row) bool { return l.bills(r) && !r.at.Before(l.start) })
+	if latest < 0 {
+		return 0
+	}
+	byRegion, seen := l.meter.byRegion(rows[latest].at), map[string]bool{}
+	for _, r := range rows[latest:] {
+		if name := series(r, byRegion); l.meter.byRegion(r.at) == byRegion && !seen[name] {
+			seen[name] = true
+			q += r.value
+		}
+	}
+	return q
+}
+
+// reached returns the sum of each series' maximum or number of keys before a time. A period keeps its dimensions.
+func (l *line) reached(rows []*row, before time.Time) (q quantity) {
+	highest := map[[2]string]quantity{}
+	for _, r := range rows {
+		if !r.at.Before(before) || slices.ContainsFunc(rows, func(fix *row) bool { return fix.lowers == r }) {
+			continue
+		}
+		name, value := [2]string{series(r, l.meter.byRegion(l.begins)), r.key}, r.value
+		if l.meter.name == unique {
+			value = unit
+		}
+		highest[name] = max(highest[name], value)
+	}
+	for _, value := range highest {
+		q += value
+	}
+	return q
+}
+
+func series(r *row, byRegion bool) string {
+	if byRegion {
+		return r.region
+	}
+	return ""
+}

@@ -1,0 +1,145 @@
+package invoices
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+)
+
+// plan is everything that a seed decides.
+type plan struct {
+	interval string      // of the prices: day, week or month
+	moments  []time.Time // subscriptions begin, renew, change and end within spread after these, two in an interval
+	rules    invoicing.Rules
+	lag      time.Duration // until Stripe has processed an event
+	stream   bool          // the lane sends in batches
+	runs     []run
+	meters   []*meter
+	tenants  []*tenant
+}
+
+const (
+	tenants = 10
+
+	// Around each moment weir runs up to three times, when a running relay would have something to do. Each run has spread to
+	// finish.
+	spread     = 20 * time.Second
+	countsAt   = -240 * time.Second // it counts what has come
+	sendsAt    = -100 * time.Second // the last two minutes have begun for all periods of the moment
+	catchesUp  = 5 * time.Minute    // it sends what was late
+	announceAt = countsAt - time.Minute
+)
+
+// run is one weir run --once.
+type run struct {
+	at    time.Time
+	fault fault
+	after int // how many of its requests with usage are answered before the fault
+}
+
+// fault is what goes wrong in a run.
+type fault string
+
+const (
+	healthy      fault = ""
+	absent       fault = "no relay runs"
+	killedEarly  fault = "killed as it counts"
+	killedBefore fault = "killed before Stripe takes a request"
+	killedAfter  fault = "killed after Stripe has taken a request"
+	outage       fault = "Stripe is down"
+	unanswered   fault = "Stripe takes requests, and its answers are lost"
+)
+
+// dice draws from a seed.
+type dice struct{ *rand.Rand }
+
+func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+// below returns a duration in whole microseconds, which Postgres keeps.
+func (d dice) below(limit time.Duration) time.Duration {
+	return time.Duration(d.Int64N(int64(limit))).Truncate(time.Microsecond)
+}
+
+func pick[T any](d dice, among ...T) T { return among[d.IntN(len(among))] }
+
+func draw(seed uint64) *plan {
+	d := dice{rand.New(rand.NewPCG(seed, 0))}
+	p := &plan{interval: pick(d, "day", "day", "week", "month", "month"), lag: pick(d, 0, 40*time.Second, time.Minute), stream: d.oneIn(6)}
+	p.drawMoments(d)
+	p.rules = invoicing.Rules{
+		DraftDelay: pick(d, 0, 0, 16*time.Minute), Grace: pick(d, time.Hour, time.Hour, 3*time.Hour), EventDelay: pick(d, 0, 30*time.Second),
+		Readings: invoicing.Readings{
+			CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), BareInvoiceItems: d.oneIn(4),
+			WholePeriodLines: d.oneIn(4), LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), OldestItemBills: d.oneIn(2),
+			EmptyTrialLines: d.oneIn(2), OldEvents: d.oneIn(2),
+		},
+	}
+	p.drawRuns(d)
+	p.drawMeters(d)
+	for i := range tenants {
+		p.tenants = append(p.tenants, p.drawTenant(d, fmt.Sprintf("t%d", i)))
+	}
+	return p
+}
+
+// drawMoments alternates between two anchors. Their days exist in every month, so that each can renew for ever.
+func (p *plan) drawMoments(d dice) {
+	first := time.Date(2025, time.Month(1+d.IntN(6)), 1+d.IntN(11), 0, 0, 0, 0, time.UTC)
+	if !d.oneIn(5) {
+		first = first.Add(d.below(24 * time.Hour).Truncate(time.Second))
+	}
+	half := map[string]time.Duration{"day": 10 * time.Hour, "week": 80 * time.Hour, "month": 14 * 24 * time.Hour}[p.interval]
+	anchors := []time.Time{first, first.Add(half + d.below(4*time.Hour).Truncate(time.Second))}
+	for k := range pick(d, 5, 5, 5, 5, 6, 7) {
+		p.moments = append(p.moments, p.after(anchors[k%2], k/2))
+	}
+}
+
+// after returns the time so many intervals later.
+func (p *plan) after(t time.Time, intervals int) time.Time {
+	switch p.interval {
+	case "day":
+		return t.AddDate(0, 0, intervals)
+	case "week":
+		return t.AddDate(0, 0, 7*intervals)
+	}
+	return t.AddDate(0, intervals, 0)
+}
+
+// drawRuns ends with a healthy run, after the last invoice is finalized.
+func (p *plan) drawRuns(d dice) {
+	rarity := pick(d, 5, 10, 20)
+	p.runs = []run{{at: p.moments[0].Add(catchesUp)}}
+	for _, moment := range p.moments[1:] {
+		for _, offset := range []time.Duration{countsAt, sendsAt, catchesUp} {
+			if offset == catchesUp && d.oneIn(2) { // a run costs more than all else
+				continue
+			}
+			r := run{at: moment.Add(offset)}
+			switch before := p.runs[len(p.runs)-1].fault; {
+			case (before == absent || before == outage) && d.oneIn(2):
+				r.fault = before
+			case d.oneIn(rarity):
+				r.fault, r.after = pick(d, absent, killedEarly, killedBefore, killedAfter, killedAfter, outage, unanswered), d.IntN(12)
+			}
+			p.runs = append(p.runs, r)
+		}
+	}
+	p.runs = append(p.runs, run{at: p.end().Add(4 * time.Hour)})
+}
+
+// end returns the last moment.
+func (p *plan) end() time.Time { return p.moments[len(p.moments)-1] }
+
+// healthyRun returns the time of a run without a fault, other than the first and the last.
+func (p *plan) healthyRun(d dice, fits func(time.Time) bool) (at time.Time, found bool) {
+	inner := p.runs[1 : len(p.runs)-1]
+	for _, i := range d.Perm(len(inner)) {
+		if inner[i].fault == healthy && fits(inner[i].at) {
+			return inner[i].at, true
+		}
+	}
+	return at, false
+}

@@ -1,0 +1,63 @@
+package invoices
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Result counts the lines of a seed.
+type Result struct {
+	Lines  int // that the model has computed
+	Strict int // of those, lines with usage that had to equal the model
+	Differ int // lines that differ, because usage was late
+}
+
+func (r Result) String() string {
+	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d differ", r.Lines, r.Strict, r.Differ)
+}
+
+// Run plays a seed, and judges its invoices.
+func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
+	w := &world{plan: draw(seed), arena: a}
+	result, err := w.play(ctx)
+	if err != nil || a.options.Keep {
+		path := filepath.Join(a.options.Dir, fmt.Sprintf("invoices-%d.txt", seed))
+		kept := errors.Join(os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
+		if err = errors.Join(err, kept); err != nil {
+			return result, fmt.Errorf("seed %d: %w\nsee %s", seed, err, path)
+		}
+	}
+	return result, nil
+}
+
+func (w *world) play(ctx context.Context) (result Result, err error) {
+	a := w.arena
+	if err := a.clock.jump(w.moments[0]); err != nil {
+		return result, err
+	}
+	if err := a.execute(ctx, "postgres", "DROP DATABASE IF EXISTS seed WITH (FORCE)", "CREATE DATABASE seed TEMPLATE template"); err != nil {
+		return result, err
+	}
+	if w.db, err = pgx.Connect(ctx, a.cluster.URL("seed")); err != nil {
+		return result, err
+	}
+	defer w.db.Close(ctx)
+	w.stripe = newStripe(w.plan, a.clock.now)
+	w.gate = newGate(w.stripe)
+	defer w.gate.Close()
+	w.note("periods of a %s, a lag of %v, %+v\n%s", w.interval, w.lag, w.rules, w.config(w.moments[0], "", ""))
+	for _, s := range w.story() {
+		if err := a.clock.jump(s.at); err != nil {
+			return result, err
+		}
+		if err := s.do(ctx); err != nil {
+			return result, fmt.Errorf("at %s: %w", stamp(s.at), err)
+		}
+	}
+	return w.judge(ctx)
+}

@@ -1,0 +1,188 @@
+package invoices
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// step is something that happens at a time.
+type step struct {
+	at time.Time
+	do func(context.Context) error
+}
+
+// story returns all that happens in a seed, in order.
+func (w *world) story() (steps []step) {
+	for _, t := range w.tenants {
+		steps = append(steps, w.customerSteps(t)...)
+		steps = append(steps, w.flush(t, w.runs[len(w.runs)-1].at)) // so that weir's report has all usage
+		for _, s := range t.subscriptions {
+			for _, customer := range t.customers() {
+				steps = append(steps, w.stripeSteps(customer, s)...)
+			}
+			steps = append(steps, w.edgeSteps(t, s)...)
+		}
+		for _, m := range w.meters {
+			for _, r := range t.ledger[m] {
+				if r.lowers != nil {
+					steps = append(steps, step{r.recorded, func(ctx context.Context) error { return w.lower(ctx, t, m, r) }})
+				}
+			}
+		}
+	}
+	var before time.Time
+	for _, r := range w.runs {
+		from := before
+		steps = append(steps, step{r.at, func(ctx context.Context) error { return w.record(ctx, from, r.at) }}, step{r.at, func(ctx context.Context) error { return w.once(ctx, r) }})
+		before = r.at
+	}
+	slices.SortStableFunc(steps, func(a, b step) int { return a.at.Compare(b.at) })
+	return slices.DeleteFunc(steps, func(s step) bool { return s.at.After(before) })
+}
+
+// record inserts the rows that producers have recorded since the run before.
+func (w *world) record(ctx context.Context, after, until time.Time) error {
+	var batch pgx.Batch
+	for _, t := range w.tenants {
+		for _, m := range w.meters {
+			for _, r := range t.ledger[m] {
+				if r.lowers == nil && r.recorded.After(after) && !r.recorded.After(until) {
+					batch.Queue(`INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES ($1, $2, $3::text::numeric, $4, $5, nullif($6, ''))`,
+						t.key, m.name, r.value.String(), r.at, map[string]string{"region": r.region}, r.key)
+				}
+			}
+		}
+	}
+	return w.db.SendBatch(ctx, &batch).Close()
+}
+
+// customerSteps names the tenant's customer, and changes it as the manual says: after a flush.
+func (w *world) customerSteps(t *tenant) []step {
+	name := func(at time.Time) step {
+		return step{at, func(ctx context.Context) error {
+			w.note("%s is %s", t.key, t.customer(at))
+			return w.exec(ctx, `INSERT INTO weir.customers (tenant_key, customer) VALUES ($1, $2) ON CONFLICT (tenant_key, exporter) DO UPDATE SET customer = $2`, t.key, t.customer(at))
+		}}
+	}
+	if t.moved.IsZero() {
+		return []step{name(w.moments[0])}
+	}
+	return []step{name(w.moments[0]), w.flush(t, t.moved.Add(-spread-6*time.Second)), name(t.moved)}
+}
+
+// flush asks the next run to send all of a tenant's usage. The call times out at once, and its request stays.
+func (w *world) flush(t *tenant, at time.Time) step {
+	return step{at, func(ctx context.Context) error {
+		w.note("flush %s", t.key)
+		err := w.exec(ctx, `CALL weir.flush_usage($1, '-1 second')`, t.key)
+		if failure := (*pgconn.PgError)(nil); errors.As(err, &failure) && failure.Code == "57014" {
+			return nil
+		}
+		return err
+	}}
+}
+
+// stripeSteps creates and changes a customer's subscription.
+func (w *world) stripeSteps(customer string, s *subscription) (steps []step) {
+	c := &contract{}
+	add := func(at time.Time, what string, do func() error) {
+		steps = append(steps, step{at, func(context.Context) error {
+			w.arena.clock.stop(at)
+			w.note("%s: %s", customer, what)
+			return do()
+		}})
+	}
+	add(s.periods[0].start, "subscription", func() error { return w.stripe.subscribe(customer, s, c) })
+	for version, p := range s.periods {
+		if p.repriced != nil {
+			add(p.repricedAt, "another price for "+p.repriced.name, func() error {
+				price, err := w.stripe.price(offer{p.repriced.name, s.intervals, 1 + version})
+				item := c.Items.Data[slices.Index(s.meters, p.repriced)].ID
+				return errors.Join(err, w.stripe.update(c, url.Values{"items[0][id]": {item}, "items[0][price]": {price}}))
+			})
+		}
+		switch p.ending {
+		case anchorReset:
+			add(p.end, string(p.ending), func() error { return w.stripe.update(c, url.Values{"billing_cycle_anchor": {"now"}}) })
+		case cancelAtEnd:
+			add(p.end.Add(-time.Hour), string(p.ending), func() error { return w.stripe.update(c, url.Values{"cancel_at_period_end": {"true"}}) })
+		case cancelNow:
+			add(p.end, string(p.ending), func() error {
+				return w.stripe.call(http.MethodDelete, "/v1/subscriptions/"+c.ID, url.Values{"invoice_now": {"true"}}, c)
+			})
+		}
+	}
+	return steps
+}
+
+// edgeSteps fills weir.edges as the manual says: both bounds when a period begins, and a change a few minutes ahead.
+func (w *world) edgeSteps(t *tenant, s *subscription) (steps []step) {
+	var own []string // nil: all meters
+	for _, m := range s.meters {
+		if len(t.subscriptions) > 1 {
+			own = append(own, m.name)
+		}
+	}
+	insert := func(when, at time.Time, kind string, meters []string) {
+		steps = append(steps, step{when, func(ctx context.Context) error {
+			w.note("%s: edge %s %s %v", t.key, stamp(at), kind, meters)
+			return w.exec(ctx, `INSERT INTO weir.edges (tenant_key, at, kind, meters) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`, t.key, at, kind, meters)
+		}})
+	}
+	for _, p := range s.periods {
+		insert(p.start, p.start, "period", own)
+		insert(p.start, p.planned, "period", own)
+		if p.repriced != nil && s.flexible {
+			insert(p.repricedAt.Add(announceAt), p.repricedAt, "price", own)
+		} else if p.repriced != nil {
+			insert(p.repricedAt.Add(announceAt), p.repricedAt, "period", []string{p.repriced.name})
+		}
+		if p.end.Before(p.planned) {
+			insert(p.end.Add(announceAt), p.end, "period", own)
+			steps = append(steps, step{p.end, func(ctx context.Context) error {
+				return w.exec(ctx, `DELETE FROM weir.edges WHERE tenant_key = $1 AND at = $2`, t.key, p.planned)
+			}})
+		}
+	}
+	return steps
+}
+
+// lower corrects a maximum to the highest true value that has been recorded for its series and period.
+func (w *world) lower(ctx context.Context, t *tenant, m *meter, fix *row) error {
+	begins, start, end := t.part(m, fix.at)
+	byRegion, to := m.byRegion(begins), fix.value
+	for _, r := range t.ledger[m] {
+		same := series(r, byRegion) == series(fix, byRegion) && t.customer(r.at) == t.customer(fix.at)
+		if same && r != fix.lowers && !r.at.Before(start) && r.at.Before(end) && r.recorded.Before(fix.recorded) {
+			to = max(to, r.value)
+		}
+	}
+	args := []string{"usage", "correct", "--json", "--tenant", t.key, "--meter", m.name, "--at", stamp(fix.at), "--to", to.String()}
+	if byRegion {
+		args = append(args, "--dimension", "region="+fix.region)
+	}
+	return w.act(ctx, args...)
+}
+
+// act previews an operator's action, and confirms it.
+func (w *world) act(ctx context.Context, args ...string) error {
+	out, _, err := w.command(ctx, operatorRole, args...)
+	var preview struct{ Token string }
+	if err != nil || json.Unmarshal(out, &preview) != nil || preview.Token == "" {
+		return errors.Join(err, fmt.Errorf("weir %v gives no token: %s", args, out))
+	}
+	out, code, err := w.command(ctx, operatorRole, append(args, "--yes", "--token", preview.Token, "--actor", "operator", "--reason", "simulation")...)
+	if err == nil && code != 0 {
+		err = fmt.Errorf("weir %v ends with %d: %s", args, code, out)
+	}
+	return err
+}

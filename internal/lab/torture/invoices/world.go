@@ -1,0 +1,63 @@
+package invoices
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// world is a seed while it runs.
+type world struct {
+	*plan
+	arena   *Arena
+	db      *pgx.Conn // the application's
+	stripe  *stripe
+	gate    *gate
+	journal bytes.Buffer // what happened, with weir's output
+}
+
+func (w *world) note(format string, args ...any) {
+	fmt.Fprintf(&w.journal, "== %s %s\n", stamp(w.arena.clock.now()), fmt.Sprintf(format, args...))
+}
+
+func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999999Z") }
+
+// exec runs a statement of the application.
+func (w *world) exec(ctx context.Context, sql string, args ...any) error {
+	if _, err := w.db.Exec(ctx, sql, args...); err != nil {
+		return fmt.Errorf("%s: %w", sql, err)
+	}
+	return nil
+}
+
+// noCollector saves time in processes that live for a moment.
+const noCollector = "GOGC=off"
+
+// configure writes the configuration of a time for a role, and returns its path.
+func (w *world) configure(role string) (string, error) {
+	path := filepath.Join(w.arena.folder, "weir.yaml")
+	return path, os.WriteFile(path, []byte(w.config(w.arena.clock.now(), w.arena.url(role), w.gate.URL)), 0o600)
+}
+
+// command runs a command of weir, and returns its standard output and its exit code.
+func (w *world) command(ctx context.Context, role string, args ...string) (out []byte, code int, err error) {
+	config, err := w.configure(role)
+	if err != nil {
+		return nil, 0, err
+	}
+	w.note("weir %v", args)
+	c := exec.CommandContext(ctx, w.arena.options.Program, append(args, "--config", config)...)
+	c.Env, c.Stderr = []string{"HOME=" + w.arena.folder, "HTTPS_PROXY=http://127.0.0.1:1", noCollector}, &w.journal
+	out, err = c.Output()
+	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
+		return out, exit.ExitCode(), nil
+	}
+	return out, 0, err
+}
