@@ -105,7 +105,7 @@ type Config struct {
 	// How long weir waits before it trusts Stripe's sum of an hour, from the end of the hour and from the acceptance of its
 	// last item. Stripe's sums follow the events with an unspecified delay.
 	Grace time.Duration `yaml:"grace"`
-	// How often weir compares accepted items with Stripe's sums. Relays on one database take turns.
+	// How often weir compares accepted items with Stripe's sums, and asks for changes of subscriptions. Relays on one database take turns.
 	Interval time.Duration `yaml:"interval"`
 	// Maximum number of requests an hour with which a lane confirms accepted items. One request covers 100 hours of a
 	// customer on a meter. They count towards read_allowance, and slow down as that runs low.

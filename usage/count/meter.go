@@ -38,6 +38,9 @@ type Meter struct {
 	// Which customer the items name. tenant: the tenant_key is the provider's customer, unless weir.customers names
 	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks.
 	Customers string `yaml:"customers" oneof:"tenant table"`
+	// Whether a meter with the aggregate last sends its level again in each billing period, until the level is 0 or the
+	// subscription ends. Otherwise a period without a new row bills nothing.
+	Repeat bool `yaml:"repeat"`
 }
 
 // DefaultMeter returns the settings of a meter that has none.
@@ -81,6 +84,7 @@ func (m Meter) validate() error {
 	wrong.Check(m.Every >= time.Minute, "every", "%v: need 1m or more", m.Every)
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
+	wrong.Check(!m.Repeat || m.Aggregate == "last", "repeat", "only a level can be repeated: remove it, or use the aggregate last")
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)

@@ -37,21 +37,25 @@ func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path 
 	if err := b.Spend(); err != nil {
 		return err
 	}
-	ctx, cancel := r.api.Bound(ctx)
-	defer cancel()
-	params := &sdk.Params{Context: ctx}
-	r.api.SetAccount(params)
-	service := r.api.V1Invoices
-	err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into)
-	if err == nil {
-		return nil
-	}
-	err = api.ReadError("read "+path, err)
+	err := r.fetch(ctx, path, query, into)
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
 		err = fmt.Errorf("the key needs the permission %s: %w", permission, refused)
 		r.denied[permission] = err
 	}
 	return err
+}
+
+// fetch makes a GET request.
+func (r *Records) fetch(ctx context.Context, path string, query url.Values, into sdk.LastResponseSetter) error {
+	ctx, cancel := r.api.Bound(ctx)
+	defer cancel()
+	params := &sdk.Params{Context: ctx}
+	r.api.SetAccount(params)
+	service := r.api.V1Invoices
+	if err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into); err != nil {
+		return api.ReadError("read "+path, err)
+	}
+	return nil
 }
 
 // each calls do for the finalized invoices of a list, newest first.

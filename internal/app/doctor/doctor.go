@@ -22,6 +22,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).halves,
 	(*Doctor).forgotten,
 	(*Doctor).usage,
+	(*Doctor).periods,
 	(*Doctor).bills,
 	(*Doctor).subscriptions,
 }

@@ -109,6 +109,7 @@ SELECT n.object || ' ' || n.privilege
                ('weir.windows', 'SELECT'), ('weir.windows', 'INSERT'), ('weir.windows', 'UPDATE'),
                ('weir.seen', 'SELECT'), ('weir.seen', 'INSERT'),
                ('weir.strays', 'SELECT'), ('weir.strays', 'INSERT'), ('weir.strays', 'UPDATE'), ('weir.strays', 'DELETE'),
+               ('weir.periods', 'INSERT'), ('weir.edges', 'INSERT'), ('weir.edges', 'UPDATE'), ('weir.edges', 'DELETE'),
                ('weir.flushes', 'SELECT'), ('weir.flushes', 'UPDATE'), ('weir.flushes', 'DELETE')) n (object, privilege)
  WHERE NOT has_table_privilege(n.object, n.privilege)
  UNION ALL

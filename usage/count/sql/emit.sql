@@ -24,25 +24,43 @@ WITH due AS MATERIALIZED (
 -- A maximum, or a number of unique keys, is billed once for each period, series and destination. Those have several
 -- windows after a change of price or meter, or if usage comes from several tables. Their totals don't add up. A window
 -- belongs to the period of its usage, whatever its own bounds are: if that lies in two, nobody can tell what each owes.
+--
+-- An edge that a person has inserted there is a mistake, and holds the window. One that weir has learnt too late is a
+-- fact: the window is billed in the period of its latest usage, which credits what the window sends in it.
 ), periods AS MATERIALIZED (
     SELECT d.*, o.*
       FROM placed d
       LEFT JOIN LATERAL (
            SELECT p.begins, p.ends, o.* FROM weir.period(d.tenant_key, d.meter, d.earliest) p, LATERAL (
            WITH met AS MATERIALIZED (
-               SELECT w.*, coalesce(w.first_at, w.from_at) >= p.begins AS own,
+               SELECT w.*, w AS whole, coalesce(w.first_at, w.from_at) >= p.begins AS own,
                       w.from_at > d.from_at AND w.revision = 0 AND w.next_at IS NOT NULL AND w.written_off IS NULL AS follows -- bills its own gain
                  FROM weir.windows w
                 WHERE (w.tenant_key, w.meter, w.dimensions, w.aggregate) = (d.tenant_key, d.meter, d.dimensions, d.aggregate)
                   AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends
                   AND (SELECT address FROM weir.address(w)) IS NOT DISTINCT FROM d.address
+           ), learnt AS MATERIALIZED (
+               SELECT e.at FROM weir.edges e WHERE e.tenant_key = d.tenant_key AND e.at IN (p.anchor, p.ends) AND e.learnt ? d.meter
+           ), credit AS MATERIALIZED ( -- what windows of earlier periods have sent in this one, or are about to
+               SELECT sum(coalesce(sent.value, 0)
+                          + CASE WHEN m.next_at IS NOT NULL AND m.last_at < p.ends THEN greatest(m.total - m.emitted - coalesce(m.written_off, 0), 0) ELSE 0 END)
+                 FROM met m, LATERAL (
+                      SELECT sum((o.payload ->> 'value')::numeric) AS value
+                        FROM weir.address(m.whole) a, weir.outbox o
+                       WHERE o.identity = ANY (ARRAY(
+                             SELECT weir.identity(m.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
+                               FROM generate_series(1, m.revision) n))
+                         AND (o.payload ->> 'timestamp')::timestamptz <@ tstzrange(p.begins, p.ends)) sent
+                WHERE NOT m.own
            )
-           SELECT bool_or(CASE WHEN own THEN last_at >= p.ends
-                               ELSE billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL END) AS torn,
+           SELECT bool_or(CASE WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
+                               ELSE (billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL)
+                                    AND NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor) END) AS torn,
                   bool_or(from_at > d.from_at AND revision > 0) AS overtaken,
-                  CASE WHEN d.aggregate = 'max' OR count(*) FILTER (WHERE own AND NOT follows) = 1 THEN max(total) FILTER (WHERE own AND NOT follows)
-                       ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own AND NOT follows)
-                  END - sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS owed
+                  greatest(CASE WHEN d.aggregate = 'max' OR count(*) FILTER (WHERE own AND NOT follows) = 1 THEN max(total) FILTER (WHERE own AND NOT follows)
+                                ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own AND NOT follows)
+                           END, (SELECT * FROM credit))
+                  - coalesce((SELECT * FROM credit), 0) - sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS owed
              FROM met) o
             WHERE d.aggregate IN ('max', 'unique')
            OFFSET 0) o ON true
@@ -117,7 +135,7 @@ WITH due AS MATERIALIZED (
            LATERAL (SELECT max_series FROM weir.meters m WHERE m.meter = d.meter ORDER BY valid_from DESC LIMIT 1) m
      WHERE (SELECT count(*)
               FROM (SELECT FROM weir.windows w
-                     WHERE w.source = d.source AND w.tenant_key = d.tenant_key AND w.meter = d.meter AND w.from_at = d.from_at
+                     WHERE w.source = d.source AND w.tenant_key = d.tenant_key AND w.meter = d.meter AND w.from_at = d.from_at AND w.rows > 0
                      LIMIT m.max_series + 1) w) > m.max_series
 ), valued AS (
     SELECT d.*, g.change, d.ref || '/' || d.revision + 1 AS subject_ref,
@@ -143,7 +161,8 @@ WITH due AS MATERIALIZED (
                 WHEN (v.source, v.tenant_key, v.meter, v.from_at) IN (SELECT * FROM crowded) THEN 'max_series'
                 WHEN abs(v.change) >= 1e15 OR v.aggregate = 'last' AND v.item <> v.change THEN 'too_many_digits'
                 WHEN weir.flaw(v.tenant_key) IS NOT NULL THEN 'tenant_key_invalid'
-                WHEN v.edge > v.earliest AND v.aggregate NOT IN ('max', 'unique') THEN 'late_edge' -- it has usage of both sides
+                WHEN v.edge > v.earliest AND v.aggregate NOT IN ('max', 'unique') -- it has usage of both sides
+                 AND (SELECT e.learnt IS NULL FROM weir.edges e WHERE e.tenant_key = v.tenant_key AND e.at = v.edge) THEN 'late_edge'
                 WHEN (SELECT o.id FROM weir.outbox o
                        WHERE o.identity = weir.identity(v.tenant_key, 'window', v.subject_ref, v.address ->> 'lane', v.address ->> 'account',
                                                         v.address ->> 'mode', v.mapping_version)

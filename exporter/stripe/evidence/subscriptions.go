@@ -1,0 +1,176 @@
+package evidence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	sdk "github.com/stripe/stripe-go/v82"
+
+	"github.com/weir-relay/weir/exporter/stripe/account"
+	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// Subscriptions returns a reader of the account's subscriptions.
+func (r *Records) Subscriptions() periods.Provider { return subscriptions{r} }
+
+type subscriptions struct{ *Records }
+
+// permitted marks an error as periods.ErrDenied if the key is valid, but lacks a permission.
+func permitted(err error, permission string) error {
+	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
+		return fmt.Errorf("%w: the key needs the permission %s", periods.ErrDenied, permission)
+	}
+	return err
+}
+
+// Meters implements periods.Provider.
+func (r subscriptions) Meters(ctx context.Context) (map[string]string, error) {
+	meters, err := r.account.KnownMeters(ctx)
+	ids := map[string]string{}
+	for event, m := range account.ByEvent(meters) {
+		ids[event] = m.ID
+	}
+	return ids, permitted(err, "billing_meter_read")
+}
+
+// page reads 100 objects of a list.
+func page[T any](ctx context.Context, r *Records, path string, query url.Values, after string) (list listJSON[T], err error) {
+	if query.Set("limit", "100"); after != "" {
+		query.Set("starting_after", after)
+	}
+	err = r.fetch(ctx, path, query, &list)
+	list.HasMore = list.HasMore && len(list.Data) > 0
+	return list, err
+}
+
+// List implements periods.Provider.
+func (r subscriptions) List(ctx context.Context, after string) (found []periods.Subscription, next string, err error) {
+	list, err := page[subscriptionJSON](ctx, r.Records, "/v1/subscriptions", url.Values{}, after)
+	for i := 0; i < len(list.Data) && err == nil; i++ {
+		err = r.complete(ctx, &list.Data[i])
+		found = append(found, list.Data[i].state())
+	}
+	if list.HasMore {
+		next = list.Data[len(list.Data)-1].ID
+	}
+	return found, next, permitted(err, "subscription_read")
+}
+
+// Get implements periods.Provider.
+func (r subscriptions) Get(ctx context.Context, id string) (periods.Subscription, error) {
+	var s subscriptionJSON
+	err := r.fetch(ctx, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
+	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusNotFound {
+		return periods.Subscription{ID: id}, nil
+	}
+	if err == nil {
+		err = r.complete(ctx, &s)
+	}
+	return s.state(), permitted(err, "subscription_read")
+}
+
+// complete reads the items that a subscription doesn't embed.
+func (r subscriptions) complete(ctx context.Context, s *subscriptionJSON) error {
+	if s.Live != (r.account.Mode() == payload.Live) {
+		return fmt.Errorf("stripe: a subscription has livemode %t, and the key is for mode %s: check the URL", s.Live, r.account.Mode())
+	}
+	for s.Items.HasMore && len(s.Items.Data) > 0 {
+		more, err := page[itemJSON](ctx, r.Records, "/v1/subscription_items", url.Values{"subscription": {s.ID}}, s.Items.Data[len(s.Items.Data)-1].ID)
+		if err != nil {
+			return err
+		}
+		s.Items.Data, s.Items.HasMore = append(s.Items.Data, more.Data...), more.HasMore
+	}
+	return nil
+}
+
+// Changes implements periods.Provider.
+func (r subscriptions) Changes(ctx context.Context, since time.Time, after string) (found []periods.Subscription, next string, err error) {
+	type event struct {
+		ID      string `json:"id"`
+		Created int64  `json:"created"`
+		Data    struct {
+			Object subscriptionJSON `json:"object"`
+		} `json:"data"`
+	}
+	query := url.Values{"created[gte]": {strconv.FormatInt(since.Unix(), 10)}}
+	for i, change := range []string{"created", "updated", "deleted", "paused", "resumed"} {
+		query.Set(fmt.Sprintf("types[%d]", i), "customer.subscription."+change)
+	}
+	list, err := page[event](ctx, r.Records, "/v1/events", query, after)
+	for _, e := range list.Data {
+		s := e.Data.Object.state()
+		s.At = second(e.Created)
+		found = append(found, s)
+	}
+	if list.HasMore {
+		next = list.Data[len(list.Data)-1].ID
+	}
+	return found, next, permitted(err, "event_read")
+}
+
+// subscriptionJSON is a subscription. An event keeps the API version of its creation, and before 2025-03-31 the period is
+// on the subscription instead of its items.
+type subscriptionJSON struct {
+	sdk.APIResource
+	periodJSON
+	ID       string `json:"id"`
+	Customer string `json:"customer"`
+	Live     bool   `json:"livemode"`
+	Created  int64  `json:"created"`
+	CancelAt int64  `json:"cancel_at"`
+	EndedAt  int64  `json:"ended_at"`
+	Mode     *struct {
+		Type string `json:"type"`
+	} `json:"billing_mode"`
+	Items listJSON[itemJSON] `json:"items"`
+}
+
+type periodJSON struct {
+	Start int64 `json:"current_period_start"`
+	End   int64 `json:"current_period_end"`
+}
+
+type itemJSON struct {
+	periodJSON
+	ID      string `json:"id"`
+	Created int64  `json:"created"`
+	Price   struct {
+		ID        string `json:"id"`
+		Recurring struct {
+			Meter string `json:"meter"`
+		} `json:"recurring"`
+	} `json:"price"`
+}
+
+func second(unix int64) time.Time { return time.Unix(unix, 0).UTC() }
+
+func (s *subscriptionJSON) state() periods.Subscription {
+	state := periods.Subscription{ID: s.ID, Customer: s.Customer, Partial: s.Items.HasMore}
+	if s.Mode != nil {
+		state.Flexible = new(s.Mode.Type == "flexible")
+	}
+	for _, it := range s.Items.Data {
+		p := cmp.Or(it.periodJSON, s.periodJSON)
+		if state.Partial = state.Partial || it.Price.ID == "" || p.End == 0; it.Price.Recurring.Meter == "" {
+			continue
+		}
+		// An item that is added later bills from then on. Those of a backdated subscription bill from its start.
+		if it.Created > s.Created+1 {
+			p.Start = max(p.Start, it.Created)
+		}
+		p.End = min(p.End, cmp.Or(s.EndedAt, s.CancelAt, p.End))
+		state.Items = append(state.Items, periods.Item{
+			ID: it.ID, Price: it.Price.ID, Meter: it.Price.Recurring.Meter, Added: second(it.Created), Begins: second(p.Start), Ends: second(p.End),
+		})
+	}
+	return state
+}

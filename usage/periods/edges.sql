@@ -1,0 +1,77 @@
+-- Derives the tenants' learnt edges from weir.periods, for the lane $1. $2 lists its meters: their name, the provider's
+-- id, whether they are billed by the period, and whether a tenant needs a row in weir.customers.
+--
+-- Removing an edge joins two periods, and takes back what the second has billed. So one that has passed stays, unless
+-- a subscription disproves it, or its customer had left the tenant by then.
+WITH meters AS MATERIALIZED (
+    SELECT * FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text, periodic bool, needs_customer bool)
+), spans AS MATERIALIZED (
+    SELECT t.tenant_key, m.name AS meter, m.periodic, p.customer, p.item, p.added, p.begins, p.ends, p.repriced AND p.flexible AS continues
+      FROM weir.periods p
+      JOIN meters m ON m.id = p.meter
+     CROSS JOIN LATERAL (
+           SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(p.customer) AND c.customer = p.customer COLLATE "default" AND c.exporter = $1
+            UNION ALL
+           SELECT p.customer WHERE NOT m.needs_customer AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = p.customer AND c.exporter = $1)) t
+     WHERE p.exporter = $1 AND p.ends > now() - interval '35 days'
+), known AS MATERIALIZED (
+    SELECT e.tenant_key, l.key AS meter, e.at, e.kind, l.value AS customer
+      FROM weir.edges e, jsonb_each_text(e.learnt) l
+     WHERE e.learnt IS NOT NULL AND (e.at > now() - interval '35 days' OR (e.tenant_key, e.at) IN (SELECT tenant_key, begins FROM spans))
+), bounds AS MATERIALIZED (
+    SELECT s.tenant_key, s.meter, b.at, s.customer, s.periodic, CASE WHEN bool_or(b.continues) THEN 'price' ELSE 'period' END AS kind
+      FROM spans s
+     CROSS JOIN LATERAL (VALUES (s.begins, s.continues), (s.ends, false)) b (at, continues)
+     WHERE NOT EXISTS (SELECT FROM spans o -- A period has one maximum, so the oldest of several items decides.
+                        WHERE s.periodic AND (o.tenant_key, o.meter) = (s.tenant_key, s.meter) AND (o.added, o.item) < (s.added, s.item)
+                          AND o.begins < b.at AND b.at < o.ends)
+     GROUP BY 1, 2, 3, 4, 5
+), wanted AS MATERIALIZED (
+    SELECT b.tenant_key, b.meter, b.at, b.kind, b.customer, b.periodic
+      FROM bounds b
+      LEFT JOIN known k USING (tenant_key, meter, at)
+     WHERE k.at IS NOT NULL
+           -- A person has announced this edge, a few seconds off.
+        OR NOT EXISTS (SELECT FROM weir.edges e
+                        WHERE e.tenant_key = b.tenant_key AND e.at BETWEEN b.at - interval '1 minute' AND b.at + interval '1 minute'
+                          AND e.learnt IS NULL AND (b.meter = ANY (e.meters)) IS NOT FALSE)
+           -- The tenant still had another customer.
+       AND NOT EXISTS (SELECT FROM weir.windows w, weir.address(w) a
+                        WHERE b.periodic AND (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= b.at
+                          AND a.address ->> 'customer' <> b.customer)
+), kept AS (
+    SELECT k.*, coalesce(m.periodic, true) AS periodic
+      FROM known k
+      LEFT JOIN meters m ON m.name = k.meter
+     WHERE NOT EXISTS (SELECT FROM wanted w WHERE (w.tenant_key, w.meter, w.at) = (k.tenant_key, k.meter, k.at))
+       AND (m.name IS NULL -- another lane's
+            OR k.at <= now()
+           AND NOT EXISTS (SELECT FROM spans s WHERE (s.tenant_key, s.meter, s.customer) = (k.tenant_key, k.meter, k.customer) AND s.begins < k.at AND k.at < s.ends)
+           AND (NOT m.periodic OR k.at < now() - interval '1 day'
+                OR k.customer = coalesce((SELECT c.customer FROM weir.customers c WHERE c.tenant_key = k.tenant_key AND c.exporter = $1), k.tenant_key COLLATE "default")
+                OR EXISTS (SELECT FROM weir.windows w, weir.address(w) a
+                            WHERE (w.tenant_key, w.meter) = (k.tenant_key, k.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= k.at
+                              AND a.address ->> 'customer' = k.customer)))
+
+-- A tenant has one edge for a second. Its kind matters only to meters that are billed by the period, and if one of
+-- those begins a period there, the others do without their change of price.
+), edges AS MATERIALIZED (
+    SELECT tenant_key, at, chosen AS kind, array_agg(meter ORDER BY meter) AS meters, jsonb_object_agg(meter, customer) AS learnt
+      FROM (SELECT *, first_value(kind) OVER (PARTITION BY tenant_key, at ORDER BY periodic DESC, kind) AS chosen
+              FROM (SELECT * FROM wanted UNION ALL SELECT * FROM kept) e) e
+     WHERE kind = chosen OR NOT periodic
+     GROUP BY 1, 2, 3
+), removed AS (
+    DELETE FROM weir.edges e
+     USING (SELECT tenant_key, at FROM known EXCEPT SELECT tenant_key, at FROM edges) gone
+     WHERE (e.tenant_key, e.at) = (gone.tenant_key, gone.at) AND e.learnt IS NOT NULL
+), forgotten AS (
+    DELETE FROM weir.periods WHERE exporter = $1 AND ends < now() - interval '40 days'
+)
+INSERT INTO weir.edges AS e (tenant_key, at, kind, meters, learnt)
+SELECT n.*
+  FROM edges n
+  LEFT JOIN weir.edges o USING (tenant_key, at)
+ WHERE o.at IS NULL OR o.learnt IS NOT NULL AND (o.kind, o.meters, o.learnt) IS DISTINCT FROM (n.kind, n.meters, n.learnt)
+    ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = excluded.learnt
+ WHERE e.learnt IS NOT NULL

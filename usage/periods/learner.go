@@ -1,0 +1,133 @@
+package periods
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Learner learns the billing periods of one lane's customers. The learners of all relays take turns.
+type Learner struct {
+	DB        DB
+	Lane      string
+	Meters    []Meter
+	Provider  Provider
+	Allowance Allowance
+	Interval  time.Duration // between rounds
+	Logger    *slog.Logger
+}
+
+// State is how far a lane has come.
+type State struct {
+	Lane string `json:"-"`
+	// Followed is when the changes were last read to their end, and Listed when all subscriptions were, in so many Pages.
+	Followed time.Time `json:"followed,omitzero"`
+	Listed   time.Time `json:"listed,omitzero"`
+	Pages    int       `json:"pages,omitempty"`
+	// Denied is why the key may not learn periods at all, and Blind why it may not read changes.
+	Denied string `json:"denied,omitempty"`
+	Blind  string `json:"blind,omitempty"`
+	// Error is why rounds fail, and Failing since when.
+	Error   string    `json:"error,omitempty"`
+	Failing time.Time `json:"failing,omitzero"`
+	// Conflicts are the first 20.
+	Conflicts []Conflict `json:"conflicts,omitempty"`
+}
+
+const (
+	// kind is the start of a lane's kind in weir.audits.
+	kind = "periods/"
+	// roundWithin limits a round.
+	roundWithin = 30 * time.Minute
+	// deniedFor is how many intervals a key that was denied rests.
+	deniedFor = 4
+)
+
+// turnSQL takes the lane's turn if it is due. If the relay dies, another has it a minute later. Two rounds at once only
+// waste requests.
+const turnSQL = `
+WITH taken AS (
+    INSERT INTO weir.audits AS a (kind, next_at) VALUES ($1, now() + $2 * interval '1 second')
+        ON CONFLICT (kind) DO UPDATE SET next_at = excluded.next_at WHERE a.next_at <= now()
+ RETURNING coalesce(result::text, '{}') AS state
+)
+SELECT date_trunc('second', now()), (SELECT state FROM taken),
+       coalesce((SELECT extract(epoch FROM next_at - now())::float8 FROM weir.audits WHERE kind = $1), 0)`
+
+const resultSQL = `UPDATE weir.audits SET at = $2::timestamptz, next_at = $2::timestamptz + $3 * interval '1 second', result = $4::text::json WHERE kind = $1`
+
+// RunIfDue makes a round if one is due, and returns how long it is until the next. It returns an error only if the
+// database fails: what goes wrong at the provider is logged, and kept in the State.
+func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) {
+	retry := min(l.Interval, time.Minute)
+	r := round{Learner: l, state: &State{}}
+	var stored *string
+	var seconds float64
+	rows, err := l.DB.Query(ctx, turnSQL, kind+l.Lane, retry.Seconds())
+	if err := machine.One("take the turn to learn billing periods", rows, err, &r.now, &stored, &seconds); err != nil {
+		return retry, err
+	}
+	if stored == nil {
+		return min(time.Duration(seconds*float64(time.Second)), l.Interval), nil
+	}
+	if err := json.Unmarshal([]byte(*stored), r.state); err != nil {
+		return retry, machine.Wrap("read how far billing periods are learnt", err)
+	}
+	r.now = r.now.UTC()
+	next = r.note(r.run(ctx), retry)
+	text, err := json.Marshal(r.state)
+	if err == nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+		defer cancel()
+		_, err = l.DB.Exec(ctx, resultSQL, kind+l.Lane, r.now, next.Seconds(), string(text))
+	}
+	return next, machine.Wrap("record how far billing periods are learnt", err)
+}
+
+// run reads, and derives the edges from whatever is known then: tenants may have changed customers.
+func (r *round) run(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, roundWithin)
+	defer cancel()
+	ids, err := r.Provider.Meters(ctx)
+	if err != nil {
+		return err
+	}
+	if r.left, err = r.Allowance.Left(ctx); err != nil {
+		return err
+	}
+	unread := r.read(ctx)
+	if err = r.derive(ctx, ids); err == nil {
+		r.state.Conflicts, err = r.conflicts(ctx, ids)
+	}
+	return cmp.Or(err, unread)
+}
+
+// note records the outcome of a round, logs it if it is new, and returns the time until the next.
+func (r *round) note(err error, retry time.Duration) time.Duration {
+	s, was := r.state, *r.state
+	s.Denied, s.Error, s.Failing = "", "", time.Time{}
+	switch {
+	case err == nil:
+		if was.Denied != "" || was.Error != "" {
+			r.Logger.Info("billing periods are learnt again")
+		}
+		return r.Interval
+	case errors.Is(err, ErrDenied):
+		if s.Denied = err.Error(); was.Denied == "" {
+			r.Logger.Warn("billing periods aren't learnt", "error", err, "hint", MendDenied)
+		}
+		return deniedFor * r.Interval
+	}
+	if s.Error, s.Failing = err.Error(), cmp.Or(was.Failing, r.now); was.Error == "" && !errors.Is(err, context.Canceled) {
+		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err)
+	}
+	return min(max(retry, r.now.Sub(s.Failing)), r.Interval)
+}
+
+// MendDenied says what to do about a key that may not learn periods.
+const MendDenied = "let the key read subscriptions, events and meters, or keep weir.edges by hand: see docs/billing-periods.md"

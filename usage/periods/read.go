@@ -1,0 +1,166 @@
+package periods
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// overlap is how late the provider may list a change. What it lists later is found by the next listing.
+	overlap = 15 * time.Minute
+	// remembered is how long changes can be relied on to stay listed.
+	remembered = 25 * 24 * time.Hour
+)
+
+// errSpent ends a round that has no requests left.
+var errSpent = errors.New("the allowance of requests is used up: raise reconcile.read_allowance")
+
+// round is one turn of reading.
+type round struct {
+	*Learner
+	now   time.Time
+	state *State
+	left  int // requests
+
+	changes map[string][]Subscription // that it has read, by subscription
+}
+
+// spend takes a request from the allowance before it is made, so that it counts if the relay dies.
+func (r *round) spend(ctx context.Context) error {
+	if r.left <= 0 {
+		return errSpent
+	}
+	r.left--
+	return r.Allowance.Spend(ctx, 1)
+}
+
+// read brings weir.periods up to date. Changes come first, since only they say when a price has changed.
+func (r *round) read(ctx context.Context) error {
+	s := r.state
+	if s.Followed.IsZero() || r.now.Sub(s.Followed) > remembered {
+		s.Listed = time.Time{}
+	}
+	if s.Blind == "" || r.listingDue() {
+		err := r.follow(ctx)
+		if s.Blind = ""; errors.Is(err, ErrDenied) {
+			s.Blind, s.Followed = err.Error(), r.now
+		} else if err != nil {
+			return err
+		}
+	}
+	if !r.listingDue() {
+		return nil
+	}
+	return r.list(ctx)
+}
+
+// listingDue paces listings, so that they take about as many requests as following changes would, or a thirtieth of that
+// beside it.
+func (r *round) listingDue() bool {
+	every := time.Duration(r.state.Pages) * r.Interval
+	if r.state.Blind == "" {
+		every = min(max(30*every, 24*time.Hour), remembered)
+	} else {
+		every += r.Interval // the request that finds out whether changes may be read again
+	}
+	return r.now.Sub(r.state.Listed) >= every
+}
+
+// follow applies the changes since the last round.
+func (r *round) follow(ctx context.Context) error {
+	since := r.now
+	if !r.state.Followed.IsZero() {
+		since = r.state.Followed
+	}
+	states := map[string][]Subscription{}
+	for page, more := "", true; more; more = page != "" {
+		if err := r.spend(ctx); err != nil {
+			return err
+		}
+		found, next, err := r.Provider.Changes(ctx, since.Add(-overlap), page)
+		if err != nil {
+			return err
+		}
+		for _, s := range found {
+			states[s.ID] = append(states[s.ID], s)
+		}
+		page = next
+	}
+	for _, all := range states {
+		slices.Reverse(all) // within a second, the provider's order is the best guess
+	}
+	r.changes = states
+	var doubtful []string
+	err := r.update(ctx, slices.Sorted(maps.Keys(states)), func(id string, h *history) bool {
+		changed, doubt := h.follow(states[id])
+		if doubt {
+			doubtful = append(doubtful, id)
+		}
+		return changed
+	})
+	if err == nil {
+		err = r.get(ctx, doubtful)
+	}
+	if err == nil {
+		r.state.Followed = r.now
+	}
+	return err
+}
+
+// list applies the present state of all subscriptions, and asks about those that are no longer listed.
+func (r *round) list(ctx context.Context) error {
+	running, err := r.running(ctx)
+	if err != nil {
+		return err
+	}
+	listed, pages := map[string]bool{}, 0
+	for page, more := "", true; more; more = page != "" {
+		if err := r.spend(ctx); err != nil {
+			return err
+		}
+		found, next, err := r.Provider.List(ctx, page)
+		if err == nil {
+			err = r.confirm(ctx, found...)
+		}
+		if err != nil {
+			return err
+		}
+		for _, s := range found {
+			listed[s.ID] = true
+		}
+		page, pages = next, pages+1
+	}
+	if err := r.get(ctx, slices.DeleteFunc(running, func(id string) bool { return listed[id] })); err != nil {
+		return err
+	}
+	r.state.Listed, r.state.Pages = r.now, pages
+	return nil
+}
+
+// get applies the present state of each of the subscriptions.
+func (r *round) get(ctx context.Context, ids []string) error {
+	for _, id := range ids {
+		if err := r.spend(ctx); err != nil {
+			return err
+		}
+		s, err := r.Provider.Get(ctx, id)
+		if err == nil {
+			err = r.confirm(ctx, s)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *round) confirm(ctx context.Context, read ...Subscription) error {
+	states := map[string]Subscription{}
+	for _, s := range read {
+		states[s.ID] = s
+	}
+	return r.update(ctx, slices.Sorted(maps.Keys(states)), func(id string, h *history) bool { return h.confirm(states[id], r.changes[id], r.now) })
+}

@@ -1,0 +1,61 @@
+package periods
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// States returns the state of each lane that has had a round.
+func States(ctx context.Context, db machine.DB) ([]State, error) {
+	rows, err := db.Query(ctx, `SELECT substr(kind, length($1) + 1), result::text FROM weir.audits WHERE starts_with(kind, $1) AND result IS NOT NULL ORDER BY 1`, kind)
+	return machine.Collect("read how far billing periods are learnt", rows, err, func(row pgx.CollectableRow) (s State, err error) {
+		var text string
+		if err := row.Scan(&s.Lane, &text); err != nil {
+			return s, err
+		}
+		return s, json.Unmarshal([]byte(text), &s)
+	})
+}
+
+// Conflict is a running period of a subscription that weir bills in other bounds. The line of a maximum or of unique
+// keys will be wrong: either the customer has two items on the meter, or a person has inserted another edge.
+type Conflict struct {
+	Tenant       string    `json:"tenant"`
+	Meter        string    `json:"meter"`
+	Subscription string    `json:"subscription"`
+	Edge         time.Time `json:"edge"` // that divides the period
+	ByHand       bool      `json:"by_hand"`
+}
+
+// conflictsSQL finds a subscription's tenants and meters by the edge at the end of its period, or for the newer of two
+// items by the edge of the older one.
+const conflictsSQL = `
+SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt IS NULL
+  FROM (SELECT e.tenant_key, l.key AS meter, l.value AS customer, e.at
+          FROM weir.edges e, jsonb_each_text(e.learnt) l
+         WHERE e.at > now() AND l.key IN (SELECT meter FROM weir.meters WHERE aggregate IN ('max', 'unique'))) k
+  JOIN weir.periods p ON p.customer = k.customer COLLATE "C" AND p.meter = $2::text::jsonb ->> k.meter AND p.exporter = $1 AND p.ends > now()
+  JOIN weir.edges e ON e.tenant_key = k.tenant_key AND e.kind = 'period' AND (k.meter = ANY (e.meters)) IS NOT FALSE
+   AND e.at > p.begins + interval '1 minute' AND e.at < p.ends - interval '1 minute'
+ WHERE (e.learnt IS NULL OR e.learnt ->> k.meter = k.customer)
+   -- An edge divides nothing that has no usage before it.
+   AND EXISTS (SELECT FROM weir.windows w
+                WHERE (w.tenant_key, w.meter) = (k.tenant_key, k.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND w.from_at < e.at)
+ ORDER BY 1, 2, 4
+ LIMIT 20`
+
+// conflicts returns the first 20 conflicts. ids are the provider's meters by event name.
+func (l *Learner) conflicts(ctx context.Context, ids map[string]string) ([]Conflict, error) {
+	byName := map[string]string{}
+	for _, m := range l.Meters {
+		byName[m.Name] = ids[m.Event]
+	}
+	text, _ := json.Marshal(byName) // a map of texts: it can't fail
+	rows, err := l.DB.Query(ctx, conflictsSQL, l.Lane, string(text))
+	return machine.Collect("compare edges with subscriptions", rows, err, pgx.RowToStructByPos[Conflict])
+}

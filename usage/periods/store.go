@@ -1,0 +1,85 @@
+package periods
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// DB reaches the database: a *pgxpool.Pool.
+type DB interface {
+	machine.DB
+	BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
+}
+
+// locked runs do in a transaction, while no other relay changes what is learnt.
+func (l *Learner) locked(ctx context.Context, do func(pgx.Tx) error) error {
+	return pgx.BeginTxFunc(ctx, l.DB, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '5s'; LOCK TABLE weir.periods IN SHARE ROW EXCLUSIVE MODE`); err != nil {
+			return err
+		}
+		return do(tx)
+	})
+}
+
+const historiesSQL = `
+SELECT subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at
+  FROM weir.periods
+ WHERE exporter = $1 AND subscription = ANY ($2::text[])
+ ORDER BY begins, item`
+
+const saveSQL = `
+INSERT INTO weir.periods (exporter, subscription, seen_at, item, begins, ends, customer, meter, price, added, repriced, flexible)
+SELECT $1, $2, $3, s.*
+  FROM jsonb_to_recordset($4::text::jsonb)
+    AS s (item text, begins timestamptz, ends timestamptz, customer text, meter text, price text, added timestamptz, repriced bool, flexible bool)`
+
+// update lets change work on the history of each of the subscriptions, and saves those that it has changed.
+func (l *Learner) update(ctx context.Context, ids []string, change func(id string, h *history) bool) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	return machine.Wrap("store billing periods", l.locked(ctx, func(tx pgx.Tx) error {
+		known := map[string]history{}
+		var id string
+		var s span
+		var seenAt time.Time
+		rows, err := tx.Query(ctx, historiesSQL, l.Lane, ids)
+		columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt}
+		err = machine.Each("read", rows, err, columns, func() error {
+			s.Begins, s.Ends, s.Added = s.Begins.UTC(), s.Ends.UTC(), s.Added.UTC()
+			known[id] = history{append(known[id].spans, s), seenAt}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			h := known[id]
+			if !change(id, &h) {
+				continue
+			}
+			spans, err := json.Marshal(append([]span{}, h.spans...))
+			if err != nil {
+				return err
+			}
+			if _, err := tx.Exec(ctx, `DELETE FROM weir.periods WHERE exporter = $1 AND subscription = $2`, l.Lane, id); err != nil {
+				return err
+			}
+			if _, err := tx.Exec(ctx, saveSQL, l.Lane, id, h.seenAt, string(spans)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+// running returns the subscriptions that have a period which hasn't ended.
+func (l *Learner) running(ctx context.Context) ([]string, error) {
+	rows, err := l.DB.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > now()`, l.Lane)
+	return machine.Collect("read billing periods", rows, err, pgx.RowTo[string])
+}
