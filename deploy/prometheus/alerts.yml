@@ -388,6 +388,24 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirmetersdiffer
           description: '`weir usage status` says which relay differs, and what to do.'
 
+      - alert: WeirPeriodsUnknown
+        expr: max by (exporter) (weir_usage_periods_failing) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: 'lane {{ $labels.exporter }} learns no billing periods'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsunknown
+          description: '`weir doctor` says why. Usage is billed by the periods that are known.'
+
+      - alert: WeirPeriodsConflict
+        expr: max by (exporter) (weir_usage_period_conflicts) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'a maximum or a number of unique keys will be billed twice in one period of lane {{ $labels.exporter }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsconflict
+          description: '`weir doctor` names the tenant and the edge.'
+
       - alert: WeirUsageHeld
         expr: max(weir_usage_held_windows) > 0
         for: 30m

@@ -399,6 +399,26 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirMetersDiffer",alertstate="firing"})', eval_time: 35m, exp_samples: [{value: 1}]}
 
+  - name: WeirPeriodsUnknown
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_periods_failing{exporter="stripe"}', values: 0x4 1x61 0}
+    alert_rule_test:
+      - {alertname: WeirPeriodsUnknown, eval_time: 64m}
+      - {alertname: WeirPeriodsUnknown, eval_time: 67m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirPeriodsUnknown",alertstate="firing"})', eval_time: 65m, exp_samples: [{value: 1}]}
+
+  - name: WeirPeriodsConflict
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_period_conflicts{exporter="stripe"}', values: 0x4 1x31 0}
+    alert_rule_test:
+      - {alertname: WeirPeriodsConflict, eval_time: 34m}
+      - {alertname: WeirPeriodsConflict, eval_time: 37m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirPeriodsConflict",alertstate="firing"})', eval_time: 35m, exp_samples: [{value: 1}]}
+
   - name: WeirUsageHeld
     interval: 1m
     input_series:

@@ -51,7 +51,7 @@ WITH due AS MATERIALIZED (
                              SELECT weir.identity(m.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
                                FROM generate_series(1, m.revision) n))
                          AND (o.payload ->> 'timestamp')::timestamptz <@ tstzrange(p.begins, p.ends)) sent
-                WHERE NOT m.own
+                WHERE NOT m.own AND p.anchor IN (SELECT at FROM learnt)
            )
            SELECT bool_or(CASE WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
                                ELSE (billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL)
