@@ -33,13 +33,14 @@ type Event struct {
 }
 
 // UnmarshalJSON parses a line of `weir usage import`. It rejects whatever could be read in two ways: keys that are
-// unknown, in another case or there twice, text that isn't UTF-8, and an empty value. Numbers keep their digits.
+// unknown, in another case or there twice, text that isn't UTF-8, and an empty value or time. Numbers keep their
+// digits.
 func (e *Event) UnmarshalJSON(line []byte) error {
 	type plain Event
 	var read struct {
 		plain
 		Value      amount     `json:"value"`
-		At         string     `json:"at"`
+		At         *string    `json:"at"`
 		Dimensions dimensions `json:"dimensions"`
 	}
 	if err := strict.Unmarshal(line, &read); err != nil {
@@ -47,12 +48,12 @@ func (e *Event) UnmarshalJSON(line []byte) error {
 	}
 	*e = Event(read.plain)
 	e.Value, e.Dimensions = string(read.Value), read.Dimensions
-	if read.At == "" {
+	if read.At == nil {
 		return nil
 	}
 	var err error
-	if e.At, err = time.Parse(time.RFC3339, read.At); err != nil {
-		return &FieldError{"at", fmt.Sprintf("is %.40q: write it as in 2026-03-01T14:03:07Z", read.At)}
+	if e.At, err = time.Parse(time.RFC3339, *read.At); err != nil || e.At.IsZero() { // the zero time would stand for now
+		return &FieldError{"at", fmt.Sprintf("is %.40q: write it as in 2026-03-01T14:03:07Z", *read.At)}
 	}
 	return nil
 }

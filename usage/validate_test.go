@@ -101,6 +101,8 @@ func TestEventFromJSON(t *testing.T) {
 		"{\"event_id\":\"\xe9\"}":                                         `invalid UTF-8`,
 		`{"value":[1]}`:                                                   Event{Value: "[1]"}, // which Validate refuses
 		`{"at":"yesterday"}`:                                              `at is "yesterday": write it as in 2026-03-01T14:03:07Z`,
+		`{"at":""}`:                                                       `at is "": write it as in 2026-03-01T14:03:07Z`,
+		`{"at":"0001-01-01T00:00:00Z"}`:                                   `at is "0001-01-01T00:00:00Z": write it as in 2026-03-01T14:03:07Z`,
 		`{"at":7}`:                                                        `at is a number: need a string`,
 	} {
 		var got Event
