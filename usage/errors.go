@@ -17,8 +17,8 @@ func (e *FieldError) Error() string { return e.Field + " " + e.Problem }
 type Reason string
 
 const (
-	// Different means that another event is recorded under this ID. An event that isn't the same needs an ID of its
-	// own; to correct usage, record the difference.
+	// Different means that this ID is recorded with other content, or with another time. Only the first version counts.
+	// A repeat must not get a new ID, since it would count twice; to correct usage, record the difference.
 	Different Reason = "different"
 	// Forgotten means that the event happened so long ago that weir can't tell whether it is recorded: longer than
 	// usage.dedupe_window. If it isn't, record it without an ID.
@@ -29,7 +29,8 @@ const (
 func (r Reason) String() string {
 	switch r {
 	case Different:
-		return "is recorded with other content: another event needs an id of its own"
+		return "is recorded with other content or another time, and the first version counts: if this is a repeat, drop it, " +
+			"since a new id would count it twice; if it is a correction, record only the difference as a new event"
 	case Forgotten:
 		return "happened too long ago to tell whether it is recorded: if it isn't, record it without an id"
 	}
