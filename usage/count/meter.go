@@ -29,6 +29,9 @@ type Meter struct {
 	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
 	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
 	MaxSeries int `yaml:"max_series"`
+	// Field of an HTTP event's data that holds the value, or for unique the key, as in total_tokens or $.usage.input.
+	// The dimensions are then fields of data too, and other fields are ignored. Empty: data has weir's own form.
+	ValueField string `yaml:"value_field"`
 	// Lane that sends the items.
 	Lane string `yaml:"lane"`
 	// The provider's meter. Empty: it has the same name.
@@ -62,6 +65,7 @@ const StripeSeries = 100
 var (
 	plain = regexp.MustCompile(`^[!-~]{1,100}$`)
 	key   = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,100}$`)
+	field = regexp.MustCompile(`^(\$\.)?[\pL\pN_-]+(\.[\pL\pN_-]+)*$`)
 )
 
 // ValidateMeters checks meters by their names.
@@ -82,6 +86,7 @@ func (m Meter) validate() error {
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
+	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
 	}

@@ -1,20 +1,20 @@
 package ingest
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"mime"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
-	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
 
-// cloudEvent is an event in the JSON format of CloudEvents 1.0. weir ignores extensions.
+// cloudEvent is an event in the JSON format of CloudEvents 1.0. weir reads no extensions.
 //
 // The official SDK parses this too, but panics at {"specversion":"1.0","data_base64":5}, and ignores the rest of an
 // event after an empty key, data included. So only the tests use it, as a client.
@@ -24,19 +24,21 @@ type cloudEvent struct {
 	Source          string          `json:"source"`
 	Type            string          `json:"type"`
 	Subject         string          `json:"subject"`
-	Time            string          `json:"time"`
+	Time            *string         `json:"time"` // nil: it happens now
 	DataContentType string          `json:"datacontenttype"`
 	Data            json.RawMessage `json:"data"`
 	DataBase64      []byte          `json:"data_base64"`
 
 	Extensions map[string]json.RawMessage `json:",embed"`
+
+	other identity // how the event is identified if its client encodes headers in the other way: see identity.go
 }
 
 // attributes are the names above. An extension whose name differs only in case is meant as one of them.
 var attributes = []string{"specversion", "id", "source", "type", "subject", "time", "datacontenttype", "data", "data_base64"}
 
 // usage returns the usage that the event reports: subject is the tenant, type the meter.
-func (c *cloudEvent) usage() (usage.Event, error) {
+func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
 	for _, required := range []struct{ name, value, means string }{
 		{"id", c.ID, ""},
 		{"source", c.Source, ""},
@@ -53,53 +55,58 @@ func (c *cloudEvent) usage() (usage.Event, error) {
 	if c.SpecVersion != "1.0" {
 		return usage.Event{}, fmt.Errorf("specversion is %.20q: weir reads 1.0", c.SpecVersion)
 	}
-	e, err := c.data()
+	m := meters[c.Type]
+	e, err := c.data(m)
+	if err == nil {
+		err = c.misplaced(e, m)
+	}
 	if err != nil {
 		return usage.Event{}, err
 	}
 	e.TenantKey, e.Meter, e.Source, e.ID = c.Subject, c.Type, c.Source, c.ID
-	if c.Time != "" {
-		if e.At, err = time.Parse(time.RFC3339, c.Time); err != nil {
-			return usage.Event{}, fmt.Errorf("time is %.40q: write it as in 2026-03-01T14:03:07Z", c.Time)
+	if c.Time != nil {
+		if e.At, err = instant(*c.Time); err != nil || e.At.IsZero() { // the zero time would stand for now
+			return usage.Event{}, fmt.Errorf("time is %.40q: write it as in 2026-03-01T14:03:07Z", *c.Time)
 		}
 	}
-	return e, reworded(e.Validate())
+	var rules *usage.Rules
+	if m != nil {
+		rules = &m.Rules
+	}
+	return e, reworded(e.Billable(rules, time.Now()))
 }
 
-// data reads the value, the dimensions and the key of an event. Other keys are refused: one of them may be meant as the
-// value.
-func (c *cloudEvent) data() (e usage.Event, err error) {
-	text := bytes.TrimSpace(c.Data)
-	if c.DataBase64 != nil {
-		if text != nil {
-			return e, errors.New("has both data and data_base64")
-		}
-		text = c.DataBase64
-	}
-	if len(text) == 0 || string(text) == "null" {
-		return e, nil
-	}
-	if !isJSON(c.DataContentType) {
-		return e, fmt.Errorf("datacontenttype is %.60q: weir reads JSON", c.DataContentType)
-	}
-	var known struct {
-		Value      json.RawMessage `json:"value,omitempty"`
-		Dimensions json.RawMessage `json:"dimensions,omitempty"`
-		Key        json.RawMessage `json:"key,omitempty"`
-	}
-	if err = strict.Unmarshal(text, &known); err == nil {
-		if text, err = json.Marshal(known); err == nil {
-			err = strict.Unmarshal(text, &e)
+// instant reads RFC 3339, and the variants of it that databases and languages print. Each has its offset.
+func instant(text string) (at time.Time, err error) {
+	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
+	for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
+		if at, err = time.Parse("2006-01-02T15:04:05"+zone, text); err == nil {
+			break
 		}
 	}
-	var wrong *strict.Error
-	switch {
-	case errors.As(err, &wrong) && wrong.Unknown:
-		return e, fmt.Errorf("data has the key %.60q: weir reads value, dimensions and key", wrong.Key)
-	case errors.As(err, &wrong):
-		return e, fmt.Errorf("data: %w", wrong)
+	return at, err
+}
+
+// misplaced refuses an extension that may be meant as a field of e. Ignoring it would bill a default in its place.
+func (c *cloudEvent) misplaced(e usage.Event, m *Meter) error {
+	counted := m != nil && (m.Aggregate == "count" || m.Aggregate == "unique") // a missing value changes nothing
+	for _, name := range slices.Sorted(maps.Keys(c.Extensions)) {
+		var place string
+		switch lower := strings.ToLower(name); {
+		case lower == "value", lower == "dimensions", lower == "key" && e.Key == "" && m == nil:
+			place = "data." + lower
+		case e.Value == "" && !counted && (lower == "quantity" || lower == "amount" || lower == "count" || name == c.Type):
+			place = "data.value"
+		case c.Time == nil && (lower == "at" || lower == "timestamp"):
+			place = "time"
+		case m != nil && slices.Contains(m.Dimensions, name) && e.Dimensions[name] == "":
+			place = "data.dimensions." + name
+		default:
+			continue
+		}
+		return fmt.Errorf("has the attribute %.60q, which weir doesn't read: send it as %s", name, place)
 	}
-	return e, err
+	return nil
 }
 
 // isJSON reports whether a media type is JSON. "" means that it is.

@@ -11,6 +11,7 @@
 // # Invariants
 //
 //   - A request succeeds only after its events have been committed.
+//   - An event is refused if it could be read in two ways, or if its meter could not bill it.
 //   - An event counts once, however often it is sent, and to however many relays.
 //   - An invalid event, or one that waits for another transaction, doesn't stop the others.
 //   - The bodies of all requests together take no more than Config.MaxHeld. Others are told to come again.

@@ -146,7 +146,13 @@ func (r *recorder) transact(ctx context.Context, group []*pending) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var events []usage.Event
+	others := map[int]identity{}
 	for _, p := range group {
+		for i, place := range p.places {
+			if other, found := p.others[place]; found {
+				others[len(events)+i] = other
+			}
+		}
 		events = append(events, p.events...)
 	}
 	tx, err := r.db.Begin(ctx)
@@ -155,6 +161,9 @@ func (r *recorder) transact(ctx context.Context, group []*pending) error {
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // after Commit there is nothing to roll back
 	if _, err := tx.Exec(ctx, settingsSQL); err != nil {
+		return err
+	}
+	if err := respell(ctx, tx, events, others); err != nil {
 		return err
 	}
 	n, err := usage.Record(ctx, tx, events...)
@@ -180,10 +189,18 @@ func assign(group []*pending, refused []usage.Refusal) {
 	begin := 0
 	for _, p := range group {
 		for ; len(refused) > 0 && refused[0].Index < begin+len(p.events); refused = refused[1:] {
-			p.refused = append(p.refused, Refusal{p.places[refused[0].Index-begin], refused[0].ID, refused[0].Reason.String()})
+			p.refused = append(p.refused, Refusal{p.places[refused[0].Index-begin], refused[0].ID, explained(refused[0].Reason)})
 		}
 		begin += len(p.events)
 	}
+}
+
+// explained words a reason for a client over HTTP, whose events always have an id.
+func explained(reason usage.Reason) string {
+	if reason == usage.Forgotten {
+		return "happened too long ago to tell whether it is recorded: if it isn't, insert it into weir.usage"
+	}
+	return reason.String()
 }
 
 // separable reports whether a single event may be why a transaction failed: its data, or another transaction that

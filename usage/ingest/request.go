@@ -1,14 +1,13 @@
 package ingest
 
 import (
+	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net/http"
-	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -30,18 +29,22 @@ type request struct {
 	events  []usage.Event
 	places  []int
 	refused []Refusal
+	others  map[int]identity // by place: see identity.go
 }
 
-func (r *request) add(index int, event *cloudEvent, err error) {
+func (r *request) add(index int, event *cloudEvent, err error, meters map[string]*Meter) {
 	var e usage.Event
 	if err == nil {
-		e, err = event.usage()
+		e, err = event.usage(meters)
 	}
 	if err != nil {
 		r.refused = append(r.refused, Refusal{index, event.ID, err.Error()})
 		return
 	}
 	r.events, r.places = append(r.events, e), append(r.places, index)
+	if event.other != (identity{e.Source, e.ID}) && event.other.storable() {
+		r.others[index] = event.other
+	}
 }
 
 // limit refuses the events of all but some tenants.
@@ -67,32 +70,29 @@ func refuse(status int, format string, args ...any) error {
 	return &requestError{status, fmt.Errorf(format, args...)}
 }
 
-// read reads a request in one of the three content modes of CloudEvents. It may hold most events.
-func read(r *http.Request, most int) (*request, error) {
+// read reads a request in one of the three content modes of CloudEvents. Plain JSON is an event or a batch,
+// as for OpenMeter. It may hold most events.
+func read(r *http.Request, most int, meters map[string]*Meter) (*request, error) {
 	kind, parameters, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if charset := strings.ToLower(parameters["charset"]); err == nil && charset != "" && charset != "utf-8" && charset != "us-ascii" {
 		return nil, refuse(http.StatusUnsupportedMediaType, "the charset is %.20q: use UTF-8", charset)
 	}
-	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return nil, refuse(http.StatusUnsupportedMediaType, "the content is encoded as %.20q: send it as it is", encoding)
-	}
 	binary := r.Header.Get("Ce-Specversion") != ""
-	if !binary && kind != "application/cloudevents+json" && kind != "application/cloudevents-batch+json" {
-		return nil, refuse(http.StatusUnsupportedMediaType, "the Content-Type is %.60q: use application/cloudevents+json, application/cloudevents-batch+json, or the headers of an event, ce-id and so on", kind)
+	if !binary && kind != "application/json" && kind != "application/cloudevents+json" && kind != "application/cloudevents-batch+json" {
+		return nil, refuse(http.StatusUnsupportedMediaType, "the Content-Type is %.60q: use application/cloudevents+json, application/cloudevents-batch+json, application/json, or the headers of an event, ce-id and so on", kind)
 	}
 	body, err := io.ReadAll(r.Body)
-	var large *http.MaxBytesError
-	if errors.As(err, &large) {
-		return nil, refuse(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes: send fewer events", large.Limit)
-	}
 	if err != nil {
-		return nil, refuse(http.StatusBadRequest, "the request ended early")
+		return nil, unreadable(err)
 	}
-	all := &request{}
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	list := bytes.HasPrefix(bytes.TrimSpace(body), []byte("["))
+	plain := !binary && kind == "application/json"
+	all := &request{others: map[int]identity{}}
 	switch {
-	case kind == "application/cloudevents-batch+json":
+	case kind == "application/cloudevents-batch+json", plain && list:
 		var events []json.RawMessage // each is read strictly: a bad one doesn't stop the others
-		if err := json.Unmarshal(body, &events); err != nil {
+		if err := json.Unmarshal(body, &events); err != nil || !list {
 			return nil, refuse(http.StatusBadRequest, "the request is not a JSON array")
 		}
 		if len(events) > most {
@@ -100,14 +100,14 @@ func read(r *http.Request, most int) (*request, error) {
 		}
 		for i, text := range events {
 			event, err := structured(text)
-			all.add(i, event, err)
+			all.add(i, event, err, meters)
 		}
-	case kind == "application/cloudevents+json":
+	case kind == "application/cloudevents+json", plain:
 		event, err := structured(body)
-		all.add(0, event, err)
+		all.add(0, event, err, meters)
 	default:
 		event, err := fromHeaders(r.Header, body)
-		all.add(0, event, err)
+		all.add(0, event, err, meters)
 	}
 	return all, nil
 }
@@ -123,38 +123,33 @@ func structured(text []byte) (*cloudEvent, error) {
 			return event, fmt.Errorf("has the attribute %q: write %s", name, known)
 		}
 	}
+	event.other = identity{decoded(event.Source), decoded(event.ID)}
 	return event, nil
 }
 
-// escaped matches what a backslash protects in a quoted header.
-var escaped = regexp.MustCompile(`\\(.)`)
-
 // fromHeaders reads an event in binary mode: its attributes are headers, and the body is its data.
 func fromHeaders(h http.Header, body []byte) (*cloudEvent, error) {
-	event := &cloudEvent{DataContentType: h.Get("Content-Type"), Data: body}
-	for _, attribute := range []struct {
-		name  string
-		value *string
-	}{
-		{"specversion", &event.SpecVersion}, {"id", &event.ID}, {"source", &event.Source}, {"type", &event.Type},
-		{"subject", &event.Subject}, {"time", &event.Time},
-	} {
-		given := h.Values("ce-" + attribute.name)
-		if len(given) > 1 {
-			return event, fmt.Errorf("the header ce-%s is there %d times", attribute.name, len(given))
+	event := &cloudEvent{DataContentType: h.Get("Content-Type"), Data: body, Extensions: map[string]json.RawMessage{}}
+	event.other = identity{h.Get("Ce-Source"), h.Get("Ce-Id")}
+	var at string
+	known := map[string]*string{
+		"specversion": &event.SpecVersion, "id": &event.ID, "source": &event.Source, "type": &event.Type,
+		"subject": &event.Subject, "time": &at,
+	}
+	for _, header := range slices.Sorted(maps.Keys(h)) {
+		name, attribute := strings.CutPrefix(strings.ToLower(header), "ce-")
+		switch given := h[header]; {
+		case !attribute:
+		case known[name] == nil:
+			event.Extensions[name] = nil
+		case len(given) > 1:
+			return event, fmt.Errorf("the header ce-%s is there %d times", name, len(given))
+		default:
+			*known[name] = decoded(given[0])
 		}
-		if len(given) == 0 {
-			continue
-		}
-		text := given[0]
-		if quoted := len(text) > 1 && text[0] == '"' && text[len(text)-1] == '"'; quoted {
-			text = escaped.ReplaceAllString(text[1:len(text)-1], "$1")
-		}
-		value, err := url.PathUnescape(text)
-		if err != nil {
-			return event, fmt.Errorf("the header ce-%s has a %% that encodes no byte", attribute.name)
-		}
-		*attribute.value = value
+	}
+	if len(h.Values("Ce-Time")) > 0 {
+		event.Time = &at
 	}
 	return event, nil
 }

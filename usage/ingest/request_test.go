@@ -16,6 +16,7 @@ import (
 	cehttp "github.com/cloudevents/sdk-go/v2/protocol/http"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/usage"
 )
 
 // What the official SDK sends in each content mode is one and the same event.
@@ -78,6 +79,7 @@ func TestDocumentedEvent(t *testing.T) {
 	if !found {
 		t.Fatal("the page shows no event")
 	}
+	body = strings.Replace(body, "'$(date -u +%FT%TZ)'", "2026-03-01T14:03:07Z", 1)
 	db := pgtest.Migrated(t)
 	if status, said := post(t, serve(t, db.Pool()).URL, structuredType, body); status != 204 {
 		t.Errorf("got %d %s", status, said)
@@ -95,7 +97,7 @@ func TestRequests(t *testing.T) {
 		want                string // what is recorded, or part of the response
 	}{
 		"no data":             {structuredType, "", event("a"), 204, "t m 1 {}"},
-		"null data":           {structuredType, "", event("a", `,"data":null,"time":""`), 204, "t m 1 {}"},
+		"null data":           {structuredType, "", event("a", `,"data":null,"time":null`), 204, "t m 1 {}"},
 		"every digit":         {structuredType + "; charset=UTF-8", "", event("a", `,"data":{"value":0.10000000000000000001}`), 204, "t m 0.10000000000000000001 {}"},
 		"base64":              {structuredType, "", event("a", `,"data_base64":"eyJ2YWx1ZSI6N30="`), 204, "t m 7 {}"},
 		"empty batch":         {batch, "", `[]`, 204, ""},
@@ -133,16 +135,35 @@ func TestRequests(t *testing.T) {
 		"one of them in a batch": {batch, "", "[" + event("a") + "," + event("b", `,"data":{"value":1,"value":2}`) + "]", 400,
 			`"refused":[{"index":1,"id":"b","error":"value is there twice: keep one"}]`},
 
+		// Each of these would be billed with a default in place of what its sender means.
+		"empty time":        {structuredType, "", event("a", `,"time":""`), 400, `time is \"\"`},
+		"empty time header": {"application/json", fmt.Sprintf(binary, "a") + "|ce-time: ", `{}`, 400, `time is \"\"`},
+		"zero time":         {structuredType, "", event("a", `,"time":"0001-01-01T00:00:00Z"`), 400, `time is \"0001`},
+		"timestamp":         {structuredType, "", event("a", `,"timestamp":1772373787`), 400, "send it as time"},
+		"top-level value":   {structuredType, "", event("a", `,"value":7`), 400, "send it as data.value"},
+		"value header":      {"", fmt.Sprintf(binary, "a") + "|ce-value: 7", ``, 400, "send it as data.value"},
+		"quantity":          {structuredType, "", event("a", `,"Quantity":7`), 400, "send it as data.value"},
+		"outer dimensions":  {structuredType, "", event("a", `,"dimensions":{"a":"b"}`), 400, "send it as data.dimensions"},
+		"null batch":        {batch, "", `null`, 400, "is not a JSON array"},
+		"other extensions":  {structuredType, "", event("a", `,"count":3,"sampledrate":2,"data":{"value":7}`), 204, "t m 7 {}"},
+
+		"plain JSON":       {"application/json", "", "\ufeff" + event("a"), 204, "t m 1 {}"},
+		"plain JSON batch": {"application/json; charset=utf-8", "", " [" + event("a") + "," + event("b") + "]", 204, "t m 1 {}; t m 1 {}"},
+		"psql's time":      {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07.5+01"`), 204, "t m 1 2026-03-01 13:03:07.5 {}"},
+		"Ruby's time":      {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07 -0100"`), 204, "t m 1 2026-03-01 15:03:07 {}"},
+		"no zone":          {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07"`), 400, "write it as in"},
+		"not gzip":         {structuredType, "Content-Encoding: gzip", event("a"), 400, "is not gzip"},
+
 		"no subject":        {structuredType, "", strings.Replace(event("a"), "subject", "sub", 1), 400, "subject is missing: it names the tenant"},
 		"long subject":      {structuredType, "", strings.Replace(event("a"), `"t"`, `"`+strings.Repeat("t", 256)+`"`, 1), 400, "subject has 256 bytes"},
 		"another version":   {structuredType, "", strings.Replace(event("a"), "1.0", "0.3", 1), 400, "weir reads 1.0"},
 		"header twice":      {"application/json", fmt.Sprintf(binary, "a") + "|ce-subject: u", `{}`, 400, "ce-subject is there 2 times"},
-		"bad escape":        {"application/json", strings.Replace(fmt.Sprintf(binary, "a"), "subject: t", `subject: 50%`, 1), `{}`, 400, "encodes no byte"},
+		"bare percent":      {"application/json", strings.Replace(fmt.Sprintf(binary, "a"), "subject: t", `subject: 50%`, 1), `{}`, 204, "50% m 1 {}"},
 		"not JSON":          {structuredType, "", `{`, 400, "is not one JSON object"},
 		"batch isn't one":   {batch, "", event("a"), 400, "is not a JSON array"},
-		"no CloudEvent":     {"application/json", "", `{}`, 415, "application/cloudevents+json"},
+		"no CloudEvent":     {"text/plain", "", `{}`, 415, "application/cloudevents+json"},
 		"another charset":   {structuredType + "; charset=utf-16", "", `{}`, 415, "use UTF-8"},
-		"compressed":        {structuredType, "Content-Encoding: gzip", `{}`, 415, "send it as it is"},
+		"compressed":        {structuredType, "Content-Encoding: br", `{}`, 415, "send it as it is"},
 		"too many in batch": {batch, "", "[" + strings.Repeat("1,", 1000) + "1]", 413, "has 1001 events: send up to 1000"},
 		"too large":         {structuredType, "", event("a", strings.Repeat(" ", 1<<20)), 413, "too large"},
 	} {
@@ -181,7 +202,7 @@ func FuzzRead(f *testing.F) {
 			}
 			r.Header.Set("Ce-Specversion", "1.0")
 		}
-		all, err := read(r, 10)
+		all, err := read(r, 10, map[string]*Meter{"m": {ValueField: "a.b", Rules: usage.Rules{Dimensions: []string{"a"}}}})
 		if err != nil {
 			return
 		}

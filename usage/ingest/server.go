@@ -18,7 +18,7 @@ import (
 
 // Config holds the limits of a server.
 type Config struct {
-	// Maximum size of a request's body.
+	// Maximum size of a request's body, also after it is decompressed.
 	MaxBody int64 `yaml:"max_body"`
 	// Maximum number of events in a request.
 	MaxEvents int `yaml:"max_events"`
@@ -40,6 +40,9 @@ func (c Config) Validate() error {
 
 // Server takes events at POST /v1/events, and records them while Run runs. GET /v1/usage shows what is counted.
 type Server struct {
+	// Meters are the meters that the server knows, by name. Set them before the first request.
+	Meters map[string]*Meter
+
 	config   Config
 	tokens   func() []string
 	recorder recorder
@@ -76,11 +79,12 @@ func (s *Server) Status() Status {
 // ServeHTTP records events, and responds when they are committed, or shows what is counted.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	tenants, known := s.authorize(r.Header.Get("Authorization"))
+	events := r.URL.Path == "/v1/events" || r.URL.Path == "/api/v1/events" // the second is OpenMeter's
 	switch {
-	case r.URL.Path != "/v1/events" && r.URL.Path != "/v1/usage":
+	case !events && r.URL.Path != "/v1/usage":
 		respond(w, http.StatusNotFound, failure{Error: "there are only POST /v1/events and GET /v1/usage"})
 		return
-	case r.URL.Path == "/v1/events" && r.Method != http.MethodPost:
+	case events && r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
 		respond(w, http.StatusMethodNotAllowed, failure{Error: "use POST"})
 		return
@@ -100,24 +104,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		respond(w, http.StatusRequestEntityTooLarge, failure{Error: "the request is too large: send fewer events"})
 		return
 	}
-	size := r.ContentLength
-	if size < 0 { // it isn't known yet
-		size = s.config.MaxBody
-	}
-	defer s.held.Add(-size)
-	if s.held.Add(size) > s.config.MaxHeld {
-		s.turnedAway.Add(1)
-		w.Header().Set("Retry-After", "1")
-		respond(w, http.StatusTooManyRequests, failure{Error: "too many events are waiting: send them again"})
-		return
-	}
-	r.Body = http.MaxBytesReader(w, r.Body, s.config.MaxBody)
 	s.take(w, r, tenants)
 }
 
 // take reads a request and records the usage of tenants; nil stands for all of them.
 func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) {
-	all, err := read(r, s.config.MaxEvents)
+	b := &body{held: &s.held, most: s.config.MaxHeld}
+	defer b.release()
+	var all *request
+	err := b.open(w, r, s.config.MaxBody)
+	if err == nil {
+		all, err = read(r, s.config.MaxEvents, s.Meters)
+	}
 	if err == nil {
 		if tenants != nil {
 			all.limit(tenants)
@@ -126,6 +124,10 @@ func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) 
 	}
 	var wrong *requestError
 	switch {
+	case errors.Is(err, errBusy):
+		s.turnedAway.Add(1)
+		w.Header().Set("Retry-After", "1")
+		respond(w, http.StatusTooManyRequests, failure{Error: err.Error()})
 	case errors.As(err, &wrong):
 		respond(w, wrong.status, failure{Error: err.Error()})
 	case err != nil:

@@ -28,7 +28,7 @@ func TestGroupCommit(t *testing.T) {
 	for i := range requests {
 		all.Go(func() {
 			one := &request{}
-			one.add(0, &cloudEvent{SpecVersion: "1.0", ID: fmt.Sprint(i), Source: "s", Type: "m", Subject: "t"}, nil)
+			one.add(0, &cloudEvent{SpecVersion: "1.0", ID: fmt.Sprint(i), Source: "s", Type: "m", Subject: "t"}, nil, nil)
 			if err := s.recorder.record(t.Context(), one); err != nil {
 				t.Error(err)
 			}

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -23,22 +25,40 @@ type Total struct {
 	Total string    `json:"total"` // an exact decimal
 }
 
+// report is the body of a response with totals.
+type report struct {
+	Usage   []Total `json:"usage"`
+	Warning string  `json:"warning,omitempty"`
+}
+
+const shiftedWarning = "the offset of this zone isn't a whole number of windows, so each total lacks its first minutes, which " +
+	"are in the total before it: for exact totals from the next hour on, set the meter's window to 15m"
+
+// offset matches a zone such as +05:30 or UTC-3, which Postgres reads with the opposite sign.
+var offset = regexp.MustCompile(`^(?i:UTC|GMT)? *[-+]?[0-9]`)
+
 // maxTotals limits the totals of a response.
 const maxTotals = 10_000
 
 // totalsSQL adds up windows by $1 in the time zone $2. Each series has one last value, that of its latest window. The
-// sources are looked up one by one, since the index of the windows begins with them.
+// sources are looked up one by one, since the index of the windows begins with them. A total is shifted if it begins
+// within a window.
 const totalsSQL = `
 WITH RECURSIVE sources (source) AS (
     SELECT min(source) FROM weir.windows
      UNION ALL
     SELECT (SELECT min(w.source) FROM weir.windows w WHERE w.source > s.source) FROM sources s WHERE s.source IS NOT NULL
 )
-SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bigint, trim_scale(sum(total))::text
+SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bigint, trim_scale(sum(total))::text, bool_or(shifted)
   FROM (SELECT date_trunc($1, w.from_at, $2) AS at, w.source, w.meter, w.dimensions, sum(w.rows) AS rows,
-               CASE w.aggregate WHEN 'last' THEN (array_agg(w.total ORDER BY w.from_at DESC))[1] ELSE sum(w.total) END AS total
+               CASE w.aggregate WHEN 'last' THEN (array_agg(w.total ORDER BY w.from_at DESC))[1] ELSE sum(w.total) END AS total,
+               bool_or(CASE WHEN w.aggregate IN ('max', 'unique') OR b.second % 3600 = 0 THEN false
+                            ELSE b.second % coalesce((SELECT extract(epoch FROM m.width) FROM weir.meters m
+                                                       WHERE m.meter = w.meter AND m.valid_from <= w.from_at
+                                                       ORDER BY m.valid_from DESC LIMIT 1), 3600) <> 0 END) AS shifted
           FROM sources s
           JOIN weir.windows w ON w.source = s.source
+         CROSS JOIN LATERAL (SELECT extract(epoch FROM date_trunc($1, w.from_at, $2)) AS second) b
          WHERE w.tenant_key = $4
            AND ($5 = '' OR w.meter = $5)
            AND w.from_at >= coalesce(nullif($6, '')::timestamptz, date_trunc('month', now(), $2))
@@ -74,6 +94,8 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, tenants []string) 
 		err = errors.New("tenant is missing")
 	case !slices.Contains([]string{"hour", "day", "month"}, by):
 		err = fmt.Errorf("by is %.40q: use hour, day or month", by)
+	case offset.MatchString(zone) && strings.ContainsAny(zone, "123456789"):
+		err = fmt.Errorf("zone is %.40q: use a name such as Asia/Kolkata", zone)
 	}
 	if err != nil {
 		respond(w, http.StatusBadRequest, failure{Error: err.Error()})
@@ -92,31 +114,35 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, tenants []string) 
 		s.recorder.log.Warn("usage can't be shown", "error", err)
 		w.Header().Set("Retry-After", "1")
 		respond(w, http.StatusServiceUnavailable, failure{Error: "the usage can't be read now: ask again"})
-	case len(all) > maxTotals:
+	case len(all.Usage) > maxTotals:
 		respond(w, http.StatusBadRequest, failure{Error: fmt.Sprintf("there are more than %d totals: ask for a shorter time", maxTotals)})
 	default:
 		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(map[string][]Total{"usage": all}) //nolint:errcheck // the client has gone
+		json.NewEncoder(w).Encode(all) //nolint:errcheck // the client has gone
 	}
 }
 
-func (s *Server) totals(ctx context.Context, args ...any) ([]Total, error) {
+func (s *Server) totals(ctx context.Context, args ...any) (report, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	tx, err := s.recorder.db.Begin(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("begin: %w", err)
+		return report{}, fmt.Errorf("begin: %w", err)
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
 	rows, err := tx.Query(ctx, totalsSQL, args...)
 	if err != nil {
-		return nil, err
+		return report{}, err
 	}
-	all := []Total{} // none is an empty list, not null
+	all := report{Usage: []Total{}} // none is an empty list, not null
 	var t Total
-	_, err = pgx.ForEachRow(rows, []any{&t.From, &t.Meter, &t.Group, &t.Rows, &t.Total}, func() error {
+	var shifted bool
+	_, err = pgx.ForEachRow(rows, []any{&t.From, &t.Meter, &t.Group, &t.Rows, &t.Total, &shifted}, func() error {
 		t.From = t.From.UTC()
-		all = append(all, t)
+		all.Usage = append(all.Usage, t)
+		if shifted {
+			all.Warning = shiftedWarning
+		}
 		return nil
 	})
 	return all, err

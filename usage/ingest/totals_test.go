@@ -17,7 +17,8 @@ func TestTotals(t *testing.T) {
 		SELECT source, tenant, meter, at, format('{"a": "%s"}', a), at + interval '1 hour', CASE meter WHEN 'level' THEN 'last' ELSE 'sum' END, 1, total, total, at
 		  FROM (VALUES ('usage', 't', 'm', 'x', '2026-03-10T22:00:00Z'::timestamptz, 1.50), ('usage', 't', 'm', 'y', '2026-03-10T22:00:00Z', 2), ('calls', 't', 'm', 'x', '2026-03-10T23:00:00Z', 4),
 		               ('usage', 't', 'level', 'x', '2026-03-10T08:00:00Z', 9), ('usage', 't', 'level', 'x', '2026-03-10T09:00:00Z', 7), ('usage', 't', 'level', 'y', '2026-03-10T08:00:00Z', 1),
-		               ('usage', 'u', 'm', 'x', '2026-03-10T22:00:00Z', 100)) v (source, tenant, meter, a, at, total)`)
+		               ('usage', 't', 'fine', 'x', '2026-03-10T22:00:00Z', 5), ('usage', 'u', 'm', 'x', '2026-03-10T22:00:00Z', 100)) v (source, tenant, meter, a, at, total)`)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, width) VALUES ('fine', 'sum', 'test', '15 minutes')`)
 	server := start(t, New(Defaults(), db.Pool(), func() []string { return []string{"any", "limited tenants=t"} }, slog.New(slog.DiscardHandler)))
 	for _, tt := range []struct {
 		token, query string
@@ -29,6 +30,9 @@ func TestTotals(t *testing.T) {
 		{"any", "tenant=t&meter=m&from=2026-03-01T00:00:00Z&by=month&group=a", 200, `{"usage":[{"from":"2026-03-01T00:00:00Z","meter":"m","group":"x","rows":2,"total":"5.5"},{"from":"2026-03-01T00:00:00Z","meter":"m","group":"y","rows":1,"total":"2"}]}`},
 		{"any", "tenant=t&meter=level&from=2026-03-01T00:00:00Z", 200, `"rows":3,"total":"8"}`},
 		{"any", "tenant=t&from=2026-03-10T23:00:00Z&to=2026-03-10T23:00:00Z", 200, `{"usage":[]}`},
+		{"any", "tenant=t&meter=m&from=2026-03-01T00:00:00Z&zone=Asia/Kolkata", 200, `"total":"7.5"}],"warning":"the offset of this zone`},
+		{"any", "tenant=t&meter=fine&from=2026-03-01T00:00:00Z&zone=Asia/Kathmandu", 200, `"total":"5"}]}`},
+		{"any", "tenant=t&zone=%2B05:30", 400, "use a name"},
 		{"limited", "tenant=u", 403, "may not see"},
 		{"nobody", "tenant=t", 401, "Bearer"},
 		{"any", "", 400, "tenant is missing"},

@@ -41,6 +41,10 @@ func listenForEvents(c *config.Config, pool *connect.Pool, registry prometheus.R
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with usage.ingest.listen, or off", settings.Listen, err)
 	}
 	server := ingest.New(settings.Config, pool, func() []string { return tokens.Current().Lines() }, log)
+	server.Meters = map[string]*ingest.Meter{}
+	for name, rules := range lanes.Rules(c) {
+		server.Meters[name] = &ingest.Meter{Rules: *rules, ValueField: c.Usage.Meters[name].ValueField}
+	}
 	registry.MustRegister(intakeMetrics(server.Status)...)
 	log.Info("taking usage", "address", socket.Addr().String(), "path", "/v1/events")
 	ctx, end := context.WithCancel(context.Background())
