@@ -1,0 +1,64 @@
+package count
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
+type Warning struct {
+	Kind      string `json:"kind"` // dimension, future, max_series, no_key or silent
+	Meter     string `json:"meter"`
+	TenantKey string `json:"tenant_key,omitempty"` // "": it is about the whole meter
+	Problem   string `json:"problem"`
+	Fix       string `json:"fix"`
+}
+
+// ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
+func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
+	rows, err := db.Query(ctx, statement("warnings", nil))
+	if err != nil {
+		return nil, fmt.Errorf("warnings about usage: %w", err)
+	}
+	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (w Warning, err error) {
+		var at time.Time
+		var number, omitted int64
+		if err := row.Scan(&w.Kind, &w.Meter, &w.TenantKey, &at, &number, &omitted); err != nil {
+			return w, err
+		}
+		w.describe(at.UTC().Format(time.RFC3339), number)
+		if omitted > 0 {
+			w.Problem += fmt.Sprintf(" (and %d more of this kind)", omitted)
+		}
+		return w, nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("warnings about usage: %w", err)
+	}
+	return all, nil
+}
+
+// describe words a finding of warnings.sql.
+func (w *Warning) describe(at string, number int64) {
+	whose := fmt.Sprintf("tenant %q has usage of %s", w.TenantKey, w.Meter)
+	switch w.Kind {
+	case "dimension":
+		w.Problem = fmt.Sprintf("%s since %s with a dimension that is empty, longer than 100 characters or has spaces around it: its items will be quarantined", whose, at)
+		w.Fix = "correct the producer; then take the usage back and record it again, or replace the quarantined items"
+	case "future":
+		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s: it is missing from the current bill", whose, at)
+		w.Fix = "check the producer's clock and unit of time, then correct the usage: see Corrections in docs/usage.md"
+	case "max_series":
+		w.Problem = fmt.Sprintf("%s in %d series of one window, more than max_series, since %s: those windows aren't billed", whose, number, at)
+		w.Fix = "weir usage series --tenant shows them; see max_series in docs/usage.md"
+	case "no_key":
+		w.Problem = fmt.Sprintf("%s without any key, most recently at %s: the meter counts unique keys, so it bills nothing", whose, at)
+		w.Fix = "record the usage again with its key"
+	case "silent":
+		w.Problem = fmt.Sprintf("meter %s has fallen silent: its latest counted usage is of %s", w.Meter, at)
+		w.Fix = "check that its producers still record usage; for a retired meter, this warning ends after 35 days"
+	}
+}
