@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -34,11 +35,11 @@ var flaws = map[string]string{ // text → what it is said to do
 func TestFlaws(t *testing.T) {
 	db := pgtest.Migrated(t)
 	for text, want := range flaws {
-		if got := flaw(text); !strings.HasPrefix(got, want) || (got == "") != (want == "") {
+		if got := strict.Flaw(text); !strings.HasPrefix(got, want) || (got == "") != (want == "") {
 			t.Errorf("%+q: want %q, got %q", text, want, got)
 		}
-		if got := one[string](t, db, `SELECT coalesce(weir.flaw($1), '')`, text); got != flaw(text) {
-			t.Errorf("%+q: Go says %q, the schema %q", text, flaw(text), got)
+		if got := one[string](t, db, `SELECT coalesce(weir.flaw($1), '')`, text); got != strict.Flaw(text) {
+			t.Errorf("%+q: Go says %q, the schema %q", text, strict.Flaw(text), got)
 		}
 	}
 }
@@ -58,7 +59,7 @@ SELECT c, coalesce(weir.flaw('a' || chr(c) || 'a'), '')
 	var got string
 	_, err = pgx.ForEachRow(rows, []any{&c, &got}, func() error {
 		seen++
-		if want := flaw("a" + string(c) + "a"); got != want && differ < 10 {
+		if want := strict.Flaw("a" + string(c) + "a"); got != want && differ < 10 {
 			differ++
 			t.Errorf("%U: Go says %q, the schema %q", c, want, got)
 		}

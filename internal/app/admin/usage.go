@@ -12,11 +12,15 @@ import (
 type UsageStatus struct {
 	count.Progress
 	Differences []count.Difference `json:"differences"`
+	Warnings    []count.Warning    `json:"warnings"`
 }
 
 // UsageStatus reads how far usage is counted. It reads none of its rows.
 func (db *Database) UsageStatus(ctx context.Context) (s UsageStatus, err error) {
 	if s.Progress, err = count.ReadProgress(ctx, db); err != nil {
+		return s, err
+	}
+	if s.Warnings, err = count.ReadWarnings(ctx, db); err != nil {
 		return s, err
 	}
 	s.Differences, err = doctor.Differences(ctx, db)

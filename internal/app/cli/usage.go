@@ -40,6 +40,9 @@ func (a *app) usageStatusCommand() *cobra.Command {
 				}
 				return a.emit(s, func(w io.Writer) {
 					printProgress(w, s.Progress)
+					for _, warning := range s.Warnings {
+						fmt.Fprintf(w, "\nWARNING: %s\n  → %s\n", sanitize.Line(warning.Problem), warning.Fix)
+					}
 					for _, d := range s.Differences {
 						fmt.Fprintf(w, "\n%s\n  → %s\n", sanitize.Line(d.String()), d.Mend())
 					}

@@ -41,6 +41,7 @@ func (d *Doctor) usage(ctx context.Context) {
 	}
 	d.meters(ctx)
 	d.series()
+	d.usageWarnings(ctx)
 	p, err := count.ReadProgress(ctx, d.db)
 	if err != nil {
 		d.trouble(check, err)

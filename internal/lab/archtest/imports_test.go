@@ -22,7 +22,7 @@ var siblings = []struct {
 }{
 	{"outbox", []string{"exporter/stripe/payload", "internal/base/strict"}, "a producer imports it: it brings nothing of the relay along but the rules for payloads and JSON"},
 	{"outbox/gormoutbox", []string{"outbox"}, "it finds GORM's transaction, and leaves the rest to outbox"},
-	{"usage", []string{"internal/base/strict"}, "a producer imports it: it brings nothing of the relay along but the rule for JSON"},
+	{"usage", []string{"exporter/stripe/payload", "internal/base/strict"}, "a producer imports it: it brings nothing of the relay along but the rules for payloads and JSON"},
 	{"usage/ingest", []string{"internal/base/crash", "internal/base/setting", "internal/base/strict", "usage"}, "it does what producers do, for those who can't reach the database"},
 	{"inbox", nil, "a consumer imports it: it brings nothing of the relay along"},
 	{"migrations", []string{"internal/base/connect"}, "the schema is what the others agree on, and depends on none of them"},
@@ -80,7 +80,7 @@ var siblings = []struct {
 		"it does what operators ask for, whoever asks: it knows no command line and no page"},
 	{"internal/app/doctor", []string{"checkpoint", "exporter", "home", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/app/retention", "internal/base/sanitize", "internal/base/units", "machine", "migrations", "relay", "replication", "subscription", "usage/count"},
 		"it tries what a relay does, and runs none; who asks prints what it finds"},
-	{"internal/app/lanes", []string{"exporter", "exporter/kafka", "exporter/metronome", "exporter/nats", "exporter/null", "exporter/rabbitmq", "exporter/stripe", "exporter/webhook", "internal/app/config", "machine", "reconcile", "replication", "usage/count", "exporter/stripe/account"}, "it turns settings into what the parts take, and starts none of them"},
+	{"internal/app/lanes", []string{"exporter", "exporter/kafka", "exporter/metronome", "exporter/nats", "exporter/null", "exporter/rabbitmq", "exporter/stripe", "exporter/webhook", "internal/app/config", "machine", "reconcile", "replication", "usage", "usage/count", "exporter/stripe/account", "exporter/stripe/payload"}, "it turns settings into what the parts take, and starts none of them"},
 	{"internal/app/console", []string{"internal/app/admin", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "usage/count"},
 		"it shows what the database knows, and acts as the commands do: it knows no running relay"},
 	{"internal/app/bulk", []string{"internal/base/connect", "internal/base/setting", "internal/base/strict", "internal/base/units", "outbox", "usage"}, "it reads files and does what producers do: it knows no relay, and no command line"},

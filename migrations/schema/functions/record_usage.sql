@@ -12,8 +12,9 @@ BEGIN
       FROM weir.record_events(jsonb_build_array(jsonb_build_object('n', 0, 'source', source, 'event_id', event_id, 'tenant_key', tenant_key,
                'meter', meter, 'value', value, 'at', at, 'dimensions', dimensions, 'key', key))) r;
     IF refused = 'different' THEN
-        RAISE EXCEPTION 'weir.record_usage: event % is recorded with other content', to_json(event_id)
-            USING ERRCODE = 'WE001', HINT = 'Another event needs an event_id of its own: send the difference as a correction.';
+        RAISE EXCEPTION 'weir.record_usage: event % is recorded with other content or another time', to_json(event_id)
+            USING ERRCODE = 'WE001', HINT = 'The first version counts. If this is a repeat, drop it: a new event_id would count it twice. '
+                                            'If it is a correction, record only the difference as a new event.';
     ELSIF refused = 'forgotten' THEN
         RAISE EXCEPTION 'weir.record_usage: event % happened at %, too long ago to tell whether it is recorded', to_json(event_id), at
             USING ERRCODE = 'WE002', HINT = 'If it isn''t, record it without an event_id. usage.dedupe_window says how long weir remembers events.';
