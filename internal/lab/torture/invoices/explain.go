@@ -14,11 +14,14 @@ SELECT format('item %s %s, enqueued %s, %s %s %s', o.subject_ref, o.payload, o.i
  UNION ALL
 SELECT format('window %s to %s %s: total %s, emitted %s, held %s, due %s', from_at, to_at, dimensions, total, emitted, held, next_at)
   FROM weir.windows
- WHERE tenant_key = $1 AND meter = $2`
+ WHERE tenant_key = $1 AND meter = $2
+ UNION ALL
+SELECT format('edge %s %s', at, kind) FROM weir.edges WHERE tenant_key = $1 AND $2 = ANY (coalesce(meters, ARRAY[$2]))`
 
 // explain writes the ledger of a wrong line into the journal, and what weir has made of it.
 func (w *world) explain(ctx context.Context, problem error, l *line) {
-	w.note("%v\nIt ends by %s, and is fixed at %s. The tenant moves at %s. The meter: %+v", problem, l.period.ending, stamp(l.fixed), stamp(l.tenant.moved), *l.meter)
+	w.note("%v\nIt ends by %s, and is fixed at %s. The tenant moves at %s. Its start is known at %s, its end at %s. The meter changes at %s: %+v", problem, l.period.ending, stamp(l.fixed), stamp(l.tenant.moved),
+		stamp(w.known(l.opens)), stamp(w.known(l.closes)), stamp(l.meter.changed), l.meter)
 	for _, r := range l.tenant.ledger[l.meter] {
 		fmt.Fprintf(&w.journal, "row at %s: %v %s %s, recorded %s, timely %t, lowers %t\n", stamp(r.at), r.value, r.region, r.key, stamp(r.recorded), w.timely(r, l), r.lowers != nil)
 	}

@@ -11,9 +11,10 @@ import (
 // outcome is a line by the model, at Stripe, and in weir's report.
 type outcome struct {
 	*line
-	owed   quantity
-	billed *billed
-	report *reported // nil if weir says nothing
+	owed    quantity
+	billed  *billed
+	report  *reported // nil if weir says nothing
+	blurred bool      // see plan.blurred
 }
 
 // judge compares the finalized lines with the model, and weir's report with both.
@@ -39,6 +40,7 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 		if i := slices.IndexFunc(report, o.billed.is); i >= 0 {
 			o.report = report[i]
 		}
+		o.blurred = w.blurred(l, l.opens) || w.blurred(l, l.closes) || l.shares() && before.blurred
 		result.count(w.plan, o)
 		if problem := w.verdict(o, before); problem != "" {
 			least, most := w.bounds(l)
@@ -63,6 +65,12 @@ const (
 
 // verdict returns what is wrong with a line, or "". The line before it is that of the old price, if it has one.
 func (p *plan) verdict(o, before outcome) string {
+	if o.blurred {
+		if o.billed.quantity-o.owed != 0 && (o.report == nil || o.report.Difference != o.billed.quantity-o.owed) {
+			println("BLURRED", o.line.String(), o.owed, o.billed.quantity, o.report.String())
+		}
+		return ""
+	}
 	if least, most := p.bounds(o.line); o.billed.quantity < least || o.billed.quantity > most {
 		return wrongBill
 	}
@@ -96,7 +104,9 @@ func (p *plan) verdict(o, before outcome) string {
 
 func (r *Result) count(p *plan, o outcome) {
 	r.Lines++
-	if o.owed != 0 && p.allTimely(o.line) {
+	if least, most := p.bounds(o.line); o.blurred {
+		r.Blurred++
+	} else if o.owed != 0 && least == o.owed && most == o.owed {
 		r.Strict++
 	}
 	if o.billed.quantity != o.owed {

@@ -9,6 +9,7 @@ import (
 // meter is a meter of weir and of Stripe. Both name it after its aggregate.
 type meter struct {
 	name          string
+	repeat        bool
 	before, after settings
 	changed       time.Time // the first run with the settings after; zero if there is none
 }
@@ -27,6 +28,14 @@ type settings struct {
 	byRegion             bool
 }
 
+func (m *meter) String() string {
+	return fmt.Sprintf("repeat %t, %v, then %v", m.repeat, m.before, m.after)
+}
+
+func (s settings) String() string {
+	return fmt.Sprintf("window %v, every %v, grace %v, by region %t", s.window, s.every, s.grace, s.byRegion)
+}
+
 func drawSettings(d dice) settings {
 	return settings{
 		window: pick(d, time.Hour, time.Hour, 15*time.Minute, time.Minute), every: pick(d, 24*time.Hour, 24*time.Hour, 10*time.Minute),
@@ -36,7 +45,7 @@ func drawSettings(d dice) settings {
 
 func (p *plan) drawMeters(d dice) {
 	for _, name := range []string{sum, count, last, maximum, unique} {
-		m := &meter{name: name, before: drawSettings(d), after: drawSettings(d)}
+		m := &meter{name: name, repeat: name == last && d.oneIn(2), before: drawSettings(d), after: drawSettings(d)}
 		if d.oneIn(3) {
 			m.changed, _ = p.healthyRun(d, func(at time.Time) bool { // the run stays within its hour, and no killed relay seems alive
 				return at.Truncate(time.Hour).Equal(at.Add(spread).Truncate(time.Hour)) && p.healthyAround(at)
@@ -67,15 +76,16 @@ func (m *meter) byRegion(at time.Time) bool {
 // config returns weir's configuration file for a run.
 func (p *plan) config(at time.Time, database, stripe string) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, `database: {url: %q, pool_size: 2}
+	fmt.Fprintf(&text, `database: {url: %q, pool_size: 3}
 replication: {enabled: false}
 http: {listen: "off"}
+reconcile: {interval: %v, grace: 2m}
 lanes:
   stripe:
     stripe: {key: %s, url: %q, stream: %t, concurrency: 4, rate: 100000}
 usage:
   meters:
-`, database, key, stripe, p.stream)
+`, database, p.learnEvery, key, stripe, p.stream)
 	for _, m := range p.meters {
 		s, dimensions := m.before, ""
 		if !m.changed.IsZero() && !at.Before(m.changed) {
@@ -84,8 +94,8 @@ usage:
 		if s.byRegion {
 			dimensions = "region"
 		}
-		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s]}\n",
-			m.name, s.window, s.every, s.grace, dimensions)
+		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s], repeat: %t}\n",
+			m.name, s.window, s.every, s.grace, dimensions, m.repeat)
 	}
 	return text.String()
 }

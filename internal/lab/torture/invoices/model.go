@@ -9,14 +9,36 @@ import (
 
 // line is a metered line that Stripe must finalize.
 type line struct {
-	tenant     *tenant
-	customer   string
-	meter      *meter
-	period     period
-	begins     time.Time // max and unique start from zero here
-	start, end time.Time // of its usage: a part of the period if the price changes
-	fixed      time.Time // Stripe counts it for the last time
-	removed    bool      // it is the invoice item of a price that was replaced
+	tenant        *tenant
+	customer      string
+	meter         *meter
+	period        period
+	begins        time.Time // max and unique start from zero here
+	start, end    time.Time // of its usage: a part of the period if the price changes
+	opens, closes bound     // start and end
+	fixed         time.Time // Stripe counts it for the last time
+	removed       bool      // it is the invoice item of a price that was replaced
+}
+
+// bound is where a line starts or ends.
+type bound struct {
+	at       time.Time
+	told     time.Time // from when it is in weir.edges, or can be learnt
+	inserted bool
+	flushed  bool // the application flushes in the last minutes
+}
+
+// planned returns a bound that Stripe shows from a time on.
+func (p *plan) planned(at, shown time.Time) bound {
+	return bound{at: at, told: shown, inserted: p.edges == allEdges}
+}
+
+// sudden returns the bound of a change.
+func (p *plan) sudden(s *subscription, at time.Time) bound {
+	if p.edges == noEdges {
+		return bound{at: at, told: at, flushed: s.flushes}
+	}
+	return bound{at: at, told: at.Add(announceAt), inserted: true}
 }
 
 // lines returns the lines of the periods that end by the last moment. Trials are free, and have none.
@@ -24,15 +46,32 @@ func (p *plan) lines() (all []*line) {
 	for _, t := range p.tenants {
 		for _, customer := range t.customers() {
 			for _, s := range t.subscriptions {
-				for _, period := range s.periods {
-					if period.trial || period.end.After(p.end().Add(spread)) {
-						continue
-					}
-					for _, m := range s.meters {
-						l := line{t, customer, m, period, period.start, period.start, period.end, p.fixed(period, m), false}
-						all = append(all, l.parts(s.flexible)...)
-					}
-				}
+				all = append(all, p.linesOf(t, customer, s)...)
+			}
+		}
+	}
+	return all
+}
+
+func (p *plan) linesOf(t *tenant, customer string, s *subscription) (all []*line) {
+	closes := p.planned(s.periods[0].start, s.periods[0].start)
+	for _, period := range s.periods {
+		opens := closes
+		if closes = p.planned(period.end, period.start); period.end.Before(period.planned) {
+			closes = p.sudden(s, period.end)
+		}
+		if period.trial || period.end.After(p.end().Add(spread)) {
+			continue
+		}
+		for _, m := range s.meters {
+			l := line{
+				tenant: t, customer: customer, meter: m, period: period,
+				begins: period.start, start: period.start, end: period.end, opens: opens, closes: closes, fixed: p.fixed(period, m),
+			}
+			if period.repriced == m {
+				all = append(all, l.parts(p.sudden(s, period.repricedAt), s.flexible)...)
+			} else {
+				all = append(all, &l)
 			}
 		}
 	}
@@ -40,16 +79,13 @@ func (p *plan) lines() (all []*line) {
 }
 
 // parts divides a line at a change of its price. In classic mode Stripe drops the usage before it.
-func (l line) parts(flexible bool) []*line {
-	if l.period.repriced != l.meter {
-		return []*line{&l}
-	}
-	old, at := l, l.period.repricedAt
-	old.end, old.fixed, old.removed = at, at, true
-	if l.start = at; flexible {
+func (l line) parts(change bound, flexible bool) []*line {
+	old := l
+	old.end, old.closes, old.fixed, old.removed = change.at, change, change.at, true
+	if l.start, l.opens = change.at, change; flexible {
 		return []*line{&old, &l}
 	}
-	l.begins = at
+	l.begins = change.at
 	return []*line{&l}
 }
 
@@ -112,7 +148,10 @@ func (l *line) adds(r *row) quantity {
 // level returns the sum of each series' latest value, or 0 if the line has no row. New dimensions end all series.
 func (l *line) level(rows []*row) (q quantity) {
 	rows = slices.SortedFunc(slices.Values(rows), func(a, b *row) int { return b.at.Compare(a.at) })
-	latest := slices.IndexFunc(rows, func(r *row) bool { return l.bills(r) && !r.at.Before(l.start) })
+	latest := slices.IndexFunc(rows, l.has)
+	if l.repeated(rows) {
+		latest = slices.IndexFunc(rows, func(r *row) bool { return r.at.Before(l.start) })
+	}
 	if latest < 0 {
 		return 0
 	}
@@ -124,6 +163,14 @@ func (l *line) level(rows []*row) (q quantity) {
 		}
 	}
 	return q
+}
+
+func (l *line) has(r *row) bool { return l.bills(r) && !r.at.Before(l.start) }
+
+// repeated reports whether the line has no level of its own, and gets the one before it. That goes to the customer at
+// its start.
+func (l *line) repeated(rows []*row) bool {
+	return l.meter.repeat && l.tenant.customer(l.start) == l.customer && !slices.ContainsFunc(rows, l.has)
 }
 
 // reached returns the sum of each series' maximum or number of keys before a time. A period keeps its dimensions.

@@ -10,14 +10,16 @@ import (
 
 // plan is everything that a seed decides.
 type plan struct {
-	interval string      // of the prices: day, week or month
-	moments  []time.Time // subscriptions begin, renew, change and end within spread after these, two in an interval
-	rules    invoicing.Rules
-	lag      time.Duration // until Stripe has processed an event
-	stream   bool          // the lane sends in batches
-	runs     []run
-	meters   []*meter
-	tenants  []*tenant
+	interval   string      // of the prices: day, week or month
+	moments    []time.Time // subscriptions begin, renew, change and end within spread after these, two in an interval
+	rules      invoicing.Rules
+	lag        time.Duration // until Stripe has processed an event
+	stream     bool          // the lane sends in batches
+	edges      edges
+	learnEvery time.Duration // reconcile.interval
+	runs       []run
+	meters     []*meter
+	tenants    []*tenant
 }
 
 const (
@@ -30,6 +32,15 @@ const (
 	sendsAt    = -100 * time.Second // the last two minutes have begun for all periods of the moment
 	catchesUp  = 5 * time.Minute    // it sends what was late
 	announceAt = countsAt - time.Minute
+)
+
+// edges says which edges the application inserts. weir has to learn the others.
+type edges string
+
+const (
+	noEdges     edges = "no edges"
+	changeEdges edges = "edges for changes"
+	allEdges    edges = "all edges"
 )
 
 // run is one weir run --once.
@@ -67,6 +78,7 @@ func pick[T any](d dice, among ...T) T { return among[d.IntN(len(among))] }
 func draw(seed uint64) *plan {
 	d := dice{rand.New(rand.NewPCG(seed, 0))}
 	p := &plan{interval: pick(d, "day", "day", "week", "month", "month"), lag: pick(d, 0, 40*time.Second, time.Minute), stream: d.oneIn(6)}
+	p.edges, p.learnEvery = pick(d, noEdges, noEdges, noEdges, changeEdges, allEdges), pick(d, time.Minute, time.Minute, 15*time.Minute)
 	p.drawMoments(d)
 	p.rules = invoicing.Rules{
 		DraftDelay: pick(d, 0, 0, 16*time.Minute), Grace: pick(d, time.Hour, time.Hour, 3*time.Hour), EventDelay: pick(d, 0, 30*time.Second),
@@ -114,11 +126,12 @@ func (p *plan) drawRuns(d dice) {
 	p.runs = []run{{at: p.moments[0].Add(catchesUp)}}
 	for _, moment := range p.moments[1:] {
 		for _, offset := range []time.Duration{countsAt, sendsAt, catchesUp} {
-			if offset == catchesUp && d.oneIn(2) { // a run costs more than all else
+			before := p.runs[len(p.runs)-1].fault
+			if offset == catchesUp && before == healthy && d.oneIn(2) { // a run costs more than all else
 				continue
 			}
 			r := run{at: moment.Add(offset)}
-			switch before := p.runs[len(p.runs)-1].fault; {
+			switch {
 			case (before == absent || before == outage) && d.oneIn(2):
 				r.fault = before
 			case d.oneIn(rarity):

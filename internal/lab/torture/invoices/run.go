@@ -12,13 +12,14 @@ import (
 
 // Result counts the lines of a seed.
 type Result struct {
-	Lines  int // that the model has computed
-	Strict int // of those, lines with usage that had to equal the model
-	Differ int // lines that differ, because usage was late
+	Lines   int // that the model has computed
+	Strict  int // of those, lines with usage that had to equal the model
+	Blurred int // lines with usage that was counted before weir could know their bounds
+	Differ  int // lines that differ, because usage was late
 }
 
 func (r Result) String() string {
-	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d differ", r.Lines, r.Strict, r.Differ)
+	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ", r.Lines, r.Strict, r.Blurred, r.Differ)
 }
 
 // Run plays a seed, and judges its invoices.
@@ -50,7 +51,7 @@ func (w *world) play(ctx context.Context) (result Result, err error) {
 	w.stripe = newStripe(w.plan, a.clock.now)
 	w.gate = newGate(w.stripe)
 	defer w.gate.Close()
-	w.note("periods of a %s, a lag of %v, %+v\n%s", w.interval, w.lag, w.rules, w.config(w.moments[0], "", ""))
+	w.note("periods of a %s, %s, learnt every %v, a lag of %v, %+v\n%s", w.interval, w.edges, w.learnEvery, w.lag, w.rules, w.config(w.moments[0], "", ""))
 	for _, s := range w.story() {
 		if err := a.clock.jump(s.at); err != nil {
 			return result, err

@@ -125,6 +125,7 @@ func (w *world) stripeSteps(customer string, s *subscription) (steps []step) {
 }
 
 // edgeSteps fills weir.edges as the manual says: both bounds when a period begins, and a change a few minutes ahead.
+// Without edges, it may flush before a change.
 func (w *world) edgeSteps(t *tenant, s *subscription) (steps []step) {
 	var own []string // nil: all meters
 	for _, m := range s.meters {
@@ -138,16 +139,27 @@ func (w *world) edgeSteps(t *tenant, s *subscription) (steps []step) {
 			return w.exec(ctx, `INSERT INTO weir.edges (tenant_key, at, kind, meters) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`, t.key, at, kind, meters)
 		}})
 	}
+	announce := func(at time.Time, kind string, meters []string) {
+		if b := w.sudden(s, at); b.inserted {
+			insert(b.told, at, kind, meters)
+		} else if b.flushed {
+			steps = append(steps, w.flush(t, at.Add(sendsAt-spread)))
+		}
+	}
 	for _, p := range s.periods {
-		insert(p.start, p.start, "period", own)
-		insert(p.start, p.planned, "period", own)
+		if w.edges == allEdges {
+			insert(p.start, p.start, "period", own)
+			insert(p.start, p.planned, "period", own)
+		}
 		if p.repriced != nil && s.flexible {
-			insert(p.repricedAt.Add(announceAt), p.repricedAt, "price", own)
+			announce(p.repricedAt, "price", []string{p.repriced.name})
 		} else if p.repriced != nil {
-			insert(p.repricedAt.Add(announceAt), p.repricedAt, "period", []string{p.repriced.name})
+			announce(p.repricedAt, "period", []string{p.repriced.name})
 		}
 		if p.end.Before(p.planned) {
-			insert(p.end.Add(announceAt), p.end, "period", own)
+			announce(p.end, "period", own)
+		}
+		if p.end.Before(p.planned) && w.edges == allEdges {
 			steps = append(steps, step{p.end, func(ctx context.Context) error {
 				return w.exec(ctx, `DELETE FROM weir.edges WHERE tenant_key = $1 AND at = $2`, t.key, p.planned)
 			}})

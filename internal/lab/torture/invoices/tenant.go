@@ -30,6 +30,7 @@ type subscription struct {
 	meters    []*meter
 	flexible  bool // the billing mode
 	intervals int  // in a period
+	flushes   bool // before a change for which no edge is inserted
 	periods   []period
 }
 
@@ -81,15 +82,15 @@ func (p *plan) drawTenant(d dice, key string) *tenant {
 
 // drawSubscription draws a subscription whose every bound is offset after a moment.
 func (p *plan) drawSubscription(d dice, meters []*meter, offset time.Duration) *subscription {
-	s := &subscription{meters: meters, flexible: d.oneIn(2), intervals: pick(d, 1, 1, 1, 1, 2)}
-	bound := func(k int) time.Time { return p.after(p.moments[k%2], k/2).Add(offset) }
+	s := &subscription{meters: meters, flexible: d.oneIn(2), flushes: p.edges == noEdges && !d.oneIn(4), intervals: pick(d, 1, 1, 1, 1, 2)}
+	at := func(k int) time.Time { return p.after(p.moments[k%2], k/2).Add(offset) }
 	for k := pick(d, 0, 0, 0, 1); k < len(p.moments); {
 		end := k + 2*s.intervals
-		next := period{start: bound(k), ending: renewal, trial: s.periods == nil && d.oneIn(4)}
+		next := period{start: at(k), ending: renewal, trial: s.periods == nil && d.oneIn(4)}
 		if next.trial {
 			end = k + 1 + d.IntN(2)
 		}
-		next.planned = bound(end)
+		next.planned = at(end)
 		if within := k + 1 + d.IntN(max(end-k-1, 1)); !next.trial && within < len(p.moments) {
 			switch d.IntN(12) {
 			case 0, 1:
@@ -99,10 +100,10 @@ func (p *plan) drawSubscription(d dice, meters []*meter, offset time.Duration) *
 			case 3:
 				next.ending = cancelAtEnd
 			case 4, 5, 6:
-				next.repriced, next.repricedAt = pick(d, meters...), bound(within)
+				next.repriced, next.repricedAt = pick(d, meters...), at(within)
 			}
 		}
-		next.end, k = bound(end), end
+		next.end, k = at(end), end
 		if s.periods = append(s.periods, next); next.ending.cancels() {
 			break
 		}

@@ -8,22 +8,78 @@ import (
 
 // This file says what the seed's runs let a line have. It looks only at the plan, never at what weir did.
 
-// timely reports whether a row has to be on a line. It has to if a healthy run comes after both the row and the line's
-// end, or if one healthy run counts it and another comes in the last two minutes.
+const (
+	// horizon is how long weir may send an item again, less the hour by which it rounds.
+	horizon = 22 * time.Hour
+	// stripeTakes is how old usage may be, less a day.
+	stripeTakes = 34 * 24 * time.Hour
+	// longestWait is more than any meter's every.
+	longestWait = 25 * time.Hour
+)
+
+// timely reports whether a row has to be on a line: whether a healthy run comes in time, at which the row is due.
 func (p *plan) timely(r *row, l *line) bool {
-	counted := false
+	known := p.known(l.closes)
+	var counted, planned, tried time.Time // the first healthy run; the first that knows the end; the first of faulty ones
 	for _, u := range p.runs {
 		switch {
-		case u.fault != healthy || u.at.Before(r.recorded):
-		case u.at.Add(spread + p.lag).After(l.fixed):
+		case u.fault == absent || u.at.Before(r.recorded):
+			continue
+		case u.at.Add(spread + p.lag).After(l.fixed), u.at.Sub(r.at) > stripeTakes, !tried.IsZero() && u.at.Sub(tried) > horizon:
 			return false
-		case u.at.After(l.end), counted && l.end.Sub(u.at) <= 2*time.Minute:
-			return true
-		default:
-			counted = true
+		case u.fault != healthy:
+			tried = earliest(tried, u.at)
+			continue
 		}
+		lastMinutes := l.end.Sub(u.at) <= 2*time.Minute
+		switch {
+		case lastMinutes && (l.closes.flushed || !planned.IsZero()),
+			u.at.After(l.end) && !u.at.Before(known),
+			!counted.IsZero() && u.at.Sub(counted) > longestWait:
+			return true
+		case !u.at.Before(known):
+			planned = earliest(planned, u.at)
+		}
+		counted, tried = earliest(counted, u.at), time.Time{}
 	}
 	return false
+}
+
+// earliest returns the first time, unless it is zero.
+func earliest(first, next time.Time) time.Time {
+	if first.IsZero() {
+		return next
+	}
+	return first
+}
+
+// known returns from when weir knows a bound: once it is inserted, or once a run that reaches Stripe is due to ask.
+func (p *plan) known(b bound) time.Time {
+	if b.inserted {
+		return b.told
+	}
+	var before time.Time
+	for _, u := range p.runs {
+		if u.fault == absent {
+			continue
+		}
+		if u.fault != outage && u.at.After(b.told) && u.at.Sub(before) > p.learnEvery+spread {
+			return u.at
+		}
+		before = u.at
+	}
+	return p.runs[len(p.runs)-1].at.Add(time.Second)
+}
+
+// blurred reports whether usage from a bound's minute on may have been counted before weir knew the bound. weir bills a
+// window with usage on both sides in the later period, so the ledger alone doesn't say what the lines around it owe.
+func (p *plan) blurred(l *line, b bound) bool {
+	known := p.known(b)
+	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(r *row) bool {
+		return !r.at.Before(b.at.Truncate(time.Minute)) && slices.ContainsFunc(p.runs, func(u run) bool {
+			return u.fault != absent && !u.at.Before(r.recorded) && u.at.Before(known)
+		})
+	})
 }
 
 // possible reports whether any relay ran between the recording of a row and the fixing of a line.
@@ -33,18 +89,39 @@ func (p *plan) possible(r *row, l *line) bool {
 	})
 }
 
+// repeats reports whether a level has to be repeated on a line: a healthy run within it knows its start and the level.
+func (p *plan) repeats(l *line) bool {
+	ready, counted := p.known(l.opens), false
+	var recorded time.Time
+	for _, r := range l.rows() {
+		if r.at.Before(l.start) {
+			recorded = r.recorded
+		}
+	}
+	for _, u := range p.runs {
+		if u.fault == healthy && counted && u.at.After(l.start) && !u.at.Before(ready) && u.at.Before(l.end) {
+			return p.timely(&row{at: l.start, recorded: l.start}, l)
+		}
+		counted = counted || u.fault == healthy && !u.at.Before(recorded)
+	}
+	return false
+}
+
 // bounds returns the least and the most that a line may have. If all its rows are timely, both are its value.
 func (p *plan) bounds(l *line) (least, most quantity) {
+	if l.meter.name == last && l.repeated(l.rows()) && !p.repeats(l) {
+		return 0, math.MaxInt64
+	}
 	var low, high []*row
 	for _, r := range l.rows() {
-		takesBack := r.value < 0 || r.lowers != nil
 		switch {
 		case p.timely(r, l):
 			low, high = append(low, r), append(high, r)
-		case !p.possible(r, l):
+		case !p.possible(r, l) && !l.meter.repeat:
 		case l.meter.name == last: // any level on the way
 			return 0, math.MaxInt64
-		case takesBack:
+		case r.lowers != nil && !slices.Contains(low, r.lowers):
+		case r.value < 0 || r.lowers != nil:
 			low = append(low, r)
 		default:
 			high = append(high, r)
@@ -68,7 +145,7 @@ func (l *line) shares() bool {
 // price, and only the sum of the period's lines is known.
 func (p *plan) settled(l *line) bool {
 	old := *l
-	old.start, old.end, old.fixed = l.begins, l.start, l.start
+	old.start, old.end, old.closes, old.fixed = l.begins, l.start, l.opens, l.start
 	return p.allTimely(&old)
 }
 
