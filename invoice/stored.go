@@ -1,0 +1,91 @@
+package invoice
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Summary counts a lane's stored lines. Each line is in one of the four counts.
+type Summary struct {
+	Lane        string `json:"lane"`
+	Equal       int    `json:"equal"`
+	Unsettled   int    `json:"unsettled"` // they differ, and nobody has decided
+	Settled     int    `json:"settled"`   // the difference was carried forward or written off
+	NotCompared int    `json:"not_compared"`
+	// ComparedAt is when a relay last compared all that was due; nil if none ever has.
+	ComparedAt *time.Time `json:"compared_at"`
+	// Problem is why the latest round couldn't, such as a missing permission, or "".
+	Problem string `json:"problem,omitempty"`
+}
+
+const summarySQL = `
+SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.settled, 0), coalesce(l.not_compared, 0),
+       r.invoices_at, coalesce(r.invoices_problem, '')
+  FROM (SELECT exporter,
+               count(*) FILTER (WHERE status = 'equal' AND NOT unsettled) AS equal,
+               count(*) FILTER (WHERE unsettled) AS unsettled,
+               count(*) FILTER (WHERE status = 'differs' AND NOT unsettled) AS settled,
+               count(*) FILTER (WHERE status = 'not_compared') AS not_compared
+          FROM weir.invoice_lines
+         GROUP BY exporter) l
+  FULL JOIN (SELECT * FROM weir.reconcilers WHERE invoices_next_at IS NOT NULL) r USING (exporter)
+ ORDER BY exporter`
+
+// Summarize returns a summary for each lane that has stored lines, or whose invoices a relay has tried to compare.
+func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
+	rows, err := db.Query(ctx, summarySQL)
+	return machine.Collect("summarize invoice lines", rows, err, pgx.RowToStructByPos[Summary])
+}
+
+// Stored is the latest result for a line, and what was decided about it. If Invoice is "", it is usage that has no line.
+type Stored struct {
+	ID   int64  `json:"id"`
+	Lane string `json:"lane"`
+	Result
+	// Lacks is the usage that the line lacks, negative if it has too much. Carried and WrittenOff are parts of it.
+	Lacks      decimal.Decimal `json:"lacks"`
+	Carried    decimal.Decimal `json:"carried"`
+	WrittenOff decimal.Decimal `json:"written_off"`
+	Unsettled  bool            `json:"unsettled"`
+	ComparedAt time.Time       `json:"compared_at"` // when the result last changed
+}
+
+// Open returns the part of Lacks about which nobody has decided.
+func (s *Stored) Open() decimal.Decimal {
+	if !s.Unsettled {
+		return decimal.Zero
+	}
+	return s.Lacks.Sub(s.Carried).Sub(s.WrittenOff)
+}
+
+// Filter selects stored lines. A zero field selects all.
+type Filter struct {
+	Lane, Customer, Invoice, Meter string
+	Status                         Status
+	Unsettled                      bool  // only those that wait for a person
+	Before                         int64 // only lower ids: the last one of the previous page
+	Limit                          int
+}
+
+const listSQL = `
+SELECT id, exporter, result, lacks::text, carried::text, written_off::text, unsettled, compared_at
+  FROM weir.invoice_lines
+ WHERE $1 IN ('', exporter) AND $2 IN ('', customer) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
+   AND (unsettled OR NOT $6)
+   AND (id < $7::bigint OR $7 = 0)
+ ORDER BY id DESC
+ LIMIT nullif($8::bigint, 0)`
+
+// List returns stored lines, the latest first.
+func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
+	rows, err := db.Query(ctx, listSQL, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
+		err = row.Scan(&s.ID, &s.Lane, &s.Result, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)
+		return s, err
+	})
+}
