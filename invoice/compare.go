@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -26,28 +24,55 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 	incomplete = cmp.Or(incomplete, noMeters)
 
 	report := &Report{Lines: results(lines, meters, noMeters, q.Meter)}
-	open := tallies(report.Lines, meters)
-	forgotten, err := c.count(ctx, open, report)
+	var customers []string // nil: all items are read, so that those without a customer are counted
+	if q.Customer != "" || q.Invoice != "" {
+		customers = customersOf(report.Lines)
+	}
+	unread, err := c.judgeAll(ctx, report, customers, budget)
 	if err != nil {
 		return nil, fmt.Errorf("compare invoices: %w", err)
+	}
+	if report.Requests, incomplete = budget.Used, cmp.Or(incomplete, unread); incomplete != nil {
+		report.Incomplete = incomplete.Error()
+	}
+	return report, ctx.Err()
+}
+
+func customersOf(lines []Result) []string {
+	customers := []string{}
+	for i := range lines {
+		customers = append(customers, lines[i].Customer)
+	}
+	slices.Sort(customers)
+	return slices.Compact(customers)
+}
+
+// judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
+func (c *Config) judgeAll(ctx context.Context, report *Report, customers []string, budget *Budget) (unread, err error) {
+	open := tallies(report.Lines)
+	forgotten, err := c.count(ctx, open, customers, report)
+	if err != nil {
+		return nil, err
 	}
 	for _, series := range open {
 		for _, t := range series {
 			if !t.Start.After(forgotten) {
-				t.Why = "retention may have removed items of this period"
+				t.Why, t.forgotten = "retention may have removed items of this period", true
 				continue
 			}
 			judge(t, func(l *Line) (Terms, error) {
+				if t.facts.Terms != nil {
+					return *t.facts.Terms, nil
+				}
 				terms, err := c.Provider.Terms(ctx, l, budget)
-				incomplete = cmp.Or(incomplete, err)
+				if unread = cmp.Or(unread, err); err == nil {
+					t.facts.Terms = &terms
+				}
 				return terms, err
 			})
 		}
 	}
-	if report.Requests = budget.Used; incomplete != nil {
-		report.Incomplete = incomplete.Error()
-	}
-	return report, ctx.Err()
+	return unread, nil
 }
 
 // results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
@@ -71,20 +96,21 @@ func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, on
 		case meters[r.Meter].Formula == "":
 			r.Why = "the meter doesn't count every event by sum, count or last"
 		}
+		r.facts = facts{Line: lineFacts(l), Meter: r.Meter, Formula: meters[r.Meter].Formula, Why: r.Why}
 		out = append(out, r)
 	}
 	return out
 }
 
 // tallies returns an empty tally for each line that can be compared, by customer.
-func tallies(results []Result, meters map[string]reconcile.Meter) map[string][]*tally {
+func tallies(results []Result) map[string][]*tally {
 	open := map[string][]*tally{}
 	for i := range results {
 		r := &results[i]
 		if r.Why != "" {
 			continue
 		}
-		t := &tally{Result: r, formula: meters[r.Meter].Formula, cells: map[class]*cell{}, groups: map[group]*Cause{}}
+		t := &tally{Result: r, formula: r.facts.Formula, cells: map[class]*cell{}, groups: map[group]*Cause{}}
 		for _, other := range open[r.Customer] {
 			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) {
 				t.shared, other.shared = true, true
@@ -105,7 +131,7 @@ func tallies(results []Result, meters map[string]reconcile.Meter) map[string][]*
 }
 
 // count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
-func (c *Config) count(ctx context.Context, open map[string][]*tally, report *Report) (forgotten time.Time, err error) {
+func (c *Config) count(ctx context.Context, open map[string][]*tally, customers []string, report *Report) (forgotten time.Time, err error) {
 	var starts []time.Time
 	for _, series := range open {
 		for _, t := range series {
@@ -118,38 +144,17 @@ func (c *Config) count(ctx context.Context, open map[string][]*tally, report *Re
 		return forgotten, nil
 	}
 	since := slices.MinFunc(starts, time.Time.Compare)
-	cancels := map[[32]byte]*item{}
-	visit := func(it *item) {
-		switch u, readable := c.Records.Usage(&it.Item); {
-		case !readable:
-			if !it.abandoned && !markUnreadable(it, open) {
-				report.Unreadable++
-			}
-		case u.Cancels != nil:
-			if old := cancels[*u.Cancels]; old == nil || prevails(it, old) {
-				cancels[*u.Cancels] = new(*it)
-			}
-		default:
-			for _, t := range open[u.Customer] {
-				if t.Meter == u.Meter {
-					t.add(it, cancels[it.Identity], u)
-				}
+	return c.eachUsage(ctx, since, customers, func(it, cancel *item, u reconcile.Usage) {
+		for _, t := range open[u.Customer] {
+			if t.Meter == u.Meter {
+				t.add(it, cancel, u)
 			}
 		}
-	}
-	err = pgx.BeginFunc(ctx, c.DB, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY`); err != nil {
-			return err
+	}, func(it *item) {
+		if !it.abandoned && !markUnreadable(it, open) {
+			report.Unreadable++
 		}
-		for _, cancellations := range []bool{true, false} { // they come first, so that no usage has to be kept
-			if err := c.eachItem(ctx, tx, since, payload.Adjustment, cancellations, visit); err != nil {
-				return err
-			}
-		}
-		forgotten, err = c.forgottenUntil(ctx, tx)
-		return err
 	})
-	return forgotten, err
 }
 
 // prevails reports whether a says more than b about the usage that both cancel.
@@ -181,4 +186,10 @@ func markUnreadable(it *item, open map[string][]*tally) bool {
 		}
 	}
 	return true
+}
+
+// Ago returns the time that lies so far back by the database's clock, for Query.Since.
+func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time, err error) {
+	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
+	return now.Add(-age), machine.Wrap("read the database's clock", err)
 }

@@ -4,7 +4,7 @@ import "github.com/weir-relay/weir/reconcile"
 
 // Config says whose invoices are compared with which items. All fields are required.
 type Config struct {
-	// DB reaches the database: a *pgxpool.Pool. It is only read.
+	// DB reaches the database: a *pgxpool.Pool. Compare only reads it.
 	DB reconcile.DB
 	// Lane is the exporter of the items.
 	Lane string

@@ -2,10 +2,12 @@ package invoice
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -15,14 +17,15 @@ type item struct {
 	machine.Item
 	state               machine.State
 	abandoned           bool
+	held                bool       // it is a held window, which has no item yet
 	attempted, accepted *time.Time // the first attempt; nil if there was none
 }
 
 // ahead is more than usage may lie in the future when a provider accepts it.
 const ahead = time.Hour
 
-// itemsSQL has no index to use: only the exporter knows an item's customer, meter and time. An item that was accepted
-// before $3 has no usage in any of the periods, and cancels none.
+// itemsSQL selects the items that may concern usage from a time on. One that was accepted before $3 has none, and
+// cancels none.
 const itemsSQL = `
 SELECT d.id, d.state, d.abandoned_at IS NOT NULL, d.first_attempt_at, d.accepted_at,
        o.inserted_at, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mapping_version, o.identity, o.payload
@@ -30,14 +33,22 @@ SELECT d.id, d.state, d.abandoned_at IS NOT NULL, d.first_attempt_at, d.accepted
   JOIN weir.outbox o ON o.id = d.id
  WHERE d.exporter = $1
    AND o.mode = $2
-   AND (d.accepted_at IS NULL OR d.accepted_at >= $3)
-   AND (o.subject_kind = $4) = $5`
+   AND (d.accepted_at IS NULL OR d.accepted_at >= $3)`
 
-// eachItem calls do for the lane's items that may concern usage from since on: those of one kind, or all others.
-func (c *Config) eachItem(ctx context.Context, tx pgx.Tx, since time.Time, kind string, of bool, do func(*item)) error {
+// ofCustomersSQL uses outbox_customer_idx, in which cancellations have the customer "".
+const ofCustomersSQL = itemsSQL + `
+   AND (o.subject_kind = 'adjustment' OR o.payload ? 'customer')
+   AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)
+       = ANY (ARRAY(SELECT hashtext(c) FROM unnest($4::text[]) c))`
+
+const ofAllSQL = itemsSQL + `
+   AND o.subject_kind <> $4`
+
+// eachItem calls do for the items that a query selects by since and one more argument.
+func (c *Config) eachItem(ctx context.Context, db machine.DB, sql string, since time.Time, which any, do func(*item)) error {
 	it := item{Item: machine.Item{Exporter: c.Lane, Mode: c.Records.Mode()}}
 	var identity []byte
-	rows, err := tx.Query(ctx, itemsSQL, it.Exporter, it.Mode, since.Add(-ahead), kind, of)
+	rows, err := db.Query(ctx, sql, it.Exporter, it.Mode, since.Add(-ahead), which)
 	return machine.Each("read items", rows, err, []any{
 		&it.ID, &it.state, &it.abandoned, &it.attempted, &it.accepted,
 		&it.InsertedAt, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.MappingVersion, &identity, (*[]byte)(&it.Payload),
@@ -46,6 +57,44 @@ func (c *Config) eachItem(ctx context.Context, tx pgx.Tx, since time.Time, kind 
 		do(&it)
 		return nil
 	})
+}
+
+// eachUsage calls do for the usage of the customers' items and held windows, in one snapshot; nil stands for all
+// customers. cancel is the item that cancels the usage, or nil. It returns the time up to which items may have been removed.
+func (c *Config) eachUsage(ctx context.Context, since time.Time, customers []string, do func(it, cancel *item, u reconcile.Usage), unreadable func(*item)) (forgotten time.Time, err error) {
+	cancels := map[[32]byte]*item{}
+	visit := func(it *item) {
+		switch u, readable := c.Records.Usage(&it.Item); {
+		case !readable:
+			unreadable(it)
+		case u.Cancels == nil:
+			do(it, cancels[it.Identity], u)
+		case cancels[*u.Cancels] == nil || prevails(it, cancels[*u.Cancels]):
+			cancels[*u.Cancels] = new(*it)
+		}
+	}
+	sql, which := ofAllSQL, any(payload.Adjustment)
+	if customers != nil {
+		sql, which = ofCustomersSQL, customers
+	}
+	err = pgx.BeginFunc(ctx, c.DB, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY`); err != nil {
+			return err
+		}
+		// Cancellations come first, so that no usage has to be kept.
+		if err := c.eachItem(ctx, tx, ofCustomersSQL, since, []string{""}, visit); err != nil {
+			return err
+		}
+		if err := c.eachItem(ctx, tx, sql, since, which, visit); err != nil {
+			return err
+		}
+		if err := c.eachHeld(ctx, tx, since, func(u reconcile.Usage) { do(&item{held: true}, nil, u) }); err != nil {
+			return err
+		}
+		forgotten, err = c.forgottenUntil(ctx, tx)
+		return err
+	})
+	return forgotten, err
 }
 
 // removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
@@ -77,4 +126,12 @@ func (c *Config) forgottenUntil(ctx context.Context, tx pgx.Tx) (time.Time, erro
 		return nil
 	})
 	return until, err
+}
+
+// rank orders the levels of one second. A held window would get the latest item.
+func (it *item) rank() int64 {
+	if it.held {
+		return math.MaxInt64
+	}
+	return it.ID
 }

@@ -6,8 +6,7 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// judge sets the status of a line. It calls terms only if the items don't explain why the line lacks usage, or if the
-// line has none at all.
+// judge sets the status of a line. It calls terms only if the line lacks usage.
 func judge(t *tally, terms func(*Line) (Terms, error)) {
 	r := read(t)
 	sure, _ := t.choices()
@@ -29,7 +28,7 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	case lacks && t.shared:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
 	}
-	if t.Why == "" && lacks && (!explained || t.Quantity.IsZero()) {
+	if t.Why == "" && lacks {
 		found, err := terms(&t.Line)
 		switch {
 		case found.Trial:
@@ -50,6 +49,12 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	t.Status, t.Expected = Equal, decimal.NewNullDecimal(expected)
 	if !equal {
 		t.Status, t.Difference, t.Causes = Differs, decimal.NewNullDecimal(t.Quantity.Sub(expected)), causes
+	}
+	t.foreign, t.facts.Divided = len(t.cells) == 0, r.divided
+	for _, c := range t.Causes {
+		if c.Code == Late && c.sure && explained {
+			t.facts.Late = c.Quantity.Neg()
+		}
 	}
 	r.annotate(expected)
 }

@@ -54,6 +54,8 @@ type Line struct {
 	Skip string `json:"-"`
 	// Doubt is why a difference that the items don't explain proves nothing, or "".
 	Doubt string `json:"-"`
+	// Credited means that the invoice has credit notes.
+	Credited bool `json:"-"`
 }
 
 // Terms are the reasons for which a line may have less than its period's usage.
@@ -68,6 +70,9 @@ type Budget struct{ Max, Used int }
 
 // ErrBudget is returned by Budget.Spend if no request is left. Test with errors.Is.
 var ErrBudget = errors.New("the maximum number of requests is reached")
+
+// ErrPermission is returned by a Provider, wrapped, if the credentials may not read something. Test with errors.Is.
+var ErrPermission = errors.New("the key needs the permission")
 
 // Spend takes one request.
 func (b *Budget) Spend() error {

@@ -8,6 +8,8 @@ type Report struct {
 	Requests int      `json:"requests"`
 	// Unreadable counts the items that name no customer and that the lane can't read. They count for no line.
 	Unreadable int `json:"unreadable_items"`
+	// Unlined is the usage without a line that waits for a person, as relays have found it. Recall sets it.
+	Unlined []Stored `json:"unlined,omitempty"`
 	// Incomplete is why something that was asked for wasn't read from the provider, or "".
 	Incomplete string `json:"incomplete,omitempty"`
 }
@@ -16,6 +18,17 @@ type Report struct {
 func (r *Report) Count(s Status) (n int) {
 	for i := range r.Lines {
 		if r.Lines[i].Status == s {
+			n++
+		}
+	}
+	return n
+}
+
+// Open returns the number of differences that nobody has settled.
+func (r *Report) Open() int {
+	n := len(r.Unlined)
+	for i := range r.Lines {
+		if r.Lines[i].Status == Differs && !r.Lines[i].Settled {
 			n++
 		}
 	}
@@ -41,6 +54,13 @@ type Result struct {
 	Difference decimal.NullDecimal `json:"difference"`    // invoiced minus expected; null unless it differs
 	Why        string              `json:"why,omitempty"` // it isn't compared
 	Causes     []Cause             `json:"causes,omitempty"`
+	// Settled means that the difference was carried forward or written off. Recall sets it.
+	Settled bool `json:"settled,omitempty"`
+
+	facts     facts
+	before    int  // items of the invoice's period that are earlier than the line's
+	forgotten bool // retention may have removed its items
+	foreign   bool // the lane has no usage for it
 }
 
 // Cause is a part of a difference.
@@ -51,6 +71,8 @@ type Cause struct {
 	Items    int             `json:"items,omitempty"`
 	Examples []int64         `json:"examples,omitempty"` // the ids of a few of them
 	Why      string          `json:"why"`
+
+	sure bool // its items can't be on the line
 }
 
 // Code names a cause.
@@ -71,6 +93,8 @@ const (
 	SameSecond     Code = "same_second"
 	MoreAtProvider Code = "more_at_provider"
 	LessAtProvider Code = "less_at_provider"
+	Held           Code = "held"
+	NoLine         Code = "no_line"
 )
 
 var meanings = map[Code]string{
@@ -87,4 +111,6 @@ var meanings = map[Code]string{
 	SameSecond:     "several levels have the same second, and the provider took an earlier one",
 	MoreAtProvider: "the invoice has more than this lane sent: another sender, a repeat or an edit",
 	LessAtProvider: "accepted in time, but not on the line: dropped, cancelled, edited, or used before a price change",
+	Held:           "in windows that are held, and have no item yet",
+	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
 }

@@ -41,9 +41,11 @@ type rig struct {
 	serial   int
 }
 
-func newRig(t *testing.T, readings sandbox.Readings) *rig {
+func newRig(t *testing.T, readings sandbox.Readings) *rig { return newRigAt(t, readings, 3*day) }
+
+func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 	t.Parallel()
-	r := &rig{T: t, db: pgtest.Migrated(t), zero: time.Now().Add(-3 * day).Truncate(time.Minute).Add(20 * time.Second)}
+	r := &rig{T: t, db: pgtest.Migrated(t), zero: time.Now().Add(-age).Truncate(time.Minute).Add(20 * time.Second)}
 	r.sandbox = sandbox.New(sandbox.Config{
 		Start: r.zero, ProcessingDelay: time.Minute, Invoicing: sandbox.Invoicing{Readings: readings},
 		Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "seats", Formula: sandbox.FormulaLast}},
@@ -77,10 +79,15 @@ type object struct {
 }
 
 // post changes something at Stripe at a time. The clock never moves back over an invoice that was made.
-func (r *rig) post(at time.Duration, path, form string) (o object) {
+func (r *rig) post(at time.Duration, path, form string) object {
+	r.Helper()
+	return r.request(http.MethodPost, at, path, form)
+}
+
+func (r *rig) request(method string, at time.Duration, path, form string) (o object) {
 	r.Helper()
 	r.sandbox.SetTime(r.zero.Add(at))
-	request := ok(http.NewRequestWithContext(r.Context(), http.MethodPost, r.url+path, strings.NewReader(form)))
+	request := ok(http.NewRequestWithContext(r.Context(), method, r.url+path, strings.NewReader(form)))
 	request.SetBasicAuth("sk_test_weir", "")
 	response := ok(http.DefaultClient.Do(request))
 	defer response.Body.Close()

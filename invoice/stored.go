@@ -53,6 +53,9 @@ type Stored struct {
 	WrittenOff decimal.Decimal `json:"written_off"`
 	Unsettled  bool            `json:"unsettled"`
 	ComparedAt time.Time       `json:"compared_at"` // when the result last changed
+
+	mode    string
+	carries int
 }
 
 // Open returns the part of Lacks about which nobody has decided.
@@ -73,7 +76,7 @@ type Filter struct {
 }
 
 const listSQL = `
-SELECT id, exporter, result, lacks::text, carried::text, written_off::text, unsettled, compared_at
+SELECT id, exporter, mode, result, facts, carries, lacks::text, carried::text, written_off::text, unsettled, compared_at
   FROM weir.invoice_lines
  WHERE $1 IN ('', exporter) AND $2 IN ('', customer) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
    AND (unsettled OR NOT $6)
@@ -85,7 +88,28 @@ SELECT id, exporter, result, lacks::text, carried::text, written_off::text, unse
 func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	rows, err := db.Query(ctx, listSQL, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
-		err = row.Scan(&s.ID, &s.Lane, &s.Result, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)
+		var f facts
+		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)
+		s.Item, s.facts, s.Settled = f.Line.Item, f, s.Status == Differs && !s.Unsettled
 		return s, err
 	})
+}
+
+// Recall adds to a report what only the stored results know: which differences are settled, and which usage has no line.
+func Recall(ctx context.Context, c Config, q Query, report *Report) error {
+	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter, Status: Differs})
+	settled := map[[2]string]decimal.Decimal{}
+	for _, s := range stored {
+		if !s.Unsettled {
+			settled[[2]string{s.Invoice, s.part()}] = s.Lacks
+		} else if s.Invoice == "" {
+			report.Unlined = append(report.Unlined, s)
+		}
+	}
+	for i := range report.Lines {
+		r := &report.Lines[i]
+		lacks, known := settled[[2]string{r.Invoice, r.part()}]
+		r.Settled = known && r.Status == Differs && lacks.Equal(r.lacks())
+	}
+	return err
 }

@@ -28,6 +28,8 @@ type group struct {
 func fate(it *item, l *Line) group {
 	untried := it.attempted == nil || it.attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
 	switch {
+	case it.held:
+		return group{code: Held, sure: true}
 	case it.abandoned:
 		return group{code: Abandoned}
 	case it.state.Open():
@@ -92,7 +94,6 @@ type tally struct {
 	formula    reconcile.Formula
 	cells      map[class]*cell
 	groups     map[group]*Cause // with their items
-	before     int              // items of the invoice's period that are earlier than the line's
 	unreadable int64            // an item that may belong to the line, or 0
 	shared     bool             // another line bills the same meter for a part of the period
 }
@@ -126,7 +127,8 @@ func (t *tally) add(it, cancel *item, u reconcile.Usage) {
 		c = &cell{}
 		t.cells[k] = c
 	}
-	c.add(it.ID, u)
+	c.add(it.rank(), u)
+	t.facts.offer(it)
 	if t.formula == reconcile.Last && u.At.Equal(c.at) && !slices.ContainsFunc(c.levels, u.Value.Equal) {
 		c.levels = append(c.levels, u.Value)
 	}
@@ -138,8 +140,11 @@ func (t *tally) note(g group, id int64) {
 	}
 	c := t.groups[g]
 	if c == nil {
-		c = &Cause{Code: g.code, Why: meanings[g.code]}
+		c = &Cause{Code: g.code, Why: meanings[g.code], sure: g.sure}
 		t.groups[g] = c
+	}
+	if id == 0 { // a held window
+		return
 	}
 	if c.Items++; len(c.Examples) < maxExamples {
 		c.Examples = append(c.Examples, id)

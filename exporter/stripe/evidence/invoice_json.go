@@ -29,6 +29,7 @@ type invoiceJSON struct {
 	Live        bool   `json:"livemode"`
 	Created     int64  `json:"created"`
 	PeriodStart int64  `json:"period_start"`
+	Finalizes   int64  `json:"automatically_finalizes_at"`
 	Transitions struct {
 		Finalized int64 `json:"finalized_at"`
 	} `json:"status_transitions"`
@@ -131,7 +132,7 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 		l.Drafted, l.Notes = l.End, append(l.Notes, "the invoice is a revision of another")
 	}
 	if in.CreditedBefore > 0 || in.CreditedAfter > 0 {
-		l.Notes = append(l.Notes, "the invoice has credit notes, which aren't compared")
+		l.Credited, l.Notes = true, append(l.Notes, "the invoice has credit notes, which aren't compared")
 	}
 	switch {
 	case in.Status == string(sdk.InvoiceStatusVoid):

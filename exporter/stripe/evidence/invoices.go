@@ -18,13 +18,16 @@ import (
 
 // Invoices returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new
 // one for each comparison. It isn't safe for concurrent use.
-func (r *Records) Invoices() invoice.Provider {
-	return &invoices{Records: r, prices: map[string]*sdk.Price{}, subscriptions: map[string]*sdk.Subscription{}, denied: map[string]error{}}
+func (r *Records) Invoices() invoice.Provider { return r.InvoiceFeed() }
+
+// InvoiceFeed is like Invoices, for those who follow the account's invoices.
+func (r *Records) InvoiceFeed() invoice.Feed {
+	return &invoices{Records: r, prices: map[string]invoice.Price{}, subscriptions: map[string]*sdk.Subscription{}, denied: map[string]error{}}
 }
 
 type invoices struct {
 	*Records
-	prices        map[string]*sdk.Price
+	prices        map[string]invoice.Price
 	subscriptions map[string]*sdk.Subscription
 	denied        map[string]error // by permission; such a request isn't made again
 }
@@ -48,7 +51,7 @@ func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path 
 	}
 	err = api.ReadError("read "+path, err)
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
-		err = fmt.Errorf("the key needs the permission %s: %w", permission, refused)
+		err = fmt.Errorf("%w %s: %w", invoice.ErrPermission, permission, refused)
 		r.denied[permission] = err
 	}
 	return err
@@ -102,21 +105,8 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 		if err := r.complete(ctx, b, in); err != nil {
 			return err
 		}
-		for _, l := range in.merge() {
-			price, err := cached(ctx, r, b, r.prices, "plan_read", "/v1/prices/%s", l.Price)
-			switch {
-			case err != nil:
-				l.Skip, unpriced = "its price couldn't be read: "+err.Error(), cmp.Or(unpriced, err)
-			case price.Recurring == nil || price.Recurring.Meter == "":
-				continue
-			default:
-				l.MeterID = price.Recurring.Meter
-				if t := price.TransformQuantity; t != nil {
-					l.DivideBy, l.RoundUp = t.DivideBy, t.Round == sdk.PriceTransformQuantityRoundUp
-				}
-			}
-			lines = append(lines, l)
-		}
+		metered, err := r.metered(ctx, b, in)
+		lines, unpriced = append(lines, metered...), cmp.Or(unpriced, err)
 		return nil
 	}
 	if q.Invoice == "" {
@@ -140,19 +130,38 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 	return lines, cmp.Or(err, unpriced)
 }
 
-// cached reads an object by its id, unless known has it.
-func cached[T any, P interface {
-	*T
-	sdk.LastResponseSetter
-}](ctx context.Context, r *invoices, b *invoice.Budget, known map[string]P, permission, path, id string) (P, error) {
-	if known[id] == nil {
-		object := P(new(T))
-		if err := r.get(ctx, b, permission, sdk.FormatURLPath(path, id), nil, object); err != nil {
-			return nil, err
+// metered returns the metered lines of a complete invoice, and as skipped those whose price can't be read.
+func (r *invoices) metered(ctx context.Context, b *invoice.Budget, in *invoiceJSON) (lines []invoice.Line, unpriced error) {
+	for _, l := range in.merge() {
+		price, err := r.price(ctx, b, l.Price)
+		if err != nil {
+			l.Skip, unpriced = "its price couldn't be read: "+err.Error(), cmp.Or(unpriced, err)
+		} else if price.MeterID == "" {
+			continue
 		}
-		known[id] = object
+		l.MeterID, l.DivideBy, l.RoundUp = price.MeterID, price.DivideBy, price.RoundUp
+		lines = append(lines, l)
 	}
-	return known[id], nil
+	return lines, unpriced
+}
+
+func (r *invoices) price(ctx context.Context, b *invoice.Budget, id string) (invoice.Price, error) {
+	price, known := r.prices[id]
+	if known {
+		return price, nil
+	}
+	var read sdk.Price
+	if err := r.get(ctx, b, "plan_read", sdk.FormatURLPath("/v1/prices/%s", id), nil, &read); err != nil {
+		return price, err
+	}
+	if read.Recurring != nil {
+		price.MeterID = read.Recurring.Meter
+	}
+	if t := read.TransformQuantity; t != nil {
+		price.DivideBy, price.RoundUp = t.DivideBy, t.Round == sdk.PriceTransformQuantityRoundUp
+	}
+	r.prices[id] = price
+	return price, nil
 }
 
 // Terms implements invoice.Provider. It looks for threshold invoices, not for thresholds, which may have been removed.
@@ -160,9 +169,13 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 	if l.Subscription == "" {
 		return terms, nil
 	}
-	s, err := cached(ctx, r, b, r.subscriptions, "subscription_read", "/v1/subscriptions/%s", l.Subscription)
-	if err != nil {
-		return terms, err
+	s := r.subscriptions[l.Subscription]
+	if s == nil {
+		s = &sdk.Subscription{}
+		if err := r.get(ctx, b, "subscription_read", sdk.FormatURLPath("/v1/subscriptions/%s", l.Subscription), nil, s); err != nil {
+			return terms, err
+		}
+		r.subscriptions[l.Subscription] = s
 	}
 	if terms.Trial = s.TrialEnd > 0 && l.Start.Before(minute(s.TrialEnd)) && l.End.After(minute(s.TrialStart)); terms.Trial || l.Total {
 		return terms, nil

@@ -1,0 +1,137 @@
+package evidence
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	sdk "github.com/stripe/stripe-go/v82"
+
+	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/invoice"
+)
+
+const (
+	listLag     = time.Hour          // how long after its creation an invoice may still be missing from the list
+	draftAge    = 4 * 24 * time.Hour // a draft that finalizes by itself is younger
+	manyDrafts  = 10                 // above this, listing the young drafts again is cheaper than reading each
+	pricesKept  = 5000
+	draftsApart = 7 * 24 * time.Hour // the longest time between two reads of a draft
+)
+
+// News implements invoice.Feed. Stripe lists invoices by their creation only, so drafts are followed by id.
+func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget) (lines []invoice.Line, err error) {
+	if len(p.Prices) < pricesKept {
+		maps.Copy(r.prices, p.Prices)
+	}
+	p.Prices = r.prices
+	if p.Done == nil {
+		p.Done = map[string]time.Time{}
+	}
+	if p.Drafts == nil {
+		p.Drafts = map[string]invoice.Draft{}
+	}
+	take := func(in *invoiceJSON) error {
+		if _, done := p.Done[in.ID]; done {
+			return nil
+		}
+		if in.Status == string(sdk.InvoiceStatusDraft) {
+			p.Drafts[in.ID] = in.draft(now)
+			return nil
+		}
+		if err := r.complete(ctx, b, in); err != nil {
+			return err
+		}
+		metered, err := r.metered(ctx, b, in)
+		if err == nil {
+			lines, p.Done[in.ID] = append(lines, metered...), time.Unix(in.Created, 0)
+			delete(p.Drafts, in.ID)
+		}
+		return err
+	}
+	if err := r.list(ctx, p, now, b, take); err != nil {
+		return lines, err
+	}
+	for _, id := range dueDrafts(p, now) {
+		var in invoiceJSON
+		err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", id), nil, &in)
+		if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusNotFound {
+			delete(p.Drafts, id) // it was deleted
+			continue
+		}
+		if err == nil {
+			err = take(&in)
+		}
+		if err != nil {
+			return lines, err
+		}
+	}
+	return lines, nil
+}
+
+// list calls take for the invoices that were created since p, or continues such a listing.
+func (r *invoices) list(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget, take func(*invoiceJSON) error) error {
+	if p.After == "" {
+		p.Began = now
+		young := slices.DeleteFunc(dueDrafts(p, now), func(id string) bool { return now.Sub(p.Drafts[id].Created) > draftAge })
+		for _, id := range young {
+			if created := p.Drafts[id].Created; len(young) > manyDrafts && created.Before(p.Since) {
+				p.Since = created
+			}
+		}
+	}
+	for more := true; more; {
+		query := url.Values{"limit": {"100"}, "created[gte]": {strconv.FormatInt(max(p.Since.Unix(), 0), 10)}}
+		if p.After != "" {
+			query.Set("starting_after", p.After)
+		}
+		var page listJSON[invoiceJSON]
+		if err := r.get(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
+			if refused, ok := errors.AsType[*api.RefusedError](err); ok && (refused.Status == http.StatusBadRequest || refused.Status == http.StatusNotFound) {
+				p.After = "" // it may name a draft that was deleted
+			}
+			return err
+		}
+		for i := range page.Data {
+			in := &page.Data[i]
+			if err := take(in); err != nil {
+				return err
+			}
+			if p.After = in.ID; in.Created > p.Newest.Unix() {
+				p.Newest = time.Unix(in.Created, 0)
+			}
+		}
+		more = page.HasMore && len(page.Data) > 0
+	}
+	// Both clocks must agree that no earlier invoice can appear.
+	since := p.Began.Add(-listLag)
+	if next := p.Newest.Add(time.Second); next.Before(since) {
+		since = next
+	}
+	if since.After(p.Since) {
+		p.Since = since
+	}
+	p.After, p.Began = "", time.Time{}
+	maps.DeleteFunc(p.Done, func(_ string, created time.Time) bool { return created.Before(p.Since) })
+	return nil
+}
+
+func dueDrafts(p *invoice.Position, now time.Time) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Drafts)), func(id string) bool { return p.Drafts[id].Due.After(now) })
+}
+
+// draft says when to look at a draft again: when it finalizes by itself, or the later the older it is, since anybody
+// may finalize it.
+func (in *invoiceJSON) draft(now time.Time) invoice.Draft {
+	d := invoice.Draft{Customer: in.Customer, Start: minute(in.PeriodStart), Created: time.Unix(in.Created, 0)}
+	d.Due = now.Add(min(max(now.Sub(d.Created)/2, time.Second), draftsApart))
+	if at := time.Unix(in.Finalizes, 0); at.After(now) && at.Before(d.Due) {
+		d.Due = at
+	}
+	return d
+}

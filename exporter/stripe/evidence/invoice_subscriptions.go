@@ -1,0 +1,73 @@
+package evidence
+
+import (
+	"context"
+	"net/url"
+	"time"
+
+	sdk "github.com/stripe/stripe-go/v82"
+
+	"github.com/weir-relay/weir/invoice"
+)
+
+// Subscriptions implements invoice.Feed.
+func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoice.Budget) (all []invoice.Subscription, err error) {
+	query := url.Values{"limit": {"100"}, "status": {"all"}}
+	if customer != "" {
+		query.Set("customer", customer)
+	}
+	for {
+		var page listJSON[*sdk.Subscription]
+		if err := r.get(ctx, b, "subscription_read", "/v1/subscriptions", query, &page); err != nil {
+			return nil, err
+		}
+		for _, s := range page.Data {
+			if s.Customer == nil || s.Items == nil {
+				continue
+			}
+			for s.Items.HasMore && len(s.Items.Data) > 0 {
+				var items listJSON[*sdk.SubscriptionItem]
+				rest := url.Values{"limit": {"100"}, "subscription": {s.ID}, "starting_after": {s.Items.Data[len(s.Items.Data)-1].ID}}
+				if err := r.get(ctx, b, "subscription_read", "/v1/subscription_items", rest, &items); err != nil {
+					return nil, err
+				}
+				s.Items.Data, s.Items.HasMore = append(s.Items.Data, items.Data...), items.HasMore
+			}
+			all = append(all, expectations(s))
+		}
+		if !page.HasMore || len(page.Data) == 0 {
+			return all, nil
+		}
+		query.Set("starting_after", page.Data[len(page.Data)-1].ID)
+	}
+}
+
+// expectations returns what a subscription says about the customer's invoices.
+func expectations(s *sdk.Subscription) invoice.Subscription {
+	out := invoice.Subscription{
+		Customer: s.Customer.ID, Started: time.Unix(s.StartDate, 0),
+		KeepsRemoved: s.BillingMode != nil && s.BillingMode.Type == sdk.SubscriptionBillingModeTypeFlexible,
+	}
+	if s.EndedAt > 0 {
+		out.Ended = time.Unix(s.EndedAt, 0)
+	}
+	if s.TrialEnd > 0 {
+		out.Trial = invoice.Span{Start: time.Unix(s.TrialStart, 0), End: time.Unix(s.TrialEnd, 0)}
+	}
+	latest := s.TrialEnd
+	for _, it := range s.Items.Data {
+		item := invoice.SubscriptionItem{Period: invoice.Span{Start: time.Unix(it.CurrentPeriodStart, 0), End: time.Unix(it.CurrentPeriodEnd, 0)}}
+		if it.Price != nil && it.Price.Recurring != nil {
+			item.MeterID = it.Price.Recurring.Meter
+		}
+		out.Items, latest = append(out.Items, item), max(latest, it.CurrentPeriodStart)
+	}
+	// Stripe doesn't say when a past pause was. One that followed a trial has ended at the anchor.
+	switch t := s.TrialSettings; {
+	case s.Status == sdk.SubscriptionStatusPaused:
+		out.Pause = invoice.Span{Start: time.Unix(latest, 0), End: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+	case s.TrialEnd > 0 && t != nil && t.EndBehavior != nil && t.EndBehavior.MissingPaymentMethod == "pause":
+		out.Pause = invoice.Span{Start: out.Trial.End, End: time.Unix(s.BillingCycleAnchor, 0)}
+	}
+	return out
+}

@@ -1,0 +1,204 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// maxCounted is how many events one settlement may enqueue for a meter that counts them.
+const maxCounted = 100_000
+
+const nearBound = "the customer's billing period begins or ends within minutes: try again later"
+
+// missed has the causes whose usage the provider has accepted, and bills nowhere. Usage of any other cause may still be
+// sent with another time, or is on a neighbouring invoice.
+var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine}
+
+// within returns the part of an amount that is undecided, and that the line lacks.
+func (s *Stored) within(amount decimal.Decimal) decimal.Decimal {
+	amount, open := amount.Sub(s.Carried).Sub(s.WrittenOff), s.Open()
+	switch {
+	case amount.Sign() != open.Sign():
+		return decimal.Zero
+	case amount.Abs().LessThan(open.Abs()):
+		return amount
+	}
+	return open
+}
+
+// Missed returns the part of Open that can be carried forward. It is negative if a correction has missed the invoice.
+func (s *Stored) Missed() decimal.Decimal {
+	amount := s.Lacks
+	for _, c := range s.Causes {
+		if !slices.Contains(missed, c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
+			amount = amount.Add(c.Quantity)
+		}
+	}
+	if amount.Sign() != s.Lacks.Sign() {
+		amount = decimal.Zero
+	}
+	return s.within(amount)
+}
+
+func (s *Stored) provablyLate() decimal.Decimal {
+	return decimal.Min(s.within(s.facts.Late), s.Missed())
+}
+
+// PlanCarry reads a line's invoice and the customer's subscriptions again, stores the result, and returns the decision
+// to carry the usage that missed it into the current period. c.Provider must be a Feed.
+func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement, error) {
+	feed, ok := c.Provider.(Feed)
+	if !ok {
+		return nil, errors.New("invoice: the provider is no Feed")
+	}
+	return c.planCarry(ctx, feed, s, false, b)
+}
+
+// rivalSQL finds another line for some of the same usage that is in force, or whose usage was carried.
+const rivalSQL = `
+SELECT now(), EXISTS (
+       SELECT FROM weir.invoice_lines l
+         JOIN weir.invoice_lines o USING (exporter, mode, customer, meter)
+        WHERE l.id = $1 AND o.id <> l.id AND o.period_start < l.period_end AND l.period_start < o.period_end
+          AND (o.carries > 0 OR o.invoice <> '' AND NOT o.facts ? 'Why'))`
+
+func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate bool, b *Budget) (*Settlement, error) {
+	plan := PlanWriteOff(s)
+	refuse := func(why string) (*Settlement, error) {
+		plan.Refused = why
+		return plan, nil
+	}
+	switch {
+	case s.mode != c.Records.Mode():
+		return refuse("the line is from mode " + s.mode + ", and the lane's key isn't")
+	case s.facts.Formula == reconcile.Last:
+		return refuse("a level is never carried forward: it would replace the current one")
+	}
+	subscriptions, err := feed.Subscriptions(ctx, s.Customer, b)
+	if err != nil {
+		return nil, err
+	}
+	if s, err = c.refresh(ctx, s, subscriptions, b); err != nil {
+		return nil, err
+	} else if s == nil {
+		return refuse("the usage has got its line")
+	}
+	var now time.Time
+	var rival bool
+	if err := c.DB.QueryRow(ctx, rivalSQL, s.ID).Scan(&now, &rival); err != nil {
+		return nil, machine.Wrap("read invoice lines", err)
+	}
+	amount := s.Missed()
+	if onlyLate {
+		amount = decimal.Max(s.provablyLate(), decimal.Zero)
+	}
+	switch plan = PlanWriteOff(s); {
+	case !s.Unsettled:
+		return refuse(cmp.Or(s.Why, "the line is settled"))
+	case s.facts.Line.Credited:
+		return refuse("the invoice has credit notes")
+	case rival:
+		return refuse("another line bills the same meter in this period")
+	case s.facts.Divided:
+		return refuse("the price divides the usage, so the line doesn't tell how much it lacks")
+	case amount.IsZero():
+		return refuse("the difference isn't accepted usage that missed the invoice")
+	case s.facts.Formula == reconcile.Count && (!amount.IsInteger() || amount.IsNegative() || amount.IntPart() > maxCounted):
+		return refuse(fmt.Sprintf("the meter counts events, and only 1 to %d of them can be carried forward", maxCounted))
+	case now.Before(s.End.Add(time.Minute)):
+		return refuse(nearBound)
+	}
+	if why := unbillable(subscriptions, s.facts.Line.MeterID, now); why != "" {
+		return refuse(why)
+	}
+	plan.Amount = amount
+	return plan, c.draw(ctx, plan, now)
+}
+
+// refresh compares a line again with what the provider says now. It returns nil if the line is gone.
+func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscription, b *Budget) (*Stored, error) {
+	report, err := Compare(ctx, *c, Query{Invoice: s.Invoice, Customer: s.Customer, Since: s.Start, MaxRequests: b.Max - b.Used})
+	if err != nil {
+		return nil, err
+	}
+	if b.Used += report.Requests; report.Incomplete != "" {
+		return nil, errors.New(report.Incomplete)
+	}
+	if err := c.store(ctx, report.Lines); err != nil {
+		return nil, err
+	}
+	if s.Invoice == "" {
+		var p progress
+		var now time.Time
+		if err := c.DB.QueryRow(ctx, `SELECT now(), invoices_progress FROM weir.reconcilers WHERE exporter = $1`, c.Lane).Scan(&now, &p); err != nil {
+			return nil, machine.Wrap("read how far invoices are compared", err)
+		}
+		if _, err := c.unlined(ctx, []string{s.Customer}, subscriptions, &p, now); err != nil {
+			return nil, err
+		}
+	}
+	found, err := List(ctx, c.DB, Filter{Customer: s.Customer, Before: s.ID + 1, Limit: 1})
+	if err != nil || len(found) == 0 || found[0].ID != s.ID {
+		return nil, err
+	}
+	for i := range report.Lines { // a result isn't stored again once retention has removed its items
+		if report.Lines[i].Invoice == s.Invoice {
+			found[0].facts.Line.Credited = report.Lines[i].Credited
+		}
+	}
+	return &found[0], nil
+}
+
+// unbillable returns why usage of a meter at a time may be on no line, or "".
+func unbillable(subscriptions []Subscription, meterID string, at time.Time) string {
+	why := "the customer has no subscription that would bill the usage in its current period"
+	for _, s := range subscriptions {
+		for _, it := range s.Items {
+			switch {
+			case it.MeterID != meterID || !s.Ended.IsZero() || s.Trial.has(at) || s.Pause.has(at):
+			case Span{it.Period.Start.Add(time.Minute), it.Period.End.Add(-time.Minute - lag)}.has(at):
+				return ""
+			default:
+				why = nearBound
+			}
+		}
+	}
+	return why
+}
+
+const modelSQL = `
+SELECT destination_account, mapping_version,
+       payload - '{original,original_state}'::text[] || jsonb_build_object('value', $2::text, 'timestamp', $3::bigint)
+  FROM weir.outbox
+ WHERE id = $1`
+
+// draw gives a plan its items, which are like the line's first item, and checks that the lane reads them as intended.
+func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error {
+	value := plan.Amount
+	if plan.items = 1; plan.line.facts.Formula == reconcile.Count {
+		plan.items, value = plan.Amount.IntPart(), decimal.NewFromInt(1)
+	}
+	it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: CarryKind}
+	err := c.DB.QueryRow(ctx, modelSQL, plan.line.facts.Model, value.String(), at.Unix()).Scan(&it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
+	if errors.Is(err, pgx.ErrNoRows) {
+		plan.Refused = "the line's items were removed"
+		return nil
+	} else if err != nil {
+		return machine.Wrap("read an item", err)
+	}
+	if u, readable := c.Records.Usage(&it); !readable || u.Customer != plan.Customer || u.Meter != plan.Meter || !u.Value.Equal(value) {
+		plan.Refused = "the lane couldn't send an item with this amount"
+	}
+	plan.payload = it.Payload
+	return nil
+}

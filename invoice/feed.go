@@ -1,0 +1,68 @@
+package invoice
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// Feed is a Provider that can be followed.
+type Feed interface {
+	Provider
+	// News returns the metered lines of the invoices that were finalized since p, and moves p on. With an error, it
+	// returns the lines of the invoices that it has read completely, and p stands after those.
+	News(ctx context.Context, p *Position, now time.Time, b *Budget) ([]Line, error)
+	// Subscriptions returns the subscriptions of a customer, or of all if it is "", including those that have ended.
+	Subscriptions(ctx context.Context, customer string, b *Budget) ([]Subscription, error)
+}
+
+// Position is how far a Feed has been read. It is stored as JSON.
+type Position struct {
+	Since  time.Time            `json:"since"`            // the next listing has the invoices that were created from then on
+	Began  time.Time            `json:"began,omitzero"`   // when a listing began that isn't finished
+	After  string               `json:"after,omitempty"`  // the last invoice that it has read
+	Newest time.Time            `json:"newest,omitzero"`  // the latest creation of an invoice
+	Done   map[string]time.Time `json:"done,omitempty"`   // by id, the creation of finalized invoices that a listing may repeat
+	Drafts map[string]Draft     `json:"drafts,omitempty"` // by id
+	Prices map[string]Price     `json:"prices,omitempty"` // by id
+}
+
+// Draft is an invoice that isn't finalized.
+type Draft struct {
+	Customer string    `json:"customer"`
+	Start    time.Time `json:"start"` // of its period
+	Created  time.Time `json:"created"`
+	Due      time.Time `json:"due"` // when to read it again
+}
+
+// Price is what never changes about a price, as in Line.
+type Price struct {
+	MeterID  string `json:"meter,omitempty"` // "" if it isn't metered
+	DivideBy int64  `json:"divide_by,omitempty"`
+	RoundUp  bool   `json:"round_up,omitempty"`
+}
+
+// Span is a time from Start up to End, which it excludes.
+type Span struct{ Start, End time.Time }
+
+func (s Span) has(t time.Time) bool { return !t.Before(s.Start) && t.Before(s.End) }
+
+// Subscription says which usage a customer can expect on invoices.
+type Subscription struct {
+	Customer       string
+	Started, Ended time.Time // Ended is zero while it goes on
+	Trial, Pause   Span      // usage is free; zero for none
+	// KeepsRemoved means that the next invoice also bills items that were removed in the current period.
+	KeepsRemoved bool
+	Items        []SubscriptionItem
+}
+
+// SubscriptionItem is a price of a subscription.
+type SubscriptionItem struct {
+	MeterID string // "" if it isn't metered
+	Period  Span   // the current one
+}
+
+func (s *Subscription) prices(meterID string) bool {
+	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return it.MeterID == meterID })
+}

@@ -1,0 +1,146 @@
+package invoice
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// place says where usage stands among a customer's invoices.
+type place string
+
+const (
+	billed       place = "billed"    // a line covers it, or will
+	tooEarly     place = "too_early" // a last invoice may still come
+	lost         place = "no_line"
+	inTrial      place = "trial"
+	inPause      place = "pause"
+	inDraft      place = "draft"
+	unpriced     place = "unpriced"
+	unsubscribed place = "unsubscribed"
+)
+
+// onPurpose has the places that need no person, in words.
+var onPurpose = map[place]string{
+	inTrial:      "it is from a trial, and free on purpose",
+	inPause:      "it is from a pause, and free on purpose",
+	inDraft:      "its invoice remains a draft",
+	unpriced:     "the customer has no price for this meter",
+	unsubscribed: "the customer had no subscription at that time",
+}
+
+const (
+	draftLag  = 2 * time.Hour      // how long after a period its draft may be created
+	longDraft = 4 * 24 * time.Hour // a draft that finalizes by itself is younger
+)
+
+// account is what is known of a customer.
+type account struct {
+	lines, gaps   []*Result
+	subscriptions []Subscription
+	drafts        []Draft
+}
+
+func newAccounts(stored []Result, subscriptions []Subscription, drafts map[string]Draft) map[string]account {
+	accounts := map[string]account{}
+	for i := range stored {
+		r := &stored[i]
+		a := accounts[r.Customer]
+		if r.Invoice == "" {
+			a.gaps = append(a.gaps, r)
+		} else {
+			a.lines = append(a.lines, r)
+		}
+		accounts[r.Customer] = a
+	}
+	for _, s := range subscriptions {
+		a := accounts[s.Customer]
+		a.subscriptions = append(a.subscriptions, s)
+		accounts[s.Customer] = a
+	}
+	for _, d := range drafts {
+		a := accounts[d.Customer]
+		a.drafts = append(a.drafts, d)
+		accounts[d.Customer] = a
+	}
+	return accounts
+}
+
+// covers returns the time whose usage a line accounts for. One that was fixed before its period ended has none.
+func (r *Result) covers() Span {
+	switch {
+	case r.End.After(r.Fixed.Add(time.Minute)):
+		return Span{}
+	case slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.Code == AtEnd }):
+		return Span{r.Start, r.End.Add(time.Minute)}
+	}
+	return Span{r.Start, r.End}
+}
+
+// place returns the place of usage, and the end of the latest line before it.
+func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p place, after time.Time) {
+	priced, last := false, time.Time{} // last is the end of the meter's latest line
+	for _, r := range a.lines {
+		if r.Meter != u.Meter && r.Meter != "" { // a meter that was replaced has no name
+			continue
+		}
+		span := r.covers()
+		if span.has(u.At) {
+			return billed, after
+		}
+		if priced = true; !span.End.After(u.At) && span.End.After(after) {
+			after = span.End
+		}
+		if span.End.After(last) {
+			last = span.End
+		}
+	}
+	p = unsubscribed
+	waits, goesOn := false, false
+	for _, s := range a.subscriptions {
+		live := s.Ended.IsZero()
+		if u.At.Before(s.Started) || !live && !u.At.Before(s.Ended) {
+			continue
+		}
+		if s.Pause.has(u.At) {
+			return inPause, after
+		}
+		goesOn = goesOn || live && s.prices(meterID)
+		for _, it := range s.Items {
+			bound := s.Ended
+			if live {
+				bound = it.Period.Start
+			}
+			bound = bound.Truncate(time.Minute)
+			if live && !u.At.Before(bound) && (it.MeterID == meterID || s.KeepsRemoved) {
+				return billed, after
+			}
+			waits = waits || now.Sub(bound) < draftLag && last.Before(bound) && (!live || u.At.Before(bound))
+		}
+		switch {
+		case s.Trial.has(u.At):
+			p = inTrial
+		case p == inTrial:
+		case priced || s.prices(meterID):
+			p = lost
+		case p == unsubscribed:
+			p = unpriced
+		}
+	}
+	for _, d := range a.drafts {
+		if p == lost && (Span{d.Start, d.Created}).has(u.At) {
+			if now.Sub(d.Created) > longDraft {
+				return inDraft, after
+			}
+			waits = true
+		}
+	}
+	switch {
+	case waits && goesOn: // its line will tell if usage lies before it
+		return billed, after
+	case waits && p == lost:
+		return tooEarly, after
+	}
+	return p, after
+}

@@ -1,0 +1,236 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// round is one turn of a Keeper. It stores results before its progress, so after a crash it is only repeated.
+type round struct {
+	*Keeper
+	progress
+	config  Config
+	feed    Feed
+	budget  *Budget
+	now     time.Time // the database's
+	unread  error     // the first thing that the provider didn't tell
+	carried []Decision
+}
+
+func (r *round) run(ctx context.Context) error {
+	sweep := r.now.Sub(r.SweptAt) >= roundsPerSweep*r.Interval
+	touched, all, err := r.touched(ctx)
+	if err != nil {
+		return err
+	}
+	// The invoices of a lane without recent items are read only by sweeps.
+	active := r.now.Sub(r.ActiveAt) < lookBack
+	var news []Result
+	if sweep || active || r.ReadAt.Before(r.SweptAt) {
+		news = r.news(ctx)
+	}
+	current := r.ReadAt.Equal(r.now)
+	if sweep || all {
+		touched = nil
+	}
+	if err := r.compare(ctx, news, touched); err != nil {
+		return err
+	}
+	if sweep && current {
+		r.SweptAt, r.Declined = r.now, nil
+	}
+	if current {
+		if err := r.findUnlined(ctx, sweep); err != nil {
+			return err
+		}
+	}
+	return r.carry(ctx)
+}
+
+const newItemsSQL = itemsSQL + `
+   AND d.id > $4 AND o.id > $4`
+
+// touchedSQL returns the customers with an unsettled line, or with one that ends after usage of $3 and $4.
+const touchedSQL = `
+SELECT customer FROM weir.invoice_lines WHERE unsettled AND exporter = $1 AND mode = $2 AND invoice <> ''
+ UNION
+SELECT l.customer
+  FROM unnest($3::text[], $4::timestamptz[]) u (customer, at)
+  JOIN weir.invoice_lines l ON (l.exporter, l.mode, l.customer) = ($1, $2, u.customer) AND l.period_end + interval '1 minute' > u.at`
+
+// touched returns the customers whose lines may have another result than the stored one. all means that any may.
+func (r *round) touched(ctx context.Context) (customers []string, all bool, err error) {
+	var top int64
+	if err := r.DB.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM weir.deliveries`).Scan(&top); err != nil {
+		return nil, false, machine.Wrap("read the latest item", err)
+	}
+	earliest := map[string]time.Time{}
+	note := func(u reconcile.Usage) {
+		if at, known := earliest[u.Customer]; !known || u.At.Before(at) {
+			earliest[u.Customer] = u.At
+		}
+	}
+	err = r.config.eachItem(ctx, r.DB, newItemsSQL, r.From, r.Seen[0], func(it *item) {
+		if it.ID > r.Seen[1] {
+			r.ActiveAt = r.now
+		}
+		if u, readable := r.Records.Usage(&it.Item); u.Cancels != nil {
+			all = true
+		} else if readable {
+			note(u)
+		}
+	})
+	if err == nil {
+		err = r.config.eachHeld(ctx, r.DB, r.From, note)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	r.Seen = [2]int64{min(r.Seen[1], top), top}
+	names := slices.Collect(maps.Keys(earliest))
+	times := make([]time.Time, len(names))
+	for i, name := range names {
+		times[i] = earliest[name]
+	}
+	rows, err := r.DB.Query(ctx, touchedSQL, r.Lane, r.Mode, names, times)
+	customers, err = machine.Collect("read the lines of new items", rows, err, pgx.RowTo[string])
+	return append([]string{}, customers...), all, err
+}
+
+// news returns the lines of the invoices that were finalized since the last round.
+func (r *round) news(ctx context.Context) []Result {
+	if r.budget.Max == 0 {
+		r.unread = ErrBudget
+		return nil
+	}
+	// The lane keeps the list of meters anyway.
+	meters, err := r.Records.MetersByEvent(ctx)
+	if r.unread = err; err != nil {
+		return nil
+	}
+	lines, err := r.feed.News(ctx, &r.Position, r.now, r.budget)
+	if r.unread = err; err == nil {
+		r.ReadAt = r.now
+	}
+	return results(lines, meters, nil, "")
+}
+
+// compare compares new lines, and again the recent ones of their customers and of others, or of all for nil.
+func (r *round) compare(ctx context.Context, news []Result, others []string) error {
+	if others != nil {
+		if others = append(others, customersOf(news)...); len(others) == 0 {
+			return nil
+		}
+	}
+	stored, err := r.config.load(ctx, others, r.now.Add(-2*lookBack))
+	if err != nil {
+		return err
+	}
+	isNew, hasGap := map[[2]string]bool{}, map[string]bool{}
+	for i := range news {
+		isNew[[2]string{news[i].Invoice, news[i].part()}] = true
+	}
+	report := &Report{Lines: slices.Clone(news)}
+	for i := range stored {
+		if s := &stored[i]; s.Invoice == "" {
+			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
+		} else if !isNew[[2]string{s.Invoice, s.part()}] {
+			report.Lines = append(report.Lines, s.facts.fresh())
+		}
+	}
+	unread, err := r.config.judgeAll(ctx, report, customersOf(report.Lines), r.budget)
+	if err != nil {
+		return err
+	}
+	r.unread = cmp.Or(r.unread, unread)
+	for i := range news {
+		if l := &report.Lines[i]; (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
+			r.Watched = append(r.Watched, l.Customer)
+		}
+	}
+	return r.config.store(ctx, report.Lines)
+}
+
+// findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
+func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
+	if sweep && !r.ActiveAt.IsZero() {
+		// What is left must last for a month of sweeps.
+		share := &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
+		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
+		r.budget.Used += share.Used
+		if r.Unswept = ""; unread == nil {
+			r.Watched, err = r.config.unlined(ctx, nil, subscriptions, &r.progress, r.now)
+			return err
+		}
+		r.Unswept = "usage without a line isn't looked for: " + words(unread)
+	}
+	drafted := map[string]bool{}
+	for _, d := range r.Position.Drafts {
+		drafted[d.Customer] = true
+	}
+	var asked, later []string
+	var subscriptions []Subscription
+	for _, customer := range r.Watched {
+		if drafted[customer] || r.unread != nil {
+			later = append(later, customer)
+		} else if found, unread := r.feed.Subscriptions(ctx, customer, r.budget); unread != nil {
+			later, r.unread = append(later, customer), unread
+		} else {
+			asked, subscriptions = append(asked, customer), append(subscriptions, found...)
+		}
+	}
+	if asked != nil {
+		asked, err = r.config.unlined(ctx, asked, subscriptions, &r.progress, r.now)
+	}
+	r.Watched = append(later, asked...)
+	return err
+}
+
+// carry carries forward the late usage of the meters that are set to.
+func (r *round) carry(ctx context.Context) error {
+	if len(r.CarryForward) == 0 {
+		return nil
+	}
+	open, err := List(ctx, r.DB, Filter{Lane: r.Lane, Unsettled: true})
+	if err != nil {
+		return err
+	}
+	for i := range open {
+		s := &open[i]
+		amount := s.provablyLate()
+		if !slices.Contains(r.CarryForward, s.Meter) || !amount.IsPositive() || r.Declined[s.ID] == amount.String() {
+			continue
+		}
+		plan, err := r.config.planCarry(ctx, r.feed, s, true, r.budget)
+		if err != nil {
+			r.unread = cmp.Or(r.unread, err)
+			continue
+		}
+		if plan.Refused != "" {
+			if r.Declined == nil {
+				r.Declined = map[int64]string{}
+			}
+			if plan.Refused != nearBound {
+				r.Declined[s.ID] = amount.String()
+			}
+			continue
+		}
+		by := machine.Operator{Actor: "weir", Reason: "carry_forward is set, and invoice " + s.Invoice + " lacks the usage"}
+		switch err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return plan.Apply(ctx, tx, by) }); {
+		case err == nil:
+			r.carried = append(r.carried, plan.Decision)
+		case !errors.Is(err, ErrChanged):
+			r.unread = cmp.Or(r.unread, err)
+		}
+	}
+	return nil
+}
