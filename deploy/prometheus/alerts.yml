@@ -312,6 +312,23 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdrift
           description: '`weir reconcile list` shows which hours, and by how much.'
 
+      - alert: WeirInvoiceDiffers
+        expr: max by (exporter) (last_over_time(weir_invoice_lines{result="unsettled"}[30m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} invoice lines of {{ $labels.exporter }} differ from the usage, and nobody has settled them'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicediffers
+          description: '`weir invoices late` shows the customers, the amounts and the causes.'
+
+      - alert: WeirInvoicesNotCompared
+        expr: max by (exporter) (last_over_time(weir_invoice_comparison_incomplete[30m])) > 0
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: 'for a day, weir has been unable to compare all invoices of {{ $labels.exporter }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicesnotcompared
+          description: '`weir doctor` says why. Delivery is not affected.'
+
       - alert: WeirReportedFailures
         expr: max by (exporter) (last_over_time(weir_reconcile_reported_failures[30m])) > 0
         for: 1d

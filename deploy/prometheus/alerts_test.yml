@@ -379,6 +379,27 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirUsageLags",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
 
+  - name: WeirInvoiceDiffers
+    interval: 1m
+    input_series:
+      - {series: 'weir_invoice_lines{exporter="stripe",result="unsettled"}', values: 0x4 1x1 0}
+      - {series: 'weir_invoice_lines{exporter="stripe",result="settled"}', values: 3x7}
+    alert_rule_test:
+      - {alertname: WeirInvoiceDiffers, eval_time: 4m}
+      - {alertname: WeirInvoiceDiffers, eval_time: 7m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirInvoiceDiffers",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+
+  - name: WeirInvoicesNotCompared
+    interval: 10m
+    input_series:
+      - {series: 'weir_invoice_comparison_incomplete{exporter="stripe"}', values: 1x150 0}
+    alert_rule_test:
+      - {alertname: WeirInvoicesNotCompared, eval_time: 23h}
+      - {alertname: WeirInvoicesNotCompared, eval_time: 25h20m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirInvoicesNotCompared",alertstate="firing"})', eval_time: 24h30m, exp_samples: [{value: 1}]}
+
   - name: WeirUsageDrifts
     interval: 1m
     input_series:

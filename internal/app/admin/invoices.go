@@ -2,12 +2,17 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // LaneInvoices is the result of comparing invoices in one lane.
@@ -16,17 +21,19 @@ type LaneInvoices struct {
 	*invoice.Report
 }
 
-// Invoices compares Stripe's finalized invoices with the items of the Stripe lanes. lane limits it to one of them.
-func (db *Database) Invoices(ctx context.Context, lane string, q invoice.Query) (found []LaneInvoices, err error) {
+// Invoices compares Stripe's finalized invoices with the items of the Stripe lanes, and stores the results if the
+// role may. lane limits it to one of them. age, unless it is 0, sets q.Since by the database's clock.
+func (db *Database) Invoices(ctx context.Context, lane string, age time.Duration, q invoice.Query) (found []LaneInvoices, err error) {
+	if age > 0 {
+		if q.Since, err = invoice.Ago(ctx, db.Pool, age); err != nil {
+			return nil, err
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
 		if db.Settings.Lanes[name].Type != "stripe" || lane != "" && name != lane {
 			continue
 		}
-		e, err := lanes.Stripe(db.Settings, name, db.Logger, nil)
-		if err != nil {
-			return nil, err
-		}
-		report, err := invoice.Compare(ctx, invoice.Config{DB: db.Pool, Lane: name, Records: e.Records(), Provider: e.Records().Invoices()}, q)
+		report, err := db.compareInvoices(ctx, name, q)
 		if err != nil {
 			return nil, fmt.Errorf("lane %s: %w", name, err)
 		}
@@ -36,4 +43,43 @@ func (db *Database) Invoices(ctx context.Context, lane string, q invoice.Query) 
 		return nil, inputf("there is no Stripe lane %s: weir config show lists the lanes", lane)
 	}
 	return found, nil
+}
+
+func (db *Database) compareInvoices(ctx context.Context, lane string, q invoice.Query) (*invoice.Report, error) {
+	c, spend, err := db.invoiceLane(lane)
+	if err != nil {
+		return nil, err
+	}
+	report, err := invoice.Compare(ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	for _, err := range []error{spend(ctx, report.Requests), invoice.Store(ctx, c, report), invoice.Recall(ctx, c, q, report)} {
+		if err != nil && !mayNotWrite(err) {
+			return nil, err
+		}
+	}
+	return report, nil
+}
+
+// invoiceLane returns what compares a lane's invoices, and a function that deducts requests from its allowance if the role may.
+func (db *Database) invoiceLane(lane string) (invoice.Config, func(context.Context, int) error, error) {
+	e, err := lanes.Stripe(db.Settings, lane, db.Logger, nil)
+	if err != nil {
+		return invoice.Config{}, nil, err
+	}
+	r, err := reconcile.New(lanes.ReconcileConfig(db.Settings, db.Pool, lane, e, db.Logger))
+	spend := func(ctx context.Context, requests int) error {
+		if err := r.Lender().Spend(ctx, requests); !mayNotWrite(err) {
+			return err
+		}
+		return nil
+	}
+	return invoice.Config{DB: db.Pool, Lane: lane, Records: e.Records(), Provider: e.Records().Invoices()}, spend, err
+}
+
+// mayNotWrite reports whether the role lacks a privilege, or the transaction is read-only.
+func mayNotWrite(err error) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && (pg.Code == "42501" || pg.Code == "25006")
 }

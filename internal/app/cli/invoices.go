@@ -26,12 +26,13 @@ func (a *app) invoicesCommand() *cobra.Command {
 		Short: "Compare Stripe's finalized invoices with the items",
 		Long: `Compare each metered line of Stripe's finalized invoices with what weir's items for that
 customer and meter add up to in the line's period. A line is equal, differs (by how much, and
-why), or is not compared (why). It compares quantities, never prices, and changes nothing.
+why), or is not compared (why). It compares quantities, never prices. Relays do the same by
+themselves; this command asks Stripe at once, and stores the results if its role may.
 
 The key must be allowed to read invoices, prices, subscriptions and meters. Each request counts
 towards Stripe's limit on requests.
 
-The exit code is 3 if a line differs. Otherwise it is 1 if something couldn't be read.`,
+The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something couldn't be read.`,
 		Example: `  weir invoices
   weir invoices --customer cus_42 --since 90d --json`,
 		Args: cobra.NoArgs,
@@ -43,8 +44,7 @@ The exit code is 3 if a line differs. Otherwise it is 1 if something couldn't be
 			if err := atLeast1("--max-requests", q.MaxRequests); err != nil {
 				return err
 			}
-			q.Since = time.Now().Add(-age)
-			return a.on(c, func(ctx context.Context, db *admin.Database) error { return a.invoices(ctx, db, lane, q) })
+			return a.on(c, func(ctx context.Context, db *admin.Database) error { return a.invoices(ctx, db, lane, age, q) })
 		},
 	}
 	flags := c.Flags()
@@ -54,11 +54,12 @@ The exit code is 3 if a line differs. Otherwise it is 1 if something couldn't be
 	flags.StringVar(&q.Meter, "meter", "", "only lines of the meter with this `event_name`")
 	flags.StringVar(&since, "since", "40d", "only invoices that were created within this `duration`")
 	flags.IntVar(&q.MaxRequests, "max-requests", 100, "maximum number of requests to Stripe for each lane")
+	c.AddCommand(a.invoicesLateCommand(), a.invoicesCarryCommand(), a.invoicesWriteOffCommand())
 	return c
 }
 
-func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, q invoice.Query) error {
-	found, err := db.Invoices(ctx, lane, q)
+func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, age time.Duration, q invoice.Query) error {
+	found, err := db.Invoices(ctx, lane, age, q)
 	if err != nil {
 		return err
 	}
@@ -70,7 +71,7 @@ func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, q i
 	differ := 0
 	var incomplete error
 	for _, l := range found {
-		if differ += l.Count(invoice.Differs); l.Incomplete != "" {
+		if differ += l.Open(); l.Incomplete != "" {
 			incomplete = errors.New("lane " + l.Lane + ": the comparison is incomplete: " + sanitize.Line(l.Incomplete))
 		}
 	}
@@ -78,7 +79,6 @@ func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, q i
 }
 
 func printInvoices(w io.Writer, l admin.LaneInvoices, maxRequests int) {
-	const minute = "2006-01-02T15:04Z"
 	var rows [][]string
 	for i := range l.Lines {
 		r := &l.Lines[i]
@@ -89,10 +89,13 @@ func printInvoices(w io.Writer, l admin.LaneInvoices, maxRequests int) {
 		if r.Status == invoice.Differs {
 			result = "differs by " + r.Difference.Decimal.String()
 		}
+		if r.Settled {
+			result += ", settled"
+		}
 		for _, c := range r.Causes {
 			details = append(details, causeText(c))
 		}
-		rows = append(rows, []string{r.Invoice, r.Customer, cmp.Or(r.Meter, "-"), r.Start.Format(minute), r.End.Format(minute),
+		rows = append(rows, []string{r.Invoice, r.Customer, cmp.Or(r.Meter, "-"), r.Start.Format(periodBound), r.End.Format(periodBound),
 			expected, r.Quantity.String(), result, strings.Join(append(details, r.Notes...), "; ")})
 	}
 	if len(rows) > 0 {
@@ -101,6 +104,10 @@ func printInvoices(w io.Writer, l admin.LaneInvoices, maxRequests int) {
 	}
 	fmt.Fprintf(w, "lane %s: %s read with %s: %d equal, %d differ, %d not compared.\n", sanitize.Line(l.Lane), units.Plural(len(l.Lines), "line"),
 		units.Plural(l.Requests, "request"), l.Count(invoice.Equal), l.Count(invoice.Differs), l.Count(invoice.NotCompared))
+	if len(l.Unlined) > 0 {
+		fmt.Fprintln(w, "This usage is on no line:")
+		printLate(w, admin.LateLines(l.Unlined))
+	}
 	if l.Unreadable > 0 {
 		fmt.Fprintf(w, "Left out %s without a customer that the lane can read.\n", units.Plural(l.Unreadable, "item"))
 	}

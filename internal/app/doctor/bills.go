@@ -17,6 +17,7 @@ func (d *Doctor) bills(ctx context.Context) {
 			billing = append(billing, name)
 		}
 	}
+	d.invoices(ctx)
 	wrong, err := machine.CountMisbilled(ctx, d.db, billing)
 	if err != nil {
 		d.trouble(check, err)

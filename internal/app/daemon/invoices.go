@@ -1,0 +1,101 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// invoiceRounds is how many reconcile.interval lie between two comparisons of a lane's invoices.
+const invoiceRounds = 4
+
+// invoiceKeepers compare the invoices of the Stripe lanes. They don't share the reconcilers' rounds, which may be off.
+type invoiceKeepers struct {
+	keepers []*invoice.Keeper
+	pool    *connect.Pool
+	atHome  func() bool // a copy of the database must carry nothing forward
+	log     *slog.Logger
+
+	lines, incomplete *prometheus.GaugeVec
+}
+
+func (s *stripeLanes) invoices(pool *connect.Pool, atHome func() bool, registry prometheus.Registerer) (*invoiceKeepers, error) {
+	k := &invoiceKeepers{
+		pool: pool, atHome: atHome, log: s.log,
+		lines: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "invoice", Name: "lines",
+			Help: "Metered lines of finalized invoices, and usage without a line, by exporter and result: equal, unsettled, settled, not_compared."}, []string{"exporter", "result"}),
+		incomplete: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "invoice", Name: "comparison_incomplete",
+			Help: "1 if the latest comparison of a lane's invoices couldn't read all that it needed. weir doctor says why."}, []string{"exporter"}),
+	}
+	registry.MustRegister(k.lines, k.incomplete)
+	for _, l := range s.lanes {
+		r, err := reconcile.New(lanes.ReconcileConfig(s.config, pool, l.name, l.exporter, s.log))
+		if err != nil {
+			return nil, fmt.Errorf("lane %s: %w", l.name, err)
+		}
+		records := l.exporter.Records()
+		k.keepers = append(k.keepers, &invoice.Keeper{
+			DB: pool, Lane: l.name, Records: records, Feed: records.InvoiceFeed, Reads: r.Lender(),
+			Interval:     invoiceRounds * cmp.Or(s.config.Reconcile.Interval, reconcile.Defaults().Interval),
+			CarryForward: lanes.CarriedForward(s.config, l.name),
+		})
+	}
+	return k, nil
+}
+
+// run keeps asking the database whether a round is due, until ctx ends.
+func (k *invoiceKeepers) run(ctx context.Context) {
+	if len(k.keepers) == 0 || wait.Until(ctx, 250*time.Millisecond, func() (bool, error) { return k.atHome(), nil }) != nil {
+		return
+	}
+	every(ctx, min(k.keepers[0].Interval/invoiceRounds, time.Minute), func(ctx context.Context) {
+		k.round(ctx)
+		k.measure(ctx)
+	})
+}
+
+// round runs the rounds that are due, and reports whether they have enqueued items. A failure never stops delivery.
+func (k *invoiceKeepers) round(ctx context.Context) (enqueued bool) {
+	for _, keeper := range k.keepers {
+		if !k.atHome() {
+			break
+		}
+		out, err := keeper.RunIfDue(ctx)
+		for _, d := range out.Carried {
+			enqueued = true
+			k.log.Info("carried late usage forward", "lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
+		}
+		switch {
+		case ctx.Err() != nil:
+		case err != nil:
+			k.log.Warn("invoices couldn't be compared", "lane", keeper.Lane, "error", err)
+		case out.Problem != "":
+			k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
+		}
+	}
+	return enqueued
+}
+
+// measure sets the gauges from the database, so that all relays agree. If that fails, they keep their values.
+func (k *invoiceKeepers) measure(ctx context.Context) {
+	summaries, err := invoice.Summarize(ctx, k.pool)
+	if err != nil {
+		k.log.Debug("the invoice lines couldn't be counted", "error", err)
+	}
+	for _, s := range summaries {
+		for result, n := range map[string]int{"equal": s.Equal, "unsettled": s.Unsettled, "settled": s.Settled, "not_compared": s.NotCompared} {
+			k.lines.WithLabelValues(s.Lane, result).Set(float64(n))
+		}
+		k.incomplete.WithLabelValues(s.Lane).Set(float64(min(len(s.Problem), 1)))
+	}
+}
