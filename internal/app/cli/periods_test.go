@@ -186,6 +186,7 @@ func TestPeriodsAreLearntLate(t *testing.T) {
 	s.work()
 	s.has("0", `SELECT count(*)::text FROM weir.windows WHERE held IS NOT NULL`)
 	s.invoiced("c[{12} {15}]")
+	s.run("invoices").wants(exitOK, "a window with a total of 10 has usage of both sides", "a window with a total of 11 has", "0 equal, 0 differ")
 }
 
 func TestEdgesFollowTheCustomer(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -22,6 +23,7 @@ import (
 type calendar struct {
 	db       *connect.Pool
 	learners []*periods.Learner
+	relays   func() []home.Relay
 	repeated []string // meters
 	interval time.Duration
 	log      *slog.Logger
@@ -33,9 +35,9 @@ type calendar struct {
 // learnWithin is how long weir run --once lets counting wait for the provider's subscriptions.
 const learnWithin = 10 * time.Second
 
-func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) *calendar {
+func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func() []home.Relay, registry prometheus.Registerer) (*calendar, error) {
 	k := &calendar{
-		db: pool, interval: c.Reconcile.Interval, log: s.log, said: map[string]bool{},
+		db: pool, relays: relays, interval: c.Reconcile.Interval, log: s.log, said: map[string]bool{},
 		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "periods_failing",
 			Help: "Whether the latest try to learn billing periods has failed, by exporter: 1 or 0. A key that may not read subscriptions is no failure.",
@@ -47,7 +49,11 @@ func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, registry pr
 	}
 	registry.MustRegister(k.failing, k.conflicts)
 	for _, l := range s.lanes {
-		if learner := lanes.Learner(c, pool, l.name, l.exporter, l.log); learner != nil {
+		learner, err := lanes.Learner(c, pool, l.name, l.exporter, l.log)
+		if err != nil {
+			return nil, err
+		}
+		if learner != nil {
 			k.learners = append(k.learners, learner)
 		}
 	}
@@ -56,14 +62,18 @@ func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, registry pr
 			k.repeated = append(k.repeated, name)
 		}
 	}
-	return k
+	return k, nil
 }
 
 // Run works until ctx ends.
 func (k *calendar) Run(ctx context.Context) {
+	var repeated time.Time
 	for len(k.learners)+len(k.repeated) > 0 {
 		next := k.learn(ctx)
-		k.warn(ctx, "levels aren't repeated", k.repeat(ctx))
+		if next > time.Second || time.Since(repeated) >= k.interval {
+			k.warn(ctx, "levels aren't repeated", k.repeat(ctx))
+			repeated = time.Now()
+		}
 		if wait.For(ctx, next) != nil {
 			return
 		}
@@ -81,12 +91,17 @@ func (k *calendar) learnOnce(ctx context.Context) error {
 // learn makes the rounds that are due, and returns the time until the next.
 func (k *calendar) learn(ctx context.Context) time.Duration {
 	next := k.interval
+	ran := false
 	for _, l := range k.learners {
+		if k.besideOldRelay(l.Lane) {
+			next = min(next, time.Second)
+			continue
+		}
 		due, err := l.RunIfDue(ctx)
 		k.warn(ctx, "billing periods aren't learnt", err)
-		next = min(next, due)
+		next, ran = min(next, due), true
 	}
-	if len(k.learners) > 0 {
+	if ran {
 		states, _ := periods.States(ctx, k.db) // the round has said if the database fails
 		for _, s := range states {
 			k.failing.WithLabelValues(s.Lane).Set(oneIf(s.Error != ""))
@@ -94,6 +109,16 @@ func (k *calendar) learn(ctx context.Context) time.Duration {
 		}
 	}
 	return max(next, min(k.interval, time.Second))
+}
+
+// besideOldRelay reports whether a relay of release df61312 counts usage, or whether that isn't known. Such a relay takes
+// every edge for a new period of all meters. It is told by its lane, which names no key.
+func (k *calendar) besideOldRelay(lane string) bool {
+	relays := k.relays()
+	return relays == nil || slices.ContainsFunc(relays[1:], func(r home.Relay) bool {
+		l, sends := r.Lanes[lane]
+		return sends && l.Type == "stripe" && len(l.Keys) == 0 && len(r.Meters) > len("[]")
+	})
 }
 
 func (k *calendar) repeat(ctx context.Context) (err error) {
