@@ -97,6 +97,7 @@ func TestDestinations(t *testing.T) {
 		"a maximum": {running, "t max 50 2026-03-10T12:10:00Z", "= A max 03 50", toB, "t max 40 2026-03-10T12:10:00.5Z", "= A max 03 50, B max 03 40",
 			"t max 52 2026-03-12T12:10:00Z", "= A max 03 50, B max 03 52",
 			`UPDATE weir.customers SET customer = 'A'`, "t max 53 2026-03-13T12:10:00Z", "= A max 03 53, B max 03 52"},
+		"usage in a period's first second": {running, "t max 50 2026-03-01T00:00:00Z", "= A max 03 50", toB, "t max 40 2026-03-10T12:10:00Z", "= A max 03 50, B max 03 40"},
 		"unique keys": {running, "t unique 1 2026-03-10T12:10:00Z {} ada\nt unique 1 2026-03-10T12:10:00Z {} bob", "= A unique 03 2", toB,
 			"t unique 1 2026-03-11T12:10:00Z {} ada", "= A unique 03 2, B unique 03 1"},
 		"a level":     {"t last 5 2026-03-10T12:10:00Z", "= A last 03 5", toB, "t last 5 2026-03-11T12:10:00Z", "= A last 03 5, B last 03 5"},

@@ -30,8 +30,8 @@ func (c *Counter) Once(ctx context.Context) error {
 	return err
 }
 
-// endedSQL makes the windows due whose grace has passed. A cut takes their usage for late, and has it wait for more;
-// here it would wait until the next run.
+// endedSQL makes the windows due whose grace has passed, or whose period is about to end. A cut has their usage wait for
+// more; here it would wait until the next run.
 const endedSQL = `
 WITH settings AS MATERIALIZED (` + settingsSQL + `
 ), ended AS MATERIALIZED (
@@ -40,7 +40,8 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
       JOIN settings s ON s.meter = w.meter AND w.from_at >= s.valid_from AND w.from_at < s.valid_to
      WHERE w.next_at > now()
        AND w.held IS NULL
-       AND w.to_at + s.grace <= now()
+       AND (w.to_at + s.grace <= now()
+            OR (SELECT p.until FROM weir.period(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at)) p) <= now() + interval '2 minutes')
        FOR UPDATE OF w SKIP LOCKED
 )
 UPDATE weir.windows w

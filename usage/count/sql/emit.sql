@@ -186,7 +186,7 @@ WITH due AS MATERIALIZED (
            destination = CASE WHEN j.verdict <> 'nothing' THEN w.destination ELSE j.address END,
            -- For a change of destination that left no request, as in a table that logical replication fills.
            moved_at = coalesce(w.moved_at, CASE WHEN j.address <> j.configured AND least(j.closes, CASE WHEN w.aggregate NOT IN ('max', 'unique') THEN w.to_at END) > now()
-                                                THEN w.last_at + interval '1 microsecond' END),
+                                                THEN greatest(w.last_at + interval '1 microsecond', date_trunc('second', w.from_at) + interval '1 second') END),
            held = nullif(j.verdict, 'nothing'),
            owed = CASE WHEN j.verdict <> 'nothing' THEN coalesce(j.change, 0) END,
            -- A held window rests until a change wakes it. The daily retry is for changes that leave no request.
