@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -124,9 +126,16 @@ func TestLateUsage(t *testing.T) {
 func TestCarryForwardSetting(t *testing.T) {
 	b, enqueue := lateBilling(t)
 	enqueue(7)
-	b.run("run", "--once", "--set", "usage.meters.tokens.carry_forward=true").wants(exitOK, "carried late usage forward", "accepted=2")
+	file := func(aggregate string) string {
+		path := filepath.Join(t.TempDir(), "weir.yaml")
+		if err := os.WriteFile(path, []byte("usage: {meters: {tokens: {carry_forward: true, aggregate: "+aggregate+"}}}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	b.run("run", "--once", "--config", file("sum")).wants(exitOK, "carried late usage forward", "accepted=2")
 	b.run("invoices", "late").wants(exitOK, "No difference")
-	b.run("run", "--once", "--set", "usage.meters.tokens.carry_forward=true", "--set", "usage.meters.tokens.aggregate=last").wants(exitUsage, "carry_forward")
+	b.run("run", "--once", "--config", file("last")).wants(exitUsage, "carry_forward")
 }
 
 // missed is usage that has missed its invoice.
