@@ -44,6 +44,26 @@ func (r *Reconciler) duplicated(ctx context.Context, limit time.Time) (buckets m
 	return buckets, requests, err
 }
 
+// hurryDuplicates puts first the candidates with items that a lost history may have sent with other values: their bill
+// stays wrong until they are compared, so they don't wait behind a backlog.
+func (r *Reconciler) hurryDuplicates(ctx context.Context, candidates map[Key]*bucket) error {
+	if r.config.Correct == nil || len(candidates) == 0 {
+		return nil
+	}
+	err := r.each(ctx, func(v *row) error {
+		if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil {
+			if b := candidates[keyOf(v.item.Mode, u)]; b != nil {
+				b.oldest = time.Unix(0, 0)
+			}
+		}
+		return nil
+	}, fromLostSQL+` ORDER BY d.id DESC LIMIT $2`, r.config.Exporter, mostHurried)
+	return machine.Wrap("read items of a lost history", err)
+}
+
+// mostHurried is how many items hurryDuplicates reads, the latest first.
+const mostHurried = 10_000
+
 // hasDuplicates reports whether there are such items.
 func (r *Reconciler) hasDuplicates(ctx context.Context) (any bool, err error) {
 	err = r.config.DB.QueryRow(ctx, `SELECT EXISTS (`+fromLostSQL+` AND o.subject_kind = $2)`, r.config.Exporter, r.config.Duplicates).Scan(&any)

@@ -25,8 +25,9 @@ type Reconciler struct {
 	clearing clearing
 	checked  bool // a round of this process has checked weir.awaiting for unreadable items
 
-	mu     sync.Mutex      // guards the fields below
-	warned map[string]bool // meters that were logged as incomparable
+	mu      sync.Mutex      // guards the fields below
+	warned  map[string]bool // meters that were logged as incomparable
+	failure error           // of the latest RunIfDue in Run
 }
 
 // Formula is how a meter turns an hour's events into one number.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,14 +18,22 @@ func (r *Reconciler) Run(ctx context.Context) {
 	pause := 1
 	for {
 		until, err := r.RunIfDue(ctx)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return
+		}
+		r.mu.Lock()
+		r.failure = err
+		r.mu.Unlock()
+		switch {
 		case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
 			r.config.Logger.Error("reconcile: the database refuses to change some items", "error", err)
 			pause = 1
 		case err != nil:
-			r.config.Logger.Error("reconcile: round failed; results so far are saved", "error", err, "retry_in", time.Duration(pause)*r.config.Interval)
+			level := slog.LevelError
+			if errors.Is(err, ErrDenied) { // may be intended
+				level = slog.LevelWarn
+			}
+			r.config.Logger.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", time.Duration(pause)*r.config.Interval)
 			until = time.Duration(pause) * r.config.Interval
 			pause = min(2*pause, maxPause)
 		default:
@@ -34,6 +43,13 @@ func (r *Reconciler) Run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// Failure returns why Run's latest round failed. It returns nil if that round succeeded, or was another process's.
+func (r *Reconciler) Failure() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failure
 }
 
 // maxPause limits the pause after failures, in intervals.
@@ -108,6 +124,9 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, limit time.
 		return err
 	}
 	if err := r.skipForgotten(ctx, candidates, skip); err != nil {
+		return err
+	}
+	if err := r.hurryDuplicates(ctx, candidates); err != nil {
 		return err
 	}
 	requests, err := r.afford(ctx, plan(candidates, skip), items, t.budget)

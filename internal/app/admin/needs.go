@@ -15,7 +15,7 @@ import (
 
 // Need is an open problem. Its texts are sentences, with names and commands in back quotes.
 type Need struct {
-	// Kind is stopped, unserved, lost, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held or polling.
+	// Kind is stopped, unserved, lost, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held, unverified or polling.
 	Kind string `json:"kind"`
 	// Level is monitor.Info if the problem ends by itself.
 	Level monitor.Level `json:"level"`
@@ -33,7 +33,7 @@ type Need struct {
 
 // needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting) []Need {
-	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), troubles(f), standstills(f), decisions(f, s, queue), differences(s), polling(f))...)
+	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), troubles(f), standstills(f), decisions(f, s, queue), differences(s), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }
@@ -263,6 +263,29 @@ func differences(s *monitor.Safety) (all []Need) {
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		if h.Partial {
 			n.Text = "At least " + n.Text
+		}
+		all = append(all, n)
+	}
+	return all
+}
+
+// unverifiable returns the lanes whose comparison with Stripe's sums fails.
+func unverifiable(f *Flow) (all []Need) {
+	for _, l := range f.Lanes {
+		i := slices.IndexFunc(l.Relays, func(r LaneRelay) bool {
+			return r.Report != nil && r.Report.Verifying != nil && r.Report.Verifying.Error != ""
+		})
+		if i < 0 {
+			continue
+		}
+		v := l.Relays[i].Report.Verifying
+		n := Need{Kind: "unverified", Level: monitor.Warn, Lane: l.Lane, More: v.Error + " → weir tries again by itself.",
+			Text: fmt.Sprintf("The items of lane `%s` can't be compared with Stripe's sums. They are still sent.", l.Lane)}
+		if v.Denied {
+			n.More = v.Error + " → Grant the permission, or set `reconcile.enabled` to false."
+		}
+		if v.Denied && v.Required {
+			n.Level = monitor.Bad
 		}
 		all = append(all, n)
 	}

@@ -12,6 +12,8 @@ import (
 type Overview struct {
 	// Title answers whether the money is safe, and how much needs a person.
 	Title string `json:"title"`
+	// Unverified says which steps from the recorded usage to the invoice aren't checked, and why.
+	Unverified []Gap `json:"unverified"`
 	// Lost are rows without a state, and counted usage that no window has. Twice are
 	// items that may be billed twice. Neither is known without an audit.
 	Lost  *int64 `json:"lost"`
@@ -52,29 +54,13 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 		o.Twice = new(int64(len(s.Twice)))
 	}
 	o.Needs = needsOf(f, s, cmp.Or(o.Queue, &Waiting{}))
+	o.Unverified = gapsOf(f, o.Safety, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil
 }
 
 // Err returns why a part couldn't be read, or nil.
 func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr) }
-
-func (o *Overview) safe() string {
-	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
-	switch {
-	case lost > 0 && twice > 0:
-		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
-	case lost > 0:
-		return agreeing(lost, "row is", "rows are") + " lost."
-	case twice > 0:
-		return agreeing(twice, "item", "items") + " may be billed twice."
-	case o.Lost == nil:
-		return "No recent audit tells whether an item is lost."
-	case o.Safety.Unplaced < 0 || usageDrift(o.Flow):
-		return "Usage differs from what was counted of it."
-	}
-	return "No item is lost or billed twice."
-}
 
 func (o *Overview) needed() string {
 	n := 0

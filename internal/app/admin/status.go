@@ -25,6 +25,10 @@ import (
 
 // Status is what weir status prints: an overview of items, slot and relays.
 type Status struct {
+	// Title and Unverified are those of the Overview.
+	Title      string `json:"title"`
+	Unverified []Gap  `json:"unverified"`
+
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
 	Stale     bool                               `json:"stale"`                    // the checkpoint is old, because no relay is streaming
@@ -95,6 +99,12 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 		return nil, err
 	}
 	if s.Slot, err = db.Slot(ctx); err != nil {
+		return nil, err
+	}
+	s.Title, s.Unverified = "Nothing is verified: this role may not read what relays report.", []Gap{}
+	if o, err := db.Overview(ctx); err == nil {
+		s.Title, s.Unverified = o.Title, o.Unverified
+	} else if !pgerr.Missing(err) {
 		return nil, err
 	}
 	s.Stale = s.Counted == "checkpoint" && !s.Slot.Active

@@ -43,12 +43,19 @@ whether commits complete. The exit code is 3 if a check fails.`,
 				Connect:    a.relayReached,
 				Look:       func(db machine.DB) home.Looker { return admin.Looker(settings, a.logger(settings), db) },
 				Stream:     lanes.Replication(settings, a.logger(settings)),
-				Afterwards: lanes.Afterwards(settings) > 0,
+				Afterwards: lanes.Afterwards(settings),
 				Version:    readBuild().Version,
 			}
 			if !offline {
 				d.Exporter = func(lane string) (exporter.Exporter, error) {
 					return lanes.New(settings, lane, a.logger(settings))
+				}
+				d.Sums = func(ctx context.Context, lane string) error {
+					e, err := lanes.Stripe(settings, lane, a.logger(settings), nil)
+					if err != nil {
+						return err
+					}
+					return e.Records().TrySummaries(ctx)
 				}
 			}
 			return a.report(d.Examine(c.Context()))

@@ -41,7 +41,7 @@ func newMetered(t *testing.T, cfg sandbox.Config, meters string) *metered {
 		m.stripe.Handler().ServeHTTP(w, r)
 	}))
 	t.Cleanup(proxy.Close)
-	m.env = override(m.env, []string{"WEIR_STRIPE_URL=" + proxy.URL, "WEIR_STRIPE_RATE=-1", "WEIR_RECONCILE_GRACE=1ms"})
+	m.env = override(m.env, []string{"WEIR_STRIPE_URL=" + proxy.URL, "WEIR_STRIPE_RATE=-1", "WEIR_RECONCILE_ENABLED=false", "WEIR_RECONCILE_GRACE=1ms"})
 	configure(t, m.cli, "usage: {interval: 10ms, meters: {"+meters+"}}")
 	return m
 }
@@ -208,7 +208,7 @@ func TestMissingMeterIsCreatedAndReconciled(t *testing.T) {
 	t.Parallel()
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{otherMeter}},
 		"other: {grace: 1ms}, calls: {grace: 1ms, aggregate: count}, level: {grace: 1ms, aggregate: last, event: seats}")
-	m.env = append(m.env, "WEIR_RECONCILE_ENABLED=true", "WEIR_RECONCILE_INTERVAL=50ms", "WEIR_RECONCILE_REQUESTS_PER_HOUR=1000000")
+	m.env = override(m.env, []string{"WEIR_RECONCILE_ENABLED=true", "WEIR_RECONCILE_INTERVAL=50ms", "WEIR_RECONCILE_REQUESTS_PER_HOUR=1000000"})
 	expect(t, diagnose(m.cli, exitFindings), "lane stripe", doctor.Fail, "meter calls: the account has no meter")
 	m.start()
 	m.rows("other", 1)

@@ -85,7 +85,7 @@ type volume struct {
 
 func (a *account) volume(t *testing.T, env ...string) volume {
 	c, db := onDatabase(t)
-	c.env = slices.Concat(c.env, []string{"WEIR_STRIPE_URL=" + a.url, "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_HTTP_LISTEN=off", "WEIR_RECONCILE_GRACE=1ms"}, env)
+	c.env = slices.Concat(c.env, []string{"WEIR_STRIPE_URL=" + a.url, "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_HTTP_LISTEN=off", "WEIR_RECONCILE_ENABLED=false", "WEIR_RECONCILE_GRACE=1ms"}, env)
 	db.Exec(t, `UPDATE weir.home SET since = now() - interval '10 days', seen_at = now(), written_at = now(), history = `+machine.HistorySQL)
 	return volume{c, db}
 }

@@ -54,6 +54,9 @@ takes long if that is big. If a relay responds on http.listen, status also shows
 }
 
 func printStatus(w io.Writer, s *admin.Status) {
+	fmt.Fprintln(w, s.Title)
+	printGaps(w, s.Unverified)
+	fmt.Fprintln(w)
 	header := []string{"EXPORTER"}
 	for _, state := range machine.States {
 		header = append(header, string(state))

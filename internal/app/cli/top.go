@@ -123,7 +123,9 @@ func printTop(w io.Writer, t *admin.Top) {
 	if t.Slot.Exists {
 		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
 	}
-	fmt.Fprint(w, "\n\n")
+	fmt.Fprintln(w)
+	printGaps(w, t.Unverified)
+	fmt.Fprintln(w)
 	if err := t.Err(); err != nil {
 		fmt.Fprintf(w, "Not read: %s\n\n", errorLine(err))
 	}
@@ -153,6 +155,13 @@ func printTop(w io.Writer, t *admin.Top) {
 	if len(relays) > 0 {
 		fmt.Fprintln(w)
 		table(w, []string{"RELAY", "VERSION", "HEARD", "DOES"}, relays)
+	}
+}
+
+// printGaps prints the steps to the invoice that aren't verified.
+func printGaps(w io.Writer, gaps []admin.Gap) {
+	for _, g := range gaps {
+		fmt.Fprintf(w, "Not verified: %s\n", sanitize.Line(g.Text))
 	}
 }
 

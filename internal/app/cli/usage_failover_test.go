@@ -53,6 +53,7 @@ usage:
   meters:
     tokens: {grace: 1ms}
 reconcile:
+  enabled: false
   grace: 1ms
   interval: 100ms
   requests_per_hour: 1000000

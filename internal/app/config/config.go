@@ -118,7 +118,8 @@ type Usage struct {
 
 // Reconcile says how weir confirms accepted items by Stripe's own sums.
 type Reconcile struct {
-	// Whether to reconcile. This asks Stripe for summaries, which the key must be allowed to read.
+	// Whether relays compare the items of Stripe lanes with Stripe's sums. If the key may not read those, weir delivers
+	// anyway and warns. If you set this to true yourself, weir doctor fails instead.
 	Enabled          bool `yaml:"enabled"`
 	reconcile.Config `yaml:",inline"`
 }
@@ -158,7 +159,7 @@ func defaults() *Config {
 		Policy:      machine.DefaultPolicy(),
 		Relay:       Relay{PollInterval: time.Second, SweepInterval: 10 * time.Minute, ShutdownGrace: 30 * time.Second},
 		Usage:       Usage{Interval: time.Second, Keep: 7 * 24 * time.Hour, KeepWindows: 400 * 24 * time.Hour, DedupeWindow: 7 * 24 * time.Hour, Ingest: Ingest{Listen: "off", Config: ingest.Defaults()}},
-		Reconcile:   Reconcile{Config: reconcile.Defaults()},
+		Reconcile:   Reconcile{Enabled: true, Config: reconcile.Defaults()},
 		HTTP:        HTTP{Listen: "127.0.0.1:9464", Webhooks: "off", Console: Console{Listen: "off", BasePath: "/", QueryTimeout: 500 * time.Millisecond}},
 		Tracing:     Tracing{Service: "weir", Sample: 1},
 		Log:         Log{Level: "info", Format: "text"},

@@ -38,7 +38,7 @@ func TestRefusals(t *testing.T) {
 		"one address":     {text: "http: {webhooks: '127.0.0.1:9464'}\n", want: []string{"http.webhooks", "is also http.listen"}},
 		"webhook secret":  {text: "lanes: {a: {stripe: {webhook_secret: sk_test_1}}}\n", want: []string{"lanes.a.stripe.webhook_secret", "whsec_"}},
 		"two secrets":     {text: "lanes: {a: {stripe: {webhook_secret: whsec_1, webhook_secret_file: f}}}\n", want: []string{"webhook_secret_file", "keep one of them"}},
-		"poll":            {text: "lanes: {a: {stripe: {poll_error_reports: true}}}\n", want: []string{"poll_error_reports", "needs reconcile.enabled"}},
+		"poll":            {text: "lanes: {a: {stripe: {poll_error_reports: true}}}\nreconcile: {enabled: false}\n", want: []string{"poll_error_reports", "needs reconcile.enabled"}},
 		"reads":           {text: "reconcile: {requests_per_hour: 0}\n", want: []string{"reconcile.requests_per_hour", "must be at least 1"}},
 		"slot":            {text: "replication: {slot: My-Slot}\n", want: []string{"replication.slot"}},
 		"status":          {text: "replication: {status_interval: 15s}\n", want: []string{"more than half of replication.wal_sender_timeout (20s)"}}, // the server would drop the stream

@@ -45,9 +45,27 @@ func (c *Config) RemovalsIn(ctx context.Context, db machine.DB) (rules []machine
 	return rules, unasked, nil
 }
 
-// Confirms reports whether the relay confirms the accepted items of a lane.
+// Confirms reports whether the relay confirms the accepted items of a lane. The default leaves out a lane that removes
+// accepted items, since its hours can't be compared.
 func (c *Config) Confirms(lane string) bool {
-	return c.Reconcile.Enabled && c.Lanes[lane].Type == "stripe"
+	l := c.Lanes[lane]
+	return c.Reconcile.Enabled && l != nil && l.Type == "stripe" && (l.Remove != "accepted" || c.ReconcileRequired())
+}
+
+// ReconcileRequired reports whether a setting asks for reconciling. Otherwise it is on only where key and role allow it.
+func (c *Config) ReconcileRequired() bool {
+	required := c.Origin("reconcile.enabled").Kind != ""
+	for name := range c.Lanes {
+		if s := c.stripe(name); s != nil && s.PollErrorReports {
+			required = true
+		}
+	}
+	return required && c.Reconcile.Enabled
+}
+
+// ConfirmsAny reports whether the relay confirms the items of any lane.
+func (c *Config) ConfirmsAny() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Lanes)), c.Confirms)
 }
 
 func (c *Config) validateRetention(wrong *setting.Problems) {

@@ -25,7 +25,8 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 	p.shows("/", `No relay runs\.`, `\[stopped\]`)
 	stop := p.relay()
 	p.audit()
-	p.shows("/", `No item is lost or billed twice\. Nothing needs you\.`, `\[\]`, "streams, leads", "Committed 0/s", "Sent 0/s")
+	p.shows("/", `the provider's count isn't fully verified\. Nothing needs you\.`, "Not verified: What Stripe has counted in lane eu: reconciling is off",
+		`\[\]`, "streams, leads", "Committed 0/s", "Sent 0/s")
 	p.commit(3, "ledger", "acme", "")
 	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `Latency, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
 	p.shows("/lanes/ledger?span=24h", "last day: 3 accepted, 0 to be repeated")
@@ -175,7 +176,7 @@ func TestWrongCountsAreNoLoss(t *testing.T) {
 	p := newPlant(t)
 	p.reports(monitor.Report{Stream: monitor.Stream{Mode: "streaming", Drift: 9264}})
 	p.audit()
-	p.get("/").has("No item is lost", "Lost 0 ", "off by 9,264 items")
+	p.get("/").has("weir has lost no item", "Lost 0 ", "off by 9,264 items")
 }
 
 func TestPagesSayWhatHindersAnItem(t *testing.T) {

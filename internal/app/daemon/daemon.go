@@ -49,7 +49,7 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
-	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c) > 0, log); err != nil {
+	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c), log); err != nil {
 		return err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)
@@ -132,7 +132,7 @@ func Run(ctx context.Context, with Config) error {
 	}
 	watching, endWatch := context.WithCancel(ctx)
 	var beside crash.Group
-	beside.Go(func() { record(watching, c, pool, r, countUsage, log) })
+	beside.Go(func() { record(watching, c, pool, r, countUsage, reconcilers, log) })
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
 	beside.Go(func() { old.run(watching) })

@@ -10,13 +10,20 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // record keeps in the database what the console and weir top show of a relay, until ctx ends.
-func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.Relay, usage worker, log *slog.Logger) {
+func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.Relay, usage worker, reconcilers map[string]*reconcile.Reconciler, log *slog.Logger) {
 	recorder := &monitor.Recorder{DB: pool, Status: r.Status, Redact: c.Redact, Logger: log}
+	recorder.Verifying = func(lane string) *monitor.Verifying {
+		if !c.Confirms(lane) {
+			return nil
+		}
+		return monitor.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
+	}
 	if counter, counts := usage.(*count.Counter); counts {
 		recorder.Usage = counter.Status
 	}

@@ -16,21 +16,24 @@ import (
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// reconcilers returns one reconciler for each Stripe lane. If reconciling is switched off, they only compare windows of
-// raw usage that a failover leaves in doubt, and keep the gauges; without raw usage and webhooks there are none.
-func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) ([]*reconcile.Reconciler, error) {
-	if lanes.Afterwards(c) == 0 {
+// reconcilers returns the reconcilers of the Stripe lanes, by lane. Where reconciling is off, they only compare windows of
+// raw usage that a failover leaves in doubt, and keep the gauges; without raw usage and webhooks such a lane has none.
+func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) (map[string]*reconcile.Reconciler, error) {
+	if !lanes.Afterwards(c) && !c.ConfirmsAny() {
 		return nil, nil
 	}
 	metrics, err := reconcile.NewMetrics(registry)
 	if err != nil {
 		return nil, err
 	}
-	var out []*reconcile.Reconciler
+	out := map[string]*reconcile.Reconciler{}
 	for _, l := range s.lanes {
 		settings := lanes.ReconcileConfig(c, pool, l.name, l.exporter, s.log)
 		settings.Metrics = metrics
-		if !c.Reconcile.Enabled {
+		if !c.Confirms(l.name) {
+			if !lanes.Afterwards(c) {
+				continue
+			}
 			settings.Duplicates = count.Kind
 		}
 		if l.settings.PollErrorReports {
@@ -41,13 +44,13 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 		if err != nil {
 			return nil, fmt.Errorf("lane %s: %w", l.name, err)
 		}
-		out = append(out, made)
+		out[l.name] = made
 	}
 	return out, nil
 }
 
 // reconcileAll runs the reconcilers until ctx ends.
-func reconcileAll(ctx context.Context, all []*reconcile.Reconciler) {
+func reconcileAll(ctx context.Context, all map[string]*reconcile.Reconciler) {
 	var running crash.Group
 	for _, r := range all {
 		running.Go(func() { r.Run(ctx) })

@@ -117,7 +117,7 @@ func (r *remover) messages(ctx context.Context) (removed int64, failed error) {
 	own.SetDefaults()
 	consumers := map[string]config.Consumer{}
 	for name, lane := range r.settings.Lanes {
-		if lane.Type == "stripe" && lanes.Afterwards(r.settings) > 0 {
+		if lane.Type == "stripe" && lanes.Afterwards(r.settings) {
 			consumers[reports.Consumer(name)] = own
 		}
 	}

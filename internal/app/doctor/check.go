@@ -23,7 +23,8 @@ type Doctor struct {
 	Look       func(machine.DB) home.Looker                 // as the relay does
 	Stream     replication.Config
 	Exporter   func(lane string) (exporter.Exporter, error) // nil: the lanes' providers aren't asked
-	Afterwards bool                                         // reconcilers or webhooks run besides the lanes
+	Sums       func(ctx context.Context, lane string) error // tries to read a Stripe lane's sums; set if Exporter is
+	Afterwards bool                                         // a setting needs the tables of reconcilers and webhooks
 	Version    string                                       // of this program
 
 	db       relay.DB       // nil if the database can't be reached

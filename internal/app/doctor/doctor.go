@@ -12,6 +12,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).whole,
 	(*Doctor).home,
 	(*Doctor).privileges,
+	(*Doctor).verifyingRole,
 	(*Doctor).producers,
 	(*Doctor).rehearse,
 	(*Doctor).commit,

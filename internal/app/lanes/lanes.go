@@ -24,17 +24,17 @@ func Replication(c *config.Config, log *slog.Logger) replication.Config {
 	return r
 }
 
-// Afterwards returns how many more lanes to count when sizing the pool, for the reconcilers and webhooks.
-func Afterwards(c *config.Config) int {
-	if c.Reconcile.Enabled || c.HTTP.Webhooks != "" || len(c.Usage.Meters) > 0 {
-		return 1
-	}
-	return 0
+// Afterwards reports whether a setting needs the tables of the reconcilers and webhooks.
+func Afterwards(c *config.Config) bool {
+	return c.ReconcileRequired() || c.HTTP.Webhooks != "" || len(c.Usage.Meters) > 0
 }
 
 // Connections returns how many connections the relay's pool needs besides those of the lanes.
 func Connections(c *config.Config) int {
-	n := 1 + Afterwards(c) + len(c.Subscriptions) // one for package monitor
+	n := 1 + len(c.Subscriptions) // one for package monitor
+	if Afterwards(c) || c.ConfirmsAny() {
+		n++
+	}
 	if len(c.Usage.Meters) > 0 {
 		n++
 	}

@@ -23,6 +23,8 @@ type Recorder struct {
 	Status func() relay.Status
 	// Usage is nil if the relay has no meters.
 	Usage func() count.Status
+	// Verifying returns nil for a lane that isn't compared with its provider. It may be nil itself.
+	Verifying func(lane string) *Verifying
 	// Redact removes secrets from the texts of errors.
 	Redact func(string) string
 	// Interval is the time between two looks at the status. Defaults to 2 s.
@@ -72,6 +74,12 @@ func (r *Recorder) sample() *sample {
 	s := &sample{Status: r.Status()}
 	if r.Usage != nil {
 		s.usage = new(r.Usage())
+	}
+	if r.Verifying != nil {
+		s.verifying = map[string]*Verifying{}
+		for _, l := range s.Lanes {
+			s.verifying[l.Name] = r.Verifying(l.Name)
+		}
 	}
 	s.at = time.Now()
 	return s

@@ -49,6 +49,8 @@ type LaneReport struct {
 	NextProbe   *time.Time          `json:"next_probe,omitempty"`
 	Isolated    int                 `json:"isolated_keys"`
 	Longest     []schedule.Isolated `json:"isolated_longest,omitempty"`
+	// Verifying is nil unless the relay compares the lane's items with the provider's sums.
+	Verifying *Verifying `json:"verifying,omitempty"`
 
 	Concurrency int           `json:"concurrency"`
 	Batch       int           `json:"batch"`
@@ -62,8 +64,9 @@ type LaneReport struct {
 // sample is a relay's status at one time. All samples of a relay have the same lanes in the same order.
 type sample struct {
 	relay.Status
-	at    time.Time
-	usage *count.Status
+	at        time.Time
+	usage     *count.Status
+	verifying map[string]*Verifying // by lane
 }
 
 func (s *sample) streams() bool { return s.Stream != nil && s.Stream.Mode == replication.Streaming }
@@ -92,6 +95,9 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 			if l.NextProbe != nil && l.NextProbe.After(s.at) {
 				lane.NextProbe = l.NextProbe
 			}
+		}
+		if v := s.verifying[l.Name]; v != nil {
+			lane.Verifying = &Verifying{Required: v.Required, Error: clean(v.Error), Denied: v.Denied}
 		}
 		r.Lanes[l.Name] = lane
 	}

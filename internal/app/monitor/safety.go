@@ -15,6 +15,10 @@ type Safety struct {
 	Audited  *time.Time `json:"audited"`
 	Unstaged int64      `json:"unstaged"` // rows of the outbox without a state
 	Unplaced int64      `json:"unplaced"` // counted rows of usage that no window has; negative if windows have too many
+	// UsageAudited reports that raw usage was audited in those 26 hours.
+	UsageAudited bool `json:"usage_audited"`
+	// Accepted is when the first item of any lane was accepted that no provider's sum has confirmed, or nil.
+	Accepted *time.Time `json:"first_accepted"`
 	// Twice are the items that the provider may have counted twice, as long as its sums don't show otherwise.
 	Twice []int64 `json:"twice"`
 	// Closes is when the first invoice closes for which one of the oldest items of the queue is meant, and Resend when
@@ -82,6 +86,8 @@ WITH audits AS (
 SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
        (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,
+       EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
+       (SELECT min(accepted_at) FROM weir.deliveries WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted') AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
               WHERE (SELECT d.state = 'accepted' AND NOT starts_with(coalesce(d.provider_ref, ''), 'duplicate') FROM weir.deliveries d WHERE d.id = p.item_id)

@@ -1,0 +1,122 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
+)
+
+// Link is a step of the proof: recorded = aggregated = sent = counted by the provider = invoiced.
+type Link string
+
+// The links, each named by its result.
+const (
+	Aggregated Link = "aggregated"
+	Sent       Link = "sent"
+	Counted    Link = "counted"
+	Invoiced   Link = "invoiced"
+)
+
+// Gap is a link that isn't verified. Text is a sentence, with names in back quotes.
+type Gap struct {
+	Link Link   `json:"link"`
+	Lane string `json:"lane,omitempty"`
+	Text string `json:"text"`
+}
+
+// safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
+func (o *Overview) safe() string {
+	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
+	open := func(l Link) bool { return slices.ContainsFunc(o.Unverified, func(g Gap) bool { return g.Link == l }) }
+	switch {
+	case lost > 0 && twice > 0:
+		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
+	case lost > 0:
+		return agreeing(lost, "row is", "rows are") + " lost."
+	case twice > 0:
+		return agreeing(twice, "item", "items") + " may be billed twice."
+	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
+		return "Stripe has counted other usage than weir sent."
+	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
+		return "Usage differs from what was counted of it."
+	case open(Sent):
+		return "No recent audit tells whether an item is lost."
+	case open(Aggregated):
+		return "weir has lost no item, but raw usage isn't verified."
+	case open(Counted):
+		return "weir has lost no item, but the provider's count isn't fully verified."
+	case open(Invoiced):
+		return "No item is lost or counted twice, but invoices aren't verified."
+	}
+	return "No item is lost or billed twice."
+}
+
+// gapsOf returns the links that aren't verified. s is nil if it couldn't be read.
+func gapsOf(f *Flow, s *monitor.Safety, settings *config.Config) []Gap {
+	gaps := []Gap{}
+	s = cmp.Or(s, &monitor.Safety{})
+	counts := slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil })
+	if (counts || len(settings.Usage.Meters) > 0) && !s.UsageAudited {
+		gaps = append(gaps, Gap{Link: Aggregated, Text: "No relay has compared raw usage with its windows in the last 26 hours."})
+	}
+	if s.Audited == nil {
+		gaps = append(gaps, Gap{Link: Sent, Text: "No relay has audited the items in the last 26 hours."})
+	}
+	var counted []Gap
+	lanes := verifiedLanes(f, settings)
+	for _, name := range slices.Sorted(maps.Keys(lanes)) {
+		add := func(format string) { counted = append(counted, Gap{Counted, name, fmt.Sprintf(format, name)}) }
+		switch l := lanes[name]; {
+		case !l.stripe && s.Accepted != nil:
+			add("What the destination of lane `%s` has counted: weir reads only Stripe's sums.")
+		case !l.stripe:
+		case l.Verifying == nil:
+			add("What Stripe has counted in lane `%s`: reconciling is off (`reconcile.enabled`).")
+		case l.Error != "":
+			add("What Stripe has counted in lane `%s`: its sums can't be compared.")
+		}
+	}
+	if len(counted) == 0 && s.Accepted != nil {
+		counted = append(counted, Gap{Link: Counted, Text: "Stripe's sums haven't confirmed all accepted items yet. The oldest was accepted " + units.Age(f.Age(*s.Accepted)) + " ago."})
+	}
+	return append(gaps, counted...)
+}
+
+// verifiedLane says whether a lane is compared with its provider: Verifying is nil if it isn't.
+type verifiedLane struct {
+	stripe bool
+	*monitor.Verifying
+}
+
+// verifiedLanes asks the relays' reports, and the settings about the lanes on which no relay reports.
+func verifiedLanes(f *Flow, settings *config.Config) map[string]verifiedLane {
+	lanes := map[string]verifiedLane{}
+	for _, l := range f.Lanes {
+		var v verifiedLane
+		reported := false
+		for _, r := range l.Relays {
+			if r.Report != nil {
+				reported = true
+				if theirs := r.Report.Verifying; theirs != nil && (v.Verifying == nil || theirs.Error != "") {
+					v.Verifying = theirs
+				}
+			}
+		}
+		v.stripe = l.Settings.Type == "stripe"
+		switch own := settings.Lanes[l.Lane]; {
+		case own != nil && !reported:
+			if v.stripe = own.Type == "stripe"; settings.Confirms(l.Lane) {
+				v.Verifying = &monitor.Verifying{}
+			}
+		case len(l.Relays) == 0:
+			continue
+		}
+		lanes[l.Lane] = v
+	}
+	return lanes
+}
