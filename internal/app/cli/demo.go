@@ -31,8 +31,8 @@ and again when half of the records are billed.
 The first table at the end follows the raw usage from its rows to the bill. The second comes from
 the sandbox's ledger, not from weir's own tables. The third shows what weir then finds in Stripe's
 records: items that Stripe's sums confirm, usage that somebody else reported, a late refusal, a
-correction, and an uncertain item. The exit code is 0 only if all usage and every eligible record
-was billed exactly once.`,
+correction, and an uncertain item. The last has the finalized invoices for the raw usage. The exit
+code is 0 only if every eligible record was billed once, and each invoice equals its rows.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return a.demo(c.Context(), keep, rate) },
 	}
@@ -99,6 +99,12 @@ func printReport(w io.Writer, r *demo.Report) {
 	rows = append(rows, row("requests", r.Requests, fmt.Sprintf("to the sandbox, in %.1f s", r.Seconds)))
 	table(w, nil, rows)
 	printEvidence(w, r.Evidence)
+	fmt.Fprintln(w, "\nThe finalized invoices for the raw usage. Each line must equal the customer's rows:")
+	rows = nil
+	for _, l := range r.Invoices {
+		rows = append(rows, []string{l.Invoice, l.Customer, l.Meter, l.Rows, l.Invoiced, l.Status})
+	}
+	table(w, []string{"INVOICE", "CUSTOMER", "METER", "ROWS", "INVOICED", "WEIR INVOICES"}, rows)
 }
 
 // printUsage prints what became of the raw usage.
@@ -138,6 +144,7 @@ Everything is still running. Try this in another terminal:
   export WEIR_CONFIG=%[2]s
   %[1]s status
   %[1]s list --attention
+  %[1]s invoices
   %[1]s doctor
   %[3]s -c "SELECT id, state, identifier FROM weir.items LIMIT 5"
   curl %[4]s/metrics

@@ -52,10 +52,11 @@ func Start(ctx context.Context, o Options) (_ *Demo, err error) {
 	if d.pool, err = connect.Open(ctx, d.URL(), 8, nil); err != nil {
 		return nil, err
 	}
+	d.metering = &metering{pool: d.pool, now: time.Now(), byCustomer: map[string]float64{}}
 	if d.webhooks, err = process.FreeAddress(); err != nil {
 		return nil, err
 	}
-	if err := d.serveStripe(); err != nil {
+	if err := d.serveStripe(ctx); err != nil {
 		return nil, err
 	}
 	if d.listen, err = process.FreeAddress(); err != nil {
@@ -117,6 +118,7 @@ type Demo struct {
 	meters   []string
 	config   string // the relay's configuration file
 	relay    *process.Relay
+	metering *metering
 	producer producer
 	before   int // items that were billed before the producer began
 }
@@ -153,7 +155,7 @@ lanes:
 }
 
 // serveStripe starts the sandbox. It loses one response in a hundred, and fails as many requests.
-func (d *Demo) serveStripe() error {
+func (d *Demo) serveStripe(ctx context.Context) error {
 	var meters []sandbox.Meter
 	d.meters = sample.Meters()
 	for _, name := range append(d.meters, usageMeter) {
@@ -163,10 +165,9 @@ func (d *Demo) serveStripe() error {
 		Keys:     []sandbox.Key{{Secret: secretKey}},
 		Meters:   meters,
 		Webhooks: []sandbox.Webhook{{URL: "http://" + d.webhooks + "/webhooks/stripe/stripe", Secret: webhookSecret}},
-		Faults: []fault.Rule{
-			{Name: lostAnswers, Match: fault.Match{Probability: 0.01}, Action: fault.Action{Kind: fault.Reset, When: fault.After}},
-			{Name: failures, Match: fault.Match{Probability: 0.01}, Action: fault.Action{Kind: fault.Status, Status: http.StatusServiceUnavailable}},
-		},
+		// A day ago, for the subscriptions. Only a request finalizes their invoices.
+		Start:     d.metering.now.Truncate(time.Hour).Add(-24 * time.Hour),
+		Invoicing: sandbox.Invoicing{Grace: -1, Readings: sandbox.Readings{QuantityDecimal: true}},
 	})
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -175,6 +176,17 @@ func (d *Demo) serveStripe() error {
 	d.address = socket.Addr().String()
 	d.server = &http.Server{Handler: d.stripe.Handler(), ReadHeaderTimeout: 10 * time.Second}
 	go d.server.Serve(socket) //nolint:errcheck // it ends with Close
+	if err := d.subscribe(ctx); err != nil {
+		return fmt.Errorf("create subscriptions: %w", err)
+	}
+	for _, rule := range []fault.Rule{
+		{Name: lostAnswers, Match: fault.Match{Probability: 0.01}, Action: fault.Action{Kind: fault.Reset, When: fault.After}},
+		{Name: failures, Match: fault.Match{Probability: 0.01}, Action: fault.Action{Kind: fault.Status, Status: http.StatusServiceUnavailable}},
+	} {
+		if _, err := d.stripe.AddFault(rule); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

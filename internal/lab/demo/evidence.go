@@ -133,19 +133,8 @@ func (d *Demo) reportPastWeir(ctx context.Context, meter string, hour time.Time)
 		"event_name": {meter}, "identifier": {"somebody-else-1"}, "timestamp": {fmt.Sprint(hour.Add(time.Minute).Unix())},
 		"payload[stripe_customer_id]": {customerDrift}, "payload[value]": {"5"},
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, d.Stripe()+"/v1/billing/meter_events", strings.NewReader(form.Encode()))
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	request.Header.Set("Authorization", "Bearer "+secretKey)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
+	if err := d.call(ctx, http.MethodPost, "/v1/billing/meter_events", new(struct{}), form); err != nil {
 		return fmt.Errorf("report usage past weir: %w", err)
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("report usage past weir: %s", response.Status)
 	}
 	return nil
 }

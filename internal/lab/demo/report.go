@@ -41,6 +41,7 @@ type Report struct {
 	Seconds             float64        `json:"seconds"`
 
 	Evidence *Evidence `json:"evidence"`
+	Invoices Lines     `json:"invoice_lines"`
 }
 
 // Latency is a distribution, in milliseconds.
@@ -54,7 +55,7 @@ type Latency struct {
 // Err returns what went wrong in a demo, or nil if every eligible item was billed once.
 func (r *Report) Err() error {
 	if r.Lost == 0 && r.BilledTwice == 0 && r.BilledOnce == r.Eligible {
-		return errors.Join(r.Usage.Err(), r.Evidence.Err())
+		return errors.Join(r.Usage.Err(), r.Evidence.Err(), r.Invoices.Err())
 	}
 	return fmt.Errorf("%d lost, %d billed twice, %d of %d billed once: please report this with the output above",
 		r.Lost, r.BilledTwice, r.BilledOnce, r.Eligible)

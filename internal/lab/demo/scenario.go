@@ -19,7 +19,7 @@ import (
 
 // Run runs the demo. First it shows how weir adds up raw usage. Then it relays the sample: it lets the producer commit,
 // kills the relay when half is billed, starts it again, waits until nothing is left to do, and reports. At the end it
-// shows how weir compares items with Stripe's sums. The relay keeps running.
+// shows how weir compares items with Stripe's sums, and the raw usage with its invoices. The relay keeps running.
 func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, d.options.Deadline,
 		fmt.Errorf("the demo did not finish within %v: the machine may be overloaded", d.options.Deadline))
@@ -71,6 +71,9 @@ func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	report.Usage = usage
 	if report.Evidence, err = d.evidence(ctx); err != nil {
 		return nil, fmt.Errorf("evidence: %w", err)
+	}
+	if report.Invoices, err = d.invoices(ctx); err != nil {
+		return nil, fmt.Errorf("invoices: %w", err)
 	}
 	d.step("done")
 	return report, nil

@@ -25,17 +25,24 @@ type metering struct {
 	rows   int
 	value  float64 // a sum of quarters, so it is exact
 	undone int     // rows that were rolled back
+	// byCustomer has the parts of value.
+	byCustomer map[string]float64
 }
 
 // usageMeter is the meter of the raw usage, in weir and at Stripe.
 const usageMeter = "requests"
+
+// usageCustomers is how many customers have raw usage.
+const usageCustomers = 3
+
+func usageCustomer(i int) string { return fmt.Sprint("cus_DemoUsage", i%usageCustomers) }
 
 // events makes up n events of three customers in the last three full hours.
 func (m *metering) events(n int) []usage.Event {
 	events := make([]usage.Event, n)
 	for i := range events {
 		events[i] = usage.Event{
-			TenantKey: fmt.Sprint("cus_DemoUsage", i%3), Meter: usageMeter, Value: fmt.Sprint(float64(1+i%7) / 4),
+			TenantKey: usageCustomer(i), Meter: usageMeter, Value: fmt.Sprint(float64(1+i%7) / 4),
 			At: m.now.Truncate(time.Hour).Add(-time.Duration(1+i/3%3)*time.Hour + time.Duration(i%3600)*time.Second),
 		}
 	}
@@ -53,6 +60,7 @@ func (m *metering) committed(events []usage.Event, undone int) {
 			panic(err) // events made it
 		}
 		m.value += value
+		m.byCustomer[e.TenantKey] += value
 		m.rows++
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -35,7 +34,7 @@ func (u *Usage) Err() error {
 // comes late, for hours that are billed already, and some is taken back.
 func (d *Demo) usage(ctx context.Context) (*Usage, error) {
 	d.step("three services record raw usage")
-	m := &metering{pool: d.pool, now: time.Now()}
+	m := d.metering
 	produced := make(chan error, 1)
 	go func() { produced <- m.run(ctx) }()
 	if err := d.killInCut(ctx); err != nil {
