@@ -15,7 +15,7 @@ import (
 
 // Need is an open problem. Its texts are sentences, with names and commands in back quotes.
 type Need struct {
-	// Kind is stopped, unserved, lost, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held, unverified or polling.
+	// Kind is stopped, unserved, lost, invoice, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held, unverified or polling.
 	Kind string `json:"kind"`
 	// Level is monitor.Info if the problem ends by itself.
 	Level monitor.Level `json:"level"`
@@ -32,8 +32,9 @@ type Need struct {
 }
 
 // needsOf returns the open problems, the most urgent first.
-func needsOf(f *Flow, s *monitor.Safety, queue *Waiting) []Need {
-	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), troubles(f), standstills(f), decisions(f, s, queue), differences(s), unverifiable(f), polling(f))...)
+func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices InvoiceLanes) []Need {
+	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), invoices.needs(),
+		troubles(f), standstills(f), decisions(f, s, queue), differences(s), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }

@@ -20,7 +20,7 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 		},
 	}
 	var kinds []string
-	for _, n := range needsOf(f, s, &Waiting{Groups: []Group{{}}}) {
+	for _, n := range needsOf(f, s, &Waiting{Groups: []Group{{}}}, nil) {
 		kinds = append(kinds, n.Kind)
 	}
 	if want := []string{"stopped", "held", "reason", "held"}; !slices.Equal(kinds, want) {

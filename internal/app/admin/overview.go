@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/invoice"
 )
 
 // Overview is what the console's first page and weir top show. What isn't known is nil.
@@ -23,13 +24,15 @@ type Overview struct {
 	Unserved int64  `json:"without_a_lane"`
 	Needs    []Need `json:"needs"`
 	*Flow
-	Safety    *monitor.Safety `json:"safety"`
-	Queue     *Waiting        `json:"queue"`
-	SafetyErr error           `json:"-"`
-	QueueErr  error           `json:"-"`
+	Safety      *monitor.Safety `json:"safety"`
+	Queue       *Waiting        `json:"queue"`
+	Invoices    InvoiceLanes    `json:"invoices"`
+	InvoicesErr error           `json:"-"`
+	SafetyErr   error           `json:"-"`
+	QueueErr    error           `json:"-"`
 }
 
-// Overview reads it in six statements. A part that fails leaves the others standing.
+// Overview reads it in seven statements. A part that fails leaves the others standing.
 func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	f, err := db.Flow(ctx)
 	if err != nil {
@@ -38,6 +41,7 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	o := &Overview{Flow: f}
 	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db)
 	o.Queue, o.QueueErr = Queue(ctx, db)
+	o.Invoices, o.InvoicesErr = invoice.Summarize(ctx, db)
 	for _, l := range f.Lanes {
 		if !l.Runs() {
 			o.Unserved += *cmp.Or(l.Waiting, &l.Open)
@@ -53,14 +57,14 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	if s.Audited != nil || len(s.Twice) > 0 {
 		o.Twice = new(int64(len(s.Twice)))
 	}
-	o.Needs = needsOf(f, s, cmp.Or(o.Queue, &Waiting{}))
-	o.Unverified = gapsOf(f, o.Safety, db.Settings)
+	o.Needs = needsOf(f, s, cmp.Or(o.Queue, &Waiting{}), o.Invoices)
+	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil
 }
 
 // Err returns why a part couldn't be read, or nil.
-func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr) }
+func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr, o.InvoicesErr) }
 
 func (o *Overview) needed() string {
 	n := 0

@@ -40,6 +40,8 @@ func (o *Overview) safe() string {
 		return agreeing(lost, "row is", "rows are") + " lost."
 	case twice > 0:
 		return agreeing(twice, "item", "items") + " may be billed twice."
+	case o.Invoices.differ() != "":
+		return o.Invoices.differ()
 	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
 		return "Stripe has counted other usage than weir sent."
 	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
@@ -51,13 +53,13 @@ func (o *Overview) safe() string {
 	case open(Counted):
 		return "weir has lost no item, but the provider's count isn't fully verified."
 	case open(Invoiced):
-		return "No item is lost or counted twice, but invoices aren't verified."
+		return "No item is lost or counted twice, but invoices aren't fully verified."
 	}
 	return "No item is lost or billed twice."
 }
 
 // gapsOf returns the links that aren't verified. s is nil if it couldn't be read.
-func gapsOf(f *Flow, s *monitor.Safety, settings *config.Config) []Gap {
+func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.Config) []Gap {
 	gaps := []Gap{}
 	s = cmp.Or(s, &monitor.Safety{})
 	counts := slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil })
@@ -67,7 +69,7 @@ func gapsOf(f *Flow, s *monitor.Safety, settings *config.Config) []Gap {
 	if s.Audited == nil {
 		gaps = append(gaps, Gap{Link: Sent, Text: "No relay has audited the items in the last 26 hours."})
 	}
-	var counted []Gap
+	var counted, invoiced []Gap
 	lanes := verifiedLanes(f, settings)
 	for _, name := range slices.Sorted(maps.Keys(lanes)) {
 		add := func(format string) { counted = append(counted, Gap{Counted, name, fmt.Sprintf(format, name)}) }
@@ -80,11 +82,14 @@ func gapsOf(f *Flow, s *monitor.Safety, settings *config.Config) []Gap {
 		case l.Error != "":
 			add("What Stripe has counted in lane `%s`: its sums can't be compared.")
 		}
+		if text := invoices.gap(name, f.Now); text != "" && lanes[name].stripe {
+			invoiced = append(invoiced, Gap{Invoiced, name, text})
+		}
 	}
 	if len(counted) == 0 && s.Accepted != nil {
 		counted = append(counted, Gap{Link: Counted, Text: "Stripe's sums haven't confirmed all accepted items yet. The oldest was accepted " + units.Age(f.Age(*s.Accepted)) + " ago."})
 	}
-	return append(gaps, counted...)
+	return append(append(gaps, counted...), invoiced...)
 }
 
 // verifiedLane says whether a lane is compared with its provider: Verifying is nil if it isn't.

@@ -187,6 +187,7 @@ func commandFor(n admin.Need) string {
 		"reason":   "weir queue",
 		"queue":    "weir queue",
 		"drift":    "weir reconcile list",
+		"invoice":  "weir invoices",
 		"held":     "weir usage status",
 	}[n.Kind]
 }

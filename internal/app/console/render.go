@@ -176,6 +176,7 @@ func (f *frame) Menu() []menuEntry {
 		{"Items", "/items", "i", ""},
 		{"Usage", "/usage", "u", ""},
 		{"Reconcile", "/reconcile", "r", badge(known.Drifts)},
+		{"Invoices", "/invoices", "v", ""},
 		{"Record", "/operations", "w", ""},
 	}
 }

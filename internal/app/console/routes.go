@@ -14,6 +14,7 @@ var routes = []route{
 	{"/usage.csv", (*Console).usageFile, []string{"span", "from"}},
 	{"/reconcile", (*Console).reconcile, []string{"lane", "customer", "meter", "from", "to", "items"}},
 	{"/reconcile.csv", (*Console).driftsFile, []string{"lane", "customer", "meter", "from", "to"}},
+	{"/invoices", (*Console).invoices, []string{"lane", "customer", "invoice", "meter", "status", "before"}},
 	{"/keys", (*Console).keys, nil},
 	{"/queue", (*Console).queue, anyFilter},
 	{"/queue.csv", (*Console).queueFile, anyFilter},

@@ -1,0 +1,57 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// InvoiceLanes is what is known of the finalized invoices of each lane.
+type InvoiceLanes []invoice.Summary
+
+// Total returns the counts of all lanes together.
+func (lanes InvoiceLanes) Total() (t invoice.Summary) {
+	for _, l := range lanes {
+		t.Equal, t.Unsettled, t.Settled, t.NotCompared = t.Equal+l.Equal, t.Unsettled+l.Unsettled, t.Settled+l.Settled, t.NotCompared+l.NotCompared
+	}
+	return t
+}
+
+// differ says how many lines differ, or is "".
+func (lanes InvoiceLanes) differ() string {
+	if n := lanes.Total().Unsettled; n > 0 {
+		return agreeing(int64(n), "invoice line differs from weir's number.", "invoice lines differ from weir's numbers.")
+	}
+	return ""
+}
+
+func (lanes InvoiceLanes) needs() []Need {
+	if text := lanes.differ(); text != "" {
+		return []Need{{Kind: "invoice", Level: monitor.Bad, Text: text, More: "`weir invoices` says by how much and why. Carry the usage forward, or write it off."}}
+	}
+	return nil
+}
+
+// invoicesFor is how long a comparison of invoices counts as recent.
+const invoicesFor = 26 * time.Hour
+
+// gap says why the invoices of a Stripe lane aren't verified, or is "".
+func (lanes InvoiceLanes) gap(lane string, now time.Time) string {
+	var s invoice.Summary
+	if i := slices.IndexFunc(lanes, func(s invoice.Summary) bool { return s.Lane == lane }); i >= 0 {
+		s = lanes[i]
+	}
+	switch {
+	case s.Problem != "":
+		return fmt.Sprintf("The invoices of lane `%s`: %s.", lane, s.Problem)
+	case s.ComparedAt == nil || now.Sub(*s.ComparedAt) > invoicesFor:
+		return fmt.Sprintf("The invoices of lane `%s`: no relay has compared them in the last 26 hours.", lane)
+	case s.NotCompared > 0:
+		return fmt.Sprintf("The invoices of lane `%s`: %s couldn't be compared.", lane, units.Plural(s.NotCompared, "line"))
+	}
+	return ""
+}

@@ -1,0 +1,62 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks Stripe nothing.
+type invoicesPage struct {
+	Lanes  admin.InvoiceLanes
+	Total  invoice.Summary
+	Filter url.Values
+	Lines  []invoice.Stored
+	Next   int64
+}
+
+func (c *Console) invoices(r *http.Request) (_ *view, err error) {
+	p := &invoicesPage{Filter: r.URL.Query()}
+	f := invoice.Filter{Lane: p.Filter.Get("lane"), Customer: p.Filter.Get("customer"), Invoice: p.Filter.Get("invoice"), Meter: p.Filter.Get("meter"), Limit: listLength + 1}
+	switch status := invoice.Status(p.Filter.Get("status")); status {
+	case "unsettled":
+		f.Unsettled = true
+	case "", invoice.Equal, invoice.Differs, invoice.NotCompared:
+		f.Status = status
+	default:
+		return nil, badRequest("status %q: write unsettled, differs, not_compared or equal.", status)
+	}
+	if f.Before, err = idIn(p.Filter, "before"); err != nil {
+		return nil, err
+	}
+	p.Filter.Del("before")
+	if p.Lanes, err = invoice.Summarize(r.Context(), c.read); err != nil {
+		return nil, err
+	}
+	p.Total = p.Lanes.Total()
+	if p.Lines, err = invoice.List(r.Context(), c.read, f); err != nil {
+		return nil, err
+	}
+	if len(p.Lines) > listLength {
+		p.Lines, p.Next = p.Lines[:listLength], p.Lines[listLength-1].ID
+	}
+	return &view{Template: "invoices", Title: "Invoices", Nav: "Invoices", Data: p}, nil
+}
+
+// Headline returns the page's answer.
+func (p *invoicesPage) Headline() string {
+	switch t := p.Total; {
+	case t.Unsettled == 1:
+		return "1 invoice line differs from weir's number."
+	case t.Unsettled > 1:
+		return fmt.Sprintf("%s invoice lines differ from weir's numbers.", number(t.Unsettled))
+	case t.Settled > 0:
+		return "Every difference that weir has found is settled."
+	case t.Equal > 0:
+		return "Every line that was compared equals weir's number."
+	}
+	return "No invoice line was compared yet."
+}

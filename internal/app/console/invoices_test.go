@@ -1,0 +1,53 @@
+package console
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// line stores a result as a relay does.
+func (p *plant) line(id, customer string, invoiced int64, r invoice.Result) {
+	r.Invoice, r.Customer, r.Meter, r.Quantity = id, customer, "tokens", decimal.NewFromInt(invoiced)
+	r.End = time.Now().Truncate(time.Hour)
+	r.Start = r.End.AddDate(0, -1, 0)
+	p.db.Exec(p.t, `
+INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
+VALUES ('stripe', 'test', $1, $2, '', 'tokens', $3, $4, $5, $6, '{}', $7::text::numeric)`,
+		customer, id, r.Start, r.End, string(r.Status), r, r.Difference.Decimal.Neg().String())
+}
+
+func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
+	p := newPlant(t)
+	known := func(n int64) decimal.NullDecimal { return decimal.NewNullDecimal(decimal.NewFromInt(n)) }
+	p.reports(monitor.Report{Lanes: map[string]monitor.LaneReport{"stripe": {Verifying: &monitor.Verifying{}}}})
+	p.audit()
+	p.get("/invoices").has("No invoice line was compared yet")
+	p.get("/").has("but invoices aren't fully verified", "no relay has compared them")
+
+	p.db.Exec(t, `INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads, invoices_next_at, invoices_at) VALUES ('stripe', 'relay-a', now(), 1, now(), now())`)
+	p.line("in_1PqX7aKd93LmZr04TgHw2VbN", "cus_Qa81LmZr04TgHw", 12480, invoice.Result{Status: invoice.Equal, Expected: known(12480)})
+	p.get("/").has("No item is lost or billed twice. Nothing needs you.").lacks("Not verified")
+
+	p.line("in_2", "<script>alert(1)</script>", 9, invoice.Result{Status: invoice.NotCompared, Why: "its price couldn't be fetched"})
+	p.get("/").has("but invoices aren't fully verified", "1 line couldn't be compared")
+
+	p.line("in_3", "cus_3", 30, invoice.Result{Status: invoice.Differs, Expected: known(37), Difference: known(-7),
+		Causes: []invoice.Cause{{Code: invoice.Late, Quantity: decimal.NewFromInt(-7), Items: 3, Examples: []int64{41, 42}, Why: "accepted after the invoice was finalized"}}})
+	p.shows("/", `1 invoice line differs from weir's number\. One thing needs you`, `\[invoice\]`, "See the lines")
+	p.get("/invoices").has("1 equal, 1 different, 0 settled, 1 not compared", "differs: 7 too little invoiced", "7 accepted after the invoice was finalized (3 items:",
+		"not compared", "its price couldn't be fetched", "12,480 12,480 equal", "<script>alert(1)</script>")
+	p.get("/invoices?status=unsettled").has("in_3").lacks("in_2")
+	p.get("/invoices?customer=cus_none").has("None matches")
+	p.get("/invoices?status=paid").is(http.StatusBadRequest).has("write unsettled")
+	p.looks("/invoices")
+
+	p.db.Exec(t, `UPDATE weir.invoice_lines SET written_off = lacks`)
+	p.get("/invoices").has("is settled", "7 written off")
+	p.get("/").has("Nothing needs you")
+}
