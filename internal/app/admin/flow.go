@@ -43,6 +43,8 @@ type Lane struct {
 	Paused *monitor.LaneReport `json:"paused"`
 	// Delay is why items wait although the lane is neither paused nor halted, or nil.
 	Delay *Delay `json:"-"`
+	// Configured reports that the settings of whoever looks have the lane.
+	Configured bool `json:"-"`
 }
 
 // LaneRelay is a relay of a lane.
@@ -98,11 +100,18 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 		}
 	}
 	var backlogs []monitor.Backlog
-	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.Relays)
+	var ordered []string
+	for name, l := range db.Settings.Lanes {
+		if l.Order == machine.StopTheLine {
+			ordered = append(ordered, name)
+		}
+	}
+	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.Relays, ordered...)
 	for _, b := range backlogs {
 		lane(b.Lane).Backlog = b
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
+		all[name].Configured = db.Settings.Lanes[name] != nil
 		f.add(all[name])
 	}
 	return f, nil
@@ -188,6 +197,9 @@ func (f *Flow) Age(t time.Time) time.Duration { return max(0, f.Now.Sub(t)) }
 func (l *Lane) Runs() bool {
 	return slices.ContainsFunc(l.Relays, func(r LaneRelay) bool { return !r.Silent })
 }
+
+// Unknown reports that neither a relay nor the settings have the lane.
+func (l *Lane) Unknown() bool { return len(l.Relays) == 0 && !l.Configured }
 
 // Provider names where the lane sends to.
 func (l *Lane) Provider() string {

@@ -31,7 +31,7 @@ func (lanes InvoiceLanes) differ() string {
 
 func (lanes InvoiceLanes) needs() []Need {
 	if text := lanes.differ(); text != "" {
-		return []Need{{Kind: "invoice", Level: monitor.Bad, Text: text, More: "`weir invoices` says by how much and why. Carry the usage forward, or write it off."}}
+		return []Need{{Kind: "invoice", Level: monitor.Bad, Fails: true, Text: text, More: "`weir invoices late` shows the customers, amounts and causes. `weir invoices carry` or `weir invoices write-off` settles them."}}
 	}
 	return nil
 }
@@ -39,13 +39,17 @@ func (lanes InvoiceLanes) needs() []Need {
 // invoicesFor is how long a comparison of invoices counts as recent.
 const invoicesFor = 26 * time.Hour
 
+// of returns the summary of a lane, which is empty if nothing is known of it.
+func (lanes InvoiceLanes) of(lane string) invoice.Summary {
+	if i := slices.IndexFunc(lanes, func(s invoice.Summary) bool { return s.Lane == lane }); i >= 0 {
+		return lanes[i]
+	}
+	return invoice.Summary{}
+}
+
 // gap says why the invoices of a Stripe lane aren't verified, or is "".
 func (lanes InvoiceLanes) gap(lane string, now time.Time) string {
-	var s invoice.Summary
-	if i := slices.IndexFunc(lanes, func(s invoice.Summary) bool { return s.Lane == lane }); i >= 0 {
-		s = lanes[i]
-	}
-	switch {
+	switch s := lanes.of(lane); {
 	case s.Problem != "":
 		return fmt.Sprintf("The invoices of lane `%s`: %s.", lane, s.Problem)
 	case s.ComparedAt == nil || now.Sub(*s.ComparedAt) > invoicesFor:

@@ -9,19 +9,22 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
 
 // Need is an open problem. Its texts are sentences, with names and commands in back quotes.
 type Need struct {
-	// Kind is stopped, unserved, lost, invoice, counts, twice, trouble, paused, halted, delayed, reason, queue, drift, held, unverified or polling.
+	// Kind is stopped, unserved, lost, invoice, counts, twice, trouble, copy, paused, halted, delayed, reason, queue, drift,
+	// held, unverified or polling, or that of a monitor.Problem.
 	Kind string `json:"kind"`
 	// Level is monitor.Info if the problem ends by itself.
 	Level monitor.Level `json:"level"`
-	Text  string        `json:"text"`
-	More  string        `json:"more"`
-	Since *time.Time    `json:"since,omitempty"`
+	// Fails reports that weir doctor fails: weir knows that a bill is or will be wrong, or that items can't be sent.
+	Fails bool       `json:"fails_doctor"`
+	Text  string     `json:"text"`
+	More  string     `json:"more"`
+	Since *time.Time `json:"since,omitempty"`
 	// By is when the invoice closes; with Resend, when the provider may forget an uncertain item.
 	By     *time.Time `json:"by,omitempty"`
 	Resend bool       `json:"resend,omitempty"`
@@ -34,7 +37,7 @@ type Need struct {
 // needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices InvoiceLanes) []Need {
 	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), invoices.needs(),
-		troubles(f), standstills(f), decisions(f, s, queue), differences(s), unverifiable(f), polling(f))...)
+		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s), problems(s.Problems), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }
@@ -85,13 +88,13 @@ func unserved(f *Flow) (all []Need) {
 		if f.Last != nil {
 			n.Since, n.More = &f.Last.At, fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.More)
 		}
-		return []Need{n}
+		all = append(all, n)
 	}
 	for _, l := range f.Lanes {
-		if l.Runs() || l.Since == nil {
+		if l.Runs() || l.Since == nil || !f.Runs() && !l.Unknown() {
 			continue
 		}
-		n := Need{Kind: "unserved", Level: monitor.Bad, Lane: l.Lane, Since: l.Since, By: l.Closes,
+		n := Need{Kind: "unserved", Level: monitor.Bad, Fails: l.Unknown(), Lane: l.Lane, Since: l.Since, By: l.Closes,
 			Text: fmt.Sprintf("%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane),
 			More: "Configure the lane, or correct the producer's `exporter`."}
 		if l.Source != "" {
@@ -158,10 +161,11 @@ func troubles(f *Flow) (all []Need) {
 			if t.Blocks() {
 				n.Level, n.Text = monitor.Bad, n.Text+" Items wait."
 			}
+			n.Fails = t.Blocks() || t.Step == relay.StepRow
 			add(n)
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {
-			add(Need{Level: monitor.Bad, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner), More: u.Error})
+			add(Need{Level: monitor.Bad, Fails: true, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner), More: u.Error})
 		}
 	}
 	return all
@@ -174,7 +178,7 @@ func standstills(f *Flow) (all []Need) {
 	for _, l := range f.Lanes {
 		switch {
 		case l.HaltedBy != 0:
-			all = append(all, Need{Kind: "halted", Level: monitor.Warn, Lane: l.Lane, Item: l.HaltedBy, By: l.Closes,
+			all = append(all, Need{Kind: "halted", Level: monitor.Warn, Fails: true, Lane: l.Lane, Item: l.HaltedBy, By: l.Closes,
 				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
 				More: "The lane keeps its order, and continues when that item is settled."})
 		case l.Paused != nil:
@@ -192,103 +196,11 @@ func standstills(f *Flow) (all []Need) {
 			} else if f.Age(*n.Since) > longPause && l.Since != nil {
 				n.Level, n.By, n.Text, n.More = monitor.Warn, l.Closes, "Lane "+text, "The pause has lasted over an hour: `weir doctor` tells whether the cause is on your side. "+n.More
 			}
+			n.Fails = n.Level != monitor.Info
 			all = append(all, n)
 		case l.Delay != nil:
 			all = append(all, Need{Kind: "delayed", Level: l.Delay.Level, Lane: l.Lane, Item: l.First, By: l.Delay.By, Text: l.Delay.Text, More: l.Delay.More})
 		}
-	}
-	return all
-}
-
-// decisions returns the largest group of the queue, and the rest of it.
-func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []Need) {
-	if len(queue.Groups) == 0 {
-		return nil
-	}
-	add := func(n Need, uncertain bool) {
-		n.Level, n.By = monitor.Warn, s.Closes
-		if uncertain && s.Resend != nil && s.Resend.After(f.Now) && (n.By == nil || s.Resend.Before(*n.By)) {
-			n.By, n.Resend = s.Resend, true
-		}
-		all = append(all, n)
-	}
-	g, rest := queue.Groups[0], queue.Groups[1:]
-	add(Need{Kind: "reason", Group: &g, Since: &g.Oldest, More: g.Mend + ".",
-		Text: fmt.Sprintf("%s %s: %s (`%s`).", agreeing(g.Items, "item is", "items are"), g.State, g.Words, g.Code)}, g.State == machine.Uncertain)
-	if len(rest) == 0 {
-		return all
-	}
-	var uncertain int64
-	for _, g := range rest {
-		if g.State == machine.Uncertain {
-			uncertain += g.Items
-		}
-	}
-	n := Need{Kind: "queue", More: "The queue says how to fix each.", Text: fmt.Sprintf("%s for a decision, for %s.",
-		agreeing(queue.Items-g.Items, "item waits", "items wait"), units.Plural(len(rest), "less common reason"))}
-	if uncertain > 0 {
-		n.More = agreeing(uncertain, "is", "are") + " uncertain. A resend is safe only within the provider's 24 h."
-	}
-	add(n, uncertain > 0)
-	return all
-}
-
-// differences returns the hours that differ, and the usage that is held.
-func differences(s *monitor.Safety) (all []Need) {
-	if s.Differ > 0 {
-		n := Need{Kind: "drift", Level: monitor.Warn, By: &s.Oldest[0].Closes, Text: agreeing(s.Differ, "hour differs", "hours differ") + " from Stripe's sums."}
-		if s.Differ >= monitor.Most {
-			n.Text = "At least " + n.Text
-		}
-		for i, d := range s.Oldest {
-			format := "%s has %s `%s` more"
-			if d.Surplus.IsNegative() {
-				format = "%s lacks %s `%s`"
-			}
-			var why string
-			if d.Refusal != "" {
-				format, why = "%s may have dropped %s `%s`", " ("+d.Refusal+")"
-			}
-			n.More += fmt.Sprintf(format, []string{"In one, Stripe", "; in another, it"}[i], d.Surplus.Abs(), d.Meter) + why
-		}
-		n.More += "."
-		all = append(all, n)
-	}
-	if s.Dropped > 0 {
-		all = append(all, Need{Kind: "drift", Level: monitor.Warn, Text: "Stripe has dropped " + agreeing(s.Dropped, "event", "events") + " after accepting.",
-			More: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
-	}
-	for _, h := range s.Held {
-		why := HeldFor(h.Reason)
-		n := Need{Kind: "held", Level: monitor.Warn, Since: &h.Since, By: &h.Closes, More: why.Mend,
-			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
-		if h.Partial {
-			n.Text = "At least " + n.Text
-		}
-		all = append(all, n)
-	}
-	return all
-}
-
-// unverifiable returns the lanes whose comparison with Stripe's sums fails.
-func unverifiable(f *Flow) (all []Need) {
-	for _, l := range f.Lanes {
-		i := slices.IndexFunc(l.Relays, func(r LaneRelay) bool {
-			return r.Report != nil && r.Report.Verifying != nil && r.Report.Verifying.Error != ""
-		})
-		if i < 0 {
-			continue
-		}
-		v := l.Relays[i].Report.Verifying
-		n := Need{Kind: "unverified", Level: monitor.Warn, Lane: l.Lane, More: v.Error + " → weir tries again by itself.",
-			Text: fmt.Sprintf("The items of lane `%s` can't be compared with Stripe's sums. They are still sent.", l.Lane)}
-		if v.Denied {
-			n.More = v.Error + " → Grant the permission, or set `reconcile.enabled` to false."
-		}
-		if v.Denied && v.Required {
-			n.Level = monitor.Bad
-		}
-		all = append(all, n)
 	}
 	return all
 }

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/invoice"
 )
 
-// Overview is what the console's first page and weir top show. What isn't known is nil.
+// Overview is the one model of weir's health: the console, weir top, weir status and weir doctor all show its Needs. What
+// isn't known is nil.
 type Overview struct {
 	// Title answers whether the money is safe, and how much needs a person.
 	Title string `json:"title"`
@@ -34,6 +36,25 @@ type Overview struct {
 
 // Overview reads it in seven statements. A part that fails leaves the others standing.
 func (db *Database) Overview(ctx context.Context) (*Overview, error) {
+	return db.overview(ctx, inspectNever)
+}
+
+// inspecting says when a reader makes its own monitor.Inspection, instead of taking the relays' latest one.
+type inspecting int
+
+const (
+	inspectNever   inspecting = iota // it reads again every few seconds
+	inspectIfQuick                   // unless that takes longer than quick, and the relays have a recent one
+	inspectAlways
+)
+
+const quick = 3 * time.Second
+
+func (db *Database) inspect(ctx context.Context, slot string) []monitor.Problem {
+	return monitor.Inspection{DB: db, Slot: slot, Counts: len(db.Settings.Usage.Meters) > 0}.Problems(ctx)
+}
+
+func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, error) {
 	f, err := db.Flow(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("overview: %w", err)
@@ -57,7 +78,22 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	if s.Audited != nil || len(s.Twice) > 0 {
 		o.Twice = new(int64(len(s.Twice)))
 	}
-	o.Needs = needsOf(f, s, cmp.Or(o.Queue, &Waiting{}), o.Invoices)
+	if !f.Runs() {
+		s.Problems = nil // nobody keeps them up to date
+	}
+	switch {
+	case when == inspectAlways, when == inspectIfQuick && s.Problems == nil:
+		s.Problems = db.inspect(ctx, f.Slot.Name)
+	case when == inspectIfQuick:
+		bounded, cancel := context.WithTimeout(ctx, quick)
+		defer cancel()
+		if found := db.inspect(bounded, f.Slot.Name); bounded.Err() == nil {
+			s.Problems = found
+		}
+	}
+	queue := cmp.Or(o.Queue, &Waiting{})
+	o.Needs = needsOf(f, s, queue, o.Invoices)
+	failUnbilled(o.Needs, f, queue, db.Settings)
 	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil

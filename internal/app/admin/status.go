@@ -13,8 +13,8 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -25,9 +25,10 @@ import (
 
 // Status is what weir status prints: an overview of items, slot and relays.
 type Status struct {
-	// Title and Unverified are those of the Overview.
+	// Title, Unverified and Needs are those of the Overview.
 	Title      string `json:"title"`
 	Unverified []Gap  `json:"unverified"`
+	Needs      []Need `json:"needs"`
 
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
@@ -92,52 +93,42 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 	if s.Relays, err = home.Relays(ctx, db); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
-	if err := db.standstills(ctx, s); err != nil {
-		return nil, err
-	}
-	if s.Meters, err = doctor.Differences(ctx, db); err != nil && !pgerr.Missing(err) {
+	if s.Meters, err = count.Differences(ctx, db, monitor.Plans(s.Relays)); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
 	if s.Slot, err = db.Slot(ctx); err != nil {
 		return nil, err
 	}
-	s.Title, s.Unverified = "Nothing is verified: this role may not read what relays report.", []Gap{}
-	if o, err := db.Overview(ctx); err == nil {
-		s.Title, s.Unverified = o.Title, o.Unverified
-	} else if !pgerr.Missing(err) {
+	if err := db.health(ctx, s); err != nil {
 		return nil, err
 	}
 	s.Stale = s.Counted == "checkpoint" && !s.Slot.Active
 	return s, nil
 }
 
-// standstills adds the lanes whose items go nowhere. It asks the database, since the relays may be out of reach.
-func (db *Database) standstills(ctx context.Context, s *Status) (err error) {
-	stops := map[string]bool{} // of every known lane, whether it has machine.StopTheLine
-	for name, lane := range db.Settings.Lanes {
-		stops[name] = lane.Order == machine.StopTheLine
+// health adds what the Overview knows to be wrong.
+func (db *Database) health(ctx context.Context, s *Status) error {
+	o, err := db.overview(ctx, inspectIfQuick)
+	if pgerr.Missing(err) {
+		s.Title, s.Unverified = "Nothing is verified.", []Gap{}
+		s.Needs = problems([]monitor.Problem{monitor.Unchecked("Relays and lanes", err)})
+		return nil
+	} else if err != nil {
+		return err
 	}
-	for _, r := range s.Relays {
-		for name, lane := range r.Lanes {
-			stops[name] = stops[name] || lane.Order == machine.StopTheLine
-		}
+	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Needs, map[string]int64{}
+	if err := o.Err(); err != nil {
+		s.Needs = append(s.Needs, problems([]monitor.Problem{monitor.Unchecked("A part of weir's state", err)})...)
 	}
-	store := machine.NewStore(db, db.Settings.Policy)
-	s.Halted = map[string]int64{}
-	for name := range stops {
-		if !stops[name] {
-			continue
+	for _, l := range o.Lanes {
+		if l.HaltedBy != 0 {
+			s.Halted[l.Lane] = l.HaltedBy
 		}
-		id, err := store.Halts(ctx, name)
-		if err != nil {
-			return err
-		}
-		if id != 0 {
-			s.Halted[name] = id
+		if l.Since != nil && l.Unknown() {
+			s.Unserved = append(s.Unserved, l.Lane)
 		}
 	}
-	s.Unserved, err = store.Unserved(ctx, slices.Collect(maps.Keys(stops)))
-	return err
+	return nil
 }
 
 // RelayReport holds the parts of a running relay's /status that a person needs.

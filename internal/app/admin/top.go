@@ -21,8 +21,13 @@ type Latency struct {
 }
 
 // Top returns the overview, and the latency of the lanes that have sent new items.
-func (db *Database) Top(ctx context.Context) (*Top, error) {
-	o, err := db.Overview(ctx)
+// again says that the caller reads it every few seconds.
+func (db *Database) Top(ctx context.Context, again bool) (*Top, error) {
+	when := inspectIfQuick
+	if again {
+		when = inspectNever
+	}
+	o, err := db.overview(ctx, when)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -19,7 +20,10 @@ func (db *Database) UsageStatus(ctx context.Context) (s UsageStatus, err error) 
 	if s.Progress, err = count.ReadProgress(ctx, db); err != nil {
 		return s, err
 	}
-	s.Differences, err = doctor.Differences(ctx, db)
+	relays, err := home.Relays(ctx, db)
+	if err == nil {
+		s.Differences, err = count.Differences(ctx, db, monitor.Plans(relays))
+	}
 	return s, err
 }
 

@@ -41,7 +41,7 @@ func TestLivingCopyIsNamed(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('a:1', 'dev', now(), '{"stripe": {"sent_elsewhere": 3}}')`)
-	expect(t, diagnose(c, exitOK, "--offline"), "copy", doctor.Warn, "a copy of this database is alive and also bills: the provider already had 3 items of lane stripe before a:1 sent them")
+	expect(t, diagnose(c, exitOK, "--offline"), "copy", doctor.Warn, "A copy of this database is alive and also bills: the provider already had 3 items of lane stripe before a:1 sent them")
 	var said strings.Builder
 	printRelay(&said, &admin.RelayReport{Lanes: []relay.LaneStatus{{Name: "stripe", Elsewhere: 3}}})
 	if want := "A COPY OF THIS DATABASE ALSO BILLS: the provider already had 3 items of lane stripe"; !strings.Contains(said.String(), want) {
@@ -56,5 +56,5 @@ func TestRelayThatStandsAsideIsNamed(t *testing.T) {
 	why := "relay a:1 sends this lane's usage elsewhere, so b:1 sends none of it"
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('b:1', 'dev', now(), jsonb_build_object('stripe', jsonb_build_object('aside', $1::text)))`, why)
 	expect(t, diagnose(c, exitFindings, "--offline"), "lanes", doctor.Fail, why)
-	c.run("status").wants(exitOK, "SENDS NOTHING in lane stripe: "+why)
+	c.run("status").wants(exitOK, "sends nothing in lane `stripe`: "+why)
 }

@@ -39,9 +39,12 @@ whether commits complete. The exit code is 3 if a check fails.`,
 				return err
 			}
 			d := &doctor.Doctor{
-				Config:     settings,
-				Connect:    a.relayReached,
-				Look:       func(db machine.DB) home.Looker { return admin.Looker(settings, a.logger(settings), db) },
+				Config:  settings,
+				Connect: a.relayReached,
+				Look:    func(db machine.DB) home.Looker { return admin.Looker(settings, a.logger(settings), db) },
+				Health: func(ctx context.Context, pool *connect.Pool) []doctor.Finding {
+					return (&admin.Database{Pool: pool, Settings: settings, Logger: a.logger(settings)}).Findings(ctx)
+				},
 				Stream:     lanes.Replication(settings, a.logger(settings)),
 				Afterwards: lanes.Afterwards(settings),
 				Version:    readBuild().Version,

@@ -109,15 +109,15 @@ func TestStatusNamesStandstillsWithoutARelay(t *testing.T) {
 	c.env = append(c.env, "WEIR_HTTP_LISTEN=off")
 	stage(t, db, "waits", machine.Pending)
 	stage(t, db, "refused", machine.Rejected)
-	if out := c.run("status").wants(exitOK).stdout; strings.Contains(out, "stands still") || strings.Contains(out, "NOBODY SENDS") {
+	if out := c.run("status").wants(exitOK).stdout; strings.Contains(out, "is blocked") || strings.Contains(out, "which no relay runs") {
 		t.Errorf("nothing stands still:\n%s", out)
 	}
-	const halted = "stripe stands still behind item 2"
+	const halted = "Lane `stripe` is blocked by item 2"
 	c.run("status", "--set", "lanes.stripe.order=stop_the_line").wants(exitOK, halted)
 	db.Exec(t, `SELECT weir.enqueue('t', 'r', 'test', '1', '{}', exporter => e) FROM unnest('{stirpe,mail}'::text[]) e`)
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
 		VALUES ('far', '1', now(), now() + interval '1 day', '{"stripe": {"order": "stop_the_line"}, "mail": {}}')`)
-	if out := c.run("status").wants(exitOK, halted, "NOBODY SENDS the items of lane stirpe").stdout; strings.Count(out, "NOBODY SENDS") != 1 {
+	if out := c.run("status").wants(exitOK, halted, "addressed to lane `stirpe`").stdout; strings.Count(out, "which no relay runs") != 1 {
 		t.Errorf("a relay has lane mail:\n%s", out)
 	}
 }

@@ -140,7 +140,7 @@ func TestMeterWithWrongFormulaGetsNoWindow(t *testing.T) {
 			bills(t, m.stripe, "")
 			found := diagnose(m.cli, exitFindings)
 			expect(t, found, "lane stripe", doctor.Fail, "has the formula "+c.formula)
-			expect(t, found, "bills", doctor.Fail, "1 item may go unbilled")
+			expect(t, found, "bills", doctor.Fail, "1 item is quarantined")
 			m.run("requeue", "1").wants(exitOK, "would be quarantined again", "has the formula "+c.formula)
 		})
 	}

@@ -71,7 +71,7 @@ func TestNightInAShell(t *testing.T) {
 
 	p.does(p.reads("WeirUncertain", shell), "1 accepted, 1 sent again", "Stripe's sums say which")
 
-	id := p.sees(p.reads("WeirLineHalted", shell), `orders stands still behind item (\d+)`)
+	id := p.sees(p.reads("WeirLineHalted", shell), `orders. is blocked by item (\d+)`)
 	p.sees(p.reads("WeirLineHalted", "names the item", "ID", id), "Stripe has no such customer")
 	requeue := p.reads("WeirLineHalted", "Fix the cause", "ID", id)
 	p.sees(requeue, `cause gone\? +No.*no customer cus_new`)

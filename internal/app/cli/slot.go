@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -102,7 +102,7 @@ The preview shows the slot and prints a token. --yes --token drops it if nothing
 func printSlot(w io.Writer, s *admin.Slot) {
 	defer func() {
 		for _, f := range s.Forgotten {
-			fmt.Fprintf(w, "UNUSED SLOT: %s\n  → %s\n", doctor.ForgottenText(f), f.Fix())
+			fmt.Fprintf(w, "UNUSED SLOT: %s\n  → %s\n", monitor.ForgottenText(f), f.Fix())
 		}
 	}()
 	switch {

@@ -62,12 +62,12 @@ var standstills = []standstill{
 	{"a slot that is another database's, or somebody else's", []string{`SLOT`},
 		"slot: somebody else's", "", "is not weir's", `weir_trouble{exporter="",step="stream"}`, "TROUBLE: stream has failed"},
 	{"a lane that no relay has", []string{`INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload) VALUES ('t', 'x', 'stirpe', 'test', '1', '{}')`},
-		"lanes: stirpe", "", "items wait for a lane that no relay has", `weir_unserved_lanes`, "NOBODY SENDS the items of lane stirpe"},
+		"lanes: stirpe", "", "items wait for a lane that no relay has", `weir_unserved_lanes`, "which no relay runs"},
 	{"an item that needs a person, in a lane with `stop_the_line`", []string{`HALTED`, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'first', 'test', '1', '{}');
 UPDATE weir.deliveries SET from_state = state, state = 'leased', lease_owner = 'r', lease_expires_at = now(), lease_token = 1, attempts = 1, first_attempt_at = now();
 UPDATE weir.deliveries SET from_state = state, state = 'uncertain', lease_owner = NULL, lease_expires_at = NULL, last_error = 'timeout'`},
-		"lanes: stands still behind item 1", "", "", `weir_lane_paused{exporter="stripe",reason="halted"}`, "stripe stands still behind item 1"},
+		"lanes: is blocked by item 1", "", "", `weir_lane_paused{exporter="stripe",reason="halted"}`, "is blocked by item 1"},
 	{"a read-only default, tiny timeouts, a foreign `search_path` of role or database", []string{
 		`ALTER DATABASE DB SET default_transaction_read_only = on`, `ALTER ROLE ROLE SET statement_timeout = '1ms'`, `ALTER ROLE ROLE SET search_path = 'nowhere'`,
 		`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ROLE'`},

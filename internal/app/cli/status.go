@@ -26,7 +26,8 @@ func (a *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the number of items in each state, the slot and the relays",
-		Long: `Show the number of items in each state, the age of the oldest open one, the slot and the relays.
+		Long: `Show the number of items in each state, the age of the oldest open one, the slot, the relays,
+and what needs a person.
 
 The numbers come from the relay's last checkpoint. With --count, they come from the table, which
 takes long if that is big. If a relay responds on http.listen, status also shows its lanes.`,
@@ -99,32 +100,9 @@ func printStatus(w io.Writer, s *admin.Status) {
 	for _, r := range s.Relays {
 		fmt.Fprintf(w, "relay %s: version %s, seen %s ago, sends %s\n", sanitize.Line(r.Owner), sanitize.Line(r.Version), units.Age(max(0, s.Now.Sub(r.SeenAt))),
 			sanitize.Line(strings.Join(slices.Sorted(maps.Keys(r.Lanes)), ", ")))
-		for _, name := range slices.Sorted(maps.Keys(r.Lanes)) {
-			if why := r.Lanes[name].Aside; why != "" {
-				fmt.Fprintf(w, "SENDS NOTHING in lane %s: %s\n", sanitize.Line(name), sanitize.Line(why))
-			}
-		}
 	}
-	for _, d := range s.Meters {
-		fmt.Fprintf(w, "METERS DIFFER: %s\n", sanitize.Line(d.String()))
-	}
-	printStandstills(w, s)
 	printRelay(w, s.Relay)
-}
-
-// printStandstills prints the lanes whose items go nowhere.
-func printStandstills(w io.Writer, s *admin.Status) {
-	for _, name := range slices.Sorted(maps.Keys(s.Halted)) {
-		lane := relay.LaneStatus{HaltedBy: s.Halted[name]}
-		fmt.Fprintf(w, "%s %s\n", sanitize.Line(name), lane.Standstill())
-	}
-	unserved := s.Unserved
-	if s.Relay != nil { // it also names the lanes that only this command's settings have
-		unserved = slices.Concat(unserved, s.Relay.Unserved)
-	}
-	for _, lane := range slices.Compact(slices.Sorted(slices.Values(unserved))) {
-		fmt.Fprintf(w, "NOBODY SENDS the items of lane %s: no relay has it in its configuration\n", sanitize.Line(lane))
-	}
+	printNeeds(w, s.Needs, s.Now)
 }
 
 func waiting(n int64) string {

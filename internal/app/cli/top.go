@@ -46,7 +46,7 @@ What isn't known is shown as –.`,
 				if watch {
 					return a.watchTop(ctx, db, every)
 				}
-				top, err := db.Top(ctx)
+				top, err := db.Top(ctx, false)
 				if err != nil {
 					return err
 				}
@@ -63,7 +63,7 @@ What isn't known is shown as –.`,
 func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Duration) error {
 	for {
 		asking, cancel := context.WithTimeout(ctx, 10*time.Second)
-		top, err := db.Top(asking)
+		top, err := db.Top(asking, true)
 		cancel()
 		var picture strings.Builder
 		var value any = top
@@ -139,22 +139,27 @@ func printTop(w io.Writer, t *admin.Top) {
 			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no")})
 	}
 	table(w, []string{"LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL"}, lanes)
-	for _, n := range t.Needs {
-		mark := map[monitor.Level]string{monitor.Bad: "!!", monitor.Warn: "!"}[n.Level]
-		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More))
-		if n.By != nil {
-			fmt.Fprintf(w, "   %s\n", deadlineOf(n, t.Now))
-		}
-		if command := commandFor(n); command != "" {
-			fmt.Fprintf(w, "   → %s\n", sanitize.Line(command))
-		}
-	}
+	printNeeds(w, t.Needs, t.Now)
 	for _, r := range t.Relays {
 		relays = append(relays, []string{r.Owner, r.Version, units.Age(t.Age(r.Heard)) + " ago", r.Does()})
 	}
 	if len(relays) > 0 {
 		fmt.Fprintln(w)
 		table(w, []string{"RELAY", "VERSION", "HEARD", "DOES"}, relays)
+	}
+}
+
+// printNeeds prints what weir knows to be wrong.
+func printNeeds(w io.Writer, needs []admin.Need, now time.Time) {
+	for _, n := range needs {
+		mark := map[monitor.Level]string{monitor.Bad: "!!", monitor.Warn: "!"}[n.Level]
+		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More))
+		if n.By != nil {
+			fmt.Fprintf(w, "   %s\n", deadlineOf(n, now))
+		}
+		if command := commandFor(n); command != "" {
+			fmt.Fprintf(w, "   → %s\n", sanitize.Line(command))
+		}
 	}
 }
 
@@ -187,7 +192,7 @@ func commandFor(n admin.Need) string {
 		"reason":   "weir queue",
 		"queue":    "weir queue",
 		"drift":    "weir reconcile list",
-		"invoice":  "weir invoices",
+		"invoice":  "weir invoices late",
 		"held":     "weir usage status",
 	}[n.Kind]
 }

@@ -146,7 +146,7 @@ func TestDoctorKnowsUsage(t *testing.T) {
 	if _, err := cutter.Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "1 window of tokens (unknown_meter) held")
+	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "held on meter tokens: No meter of that name (unknown_meter)")
 	db.Exec(t, `UPDATE weir.cursors SET written_at = '-infinity'`)
 	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "a copy by a dump or a subscription")
 }

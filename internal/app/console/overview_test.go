@@ -199,3 +199,14 @@ UPDATE weir.deliveries SET lease_expires_at = now() - interval '1 hour' WHERE id
 	p.db.Exec(t, `SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')`) // which nobody reads
 	p.get("/").has("The relay of lane stripe may have died")
 }
+
+// What takes too long to find for a page comes from the relays' inspection, as long as they keep it up to date.
+func TestOverviewShowsWhatRelaysHaveInspected(t *testing.T) {
+	p := newPlant(t)
+	p.reports(monitor.Report{})
+	p.db.Exec(t, `UPDATE weir.usage_partitions SET rows = 1, drift = '2 rows are there'`)
+	p.audit()
+	p.get("/").has("weir.usage_default: 2 rows are there")
+	p.db.Exec(t, `UPDATE weir.audits SET next_at = now() - interval '1 hour' WHERE kind = 'problems'`)
+	p.get("/").lacks("2 rows are there")
+}

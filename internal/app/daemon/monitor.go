@@ -27,7 +27,7 @@ func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.
 	if counter, counts := usage.(*count.Counter); counts {
 		recorder.Usage = counter.Status
 	}
-	auditor := &monitor.Auditor{DB: pool, Owner: r.Status().Owner, Changes: recorder.Changes, Events: map[string]string{}, Logger: log}
+	auditor := &monitor.Auditor{DB: pool, Owner: r.Status().Owner, Changes: recorder.Changes, Events: map[string]string{}, Slot: c.Replication.Slot, Logger: log}
 	for name, m := range c.Usage.Meters {
 		auditor.Events[name] = cmp.Or(m.Event, name)
 		if s, ok := c.Lanes[m.Lane].Settings.(*stripe.Settings); ok && m.Feature != "" {

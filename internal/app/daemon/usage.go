@@ -14,7 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
@@ -23,7 +23,7 @@ import (
 // usage returns the part of weir run that counts what producers insert into weir.usage. Without meters, it only watches
 // for usage that no relay counts.
 func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[string]string, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (worker, error) {
-	plans := func() []count.Plan { return doctor.Plans(r.Relays()) }
+	plans := func() []count.Plan { return monitor.Plans(r.Relays()) }
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: pool, plans: plans, log: s.log}
 		registry.MustRegister(usageFails(u.found.Load))

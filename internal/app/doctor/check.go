@@ -12,22 +12,22 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
 
 // Doctor runs the checks and collects their findings.
 type Doctor struct {
 	Config     *config.Config
-	Connect    func(context.Context) (*connect.Pool, error) // as the relay does
-	Look       func(machine.DB) home.Looker                 // as the relay does
+	Connect    func(context.Context) (*connect.Pool, error)   // as the relay does
+	Look       func(machine.DB) home.Looker                   // as the relay does
+	Health     func(context.Context, *connect.Pool) []Finding // what weir knows to be wrong
 	Stream     replication.Config
 	Exporter   func(lane string) (exporter.Exporter, error) // nil: the lanes' providers aren't asked
 	Sums       func(ctx context.Context, lane string) error // tries to read a Stripe lane's sums; set if Exporter is
 	Afterwards bool                                         // a setting needs the tables of reconcilers and webhooks
 	Version    string                                       // of this program
 
-	db       relay.DB       // nil if the database can't be reached
+	db       *connect.Pool  // nil if the database can't be reached
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding

@@ -16,16 +16,16 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).producers,
 	(*Doctor).rehearse,
 	(*Doctor).commit,
-	(*Doctor).lanes,
-	(*Doctor).oldItems,
+	(*Doctor).health,
 	(*Doctor).upkeep,
 	(*Doctor).retention,
 	(*Doctor).halves,
-	(*Doctor).forgotten,
 	(*Doctor).usage,
-	(*Doctor).bills,
 	(*Doctor).subscriptions,
 }
+
+// health adds what weir knows to be wrong, as weir status, weir top and the console show it.
+func (d *Doctor) health(ctx context.Context) { d.findings = append(d.findings, d.Health(ctx, d.db)...) }
 
 // Examine runs all checks that are possible, and returns their findings.
 func (d *Doctor) Examine(ctx context.Context) []Finding {

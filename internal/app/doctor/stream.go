@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
@@ -28,18 +27,6 @@ func (d *Doctor) stream(ctx context.Context) {
 	d.publication(ctx)
 	d.slot(ctx, slot)
 	d.probe(ctx)
-}
-
-// forgotten looks for slots that relays have left behind.
-func (d *Doctor) forgotten(ctx context.Context) {
-	found, err := checkpoint.Forgotten(ctx, d.db, d.Config.Replication.Slot)
-	if err != nil {
-		d.trouble("slots", err)
-		return
-	}
-	for _, s := range found {
-		d.add("slots", Warn, s.Fix(), "%s", ForgottenText(s))
-	}
 }
 
 func (d *Doctor) walSettings(ctx context.Context, slot replication.SlotInfo) {
@@ -248,17 +235,4 @@ func probeFix(err error) string {
 		return hint
 	}
 	return fmt.Sprintf("look up SQLSTATE %s in the Postgres manual", pg.Code)
-}
-
-// ForgottenText describes a slot that nobody reads.
-func ForgottenText(s checkpoint.ForgottenSlot) string {
-	by := "by its name, a relay created it"
-	if s.Known {
-		by = "a relay has used it"
-	}
-	since := ""
-	if s.InactiveSince != nil {
-		since = " since " + s.InactiveSince.UTC().Format(time.RFC3339)
-	}
-	return fmt.Sprintf("nobody reads slot %s%s, and the server keeps %s of WAL for it; %s", s.Name, since, units.Bytes(s.RetainedBytes), by)
 }

@@ -13,12 +13,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // Auditor reads in the background what takes too long for a page. The auditors of all relays take turns.
 type Auditor struct {
 	DB interface {
 		machine.DB
+		count.Queryer
 		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
 	}
 	Owner string
@@ -26,6 +28,8 @@ type Auditor struct {
 	Changes func() int64
 	// Events has the provider's event name of each meter of raw usage. If it is empty, usage isn't audited.
 	Events map[string]string
+	// Slot is the name of the relays' slot.
+	Slot   string
 	Logger *slog.Logger
 }
 
@@ -50,6 +54,9 @@ const (
 
 func (a *Auditor) audits() []*audit {
 	all := []*audit{{kind: "items", busy: time.Minute, idle: time.Hour, run: a.items}}
+	all = append(all, &audit{kind: "problems", busy: 15 * time.Second, idle: time.Minute, run: func(ctx context.Context) (any, error) {
+		return Inspection{DB: a.DB, Slot: a.Slot, Counts: len(a.Events) > 0}.Problems(ctx), ctx.Err()
+	}})
 	if len(a.Events) > 0 {
 		all = append(all, &audit{kind: "usage", busy: 10 * time.Second, idle: 10 * time.Minute, run: func(ctx context.Context) (result any, err error) {
 			err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {

@@ -125,16 +125,17 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
             THEN (SELECT a.id FROM weir.attention a
                    WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
                    ORDER BY a.id LIMIT 1) END AS halted_by
-  FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[])) l
+  FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[] || $2::text[])) l
   LEFT JOIN LATERAL (
        SELECT o.id, o.inserted_at AS since, o.tenant_key AS tenant, o.source
          FROM weir.outbox o
         WHERE o.id = (` + openSQL + ` LIMIT 1)
         LIMIT 1) u ON true`
 
-// ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items.
-func ReadBacklogs(ctx context.Context, db machine.DB, relays []Relay) ([]Backlog, error) {
-	served, stopping := []string{}, []string{}
+// ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items. ordered are
+// further lanes with machine.StopTheLine.
+func ReadBacklogs(ctx context.Context, db machine.DB, relays []Relay, ordered ...string) ([]Backlog, error) {
+	served, stopping := []string{}, append([]string{}, ordered...)
 	for _, r := range relays {
 		for name, l := range r.Lanes {
 			served = append(served, name)

@@ -49,6 +49,8 @@ type LaneReport struct {
 	NextProbe   *time.Time          `json:"next_probe,omitempty"`
 	Isolated    int                 `json:"isolated_keys"`
 	Longest     []schedule.Isolated `json:"isolated_longest,omitempty"`
+	// OldItems is why the lane can't ask the provider about its old items, or "".
+	OldItems string `json:"old_items,omitempty"`
 	// Verifying is nil unless the relay compares the lane's items with the provider's sums.
 	Verifying *Verifying `json:"verifying,omitempty"`
 
@@ -96,6 +98,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 				lane.NextProbe = l.NextProbe
 			}
 		}
+		lane.OldItems = clean(l.OldItems)
 		if v := s.verifying[l.Name]; v != nil {
 			lane.Verifying = &Verifying{Required: v.Required, Error: clean(v.Error), Denied: v.Denied}
 		}

@@ -36,6 +36,8 @@ type Safety struct {
 	Compared    []string   `json:"compared"`
 	Unconfirmed *time.Time `json:"unconfirmed"`
 	Held        []Held     `json:"held"`
+	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
+	Problems []Problem `json:"problems"`
 }
 
 // Difference is what the provider has more in an hour; negative if it has less.
@@ -79,7 +81,7 @@ SELECT json_agg(h ORDER BY since, meter)
 
 const safetySQL = `
 WITH audits AS (
-    SELECT * FROM weir.audits WHERE kind IN ('items', 'usage') AND at > now() - interval '26 hours'
+    SELECT * FROM weir.audits WHERE kind IN ('items', 'usage', 'problems') AND at > now() - interval '26 hours'
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + machine.DiffersSQL + ` LIMIT $1::integer
 )
@@ -87,6 +89,7 @@ SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
        (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,
        EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
+       (SELECT result FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes') AS problems,
        (SELECT min(accepted_at) FROM weir.deliveries WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted') AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p

@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/monitor"
+)
+
+// announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
+// that is embedded in another program.
+func announced(f *Flow) (all []Need) {
+	for _, r := range f.Relays {
+		for _, name := range slices.Sorted(maps.Keys(r.Lanes)) {
+			l := r.Lanes[name]
+			waits := l.Waits
+			if r.Report != nil { // it is newer, and has the lane's troubles and its pause
+				waits = r.Report.Lanes[name].OldItems
+			}
+			if waits != "" {
+				fix := "See the relay's log."
+				if i := strings.LastIndex(waits, " → "); i >= 0 {
+					waits, fix = waits[:i], waits[i+len(" → "):]
+				}
+				all = append(all, Need{Kind: "trouble", Level: monitor.Bad, Fails: true, Lane: name, More: fix,
+					Text: fmt.Sprintf("`%s` reports that lane `%s` %s.", r.Owner, name, waits)})
+			}
+			if l.Aside != "" {
+				all = append(all, Need{Kind: "trouble", Level: monitor.Bad, Fails: true, Lane: name,
+					Text: fmt.Sprintf("`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside),
+					More: "Correct the settings of the relay that is wrong. If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)})
+			}
+			if l.Elsewhere > 0 {
+				all = append(all, Need{Kind: "copy", Level: monitor.Bad, Lane: name,
+					Text: fmt.Sprintf("A copy of this database is alive and also bills: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
+					More: "Stop the relay on the copy, or give each configuration its own `home`."})
+			}
+		}
+	}
+	return all
+}
+
+// problems returns the results of an inspection.
+func problems(found []monitor.Problem) (all []Need) {
+	for _, p := range found {
+		all = append(all, Need{Kind: p.Kind, Level: p.Level, Fails: p.Level == monitor.Bad, Text: p.Text, More: p.Fix})
+	}
+	return all
+}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Whatever weir knows to be wrong shows in status, top and doctor alike, whichever part of weir has found it.
+func TestAllCommandsShowTheSameProblems(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	c.env = append(c.env, "WEIR_HTTP_LISTEN=off")
+	stage(t, db, "refused", machine.Rejected)
+	db.Exec(t, `
+SELECT weir.enqueue('t', 'r', 'test', '1', '{}', exporter => 'stirpe');
+INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('t', 'tokens', 1);
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('far', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe", "sent_elsewhere": 3}, "eu": {"aside": "its url differs"}}');
+INSERT INTO weir.reports VALUES (to_timestamp(1), '', now() + interval '1 day',
+       '{"troubles": [{"step": "claim", "lane": "stripe", "error": "permission denied", "fix": "grant it"}]}');
+INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
+VALUES ('stripe', 'test', 'tokens', 'cus_1', '2026-01-01Z', 'sum', 5, 7, 'provider', '', '[]', now());
+INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
+VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs', '{}', '{}', 7)`)
+	var findings []doctor.Finding
+	c.run("doctor", "--offline", "--json").wants(exitFindings).json(&findings)
+	status, top := c.run("status").wants(exitOK).stdout, c.run("top").wants(exitOK).stdout
+	for text, level := range map[string]doctor.Level{
+		"1 item is rejected":         doctor.Fail,
+		"which no relay runs":        doctor.Fail,
+		"raw usage that no relay":    doctor.Fail,
+		"is alive and also bills":    doctor.Warn,
+		"its url differs":            doctor.Fail,
+		"fails. Items wait":          doctor.Fail,
+		"1 hour differs from Stripe": doctor.Fail,
+		"1 invoice line differs":     doctor.Fail,
+	} {
+		var got doctor.Level
+		for _, f := range findings {
+			if strings.Contains(f.What, text) {
+				got = f.Level
+			}
+		}
+		if got != level || !strings.Contains(status, text) || !strings.Contains(top, text) {
+			t.Errorf("%q: doctor has level %q, want %q; status:\n%s\ntop:\n%s", text, got, level, status, top)
+		}
+	}
+	var s admin.Status
+	c.run("status", "--json").wants(exitOK).json(&s)
+	if len(s.Needs) != 8 || len(s.Unserved) != 1 || !strings.HasPrefix(s.Title, "1 invoice line differs") {
+		t.Errorf("status: got %+v", s)
+	}
+}

@@ -1,0 +1,23 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/home"
+)
+
+// home checks whether the database is the original or a copy.
+func (d *Doctor) home(ctx context.Context) {
+	const check = "home"
+	found, err := d.Look(d.db).Look(ctx)
+	switch {
+	case err != nil:
+		d.trouble(check, err)
+	case !found.Kind.Goes():
+		d.add(check, Fail, "run weir adopt, which says more", "this database %s: relays send nothing from it", found.Kind)
+	case found.Kind != home.Same:
+		d.add(check, Note, "", "this database %s; the next relay adopts it", found.Kind)
+	default:
+		d.add(check, OK, "", "this database %s", found.Kind)
+	}
+}

@@ -1,0 +1,139 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Problem is something wrong that takes too long to find for a page.
+type Problem struct {
+	// Kind is row, old, combinations, meters, usage, slot or unchecked.
+	Kind  string `json:"kind"`
+	Level Level  `json:"level"`
+	Text  string `json:"text"`
+	Fix   string `json:"fix"`
+}
+
+// Inspection looks for problems. Relays make one about every minute, and keep its result as an audit.
+type Inspection struct {
+	DB interface {
+		machine.DB
+		count.Queryer
+	}
+	// Slot is the relays' slot, and Counts reports whether the settings have meters of raw usage.
+	Slot   string
+	Counts bool
+
+	found []Problem
+}
+
+// Problems returns what it finds, never nil. A check that fails is a problem too.
+func (in Inspection) Problems(ctx context.Context) []Problem {
+	in.found = []Problem{}
+	for _, check := range []struct {
+		of  string
+		run func(context.Context) error
+	}{
+		{"Locked items", in.locked},
+		{"Refused items", in.refused},
+		{"Old items", in.oldItems},
+		{"Combinations of dimensions", in.combinations},
+		{"Raw usage", in.usage},
+		{"Unused slots", in.slots},
+	} {
+		if err := check.run(ctx); err != nil {
+			in.found = append(in.found, Unchecked(check.of, err))
+		}
+	}
+	return in.found
+}
+
+// Unchecked is the problem that something can't be read. A role need not have the right to read everything.
+func Unchecked(what string, err error) Problem {
+	p := Problem{"unchecked", Bad, sanitize.Line(what + " can't be checked: " + pgerr.Text(err)), pgerr.Fix(err)}
+	if pgerr.Missing(err) {
+		p.Level, p.Fix = Warn, "run weir migrate roles, or see docs/roles.md"
+	}
+	if p.Fix == "" {
+		p.Fix = "the other checks of weir doctor may name the cause"
+	}
+	return p
+}
+
+func (in *Inspection) add(kind string, l Level, fix, format string, args ...any) {
+	in.found = append(in.found, Problem{kind, l, sanitize.Line(fmt.Sprintf(format, args...)), sanitize.Line(fix)})
+}
+
+// locked and refused look for single items that can't be changed. The relays report those that they can't claim or settle.
+func (in *Inspection) locked(ctx context.Context) error {
+	locked, err := machine.LockedRows(ctx, in.DB)
+	for _, row := range locked {
+		in.add("row", Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
+	}
+	return err
+}
+
+func (in *Inspection) refused(ctx context.Context) error {
+	refused, err := machine.Refused(ctx, in.DB)
+	for _, text := range refused {
+		in.add("row", Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
+	}
+	return err
+}
+
+// oldItems looks for items that aren't sent because another copy of the database may have billed them.
+func (in *Inspection) oldItems(ctx context.Context) error {
+	all, err := machine.NewStore(in.DB, machine.DefaultPolicy()).OldItems(ctx)
+	for _, o := range all {
+		items, recoverAll := units.Plural(int(o.Items), "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
+		switch o.Code {
+		case machine.CodeAwaitingSums:
+			in.add("old", Warn, "a running relay asks the provider, and then sends them",
+				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
+		case machine.CodeAlreadyCounted:
+			in.add("old", Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
+				"this database may be a copy: the provider's sums seem to contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
+		default:
+			in.add("old", Bad, "if no other copy of this database has run, release them all, which may bill twice otherwise: "+recoverAll+" --as pending",
+				"lane %s holds %s, since the provider's sums can't tell whether another copy of this database has billed them (%s)", o.Lane, items, o.Example)
+		}
+	}
+	return err
+}
+
+func (in *Inspection) combinations(ctx context.Context) error {
+	waits, err := machine.Unrecorded(ctx, in.DB)
+	for _, text := range waits {
+		in.add("combinations", Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
+	}
+	return err
+}
+
+func (in *Inspection) slots(ctx context.Context) error {
+	found, err := checkpoint.Forgotten(ctx, in.DB, in.Slot)
+	for _, s := range found {
+		in.add("slot", Warn, s.Fix(), "%s", ForgottenText(s))
+	}
+	return err
+}
+
+// ForgottenText describes a slot that nobody reads.
+func ForgottenText(s checkpoint.ForgottenSlot) string {
+	by := "by its name, a relay created it"
+	if s.Known {
+		by = "a relay has used it"
+	}
+	since := ""
+	if s.InactiveSince != nil {
+		since = " since " + s.InactiveSince.UTC().Format(time.RFC3339)
+	}
+	return fmt.Sprintf("nobody reads slot %s%s, and the server keeps %s of WAL for it; %s", s.Name, since, units.Bytes(s.RetainedBytes), by)
+}
