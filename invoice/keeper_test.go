@@ -272,6 +272,10 @@ func TestCarryForwardByItself(t *testing.T) {
 			r.post(hour, "/v1/billing/meter_events", "event_name=tokens&payload[value]=7&payload[stripe_customer_id]="+r.customer)
 			late(r)
 		}, "", nil},
+		"restored": {"tokens", func(r *rig) {
+			r.db.Exec(r, `INSERT INTO weir.home (history, gaps) VALUES ('h', tstzmultirange(tstzrange(now() - interval '1 hour', now())))`)
+			late(r)
+		}, "", []string{"7 late"}},
 		"correction": {"tokens", func(r *rig) { r.send("-7", hour, 2*day) }, "", []string{"-7 late"}},
 	} {
 		t.Run(name, func(t *testing.T) {

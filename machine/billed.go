@@ -3,6 +3,8 @@ package machine
 import (
 	"context"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // This file reads what the provider may have billed otherwise than the items' states say.
@@ -24,25 +26,14 @@ var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending',
                     FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'rejected') END IS TRUE AS rejected_on_word`
 
-// Misbilled counts what is known to make a bill wrong.
-type Misbilled struct {
-	Waiting   int // items that wait for a person, except those that a person holds back
-	Differing int // hours that differ from the provider's sums
-	Dropped   int // events that the provider has reported as failed, and whose items may still be accepted
-	// Unrecorded describes an item that waits since weir.combinations refuses its dimensions, or is "".
-	Unrecorded string
-}
+const unrecordedSQL = `
+SELECT 'item ' || id || ' waits: ' || last_error
+  FROM weir.deliveries
+ WHERE open AND starts_with(last_error, 'combinations_unread')
+ LIMIT 1`
 
-const misbilledSQL = `
-SELECT (SELECT count(*) FROM weir.deliveries WHERE attention AND exporter = ANY ($1) AND quarantine_reason IS DISTINCT FROM '` + Held + `'),
-       (SELECT count(*) FROM weir.drifts WHERE exporter = ANY ($1) AND ` + DiffersSQL + `),
-       (SELECT coalesce(sum(greatest(events, 1)), 0)::bigint FROM weir.suspects WHERE exporter = ANY ($1) AND settled_at IS NULL),
-       coalesce((SELECT 'item ' || id || ' waits: ' || last_error FROM weir.deliveries
-                  WHERE open AND exporter = ANY ($1) AND starts_with(last_error, 'combinations_unread') LIMIT 1), '')`
-
-// CountMisbilled counts what is known to make the bills of the lanes wrong.
-func CountMisbilled(ctx context.Context, db DB, lanes []string) (m Misbilled, err error) {
-	rows, err := db.Query(ctx, misbilledSQL, lanes)
-	err = One("count what isn't billed", rows, err, &m.Waiting, &m.Differing, &m.Dropped, &m.Unrecorded)
-	return m, err
+// Unrecorded describes one of the items that wait since weir.combinations refuses their dimensions, if there are any.
+func Unrecorded(ctx context.Context, db DB) ([]string, error) {
+	rows, err := db.Query(ctx, unrecordedSQL)
+	return Collect("find items that wait for weir.combinations", rows, err, pgx.RowTo[string])
 }

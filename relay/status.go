@@ -55,6 +55,8 @@ type LaneStatus struct {
 	Longest  []schedule.Isolated `json:"isolated_longest,omitempty"`
 	// Elsewhere is how many items the provider had before any relay here sent them: a copy of the database is alive.
 	Elsewhere int64 `json:"sent_elsewhere"`
+	// OldItems is why the lane can't ask the provider about its old items, and what to do, or "".
+	OldItems string `json:"old_items,omitempty"`
 	// OldestSeconds is the age of the oldest open item, or 0 if there is none. Attention is how many items wait for a
 	// person, by state. Both come from the last check of the database, and are absent if it failed.
 	OldestSeconds *float64                `json:"oldest_open_age_seconds,omitempty"`
@@ -122,7 +124,7 @@ func (l *lane) status() LaneStatus {
 	s.Activity, s.Limits, s.Policy = l.activity.read(), l.limits, l.store.Policy()
 	s.Window = l.flow.Limit()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)
-	s.Elsewhere = l.notices.sentElsewhere()
+	s.Elsewhere, s.OldItems = l.notices.sentElsewhere(), l.old.waits()
 	s.Held, _ = l.flow.Held()
 	if seen := l.checked(); seen != nil {
 		age := seen.oldest.Seconds()

@@ -38,6 +38,9 @@ type Meter struct {
 	// Which customer the items name. tenant: the tenant_key is the provider's customer, unless weir.customers names
 	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks.
 	Customers string `yaml:"customers" oneof:"tenant table"`
+	// Whether relays bill usage in the current period if Stripe accepted it after its invoice was finalized, and the
+	// invoice lacks it. Only for sum and count. Otherwise a person decides: see weir invoices late.
+	CarryForward bool `yaml:"carry_forward"`
 }
 
 // DefaultMeter returns the settings of a meter that has none.
@@ -82,6 +85,7 @@ func (m Meter) validate() error {
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
+	wrong.Check(!m.CarryForward || m.Aggregate == "sum" || m.Aggregate == "count", "carry_forward", "is only for the aggregates sum and count, not for %s: remove it", m.Aggregate)
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
 	}

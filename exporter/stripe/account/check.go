@@ -19,9 +19,15 @@ import (
 // Check checks whether Stripe accepts the key, whose key it is, and how the meters are configured. It returns an error
 // if it can't reach Stripe; a refused key is an Issue.
 func (a *Account) Check(ctx context.Context) ([]Issue, error) {
-	meters, issues, err := a.inspect(ctx)
-	if err == nil && meters != nil {
+	observed, call := api.Observe(ctx)
+	meters, issues, err := a.inspect(observed)
+	switch {
+	case err != nil:
+	case meters != nil:
 		issues = append(issues, a.checkWriting(ctx)...)
+	case call.Status == http.StatusForbidden && len(issues) == 1 && a.checkWriting(ctx) == nil:
+		issues[0].Severity, issues[0].Code = Warning, "meters_unreadable"
+		issues[0].Detail = "the key may send events, but not read meters, so their formulas aren't checked: " + issues[0].Detail
 	}
 	return issues, err
 }

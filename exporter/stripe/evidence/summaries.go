@@ -85,6 +85,27 @@ func (r *Records) Ping(ctx context.Context) error {
 	return err
 }
 
+// ErrMeters is returned by TrySummaries, wrapped, if it can't even read the meters. Test with errors.Is.
+var ErrMeters = errors.New("the meters can't be read")
+
+// TrySummaries returns an error if the sums can't be read: reconcile.ErrDenied, wrapped, if the key lacks the permission.
+// It asks about a customer that doesn't exist. Stripe refuses that, but looks at the key's permissions first.
+func (r *Records) TrySummaries(ctx context.Context) error {
+	meters, err := r.account.KnownMeters(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrMeters, denied(err))
+	}
+	if len(meters) == 0 {
+		return nil
+	}
+	to := time.Now().Truncate(time.Hour)
+	_, err = r.Summaries(ctx, reconcile.SummaryRequest{Meter: reconcile.Meter{ID: meters[0].ID}, Customer: "cus_weir_doctor", From: to.Add(-time.Hour), To: to})
+	if errors.Is(err, reconcile.ErrUnknown) {
+		return nil
+	}
+	return err
+}
+
 // denied marks an error as reconcile.ErrDenied if the key is valid, but lacks a permission.
 func denied(err error) error {
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {

@@ -77,10 +77,13 @@ var uses = map[string]use{
 
 	"weir abandon --reason-code REASON --tenant TENANT": {given: quarantined, says: "never billed", then: "1 item moved"},
 	"weir recover --error unverified --as pending":      {given: unverified, says: "Would recover 1 item", then: "1 item moved"},
-	"weir invoices":                      {says: "0 lines read"},
-	"weir usage write-off --meter METER": {given: stray, says: "unknown_meter", then: "is written off"},
-	"weir adopt --lane NAME":             {given: func(*scene) map[string]string { return map[string]string{"NAME": "stripe"} }, says: "nothing to adopt"},
-	"weir requeue --reason-code REASON":  {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
+	"weir invoices":                               {says: "0 lines read"},
+	"weir invoices late":                          {given: missed, says: "after the invoice was fixed", found: true},
+	"weir invoices carry":                         {given: missed, says: "Nothing was changed", then: "is carried forward"},
+	"weir invoices write-off --customer CUSTOMER": {given: missed, says: "Nothing was changed", then: "is written off"},
+	"weir usage write-off --meter METER":          {given: stray, says: "unknown_meter", then: "is written off"},
+	"weir adopt --lane NAME":                      {given: func(*scene) map[string]string { return map[string]string{"NAME": "stripe"} }, says: "nothing to adopt"},
+	"weir requeue --reason-code REASON":           {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
 
 	"curl -X POST http://127.0.0.1:9464/audit": {given: relayed, says: "{"},
 	"weir completion bash":                     {says: "__start_weir"},

@@ -47,7 +47,7 @@ func TestVerificationIsOnWhereItMayBe(t *testing.T) {
 		exit    int
 		finding doctor.Level
 	}{
-		"by default":             {nil, machine.Confirmed, []string{"No item is lost or "}, exitOK, doctor.OK},
+		"by default":             {nil, machine.Confirmed, []string{"No item is lost or billed twice."}, exitOK, doctor.OK},
 		"switched off":           {[]string{"WEIR_RECONCILE_ENABLED=false"}, machine.Accepted, []string{unverified, "reconciling is off"}, exitOK, ""},
 		"accepted items removed": {[]string{"WEIR_LANES_STRIPE_REMOVE=accepted"}, machine.Accepted, []string{unverified, "reconciling is off"}, exitOK, ""},
 		"a key that only sends":  {[]string{"WEIR_STRIPE_KEY=rk_test_sends"}, machine.Accepted, []string{unverified, "can't be compared"}, exitOK, doctor.Warn},

@@ -99,11 +99,16 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
-	old := newRemover(c, pool, func() bool { h := r.Status().Home; return h.Kind != "" && !h.Away }, log, registry)
+	atHome := func() bool { h := r.Status().Home; return h.Kind != "" && !h.Away }
+	old := newRemover(c, pool, atHome, log, registry)
+	invoices, err := accounts.invoices(pool, atHome, registry)
+	if err != nil {
+		return err
+	}
 	if with.Once {
 		defer closeLanes(sending, log)
 		defer old.round(ctx)
-		return once(ctx, r, pool, log, countUsage.Once, subscribed.once)
+		return once(ctx, r, pool, log, invoices.round, countUsage.Once, subscribed.once)
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -135,6 +140,7 @@ func Run(ctx context.Context, with Config) error {
 	beside.Go(func() { record(watching, c, pool, r, countUsage, reconcilers, log) })
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
+	beside.Go(func() { invoices.run(watching) })
 	beside.Go(func() { old.run(watching) })
 	beside.Go(func() { countUsage.Run(watching) })
 	beside.Go(func() { subscribed.run(watching, r.Position) })

@@ -16,13 +16,19 @@ type worker interface {
 	Once(ctx context.Context) error
 }
 
-// once is weir run --once: it calls first, and sends what is due.
-func once(ctx context.Context, r *relay.Relay, pool *connect.Pool, log *slog.Logger, first ...func(context.Context) error) error {
+// once is weir run --once: it calls first, sends what is due, and calls then. If that has enqueued items, it sends them too.
+func once(ctx context.Context, r *relay.Relay, pool *connect.Pool, log *slog.Logger, then func(context.Context) bool, first ...func(context.Context) error) error {
 	slots, _ := checkpoint.Forgotten(ctx, pool, "") // if the database fails, Drain says so
 	for _, s := range slots {
 		log.Warn("the server keeps its log for a slot, which weir run --once doesn't read", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
 	}
 	n, err := r.Drain(ctx, first...)
+	if then(ctx) && err == nil {
+		var more relay.PassResult
+		more, err = r.Drain(ctx)
+		n.Accepted, n.Retried, n.Uncertain = n.Accepted+more.Accepted, n.Retried+more.Retried, n.Uncertain+more.Uncertain
+		n.Rejected, n.Quarantined = n.Rejected+more.Rejected, n.Quarantined+more.Quarantined
+	}
 	log.Info("ran once", "accepted", n.Accepted, "retried", n.Retried, "uncertain", n.Uncertain, "rejected", n.Rejected, "quarantined", n.Quarantined)
 	return err
 }

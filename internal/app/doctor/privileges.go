@@ -74,6 +74,7 @@ SELECT n.object || ' ' || n.privilege
                ('weir.attempts', 'SELECT'), ('weir.attempts', 'INSERT'), ('weir.attempts', 'DELETE'),
                ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'), ('weir.removals', 'SELECT'),
                ('weir.buckets', 'SELECT'), ('weir.reconcilers', 'SELECT'), ('weir.reconcilers', 'INSERT'), ('weir.reconcilers', 'UPDATE'),
+               ('weir.invoice_lines', 'SELECT'), ('weir.invoice_lines', 'INSERT'), ('weir.invoice_lines', 'UPDATE'), ('weir.invoice_lines', 'DELETE'),
                ('weir.usage_events', 'SELECT'), ('weir.usage_events', 'DELETE'),
                ('weir.usage_memory', 'SELECT'), ('weir.usage_memory', 'UPDATE')) n (object, privilege)
  WHERE CASE WHEN to_regclass(n.object) IS NOT NULL THEN NOT has_table_privilege(n.object, n.privilege) END

@@ -24,7 +24,7 @@ var owners = []struct {
 	{"machine", "", "it moves items from state to state"},
 	{"checkpoint", "", "it keeps positions and counts, and counts items"},
 	{"reconcile", "", "it compares items with the provider's records"},
-	{"invoice", "", "it compares items with the provider's invoices, and only reads"},
+	{"invoice", "", "it compares items with the provider's invoices, keeps the results, and enqueues the usage that it carries forward"},
 	{"home", "", "it finds out which copy of the database this is"},
 	{"usage/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},
 	{"subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},

@@ -234,6 +234,8 @@ replication:
   slot: %s
 http:
   listen: %s
+reconcile:
+  enabled: false # the measurements count accepted items
 lanes:
   %s:
     %s

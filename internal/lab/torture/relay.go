@@ -70,6 +70,7 @@ policy:
   max_attempts: %d
   horizon: %s
 reconcile:
+  enabled: false # the judge follows items until they are accepted
   grace: 1s
 relay:
   poll_interval: 200ms

@@ -1,0 +1,28 @@
+-- The latest result for each metered line of a finalized invoice, and for usage that has no line.
+CREATE TABLE weir.invoice_lines (
+    id           bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    exporter     text COLLATE "C" NOT NULL,
+    mode         text COLLATE "C" NOT NULL,
+    customer     text COLLATE "C" NOT NULL,
+    invoice      text COLLATE "C" NOT NULL,                                  -- '': usage that has no line
+    part         text COLLATE "C" NOT NULL,                                  -- tells the invoice's lines apart
+    meter        text COLLATE "C" NOT NULL,                                  -- the event name; '' if it is unknown
+    period_start timestamptz NOT NULL,
+    period_end   timestamptz NOT NULL,
+    status       text NOT NULL,
+    result       jsonb NOT NULL,                                             -- as weir invoices --json shows it
+    facts        jsonb NOT NULL,                                             -- what else was read, so that comparing again needs no request
+    lacks        numeric NOT NULL,                                           -- weir's number minus the line's; 0 unless it differs
+    carried      numeric NOT NULL DEFAULT 0,                                 -- of that, enqueued again in a later period
+    carries      integer NOT NULL DEFAULT 0,                                 -- how often; part of those items' identity
+    written_off  numeric NOT NULL DEFAULT 0,                                 -- of that, accepted by a person
+    unsettled    boolean NOT NULL GENERATED ALWAYS AS (status <> 'not_compared' AND lacks <> carried
+        AND lacks <> (carried + written_off)) STORED,
+    compared_at  timestamptz NOT NULL DEFAULT now(),                         -- when the result last changed
+
+    CONSTRAINT invoice_lines_pkey PRIMARY KEY (id),
+    CONSTRAINT invoice_lines_key UNIQUE (exporter, mode, customer, invoice, part),
+    CONSTRAINT invoice_lines_status_check CHECK (status = ANY (ARRAY['equal', 'differs', 'not_compared']))
+);
+
+CREATE INDEX invoice_lines_unsettled_idx ON weir.invoice_lines (id) WHERE unsettled;
