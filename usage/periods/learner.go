@@ -24,7 +24,8 @@ type Learner struct {
 
 // State is how far a lane has come.
 type State struct {
-	Lane string `json:"-"`
+	Lane string    `json:"-"`
+	Now  time.Time `json:"-"` // when States read it
 	// Followed is when the changes were last read to their end, and Listed when all subscriptions were, in so many Pages.
 	Followed time.Time `json:"followed,omitzero"`
 	Listed   time.Time `json:"listed,omitzero"`

@@ -10,12 +10,18 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// States returns the state of each lane that has had a round.
+const statesSQL = `
+SELECT substr(kind, length($1) + 1), now(), result::text
+  FROM weir.audits
+ WHERE starts_with(kind, $1) AND result IS NOT NULL AND next_at > now() - interval '26 hours'
+ ORDER BY 1`
+
+// States returns the state of each lane that has had a round recently.
 func States(ctx context.Context, db machine.DB) ([]State, error) {
-	rows, err := db.Query(ctx, `SELECT substr(kind, length($1) + 1), result::text FROM weir.audits WHERE starts_with(kind, $1) AND result IS NOT NULL ORDER BY 1`, kind)
+	rows, err := db.Query(ctx, statesSQL, kind)
 	return machine.Collect("read how far billing periods are learnt", rows, err, func(row pgx.CollectableRow) (s State, err error) {
 		var text string
-		if err := row.Scan(&s.Lane, &text); err != nil {
+		if err := row.Scan(&s.Lane, &s.Now, &text); err != nil {
 			return s, err
 		}
 		return s, json.Unmarshal([]byte(text), &s)

@@ -15,6 +15,10 @@ type Safety struct {
 	Audited  *time.Time `json:"audited"`
 	Unstaged int64      `json:"unstaged"` // rows of the outbox without a state
 	Unplaced int64      `json:"unplaced"` // counted rows of usage that no window has; negative if windows have too many
+	// UsageAudited reports that raw usage was audited in those 26 hours.
+	UsageAudited bool `json:"usage_audited"`
+	// Accepted is when the first item of any lane was accepted that no provider's sum has confirmed, or nil.
+	Accepted *time.Time `json:"first_accepted"`
 	// Twice are the items that the provider may have counted twice, as long as its sums don't show otherwise.
 	Twice []int64 `json:"twice"`
 	// Closes is when the first invoice closes for which one of the oldest items of the queue is meant, and Resend when
@@ -32,6 +36,8 @@ type Safety struct {
 	Compared    []string   `json:"compared"`
 	Unconfirmed *time.Time `json:"unconfirmed"`
 	Held        []Held     `json:"held"`
+	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
+	Problems []Problem `json:"problems"`
 }
 
 // Difference is what the provider has more in an hour; negative if it has less.
@@ -75,13 +81,16 @@ SELECT json_agg(h ORDER BY since, meter)
 
 const safetySQL = `
 WITH audits AS (
-    SELECT * FROM weir.audits WHERE kind IN ('items', 'usage') AND at > now() - interval '26 hours'
+    SELECT * FROM weir.audits WHERE kind IN ('items', 'usage', 'problems') AND at > now() - interval '26 hours'
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + machine.DiffersSQL + ` LIMIT $1::integer
 )
 SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
        (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
        (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,
+       EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
+       (SELECT result FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes') AS problems,
+       (SELECT min(accepted_at) FROM weir.deliveries WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted') AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
               WHERE (SELECT d.state = 'accepted' AND NOT starts_with(coalesce(d.provider_ref, ''), 'duplicate') FROM weir.deliveries d WHERE d.id = p.item_id)

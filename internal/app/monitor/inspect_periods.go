@@ -1,0 +1,41 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// unlearntFor is how long learning may fail before a period may have begun unseen.
+const unlearntFor = time.Hour
+
+// periods looks for billing periods that aren't learnt, or disagree with the subscriptions.
+func (in *Inspection) periods(ctx context.Context) error {
+	states, err := periods.States(ctx, in.DB)
+	for _, s := range states {
+		switch {
+		case s.Denied != "":
+			in.add("periods", Info, periods.MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
+		case s.Error != "":
+			level, age := Warn, s.Now.Sub(s.Failing)
+			if age > unlearntFor {
+				level = Bad
+			}
+			in.add("periods", level, "remove the cause; until then, usage is billed by the periods that are known",
+				"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
+		case s.Blind != "":
+			in.add("periods", Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
+		}
+		for _, c := range s.Conflicts {
+			mend := "the customer has two items on this meter with different periods: remove one"
+			if c.ByHand {
+				mend = "delete that row of weir.edges, unless the subscription will change then"
+			}
+			in.add("periods", Bad, mend, "%s of %s will be billed twice in the period of %s: another period begins at %s",
+				c.Meter, c.Tenant, c.Subscription, c.Edge.UTC().Format(time.RFC3339))
+		}
+	}
+	return err
+}
