@@ -44,6 +44,9 @@ type Meter struct {
 	// Whether a meter with the aggregate last sends its level again in each billing period, until the level is 0 or the
 	// subscription ends. Otherwise a period without a new row bills nothing.
 	Repeat bool `yaml:"repeat"`
+	// Whether relays bill usage in the current period if Stripe accepted it after its invoice was finalized, and the
+	// invoice lacks it. Only for sum and count. Otherwise a person decides: see weir invoices late.
+	CarryForward bool `yaml:"carry_forward"`
 }
 
 // DefaultMeter returns the settings of a meter that has none.
@@ -91,6 +94,7 @@ func (m Meter) validate() error {
 	wrong.Check(!m.Repeat || m.Aggregate == "last", "repeat", "only a level can be repeated: remove it, or use the aggregate last")
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
 	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)
+	wrong.Check(!m.CarryForward || m.Aggregate == "sum" || m.Aggregate == "count", "carry_forward", "is only for the aggregates sum and count, not for %s: remove it", m.Aggregate)
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
 	}

@@ -49,7 +49,7 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
-	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c) > 0, log); err != nil {
+	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c), log); err != nil {
 		return err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)
@@ -99,12 +99,20 @@ func Run(ctx context.Context, with Config) error {
 	if err != nil {
 		return err
 	}
-	billing := accounts.calendar(c, pool, registry)
-	old := newRemover(c, pool, func() bool { h := r.Status().Home; return h.Kind != "" && !h.Away }, log, registry)
+	billing, err := accounts.calendar(c, pool, r.Relays, registry)
+	if err != nil {
+		return err
+	}
+	atHome := func() bool { h := r.Status().Home; return h.Kind != "" && !h.Away }
+	old := newRemover(c, pool, atHome, log, registry)
+	invoices, err := accounts.invoices(pool, atHome, registry)
+	if err != nil {
+		return err
+	}
 	if with.Once {
 		defer closeLanes(sending, log)
 		defer old.round(ctx)
-		return once(ctx, r, pool, log, billing.learnOnce, billing.repeat, countUsage.Once, subscribed.once)
+		return once(ctx, r, pool, log, invoices.round, billing.learnOnce, billing.repeat, countUsage.Once, subscribed.once)
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -133,10 +141,11 @@ func Run(ctx context.Context, with Config) error {
 	}
 	watching, endWatch := context.WithCancel(ctx)
 	var beside crash.Group
-	beside.Go(func() { record(watching, c, pool, r, countUsage, log) })
+	beside.Go(func() { record(watching, c, pool, r, countUsage, reconcilers, log) })
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
 	beside.Go(func() { billing.Run(watching) })
+	beside.Go(func() { invoices.run(watching) })
 	beside.Go(func() { old.run(watching) })
 	beside.Go(func() { countUsage.Run(watching) })
 	beside.Go(func() { subscribed.run(watching, r.Position) })
