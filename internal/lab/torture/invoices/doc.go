@@ -2,7 +2,7 @@
 //
 // A run is identified by its seed, which decides the meters, the subscriptions, how the sandbox reads what Stripe leaves
 // open, the producers' ledger, and every fault. The ledger is authoritative for what a customer owes, and the sandbox for
-// what was billed. The model shares no code with weir, and reads none of its tables.
+// what was billed. The model shares no code with weir. It takes from weir only when usage was carried forward.
 //
 //	plan ─▶ ledger ─▶ Postgres ◀─▶ weir run --once ─▶ sandbox ─▶ finalized lines ─┐
 //	           └─────────────────────────▶ model ─────────────────────────────────┴─▶ judge ◀─ weir invoices
@@ -15,10 +15,14 @@
 //   - A line equals the model if the seed's runs could deliver all its usage in time.
 //   - Otherwise it has all usage that was timely, and none that came after it was fixed.
 //   - weir reports exactly the difference between a line and the model, and none if there is none.
+//   - Relays have stored each difference before anybody asks, and weir doctor fails for it. So they have for sums and
+//     counts that a price change in classic mode has dropped.
+//   - Relays carry forward no more than a line lacks, and all of it if it came after the invoice was finalized.
 //   - Stripe bills nothing for which the model has no line.
 //
 // weir's report isn't checked for an invoice item without a price, nor for a line that shows a longer period than its
-// price had: neither tells which usage it bills. Trials are free, and aren't judged.
+// price had: neither tells which usage it bills. Trials are free, and aren't judged. A line is blurred if weir had to
+// count usage before it could know the line's bounds. It may then be wrong by any amount, but weir must not call it equal.
 //
 // # Failure
 //

@@ -3,6 +3,7 @@ package invoices
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -22,8 +23,8 @@ SELECT format('edge %s %s', at, kind) FROM weir.edges WHERE tenant_key = $1 AND 
 func (w *world) explain(ctx context.Context, problem error, l *line) {
 	w.note("%v\nIt ends by %s, and is fixed at %s. The tenant moves at %s. Its start is known at %s, its end at %s. The meter changes at %s: %+v", problem, l.period.ending, stamp(l.fixed), stamp(l.tenant.moved),
 		stamp(w.known(l.opens)), stamp(w.known(l.closes)), stamp(l.meter.changed), l.meter)
-	for _, r := range l.tenant.ledger[l.meter] {
-		fmt.Fprintf(&w.journal, "row at %s: %v %s %s, recorded %s, timely %t, lowers %t\n", stamp(r.at), r.value, r.region, r.key, stamp(r.recorded), w.timely(r, l), r.lowers != nil)
+	for _, r := range slices.Concat(l.tenant.ledger[l.meter], l.tenant.carried[l.meter.name]) {
+		fmt.Fprintf(&w.journal, "row at %s: %v %s %s, recorded %s, timely %t, lowers %t\n", stamp(r.at), r.value, r.region+r.carriedFor, r.key, stamp(r.recorded), w.timely(r, l), r.lowers != nil)
 	}
 	rows, _ := w.db.Query(ctx, explainSQL, l.tenant.key, l.meter.name) // the rows have the error
 	texts, err := pgx.CollectRows(rows, pgx.RowTo[string])

@@ -12,40 +12,51 @@ import (
 type outcome struct {
 	*line
 	owed    quantity
+	blurred bool // see plan.blurred
 	billed  *billed
 	report  *reported // nil if weir says nothing
-	blurred bool      // see plan.blurred
+	carried quantity  // forward, from this line
+	listed  quantity  // as unsettled, before anybody has asked for a comparison
 }
 
-// judge compares the finalized lines with the model, and weir's report with both.
+// What can be wrong with a line.
+const (
+	wrongBill   = "wrong bill"
+	wrongReport = "wrong report"
+	wrongCarry  = "wrong carry"
+	wrongList   = "wrong list of late usage"
+)
+
+// judge compares the finalized lines with the model, and weir's reports with both.
 func (w *world) judge(ctx context.Context) (result Result, err error) {
 	finalized, err := w.stripe.finalized()
 	if err != nil {
 		return result, err
 	}
-	report, err := w.report(ctx)
+	said, err := w.statements(ctx)
 	if err != nil {
 		return result, err
 	}
 	var wrong []error
 	var before outcome
 	for _, l := range w.lines() {
-		o := outcome{line: l, owed: l.value(l.rows())}
-		i := slices.IndexFunc(finalized, l.is)
-		if i < 0 {
-			return result, fmt.Errorf("Stripe has finalized no line for %v", l)
-		}
-		o.billed = finalized[i]
-		finalized = slices.Delete(finalized, i, i+1)
-		if i := slices.IndexFunc(report, o.billed.is); i >= 0 {
-			o.report = report[i]
-		}
+		o := outcome{line: l, owed: l.value(l.rows()), billed: &billed{customer: l.customer, end: l.end}}
 		o.blurred = w.blurred(l, l.opens) || w.blurred(l, l.closes) || l.shares() && before.blurred
-		result.count(w.plan, o)
+		if !l.dropped {
+			i := slices.IndexFunc(finalized, l.is)
+			if i < 0 {
+				return result, fmt.Errorf("the sandbox has finalized no line for %v", l)
+			}
+			o.billed = finalized[i]
+			finalized = slices.Delete(finalized, i, i+1)
+			result.count(w.plan, o)
+		}
+		said.about(&o)
+		result.Carried += min(int(o.carried), 1)
 		if problem := w.verdict(o, before); problem != "" {
 			least, most := w.bounds(l)
-			wrong = append(wrong, fmt.Errorf("%s: %v: the model has %v, the runs allow %v to %v, the invoice has %v, and weir says %v",
-				problem, l, o.owed, least, most, o.billed.quantity, o.report))
+			wrong = append(wrong, fmt.Errorf("%s: %v: the model has %v, the runs allow %v to %v, the invoice has %v; weir says %v, lists %v and has carried %v",
+				problem, l, o.owed, least, most, o.billed.quantity, o.report, o.listed, o.carried))
 			w.explain(ctx, wrong[len(wrong)-1], l)
 		}
 		before = o
@@ -58,48 +69,61 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	return result, errors.Join(wrong...)
 }
 
-const (
-	wrongBill   = "wrong bill"
-	wrongReport = "wrong report"
-)
-
 // verdict returns what is wrong with a line, or "". The line before it is that of the old price, if it has one.
 func (p *plan) verdict(o, before outcome) string {
-	if o.blurred {
-		if o.billed.quantity-o.owed != 0 && (o.report == nil || o.report.Difference != o.billed.quantity-o.owed) {
-			println("BLURRED", o.line.String(), o.owed, o.billed.quantity, o.report.String())
+	switch {
+	case o.dropped:
+		if !o.blurred && !p.rules.WholePeriodLines && o.listed != o.owed {
+			return wrongList
+		}
+		return ""
+	case o.blurred: // weir can't know by how much it is wrong, but must not call it right
+		if o.billed.quantity != o.owed && !o.misleads() && (o.report == nil || o.report.Status == "equal") {
+			return wrongReport + " of a blurred line"
 		}
 		return ""
 	}
 	if least, most := p.bounds(o.line); o.billed.quantity < least || o.billed.quantity > most {
 		return wrongBill
 	}
-	together := []outcome{o}
+	if least, most := p.mayCarry(o); o.carried < least || o.carried > most {
+		return wrongCarry
+	}
+	if o.report != nil && o.listed != -o.report.Difference-o.carried {
+		return wrongList
+	}
 	switch {
 	case o.removed && (o.meter.name == maximum || o.meter.name == unique) && !p.allTimely(o.line):
 		return "" // judged with the next line
 	case o.shares() && !p.settled(o.line):
-		together = append(together, before)
+		return unreported(before, o)
 	}
-	var unreported quantity
-	for _, o := range together {
-		// An invoice item without a price tells nothing, and a line that shows more than its price's time misleads.
-		if o.billed.meter == "" || o.billed.start.Before(o.start.Truncate(time.Minute)) {
-			return ""
-		}
-		unreported += o.billed.quantity - o.owed
+	return unreported(o)
+}
+
+// unreported returns a problem unless weir reports exactly by how much some lines together differ from the model.
+func unreported(lines ...outcome) string {
+	var rest quantity
+	for _, o := range lines {
 		switch {
+		case o.misleads():
+			return ""
 		case o.report == nil:
 			return wrongReport
 		case o.report.Status == "differs" && len(o.report.Causes) == 0:
-			return wrongReport + " (no cause)"
+			return wrongReport + " without a cause"
 		}
-		unreported -= o.report.Difference
+		rest += o.billed.quantity - o.owed - o.report.Difference
 	}
-	if unreported != 0 {
+	if rest != 0 {
 		return wrongReport
 	}
 	return ""
+}
+
+// misleads reports whether Stripe hides which usage a line bills: it shows no price, or more than the price's time.
+func (o outcome) misleads() bool {
+	return o.billed.meter == "" || o.billed.start.Before(o.start.Truncate(time.Minute))
 }
 
 func (r *Result) count(p *plan, o outcome) {
@@ -117,10 +141,6 @@ func (r *Result) count(p *plan, o outcome) {
 // is reports whether Stripe's line is the model's. Stripe shows minutes.
 func (l *line) is(b *billed) bool {
 	return b.customer == l.customer && b.end.Truncate(time.Minute).Equal(l.end.Truncate(time.Minute)) && (b.meter == l.meter.name || b.meter == "" && l.removed)
-}
-
-func (b *billed) is(r *reported) bool {
-	return r.Invoice == b.invoice && r.Meter == b.meter && r.End.Equal(b.end)
 }
 
 func (l *line) String() string {

@@ -23,7 +23,8 @@ type row struct {
 	at, recorded time.Time
 	region, key  string
 	value        quantity
-	lowers       *row // the wrong maximum that an operator corrects to value, with weir usage correct
+	carriedFor   string // the customer, if weir has carried it forward
+	lowers       *row   // the wrong maximum that an operator corrects to value, with weir usage correct
 }
 
 // drawLedger draws a tenant's usage of a meter, for as long as it is subscribed.

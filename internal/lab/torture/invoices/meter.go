@@ -9,6 +9,7 @@ import (
 // meter is a meter of weir and of Stripe. Both name it after its aggregate.
 type meter struct {
 	name          string
+	carry         bool
 	repeat        bool
 	before, after settings
 	changed       time.Time // the first run with the settings after; zero if there is none
@@ -45,7 +46,7 @@ func drawSettings(d dice) settings {
 
 func (p *plan) drawMeters(d dice) {
 	for _, name := range []string{sum, count, last, maximum, unique} {
-		m := &meter{name: name, repeat: name == last && d.oneIn(2), before: drawSettings(d), after: drawSettings(d)}
+		m := &meter{name: name, repeat: name == last && d.oneIn(2), carry: (name == sum || name == count) && d.oneIn(3), before: drawSettings(d), after: drawSettings(d)}
 		if d.oneIn(3) {
 			m.changed, _ = p.healthyRun(d, func(at time.Time) bool { // the run stays within its hour, and no killed relay seems alive
 				return at.Truncate(time.Hour).Equal(at.Add(spread).Truncate(time.Hour)) && p.healthyAround(at)
@@ -94,8 +95,8 @@ usage:
 		if s.byRegion {
 			dimensions = "region"
 		}
-		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s], repeat: %t}\n",
-			m.name, s.window, s.every, s.grace, dimensions, m.repeat)
+		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s], repeat: %t, carry_forward: %t}\n",
+			m.name, s.window, s.every, s.grace, dimensions, m.repeat, m.carry)
 	}
 	return text.String()
 }

@@ -1,6 +1,7 @@
 package invoices
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -17,7 +18,8 @@ type line struct {
 	start, end    time.Time // of its usage: a part of the period if the price changes
 	opens, closes bound     // start and end
 	fixed         time.Time // Stripe counts it for the last time
-	removed       bool      // it is the invoice item of a price that was replaced
+	removed       bool      // its price was replaced
+	dropped       bool      // and Stripe makes no line of it
 }
 
 // bound is where a line starts or ends.
@@ -85,7 +87,9 @@ func (l line) parts(change bound, flexible bool) []*line {
 	if l.start, l.opens = change.at, change; flexible {
 		return []*line{&old, &l}
 	}
-	l.begins = change.at
+	if l.begins, old.dropped = change.at, true; l.meter.name == sum || l.meter.name == count {
+		return []*line{&old, &l}
+	}
 	return []*line{&l}
 }
 
@@ -104,7 +108,7 @@ func (p *plan) fixed(period period, m *meter) time.Time {
 
 // rows returns the part of the ledger on which the line depends.
 func (l *line) rows() []*row {
-	return slices.DeleteFunc(slices.Clone(l.tenant.ledger[l.meter]), func(r *row) bool {
+	return slices.DeleteFunc(slices.Concat(l.tenant.ledger[l.meter], l.tenant.carried[l.meter.name]), func(r *row) bool {
 		switch {
 		case !r.at.Before(l.end):
 			return true
@@ -118,7 +122,7 @@ func (l *line) rows() []*row {
 }
 
 // bills reports whether a row goes to the line's customer. A correction has the time of its original.
-func (l *line) bills(r *row) bool { return l.tenant.customer(r.at) == l.customer }
+func (l *line) bills(r *row) bool { return cmp.Or(r.carriedFor, l.tenant.customer(r.at)) == l.customer }
 
 // value returns what the line bills for some of its rows.
 func (l *line) value(rows []*row) (q quantity) {
@@ -137,7 +141,7 @@ func (l *line) value(rows []*row) (q quantity) {
 // adds returns what a row adds to a sum or a count.
 func (l *line) adds(r *row) quantity {
 	switch {
-	case l.meter.name == sum:
+	case l.meter.name == sum || r.carriedFor != "":
 		return r.value
 	case r.value < 0:
 		return -unit

@@ -124,6 +124,10 @@ func (w *world) stripeSteps(customer string, s *subscription) (steps []step) {
 	return steps
 }
 
+const edgeSQL = `
+INSERT INTO weir.edges (tenant_key, at, kind, meters) VALUES ($1, $2, $3, $4)
+    ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = NULL`
+
 // edgeSteps fills weir.edges as the manual says: both bounds when a period begins, and a change a few minutes ahead.
 // Without edges, it may flush before a change.
 func (w *world) edgeSteps(t *tenant, s *subscription) (steps []step) {
@@ -136,7 +140,7 @@ func (w *world) edgeSteps(t *tenant, s *subscription) (steps []step) {
 	insert := func(when, at time.Time, kind string, meters []string) {
 		steps = append(steps, step{when, func(ctx context.Context) error {
 			w.note("%s: edge %s %s %v", t.key, stamp(at), kind, meters)
-			return w.exec(ctx, `INSERT INTO weir.edges (tenant_key, at, kind, meters) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`, t.key, at, kind, meters)
+			return w.exec(ctx, edgeSQL, t.key, at, kind, meters)
 		}})
 	}
 	announce := func(at time.Time, kind string, meters []string) {

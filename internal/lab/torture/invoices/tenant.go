@@ -10,6 +10,7 @@ type tenant struct {
 	key           string
 	moved         time.Time // right after a flush and a healthy run; zero if it doesn't move
 	subscriptions []*subscription
+	carried       map[string][]*row // by meter; see readCarries
 	ledger        map[*meter][]*row // in the order of recording
 }
 
@@ -57,7 +58,7 @@ const (
 func (e ending) cancels() bool { return e == cancelAtEnd || e == cancelNow }
 
 func (p *plan) drawTenant(d dice, key string) *tenant {
-	t := &tenant{key: key, ledger: map[*meter][]*row{}}
+	t := &tenant{key: key, ledger: map[*meter][]*row{}, carried: map[string][]*row{}}
 	if d.oneIn(4) {
 		if at, found := p.healthyRun(d, func(time.Time) bool { return true }); found {
 			t.moved = at.Add(spread + 5*time.Second)
@@ -112,9 +113,14 @@ func (p *plan) drawSubscription(d dice, meters []*meter, offset time.Duration) *
 }
 
 // part returns the bounds of the price at which a meter's usage of a time is billed, and since when a maximum counts.
+// They are zero after the subscription's end.
 func (t *tenant) part(m *meter, at time.Time) (begins, start, end time.Time) {
 	s := t.subscriptions[slices.IndexFunc(t.subscriptions, func(s *subscription) bool { return slices.Contains(s.meters, m) })]
-	p := s.periods[slices.IndexFunc(s.periods, func(p period) bool { return at.Before(p.end) })]
+	i := slices.IndexFunc(s.periods, func(p period) bool { return at.Before(p.end) })
+	if i < 0 {
+		return begins, start, end
+	}
+	p := s.periods[i]
 	switch {
 	case p.repriced != m:
 		return p.start, p.start, p.end
