@@ -31,7 +31,7 @@ func (p *plan) timely(r *row, l *line) bool {
 			tried = earliest(tried, u.at)
 			continue
 		}
-		lastMinutes := l.end.Sub(u.at) <= 2*time.Minute
+		lastMinutes := u.at.Before(l.end) && l.end.Sub(u.at) <= 2*time.Minute
 		switch {
 		case lastMinutes && (l.closes.flushed || !planned.IsZero()),
 			u.at.After(l.end) && !u.at.Before(known),
