@@ -29,6 +29,27 @@ ALTER TABLE weir.edges
     ADD COLUMN IF NOT EXISTS learnt jsonb; -- the customer whose subscription has it, by meter; NULL: a person has inserted it
 -- +goose StatementEnd
 
+-- +goose StatementBegin
+-- Lets a person's edge take the place of a learnt one in the same second, so that inserting it never fails.
+CREATE OR REPLACE FUNCTION weir.replace_learnt() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    learnt weir.edges;
+BEGIN
+    IF TG_RELID <> 'weir.edges'::regclass THEN
+        RAISE EXCEPTION 'weir.replace_learnt() belongs to weir.edges alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    DELETE FROM weir.edges e WHERE (e.tenant_key, e.at) = (NEW.tenant_key, NEW.at) AND e.learnt IS NOT NULL RETURNING e.* INTO learnt;
+    IF learnt.kind = NEW.kind AND NEW.meters IS NOT NULL THEN
+        NEW.meters := ARRAY(SELECT DISTINCT unnest(NEW.meters || learnt.meters) ORDER BY 1);
+    END IF;
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.replace_learnt FROM PUBLIC;
+CREATE OR REPLACE TRIGGER replace_learnt BEFORE INSERT ON weir.edges FOR EACH ROW WHEN (NEW.learnt IS NULL) EXECUTE FUNCTION weir.replace_learnt();
+
 -- A window without rows repeats a level at the start of a period.
 -- +goose StatementBegin
 ALTER TABLE weir.windows
@@ -71,5 +92,6 @@ SELECT tenant_key, meter, dimensions::jsonb AS dimensions, hour,
 -- +goose StatementEnd
 DELETE FROM weir.windows WHERE rows = 0;
 ALTER TABLE weir.windows DROP CONSTRAINT IF EXISTS windows_rows_check, ADD CONSTRAINT windows_rows_check CHECK (rows > 0);
+DROP FUNCTION IF EXISTS weir.replace_learnt CASCADE;
 ALTER TABLE weir.edges DROP COLUMN IF EXISTS learnt;
 DROP TABLE IF EXISTS weir.periods;
