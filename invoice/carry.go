@@ -64,13 +64,15 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	return c.planCarry(ctx, feed, s, false, b)
 }
 
-// rivalSQL finds another line for some of the same usage that is in force, or whose usage was carried.
+// rivalSQL finds another line for some of the same usage that is in force, or whose usage was carried. It also
+// tells whether another copy of the database may have been at work since the line's period.
 const rivalSQL = `
 SELECT now(), EXISTS (
        SELECT FROM weir.invoice_lines l
          JOIN weir.invoice_lines o USING (exporter, mode, customer, meter)
         WHERE l.id = $1 AND o.id <> l.id AND o.period_start < l.period_end AND l.period_start < o.period_end
-          AND (o.carries > 0 OR o.invoice <> '' AND NOT o.facts ? 'Why'))`
+          AND (o.carries > 0 OR o.invoice <> '' AND NOT o.facts ? 'Why')),
+       EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($2, NULL))`
 
 func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate bool, b *Budget) (*Settlement, error) {
 	plan := PlanWriteOff(s)
@@ -94,8 +96,8 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 		return refuse("the usage has got its line")
 	}
 	var now time.Time
-	var rival bool
-	if err := c.DB.QueryRow(ctx, rivalSQL, s.ID).Scan(&now, &rival); err != nil {
+	var rival, copied bool
+	if err := c.DB.QueryRow(ctx, rivalSQL, s.ID, s.End).Scan(&now, &rival, &copied); err != nil {
 		return nil, machine.Wrap("read invoice lines", err)
 	}
 	amount := s.Missed()
@@ -107,6 +109,8 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 		return refuse(cmp.Or(s.Why, "the line is settled"))
 	case s.facts.Line.Credited:
 		return refuse("the invoice has credit notes")
+	case copied && onlyLate:
+		return refuse("another copy of the database may have carried the usage")
 	case rival:
 		return refuse("another line bills the same meter in this period")
 	case s.facts.Divided:

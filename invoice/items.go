@@ -26,17 +26,25 @@ const ahead = time.Hour
 
 // itemsSQL selects the items that may concern usage from a time on. One that was accepted before $3 has none, and
 // cancels none.
-const itemsSQL = `
-SELECT d.id, d.state, d.abandoned_at IS NOT NULL, d.first_attempt_at, d.accepted_at,
-       o.inserted_at, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mapping_version, o.identity, o.payload
+const itemsSQL = columnsSQL + `
   FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id
+  JOIN weir.outbox o ON o.id = d.id` + sinceSQL
+
+const columnsSQL = `
+SELECT d.id, d.state, d.abandoned_at IS NOT NULL, d.first_attempt_at, d.accepted_at,
+       o.inserted_at, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mapping_version, o.identity, o.payload`
+
+const sinceSQL = `
  WHERE d.exporter = $1
    AND o.mode = $2
    AND (d.accepted_at IS NULL OR d.accepted_at >= $3)`
 
-// ofCustomersSQL uses outbox_customer_idx, in which cancellations have the customer "".
-const ofCustomersSQL = itemsSQL + `
+// ofCustomersSQL uses outbox_customer_idx, in which cancellations have the customer "". The planner has no statistics
+// for that index, so LIMIT 1 keeps each look-up of a delivery one by index.
+const ofCustomersSQL = columnsSQL + `
+  FROM weir.outbox o
+ CROSS JOIN LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d` + sinceSQL + `
+   AND o.exporter = $1
    AND (o.subject_kind = 'adjustment' OR o.payload ? 'customer')
    AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)
        = ANY (ARRAY(SELECT hashtext(c) FROM unnest($4::text[]) c))`

@@ -272,6 +272,10 @@ func TestCarryForwardByItself(t *testing.T) {
 			r.post(hour, "/v1/billing/meter_events", "event_name=tokens&payload[value]=7&payload[stripe_customer_id]="+r.customer)
 			late(r)
 		}, "", nil},
+		"restored": {"tokens", func(r *rig) {
+			r.db.Exec(r, `UPDATE weir.home SET gaps = tstzmultirange(tstzrange(now() - interval '1 hour', now()))`)
+			late(r)
+		}, "", []string{"7 late"}},
 		"correction": {"tokens", func(r *rig) { r.send("-7", hour, 2*day) }, "", []string{"-7 late"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -297,6 +301,23 @@ func TestNothingIsCarriedForAVoidInvoice(t *testing.T) {
 	r.round(r.keeper("sk_test_weir", 0, "tokens"))
 	r.carried("")
 	r.unsettled()
+}
+
+// Usage that had no line is no difference once its line is found.
+func TestALineArrivesForItsUsage(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.send("100", hour, hour)
+	k := r.keeper("sk_test_weir", 0)
+	r.round(k)
+	r.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE period_start < $1`, r.zero.Add(hour))
+	r.round(k)
+	r.unsettled("100 no_line")
+	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = NULL`)
+	r.round(k)
+	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3 || s.Unsettled != 0 {
+		t.Errorf("%+v", s)
+	}
 }
 
 func TestHeldWindowsCount(t *testing.T) {

@@ -52,6 +52,9 @@ func (r *round) run(ctx context.Context) error {
 		if err := r.findUnlined(ctx, sweep); err != nil {
 			return err
 		}
+		if _, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane); err != nil {
+			return machine.Wrap("remove usage that has got its line", err)
+		}
 	}
 	return r.carry(ctx)
 }

@@ -19,23 +19,19 @@ type gap struct {
 	items         Cause
 }
 
-// dropGapsSQL removes the gaps that no longer exist, unless something was decided about them, or retention has
-// removed their items.
+// emptyGapsSQL empties the gaps that no longer exist, unless that is because retention has removed their items.
+const emptyGapsSQL = `
+UPDATE weir.invoice_lines
+   SET status = 'equal', lacks = 0, compared_at = now(),
+       result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'
+ WHERE exporter = $1 AND mode = $2 AND invoice = '' AND status <> 'equal' AND period_start > $4
+   AND (customer = ANY ($3) OR $3::text[] IS NULL)
+   AND (customer, part) NOT IN (SELECT * FROM unnest($5::text[], $6::text[]))`
+
+// dropGapsSQL removes the empty gaps about which nothing was decided.
 const dropGapsSQL = `
-WITH gone AS (
-    SELECT id, carries = 0 AND written_off = 0 AS undecided
-      FROM weir.invoice_lines
-     WHERE exporter = $1 AND mode = $2 AND invoice = '' AND period_start > $4
-       AND (customer = ANY ($3) OR $3::text[] IS NULL)
-       AND (customer, part) NOT IN (SELECT * FROM unnest($5::text[], $6::text[]))
-       FOR UPDATE
-), emptied AS (
-    UPDATE weir.invoice_lines
-       SET status = 'equal', lacks = 0, compared_at = now(),
-           result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'
-     WHERE id IN (SELECT id FROM gone WHERE NOT undecided) AND status <> 'equal'
-)
-DELETE FROM weir.invoice_lines WHERE id IN (SELECT id FROM gone WHERE undecided)`
+DELETE FROM weir.invoice_lines
+ WHERE exporter = $1 AND invoice = '' AND status = 'equal' AND carries = 0 AND written_off = 0`
 
 // unlined stores the usage that no line covers and no invoice will, of some customers, or of all for nil. subscriptions
 // are theirs. It returns the customers for whom it is too early to tell.
@@ -86,8 +82,8 @@ func (c *Config) unlined(ctx context.Context, customers []string, subscriptions 
 	if err := c.store(ctx, found); err != nil {
 		return nil, err
 	}
-	_, err = c.DB.Exec(ctx, dropGapsSQL, c.Lane, c.Records.Mode(), customers, forgotten, names, parts)
-	return early, machine.Wrap("remove usage that has got its line", err)
+	_, err = c.DB.Exec(ctx, emptyGapsSQL, c.Lane, c.Records.Mode(), customers, forgotten, names, parts)
+	return early, machine.Wrap("note usage that has got its line", err)
 }
 
 func (g *gap) add(it *item, u reconcile.Usage) {
