@@ -35,7 +35,7 @@ func LateLines(stored []invoice.Stored) []LateLine {
 // LateUsage returns the unsettled lines that a filter selects.
 func (db *Database) LateUsage(ctx context.Context, f invoice.Filter) ([]LateLine, error) {
 	for _, given := range []string{f.Lane, f.Customer, f.Invoice, f.Meter} {
-		if _, err := text(given); err != nil {
+		if _, err := text(given); given != "" && err != nil {
 			return nil, InputError{err}
 		}
 	}
