@@ -19,8 +19,8 @@ SELECT $1::text, $2, 0, clock_timestamp(), $3
  WHERE NOT EXISTS (SELECT FROM weir.reconcilers WHERE exporter = $1::text)
     ON CONFLICT (exporter) DO NOTHING`
 
-// Left returns how many requests others may make. It leaves a tenth of the allowance, so that rounds go on. Afterwards
-// the lane has a row in weir.reconcilers.
+// Left returns how many requests others may make. It leaves a fifth of the allowance, rounded up, so that old items are
+// still sent and rounds go on. Afterwards the lane has a row in weir.reconcilers.
 func (l Lender) Left(ctx context.Context) (int, error) {
 	c := &l.r.config
 	var spent int
@@ -28,7 +28,7 @@ func (l Lender) Left(ctx context.Context) (int, error) {
 	if err == nil {
 		err = c.DB.QueryRow(ctx, `SELECT `+spentSQL+` FROM weir.reconcilers r WHERE r.exporter = $1`, c.Exporter).Scan(&spent)
 	}
-	return max(0, c.Allowance-c.Allowance/10-spent), machine.Wrap("read the allowance", err)
+	return max(0, c.Allowance-(c.Allowance+4)/5-spent), machine.Wrap("read the allowance", err)
 }
 
 // Spend deducts requests that were made.
