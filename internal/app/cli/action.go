@@ -19,42 +19,44 @@ func (a *app) actionCommands() []*cobra.Command {
 	return []*cobra.Command{
 		a.actionCommand(admin.Requeue, &cobra.Command{
 			Short: "Send quarantined items after you have fixed the cause",
-			Long: `Send quarantined items after you have fixed the cause: created a meter, configured an
-account, changed a key. They are sent unchanged; weir replace sends them with changes.
+			Long: `Send quarantined items after you have fixed the cause, for example by creating a missing meter.
+The items are sent unchanged. To send them with changes, use weir replace.
 
-The preview lists the items and prints a token. --yes TOKEN sends exactly these.`,
+The preview lists the items and prints a token. --yes --token sends exactly these.`,
 			Example: `  weir requeue 4711
   weir requeue --reason-code meter_unknown
-  weir requeue --yes 7F3K-9QXM --reason "meter api_calls created"`,
+  weir requeue --yes --token 7F3K-9QXM --reason "meter api_calls created"`,
 		}),
 		a.actionCommand(admin.Hold, &cobra.Command{
 			Short: "Hold back pending items until you release them",
 			Long: `Hold back pending items until you run weir release. They are quarantined with the reason
 held. Items that a relay is sending at the moment are listed, but stay as they are.
 
-The preview lists the items and prints a token. --yes TOKEN holds these back, except those
+The preview lists the items and prints a token. --yes --token holds these back, except those
 that were sent in the meantime.`,
 			Example: `  weir hold --tenant t_42
-  weir hold --yes 7F3K-9QXM --reason "t_42 disputes its usage"`,
+  weir hold --yes --token 7F3K-9QXM --reason "t_42 disputes its usage"`,
 		}),
 		a.actionCommand(admin.Release, &cobra.Command{
 			Short: "Send the items that weir hold has held back",
 			Long: `Send the items that weir hold has held back: all of them, or those that you name or filter.
 
-The preview lists the items and prints a token. --yes TOKEN sends exactly these.`,
+The preview lists the items and prints a token. --yes --token sends exactly these.`,
 			Example: `  weir release
-  weir release --yes 7F3K-9QXM --reason "t_42 agrees"`,
+  weir release --yes --token 7F3K-9QXM --reason "t_42 agrees"`,
 		}),
 		a.actionCommand(admin.Abandon, &cobra.Command{
 			Short: "Record that items will never be sent",
 			Long: `Record that rejected or quarantined items will never be sent. They keep their state, but
-weir list --attention no longer shows them. Pending items are quarantined first; a filter
-selects them only with --state pending.
+weir list --attention no longer shows them. You can't undo this.
 
-The preview lists the items and prints a token. --yes TOKEN abandons exactly these.`,
+You can also abandon pending items, which quarantines them. Name them by id, or add
+--state pending to your filter.
+
+The preview lists the items and prints a token. --yes --token abandons exactly these.`,
 			Example: `  weir abandon 4711
   weir abandon --tenant t_42 --state pending
-  weir abandon --yes 7F3K-9QXM --reason "customer deleted, usage written off"`,
+  weir abandon --yes --token 7F3K-9QXM --reason "customer deleted, usage written off"`,
 		}),
 	}
 }
@@ -92,7 +94,7 @@ func (s *selection) flags(c *cobra.Command) {
 func (s *selection) guardFlags(c *cobra.Command) {
 	c.Flags().IntVar(&s.count, "count", 0, "do nothing unless the preview would change exactly this `number` of items")
 	if s.act == admin.Requeue || s.act == admin.Recover {
-		c.Flags().BoolVar(&s.twice, "may-bill-twice", false, "also send items that may have arrived, and that the provider may have forgotten")
+		c.Flags().BoolVar(&s.twice, "may-bill-twice", false, "also send items that the provider may already have, and may no longer recognise as repeats")
 	}
 }
 

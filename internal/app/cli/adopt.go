@@ -20,19 +20,19 @@ func (a *app) adoptCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "adopt [HISTORY | --lane LANE [TOKEN]]",
 		Short: "Let weir send from a copy of the database, or to a new destination",
-		Long: `Show whether this database is the original or a copy: restored, cloned, dumped, or moved to
-another home. Relays send nothing from a copy while the original may still be alive, because
-both would bill. If the original is gone, or if this copy replaces it, adopt the copy: give
-the history that weir adopt prints.
+		Long: `Show whether this database is the original or a copy: restored, cloned, loaded from a dump, or
+configured with another home. Relays send nothing from a copy, because the original may still
+be in use and both would bill. If the original is gone, or this copy replaces it, adopt the
+copy: run the command that weir adopt prints. HISTORY is the id of this copy.
 
-The original may already have sent items that are still open in the copy, or that are missing
-here and get enqueued again. weir sends them again while Stripe still knows their identifiers,
-which is safe. Older items are sent only if Stripe's sums lack them. The others become uncertain,
-and weir recover settles them.
+The original may have sent items that the copy shows as unsent, or that the copy lacks and you
+enqueue again. weir resends recent items, since Stripe ignores a repeated identifier for 24
+hours. It sends older items only if Stripe's sums lack them. Otherwise they become uncertain,
+and you settle them with weir recover.
 
-With --lane, show where a lane has sent live items, and where this configuration sends them.
-A relay with another destination sends nothing in that lane. To move the lane, run adopt with
-the new configuration, and give the token that it prints.`,
+With --lane, show where a lane has sent live items so far, and where this configuration would
+send them. If the two differ, the relay sends nothing in that lane. To move the lane, run
+weir adopt --lane with the new configuration, and confirm with the token that it prints.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			history := ""

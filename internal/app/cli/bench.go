@@ -22,8 +22,8 @@ func (a *app) benchCommand() *cobra.Command {
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
-A figure alone says little. So each measurement alternates between weir and a baseline in the
-same run, and prints both and their ratio.`
+Results depend on the machine, so each measurement alternates between weir and a baseline,
+and prints both results and their ratio.`
 	flags := c.PersistentFlags()
 	flags.StringVar(&o.Dir, "dir", "", "`folder` for the private Postgres (default: in memory, where an fsync costs nothing)")
 	flags.BoolVar(&o.Force, "force", false, "use the database even if it already has items")
@@ -63,9 +63,9 @@ func (a *app) benchCost(o *bench.Options) *cobra.Command {
 		Use:   "cost",
 		Short: "Measure the CPU time, system calls and WAL that one item costs",
 		Long: `Measure what one item of a backlog costs the relay, the backends that serve it, the
-walsender and the rest of Postgres, until the relay has read the item's changes from the log.
+walsender and the rest of Postgres, until the relay has read the item's changes from the WAL.
 
-With --baseline, compare with an earlier report. Differences are shown, and are no error.`,
+With --baseline, compare with an earlier report. Differences don't fail the command.`,
 	})
 	c.Flags().IntVar(&k.Items, "items", 60_000, "number of `items` in each backlog")
 	c.Flags().IntVar(&k.Rounds, "rounds", 3, "number of backlogs to drain")
@@ -147,10 +147,15 @@ func (a *app) benchUsage(o *bench.Options) *cobra.Command {
 	c := measurement(a, o, &u, &u.Options, bench.MeasureUsage, &cobra.Command{
 		Use:   "usage",
 		Short: "Measure how fast raw usage is inserted and counted",
-		Long: `Measure how fast a relay counts a backlog of raw usage against a bare GROUP BY, how much it slows
-down producers that insert as fast as they can, how long a row takes into its window, how much
-later items leave meanwhile, and how much memory the relay needs for many series. The command
-fails if the windows differ from the rows at the end.`,
+		Long: `Measure what counting raw usage costs:
+
+  - how fast a relay counts a backlog, compared with a plain GROUP BY
+  - how much it slows down producers that insert as fast as they can
+  - how long it takes until a row is counted in its window
+  - how much it delays the delivery of items
+  - how much memory it needs for many series
+
+The command fails if the windows' totals differ from the inserted rows.`,
 	})
 	c.Flags().IntVar(&u.Rounds, "rounds", 2, "number of rounds; each inserts usage alone, and while a relay counts, streams, or does both")
 	c.Flags().DurationVar(&u.Slice, "slice", 2*time.Second, "duration of one measurement")

@@ -21,7 +21,7 @@ func (a *app) configCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check",
 		Short: "Check the settings without connecting to anything",
-		Long:  "Check that the settings are valid and complete. This connects to nothing; weir doctor does.",
+		Long:  "Check that the settings are valid and complete. To test the connections too, run weir doctor.",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			c, err := a.config()

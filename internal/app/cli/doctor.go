@@ -25,10 +25,10 @@ func (a *app) doctorCommand() *cobra.Command {
 		Short: "Check the server, schema, slot, privileges and lanes",
 		Long: `Check everything that weir needs, mostly by trying it. doctor connects as the relay does. In a
 transaction that it rolls back, it enqueues an item, claims it and settles it. It streams from a
-temporary slot, and asks what the lanes send to, such as Stripe about the key and the meters.
+temporary slot, and contacts each lane's destination: at Stripe, it checks the key and the meters.
 
-All that remains is a gap in the ids and an empty message in the write-ahead log, which tests
-whether commits complete. The exit code is 3 if a check fails.`,
+The checks leave only a gap in the item ids, and an empty message in the write-ahead log that
+tests whether commits complete. The exit code is 3 if a check fails.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			settings, err := a.config()
@@ -54,7 +54,7 @@ whether commits complete. The exit code is 3 if a check fails.`,
 			return a.report(d.Examine(c.Context()))
 		},
 	}
-	c.Flags().BoolVar(&offline, "offline", false, "skip the checks that call what lanes send to")
+	c.Flags().BoolVar(&offline, "offline", false, "skip the checks that contact the lanes' destinations")
 	return c
 }
 

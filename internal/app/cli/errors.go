@@ -61,7 +61,7 @@ const (
 // exitCodes is the one table of exit codes, for the help, the manual and docs/commands.md.
 var exitCodes = [...]string{
 	exitOK:       "success; also a preview, which changes nothing",
-	exitFailed:   "failure, such as a database that is away, or a preview that has lapsed",
+	exitFailed:   "failure, such as an unreachable database or an expired preview",
 	exitUsage:    "invalid command line or configuration; nothing was done",
 	exitFindings: "finished with findings: invalid lines, items left out, failed checks, unsaved outcomes",
 }

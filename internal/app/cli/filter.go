@@ -21,7 +21,7 @@ func filterFlags(c *cobra.Command, f *machine.Filter) {
 			flags.Func(field.Flag, field.Usage, field.Add)
 		}
 	}
-	flags.Func("filter", "the filters in this `address` of the console, or in its query", func(text string) error { return addAddress(f, text) })
+	flags.Func("filter", "take the filters from this `address` of the console's queue, or from its query string", func(text string) error { return addAddress(f, text) })
 	alias(c, "exporter", "lane")
 	alias(c, "quarantine-reason", "reason-code")
 }

@@ -23,15 +23,15 @@ func (a *app) gcCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "gc",
 		Short: "Remove items that finished long ago",
-		Long: `Remove items that were confirmed or abandoned before --keep. With --include-accepted, also remove
-accepted items, for databases in which nothing confirms them. All other items stay.
+		Long: `Remove items that were confirmed or abandoned longer ago than --keep. If you don't reconcile, no
+item is ever confirmed: add --include-accepted to remove accepted items too. All other items stay.
 
 While an item exists, enqueueing it again changes nothing. After its removal, weir keeps only its
-identity, and quarantines an item with that identity as removed, for a person to decide. Stripe
+identity. If it is enqueued again, it is quarantined with the reason "removed". Stripe
 accepts events that are up to 35 days old, so --keep must be at least 36 days.
 
 gc also removes the records of Stripe's error reports from weir.inbox, after at least 36 days:
-Stripe can send them again for 30. For your own consumers, see weir inbox prune.
+Stripe may repeat a report for 30 days. For your own consumers, see weir inbox prune.
 
 The preview counts the items and prints a token. --yes --token removes exactly these, and none
 that have finished since. In a script: weir gc --yes --token "$(weir gc --json | jq -r .token)".
@@ -72,7 +72,7 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 	}
 	flags := c.Flags()
 	flags.StringVar(&keep, "keep", "40d", "how long to keep finished items")
-	flags.BoolVar(&r.Accepted, "include-accepted", false, "also remove accepted items, for databases in which nothing confirms them")
+	flags.BoolVar(&r.Accepted, "include-accepted", false, "also remove accepted items, for lanes that you don't reconcile")
 	flags.BoolVar(&list, "list", false, "list the items that would be removed")
 	flags.BoolVar(&force, "force", false, "allow --keep below 36 days")
 	f.flags(flags)

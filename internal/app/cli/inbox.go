@@ -54,12 +54,12 @@ func (a *app) inboxPruneCommand() *cobra.Command {
 	var f fence
 	c := &cobra.Command{
 		Use:   "prune [CONSUMER…]",
-		Short: "Remove the records of messages that can't come again",
-		Long: `Remove old records of the consumers that you name, or of those in inbox.consumers. Relays do
-the latter by themselves, every hour.
+		Short: "Remove old records of handled messages",
+		Long: `Remove old records of the consumers that you name, or of those in inbox.consumers. Relays prune
+the consumers in inbox.consumers by themselves, every hour.
 
-Without its record, a message takes effect again. So keep records for longer than anybody may
-repeat a message: its sender, a broker, or a person who replays a topic.
+If a message is repeated after its record is gone, the consumer applies it again. So keep records
+for longer than a sender, a broker or a person who replays a topic may repeat a message.
 
 The preview counts the records and prints a token. --yes --token removes these, and none that
 have become old enough since.`,

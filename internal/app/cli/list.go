@@ -22,12 +22,12 @@ func (a *app) listCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
 		Short: "List, watch or export items, newest first",
-		Long: `List the items that fit all filters, newest first. Repeat a filter for several values.
+		Long: `List the items that match all filters, newest first. Repeat a filter for several values.
 
---json prints the page with one line for each item. --format exports all pages.
+--json prints one page, with a line for each item. --format exports all pages.
 
---watch reads the page again and again. A terminal shows it as it is; a pipe gets a line whenever
-an item has come or changed. What comes and goes between two looks isn't shown.`,
+--watch rereads the page at every --interval. In a terminal it redraws the list. In a pipe it
+prints a line for each new or changed item. Changes that don't last until the next read are missed.`,
 		Example: `  weir list --attention
   weir list --lane stripe --reason-code customer_not_found --age 1h
   weir list --expired
@@ -74,7 +74,7 @@ an item has come or changed. What comes and goes between two looks isn't shown.`
 	flags.Int64Var(&f.Before, "before", 0, "only items with an `id` below this one")
 	flags.BoolVar(&f.OldestFirst, "oldest-first", false, "list the oldest items first")
 	flags.BoolVar(&watch, "watch", false, "keep the list up to date until you interrupt it")
-	flags.DurationVar(&every, "interval", 2*time.Second, "how often --watch looks")
+	flags.DurationVar(&every, "interval", 2*time.Second, "how often --watch rereads the list")
 	l.flags(c)
 	return c
 }

@@ -18,15 +18,15 @@ func (a *app) mendCommand() *cobra.Command {
 		Use:   "mend",
 		Short: "Find and fix items that have lost one of their two rows",
 		Long: `Find and fix items that have lost one of their two rows. Every item has a row in weir.outbox and
-one in weir.deliveries. After a subscription, a restore, or with a disabled trigger, one of them
-can be missing.
+one in weir.deliveries. Logical replication, a restore or a disabled trigger can leave an item
+with only one of them.
 
 An item without a delivery row is never sent, so mend adds that row. If the item is older than 23
 hours, an earlier copy of the database may have sent it, and Stripe may no longer recognise it.
 Such items are quarantined as unstaged: decide with weir requeue or weir abandon. A delivery row
 without an item has nothing to send, so mend removes it.
 
-The preview counts the items and prints a token. --yes --token fixes them if they are still the same.`,
+The preview counts the items and prints a token. --yes --token fixes them, unless they have changed.`,
 		Example: `  weir mend`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -38,8 +38,8 @@ func (a *app) migrateUpCommand() *cobra.Command {
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
 dropped it. Several processes may run this at once: one works, and the others wait.
 
-Producers and relays go on meanwhile. A migration that doesn't get a lock within --lock-timeout
-lets them pass, and tries again, for ten minutes.`,
+Producers and relays keep running. If a migration can't get a lock within --lock-timeout, it
+stops waiting so that it doesn't block them. It then retries for up to ten minutes.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
@@ -54,7 +54,7 @@ lets them pass, and tries again, for ten minutes.`,
 			})
 		},
 	}
-	c.Flags().DurationVar(&o.LockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock, while producers and relays wait too")
+	c.Flags().DurationVar(&o.LockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
 	return c
 }
 
@@ -113,7 +113,7 @@ func (a *app) migrateDownCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "down",
 		Short: "Undo the latest migration, and delete the data in its tables",
-		Long: `Undo the latest migration, and delete the data in its tables. Items that were not sent yet are
+		Long: `Undo the latest migration, and delete the data in its tables. Unsent items in those tables are
 never sent.
 
 The preview shows the migration and prints a token. --yes --token undoes exactly that one.`,

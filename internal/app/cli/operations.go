@@ -21,8 +21,10 @@ func (a *app) operationsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "operations [NUMBER]",
 		Short: "List who did what to items and hours, and why",
-		Long: `List what people have confirmed, here or in the console, newest first. With a number, also
-name the items that this operation left alone. weir list --operation lists those that it changed.`,
+		Long: `List the actions that people have confirmed, in a shell or in the console, newest first.
+
+With a NUMBER, show that operation and the items that it skipped. To list the items that it
+changed, run weir list --operation NUMBER.`,
 		Example: `  weir operations --actor ann
   weir operations --item 4711
   weir operations --format csv > operations.csv`,
@@ -52,8 +54,8 @@ name the items that this operation left alone. weir list --operation lists those
 		},
 	}
 	flags := c.Flags()
-	flags.StringVar(&f.Actor, "actor", "", "only what the person with this `name` has previewed or confirmed")
-	flags.Int64Var(&f.Item, "item", 0, "only what changed the item with this `id`")
+	flags.StringVar(&f.Actor, "actor", "", "only operations that the person with this `name` previewed or confirmed")
+	flags.Int64Var(&f.Item, "item", 0, "only operations that changed the item with this `id`")
 	flags.Int64Var(&f.Before, "before", 0, "only operations with a `number` below this one")
 	l.flags(c)
 	return c

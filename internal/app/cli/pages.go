@@ -16,10 +16,10 @@ func (a *app) consoleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "console",
 		Short: "Serve the web console until stopped",
-		Long: `Serve web pages that show whether usage is billed, what needs a person, and why; and on which you
-can settle it. The console needs only the database, and sends no item itself.
+		Long: `Serve web pages that show whether usage is being billed, and let you fix the items that need a
+person. The console needs only the database, and sends no items itself.
 
-It listens on 127.0.0.1:9465, and prints an address that signs you in once. For a team, set
+It listens on 127.0.0.1:9465, and prints a one-time link to sign in. For a team, set
 http.console.listen and http.console.users: then weir run serves the same pages.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -20,7 +20,7 @@ func (a *app) queueCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "queue",
 		Short: "Count the items that need you by reason, and say what to do",
-		Long: `Count the items that wait for a person, by reason. For each reason, say what mends it, and
+		Long: `Count the items that wait for a person, by reason. For each reason, say how to fix it, and
 print the command that previews the next step. weir list --attention lists the items.`,
 		Example: `  weir queue`,
 		Args:    cobra.NoArgs,

@@ -33,9 +33,9 @@ and hours that differ are recorded. A relay with reconcile.enabled does the same
 weir reconcile list shows the recorded differences without asking Stripe.
 
 Once you know why an hour differs, select only that hour and add one of these:
-  --acknowledge   Stripe's surplus is explained, and should be billed
-  --missing IDS   Stripe has dropped these accepted items: they are rejected, and you
-                  enqueue again what should be billed
+  --acknowledge   Stripe has more than weir sent, and you accept that it is billed
+  --missing IDS   Stripe dropped these accepted items: mark them rejected. To bill their
+                  usage, enqueue it again with a new subject_ref
   --undo NUMBER   take back an acknowledgement
 Each one first shows a preview. --yes --token does what the preview showed, or nothing if
 the hour has changed since.`,

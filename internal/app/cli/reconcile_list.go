@@ -45,7 +45,7 @@ covers all lanes, even those that are no longer configured. It doesn't ask Strip
 		},
 	}
 	c.Flags().StringVar(&l.Exporter, "lane", "", "only this `lane`, configured or not (default: all)")
-	c.Flags().BoolVar(&l.Resolved, "resolved", false, "also list what is resolved")
+	c.Flags().BoolVar(&l.Resolved, "resolved", false, "also list resolved differences and failures")
 	c.Flags().IntVar(&l.Limit, "limit", 100, "maximum number of hours, and of failures, oldest first")
 	return c
 }

@@ -24,8 +24,8 @@ are rejected. While other items of the hour are in flight, the sum proves nothin
 One request covers 100 hours of a customer on a meter, so even thousands of items, as after a
 restored backup, take few requests. --max-requests limits them.
 
-The preview ends with a token. --yes TOKEN does exactly what the preview showed, and leaves
-items unchanged that have changed since. If it is interrupted, run it again to continue.
+The preview ends with a token. --yes --token does exactly what the preview showed, and skips
+items that have changed since. If it is interrupted, run it again to continue.
 
 With --as, you say what you have found out yourself:
 
@@ -35,15 +35,16 @@ With --as, you say what you have found out yourself:
 
 The preview then says whether Stripe's sums agree with you.
 
-Stripe promises to recognise a repeated item for 24 hours after the first attempt. After that,
---as pending bills an item twice if Stripe did receive it. So from the last of these hours on,
-and in other lanes, sending an item again also needs --may-bill-twice.
+Stripe ignores a repeated item for 24 hours after the first attempt. After that, --as pending
+bills the item twice if Stripe did receive it. So sending an item again needs --may-bill-twice
+from 23 hours after its first attempt, and in lanes that don't send to Stripe.
 
-With --as pending an item keeps its horizon, and becomes uncertain again if it isn't sent by then.
-From 10 minutes before the horizon on, it needs --may-bill-twice, and the horizon begins anew.`,
+--as pending doesn't extend the item's horizon, the time within which weir may resend it. If the
+item isn't sent by then, it becomes uncertain again. If less than 10 minutes of the horizon are
+left, you need --may-bill-twice, which restarts the horizon.`,
 		Example: `  weir recover
   weir recover --lane stripe --error restored
-  weir recover --yes 7F3K-9QXM --reason "restored on Monday"
+  weir recover --yes --token 7F3K-9QXM --reason "restored on Monday"
   weir recover 4711 --as accepted`,
 		RunE: func(c *cobra.Command, names []string) error {
 			switch as {

@@ -24,14 +24,14 @@ func (a *app) replaceCommand() *cobra.Command {
 		Short: "Replace quarantined items with corrected ones",
 		Long: `Replace quarantined items with corrected ones. Because an item never changes, replace abandons it
 and enqueues a new one. The new subject_ref is the old one with ~ and the old id appended. All
-items are replaced in one transaction, or none. The operations of each item name the other one.
+items are replaced in one transaction, or none. Each item's history links the old and the new.
 
 --payload changes keys of the payload in all selected items; null removes a key. Or edit the
 output of weir list --json, and pass it to --from.
 
-The provider takes a replacement for another event. So if an earlier attempt to send an item may
-have arrived, replacing it also needs --may-bill-twice. After a restore or a failover, that holds
-for every item that the other copy of the database may have sent.
+The provider treats a replacement as a new event. So if the provider may already have the old
+item, replacing it needs --may-bill-twice. After a restore or a failover, this applies to every
+item that the other copy of the database may have sent.
 
 The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'

@@ -16,9 +16,9 @@ func (a *app) retentionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "retention",
 		Short: "Show which items relays remove by themselves",
-		Long: `Show the rule of each lane that removes items, how many are due, and how many are as old but stay
-because nothing has confirmed them. It changes nothing: use it with --set to try a rule before
-you give it to a relay.`,
+		Long: `Show each lane's retention rule, how many items are due for removal, and how many are old enough
+but stay because they aren't confirmed. This changes nothing, so you can try a rule with --set
+before you configure it.`,
 		Example: `  weir retention
   weir retention --list --set lanes.stripe.keep=90d`,
 		Args: cobra.NoArgs,
@@ -49,6 +49,6 @@ you give it to a relay.`,
 			})
 		},
 	}
-	c.Flags().BoolVar(&list, "list", false, "list the items that are due")
+	c.Flags().BoolVar(&list, "list", false, "list the items that are due for removal")
 	return c
 }

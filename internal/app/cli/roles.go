@@ -18,10 +18,10 @@ func (a *app) migrateRolesCommand() *cobra.Command {
 		Use:   "roles",
 		Short: "Create the roles for producers, relays and people, and grant their privileges",
 		Long: `Create the roles that are missing, and grant each what its job needs. Run it as the schema's owner,
-after every weir migrate up. It takes nothing away: weir doctor names what a role has too much.
+after every weir migrate up. It revokes nothing; weir doctor reports excess privileges.
 
-New roles can't log in. Give them a password, or make your own roles their members. The role for
-database.replication_url needs REPLICATION and no grant, and is not among them.`,
+New roles can't log in: give them LOGIN and a password, or grant them to your own roles. Create
+the role for database.replication_url yourself. It needs REPLICATION and no other privilege.`,
 		Example: `  weir migrate roles
   weir migrate roles --producer app`,
 		Args: cobra.NoArgs,
@@ -42,7 +42,7 @@ database.replication_url needs REPLICATION and no grant, and is not among them.`
 	flags.StringVar(&names.Producer, "producer", "weir_producer", "`role` that enqueues items and records usage")
 	flags.StringVar(&names.Relay, "relay", "weir_relay", "`role` of weir run")
 	flags.StringVar(&names.Operator, "operator", "weir_operator", "`role` that acts on items")
-	flags.StringVar(&names.Reader, "reader", "weir_reader", "`role` that only looks")
+	flags.StringVar(&names.Reader, "reader", "weir_reader", "`role` with read-only access")
 	flags.StringVar(&names.Consumer, "consumer", "weir_consumer", "`role` that uses the inbox")
 	flags.BoolVar(&show, "sql", false, "print the grants, and change nothing")
 	return c

@@ -20,20 +20,20 @@ func (a *app) runCommand() *cobra.Command {
 		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
 
 Several relays may run on one database. They share the work; one of them reads the write-ahead
-log, and another takes over when it ends.
+log, and another takes over when that relay stops.
 
-On a signal, the relay finishes the calls in flight, saves their outcomes, and returns all other
-items. A second signal stops it at once, and loses nothing either.
+On a signal, the relay finishes the calls in flight, saves their outcomes, and hands back
+unsent items. A second signal stops it at once; no item is lost either way.
 
 The exit code is 0 if all outcomes are saved. It is 3 if the relay couldn't save some in time:
 those items are sent again, with the same identifiers.
 
 With --once, for a scheduled job, the relay counts raw usage, reads subscriptions, sends items
-until none is due, and ends. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
+until none is due, and exits. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return a.deliver(c.Context(), once) },
 	}
-	c.Flags().BoolVar(&once, "once", false, "send what is due, and end")
+	c.Flags().BoolVar(&once, "once", false, "send what is due, then exit")
 	return c
 }
 

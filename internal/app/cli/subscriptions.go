@@ -18,7 +18,7 @@ import (
 func (a *app) subscriptionsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "subscriptions",
-		Short: "Show what has become of the rows of subscribed tables",
+		Short: "Show which rows of subscribed tables became items, and which are held",
 		Long: `Show how many rows of each subscription have become items, and which rows are held, with the
 reason. It exits with 3 if a subscription or a row needs a person.`,
 		Args: cobra.NoArgs,

@@ -92,11 +92,12 @@ func (a *app) usageAuditCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "audit",
 		Short: "Compare the rows with the windows and the items, for each meter",
-		Long: `Compare, for each meter, the rows of weir.usage and of attached tables that are counted with what the windows contain,
-what they have emitted, and what the provider has accepted. It reads all rows, and writes nothing.
+		Long: `Compare four totals for each meter: the counted rows of weir.usage and of attached tables, the
+windows that they were added to, the items made from those windows, and the items that the
+provider has accepted. The audit reads all rows, and writes nothing.
 
-It ends with 3 if rows are missing from the windows or are in them twice. Whether the provider's own sums agree,
-weir reconcile says.`,
+The exit code is 3 if rows are missing from the windows or were counted twice. To compare with
+the provider's own sums, run weir reconcile.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
@@ -143,13 +144,13 @@ func (a *app) usageAdoptCommand() *cobra.Command {
 	var at string
 	c := &cobra.Command{
 		Use:   "adopt --copied-at TIME",
-		Short: "Let a dump or a subscription go on counting usage",
-		Long: `Let a database go on counting usage that was restored from a dump, or filled by a subscription.
-There weir can't tell by itself which rows the original had counted.
+		Short: "Resume counting after a restore from pg_dump or logical replication",
+		Long: `Resume counting usage in a database that was restored from pg_dump or filled by logical
+replication. In such a copy, weir can't tell which rows the original has already counted.
 
-Give a time after the latest row that came with the copy, and before the first one that was written
-here. It shows what it would do with the rows, and prints a token: --yes --token does it. Producers wait
-meanwhile.`,
+Set --copied-at to a time after the last copied row, and before the first row written in this
+database. The preview shows what would happen to the rows, and prints a token. --yes --token
+does it. Producers' inserts wait while it runs.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := f.confirmed("usage adopt"); err != nil {

@@ -21,10 +21,10 @@ func (a *app) usageCorrectCommand() *cobra.Command {
 		Use:   "correct --tenant TENANT --meter METER --at TIME --to VALUE",
 		Short: "Lower a maximum that a wrong row has raised",
 		Long: `Lower the maximum of a meter with the aggregate max, after a wrong row has raised it. weir sends the
-difference, and bills later values above the corrected one as usual. Sums, counts and levels are corrected
-with another row instead.
+difference, and bills later values above the corrected one as usual. To correct a sum,
+a count or a level, insert another row instead.
 
-It shows what it would do, and prints a token: --yes --token --reason does it.`,
+The preview shows the correction and prints a token. --yes --token --reason applies it.`,
 		Example: `  weir usage correct --tenant acme --meter seats --at 2026-03-10T12:00:00Z --to 12`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {

@@ -19,8 +19,8 @@ func (a *app) usageExplainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain ITEM",
 		Short: "Show the rows behind an item",
-		Long: `Show the window that an item comes from, and the rows that were counted into it, as long as they are
-kept. It reads all rows that are kept, so it may take a while.`,
+		Long: `Show the window that an item comes from, and the rows of raw usage that were counted in it, unless
+retention has removed them. This reads all raw usage, so it may take a while.`,
 		Example: `  weir usage explain 4711`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

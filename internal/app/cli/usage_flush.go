@@ -21,11 +21,12 @@ func (a *app) usageFlushCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "flush --tenant TENANT",
 		Short: "Enqueue all usage of a tenant now",
-		Long: `Enqueue all usage of a tenant now, also that of windows which are still open. Do this before you cancel
-a subscription or change a price.
+		Long: `Enqueue all usage of a tenant now, including windows that are still open. Do this before you
+cancel a subscription or change a price.
 
-It returns when all usage that was committed before is in the outbox. A relay has to run. Then wait until
-weir list --tenant TENANT shows the items as accepted. It fails for a tenant that weir doesn't know.`,
+A relay must be running. The command returns when all usage committed before it started is in
+the outbox. Then wait until weir list --tenant TENANT shows the items as accepted. The command
+fails if weir doesn't know the tenant.`,
 		Example: `  weir usage flush --tenant acme`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -18,8 +18,8 @@ func (a *app) usageMetersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "meters",
 		Short: "Check the Stripe meters that usage.meters needs, and create missing ones",
-		Long: `Check that Stripe has a meter with the right formula for each of usage.meters: last for the
-aggregate last, and sum for all others, including count.
+		Long: `Check that Stripe has a meter with the right formula for each entry of usage.meters. The
+aggregate "last" needs the formula "last". All other aggregates, including "count", need "sum".
 
 --apply creates the missing meters, in the mode of the lane's key, which must be allowed to write
 meters. It never changes an existing meter. The exit code is 3 if a meter is missing or wrong.`,

@@ -20,11 +20,11 @@ func (a *app) usageModeCommand() *cobra.Command {
 		Short: "Bill meters of raw usage in live mode, or in test mode",
 		Long: `Bill meters of raw usage in live mode, or in test mode: all of them, or those that you name.
 
-The first relay that has a meter sets its mode, which is that of its key. A relay with a key of the
-other mode doesn't change it, since others may bill with it: it says so, and leaves the meter's usage to
-relays that can send it. So use this command when you go live.
+A meter's mode is set by the key of the first relay that is configured with the meter. Changing
+the key doesn't change the mode: a relay with a key of the other mode reports the mismatch, and
+leaves that meter's usage to relays that can send it. So run this command when you go live.
 
-It shows what it would do, and prints a token: --yes --token does it.`,
+The preview shows the change and prints a token. --yes --token applies it.`,
 		Example: `  weir usage mode live
   weir usage mode test tokens`,
 		Args: func(_ *cobra.Command, args []string) error {

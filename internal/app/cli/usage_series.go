@@ -20,8 +20,8 @@ func (a *app) usageSeriesCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "series",
 		Short: "Show what is counted, by tenant, meter and dimensions",
-		Long: `Show what is counted, by tenant, meter and dimensions, also of windows that are still open. --from and
---to select windows by when they begin.`,
+		Long: `Show the counted usage by tenant, meter and dimensions, including windows that are still open.
+--from and --to select windows by their start.`,
 		Example: `  weir usage series --tenant acme
   weir usage series --meter tokens --dimension model=large --from 2026-03-01T00:00:00Z`,
 		Args: cobra.NoArgs,
@@ -53,8 +53,8 @@ func (a *app) usageSeriesCommand() *cobra.Command {
 	c.Flags().StringVar(&f.TenantKey, "tenant", "", "only this `tenant_key`")
 	c.Flags().StringVar(&f.Meter, "meter", "", "only this `meter`")
 	c.Flags().StringToStringVar(&f.Dimensions, "dimension", nil, "only series with this `name=value`; repeatable")
-	c.Flags().StringVar(&from, "from", "", "first `time`, as in 2026-03-01T14:00:00Z")
-	c.Flags().StringVar(&to, "to", "", "`time` after the last one")
+	c.Flags().StringVar(&from, "from", "", "only windows that begin at or after this `time`, as in 2026-03-01T14:00:00Z")
+	c.Flags().StringVar(&to, "to", "", "only windows that begin before this `time`")
 	c.Flags().IntVar(&limit, "limit", 50, "maximum number of series")
 	return c
 }

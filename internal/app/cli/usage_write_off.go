@@ -24,7 +24,7 @@ func (a *app) usageWriteOffCommand() *cobra.Command {
 		Long: `Give up held usage that won't be billed, or that you have billed by hand. This can't be undone. Usage
 that arrives later is still billed, or held again.
 
-It shows what it would do, and prints a token: --yes --token --reason does it.`,
+The preview shows the usage and prints a token. --yes --token --reason writes it off.`,
 		Example: `  weir usage write-off --tenant trial-17 --held no_customer
   weir usage write-off --meter tokns --before 2026-03-01T00:00:00Z`,
 		Args: cobra.NoArgs,
