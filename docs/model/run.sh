@@ -13,6 +13,36 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 
+# What each mutant takes away. README.md describes the limits.
+#
+#   fence, fence-billed  the settle's comparison of the token; twice, for the rule itself and for the bill that follows
+#   state                the settle's comparison of the state: a settle repeated after a lost answer overwrites
+#                        confirmed
+#   lock                 SKIP LOCKED and the claim's predicate in the UPDATE: candidates are read first, and taken by id
+#   expiry               the claim's check whether the lease has expired
+#   horizon              PastHorizon at the claim
+#   undo                 the condition of undoing first_attempt_at: that no earlier attempt can have arrived
+#   no-undo              the undoing itself: an item that never left ends as uncertain
+#   identifier           one identifier for all attempts
+#   refusal              treating a refused resend as uncertain
+#   recover              the operator's comparison of the token
+#   abandoned-lease      the claim of an expired lease
+#   unsent               the proof that a request was not sent: something below weir repeats it, the first was taken,
+#                        and the second one's refusal is believed
+#   counter              the random token: with a counter, the outcome of a lost item's call settles the new item with
+#                        its id, which is never billed
+#   history              the settle's comparison of the history: an old not sent is current again, and takes back the
+#                        horizon though a later claim did send
+#   restored-horizon     starting the horizon when the original may have continued alone; instead, the first attempt
+#                        that the copy remembers counts
+#   first-attempt        the same for FirstAttempt only: a refusal is believed though the lost history had sent the item
+#   decision             discarding an operator's decision when a failover replaces the history in which its evidence
+#                        was seen
+#   age                  the rule for old items: a copy sends whatever its row says is unsent
+#   late-clearance       the time of a clearance: it counts from the update of the row, not from the beginning of the
+#                        reading
+#   cleared-for-good     the end of a clearance: a cleared item never becomes old again
+#
 # name | what pan finds: holds, or the property that breaks | sizes, mutants and limits
 runs() {
 	failover='-DFAILOVERS=1 -DWORKERS=2 -DLEASE=1 -DHORIZON=1' # the smallest that shows what is asked

@@ -5,7 +5,33 @@
  * authoritative; what a worker holds in hand may be old. Time passes in ticks, and only ages and rests of time are kept, so that runs are endless and states finite.
  * Every step that one SQL statement makes is one atomic step here; between two steps anybody may do anything,
  * a worker may stand still for any time, and the clock may run. Labels and comments name the rows T0 to T11 of
- * machine/state.go. README.md says what is left out, and why that is allowed.
+ * machine/state.go. README.md has the properties and the assumptions.
+ *
+ * What is abstracted, and why that is allowed:
+ *
+ *   - Time is counted in ticks. The model keeps ages and remaining times only up to the largest value that something is
+ *     compared with, so runs can be endless. Lease and horizon are a few ticks, and the window is HORIZON + LEASE, the
+ *     pair that weir checks in its configuration.
+ *   - One SQL statement is one step, because of row locks and because Postgres checks the predicate again after waiting
+ *     for a lock. SKIP LOCKED then means that a statement doesn't see a row that another statement holds.
+ *   - The token is the worker that made the latest claim. A worker has one item in hand, so its token equals the row's
+ *     exactly while no other claim has come in between, which is all that the fence checks. The model forgets a token
+ *     that no living worker knows. So no two claims have the same token, in any history. In the code, random steps
+ *     ensure this except for one case in a trillion. The mutant counter has a real counter.
+ *   - Attempts above the cap are counted as one above it. Fields that a state never reads again are cleared.
+ *   - Wakes, sweeps, order, breaker and batches are left out: a claim may happen at any time or not at all. The breaker
+ *     is the free choice between counted and waived.
+ *   - A change of history is noted in the moment in which it happens. In the code that comes later; until then claims
+ *     and settles name the old history, and change nothing.
+ *   - An item that was lost leaves the model, but for the workers that hold it. The next item with its id is new to the
+ *     provider.
+ *   - An item that an operator sends again (T8) remains one whose outcome weir never learned, so a refusal leaves it in
+ *     doubt. The model's operator always has evidence, so the horizon begins anew. A resend on a person's word alone is
+ *     left out: it keeps the horizon, as T3 does. So is one with --may-bill-twice, which gives up P1.
+ *   - Holding (T12) is left out: a pending item that a person holds back keeps its token, attempts and horizon, and
+ *     comes back by T9. It is the same as a pending item that isn't due for as long.
+ *   - Payload and mapping version are left out; T9 asks only for the state and that the item isn't abandoned.
+ *   - The Idempotency-Key is left out: any response may report a failure, as a replayed one would.
  *
  * Sizes, mutants and limits are set with -D; see run.sh.
  */

@@ -13,4 +13,15 @@
 //
 // Producers are an open loop: each item has its intended time, and late ones count too. The sandbox decides when a
 // request arrived, and Postgres when a transaction committed. Both run on this machine, so they share a clock.
+//
+// # Method
+//
+//   - The first turn alternates between weir and the reference. The first 200 items of a turn aren't counted.
+//   - The floor posts with a bare HTTP client. The ceiling takes 1,000 items at a time on two connections, and reads no
+//     WAL.
+//   - Latency ends when the sandbox has the request's headers, or when the outcome commits. Percentiles come from HDR
+//     histograms over all turns.
+//   - Backlogs come in transactions of 10,000 items. Rates are medians of the rounds. The cost includes reading the WAL
+//     of weir's own work. CPU and memory come from /proc.
+//   - Raw usage must end with windows that equal the inserted rows.
 package bench
