@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,7 +25,7 @@ WITH lines AS MATERIALIZED (
                     SELECT l.customer) t,
            (SELECT DISTINCT meter FROM weir.meters WHERE exporter = $1) m
 ), bounds AS MATERIALIZED (
-    SELECT l.n, l.tenant_key, l.meter,
+    SELECT l.n, l.tenant_key, l.meter, b = l.begins AS opens,
            coalesce((SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = l.tenant_key AND e.at >= b AND e.at < b + interval '1 minute'), b) AS at
       FROM lines l, unnest(ARRAY[l.begins, l.ends]) b
 ), found AS (
@@ -39,6 +40,9 @@ WITH lines AS MATERIALIZED (
       FROM bounds b,
            LATERAL (SELECT w FROM weir.windows w
                      WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique') AND w.first_at < b.at AND w.last_at >= b.at
+                       -- The later period is exact if it was recounted, and the earlier one if the window has gained nothing in the later.
+                       AND CASE WHEN b.opens THEN NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = b.tenant_key AND e.at = b.at AND e.recounted)
+                                ELSE w.billed_at >= b.at OR w.next_at IS NOT NULL END
                     OFFSET 0) w
      UNION ALL
     SELECT l.n, w.begins, false, w.w
@@ -49,11 +53,19 @@ WITH lines AS MATERIALIZED (
                        AND w.first_at >= l.begins + interval '1 minute' AND w.first_at < l.ends) w
      WHERE w.begins > w.first
 )
-SELECT f.n, f.at, f.crosses, (f.w).total::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
+SELECT f.n, f.at, f.crosses, abs((f.w).total)::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
        a.address - '{lane,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM f.at))::bigint)
   FROM found f, weir.address(f.w) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
+ AND (f.w).total <> 0
  ORDER BY f.n, f.at, 4`
+
+// doubt takes back the verdict of a line that equals the items, since it may still be wrong by up to an amount. It then
+// waits for a person, as one that differs does.
+func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
+	r.Status, r.Why = NotCompared, "the line equals the items, but "+why
+	r.Causes = []Cause{{Code: code, Quantity: amount.Neg(), Possible: true, Why: meanings[code]}}
+}
 
 // doubtBounds takes back the verdict of equal lines whose windows don't fit their bounds, and adds a note to those that differ.
 func (c *Config) doubtBounds(ctx context.Context, lines []Result) error {
@@ -70,7 +82,7 @@ func (c *Config) doubtBounds(ctx context.Context, lines []Result) error {
 	var n, noted int
 	var at time.Time
 	var crosses bool
-	var total string
+	var total decimal.Decimal
 	rows, err := c.DB.Query(ctx, crossingSQL, it.Exporter, it.Mode, customers, starts, ends)
 	if err == nil {
 		_, err = pgx.ForEachRow(rows, []any{&n, &at, &crosses, &total, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}, func() error {
@@ -84,7 +96,7 @@ func (c *Config) doubtBounds(ctx context.Context, lines []Result) error {
 			}
 			switch noted = n; l.Status {
 			case Equal:
-				l.Status, l.Why = NotCompared, "the line equals the items, but "+why
+				l.doubt(AcrossBound, total, why)
 			case Differs:
 				l.Notes = append(l.Notes, why)
 			}

@@ -57,6 +57,17 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		}
 	}
 	r.annotate(expected)
+	if equal && t.credited {
+		var sum decimal.Decimal
+		for k, c := range t.cells {
+			if choice(nil).counts(k) {
+				sum = sum.Add(c.sum)
+			}
+		}
+		if sum.IsNegative() {
+			t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
+		}
+	}
 }
 
 // annotate notes what a reader must know about a line that was compared.

@@ -86,7 +86,9 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 			continue
 		}
 		span := r.covers()
-		if span.has(u.At) {
+		// An invoice bills only its period's latest level.
+		replaced := r.facts.Formula == reconcile.Last && !r.Quantity.IsZero() && !r.InvoiceStart.IsZero() && Span{r.InvoiceStart, r.Start}.has(u.At)
+		if span.has(u.At) || replaced {
 			return billed, after
 		}
 		if priced = true; !span.End.After(u.At) && span.End.After(after) {

@@ -28,7 +28,7 @@ func (r *Report) Count(s Status) (n int) {
 func (r *Report) Open() int {
 	n := len(r.Unlined)
 	for i := range r.Lines {
-		if r.Lines[i].Status == Differs && !r.Lines[i].Settled {
+		if r.Lines[i].flawed() && !r.Lines[i].Settled {
 			n++
 		}
 	}
@@ -63,6 +63,9 @@ type Result struct {
 	foreign   bool // the lane has no usage for it
 }
 
+// flawed reports whether the line differs, or is in doubt.
+func (r *Result) flawed() bool { return r.Status == Differs || len(r.Causes) > 0 }
+
 // Cause is a part of a difference.
 type Cause struct {
 	Code     Code            `json:"code"`
@@ -95,6 +98,8 @@ const (
 	LessAtProvider Code = "less_at_provider"
 	Held           Code = "held"
 	NoLine         Code = "no_line"
+	AcrossBound    Code = "across_bound"
+	Swallowed      Code = "swallowed"
 )
 
 var meanings = map[Code]string{
@@ -111,6 +116,8 @@ var meanings = map[Code]string{
 	SameSecond:     "several levels have the same second, and the provider took an earlier one",
 	MoreAtProvider: "the invoice has more than this lane sent: another sender, a repeat or an edit",
 	LessAtProvider: "accepted in time, but not on the line: dropped, cancelled, edited, or used before a price change",
+	AcrossBound:    "counted across the bound of a period, so the line may be too low or too high",
+	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
 	Held:           "in windows that are held, and have no item yet",
 	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
 }

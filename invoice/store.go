@@ -70,7 +70,7 @@ func (r *Result) part() string {
 // lacks returns how much usage a line lacks. Causes are exact where the line has lost its fraction.
 func (r *Result) lacks() (sum decimal.Decimal) {
 	for _, c := range r.Causes {
-		if c.Possible {
+		if c.Possible && r.Status == Differs {
 			return r.Difference.Decimal.Neg()
 		}
 		sum = sum.Sub(c.Quantity)

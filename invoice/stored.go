@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Summary counts a lane's stored lines. Each line is in one of the four counts.
+// Summary counts a lane's stored lines. Each line that bills usage is in one of the four counts.
 type Summary struct {
 	Lane        string `json:"lane"`
 	Equal       int    `json:"equal"`
@@ -23,14 +23,17 @@ type Summary struct {
 	Problem string `json:"problem,omitempty"`
 }
 
+// aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
+const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`
+
 const summarySQL = `
 SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.settled, 0), coalesce(l.not_compared, 0),
        r.invoices_at, coalesce(r.invoices_problem, '')
   FROM (SELECT exporter,
                count(*) FILTER (WHERE status = 'equal' AND NOT unsettled) AS equal,
                count(*) FILTER (WHERE unsettled) AS unsettled,
-               count(*) FILTER (WHERE status = 'differs' AND NOT unsettled) AS settled,
-               count(*) FILTER (WHERE status = 'not_compared') AS not_compared
+               count(*) FILTER (WHERE (status = 'differs' OR lacks <> 0) AND NOT unsettled) AS settled,
+               count(*) FILTER (WHERE status = 'not_compared' AND lacks = 0 AND NOT (` + aheadSQL + `)) AS not_compared
           FROM weir.invoice_lines
          GROUP BY exporter) l
   FULL JOIN (SELECT * FROM weir.reconcilers WHERE invoices_next_at IS NOT NULL) r USING (exporter)
@@ -90,14 +93,14 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
 		var f facts
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)
-		s.Item, s.facts, s.Settled = f.Line.Item, f, s.Status == Differs && !s.Unsettled
+		s.Item, s.facts, s.Settled = f.Line.Item, f, s.flawed() && !s.Unsettled
 		return s, err
 	})
 }
 
 // Recall adds to a report what only the stored results know: which differences are settled, and which usage has no line.
 func Recall(ctx context.Context, c Config, q Query, report *Report) error {
-	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter, Status: Differs})
+	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter})
 	settled := map[[2]string]decimal.Decimal{}
 	for _, s := range stored {
 		if !s.Unsettled {
@@ -109,7 +112,7 @@ func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 	for i := range report.Lines {
 		r := &report.Lines[i]
 		lacks, known := settled[[2]string{r.Invoice, r.part()}]
-		r.Settled = known && r.Status == Differs && lacks.Equal(r.lacks())
+		r.Settled = known && r.flawed() && lacks.Equal(r.lacks())
 	}
 	return err
 }

@@ -95,6 +95,7 @@ type tally struct {
 	cells      map[class]*cell
 	groups     map[group]*Cause // with their items
 	unreadable int64            // an item that may belong to the line, or 0
+	credited   bool             // a correction was carried into it
 	shared     bool             // another line bills the same meter for a part of the period
 }
 
@@ -129,6 +130,7 @@ func (t *tally) add(it, cancel *item, u reconcile.Usage) {
 	}
 	c.add(it.rank(), u)
 	t.facts.offer(it)
+	t.credited = t.credited || it.SubjectKind == CarryKind && u.Value.IsNegative()
 	if t.formula == reconcile.Last && u.At.Equal(c.at) && !slices.ContainsFunc(c.levels, u.Value.Equal) {
 		c.levels = append(c.levels, u.Value)
 	}

@@ -26,7 +26,8 @@ CREATE INDEX IF NOT EXISTS periods_customer_idx ON weir.periods (customer, meter
 
 -- +goose StatementBegin
 ALTER TABLE weir.edges
-    ADD COLUMN IF NOT EXISTS learnt jsonb; -- the customer whose subscription has it, by meter; NULL: a person has inserted it
+    ADD COLUMN IF NOT EXISTS learnt    jsonb,   -- the customer whose subscription has it, by meter; NULL: a person has inserted it
+    ADD COLUMN IF NOT EXISTS recounted boolean; -- whether the windows across it could be read again; NULL: there are none
 -- +goose StatementEnd
 
 -- +goose StatementBegin
@@ -50,11 +51,11 @@ $$;
 REVOKE ALL ON FUNCTION weir.replace_learnt FROM PUBLIC;
 CREATE OR REPLACE TRIGGER replace_learnt BEFORE INSERT ON weir.edges FOR EACH ROW WHEN (NEW.learnt IS NULL) EXECUTE FUNCTION weir.replace_learnt();
 
--- A window without rows repeats a level at the start of a period.
+-- A window without rows repeats a level, or has what another window has counted across an edge.
 -- +goose StatementBegin
 ALTER TABLE weir.windows
     DROP CONSTRAINT IF EXISTS windows_rows_check,
-    ADD CONSTRAINT windows_rows_check CHECK (rows > 0 OR rows = 0 AND aggregate = 'last') NOT VALID;
+    ADD CONSTRAINT windows_rows_check CHECK (rows > 0 OR rows = 0 AND aggregate IN ('last', 'max', 'unique')) NOT VALID;
 -- +goose StatementEnd
 ALTER TABLE weir.windows VALIDATE CONSTRAINT windows_rows_check;
 
@@ -93,5 +94,5 @@ SELECT tenant_key, meter, dimensions::jsonb AS dimensions, hour,
 DELETE FROM weir.windows WHERE rows = 0;
 ALTER TABLE weir.windows DROP CONSTRAINT IF EXISTS windows_rows_check, ADD CONSTRAINT windows_rows_check CHECK (rows > 0);
 DROP FUNCTION IF EXISTS weir.replace_learnt CASCADE;
-ALTER TABLE weir.edges DROP COLUMN IF EXISTS learnt;
+ALTER TABLE weir.edges DROP COLUMN IF EXISTS learnt, DROP COLUMN IF EXISTS recounted;
 DROP TABLE IF EXISTS weir.periods;

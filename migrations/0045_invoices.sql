@@ -15,12 +15,12 @@ CREATE TABLE IF NOT EXISTS weir.invoice_lines (
     status       text NOT NULL CHECK (status IN ('equal', 'differs', 'not_compared')),
     result       jsonb NOT NULL,                             -- as weir invoices --json shows it
     facts        jsonb NOT NULL,                             -- what else was read, so that comparing again needs no request
-    lacks        numeric NOT NULL,                           -- weir's number minus the line's; 0 unless it differs
+    lacks        numeric NOT NULL,                           -- weir's number minus the line's; in doubt, the most it may be
     carried      numeric NOT NULL DEFAULT 0,                 -- of that, enqueued again in a later period
     carries      integer NOT NULL DEFAULT 0,                 -- how often; part of those items' identity
     written_off  numeric NOT NULL DEFAULT 0,                 -- of that, accepted by a person
     unsettled    boolean NOT NULL GENERATED ALWAYS AS
-                 (status <> 'not_compared' AND lacks <> carried AND lacks <> carried + written_off) STORED,
+                 ((status <> 'not_compared' OR lacks <> 0) AND lacks <> carried AND lacks <> carried + written_off) STORED,
     compared_at  timestamptz NOT NULL DEFAULT now(),         -- when the result last changed
 
     CONSTRAINT invoice_lines_key UNIQUE (exporter, mode, customer, invoice, part)

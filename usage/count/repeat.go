@@ -8,7 +8,7 @@ import (
 
 var repeatSQL = statement("repeat", variables{"meter": "$1::text"})
 
-// RepeatLevels has each tenant's level of a meter sent again, unless it is 0, the current period and price already have
+// RepeatLevels has each tenant's level of a meter sent again, unless it is 0, the period already has
 // one, or the tenant's subscription has ended. The next cut sends it. Any number of relays may call it at any time.
 func RepeatLevels(ctx context.Context, db machine.DB, meter string) error {
 	_, err := db.Exec(ctx, repeatSQL, meter)

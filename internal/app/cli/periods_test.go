@@ -35,7 +35,7 @@ func newSubscribed(t *testing.T, readings sandbox.Readings, allow ...string) *su
 	s := &subscribed{cli: c, db: db, zero: time.Now().Add(-hoursBack).Truncate(time.Minute).Add(20 * time.Second)}
 	s.sandbox = sandbox.New(sandbox.Config{
 		Start: s.zero, Invoicing: sandbox.Invoicing{Readings: readings},
-		Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "seats"}, {EventName: "disk", Formula: sandbox.FormulaLast}},
+		Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "seats"}, {EventName: "users"}, {EventName: "disk", Formula: sandbox.FormulaLast}},
 		Keys:   []sandbox.Key{{Secret: "sk_test_admin"}, {Secret: "rk_test_weir", Allow: allow}},
 	})
 	server := httptest.NewServer(s.sandbox.Handler())
@@ -48,6 +48,7 @@ usage:
   meters:
     tokens: {}
     seats: {aggregate: max}
+    users: {aggregate: unique}
     disk: {aggregate: last, repeat: true, dimensions: [region]}
 `), 0o600))
 	c.env = append(c.env, "WEIR_STRIPE_URL="+server.URL, "WEIR_STRIPE_KEY=rk_test_weir", "WEIR_CONFIG="+file)
@@ -175,8 +176,8 @@ func TestPeriodsAreLearntLate(t *testing.T) {
 	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero.Add(-time.Hour)) // so that no month ends in between
 	s.use(start-time.Second, "c", "tokens", 1)
 	s.use(start+time.Second, "c", "tokens", 2)
-	s.use(time.Hour, "c", "seats", 8)
-	s.use(start+time.Hour, "c", "seats", 10)
+	s.use(time.Hour, "c", "seats", 20)
+	s.use(start+time.Hour, "c", "seats", 13)
 	s.work()
 	s.use(start+2*time.Second, "c", "tokens", 4)
 	s.use(start-2*time.Second, "c", "tokens", 8)
@@ -185,8 +186,37 @@ func TestPeriodsAreLearntLate(t *testing.T) {
 	s.use(start+2*time.Hour, "c", "seats", 12)
 	s.work()
 	s.has("0", `SELECT count(*)::text FROM weir.windows WHERE held IS NOT NULL`)
-	s.invoiced("c[{12} {15}]")
-	s.run("invoices").wants(exitOK, "a window with a total of 10 has usage of both sides", "a window with a total of 11 has", "0 equal, 0 differ")
+	s.invoiced("c[{13} {15}]")
+	s.run("usage", "audit").wants(exitOK)
+	s.run("invoices").wants(exitFindings, "a window with a total of 11 has usage of both sides", "1 equal, 0 differ")
+	s.run("doctor").wants(exitFindings, "1 invoice line")
+	s.run("invoices", "carry").wants(exitFailed, "none of this usage can be carried")
+	var preview struct{ Token string }
+	s.run("invoices", "write-off", "--json").json(&preview)
+	s.run("invoices", "write-off", "--yes", "--token", preview.Token, "--reason", "checked").wants(exitOK, "written off")
+	s.run("invoices", "late").wants(exitOK)
+}
+
+// The last release counts by calendar month. The first learnt period credits what it has sent.
+func TestFirstPeriodCreditsWhatWasSent(t *testing.T) {
+	for keep, want := range map[string]string{"168h": "c[{6}]", "1h": "c[{3}]"} { // without the rows, only later keys are known
+		t.Run(keep, func(t *testing.T) {
+			s := newSubscribed(t, sandbox.Readings{})
+			s.env = append(s.env, "WEIR_USAGE_KEEP="+keep)
+			s.subscribe(3*time.Hour, "c", "classic", "users")
+			s.db.Exec(t, `INSERT INTO weir.audits (kind, next_at) VALUES ('periods/stripe', now() + interval '1 day')`)
+			s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero) // so that no month ends in between
+			use := func(at time.Duration, keys ...string) {
+				s.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at, key) SELECT 'cus_c', 'users', $1, unnest($2::text[])`, s.zero.Add(at), keys)
+				s.work()
+			}
+			use(time.Hour, "a", "b", "x", "y")
+			use(4*time.Hour, "a", "b", "c", "d")
+			s.db.Exec(t, `DELETE FROM weir.audits`)
+			use(5*time.Hour, "a", "x", "e")
+			s.invoiced(want)
+		})
+	}
 }
 
 func TestEdgesFollowTheCustomer(t *testing.T) {
@@ -225,6 +255,20 @@ func TestLevelsAreRepeated(t *testing.T) {
 	s.has("c 503, c 403", repeats, s.zero)
 	s.run("usage", "audit").wants(exitOK)
 	s.invoiced("c[{403}] empty[{0}]")
+}
+
+// A level is billed once in each period: also in one that no relay saw, and not again for a new price.
+func TestLevelsAreRepeatedOncePerPeriod(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero)
+	s.use(time.Hour, "c", "disk", 50)
+	s.work()
+	s.db.Exec(t, `UPDATE weir.audits SET at = $1`, s.zero.Add(time.Hour))
+	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1, 'price'), ('cus_c', $2, 'period'), ('cus_c', $3, 'period')`,
+		s.zero.Add(2*time.Hour), s.zero.Add(4*time.Hour), s.zero.Add(6*time.Hour))
+	s.work()
+	s.has("1 50, 4 50, 6 50", `SELECT string_agg(round(extract(epoch FROM (payload ->> 'timestamp')::timestamptz - $1) / 3600) || ' ' || (payload ->> 'value'),
+		', ' ORDER BY payload ->> 'timestamp') FROM weir.outbox`, s.zero)
 }
 
 func TestConflictingPeriodsFailDoctor(t *testing.T) {

@@ -26,6 +26,7 @@ type calendar struct {
 	relays   func() []home.Relay
 	repeated []string // meters
 	interval time.Duration
+	keep     time.Duration // usage.keep
 	log      *slog.Logger
 
 	failing, conflicts *prometheus.GaugeVec
@@ -37,7 +38,7 @@ const learnWithin = 10 * time.Second
 
 func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func() []home.Relay, registry prometheus.Registerer) (*calendar, error) {
 	k := &calendar{
-		db: pool, relays: relays, interval: c.Reconcile.Interval, log: s.log, said: map[string]bool{},
+		db: pool, relays: relays, interval: c.Reconcile.Interval, keep: c.Usage.Keep, log: s.log, said: map[string]bool{},
 		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "periods_failing",
 			Help: "Whether the latest try to learn billing periods has failed, by exporter: 1 or 0. A key that may not read subscriptions is no failure.",
@@ -102,6 +103,7 @@ func (k *calendar) learn(ctx context.Context) time.Duration {
 		next, ran = min(next, due), true
 	}
 	if ran {
+		k.warn(ctx, "periods that were learnt late aren't recounted", count.Recount(ctx, k.db, k.keep))
 		states, _ := periods.States(ctx, k.db) // the round has said if the database fails
 		for _, s := range states {
 			k.failing.WithLabelValues(s.Lane).Set(oneIf(s.Error != ""))

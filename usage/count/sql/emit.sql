@@ -40,7 +40,7 @@ WITH due AS MATERIALIZED (
                   AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends
                   AND (SELECT address FROM weir.address(w)) IS NOT DISTINCT FROM d.address
            ), learnt AS MATERIALIZED (
-               SELECT e.at FROM weir.edges e WHERE e.tenant_key = d.tenant_key AND e.at IN (p.anchor, p.ends) AND e.learnt ? d.meter
+               SELECT e.at, e.recounted FROM weir.edges e WHERE e.tenant_key = d.tenant_key AND e.at IN (p.anchor, p.ends) AND e.learnt ? d.meter
            ), credit AS MATERIALIZED ( -- what windows of earlier periods have sent in this one, or are about to
                SELECT sum(coalesce(sent.value, 0)
                           + CASE WHEN m.next_at IS NOT NULL AND m.last_at < p.ends THEN greatest(m.total - m.emitted - coalesce(m.written_off, 0), 0) ELSE 0 END)
@@ -59,7 +59,7 @@ WITH due AS MATERIALIZED (
                   bool_or(from_at > d.from_at AND revision > 0) AS overtaken,
                   greatest(CASE WHEN d.aggregate = 'max' OR count(*) FILTER (WHERE own AND NOT follows) = 1 THEN max(total) FILTER (WHERE own AND NOT follows)
                                 ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own AND NOT follows)
-                           END, (SELECT * FROM credit))
+                           END, (SELECT c.* FROM credit c WHERE NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor AND recounted))) -- else all usage is known
                   - coalesce((SELECT * FROM credit), 0) - sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS owed
              FROM met) o
             WHERE d.aggregate IN ('max', 'unique')
