@@ -1,49 +1,87 @@
 package bulk
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
-
-	"github.com/jackc/pgx/v5"
+	"strings"
 
 	"github.com/weir-relay/weir/usage"
 )
 
 // Events is the kind of input whose records are raw usage.
-var Events = Kind[usage.Event]{noun: "event", object: "dimensions", put: record}
+var Events = Kind[usage.Event]{schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions"}, buildEvent}
 
-func record(ctx context.Context, tx pgx.Tx, events []usage.Event) (done landed, err error) {
-	recorded, err := usage.Record(ctx, tx, events...)
-	var refused *usage.RefusedError
-	if err != nil && !errors.As(err, &refused) {
-		return landed{}, err
-	}
-	if refused != nil {
-		for _, r := range refused.Events {
-			done.refused = append(done.refused, refusal{r.Index, r.Reason.String(), r.Reason == usage.Different})
+// buildEvent reads all cells, also after a mistake, so that the survey sees each of them.
+func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
+	for _, c := range cells {
+		var err error
+		switch c.name {
+		case "tenant_key":
+			e.TenantKey, err = s.word(c)
+		case "meter":
+			e.Meter, err = s.word(c)
+		case "key":
+			e.Key, err = s.word(c)
+		case "event_id":
+			e.ID, err = identifier(c, s)
+		case "source":
+			e.Source, err = identifier(c, s)
+		case "value":
+			e.Value, err = s.number(c)
+		case "at":
+			e.At, err = s.time(c)
+		case "dimensions":
+			err = dimensions(&e, c, s)
+		default:
+			var value string
+			if value, err = s.word(c); value != "" {
+				if e.Dimensions == nil {
+					e.Dimensions = map[string]string{}
+				}
+				e.Dimensions[strings.TrimPrefix(c.name, "dimensions.")] = value
+			}
 		}
+		first = cmp.Or(first, err)
 	}
-	done.existing = len(events) - recorded - len(done.refused)
-	return done, nil
+	return e, first
 }
 
-// Identify returns a check for the events of a file. An event without an ID is recognised by its line and the file's
-// name, so that a file can be loaded again.
-func Identify(name string) func(*Record[usage.Event]) error {
-	return func(r *Record[usage.Event]) error {
-		e := &r.Item
-		switch {
-		case e.At.IsZero():
-			return errors.New("at is missing: say when it happened, as in 2026-03-01T14:03:07Z")
-		case e.ID != "":
-		case e.Source != "":
-			return errors.New("has a source and no event_id: add the event_id, or leave out both")
-		case name == "":
-			return errors.New("has no event_id, and standard input has no name by which to recognise the line: add --name")
-		default:
-			e.Source, e.ID = "import/"+name, fmt.Sprint("line ", r.Line)
-		}
-		return e.Validate()
+// identifier refuses spaces around an id instead of removing them: the id may be recorded with them or without.
+func identifier(c cell, s *spelling) (string, error) {
+	word, err := s.word(c)
+	if word != "" && word != c.text {
+		return "", fmt.Errorf("%s is %.40q, with a space around it: remove the space, unless the event is recorded with it", c.name, c.text)
 	}
+	return word, err
+}
+
+// dimensions reads a cell that holds a JSON object, by the rules of package usage.
+func dimensions(e *usage.Event, c cell, s *spelling) error {
+	text, err := s.object(c)
+	if text == nil {
+		return err
+	}
+	var read usage.Event
+	if err := read.UnmarshalJSON(fmt.Appendf(nil, `{"dimensions":%s}`, text)); err != nil {
+		return err
+	}
+	if len(read.Dimensions) > 0 {
+		e.Dimensions = read.Dimensions
+	}
+	return nil
+}
+
+// identifiable returns why an event of the file with a name couldn't be stored, or recognised in a later import.
+func identifiable(e usage.Event, name string) error {
+	switch {
+	case e.At.IsZero():
+		return errors.New("at is missing: say when it happened, as in 2026-03-01T14:03:07Z")
+	case e.ID != "":
+	case e.Source != "":
+		return errors.New("has a source and no event_id: add the event_id, or leave out both")
+	case name == "":
+		return errors.New("has no event_id, and the input has no name by which to recognise the line: add --name")
+	}
+	return e.Validate()
 }

@@ -2,58 +2,159 @@ package bulk
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/outbox"
 )
 
 // Items is the kind of input whose records are items for the outbox.
-var Items = Kind[outbox.Item]{noun: "item", object: "payload", clean: unlisted, put: enqueue}
+var Items = Kind[outbox.Item]{schema{noun: "item", keys: keysOf[outbox.Item](), object: "payload",
+	inner: []string{"customer", "meter", "feature", "value", "timestamp", "period_start", "received_at"}, clean: unlisted}, buildItem}
 
-func enqueue(ctx context.Context, tx pgx.Tx, items []outbox.Item) (done landed, err error) {
-	receipts, err := outbox.Enqueue(ctx, tx, items...)
-	var mismatch *outbox.PayloadMismatchError
-	if err != nil && !errors.As(err, &mismatch) {
-		return landed{}, err
+func buildItem(cells []cell, s *spelling) (it outbox.Item, first error) {
+	var fields []cell // of the payload
+	for _, c := range cells {
+		var err error
+		switch to := textOf(&it, c.name); {
+		case to != nil:
+			*to, err = s.word(c)
+		case c.name == "payload":
+			var text json.RawMessage
+			if text, err = s.object(c); text != nil {
+				it.Payload, err = respell(text, s)
+			}
+		default:
+			fields = append(fields, c)
+		}
+		first = cmp.Or(first, err)
 	}
-	for _, r := range receipts {
-		if r.Existing {
-			done.existing++
+	if fields != nil {
+		text, err := join(fields, s)
+		if first = cmp.Or(first, err); text != nil {
+			it.Payload = text
 		}
 	}
-	if mismatch != nil {
-		for _, m := range mismatch.Items {
-			done.existing--
-			done.refused = append(done.refused, refusal{m.Index, fmt.Sprintf("item %d already exists with another payload, and stays as it is: "+
-				"to bill a changed amount, enqueue the difference with a new subject_ref", m.ID), true})
-		}
-	}
-	return done, nil
+	return it, first
 }
 
-// Complete sets the fields that the line of an item omits.
-func Complete(item *outbox.Item, defaults outbox.Item) {
-	for _, f := range []struct{ value, fallback *string }{
-		{&item.TenantKey, &defaults.TenantKey},
-		{&item.SubjectKind, &defaults.SubjectKind},
-		{&item.Exporter, &defaults.Exporter},
-		{&item.DestinationAccount, &defaults.DestinationAccount},
-		{&item.Mode, &defaults.Mode},
-		{&item.MappingVersion, &defaults.MappingVersion},
-		{&item.Source, &defaults.Source},
-	} {
-		if *f.value == "" {
-			*f.value = *f.fallback
+// textOf returns the field of an item that has a key, or nil for the payload.
+func textOf(it *outbox.Item, key string) *string {
+	switch key {
+	case "tenant_key":
+		return &it.TenantKey
+	case "subject_kind":
+		return &it.SubjectKind
+	case "subject_ref":
+		return &it.SubjectRef
+	case "exporter":
+		return &it.Exporter
+	case "destination_account":
+		return &it.DestinationAccount
+	case "mode":
+		return &it.Mode
+	case "mapping_version":
+		return &it.MappingVersion
+	case "order_key":
+		return &it.OrderKey
+	case "source":
+		return &it.Source
+	case "traceparent":
+		return &it.Traceparent
+	case "quarantine_reason":
+		return &it.QuarantineReason
+	}
+	return nil
+}
+
+// isUsage reports whether a payload is for a billing provider. The fields of any other payload stay as they are.
+func isUsage(has func(key string) bool) bool {
+	return has("customer") && (has("meter") || has("feature"))
+}
+
+// join makes a payload of columns. An empty cell counts as missing.
+func join(cells []cell, s *spelling) (json.RawMessage, error) {
+	billed := isUsage(func(key string) bool {
+		return slices.ContainsFunc(cells, func(c cell) bool { return c.name[len("payload."):] == key })
+	})
+	var first error
+	fields := make(map[string]any, len(cells))
+	for _, c := range cells {
+		key, text := strings.TrimPrefix(c.name, "payload."), c.text
+		if c.form == literal {
+			fields[key] = json.RawMessage(text)
+			continue
+		}
+		if billed && text != "" {
+			var err error
+			text, err = usageField(key, c, s)
+			first = cmp.Or(first, err)
+		}
+		if text != "" && !slices.Contains(s.Null, text) {
+			fields[key] = text
 		}
 	}
+	if first != nil || len(fields) == 0 {
+		return nil, first
+	}
+	return json.Marshal(fields)
+}
+
+// respell rewrites the strings of a payload of usage that a provider wouldn't take as they are.
+func respell(text json.RawMessage, s *spelling) (json.RawMessage, error) {
+	var fields payload.Fields
+	if strict.Unmarshal(text, &fields) != nil || !isUsage(func(key string) bool { return fields[key] != nil }) {
+		return text, nil
+	}
+	changed := false
+	for _, key := range [...]string{"value", "timestamp", "period_start", "received_at"} {
+		given, _ := fields.Word(key)
+		if given == "" {
+			continue
+		}
+		read, err := usageField(key, cell{"payload." + key, given, quoted}, s)
+		if err != nil {
+			return text, err
+		}
+		if read != given {
+			fields[key], changed = fmt.Appendf(nil, "%q", read), true
+		}
+	}
+	if !changed {
+		return text, nil
+	}
+	return json.Marshal(fields)
+}
+
+// usageField returns a field of a payload of usage as a provider takes it. A field that is written so already stays as
+// it is, so that its item equals one that another producer has enqueued.
+func usageField(key string, c cell, s *spelling) (string, error) {
+	switch key {
+	case "customer", "meter", "feature":
+		return s.word(c)
+	case "value":
+		return s.number(c)
+	case "timestamp", "period_start", "received_at":
+		if key != "timestamp" && isMarker(c.text) {
+			return s.word(c)
+		}
+		t, err := s.time(c)
+		if err != nil || t.IsZero() {
+			return "", err
+		}
+		if _, err := time.Parse(time.RFC3339, c.text); err == nil && c.text[13] == ':' && !strings.Contains(c.text, ",") {
+			return c.text, nil
+		}
+		return t.UTC().Format(time.RFC3339Nano), nil
+	}
+	return c.text, nil
 }
 
 // unlisted converts a line that weir list --json has printed back to an item: it drops the keys that an item doesn't

@@ -7,32 +7,49 @@ import (
 	"io"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/usage"
 )
 
-// Load loads the records of a file into the database in batches. Without a database it only checks them. The summary is
-// valid even with an error.
-func Load[T any](ctx context.Context, kind Kind[T], records Reader[T], db *connect.Pool, o Options[T]) (Summary, error) {
-	l := &loader[T]{Options: o, kind: kind, db: db}
-	err := l.load(ctx, records)
-	return l.Summary, err
+// Target is where records go: an *Import or an Enqueue.
+type Target[T any] interface {
+	// plan compares the file with the database, which may be nil, and completes the origin of refused lines.
+	plan(context.Context, *File[T], *connect.Pool, *Origin) error
+	// check completes a record, and returns why it must not be loaded. It runs while put does.
+	check(*Record[T]) error
+	put(context.Context, pgx.Tx, []Record[T]) (landed, error)
+}
+
+// landed is what became of the items of a transaction that are in the database now, or were before. The others are new.
+type landed struct {
+	existing int
+	refused  []refusal
+}
+
+// refusal is an item that isn't in the database.
+type refusal struct {
+	index    int
+	why      string
+	mismatch bool // there is another item in its place
 }
 
 // Options are the options of Load.
-type Options[T any] struct {
-	Batch  int                                    // records in one transaction
-	Check  func(*Record[T]) error                 // completes a record, and returns why it must not be loaded
-	Report func(record Record[T], problem string) // is called for each record that isn't loaded as it is
+type Options struct {
+	Batch    int           // records in one transaction
+	DryRun   bool          // load everything in one transaction, and roll it back
+	Progress io.Writer     // gets the bytes of the file as they are loaded
+	Report   func(Refused) // is called for each record that isn't loaded as it is
 }
 
-// Summary counts the records so far, by result.
+// Summary counts the records so far, by result. In a dry run it counts what a real run would do.
 type Summary struct {
 	Read       int64 `json:"read"`
-	Valid      int64 `json:"valid,omitempty"` // if records are only checked
+	Valid      int64 `json:"valid,omitempty"` // in a dry run
 	Inserted   int64 `json:"inserted"`
 	Existing   int64 `json:"existing"`
 	Mismatched int64 `json:"mismatched"`
@@ -41,65 +58,110 @@ type Summary struct {
 	UpTo int `json:"-"` // the last committed line
 }
 
-// loader loads records into the database.
-type loader[T any] struct {
-	Options[T]
-	Summary
-	kind Kind[T]
-	db   *connect.Pool // nil if records are only checked
+// Load loads the records of a file into the database in batches. Without a database it only checks them. The summary is
+// valid even with an error.
+func Load[T any](ctx context.Context, f *File[T], target Target[T], db *connect.Pool, o Options) (Summary, error) {
+	l := &loader[T]{Options: o, target: target, origin: Origin{Dialect: f.dialect, Header: f.header}}
+	if err := target.plan(ctx, f, db, &l.origin); err != nil {
+		return Summary{}, err
+	}
+	switch {
+	case db == nil:
+	case o.DryRun:
+		tx, err := db.Begin(ctx)
+		if err != nil {
+			return Summary{}, fmt.Errorf("begin: %w", err)
+		}
+		defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // a connection that is lost commits nothing either
+		l.begin = tx.Begin
+	default:
+		l.begin = db.Begin
+	}
+	err := l.load(ctx, f)
+	return l.Summary, err
 }
 
-func (l *loader[T]) load(ctx context.Context, records Reader[T]) error {
+// loader loads records into the database.
+type loader[T any] struct {
+	Options
+	Summary
+	target Target[T]
+	origin Origin
+	begin  func(context.Context) (pgx.Tx, error) // nil if records are only checked
+}
+
+// load reads the next batch while Postgres stores one.
+func (l *loader[T]) load(ctx context.Context, f *File[T]) error {
+	var reader crash.Group
+	defer reader.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	batches := make(chan []Record[T])
+	unread := errors.New("the reader has crashed")
+	reader.Go(func() {
+		defer close(batches)
+		unread = l.read(ctx, f, batches)
+	})
+	for batch := range batches {
+		l.Read += int64(len(batch))
+		batch = slices.DeleteFunc(batch, func(r Record[T]) bool {
+			if r.Err != nil {
+				l.bad(r, r.Err)
+			}
+			return r.Err != nil
+		})
+		if len(batch) == 0 {
+			continue
+		}
+		if err := l.put(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return unread
+}
+
+func (l *loader[T]) read(ctx context.Context, f *File[T], batches chan<- []Record[T]) error {
 	const bytes = 8 << 20 // of payloads in one batch
 	var batch []Record[T]
 	var held int
 	flush := func() error {
-		if len(batch) == 0 {
+		select {
+		case batches <- batch:
+			batch, held = make([]Record[T], 0, len(batch)), 0
 			return nil
-		}
-		err := l.put(ctx, batch)
-		batch, held = nil, 0
-		return err
-	}
-	for {
-		if err := ctx.Err(); err != nil {
+		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		r, err := records.Next()
-		if errors.Is(err, io.EOF) {
-			return flush()
-		}
-		if err != nil {
-			return errors.Join(fmt.Errorf("read: %w", err), flush())
-		}
-		l.Read++
-		if r.Err == nil {
-			r.Err = l.Check(&r)
-		}
-		if r.Err != nil {
-			l.bad(r, r.Err)
-			continue
-		}
-		batch = append(batch, r)
-		held += len(r.Input)
-		if len(batch) >= l.Batch || held >= bytes {
-			if err := flush(); err != nil {
-				return err
-			}
-		}
 	}
+	err := f.each(ctx, l.Progress, func(r Record[T]) error {
+		if r.Err == nil {
+			r.Err = l.target.check(&r)
+		}
+		if batch, held = append(batch, r), held+len(r.Input); len(batch) < l.Batch && held < bytes {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
 }
 
 // bad counts and reports a record that isn't loaded.
 func (l *loader[T]) bad(r Record[T], err error) {
 	l.Bad++
-	l.Report(r, err.Error())
+	l.report(r, err.Error())
+}
+
+func (l *loader[T]) report(r Record[T], problem string) {
+	l.Report(Refused{r.Line, problem, r.Input, &l.origin})
 }
 
 // put loads a batch in one transaction. One bad record would fail the others, so if a batch fails because of its
 // data, put halves it until the bad records stand alone.
 func (l *loader[T]) put(ctx context.Context, batch []Record[T]) error {
-	if l.db == nil {
+	if l.begin == nil {
 		l.Valid += int64(len(batch))
 		return nil
 	}
@@ -133,16 +195,12 @@ func (l *loader[T]) attempt(ctx context.Context, batch []Record[T]) error {
 }
 
 func (l *loader[T]) transact(ctx context.Context, batch []Record[T]) error {
-	tx, err := l.db.Begin(ctx)
+	tx, err := l.begin(ctx)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // after Commit there is nothing to roll back
-	items := make([]T, len(batch))
-	for i := range batch {
-		items[i] = batch[i].Item
-	}
-	done, err := l.kind.put(ctx, tx, items)
+	done, err := l.target.put(ctx, tx, batch)
 	if err != nil {
 		return err
 	}
@@ -157,7 +215,10 @@ func (l *loader[T]) transact(ctx context.Context, batch []Record[T]) error {
 		} else {
 			l.Bad++
 		}
-		l.Report(batch[r.index], r.why)
+		l.report(batch[r.index], r.why)
+	}
+	if l.DryRun {
+		l.Valid = l.Inserted + l.Existing
 	}
 	l.UpTo = batch[len(batch)-1].Line
 	return nil

@@ -13,26 +13,28 @@ import (
 	"github.com/weir-relay/weir/outbox"
 )
 
-// reading is what a reader makes of an input: the lines of the good records, and what is wrong with the others.
-func reading(t testing.TB, r Reader[outbox.Item], err error) (good []int, bad map[int]string) {
+func open[T any](t testing.TB, kind Kind[T], input string, d Dialect) (*File[T], error) {
+	return Open(t.Context(), kind, io.NewSectionReader(strings.NewReader(input), 0, int64(len(input))), "-", d)
+}
+
+// reading returns the lines of the good records of a file, and what is wrong with the others.
+func reading(t testing.TB, f *File[outbox.Item], err error) (good []int, bad map[int]string) {
 	t.Helper()
 	bad = map[int]string{}
-	for {
-		var rec Record[outbox.Item]
-		if err == nil {
-			rec, err = r.Next()
-		}
-		switch {
-		case errors.Is(err, io.EOF):
-			return good, bad
-		case err != nil:
-			t.Fatal(err)
-		case rec.Err != nil:
-			bad[rec.Line] = rec.Err.Error()
-		default:
-			good = append(good, rec.Line)
-		}
+	if err == nil {
+		err = f.each(t.Context(), io.Discard, func(r Record[outbox.Item]) error {
+			if r.Err != nil {
+				bad[r.Line] = r.Err.Error()
+			} else {
+				good = append(good, r.Line)
+			}
+			return nil
+		})
 	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return good, bad
 }
 
 // Whatever a record holds, it is reported with its line, and those around it are read.
@@ -57,7 +59,7 @@ func TestCSVRecords(t *testing.T) {
 		"bytes":                 {"a,\xff\nb,2\n", []int{3}, map[int]string{2: "payload.a is not valid UTF-8"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, err := NewCSV(strings.NewReader("subject_ref,payload.a\n"+tt.input), ",", Items)
+			r, err := open(t, Items, "subject_ref,payload.a\n"+tt.input, Dialect{Encoding: "utf-8"})
 			good, bad := reading(t, r, err)
 			if !slices.Equal(good, tt.good) || len(bad) != len(tt.bad) {
 				t.Errorf("good %v, bad %v", good, bad)
@@ -78,11 +80,10 @@ func TestHeadersAreBounded(t *testing.T) {
 		"one long column": {strings.Repeat("x", maxRecord/2), "2097152 bytes long"},
 		"too long":        {strings.Repeat("x", maxRecord+1), "is longer than 4.0 MiB"},
 		"quote":           {"\"subject_ref\nmode\n", "isn't closed"},
-		"UTF-16":          {"\xff\xfem\x00o\x00", "UTF-16"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			began := time.Now()
-			_, err := NewCSV(strings.NewReader(tt.header), ",", Items)
+			_, err := open(t, Items, tt.header, Dialect{Format: "csv"})
 			if err == nil || !strings.Contains(err.Error(), tt.want) || len(err.Error()) > 1000 {
 				t.Errorf("want %q in a short error, got %.300v", tt.want, err)
 			}
@@ -109,39 +110,38 @@ func manyColumns(n int) string {
 func TestCSVOfSpreadsheets(t *testing.T) {
 	for _, comma := range []string{",", ";", "\t", "¦"} {
 		input := "\xef\xbb\xbf" + strings.ReplaceAll("\"subject_ref\",\"payload.a\"\r\n\"a, ¢\",\"1;2\"\r\n", "\",\"", "\""+comma+"\"")
-		r, err := NewCSV(strings.NewReader(input), comma, Items)
+		r, err := open(t, Items, input, Dialect{Delimiter: comma})
 		if good, bad := reading(t, r, err); !slices.Equal(good, []int{2}) || len(bad) > 0 {
 			t.Errorf("%q: good %v, bad %v", comma, good, bad)
 		}
 	}
 }
 
-// endless is a line of many bytes, without holding them.
-type endless struct{ left int }
+// endless is a text with a long run of x in its middle, without holding it.
+type endless struct {
+	begin, end string
+	size       int64
+}
 
-func (e *endless) Read(p []byte) (int, error) {
-	if e.left == 0 {
-		return 0, io.EOF
-	}
-	n := min(len(p), e.left)
-	for i := range n {
+func (e endless) ReadAt(p []byte, at int64) (int, error) {
+	for i := range p {
 		p[i] = 'x'
 	}
-	e.left -= n
-	return n, nil
+	if at < int64(len(e.begin)) {
+		copy(p, e.begin[at:])
+	}
+	if tail := e.size - int64(len(e.end)) - at; tail < int64(len(p)) {
+		copy(p[max(tail, 0):], e.end[max(-tail, 0):])
+	}
+	return len(p), nil
 }
 
 func TestLongLinesTakeNoMemory(t *testing.T) {
-	for format, begin := range map[string]string{"ndjson": `{"x":"`, "csv": "subject_ref,payload.a\na,\""} {
-		const size = 1 << 30
-		last := map[string]string{"ndjson": "\n{}\n", "csv": "\"\nb,2\n"}[format]
-		open := func(in io.Reader) (Reader[outbox.Item], error) { return NewNDJSON(in, Items) }
-		if format == "csv" {
-			open = func(in io.Reader) (Reader[outbox.Item], error) { return NewCSV(in, ",", Items) }
-		}
+	const size = 1 << 29
+	for format, text := range map[string]endless{"ndjson": {`{"x":"`, "\n{}\n", size}, "csv": {"subject_ref,payload.a\na,\"", "\"\nb,2\n", size}} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		r, err := open(io.MultiReader(strings.NewReader(begin), &endless{size}, strings.NewReader(last)))
+		r, err := Open(t.Context(), Items, io.NewSectionReader(text, 0, size), "-", Dialect{})
 		good, bad := reading(t, r, err)
 		runtime.ReadMemStats(&after)
 		if len(good) != 1 || len(bad) != 1 {
@@ -154,13 +154,15 @@ func TestLongLinesTakeNoMemory(t *testing.T) {
 }
 
 func FuzzLines(f *testing.F) {
-	f.Add([]byte(`{"tenant_key":"t1","subject_ref":"a","payload":{"customer":"cus_1","value":"1"}}`))
-	f.Add([]byte("{}\n\r\n[]"))
-	f.Fuzz(func(t *testing.T, input []byte) {
-		r, err := NewNDJSON(strings.NewReader(string(input)), Items)
-		for err == nil {
-			_, err = r.Next()
+	f.Add(`{"tenant_key":"t1","subject_ref":"a","payload":{"customer":"cus_1","value":"1"}}`)
+	f.Add("{}\n\r\n[]")
+	f.Add("meter;value;at\nm;1.234,5;Thu Dec 24 14:03:07 CET 2026")
+	f.Add(`{"line":2,"input":"a,b","origin":{"delimiter":",","header":["mode","source"]}}`)
+	f.Fuzz(func(t *testing.T, input string) {
+		if r, err := open(t, Items, input, Dialect{}); err == nil {
+			reading(t, r, err)
 		}
+		open(t, Events, input, Dialect{}) //nolint:errcheck // it must not panic
 	})
 }
 
@@ -171,15 +173,11 @@ func FuzzCSV(f *testing.F) {
 	f.Add("a¦\"b¦\n\"¢¦\n")
 	f.Fuzz(func(t *testing.T, input string) {
 		for _, comma := range []string{",", "¦"} {
-			if r, err := NewCSV(strings.NewReader(input), comma, Items); err == nil {
+			if r, err := open(t, Items, input, Dialect{Delimiter: comma}); err == nil {
 				reading(t, r, err)
 			}
-			s, err := split(strings.NewReader(input), &quotes{comma: comma})
-			if err != nil {
-				return
-			}
-			mine := &csvReader[outbox.Item]{in: s, comma: []rune(comma)[0], buffer: newBuffer()}
-			theirs := csv.NewReader(strings.NewReader(strings.TrimPrefix(input, "\xef\xbb\xbf")))
+			mine := newCSV(strings.NewReader(input), comma)
+			theirs := csv.NewReader(strings.NewReader(input))
 			theirs.Comma, theirs.FieldsPerRecord = mine.comma, -1
 			for {
 				p, got, err := mine.read()

@@ -1,16 +1,17 @@
-// Package bulk reads items and events from NDJSON and CSV, each with its line number, and loads them into the database
-// in batches.
+// Package bulk reads items and events from files as other programs save them, and loads them in batches.
+//
+// A file is read twice. Open reads all of it and records nothing: it finds the one way in which the file can be read,
+// or returns a Doubt that names the flag which settles it. Load then reads it in that way.
+//
+//	bytes ─unpack─► UTF-8 ─csvRows, jsonLines, jsonValues─► cells ─Kind, spelling─► Record ─Target─► database
+//
+// A line that is wrong in every reading is reported, and doesn't affect the others.
 package bulk
 
 import (
-	"context"
 	"fmt"
 	"reflect"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // Record is one item of the input, or the reason why it can't be read.
@@ -19,6 +20,8 @@ type Record[T any] struct {
 	Item  T
 	Err   error
 	Input string // its text
+
+	index int // its place among the records, counted from 0
 }
 
 // InputError is a mistake in the input, or in the flags that describe it, that makes all of the input unreadable.
@@ -26,47 +29,53 @@ type InputError struct{ error }
 
 func inputError(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
-// Reader yields the records of an input, then io.EOF. Any other error ends the input.
-type Reader[T any] interface {
-	Next() (Record[T], error)
-}
+// Doubt says that a file can be understood in two ways, and how to settle it. Nothing of the file is loaded.
+type Doubt struct{ error }
+
+func doubt(format string, args ...any) error { return Doubt{fmt.Errorf(format, args...)} }
 
 // Kind is what the records of an input are.
 type Kind[T any] struct {
+	schema
+	build func([]cell, *spelling) (T, error)
+}
+
+// schema is the part of a Kind that the formats need.
+type schema struct {
 	noun   string
-	object string // a key whose own keys may be columns, as in payload.customer
+	keys   []string
+	object string   // a key whose own keys may be columns, as in payload.customer
+	inner  []string // keys of the object whose case is known
 
-	clean func([]byte) []byte // changes a line of NDJSON before it is parsed; may be nil
-	put   func(context.Context, pgx.Tx, []T) (landed, error)
+	clean func([]byte) []byte // changes a JSON object before it is parsed; may be nil
 }
 
-// landed is what became of the items of a transaction that are in the database now, or were before. The others are new.
-type landed struct {
-	existing int
-	refused  []refusal
+// row is a record in any format, before its cells have a meaning.
+type row struct {
+	line  int
+	input string
+	cells []cell // valid until the next row is read
+	err   error
 }
 
-// refusal is an item that isn't in the database.
-type refusal struct {
-	index    int
-	why      string
-	mismatch bool // there is another item in its place
+// rows yields the rows of an input, then io.EOF. Any other error ends the input.
+type rows interface {
+	next() (row, error)
 }
 
-// maxName limits the length of a key, also in messages.
-const maxName = 256
-
-// unknownKey returns the error for a key or column that an item doesn't have.
-func (k Kind[T]) unknownKey(name, what string) error {
-	keys := keysOf[T]()
-	if len(name) > maxName {
-		return fmt.Errorf("the %s %q… isn't one of an %s: there are %s", what, name[:maxName], k.noun, strings.Join(keys, ", "))
-	}
-	if near := setting.Nearest(name, keys); near != "" {
-		return fmt.Errorf("the %s %q isn't one of an %s; did you mean %s?", what, name, k.noun, near)
-	}
-	return fmt.Errorf("the %s %q isn't one of an %s: there are %s", what, name, k.noun, strings.Join(keys, ", "))
+// cell is a value under one of the schema's keys.
+type cell struct {
+	name, text string
+	form       form
 }
+
+type form int
+
+const (
+	plain   form = iota // a field of CSV
+	quoted              // a string of JSON
+	literal             // any other value of JSON, as it is written
+)
 
 // keysOf returns the names of an item's fields in JSON.
 func keysOf[T any]() []string {

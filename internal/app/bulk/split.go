@@ -2,7 +2,6 @@ package bulk
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"io"
 )
@@ -26,21 +25,8 @@ type piece struct {
 	open     bool // the input ended inside quotes
 }
 
-// split skips the byte order mark that some programs write before UTF-8, and refuses UTF-16.
-func split(in io.Reader, q *quotes) (*splitter, error) {
-	s := &splitter{in: bufio.NewReaderSize(in, 64<<10), quotes: q}
-	head, err := s.in.Peek(3)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	if bytes.HasPrefix(head, []byte("\xff\xfe")) || bytes.HasPrefix(head, []byte("\xfe\xff")) {
-		return nil, inputError("the input is UTF-16: save it as UTF-8, or convert it with iconv -f UTF-16 -t UTF-8")
-	}
-	if string(head) == "\xef\xbb\xbf" {
-		_, err = s.in.Discard(len(head))
-		return s, err
-	}
-	return s, nil
+func split(in io.Reader, q *quotes) *splitter {
+	return &splitter{in: bufio.NewReaderSize(in, headSize), quotes: q}
 }
 
 // next returns the next record, then io.EOF.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +17,8 @@ func (a *app) enqueueCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "enqueue [FILE|-]",
 		Short: "Enqueue items from an NDJSON or CSV file",
-		Long: `Enqueue items from NDJSON, with one item a line, or from CSV with a header.
+		Long: `Enqueue items from NDJSON, a JSON array, or CSV with a header. weir detects how the file is
+written. If it can be read in two ways, nothing is enqueued, and the message names a flag.
 
 The keys or columns are tenant_key, subject_kind, subject_ref, exporter, destination_account,
 mode, mapping_version, payload, order_key, source, traceparent and quarantine_reason. In CSV,
@@ -32,14 +32,14 @@ the other lines are still enqueued. A payload that Stripe would always refuse is
 To send existing items somewhere else, you can also enqueue the output of weir list --json.`,
 		Example: `  weir enqueue usage.ndjson
   weir enqueue usage.csv --mode live --mapping-version 2025-01 --errors bad.ndjson
-  psql -c "COPY (…) TO STDOUT" | weir enqueue - --dry-run`,
+  psql -c "COPY (…) TO STDOUT CSV HEADER" | weir enqueue - --dry-run`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			name := "-"
 			if len(args) > 0 {
 				name = args[0]
 			}
-			if o.example && (len(args) > 0 || o.format != "") {
+			if o.example && (len(args) > 0 || o.Format != "") {
 				return usagef("--example generates the items: remove the file and --format")
 			}
 			return a.enqueue(c.Context(), name, o)
@@ -66,21 +66,14 @@ type enqueueOptions struct {
 	defaults outbox.Item
 }
 
-func (a *app) enqueue(ctx context.Context, name string, o enqueueOptions) (err error) {
-	var input io.ReadCloser
-	size := int64(-1)
-	if o.example {
-		usage, err := a.example(ctx, o.dryRun, o.defaults)
-		if err != nil {
-			return err
-		}
-		input = io.NopCloser(usage)
-	} else if input, size, err = a.open(name); err != nil {
+func (a *app) enqueue(ctx context.Context, path string, o enqueueOptions) error {
+	target := bulk.Enqueue{Defaults: o.defaults, Sendable: func(it outbox.Item) error { return admin.Sendable(it, time.Now()) }}
+	if !o.example {
+		return loadFile(ctx, a, o.loading, path, bulk.Items, target)
+	}
+	usage, err := a.example(ctx, o.dryRun, o.defaults)
+	if err != nil {
 		return err
 	}
-	defer input.Close()
-	return load(ctx, a, o.loading, file{name, input, size}, bulk.Items, func(r *bulk.Record[outbox.Item]) error {
-		bulk.Complete(&r.Item, o.defaults)
-		return admin.Sendable(r.Item, time.Now())
-	})
+	return load(ctx, a, o.loading, path, usage, bulk.Items, target)
 }

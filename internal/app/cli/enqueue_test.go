@@ -60,7 +60,7 @@ func TestEnqueueBadLines(t *testing.T) {
 		`{"tenat_key":"x"}`,
 		`[1,2]`,
 		`null`,
-		strings.Replace(usage("mode", "1"), `"test"`, `7`, 1),
+		strings.Replace(usage("mode", "1"), `"test"`, `7.5`, 1),
 		strings.Replace(usage("mode", "1"), `"test"`, `"prod"`, 1),
 		strings.Replace(usage("nul", "1"), "cus_1", `cus_\u0000`, 1),
 		strings.Replace(usage("overflow", "1"), `"value":"1"`, `"value":1e999999`, 1), // only Postgres finds this one
@@ -72,7 +72,7 @@ func TestEnqueueBadLines(t *testing.T) {
 	r := c.run("enqueue", file, "--errors", refused).wants(exitFindings,
 		"line 4: is not one JSON object", "line 5: is not one JSON object", "line 6: is not one JSON object",
 		"line 7: is not valid UTF-8", `line 8: the key "tenat_key" isn't one of an item; did you mean tenant_key?`,
-		"line 9: is an array: need an object", "line 10: ", "line 11: mode is a number: need a string",
+		"line 9: is an array: need an object", "line 10: ", "line 11: mode is 7.5: need a string or a whole number",
 		`line 12: mode is "prod": use live or test`, "line 13: payload holds", "line 14: ", "line 15: is longer than 4.0 MiB",
 		"15 records read: 3 enqueued, 0 already there, 0 already there with another payload, 12 invalid")
 	for _, line := range []string{"line 1:", "line 2:", "line 3:", "line 16:", "line 17:"} {
@@ -155,7 +155,7 @@ func TestEnqueueCSV(t *testing.T) {
 		"\r\n" +
 		`t1,f,test,1,cus_3,1,` + "\r\n" +
 		`t1,"never closed,test,1,x,1,` + "\r\n" + "lost,lost\r\n"
-	c.run("enqueue", "--format", "csv", "--exporter", "free").wants(exitFindings,
+	c.run("enqueue", "--encoding", "utf-8", "--exporter", "free").wants(exitFindings,
 		"line 5: has 3 columns, the header has 7", "line 6: ", "line 7: payload.customer is not valid UTF-8",
 		"line 10: ", "takes everything up to line", "3 enqueued", "4 invalid")
 	var got string
@@ -176,7 +176,7 @@ func TestEnqueueRefusals(t *testing.T) {
 		"column":      {"tenat_key,payload\n", []string{"--format", "csv"}, "did you mean tenant_key?"},
 		"twice":       {"mode,mode\n", []string{"--format", "csv"}, `"mode" twice`},
 		"two ways":    {"payload,payload.a\n", []string{"--format", "csv"}, "both payload and payload.a"},
-		"semicolons":  {"mode;payload\n", []string{"--format", "csv"}, "--delimiter"},
+		"colons":      {"mode:payload\n", []string{"--format", "csv"}, "--delimiter"},
 		"delimiter":   {"", []string{"--format", "csv", "--delimiter", "::"}, "need one character"},
 		"format":      {"", []string{"--format", "xml"}, "must be ndjson or csv"},
 		"extension":   {"", []string{"usage.xml"}, "usage.xml"},
@@ -205,7 +205,7 @@ func TestEnqueueTellsWhatCanNeverBeSent(t *testing.T) {
 	c := newCLI(t)
 	for payload, want := range map[string]string{
 		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"%s"}`:                   "0 invalid",
-		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2026-03-01 12:00"}`:     "line 1: payload can't be sent: timestamp names no time zone",
+		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2026-03-01 12:00"}`:     "line 1: payload.timestamp names no time zone",
 		`{"customer":"cus_1","meter":"m","value":1,"timestamp":1772366400000}`:          "write whole seconds, not milliseconds",
 		`{"customer":"cus_1","meter":"m","value":0.30000000000000004,"timestamp":1}`:    "value has more than 15 digits or 12 decimals: 0.30000000000000004: round it",
 		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2020-01-01T00:00:00Z"}`: "more than 35 days old",

@@ -19,26 +19,19 @@ import (
 func (a *app) example(ctx context.Context, dryRun bool, defaults outbox.Item) (io.Reader, error) {
 	now := time.Now()
 	usage, err := sample.Usage(now)
-	if err != nil || dryRun {
-		return usage, err
+	if err != nil {
+		return nil, err
 	}
-	records, err := bulk.NewNDJSON(usage, bulk.Items)
+	var first outbox.Item
+	if err := json.NewDecoder(usage).Decode(&first); err != nil {
+		return nil, fmt.Errorf("example: %w", err)
+	}
+	bulk.Complete(&first, defaults)
+	here, err := exampleTime(first)
 	if err != nil {
 		return nil, fmt.Errorf("example: %w", err)
 	}
-	first, err := records.Next()
-	if err == nil {
-		err = first.Err
-	}
-	if err != nil {
-		return nil, fmt.Errorf("example: %w", err)
-	}
-	bulk.Complete(&first.Item, defaults)
-	here, err := exampleTime(first.Item)
-	if err != nil {
-		return nil, fmt.Errorf("example: %w", err)
-	}
-	there, err := a.enqueuedTime(ctx, first.Item)
+	there, err := a.enqueuedTime(ctx, dryRun, first)
 	if err != nil {
 		return nil, err
 	}
@@ -49,9 +42,9 @@ func (a *app) example(ctx context.Context, dryRun bool, defaults outbox.Item) (i
 }
 
 // enqueuedTime returns the timestamp that the item has in the outbox, or zero if it isn't there.
-func (a *app) enqueuedTime(ctx context.Context, item outbox.Item) (time.Time, error) {
-	pool, err := a.pool(ctx)
-	if err != nil {
+func (a *app) enqueuedTime(ctx context.Context, dryRun bool, item outbox.Item) (time.Time, error) {
+	pool, err := a.loadingPool(ctx, dryRun)
+	if pool == nil {
 		return time.Time{}, err
 	}
 	defer pool.Close()

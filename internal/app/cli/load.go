@@ -8,23 +8,21 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/weir-relay/weir/internal/app/bulk"
+	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // loading holds the flags of commands that load a file.
 type loading struct {
-	format    string
-	delimiter string
-	errors    string
-	dryRun    bool
-	batch     int
-	words     wording
+	bulk.Dialect
+	errors string
+	dryRun bool
+	batch  int
+	words  wording
 }
 
 // wording is how a command speaks of what it loads.
@@ -37,54 +35,92 @@ type wording struct {
 
 func (o *loading) flags(flags *pflag.FlagSet, words wording) {
 	o.words = words
-	flags.StringVar(&o.format, "format", "", "`format` of the file: ndjson or csv (default: by the file's extension, otherwise ndjson)")
-	flags.StringVar(&o.delimiter, "delimiter", ",", "`character` between the columns of CSV")
-	flags.StringVar(&o.errors, "errors", "", "write the invalid lines to this `file`, as NDJSON")
-	flags.BoolVar(&o.dryRun, "dry-run", false, "check the lines, and load nothing")
+	flags.StringVar(&o.Format, "format", "", "`format` of the file: ndjson or csv (default: detected)")
+	flags.StringVar(&o.Delimiter, "delimiter", "", "`character` between the columns of CSV, or tab (default: detected)")
+	flags.StringVar(&o.Encoding, "encoding", "", "`name` of the file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)")
+	flags.IntVar(&o.HeaderLine, "header-line", 0, "`number` of the line that names the columns (default: detected)")
+	flags.StringVar(&o.Decimal, "decimal", "", "`sign` before the decimals: point or comma (default: detected)")
+	flags.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy or mdy (default: detected)")
+	flags.StringVar(&o.Zone, "zone", "", "time `zone` of times that name none, such as UTC or Europe/Berlin")
+	flags.StringArrayVar(&o.Null, "null", nil, "`text` that stands for a missing value, such as NULL, or '' for none; repeatable")
+	flags.StringArrayVar(&o.Columns, "column", nil, "read a column or key under another name, as `FROM=TO`; repeatable")
+	flags.StringArrayVar(&o.Ignore, "ignore", nil, "leave out this `column` or key; repeatable")
+	flags.StringVar(&o.errors, "errors", "", "write the refused lines to this `file`, which you can correct and load")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and load nothing")
 	flags.IntVar(&o.batch, "batch", 1000, "number of "+words.things+" in one transaction")
 }
 
-// file is an input with its size, or -1 if that is unknown.
-type file struct {
-	name  string
-	input io.Reader
-	size  int64
-}
-
-// open opens a file, or standard input if its name is -, and returns its size, or -1 if that is unknown.
-func (a *app) open(name string) (io.ReadCloser, int64, error) {
+// open opens a file, or standard input if its name is -.
+func (a *app) open(name string) (io.ReadCloser, error) {
 	if name == "-" {
-		return io.NopCloser(a.stdin), -1, nil
+		return io.NopCloser(a.stdin), nil
 	}
 	file, err := os.Open(name)
 	if err != nil {
-		return nil, 0, usageError{err}
+		return nil, usageError{err}
 	}
-	size := int64(-1)
-	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-		size = info.Size()
-	}
-	return file, size, nil
+	return file, nil
 }
 
-// load loads a file into the database. check completes a record, and returns why it must not be loaded.
-func load[T any](ctx context.Context, a *app, o loading, from file, kind bulk.Kind[T], check func(*bulk.Record[T]) error) (err error) {
-	if o.batch < 1 || o.batch > 10000 {
-		return usagef("--batch %d: must be between 1 and 10000", o.batch)
+// rereadable returns an input that can be read several times: a regular file up to its present end, and otherwise a
+// private copy, which done removes.
+func rereadable(input io.Reader) (data *io.SectionReader, done func(), err error) {
+	if file, ok := input.(*os.File); ok {
+		info, err := file.Stat()
+		if at, unseekable := file.Seek(0, io.SeekCurrent); err == nil && unseekable == nil && info.Mode().IsRegular() {
+			return io.NewSectionReader(file, at, info.Size()-at), func() {}, nil
+		}
 	}
-	bar := a.progress(from.size)
-	defer bar.Close()
-	records, err := reader(o, from.name, io.TeeReader(from.input, bar), kind)
-	var unreadable bulk.InputError
-	if errors.As(err, &unreadable) {
-		return usageError{err}
+	spool, err := os.CreateTemp("", "weir-input")
+	if err != nil {
+		return nil, nil, fmt.Errorf("keep a copy of the input: %w: set TMPDIR to a folder that weir may write to, or name a file", err)
 	}
+	kept := os.Remove(spool.Name()) != nil // where an open file can lose its name, not even a crash leaves it behind
+	done = func() {
+		if spool.Close(); kept {
+			os.Remove(spool.Name()) //nolint:errcheck // it is in the temporary folder
+		}
+	}
+	size, err := io.Copy(spool, input)
+	if err != nil {
+		done()
+		return nil, nil, fmt.Errorf("copy the input to %s: %w", os.TempDir(), err)
+	}
+	return io.NewSectionReader(spool, 0, size), done, nil
+}
+
+// loadFile loads the file with a path, or standard input if that is -.
+func loadFile[T any](ctx context.Context, a *app, o loading, path string, kind bulk.Kind[T], target bulk.Target[T]) error {
+	if path == "-" {
+		return load(ctx, a, o, path, a.stdin, kind, target)
+	}
+	input, err := a.open(path)
 	if err != nil {
 		return err
 	}
+	defer input.Close()
+	return load(ctx, a, o, path, input, kind, target)
+}
+
+// load loads an input into the database.
+func load[T any](ctx context.Context, a *app, o loading, path string, input io.Reader, kind bulk.Kind[T], target bulk.Target[T]) (err error) {
+	if o.batch < 1 || o.batch > 10000 {
+		return usagef("--batch %d: must be between 1 and 10000", o.batch)
+	}
+	data, done, err := rereadable(input)
+	if err != nil {
+		return err
+	}
+	defer done()
+	file, err := bulk.Open(ctx, kind, data, path, o.Dialect)
+	if err != nil {
+		return o.refusal(a.stderr, err)
+	}
+	bar := a.progress(max(data.Size(), 1))
+	defer bar.Close()
 	told := &complaints{bar: bar, stderr: a.stderr}
 	if o.errors != "" {
-		file, refused := private(o.errors, from.input, a.stdin)
+		file, refused := private(o.errors, input, a.stdin)
 		if refused != nil {
 			return usagef("--errors: %v", refused)
 		}
@@ -96,20 +132,16 @@ func load[T any](ctx context.Context, a *app, o loading, from file, kind bulk.Ki
 		told.file = json.NewEncoder(file)
 		told.file.SetEscapeHTML(false)
 	}
-	var pool *connect.Pool // nil: nothing is loaded
-	if !o.dryRun {
-		if pool, err = a.pool(ctx); err != nil {
-			return err
-		}
+	pool, err := a.loadingPool(ctx, o.dryRun)
+	if err != nil {
+		return err
+	}
+	if pool != nil {
 		defer pool.Close()
 	}
-	t, err := bulk.Load(ctx, kind, records, pool, bulk.Options[T]{
-		Batch:  o.batch,
-		Check:  check,
-		Report: func(r bulk.Record[T], problem string) { told.report(r.Line, r.Input, problem) },
-	})
+	t, err := bulk.Load(ctx, file, target, pool, bulk.Options{Batch: o.batch, DryRun: o.dryRun, Progress: bar, Report: told.report})
 	bar.Close() //nolint:errcheck // it only draws
-	if err != nil && (t.Inserted > 0 || t.Existing > 0) {
+	if err != nil && !o.dryRun && (t.Inserted > 0 || t.Existing > 0) {
 		err = fmt.Errorf("%w\n%d %s up to line %d are %s. You can run the same command again: none is %s twice",
 			err, t.Inserted+t.Existing, o.words.things, t.UpTo, o.words.kept, o.words.done)
 	}
@@ -117,12 +149,25 @@ func load[T any](ctx context.Context, a *app, o loading, from file, kind bulk.Ki
 		err = told.failed // the file of --errors couldn't be written
 	}
 	if err != nil {
-		return err
+		return o.refusal(a.stderr, err)
 	}
-	if err := a.emit(t, func(w io.Writer) { o.summary(w, t) }); err != nil {
+	if err := a.emit(t, func(w io.Writer) { o.summary(w, t, pool != nil) }); err != nil {
 		return err
 	}
 	return findings(int(t.Mismatched + t.Bad))
+}
+
+// loadingPool connects to the database. A dry run does without one if none is configured or answers: it gets nil.
+func (a *app) loadingPool(ctx context.Context, dryRun bool) (*connect.Pool, error) {
+	if c, err := a.config(); dryRun && err == nil && c.Database.URL == "" {
+		return nil, nil
+	}
+	pool, err := a.pool(ctx)
+	if dryRun && ctx.Err() == nil && errors.As(err, new(*doctor.UnreachableError)) {
+		fmt.Fprintln(a.stderr, "The database doesn't answer, so the file isn't compared with it. weir doctor says why.")
+		return nil, nil
+	}
+	return pool, err
 }
 
 // private creates a file that only its owner may read, because invalid lines contain customers' data. It replaces an
@@ -150,26 +195,4 @@ func private(path string, inputs ...io.Reader) (*os.File, error) {
 		}
 	}
 	return os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-}
-
-// reader returns a reader for the input's format.
-func reader[T any](o loading, name string, input io.Reader, kind bulk.Kind[T]) (bulk.Reader[T], error) {
-	format := o.format
-	if format == "" {
-		switch strings.ToLower(filepath.Ext(name)) {
-		case ".csv":
-			format = "csv"
-		case ".ndjson", ".jsonl", ".json", "":
-			format = "ndjson"
-		default:
-			return nil, usagef("%s: the extension doesn't tell the format: add --format ndjson or --format csv", name)
-		}
-	}
-	switch format {
-	case "ndjson":
-		return bulk.NewNDJSON(input, kind)
-	case "csv":
-		return bulk.NewCSV(input, o.delimiter, kind)
-	}
-	return nil, usagef("--format %q: must be ndjson or csv", format)
 }

@@ -2,9 +2,11 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
@@ -22,26 +24,43 @@ type complaints struct {
 	failed error         // the first error from writing to file
 }
 
-func (c *complaints) report(line int, input, problem string) {
+func (c *complaints) report(r bulk.Refused) {
 	c.bar.Clear() //nolint:errcheck // it only draws
-	fmt.Fprintf(c.stderr, "line %d: %s\n", line, sanitize.Line(problem))
-	if c.file == nil || c.failed != nil {
-		return
+	fmt.Fprintf(c.stderr, "line %d: %s\n", r.Line, sanitize.Line(r.Error))
+	if c.file != nil && c.failed == nil {
+		c.failed = c.file.Encode(r)
 	}
-	c.failed = c.file.Encode(struct {
-		Line  int    `json:"line"`
-		Error string `json:"error"`
-		Input string `json:"input,omitempty"`
-	}{line, problem, input})
 }
 
-func (o loading) summary(w io.Writer, s bulk.Summary) {
-	if o.dryRun {
-		fmt.Fprintf(w, "%s read: %d valid, %d invalid. Nothing was %s.\n", units.Plural(int(s.Read), "record"), s.Valid, s.Bad, o.words.done)
+// refusal gives an error about a whole file its exit code.
+func (o loading) refusal(stderr io.Writer, err error) error {
+	switch {
+	case errors.As(err, new(bulk.InputError)):
+		return usageError{err}
+	case errors.As(err, new(bulk.Doubt)):
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			fmt.Fprintln(stderr, sanitize.Line(line))
+		}
+		fmt.Fprintf(stderr, "Nothing was %s.\n", o.words.done)
+		return findings(1)
+	}
+	return err
+}
+
+// summary prints the counts. compared is false for a dry run without a database.
+func (o loading) summary(w io.Writer, s bulk.Summary, compared bool) {
+	read := units.Plural(int(s.Read), "record") + " read"
+	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
+	if !o.dryRun {
+		fmt.Fprintf(w, "%s: %s\n", read, result)
 		return
 	}
-	fmt.Fprintf(w, "%s read: %d %s, %d already there, %d already there with %s, %d invalid\n",
-		units.Plural(int(s.Read), "record"), s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
+	fmt.Fprintf(w, "%s: %d valid, %d invalid. Nothing was %s.\n", read, s.Valid, s.Bad+s.Mismatched, o.words.done)
+	if compared {
+		fmt.Fprintf(w, "Without --dry-run: %s\n", result)
+	} else {
+		fmt.Fprintln(w, "Without a database, each line was only checked by itself.")
+	}
 }
 
 // progress returns a progress bar that draws on standard error if that is a terminal.

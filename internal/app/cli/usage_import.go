@@ -1,50 +1,54 @@
 package cli
 
 import (
-	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/bulk"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	raw "github.com/weir-relay/weir/usage"
 )
 
 // usageImportCommand returns weir usage import, which records events from a file.
 func (a *app) usageImportCommand() *cobra.Command {
 	var o loading
-	var name string
+	var target bulk.Import
 	c := &cobra.Command{
 		Use:   "import [FILE|-]",
 		Short: "Record events from NDJSON or CSV",
-		Long: `Record events: NDJSON, one event a line, or CSV with a header.
+		Long: `Record events from NDJSON, a JSON array, or CSV with a header. weir detects how the file is
+written. If it can be read in two ways, nothing is recorded, and the message names a flag.
 
 Keys and columns are tenant_key, meter, value, at, dimensions, key, event_id and source. In CSV
 a column such as dimensions.region makes the key region of the dimensions. Each event needs its
 time, at.
 
 Running the same file again, after a crash or by mistake, changes nothing. An event is recognised
-by its source and event_id, or if it has no event_id, by its line and the file's name. So give
-each file a name of its own. You may add lines to a file and import it again.`,
+by its source and event_id, or if it has no event_id, by its content and the file's name. So give
+each file a name of its own, and keep it when you add, remove or correct lines.`,
 		Example: `  weir usage import events.ndjson
   weir usage import events.csv --errors bad.ndjson
-  psql -c "COPY (…) TO STDOUT" | weir usage import - --name march`,
+  psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			path := "-"
 			if len(args) > 0 {
 				path = args[0]
 			}
-			if name == "" && path != "-" {
-				name = filepath.Base(path)
-			}
-			input, size, err := a.open(path)
+			settings, err := a.config()
 			if err != nil {
 				return err
 			}
-			defer input.Close()
-			return load(c.Context(), a, o, file{path, input, size}, bulk.Events, bulk.Identify(name))
+			rules, now := lanes.Rules(settings), time.Now()
+			target.Billable = func(e raw.Event) error { return e.Billable(rules[e.Meter], now) }
+			return loadFile(c.Context(), a, o, path, bulk.Events, &target)
 		},
 	}
-	o.flags(c.Flags(), wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
-	c.Flags().StringVar(&name, "name", "", "`name` by which lines without an event_id are recognised (default: the file's name)")
+	flags := c.Flags()
+	o.flags(flags, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
+	flags.StringVar(&target.Name, "name", "", "`name` by which lines without an event_id are recognised (default: the file's name)")
+	flags.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing")
+	flags.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
 	return c
 }

@@ -30,22 +30,22 @@ func TestUsageImport(t *testing.T) {
 	c, db := onDatabase(t)
 	dir := t.TempDir()
 	// Two events may be equal: they are two lines.
-	saved(dir, "march.ndjson", strings.Join([]string{event("1"), event("1"), "", event("12345678901234567890.123456789")}, "\n"))
+	saved(dir, "march.ndjson", strings.Join([]string{event("1"), event("1"), "", event("123456789012345.12345678901234567891")}, "\n"))
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitOK, "3 records read: 3 recorded, 0 already there")
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitOK, "3 records read: 0 recorded, 3 already there")
-	saved(dir, "march.ndjson", strings.Join([]string{event("1"), event("1"), "", event("12345678901234567890.123456789"), event("4")}, "\n"))
+	saved(dir, "march.ndjson", strings.Join([]string{event("1"), event("1"), "", event("123456789012345.12345678901234567891"), event("4")}, "\n"))
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitOK, "4 records read: 1 recorded, 3 already there")
 
 	// Another file under the same name is told, and another name makes it another file.
 	saved(dir, "march.ndjson", strings.Join([]string{event("5"), event("1")}, "\n"))
-	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitFindings, "line 1: is recorded with other content", "0 recorded, 1 already there, 1 already there with other content")
+	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitFindings, `lacks 3 events recorded under the name "march.ndjson", and has other lines: 1.`, "Nothing was recorded.")
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson"), "--name", "april").wants(exitOK, "2 recorded")
-	if got, want := usageRows(t, db), "1 {}; 1 {}; 1 {}; 4 {}; 5 {}; 12345678901234567890.123456789 {}"; got != want {
+	if got, want := usageRows(t, db), "1 {}; 1 {}; 1 {}; 4 {}; 5 {}; 123456789012345.12345678901234567891 {}"; got != want {
 		t.Errorf("want %s, got %s", want, got)
 	}
 
 	c.stdin = event("1", `,"VALUE":"100"`) + "\n" + event("1", `,"value":"100"`)
-	c.run("usage", "import", "--name", "two").wants(exitFindings, `line 1: the key "VALUE" isn't one of an event; did you mean value?`, "line 2: value is there twice", "0 recorded")
+	c.run("usage", "import", "--name", "two").wants(exitFindings, "line 1: value is there twice", "line 2: value is there twice", "0 recorded")
 
 	c.stdin = event("7", `,"event_id":"a"`) + "\n" + event("8")
 	c.run("usage", "import").wants(exitFindings, "line 2: has no event_id", "--name", "1 recorded", "1 invalid")
@@ -61,9 +61,10 @@ func TestUsageImportCSV(t *testing.T) {
 	c, db := onDatabase(t)
 	dir := t.TempDir()
 	saved(dir, "events.csv", strings.Join([]string{"tenant_key,meter,at,value,dimensions.region,key",
-		"t1,m,2026-03-01T12:00:00Z,0.10000000000000000001,eu,", "t1,m,2026-03-01T12:00:00Z,,,user 7",
+		"t1,m,2026-03-01T12:00:00Z,0.10000000000000000001,eu,", "t1,m,2026-03-01T12:00:00Z,1,,user 7",
 		"t1,m,yesterday,1,,", "t1,m,,1,,", "t1,m,2026-03-01T12:00:00Z,\"1,5\",,", ",m,2026-03-01T12:00:00Z,1,,"}, "\n"))
-	c.run("usage", "import", filepath.Join(dir, "events.csv")).wants(exitFindings, `line 4: at is "yesterday": write it as in 2026-`, "line 5: at is missing",
+	c.run("usage", "import", filepath.Join(dir, "events.csv")).wants(exitFindings, `line 6: "1,5" has a decimal comma`, "Nothing was recorded.")
+	c.run("usage", "import", filepath.Join(dir, "events.csv"), "--decimal", "point").wants(exitFindings, `line 4: at is "yesterday": write it as in 2026-`, "line 5: at is missing",
 		`line 6: value is "1,5": need a decimal number`, "line 7: tenant_key must not be empty", "2 recorded", "4 invalid")
 	if got, want := usageRows(t, db), `0.10000000000000000001 {"region": "eu"}; 1 {} user 7`; got != want {
 		t.Errorf("want %s, got %s", want, got)
@@ -97,7 +98,7 @@ func TestUsageImportOfForgottenEvents(t *testing.T) {
 	db.Exec(t, `UPDATE weir.usage_memory SET since = '2026-04-01Z'`)
 	saved(dir, "events.ndjson", strings.Join([]string{event("1")}, "\n"))
 	c.run("usage", "import", filepath.Join(dir, "events.ndjson")).wants(exitFindings, "line 1: happened too long ago", "0 recorded", "1 invalid")
-	c.run("usage", "import", filepath.Join(dir, "events.ndjson"), "--dry-run").wants(exitOK, "1 valid, 0 invalid. Nothing was recorded.")
+	c.run("usage", "import", filepath.Join(dir, "events.ndjson"), "--dry-run").wants(exitFindings, "0 valid, 1 invalid. Nothing was recorded.")
 	if got := usageRows(t, db); got != "" {
 		t.Errorf("want nothing, got %s", got)
 	}

@@ -1,0 +1,163 @@
+package bulk
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// File is an input that can be read in exactly one way.
+type File[T any] struct {
+	kind     Kind[T]
+	data     *io.SectionReader
+	path     string // "-" for standard input
+	dialect  Dialect
+	columns  *columns
+	spelling *spelling
+	spanning bool     // JSON that isn't one object a line
+	header   []string // of CSV
+	refused  *Origin  // set if it is a file of refused lines
+}
+
+// Open reads all of data, to find out how it is written. Its error is an InputError, a Doubt or that of ctx.
+func Open[T any](ctx context.Context, kind Kind[T], data *io.SectionReader, path string, d Dialect) (*File[T], error) {
+	f := &File[T]{kind: kind, data: data, path: path, dialect: d}
+	err := f.detect()
+	if err == nil {
+		err = f.survey(ctx)
+	}
+	if err != nil && ctx.Err() == nil && !errors.As(err, new(Doubt)) && !errors.As(err, new(InputError)) {
+		err = inputError("read %s: %w: the file may be damaged or cut off", path, err)
+	}
+	return f, err
+}
+
+// uncompressed returns the name of a file without its folder and the extension of its compression.
+func uncompressed(path string) string {
+	name := filepath.Base(path)
+	if ext := filepath.Ext(name); slices.Contains([]string{".gz", ".zst", ".bz2"}, strings.ToLower(ext)) {
+		return strings.TrimSuffix(name, ext)
+	}
+	return name
+}
+
+// detect settles what the beginning of the file shows: its format, its delimiter and its header.
+func (f *File[T]) detect() error {
+	d := &f.dialect
+	if err := d.check(); err != nil {
+		return err
+	}
+	_, head, err := unpack(io.NewSectionReader(f.data, 0, f.data.Size()), d.Encoding)
+	if err != nil {
+		return err
+	}
+	if f.refused = originOf(head); f.refused != nil {
+		d.inherit(f.refused.Dialect)
+		if f.header = f.refused.Header; f.header != nil && f.refused.Delimiter == "" {
+			return inputError("the origin of the refused lines has a header and no delimiter: restore it")
+		}
+		if err := d.check(); err != nil {
+			return err
+		}
+	}
+	if f.columns, err = newColumns(f.kind.schema, *d); err != nil {
+		return err
+	}
+	h := findHeader(head, f.columns, *d)
+	switch {
+	case f.refused != nil:
+		d.Format = "ndjson"
+	case d.Format == "ndjson", d.Format == "" && isJSON(head, f.path, h):
+		d.Format, d.Delimiter, f.spanning = "ndjson", "", spansLines(head)
+	case h.above != 0:
+		return doubt("the header is in line %d, and line %d may be data: move the header up, or skip what is above it with --header-line %[1]d", h.line, h.above)
+	case h.line == 0:
+		d.Format, d.Delimiter = "csv", cmp.Or(d.Delimiter, likelyDelimiter(head))
+	default:
+		d.Format, d.Delimiter, d.HeaderLine = "csv", h.delimiter, h.line
+	}
+	f.spelling, err = newSpelling(d)
+	return err
+}
+
+// isJSON decides by the content. The extension only decides which errors a file gets that is neither JSON nor CSV.
+func isJSON(head []byte, path string, h header) bool {
+	text := bytes.TrimSpace(head)
+	switch {
+	case bytes.HasPrefix(text, []byte("{")), spansLines(text):
+		return true
+	case h.line != 0:
+		return false
+	}
+	switch strings.ToLower(filepath.Ext(uncompressed(path))) {
+	case ".ndjson", ".jsonl", ".json":
+		return true
+	case ".csv", ".tsv":
+		return false
+	}
+	return bytes.Contains(text, []byte("\n{")) || !bytes.ContainsAny(text, ",;\t|")
+}
+
+// survey shows every value to the spelling, which then decides how all of them are read.
+func (f *File[T]) survey(ctx context.Context) error {
+	err := f.each(ctx, io.Discard, func(r Record[T]) error {
+		if errors.Is(r.Err, errEncoding) && f.dialect.Encoding == "" {
+			return doubt("line %d: %v. Excel's CSV in Western Europe and America needs --encoding windows-1252. "+
+				"To refuse only such lines, add --encoding utf-8", r.Line, r.Err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return f.spelling.settle()
+}
+
+// each reads the file from its beginning. It writes the bytes that it has read to progress.
+func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Record[T]) error) error {
+	in, err := f.rows(io.TeeReader(io.NewSectionReader(f.data, 0, f.data.Size()), progress))
+	for index := 0; err == nil; index++ {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		var next row
+		if next, err = in.next(); isEnd(err) {
+			return nil
+		} else if err != nil {
+			break
+		}
+		r := Record[T]{Line: next.line, Input: next.input, Err: next.err, index: index}
+		if r.Err == nil {
+			f.spelling.line = r.Line
+			r.Item, r.Err = f.kind.build(next.cells, f.spelling)
+		}
+		err = visit(r)
+	}
+	return err
+}
+
+func isEnd(err error) bool { return errors.Is(err, io.EOF) }
+
+func (f *File[T]) rows(raw io.Reader) (rows, error) {
+	text, _, err := unpack(raw, f.dialect.Encoding)
+	switch {
+	case err != nil:
+		return nil, err
+	case f.refused != nil:
+		corrected, err := corrections(f.refused, f.columns)
+		return &jsonLines{split(text, nil), f.kind.noun, corrected}, err
+	case f.dialect.Format == "csv":
+		table := newCSV(text, f.dialect.Delimiter)
+		err := table.begin(f.dialect.HeaderLine, f.columns)
+		f.header = table.header
+		return table, err
+	case f.spanning:
+		return newJSONValues(text, (&objects{columns: f.columns}).row), nil
+	}
+	return &jsonLines{split(text, nil), f.kind.noun, (&objects{columns: f.columns}).row}, nil
+}

@@ -1,0 +1,126 @@
+package bulk
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// header is the row of a CSV file that names its columns.
+type header struct {
+	delimiter string
+	line      int // 0 if no row names columns of the schema
+	known     int // how many it names
+	above     int // the line of a row above it that is too full for a title, or 0
+}
+
+// findHeader returns the first row of head that names columns, with the delimiter under which it names the most.
+func findHeader(head []byte, c *columns, d Dialect) (best header) {
+	delimiters := []string{",", ";", "\t", "|"}
+	if d.Delimiter != "" {
+		delimiters = []string{d.Delimiter}
+	}
+	best.delimiter = delimiters[0]
+	for _, delimiter := range delimiters {
+		if h := headerBy(delimiter, head, c, d.HeaderLine); h.known > best.known {
+			best = h
+		}
+	}
+	return best
+}
+
+func headerBy(delimiter string, head []byte, c *columns, line int) header {
+	const titles = 100 // rows that may precede the header
+	r := newCSV(bytes.NewReader(head), delimiter)
+	fullest, above := 0, 0
+	for range titles + line {
+		p, fields, _ := r.read()
+		if p.from == 0 {
+			break
+		}
+		known, filled := 0, 0
+		for _, name := range fields {
+			if strings.TrimSpace(name) != "" {
+				filled++
+			}
+			if _, err := c.resolve(name, "column"); err == nil {
+				known++
+			}
+		}
+		switch {
+		case line != 0 && p.from == line:
+			return header{delimiter, line, known, 0}
+		case line == 0 && (known >= 2 || known == 1 && len(fields) == 1):
+			if fullest < filled {
+				above = 0
+			}
+			return header{delimiter, p.from, known, above}
+		case filled > fullest:
+			fullest, above = filled, p.from
+		}
+	}
+	return header{}
+}
+
+// likelyDelimiter returns the delimiter that the first line has most often, so that an error can name its columns.
+func likelyDelimiter(head []byte) string {
+	first, _, _ := bytes.Cut(head, []byte("\n"))
+	return slices.MaxFunc([]string{",", ";", "\t", "|"}, func(a, b string) int {
+		return bytes.Count(first, []byte(a)) - bytes.Count(first, []byte(b))
+	})
+}
+
+// begin reads up to the header, which is the first row from line on, and checks it.
+func (r *csvRows) begin(line int, c *columns) error {
+	for {
+		p, fields, err := r.read()
+		switch {
+		case errors.Is(err, io.EOF) && line > 1:
+			return inputError("--header-line %d: the input has no such line", line)
+		case errors.Is(err, io.EOF):
+			return nil
+		case p.from == 0:
+			return err
+		case p.from < line:
+		case err != nil:
+			return inputError("read the header of the CSV: it %v", err)
+		default:
+			return r.name(fields, c)
+		}
+	}
+}
+
+// name gives the columns their keys.
+func (r *csvRows) name(names []string, c *columns) error {
+	r.header = slices.Clone(names)
+	for i, name := range names {
+		unnamed := strings.TrimSpace(name) == ""
+		if unnamed {
+			name = fmt.Sprint("#", i+1)
+		}
+		key, err := c.resolve(name, "column")
+		switch {
+		case !utf8.ValidString(name) && len(name) <= maxName:
+			return inputError("the header's column %q is not valid UTF-8: name the encoding, as in --encoding windows-1252", name)
+		case err != nil && unnamed:
+			r.unnamed = append(r.unnamed, i)
+		case err != nil && len(names) == 1 && len(name) <= maxName:
+			return inputError("the header is the one column %q: name what separates the columns with --delimiter, or the header's line with --header-line", name)
+		case err != nil:
+			return InputError{err}
+		case key == "":
+		case slices.ContainsFunc(r.cells, func(c cell) bool { return c.name == key }):
+			return inputError("the header names the column %q twice", key)
+		default:
+			if err := c.clash(key, r.cells); err != nil {
+				return inputError("the header %v", err)
+			}
+			r.cells, r.places = append(r.cells, cell{name: key}), append(r.places, i)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package ledger
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/usage"
+)
+
+// Batch holds valid events that have a time, as one array for each column.
+type Batch struct {
+	sources, ids, tenants, meters, values, dimensions []string
+
+	times  []time.Time
+	keys   []*string
+	places []int
+}
+
+// Add adds an event with its place in the file.
+func (b *Batch) Add(e usage.Event, place int) {
+	dimensions := "{}"
+	if len(e.Dimensions) > 0 {
+		text, _ := json.Marshal(e.Dimensions) // strings can't fail
+		dimensions = string(text)
+	}
+	var key *string
+	if text := e.Key; text != "" {
+		key = &text
+	}
+	b.sources, b.ids, b.places = append(b.sources, e.Source), append(b.ids, e.ID), append(b.places, place)
+	b.tenants, b.meters, b.keys = append(b.tenants, e.TenantKey), append(b.meters, e.Meter), append(b.keys, key)
+	b.values, b.dimensions = append(b.values, cmp.Or(e.Value, "1")), append(b.dimensions, dimensions)
+	b.times = append(b.times, e.At.UTC().Truncate(time.Microsecond)) // as usage.Record does
+}
+
+// contentsSQL computes weir.usage_events.content.
+const contentsSQL = `
+SELECT hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0)
+  FROM unnest($1::text[], $2::text[], $3::text[]::numeric[], $4::timestamptz[], $5::text[]::jsonb[], $6::text[])
+       WITH ORDINALITY AS e (tenant_key, meter, value, at, dimensions, key, n)
+ ORDER BY n`
+
+// Contents returns the content of each event, for Take.
+func (b *Batch) Contents(ctx context.Context, db *connect.Pool) ([]int64, error) {
+	rows, err := db.Query(ctx, contentsSQL, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[int64])
+}
+
+// Reasons why an event isn't recorded, besides those of package usage.
+const (
+	Existing usage.Reason = "existing" // it is recorded already
+	Imported usage.Reason = "imported" // it is usage.Forgotten, and so is an earlier import of the name
+)
+
+const recordSQL = `
+SELECT n - 1, '', reason
+  FROM weir.import_events($1, nullif($2, ''), $3, $4, $5::text[], $6::text[], $7::text[], $8::text[], $9::text[]::numeric[],
+                          $10::timestamptz[], $11::text[]::jsonb[], $12::text[])`
+
+// Record records a batch as part of tx, and returns the events that it didn't record. An event without an id is new to
+// it: leave out those that Take has found. With backfill, so is an event that is too old to be recognised.
+func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch, backfill bool) ([]usage.Refusal, error) {
+	var run string
+	source := "import/" + l.name
+	for i, id := range b.ids {
+		if id == "" {
+			b.sources[i], b.ids[i] = source, fmt.Sprintf("%0*d.%010d", runDigits, l.run, b.places[i])
+			run = b.ids[i][:runDigits]
+		}
+	}
+	rows, err := tx.Query(ctx, recordSQL, l.name, run, l.seen, backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[usage.Refusal])
+}

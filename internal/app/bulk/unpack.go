@@ -1,0 +1,125 @@
+package bulk
+
+import (
+	"bufio"
+	"bytes"
+	"compress/bzip2"
+	"errors"
+	"io"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
+)
+
+// This file turns the bytes of a file into UTF-8 whose lines end in a line feed.
+
+// headSize is how much of a text decides on its format and header.
+const headSize = 64 << 10
+
+const byteOrderMark = "\xef\xbb\xbf"
+
+// peek returns in with a buffer, and its first bytes.
+func peek(in io.Reader) (*bufio.Reader, []byte, error) {
+	buffered := bufio.NewReaderSize(in, headSize)
+	head, err := buffered.Peek(headSize)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return buffered, head, err
+}
+
+// unpack returns the text of a file, and its beginning, which is valid until the text is read.
+func unpack(in io.Reader, charset string) (io.Reader, []byte, error) {
+	in, err := decompress(in)
+	if err != nil {
+		return nil, nil, err
+	}
+	if in, err = decode(in, charset); err != nil {
+		return nil, nil, err
+	}
+	text, head, err := peek(in)
+	if bytes.HasPrefix(head, []byte(byteOrderMark)) {
+		text.Discard(len(byteOrderMark)) //nolint:errcheck // the bytes are in the buffer
+		head = head[len(byteOrderMark):]
+	}
+	if end := bytes.IndexByte(head, '\r'); err == nil && end >= 0 && end < len(head)-1 && !bytes.Contains(head, []byte("\n")) {
+		return peek(returns{text})
+	}
+	return text, head, err
+}
+
+// foreign lists formats that weir doesn't read, by their first bytes.
+var foreign = []struct{ magic, advice string }{
+	{"PK\x03\x04", "a ZIP archive or a workbook: unpack it, or save the sheet as CSV"},
+	{"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"},
+	{"\xfd7zXZ\x00", "compressed with xz: pipe it through xz -dc"},
+	{"\x04\x22\x4d\x18", "compressed with LZ4: pipe it through lz4 -dc"},
+	{"PAR1", "Parquet: export it as CSV or NDJSON"},
+	{"Obj\x01", "Avro: export it as CSV or NDJSON"},
+	{"PGCOPY\n", "the binary format of COPY: use WITH (FORMAT csv, HEADER)"},
+}
+
+func decompress(raw io.Reader) (io.Reader, error) {
+	in, head, err := peek(raw)
+	switch {
+	case err != nil:
+		return nil, err
+	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
+		return gzip.NewReader(in)
+	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")):
+		return zstd.NewReader(in, zstd.WithDecoderConcurrency(1)) // starts no goroutine, so it needs no Close
+	case bytes.HasPrefix(head, []byte("BZh")):
+		return bzip2.NewReader(in), nil
+	}
+	for _, f := range foreign {
+		if bytes.HasPrefix(head, []byte(f.magic)) {
+			return nil, inputError("the input is %s", f.advice)
+		}
+	}
+	return in, nil
+}
+
+// decode converts a text to UTF-8. A byte order mark, or the zero bytes of UTF-16, overrule charset.
+func decode(raw io.Reader, charset string) (io.Reader, error) {
+	in, head, err := peek(raw)
+	if err != nil {
+		return nil, err
+	}
+	var from encoding.Encoding = unicode.UTF8
+	if charset != "" {
+		if from, err = htmlindex.Get(charset); err != nil {
+			return nil, inputError("--encoding %q: need a name such as utf-8, windows-1252, iso-8859-2 or shift_jis", charset)
+		}
+	}
+	switch first := string(head[:min(len(head), 4)]) + "    "; {
+	case first[:3] == byteOrderMark:
+		from = unicode.UTF8
+	case first[:4] == "\xff\xfe\x00\x00", first[:4] == "\x00\x00\xfe\xff":
+		from = utf32.UTF32(utf32.LittleEndian, utf32.UseBOM)
+	case first[:2] == "\xff\xfe", first[1] == 0 && first[3] == 0:
+		from = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
+	case first[:2] == "\xfe\xff", first[0] == 0 && first[2] == 0:
+		from = unicode.UTF16(unicode.BigEndian, unicode.UseBOM)
+	}
+	if from == unicode.UTF8 {
+		return in, nil // its decoder would replace bad bytes, and so hide them
+	}
+	return from.NewDecoder().Reader(in), nil
+}
+
+// returns reads a text whose lines end in a carriage return alone, as Excel for Mac can save it.
+type returns struct{ io.Reader }
+
+func (r returns) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	for i, b := range p[:n] {
+		if b == '\r' {
+			p[i] = '\n'
+		}
+	}
+	return n, err
+}

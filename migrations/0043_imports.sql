@@ -1,0 +1,124 @@
+-- +goose Up
+
+-- +goose StatementBegin
+-- Returns the events without an id of their own that weir remembers of the files with a name. Their event_id begins
+-- with the number of the import that recorded them, or is 'line N'. It also returns the events whose id is one of
+-- markers, such as NULL, with own = false: a line of the file may have been recorded under it.
+CREATE FUNCTION weir.imported_events(name text, markers text[]) RETURNS TABLE (own boolean, event_id text, content bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+SELECT true, event_id, content FROM weir.usage_events WHERE source = 'import/' || name AND event_id <> 'first import'
+ UNION ALL
+SELECT false, event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Records a batch of the file with a name, given as one array for each column. It returns the events that it didn't
+-- record, by their place from 1, with the reasons of weir.record_events() or 'imported': the event is too old to be
+-- recognised, and an import of this name that weir has forgotten may have recorded it.
+--
+-- With backfill, a person says that events which are too old to be recognised are new.
+--
+-- run is the number of this import, or NULL if the batch has only events with ids of their own. seen is the highest
+-- event_id of the name that the caller has compared the file with. It is the fence: of two imports that have seen the
+-- same, only the first to write goes on.
+CREATE FUNCTION weir.import_events(name text, run text, seen text, backfill boolean, sources text[], ids text[], tenants text[],
+                                   meters text[], amounts numeric[], times timestamptz[], dimension_sets jsonb[], keys text[])
+RETURNS TABLE (n integer, reason text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+DECLARE
+    own      CONSTANT text := 'import/' || name;
+    outlasts CONSTANT interval := '9600 hours'; -- how much longer a name is remembered than its events
+    complete timestamptz;
+    lapsed   boolean := false;
+    highest  text COLLATE "C";
+    rest     record;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'weir.import_events: the isolation level must be read committed';
+    END IF;
+    SELECT since INTO STRICT complete FROM weir.usage_memory;
+
+    IF run IS NOT NULL THEN
+        PERFORM pg_advisory_xact_lock(hashtextextended('weir.' || own, 0));
+        SELECT max(event_id) INTO highest FROM weir.usage_events WHERE source = own AND event_id < ':';
+        IF highest > seen AND NOT starts_with(highest, run) THEN
+            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name)
+                USING ERRCODE = 'object_in_use';
+        END IF;
+        lapsed := EXISTS (SELECT FROM weir.usage_events WHERE source = own AND event_id = 'first import' AND at < complete + outlasts);
+    END IF;
+
+    WITH given AS MATERIALIZED (
+        SELECT *, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content,
+               row_number() OVER (PARTITION BY source COLLATE "C", event_id COLLATE "C" ORDER BY n) = 1 AS first
+          FROM unnest(sources, ids, tenants, meters, amounts, times, dimension_sets, keys)
+               WITH ORDINALITY AS e (source, event_id, tenant_key, meter, value, at, dimensions, key, n)
+    ), added AS (
+        INSERT INTO weir.usage_events (source, event_id, content, at)
+        SELECT source, event_id, content, greatest(at, now())
+          FROM given -- in the order of the window, so that two calls with the same events don't wait for each other
+         WHERE first
+           AND (at >= complete OR backfill AND NOT (lapsed AND source = own))
+            ON CONFLICT DO NOTHING
+     RETURNING source, event_id
+    ), judged AS MATERIALIZED (
+        SELECT g.*, g.first AND a.event_id IS NOT NULL AS fresh
+          FROM given g
+          LEFT JOIN added a USING (source, event_id)
+    ), recorded AS (
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+        SELECT tenant_key, meter, value, at, dimensions, key
+          FROM judged
+         WHERE fresh
+    )
+    SELECT array_agg(n::integer) AS n, array_agg(content) AS content
+      INTO rest
+      FROM judged
+     WHERE NOT fresh;
+
+    IF run IS NOT NULL AND coalesce(cardinality(rest.n), 0) < cardinality(ids) THEN
+        INSERT INTO weir.usage_events (source, event_id, content, at)
+        VALUES (own, 'first import', 0, now() + outlasts)
+            ON CONFLICT DO NOTHING;
+    END IF;
+
+    -- This statement sees what the first one has waited for.
+    IF rest.n IS NOT NULL THEN
+        RETURN QUERY
+        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different'
+                         WHEN lapsed AND g.source = own THEN 'imported' ELSE 'forgotten' END
+          FROM unnest(rest.n, rest.content) r (n, content)
+          JOIN unnest(sources, ids) WITH ORDINALITY g (source, event_id, n) ON g.n = r.n
+          LEFT JOIN weir.usage_events e ON (e.source, e.event_id) = (g.source, g.event_id)
+         ORDER BY r.n;
+    END IF;
+    IF complete <> (SELECT since FROM weir.usage_memory) THEN
+        RAISE EXCEPTION 'weir.usage_events: old events were forgotten meanwhile'
+            USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.imported_events, weir.import_events FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Whoever can record events can import them.
+DO $$
+DECLARE
+    statement text;
+BEGIN
+    FOR statement IN
+        SELECT format('GRANT EXECUTE ON FUNCTION weir.imported_events, weir.import_events TO %s', a.grantee::regrole)
+          FROM pg_proc p, aclexplode(p.proacl) a
+         WHERE p.oid = 'weir.record_events'::regproc AND a.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose Down
+DROP FUNCTION weir.import_events, weir.imported_events;
