@@ -32,8 +32,10 @@ DECLARE
     outlasts CONSTANT interval := '9600 hours'; -- how much longer a name is remembered than its events
     complete timestamptz;
     lapsed   boolean := false;
+    stored   boolean := false;
     highest  text COLLATE "C";
-    rest     record;
+    places   integer[]; -- of the events that aren't recorded
+    contents bigint[];
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         RAISE EXCEPTION 'weir.import_events: the isolation level must be read committed';
@@ -50,46 +52,70 @@ BEGIN
         lapsed := EXISTS (SELECT FROM weir.usage_events WHERE source = own AND event_id = 'first import' AND at < complete + outlasts);
     END IF;
 
-    WITH given AS MATERIALIZED (
-        SELECT *, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content,
-               row_number() OVER (PARTITION BY source COLLATE "C", event_id COLLATE "C" ORDER BY n) = 1 AS first
-          FROM unnest(sources, ids, tenants, meters, amounts, times, dimension_sets, keys)
-               WITH ORDINALITY AS e (source, event_id, tenant_key, meter, value, at, dimensions, key, n)
-    ), added AS (
-        INSERT INTO weir.usage_events (source, event_id, content, at)
-        SELECT source, event_id, content, greatest(at, now())
-          FROM given -- in the order of the window, so that two calls with the same events don't wait for each other
-         WHERE first
-           AND (at >= complete OR backfill AND NOT (lapsed AND source = own))
-            ON CONFLICT DO NOTHING
-     RETURNING source, event_id
-    ), judged AS MATERIALIZED (
-        SELECT g.*, g.first AND a.event_id IS NOT NULL AS fresh
-          FROM given g
-          LEFT JOIN added a USING (source, event_id)
-    ), recorded AS (
-        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
-        SELECT tenant_key, meter, value, at, dimensions, key
-          FROM judged
-         WHERE fresh
-    )
-    SELECT array_agg(n::integer) AS n, array_agg(content) AS content
-      INTO rest
-      FROM judged
-     WHERE NOT fresh;
+    -- Most batches have only new events, and plain inserts store those in half the time.
+    IF complete <= ALL (times) OR backfill AND NOT lapsed THEN
+        BEGIN
+            WITH given AS MATERIALIZED (
+                SELECT unnest(sources) AS source, unnest(ids) AS event_id, unnest(tenants) AS tenant_key, unnest(meters) AS meter,
+                       unnest(amounts) AS value, unnest(times) AS at, unnest(dimension_sets) AS dimensions, unnest(keys) AS key
+            ), recorded AS (
+                INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+                SELECT tenant_key, meter, value, at, dimensions, key
+                  FROM given
+            )
+            INSERT INTO weir.usage_events (source, event_id, content, at)
+            SELECT source, event_id, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0), greatest(at, now())
+              FROM given
+             ORDER BY source, event_id;
+            stored := true;
+        EXCEPTION WHEN unique_violation THEN
+            NULL;
+        END;
+    END IF;
 
-    IF run IS NOT NULL AND coalesce(cardinality(rest.n), 0) < cardinality(ids) THEN
+    IF NOT stored THEN
+        WITH given AS MATERIALIZED (
+            SELECT *, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content,
+                   row_number() OVER (PARTITION BY source, event_id ORDER BY n) = 1 AS first
+              FROM unnest(sources, ids, tenants, meters, amounts, times, dimension_sets, keys)
+                   WITH ORDINALITY AS e (source, event_id, tenant_key, meter, value, at, dimensions, key, n)
+        ), added AS (
+            INSERT INTO weir.usage_events (source, event_id, content, at)
+            SELECT source, event_id, content, greatest(at, now())
+              FROM given
+             WHERE first
+               AND (at >= complete OR backfill AND NOT (lapsed AND source = own))
+             ORDER BY source, event_id -- so that two calls with the same events don't wait for each other
+                ON CONFLICT DO NOTHING
+         RETURNING source, event_id
+        ), judged AS MATERIALIZED (
+            SELECT g.*, g.first AND a.event_id IS NOT NULL AS fresh
+              FROM given g
+              LEFT JOIN added a USING (source, event_id)
+        ), recorded AS (
+            INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+            SELECT tenant_key, meter, value, at, dimensions, key
+              FROM judged
+             WHERE fresh
+        )
+        SELECT array_agg(n::integer), array_agg(content)
+          INTO places, contents
+          FROM judged
+         WHERE NOT fresh;
+    END IF;
+
+    IF run IS NOT NULL AND coalesce(cardinality(places), 0) < cardinality(ids) THEN
         INSERT INTO weir.usage_events (source, event_id, content, at)
         VALUES (own, 'first import', 0, now() + outlasts)
             ON CONFLICT DO NOTHING;
     END IF;
 
     -- This statement sees what the first one has waited for.
-    IF rest.n IS NOT NULL THEN
+    IF places IS NOT NULL THEN
         RETURN QUERY
         SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different'
                          WHEN lapsed AND g.source = own THEN 'imported' ELSE 'forgotten' END
-          FROM unnest(rest.n, rest.content) r (n, content)
+          FROM unnest(places, contents) r (n, content)
           JOIN unnest(sources, ids) WITH ORDINALITY g (source, event_id, n) ON g.n = r.n
           LEFT JOIN weir.usage_events e ON (e.source, e.event_id) = (g.source, g.event_id)
          ORDER BY r.n;

@@ -123,6 +123,9 @@ func (r *csvRows) fill(fields []string) ([]cell, error) {
 		if r.cells[i].text = fields[place]; !utf8.ValidString(fields[place]) {
 			return nil, fmt.Errorf("%s %w", r.cells[i].name, errEncoding)
 		}
+		if name := r.header[place]; strings.HasPrefix(name, " ") || strings.HasSuffix(name, " ") { // the file pads its columns
+			r.cells[i].text = strings.Trim(fields[place], " ")
+		}
 	}
 	return r.cells, nil
 }

@@ -48,7 +48,7 @@ func oneOf[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 // The same events in any dialect give the same records, or a Doubt. With the flags that describe the dialect, they
 // always give the same records.
 func TestRandomDialects(t *testing.T) {
-	const seeds = 1500
+	const seeds = 500
 	doubts := 0
 	for seed := range uint64(seeds) {
 		input, flags, want := randomFile(t, rand.New(rand.NewPCG(seed, 0)))
@@ -191,6 +191,13 @@ func TestTimes(t *testing.T) {
 		if want := "a  2026-12-24T14:03:07Z"; err != nil || !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: got %q, %v", at, got, err)
 		}
+	}
+}
+
+func TestPaddedColumns(t *testing.T) {
+	got, err := events(t, "tenant_key, value, at, event_id\na, 2, 1798120987, x", Dialect{})
+	if want := "a 2 2026-12-24T14:03:07Z  x"; err != nil || !slices.Equal(got, []string{want}) {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 

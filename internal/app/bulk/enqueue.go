@@ -1,11 +1,13 @@
 package bulk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/outbox"
@@ -14,20 +16,25 @@ import (
 // Enqueue is the Target that enqueues items. Each has its identity, so a file needs no comparing.
 type Enqueue struct {
 	Defaults outbox.Item             // for Complete
-	Sendable func(outbox.Item) error // returns why an item must not be enqueued
+	Sendable func(outbox.Item) error // returns why an item isn't valid, or must not be enqueued
+
+	fresh bool // the last batch had only new items, so the next one probably has too
 }
 
-func (Enqueue) plan(context.Context, *File[outbox.Item], *connect.Pool, *Origin) error { return nil }
+func (*Enqueue) plan(context.Context, *File[outbox.Item], *connect.Pool, *Origin) error { return nil }
 
-func (e Enqueue) check(r *Record[outbox.Item]) error {
+func (e *Enqueue) check(r *Record[outbox.Item]) error {
 	Complete(&r.Item, e.Defaults)
 	return e.Sendable(r.Item)
 }
 
-func (Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.Item]) (done landed, err error) {
+func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.Item]) (done landed, err error) {
 	items := make([]outbox.Item, len(records))
 	for i := range records {
 		items[i] = records[i].Item
+	}
+	if e.fresh && copied(ctx, tx, items) {
+		return landed{}, nil
 	}
 	receipts, err := outbox.Enqueue(ctx, tx, items...)
 	var mismatch *outbox.PayloadMismatchError
@@ -46,7 +53,27 @@ func (Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.Item]
 				"to bill a changed amount, enqueue the difference with a new subject_ref", m.ID), true})
 		}
 	}
+	e.fresh = done.existing == 0 && done.refused == nil
 	return done, nil
+}
+
+// copied tries to enqueue items with COPY, which takes half the time of looking each one up. If any item exists or is
+// refused, it leaves tx as it was.
+func copied(ctx context.Context, tx pgx.Tx, items []outbox.Item) bool {
+	columns := []string{"tenant_key", "subject_kind", "subject_ref", "exporter", "destination_account", "mode", "mapping_version",
+		"payload", "order_key", "source", "traceparent", "quarantine_reason"}
+	return nil == pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+		n, err := tx.CopyFrom(ctx, pgx.Identifier{"weir", "outbox"}, columns, pgx.CopyFromSlice(len(items), func(i int) ([]any, error) {
+			it := &items[i]
+			return []any{it.TenantKey, cmp.Or(it.SubjectKind, "usage"), it.SubjectRef, cmp.Or(it.Exporter, "stripe"), it.DestinationAccount,
+				it.Mode, it.MappingVersion, it.Payload, zeronull.Text(it.OrderKey), zeronull.Text(it.Source), zeronull.Text(it.Traceparent),
+				zeronull.Text(it.QuarantineReason)}, nil
+		}))
+		if err == nil && n != int64(len(items)) {
+			return errors.New("a trigger has skipped items")
+		}
+		return err
+	})
 }
 
 // Complete sets the fields that the line of an item omits.

@@ -1,11 +1,13 @@
 package bulk
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -32,7 +34,9 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 		case "at":
 			e.At, err = s.time(c)
 		case "dimensions":
-			err = dimensions(&e, c, s)
+			if s.settled {
+				err = dimensions(&e, c, s)
+			}
 		default:
 			var value string
 			if value, err = s.word(c); value != "" {
@@ -62,17 +66,20 @@ func dimensions(e *usage.Event, c cell, s *spelling) error {
 	if text == nil {
 		return err
 	}
+	var texts map[string]string // most objects have only these; a null would be read as ""
+	if strict.Unmarshal(text, &texts) == nil && !bytes.Contains(text, []byte("null")) {
+		e.Dimensions = texts
+		return nil
+	}
 	var read usage.Event
 	if err := read.UnmarshalJSON(fmt.Appendf(nil, `{"dimensions":%s}`, text)); err != nil {
 		return err
 	}
-	if len(read.Dimensions) > 0 {
-		e.Dimensions = read.Dimensions
-	}
+	e.Dimensions = read.Dimensions
 	return nil
 }
 
-// identifiable returns why an event of the file with a name couldn't be stored, or recognised in a later import.
+// identifiable returns why an event of the file with a name couldn't be recognised in a later import.
 func identifiable(e usage.Event, name string) error {
 	switch {
 	case e.At.IsZero():
@@ -83,5 +90,5 @@ func identifiable(e usage.Event, name string) error {
 	case name == "":
 		return errors.New("has no event_id, and the input has no name by which to recognise the line: add --name")
 	}
-	return e.Validate()
+	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/base/strict"
 )
 
 // File is an input that can be read in exactly one way.
@@ -73,7 +75,7 @@ func (f *File[T]) detect() error {
 	case f.refused != nil:
 		d.Format = "ndjson"
 	case d.Format == "ndjson", d.Format == "" && isJSON(head, f.path, h):
-		d.Format, d.Delimiter, f.spanning = "ndjson", "", spansLines(head)
+		d.Format, d.Delimiter, f.spanning = "ndjson", "", strict.SpansLines(head)
 	case h.above != 0:
 		return doubt("the header is in line %d, and line %d may be data: move the header up, or skip what is above it with --header-line %[1]d", h.line, h.above)
 	case h.line == 0:
@@ -89,7 +91,7 @@ func (f *File[T]) detect() error {
 func isJSON(head []byte, path string, h header) bool {
 	text := bytes.TrimSpace(head)
 	switch {
-	case bytes.HasPrefix(text, []byte("{")), spansLines(text):
+	case bytes.HasPrefix(text, []byte("{")), strict.SpansLines(text):
 		return true
 	case h.line != 0:
 		return false
@@ -157,7 +159,7 @@ func (f *File[T]) rows(raw io.Reader) (rows, error) {
 		f.header = table.header
 		return table, err
 	case f.spanning:
-		return newJSONValues(text, (&objects{columns: f.columns}).row), nil
+		return &jsonValues{strict.NewValues(text, maxRecord), (&objects{columns: f.columns}).row}, nil
 	}
 	return &jsonLines{split(text, nil), f.kind.noun, (&objects{columns: f.columns}).row}, nil
 }

@@ -27,7 +27,7 @@ type Import struct {
 	Append   bool   // lines that aren't recorded are new, even if recorded lines are missing
 	Backfill bool   // lines that are too old to be recognised are new
 
-	Billable func(usage.Event) error // returns why a valid event must not be recorded
+	Billable func(usage.Event) error // returns why an event isn't valid, or must not be recorded
 
 	ledger   *ledger.Ledger
 	recorded []bool // by the index of the record, as far as any is
@@ -64,6 +64,10 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	if missing, origin.From = im.ledger.Missing(); missing == 0 || len(others) == 0 || im.Append {
 		return nil
 	}
+	if f.refused != nil {
+		return doubt("other imports of %q may have recorded a version of these lines: %s. weir can't tell a corrected line from a new one.\n"+
+			"If none of them is recorded in any version, add --append", im.Name, strings.Join(others, ", "))
+	}
 	return doubt("the file lacks %s recorded under the name %q, and has other lines: %s. weir can't tell a corrected line from a new one.\n"+
 		"If these lines are new events, add --append. To correct a recorded event, leave its line as it was, and add a line with the difference",
 		units.Plural(missing, "event"), im.Name, strings.Join(others, ", "))
@@ -94,7 +98,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		return err
 	}
 	err = f.each(ctx, io.Discard, func(r Record[usage.Event]) error {
-		if r.Err != nil || identifiable(r.Item, im.Name) != nil {
+		if r.Err != nil || identifiable(r.Item, im.Name) != nil || r.Item.Validate() != nil {
 			return nil
 		}
 		if records = append(records, r); len(records) < size {

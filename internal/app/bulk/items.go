@@ -101,7 +101,7 @@ func join(cells []cell, s *spelling) (json.RawMessage, error) {
 			fields[key] = text
 		}
 	}
-	if first != nil || len(fields) == 0 {
+	if first != nil || len(fields) == 0 || !s.settled {
 		return nil, first
 	}
 	return json.Marshal(fields)

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/usage"
 )
 
-// Target is where records go: an *Import or an Enqueue.
+// Target is where records go: an *Import or an *Enqueue.
 type Target[T any] interface {
 	// plan compares the file with the database, which may be nil, and completes the origin of refused lines.
 	plan(context.Context, *File[T], *connect.Pool, *Origin) error

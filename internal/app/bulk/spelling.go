@@ -14,8 +14,9 @@ import (
 // After settle, it reads all values in the one way that is left.
 type spelling struct {
 	*Dialect
-	line int // of the record that is being read
-	zone *time.Location
+	line    int  // of the record that is being read
+	settled bool // until then, what shows no spelling needn't be read
+	zone    *time.Location
 
 	decimal, dateOrder choice
 	thousands          [2]witness       // the first value that is a thousand times larger in this way than in the other
@@ -54,6 +55,7 @@ func (s *spelling) settle() error {
 	if err := errors.Join(s.settleDecimal(), s.dateOrder.settle(), s.doubts["--zone"], s.doubts["--null"]); err != nil {
 		return Doubt{err}
 	}
+	s.settled = true
 	return nil
 }
 

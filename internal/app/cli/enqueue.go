@@ -67,7 +67,7 @@ type enqueueOptions struct {
 }
 
 func (a *app) enqueue(ctx context.Context, path string, o enqueueOptions) error {
-	target := bulk.Enqueue{Defaults: o.defaults, Sendable: func(it outbox.Item) error { return admin.Sendable(it, time.Now()) }}
+	target := &bulk.Enqueue{Defaults: o.defaults, Sendable: func(it outbox.Item) error { return admin.Sendable(it, time.Now()) }}
 	if !o.example {
 		return loadFile(ctx, a, o.loading, path, bulk.Items, target)
 	}

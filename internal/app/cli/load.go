@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -64,7 +65,7 @@ func (a *app) open(name string) (io.ReadCloser, error) {
 
 // rereadable returns an input that can be read several times: a regular file up to its present end, and otherwise a
 // private copy, which done removes.
-func rereadable(input io.Reader) (data *io.SectionReader, done func(), err error) {
+func rereadable(ctx context.Context, input io.Reader) (data *io.SectionReader, done func(), err error) {
 	if file, ok := input.(*os.File); ok {
 		info, err := file.Stat()
 		if at, unseekable := file.Seek(0, io.SeekCurrent); err == nil && unseekable == nil && info.Mode().IsRegular() {
@@ -81,10 +82,15 @@ func rereadable(input io.Reader) (data *io.SectionReader, done func(), err error
 			os.Remove(spool.Name()) //nolint:errcheck // it is in the temporary folder
 		}
 	}
-	size, err := io.Copy(spool, input)
-	if err != nil {
+	var size int64
+	for err == nil && ctx.Err() == nil {
+		var n int64
+		n, err = io.CopyN(spool, input, 32<<10)
+		size += n
+	}
+	if !errors.Is(err, io.EOF) {
 		done()
-		return nil, nil, fmt.Errorf("copy the input to %s: %w", os.TempDir(), err)
+		return nil, nil, fmt.Errorf("copy the input to %s: %w", os.TempDir(), cmp.Or(context.Cause(ctx), err))
 	}
 	return io.NewSectionReader(spool, 0, size), done, nil
 }
@@ -107,7 +113,7 @@ func load[T any](ctx context.Context, a *app, o loading, path string, input io.R
 	if o.batch < 1 || o.batch > 10000 {
 		return usagef("--batch %d: must be between 1 and 10000", o.batch)
 	}
-	data, done, err := rereadable(input)
+	data, done, err := rereadable(ctx, input)
 	if err != nil {
 		return err
 	}

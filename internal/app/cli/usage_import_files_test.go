@@ -264,3 +264,22 @@ func TestUsageImportRefusesWhatCantBeBilled(t *testing.T) {
 		t.Errorf("want %s, got %s", want, got)
 	}
 }
+
+// Batches that follow one of new items are copied. Their rows are the same, and so is what becomes of a repeat.
+func TestEnqueueCopies(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	line := func(ref, value string) string {
+		return fmt.Sprintf("t,%s,test,1,cus_1,m,%s,%d\n", ref, value, time.Now().Unix()/86400*86400)
+	}
+	a, b := line("a", "1"), line("b", "1")
+	c.stdin = "tenant_key,subject_ref,mode,mapping_version,payload.customer,payload.meter,payload.value,payload.timestamp\n" +
+		a + b + a + strings.Replace(a, ",a,", ",c,", 1) + strings.Replace(b, ",m,1,", ",m,2,", 1)
+	c.run("enqueue", "--batch", "1").wants(exitFindings, "3 enqueued, 1 already there, 1 already there with another payload")
+	var kinds int
+	must(db.Pool().QueryRow(t.Context(), `SELECT count(DISTINCT (subject_kind, exporter, destination_account, payload - 'timestamp', order_key, source,
+		traceparent, quarantine_reason)) FROM weir.outbox`).Scan(&kinds))
+	if n := countItems(t, db); n != 3 || kinds != 1 {
+		t.Errorf("want 3 items that differ only in their subject, got %d of %d kinds", n, kinds)
+	}
+}

@@ -1,0 +1,47 @@
+package strict
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// Members reads objects whose keys aren't known in advance. Its zero value is ready, and reuses its memory.
+type Members struct{ decoder jsontext.Decoder }
+
+// Each calls visit for each member of a text that is one object without spaces around it. It passes a string without
+// its quotes, and any other value as it is written. An error is an *Error, or that of visit.
+func (m *Members) Each(text []byte, visit func(name, value string, isString bool) error) error {
+	wrong := func() error {
+		var object map[string]jsontext.Value
+		return cmp.Or(Unmarshal(text, &object), error(&Error{Problem: "is not one JSON object"}))
+	}
+	d := &m.decoder
+	d.Reset(bytes.NewBuffer(text))
+	if begin, err := d.ReadToken(); err != nil || begin.Kind() != jsontext.KindBeginObject {
+		return wrong()
+	}
+	for d.PeekKind() != jsontext.KindEndObject {
+		token, err := d.ReadToken()
+		if err != nil {
+			return wrong()
+		}
+		name := token.String()
+		value, err := d.ReadValue()
+		isString := value.Kind() == jsontext.KindString
+		if err == nil && isString {
+			value, err = jsontext.AppendUnquote(nil, value)
+		}
+		if err != nil {
+			return wrong()
+		}
+		if err := visit(name, string(value), isString); err != nil {
+			return err
+		}
+	}
+	if _, err := d.ReadToken(); err != nil || d.InputOffset() != int64(len(text)) {
+		return wrong()
+	}
+	return nil
+}
