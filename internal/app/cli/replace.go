@@ -99,7 +99,7 @@ func (r *replacement) read(a *app) (map[int64]*machine.Record, error) {
 	if r.file == "" {
 		return nil, nil
 	}
-	in, _, err := a.open(r.file)
+	in, err := a.open(r.file)
 	if err != nil {
 		return nil, err
 	}
