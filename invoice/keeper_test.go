@@ -273,7 +273,7 @@ func TestCarryForwardByItself(t *testing.T) {
 			late(r)
 		}, "", nil},
 		"restored": {"tokens", func(r *rig) {
-			r.db.Exec(r, `INSERT INTO weir.home (history, gaps) VALUES ('h', tstzmultirange(tstzrange(now() - interval '1 hour', now())))`)
+			r.db.Exec(r, `UPDATE weir.home SET gaps = tstzmultirange(tstzrange(now() - interval '1 hour', now()))`)
 			late(r)
 		}, "", []string{"7 late"}},
 		"correction": {"tokens", func(r *rig) { r.send("-7", hour, 2*day) }, "", []string{"-7 late"}},
