@@ -172,9 +172,9 @@ func (l *line) level(rows []*row) (q quantity) {
 func (l *line) has(r *row) bool { return l.bills(r) && !r.at.Before(l.start) }
 
 // repeated reports whether the line has no level of its own, and gets the one before it. That goes to the customer at
-// its start.
+// the period's start, and not to a new price within the period.
 func (l *line) repeated(rows []*row) bool {
-	return l.meter.repeat && l.tenant.customer(l.start) == l.customer && !slices.ContainsFunc(rows, l.has)
+	return l.meter.repeat && l.start.Equal(l.begins) && l.tenant.customer(l.start) == l.customer && !slices.ContainsFunc(rows, l.has)
 }
 
 // reached returns the sum of each series' maximum or number of keys before a time. A period keeps its dimensions.
