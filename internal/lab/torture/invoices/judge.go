@@ -13,6 +13,7 @@ type outcome struct {
 	*line
 	owed    quantity
 	blurred bool // see plan.blurred
+	floats  bool // no run came in time to repeat its period's level, which may so be at the old price or the new
 	billed  *billed
 	report  *reported // nil if weir says nothing
 	carried quantity  // forward, from this line
@@ -52,6 +53,7 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 			result.count(w.plan, o)
 		}
 		said.about(&o)
+		o.floats = l.removed && l.repeated(l.rows()) && !w.repeats(l) || before.floats && before.removed
 		result.Carried += min(int(o.carried), 1)
 		if problem := w.verdict(o, before); problem != "" {
 			least, most := w.bounds(l)
@@ -76,6 +78,8 @@ func (p *plan) verdict(o, before outcome) string {
 		if !o.blurred && !p.rules.WholePeriodLines && o.listed != o.owed {
 			return wrongList
 		}
+		return ""
+	case o.floats && !slices.ContainsFunc(o.rows(), o.has):
 		return ""
 	case o.blurred: // weir can't know by how much it is wrong, but must not call it right
 		if o.billed.quantity != o.owed && !o.misleads() && (o.report == nil || o.report.Status == "equal") {
@@ -138,9 +142,12 @@ func (r *Result) count(p *plan, o outcome) {
 	}
 }
 
-// is reports whether Stripe's line is the model's. Stripe shows minutes.
+// is reports whether Stripe's line is the model's. A line with a metered price shows minutes.
 func (l *line) is(b *billed) bool {
-	return b.customer == l.customer && b.end.Truncate(time.Minute).Equal(l.end.Truncate(time.Minute)) && (b.meter == l.meter.name || b.meter == "" && l.removed)
+	if b.meter == "" {
+		return b.customer == l.customer && l.removed && b.end.Equal(l.end)
+	}
+	return b.customer == l.customer && b.meter == l.meter.name && b.end.Equal(l.end.Truncate(time.Minute))
 }
 
 func (l *line) String() string {
