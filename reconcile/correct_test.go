@@ -62,6 +62,18 @@ func TestItemsFromALostHistory(t *testing.T) {
 	}
 }
 
+// An hour that may need a correction doesn't wait behind a backlog.
+func TestItemsFromALostHistoryComeFirst(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.config.Correct = func(context.Context, pgx.Tx, []int64, decimal.Decimal) (bool, error) { return false, nil }
+	r.config.RequestsPerHour = 1
+	earlier := r.send(usage{"cus_1", "tokens", "1", minute})
+	id := r.fromLostHistory(usage{"cus_2", "tokens", "80", minute}, "80")
+	r.round()
+	r.states(machine.Confirmed, id)
+	r.states(machine.Accepted, earlier...)
+}
+
 // fromLostHistory enqueues an item that Stripe has already with the value had, and that a lost history may have sent.
 func (r *rig) fromLostHistory(u usage, had string) int64 {
 	r.Helper()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -101,6 +102,35 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 
 // Err returns why a part couldn't be read, or nil.
 func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr, o.InvoicesErr) }
+
+// safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
+func (o *Overview) safe() string {
+	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
+	open := func(l Link) bool { return slices.ContainsFunc(o.Unverified, func(g Gap) bool { return g.Link == l }) }
+	switch {
+	case lost > 0 && twice > 0:
+		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
+	case lost > 0:
+		return agreeing(lost, "row is", "rows are") + " lost."
+	case twice > 0:
+		return agreeing(twice, "item", "items") + " may be billed twice."
+	case o.Invoices.differ() != "":
+		return o.Invoices.differ()
+	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
+		return "Stripe has counted other usage than weir sent."
+	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
+		return "Usage differs from what was counted of it."
+	case open(Sent):
+		return "No recent audit tells whether an item is lost."
+	case open(Aggregated):
+		return "weir has lost no item, but raw usage isn't verified."
+	case open(Counted):
+		return "weir has lost no item, but the provider's count isn't fully verified."
+	case open(Invoiced):
+		return "No item is lost or counted twice, but invoices aren't fully verified."
+	}
+	return "No item is lost or billed twice."
+}
 
 func (o *Overview) needed() string {
 	n := 0

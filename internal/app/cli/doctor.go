@@ -53,12 +53,8 @@ whether commits complete. The exit code is 3 if a check fails.`,
 				d.Exporter = func(lane string) (exporter.Exporter, error) {
 					return lanes.New(settings, lane, a.logger(settings))
 				}
-				d.Sums = func(ctx context.Context, lane string) error {
-					e, err := lanes.Stripe(settings, lane, a.logger(settings), nil)
-					if err != nil {
-						return err
-					}
-					return e.Records().TrySummaries(ctx)
+				d.Sums = func(ctx context.Context, lane string) []doctor.Finding {
+					return admin.TrySums(ctx, settings, lane, a.logger(settings))
 				}
 			}
 			return a.report(d.Examine(c.Context()))

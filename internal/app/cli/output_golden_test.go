@@ -113,6 +113,9 @@ var masks = []struct{ pattern, by string }{
 	{`\b[0-9.]+ (B|kB|MB|GB|KiB|MiB|GiB)\b`, "SIZE"},
 	{`Postgres [0-9.]+[^\n"]*`, "Postgres N"},
 	{`\d+ dead and \d+ live`, "N dead and N live"},
+	// Which deadline comes first depends on the day of the month.
+	{`,\n *"resend": true`, ""},
+	{`Act within AGE[^\n]*|The invoice closed AGE ago\.`, "DEADLINE"},
 	{` {2,}`, "  "},
 }
 

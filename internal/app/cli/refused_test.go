@@ -24,7 +24,7 @@ func TestDoctorNamesARefusedOutcome(t *testing.T) {
 		t.Helper()
 		pgtest.Eventually(t, 20*time.Second, func() bool {
 			var reported bool
-			err := s.db.Pool().QueryRow(t.Context(), `SELECT lanes::text LIKE '%item 2%' FROM weir.relays`).Scan(&reported)
+			err := s.db.Pool().QueryRow(t.Context(), `SELECT report::text LIKE '%item 2%' FROM weir.reports`).Scan(&reported)
 			_, metrics := s.get("/metrics")
 			return err == nil && reported == want && positive(metrics, `weir_trouble{exporter="stripe",step="row"}`) == want
 		})

@@ -38,7 +38,7 @@ func TestTopFollowsARelay(t *testing.T) {
 		})
 	}
 	s.start()
-	shows(`(?s)No item is lost or [^.]*\. Nothing needs you\..*streams, leads`)
+	shows(`(?s)No item is lost or billed twice\. Nothing needs you\..*streams, leads`)
 	s.enqueue("a")
 	shows(`stripe( +[\d.]+){4} +0 `)
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload) VALUES ('t', 'b', 'apac', 'test', '1', '{}')`)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/machine"
 )
@@ -55,8 +56,8 @@ func (c *Config) Confirms(lane string) bool {
 // ReconcileRequired reports whether a setting asks for reconciling. Otherwise it is on only where key and role allow it.
 func (c *Config) ReconcileRequired() bool {
 	required := c.Origin("reconcile.enabled").Kind != ""
-	for name := range c.Lanes {
-		if s := c.stripe(name); s != nil && s.PollErrorReports {
+	for _, l := range c.Lanes {
+		if s, ok := l.Settings.(*stripe.Settings); ok && s.PollErrorReports {
 			required = true
 		}
 	}

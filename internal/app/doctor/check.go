@@ -22,10 +22,10 @@ type Doctor struct {
 	Look       func(machine.DB) home.Looker                   // as the relay does
 	Health     func(context.Context, *connect.Pool) []Finding // what weir knows to be wrong
 	Stream     replication.Config
-	Exporter   func(lane string) (exporter.Exporter, error) // nil: the lanes' providers aren't asked
-	Sums       func(ctx context.Context, lane string) error // tries to read a Stripe lane's sums; set if Exporter is
-	Afterwards bool                                         // a setting needs the tables of reconcilers and webhooks
-	Version    string                                       // of this program
+	Exporter   func(lane string) (exporter.Exporter, error)     // nil: the lanes' providers aren't asked
+	Sums       func(ctx context.Context, lane string) []Finding // tries to read a lane's sums; set if Exporter is
+	Afterwards bool                                             // a setting needs the tables of reconcilers and webhooks
+	Version    string                                           // of this program
 
 	db       *connect.Pool  // nil if the database can't be reached
 	migrated bool           // the database has this program's schema

@@ -24,7 +24,7 @@ func (d *Doctor) providers(ctx context.Context) {
 		if asked, ok := e.(exporter.Checked); ok {
 			d.ask(ctx, check, asked)
 		}
-		d.sums(ctx, name)
+		d.findings = append(d.findings, d.Sums(ctx, name)...)
 		d.destination(ctx, name, e) // after the check, which finds out the account
 		if err := exporter.Close(e); err != nil {
 			d.add(check, Note, "", "its connections couldn't be closed in order: %v", err)

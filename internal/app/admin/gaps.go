@@ -29,35 +29,6 @@ type Gap struct {
 	Text string `json:"text"`
 }
 
-// safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
-func (o *Overview) safe() string {
-	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
-	open := func(l Link) bool { return slices.ContainsFunc(o.Unverified, func(g Gap) bool { return g.Link == l }) }
-	switch {
-	case lost > 0 && twice > 0:
-		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
-	case lost > 0:
-		return agreeing(lost, "row is", "rows are") + " lost."
-	case twice > 0:
-		return agreeing(twice, "item", "items") + " may be billed twice."
-	case o.Invoices.differ() != "":
-		return o.Invoices.differ()
-	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
-		return "Stripe has counted other usage than weir sent."
-	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
-		return "Usage differs from what was counted of it."
-	case open(Sent):
-		return "No recent audit tells whether an item is lost."
-	case open(Aggregated):
-		return "weir has lost no item, but raw usage isn't verified."
-	case open(Counted):
-		return "weir has lost no item, but the provider's count isn't fully verified."
-	case open(Invoiced):
-		return "No item is lost or counted twice, but invoices aren't fully verified."
-	}
-	return "No item is lost or billed twice."
-}
-
 // gapsOf returns the links that aren't verified. s is nil if it couldn't be read.
 func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.Config) []Gap {
 	gaps := []Gap{}
