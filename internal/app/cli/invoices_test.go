@@ -96,7 +96,7 @@ func TestLateUsage(t *testing.T) {
 	enqueue(7)
 	b.run("run", "--once").wants(exitOK, "accepted=1")
 	b.run("invoices", "late").wants(exitFindings, "cus_1", "-7 accepted after the invoice was fixed")
-	b.run("doctor").wants(exitFindings, "the invoices differ from the usage in 1 line")
+	b.run("doctor").wants(exitFindings, "1 invoice line differs")
 
 	stale := settle("carry")
 	enqueue(4)
@@ -112,7 +112,7 @@ func TestLateUsage(t *testing.T) {
 	b.run("run", "--once").wants(exitOK, "accepted=1")
 	b.run(settle("write-off")...).wants(exitOK, "This usage is written off")
 	b.run("operations").wants(exitOK, "invoices carry", "invoices write-off")
-	if out := b.run("doctor"); strings.Contains(out.stdout, "invoices differ") {
+	if out := b.run("doctor"); strings.Contains(out.stdout, "invoice line") {
 		t.Error(out.stdout)
 	}
 	b.sandbox.Advance(24 * time.Hour)
