@@ -72,7 +72,7 @@ func (c *Config) judgeAll(ctx context.Context, report *Report, customers []strin
 			})
 		}
 	}
-	return unread, c.doubtBounds(ctx, report.Lines)
+	return unread, c.doubtBounds(ctx, report)
 }
 
 // results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
@@ -145,6 +145,9 @@ func (c *Config) count(ctx context.Context, open map[string][]*tally, customers 
 	}
 	since := slices.MinFunc(starts, time.Time.Compare)
 	return c.eachUsage(ctx, since, customers, func(it, cancel *item, u reconcile.Usage) {
+		if it.SubjectKind == "window" && open[u.Customer] != nil {
+			report.noteTenant(u.Customer, it.TenantKey)
+		}
 		for _, t := range open[u.Customer] {
 			if t.Meter == u.Meter {
 				t.add(it, cancel, u)

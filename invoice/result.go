@@ -12,6 +12,18 @@ type Report struct {
 	Unlined []Stored `json:"unlined,omitempty"`
 	// Incomplete is why something that was asked for wasn't read from the provider, or "".
 	Incomplete string `json:"incomplete,omitempty"`
+
+	tenants map[string]map[string]bool // by customer, those whose raw usage went there
+}
+
+func (r *Report) noteTenant(customer, tenant string) {
+	if r.tenants == nil {
+		r.tenants = map[string]map[string]bool{}
+	}
+	if r.tenants[customer] == nil {
+		r.tenants[customer] = map[string]bool{}
+	}
+	r.tenants[customer][tenant] = true
 }
 
 // Count returns the number of lines with a status.

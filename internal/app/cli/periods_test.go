@@ -188,7 +188,7 @@ func TestPeriodsAreLearntLate(t *testing.T) {
 	s.has("0", `SELECT count(*)::text FROM weir.windows WHERE held IS NOT NULL`)
 	s.invoiced("c[{13} {15}]")
 	s.run("usage", "audit").wants(exitOK)
-	s.run("invoices").wants(exitFindings, "a window with a total of 11 has usage of both sides", "1 equal, 0 differ")
+	s.run("invoices").wants(exitFindings, "a window with a total of 11 may have usage of both sides", "1 equal, 0 differ")
 	s.run("doctor").wants(exitFindings, "1 invoice line")
 	s.run("invoices", "carry").wants(exitFailed, "none of this usage can be carried")
 	var preview struct{ Token string }
