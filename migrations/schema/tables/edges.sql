@@ -5,6 +5,7 @@ CREATE TABLE weir.edges (
     kind       text NOT NULL DEFAULT 'period',                               -- period: a billing period begins; price: the period goes on
     meters     text[],                                                       -- the meters that it holds for; NULL: all
     learnt     jsonb,                                                        -- the customer whose subscription has it, by meter; NULL: a person has inserted it
+    recounted  boolean,                                                      -- whether the windows across it could be read again; NULL: there are none
 
     CONSTRAINT edges_pkey PRIMARY KEY (tenant_key, at),
     CONSTRAINT edges_at_is_a_full_second CHECK (at >= '2000-01-01 00:00:00+00'::timestamptz

@@ -16,8 +16,8 @@ CREATE TABLE weir.invoice_lines (
     carried      numeric NOT NULL DEFAULT 0,                                 -- of that, enqueued again in a later period
     carries      integer NOT NULL DEFAULT 0,                                 -- how often; part of those items' identity
     written_off  numeric NOT NULL DEFAULT 0,                                 -- of that, accepted by a person
-    unsettled    boolean NOT NULL GENERATED ALWAYS AS (status <> 'not_compared' AND lacks <> carried
-        AND lacks <> (carried + written_off)) STORED,
+    unsettled    boolean NOT NULL GENERATED ALWAYS AS ((status <> 'not_compared' OR lacks <> 0::numeric)
+        AND lacks <> carried AND lacks <> (carried + written_off)) STORED,
     compared_at  timestamptz NOT NULL DEFAULT now(),                         -- when the result last changed
 
     CONSTRAINT invoice_lines_pkey PRIMARY KEY (id),
