@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -27,7 +28,8 @@ type Doctor struct {
 	Afterwards bool                                             // a setting needs the tables of reconcilers and webhooks
 	Version    string                                           // of this program
 
-	db       *connect.Pool  // nil if the database can't be reached
+	db       relay.DB       // nil if the database can't be reached
+	pool     *connect.Pool  // the same
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding

@@ -25,7 +25,9 @@ var inSchema = []func(*Doctor, context.Context){
 }
 
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.
-func (d *Doctor) health(ctx context.Context) { d.findings = append(d.findings, d.Health(ctx, d.db)...) }
+func (d *Doctor) health(ctx context.Context) {
+	d.findings = append(d.findings, d.Health(ctx, d.pool)...)
+}
 
 // Examine runs all checks that are possible, and returns their findings.
 func (d *Doctor) Examine(ctx context.Context) []Finding {
@@ -40,7 +42,7 @@ func (d *Doctor) Examine(ctx context.Context) []Finding {
 		}
 	} else {
 		defer pool.Close()
-		d.db = pool
+		d.db, d.pool = pool, pool
 		d.server(ctx)
 		d.pending(ctx)
 		d.wraparound(ctx)
