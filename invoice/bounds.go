@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -15,14 +16,17 @@ import (
 // ones. That happens if weir learns of a period late, or never.
 
 // crossingSQL returns, for the lines $3 to $5 by their number, the windows that don't fit their bounds, with a payload
-// like that of their items. A bound is the edge in its minute, if weir has one.
+// like that of their items. A bound is the edge in its minute, if weir has one. An item that is stamped in that minute
+// before the edge may be on either side. $6 has the tenants that the customers' items name.
 const crossingSQL = `
 WITH lines AS MATERIALIZED (
     SELECT l.*, t.tenant_key, m.meter
       FROM unnest($3::text[], $4::timestamptz[], $5::timestamptz[]) WITH ORDINALITY l (customer, begins, ends, n),
            LATERAL (SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(l.customer) AND c.customer = l.customer AND c.exporter = $1
                      UNION
-                    SELECT l.customer) t,
+                    SELECT l.customer
+                     UNION
+                    SELECT jsonb_object_keys($6::text::jsonb -> l.customer)) t,
            (SELECT DISTINCT meter FROM weir.meters WHERE exporter = $1) m
 ), bounds AS MATERIALIZED (
     SELECT l.n, l.tenant_key, l.meter, b = l.begins AS opens,
@@ -32,17 +36,20 @@ WITH lines AS MATERIALIZED (
     SELECT b.n, b.at, true AS crosses, w
       FROM bounds b, weir.cursors s,
            LATERAL (SELECT w FROM weir.windows w
-                     WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter) AND w.from_at > b.at - interval '1 hour' AND w.from_at < b.at
-                       AND w.aggregate NOT IN ('max', 'unique') AND w.first_at < b.at AND w.last_at >= b.at
+                     WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter) AND w.from_at > b.at - interval '61 minutes' AND w.from_at <= b.at
+                       AND w.aggregate NOT IN ('max', 'unique')
+                       AND (w.first_at < b.at AND w.last_at >= b.at OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at)
                     OFFSET 0) w
      UNION ALL
     SELECT b.n, b.at, true, w
       FROM bounds b,
            LATERAL (SELECT w FROM weir.windows w
-                     WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique') AND w.first_at < b.at AND w.last_at >= b.at
+                     WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique')
                        -- The later period is exact if it was recounted, and the earlier one if the window has gained nothing in the later.
-                       AND CASE WHEN b.opens THEN NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = b.tenant_key AND e.at = b.at AND e.recounted)
-                                ELSE w.billed_at >= b.at OR w.next_at IS NOT NULL END
+                       AND (w.first_at < b.at AND w.last_at >= b.at
+                            AND CASE WHEN b.opens THEN NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = b.tenant_key AND e.at = b.at AND e.recounted)
+                                     ELSE w.billed_at >= b.at OR w.next_at IS NOT NULL END
+                            OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at)
                     OFFSET 0) w
      UNION ALL
     SELECT l.n, w.begins, false, w.w
@@ -68,7 +75,8 @@ func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
 }
 
 // doubtBounds takes back the verdict of equal lines whose windows don't fit their bounds, and adds a note to those that differ.
-func (c *Config) doubtBounds(ctx context.Context, lines []Result) error {
+func (c *Config) doubtBounds(ctx context.Context, report *Report) error {
+	lines := report.Lines
 	var may bool
 	if err := c.DB.QueryRow(ctx, mayReadHeldSQL).Scan(&may); err != nil || !may || len(lines) == 0 {
 		return machine.Wrap("read windows", err)
@@ -78,12 +86,13 @@ func (c *Config) doubtBounds(ctx context.Context, lines []Result) error {
 	for i := range lines {
 		customers, starts, ends = append(customers, lines[i].Customer), append(starts, lines[i].Start), append(ends, lines[i].End)
 	}
+	tenants, _ := json.Marshal(report.tenants) // texts: it can't fail
 	it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: "window"}
 	var n, noted int
 	var at time.Time
 	var crosses bool
 	var total decimal.Decimal
-	rows, err := c.DB.Query(ctx, crossingSQL, it.Exporter, it.Mode, customers, starts, ends)
+	rows, err := c.DB.Query(ctx, crossingSQL, it.Exporter, it.Mode, customers, starts, ends, string(tenants))
 	if err == nil {
 		_, err = pgx.ForEachRow(rows, []any{&n, &at, &crosses, &total, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}, func() error {
 			l := &lines[n-1]
@@ -92,7 +101,7 @@ func (c *Config) doubtBounds(ctx context.Context, lines []Result) error {
 			}
 			why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
 			if crosses {
-				why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s has usage of both sides", at.UTC().Format(time.RFC3339), total)
+				why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s may have usage of both sides", at.UTC().Format(time.RFC3339), total)
 			}
 			switch noted = n; l.Status {
 			case Equal:

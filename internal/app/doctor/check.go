@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -22,12 +23,13 @@ type Doctor struct {
 	Look       func(machine.DB) home.Looker                   // as the relay does
 	Health     func(context.Context, *connect.Pool) []Finding // what weir knows to be wrong
 	Stream     replication.Config
-	Exporter   func(lane string) (exporter.Exporter, error) // nil: the lanes' providers aren't asked
-	Sums       func(ctx context.Context, lane string) error // tries to read a Stripe lane's sums; set if Exporter is
-	Afterwards bool                                         // a setting needs the tables of reconcilers and webhooks
-	Version    string                                       // of this program
+	Exporter   func(lane string) (exporter.Exporter, error)     // nil: the lanes' providers aren't asked
+	Sums       func(ctx context.Context, lane string) []Finding // tries to read a lane's sums; set if Exporter is
+	Afterwards bool                                             // a setting needs the tables of reconcilers and webhooks
+	Version    string                                           // of this program
 
-	db       *connect.Pool  // nil if the database can't be reached
+	db       relay.DB       // nil if the database can't be reached
+	pool     *connect.Pool  // the same
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding
