@@ -38,8 +38,11 @@ var invoiceMutants = []mutant{
 		notice: []string{"count"},
 	},
 	{
-		name:   "a window waits for its grace and every at the end of a period",
-		edits:  []edit{{"usage/count/sql/fold.sql", " + grace, min(send_by))", " + grace)"}},
+		name: "a window waits for its grace and every at the end of a period",
+		edits: []edit{
+			{"usage/count/sql/fold.sql", " + grace, min(send_by))", " + grace)"},
+			{"usage/count/once.go", "<= now() + interval '2 minutes'", "IS NULL"},
+		},
 		notice: []string{"max", "unique"},
 	},
 	{

@@ -72,8 +72,8 @@ var (
 		a, err := torture.Open(ctx, o)
 		return arena{func(ctx context.Context, seed uint64) (string, error) { return "ok", a.Run(ctx, seed) }, a.Close}, err
 	}}
-	// A seed starts weir dozens of times, which the race detector would slow down.
-	simulation = kind{flags: " -invoices", atOnce: runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
+	// A seed starts weir dozens of times, which the race detector would slow down. It also waits for weir's pauses between reads.
+	simulation = kind{flags: " -invoices", atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := invoices.Open(ctx, invoices.Options{Program: o.Program, Dir: o.Dir, Keep: o.Keep})
 		return arena{func(ctx context.Context, seed uint64) (string, error) {
 			result, err := a.Run(ctx, seed)

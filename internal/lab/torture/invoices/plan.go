@@ -127,7 +127,7 @@ func (p *plan) drawRuns(d dice) {
 	for _, moment := range p.moments[1:] {
 		for _, offset := range []time.Duration{countsAt, sendsAt, catchesUp} {
 			before := p.runs[len(p.runs)-1].fault
-			if offset == catchesUp && before == healthy && d.oneIn(2) { // a run costs more than all else
+			if offset == countsAt && !d.oneIn(4) || offset == catchesUp && before == healthy && d.oneIn(2) { // a run costs more than all else
 				continue
 			}
 			r := run{at: moment.Add(offset)}

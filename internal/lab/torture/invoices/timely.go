@@ -20,7 +20,7 @@ const (
 // timely reports whether a row has to be on a line: whether a healthy run comes in time, at which the row is due.
 func (p *plan) timely(r *row, l *line) bool {
 	known := p.known(l.closes)
-	var counted, planned, tried time.Time // the first healthy run; the first that knows the end; the first of faulty ones
+	var counted, tried time.Time // the first healthy run; the first of the faulty ones since
 	for _, u := range p.runs {
 		switch {
 		case u.fault == absent || u.at.Before(r.recorded):
@@ -31,14 +31,9 @@ func (p *plan) timely(r *row, l *line) bool {
 			tried = earliest(tried, u.at)
 			continue
 		}
-		lastMinutes := u.at.Before(l.end) && l.end.Sub(u.at) <= 2*time.Minute
-		switch {
-		case lastMinutes && (l.closes.flushed || !planned.IsZero()),
-			u.at.After(l.end) && !u.at.Before(known),
-			!counted.IsZero() && u.at.Sub(counted) > longestWait:
+		ending := l.end.Sub(u.at) <= 2*time.Minute
+		if ending && (!u.at.Before(known) || l.closes.flushed && u.at.Before(l.end)) || !counted.IsZero() && u.at.Sub(counted) > longestWait {
 			return true
-		case !u.at.Before(known):
-			planned = earliest(planned, u.at)
 		}
 		counted, tried = earliest(counted, u.at), time.Time{}
 	}
