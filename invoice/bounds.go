@@ -30,7 +30,8 @@ WITH lines AS MATERIALIZED (
            (SELECT DISTINCT meter FROM weir.meters WHERE exporter = $1) m
 ), bounds AS MATERIALIZED (
     SELECT l.n, l.tenant_key, l.meter, b = l.begins AS opens,
-           coalesce((SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = l.tenant_key AND e.at >= b AND e.at < b + interval '1 minute'), b) AS at
+           coalesce((SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = l.tenant_key AND e.at >= b AND e.at < b + interval '1 minute'
+                        AND (l.meter = ANY (e.meters)) IS NOT FALSE), b) AS at
       FROM lines l, unnest(ARRAY[l.begins, l.ends]) b
 ), found AS (
     SELECT b.n, b.at, true AS crosses, w

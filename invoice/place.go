@@ -105,7 +105,7 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 		if u.At.Before(s.Started) || !live && !u.At.Before(s.Ended) {
 			continue
 		}
-		if s.Pause.has(u.At) {
+		if s.Pause.has(u.At) && s.prices(meterID) {
 			return inPause, after
 		}
 		goesOn = goesOn || live && s.prices(meterID)
@@ -121,7 +121,7 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 			waits = waits || now.Sub(bound) < draftLag && last.Before(bound) && (!live || u.At.Before(bound))
 		}
 		switch {
-		case s.Trial.has(u.At):
+		case s.Trial.has(u.At) && s.prices(meterID):
 			p = inTrial
 		case p == inTrial:
 		case priced || s.prices(meterID):

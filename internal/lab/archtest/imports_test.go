@@ -110,7 +110,9 @@ var siblings = []struct {
 	{"internal/lab/torture", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "internal/base/wait"},
 		"faults reach weir only from outside: what is tested is the program that users run"},
 	{"internal/lab/night", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/pgtest", "internal/lab/process"}, "its troubles reach weir only from outside, and it repairs none"},
-	{"internal/lab/torture/cmd", []string{"internal/lab/torture"}, "it reads the command line, nothing else"},
+	{"internal/lab/torture/invoices", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/invoicing", "internal/lab/process", "internal/lab/postgres", "internal/base/wait"},
+		"a model that shared code with weir would share its mistakes"},
+	{"internal/lab/torture/cmd", []string{"internal/lab/torture", "internal/lab/torture/invoices"}, "it reads the command line, nothing else"},
 	{"internal/lab/chaos", nil, "it judges weir by its documents, and shares nothing with it"},
 	{"internal/lab/chaos/cmd", []string{"internal/lab/chaos"}, "it reads the command line, nothing else"},
 	{"internal/lab/suite", nil, "it reads what go test prints"},
@@ -151,7 +153,7 @@ var homes = []struct {
 	{"github.com/chromedp", []string{"internal/lab/browser"}, "it drives a browser for tests"},
 	{"github.com/testcontainers", []string{"internal/lab/pgtest/container"}, "it starts containers for tests"},
 	{"database/sql", []string{"internal/base/connect", "migrations", "outbox", "outbox/gormoutbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
-	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/chaos"},
+	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/torture/invoices", "internal/lab/chaos"},
 		"it is for jitter and made-up data: nothing that identifies an item is random"},
 }
 

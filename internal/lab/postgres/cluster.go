@@ -125,7 +125,7 @@ func (c *Cluster) launch(ctx context.Context) error {
 	}
 	defer log.Close() // the server has its own descriptor by then
 	cmd := exec.Command(c.bin.Path("postgres"), "-D", c.dataDir(), "-c", "config_file="+filepath.Join(c.folder.path, configName))
-	cmd.Dir = c.folder.path
+	cmd.Dir, cmd.Env = c.folder.path, c.opts.Env
 	cmd.Stdout, cmd.Stderr = log, log
 	if c.server, err = startProcess(cmd, c.as); err != nil {
 		return err
@@ -185,6 +185,9 @@ type Options struct {
 
 	// SharedBuffers is the setting of that name. Defaults to 128MB.
 	SharedBuffers string
+
+	// Env has more variables for the server, as in NAME=value.
+	Env []string
 
 	// Settings are written last to postgresql.conf, so they take precedence over all other options, but not over Set.
 	Settings map[string]string

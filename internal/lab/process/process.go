@@ -89,6 +89,12 @@ func (r *Relay) Stop() error {
 	}
 }
 
+// Wait waits until the relay has ended, and returns an error unless its exit code is 0.
+func (r *Relay) Wait() error {
+	<-r.done
+	return r.err
+}
+
 // Ended returns nil while the relay runs.
 func (r *Relay) Ended() error {
 	select {

@@ -20,7 +20,8 @@ WITH changed AS MATERIALIZED (
 ), moved AS MATERIALIZED (
     SELECT o.place, a.address, greatest(o.counted + interval '1 microsecond', date_trunc('second', o.begun) + interval '1 second',
                                         CASE WHEN o.aggregate NOT IN ('max', 'unique') THEN o.changed_at END) AS at
-      FROM (SELECT *, max(last_at) OVER series AS counted, max(from_at) OVER series AS begun FROM open WINDOW series AS (PARTITION BY tenant_key, meter)) o, weir.address(o.window) a
+      FROM (SELECT *, max(last_at) FILTER (WHERE (w.window).rows > 0) OVER series AS counted, max(from_at) FILTER (WHERE (w.window).rows > 0 OR from_at <= changed_at) OVER series AS begun
+              FROM open w WINDOW series AS (PARTITION BY tenant_key, meter)) o, weir.address(o.window) a
      WHERE a.address IS DISTINCT FROM a.configured
 )
 UPDATE weir.windows w
