@@ -19,6 +19,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -48,6 +49,7 @@ func oneOf[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 // The same events in any dialect give the same records, or a Doubt. With the flags that describe the dialect, they
 // always give the same records.
 func TestRandomDialects(t *testing.T) {
+	pgtest.Long(t)
 	const seeds = 500
 	doubts := 0
 	for seed := range uint64(seeds) {
