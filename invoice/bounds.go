@@ -56,10 +56,19 @@ WITH lines AS MATERIALIZED (
     SELECT l.n, w.begins, false, w.w
       FROM lines l,
            LATERAL (SELECT w, p.begins, min(p.begins) OVER (PARTITION BY w.destination) AS first
-                      FROM weir.windows w, weir.period(w.tenant_key, w.meter, w.first_at) p
+                      FROM weir.windows w, weir.period(w.tenant_key, w.meter, greatest(w.first_at, l.begins + interval '1 minute')) p
                      WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate IN ('max', 'unique')
-                       AND w.first_at >= l.begins + interval '1 minute' AND w.first_at < l.ends) w
+                       AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends) w
      WHERE w.begins > w.first
+     UNION ALL
+    SELECT l.n, l.ends, true, w.w -- a level that wasn't sent, since weir took a later one for that of the same period
+      FROM lines l,
+           LATERAL (SELECT w FROM weir.windows w
+                     WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last' AND w.from_at >= l.begins AND w.from_at < l.ends
+                       AND (SELECT until FROM weir.period(l.tenant_key, l.meter, l.ends - interval '1 second')) > l.ends + interval '1 minute'
+                     ORDER BY w.from_at DESC, w.revision DESC
+                     LIMIT 1) w
+     WHERE (w.w).revision = 0 AND (w.w).next_at IS NULL
 )
 SELECT f.n, f.at, f.crosses, abs((f.w).total)::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
        a.address - '{lane,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM f.at))::bigint)

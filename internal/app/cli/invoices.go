@@ -118,22 +118,3 @@ func printInvoices(w io.Writer, l admin.LaneInvoices, maxRequests int) {
 		}
 	}
 }
-
-// causeText returns a cause in words, such as "-7 still unsent (1 item: 42)".
-func causeText(c invoice.Cause) string {
-	text := c.Quantity.String() + " " + c.Why
-	if c.Quantity.IsPositive() {
-		text = "+" + text
-	}
-	if c.Possible {
-		text = "up to " + text
-	}
-	if c.Items == 0 {
-		return text
-	}
-	ids := strings.Trim(fmt.Sprint(c.Examples), "[]")
-	if c.Items > len(c.Examples) {
-		ids += " …"
-	}
-	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
-}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -159,4 +160,23 @@ func printDecisions(w io.Writer, decisions []invoice.Decision, done string) {
 		rows = append(rows, []string{d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount.String(), result})
 	}
 	table(w, []string{"CUSTOMER", "METER", "INVOICE", "FROM", "TO", "AMOUNT", "RESULT"}, rows)
+}
+
+// causeText returns a cause in words, such as "-7 still unsent (1 item: 42)".
+func causeText(c invoice.Cause) string {
+	text := c.Quantity.String() + " " + c.Why
+	if c.Quantity.IsPositive() {
+		text = "+" + text
+	}
+	if c.Possible {
+		text = "up to " + text
+	}
+	if c.Items == 0 {
+		return text
+	}
+	ids := strings.Trim(fmt.Sprint(c.Examples), "[]")
+	if c.Items > len(c.Examples) {
+		ids += " …"
+	}
+	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
 }
