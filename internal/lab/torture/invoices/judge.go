@@ -13,7 +13,7 @@ type outcome struct {
 	*line
 	owed    quantity
 	blurred bool // see plan.blurred
-	floats  bool // no run came in time to repeat its period's level, which may so be at the old price or the new
+	floats  bool // no run came in time to repeat its period's level, which may so be on the line of either price or customer
 	billed  *billed
 	report  *reported // nil if weir says nothing
 	carried quantity  // forward, from this line
@@ -53,7 +53,7 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 			result.count(w.plan, o)
 		}
 		said.about(&o)
-		o.floats = l.removed && l.repeated(l.rows()) && !w.repeats(l) || before.floats && before.removed
+		o.floats = (l.removed && l.repeated(l.rows()) || l.meter.repeat && l.movesWithin()) && !w.repeats(l) || before.floats && before.removed
 		result.Carried += min(int(o.carried), 1)
 		if problem := w.verdict(o, before); problem != "" {
 			least, most := w.bounds(l)
@@ -75,7 +75,9 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 func (p *plan) verdict(o, before outcome) string {
 	switch {
 	case o.dropped:
-		if !o.blurred && !p.rules.WholePeriodLines && o.listed != o.owed {
+		// weir waits for the period of a flexible subscription, which may bill items that it no longer shows.
+		waits := o.listed == 0 && slices.ContainsFunc(o.tenant.subscriptions, func(s *subscription) bool { return s.flexible })
+		if !o.blurred && !p.rules.WholePeriodLines && !waits && o.listed != o.owed {
 			return wrongList
 		}
 		return ""

@@ -124,9 +124,7 @@ func (w *world) stripeSteps(customer string, s *subscription) (steps []step) {
 	return steps
 }
 
-const edgeSQL = `
-INSERT INTO weir.edges (tenant_key, at, kind, meters) VALUES ($1, $2, $3, $4)
-    ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = NULL`
+const edgeSQL = `INSERT INTO weir.edges (tenant_key, at, kind, meters) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`
 
 // edgeSteps fills weir.edges as the manual says: both bounds when a period begins, and a change a few minutes ahead.
 // Without edges, it may flush before a change.
@@ -163,7 +161,7 @@ func (w *world) edgeSteps(t *tenant, s *subscription) (steps []step) {
 		if p.end.Before(p.planned) {
 			announce(p.end, "period", own)
 		}
-		if p.end.Before(p.planned) && w.edges == allEdges {
+		if p.end.Before(p.planned) && w.edges != noEdges {
 			steps = append(steps, step{p.end, func(ctx context.Context) error {
 				return w.exec(ctx, `DELETE FROM weir.edges WHERE tenant_key = $1 AND at = $2`, t.key, p.planned)
 			}})

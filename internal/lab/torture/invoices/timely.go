@@ -86,7 +86,13 @@ func (p *plan) possible(r *row, l *line) bool {
 
 // repeats reports whether a level has to be repeated on a line: a healthy run within it knows its start and the level.
 func (p *plan) repeats(l *line) bool {
-	ready, counted := p.known(l.opens), false
+	ready, until, counted := p.known(l.opens), l.end, false
+	if renewed := p.known(p.planned(l.period.planned, l.period.start)); renewed.After(ready) { // the subscription goes on
+		ready = renewed
+	}
+	if l.movesWithin() {
+		until = l.tenant.moved
+	}
 	var recorded time.Time
 	for _, r := range l.rows() {
 		if r.at.Before(l.start) {
@@ -94,12 +100,16 @@ func (p *plan) repeats(l *line) bool {
 		}
 	}
 	for _, u := range p.runs {
-		if u.fault == healthy && counted && u.at.After(l.start) && !u.at.Before(ready) && u.at.Before(l.end) {
+		if u.fault == healthy && counted && u.at.After(l.start) && !u.at.Before(ready) && u.at.Before(until) {
 			return p.timely(&row{at: l.start, recorded: l.start}, l)
 		}
 		counted = counted || u.fault == healthy && !u.at.Before(recorded)
 	}
 	return false
+}
+
+func (l *line) movesWithin() bool {
+	return l.tenant.moved.After(l.start) && l.tenant.moved.Before(l.end)
 }
 
 // bounds returns the least and the most that a line may have. If all its rows are timely, both are its value.
