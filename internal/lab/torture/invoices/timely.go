@@ -132,6 +132,13 @@ func (p *plan) bounds(l *line) (least, most quantity) {
 			high = append(high, r)
 		}
 	}
+	// A maximum is sent in gains. If an earlier one may be stuck, a later, timely row doesn't make up for it.
+	stuck := l.meter.name == maximum && slices.ContainsFunc(high, func(r *row) bool {
+		return !slices.Contains(low, r) && slices.ContainsFunc(low, func(later *row) bool { return later.recorded.After(r.recorded) && p.timely(later, l) })
+	})
+	if stuck {
+		low = nil
+	}
 	if l.shares() {
 		if p.settled(l) {
 			return l.reached(low, l.end) - l.reached(high, l.start), l.reached(high, l.end) - l.reached(low, l.start)
