@@ -8,18 +8,6 @@ import (
 	"time"
 )
 
-// outcome is a line by the model, at Stripe, and in weir's report.
-type outcome struct {
-	*line
-	owed    quantity
-	blurred bool // see plan.blurred
-	floats  bool // no run came in time to repeat its period's level, which may so be on the line of either price or customer
-	billed  *billed
-	report  *reported // nil if weir says nothing
-	carried quantity  // forward, from this line
-	listed  quantity  // as unsettled, before anybody has asked for a comparison
-}
-
 // What can be wrong with a line.
 const (
 	wrongBill   = "wrong bill"
@@ -127,11 +115,6 @@ func unreported(lines ...outcome) string {
 	return ""
 }
 
-// misleads reports whether Stripe hides which usage a line bills: it shows no price, or more than the price's time.
-func (o outcome) misleads() bool {
-	return o.billed.meter == "" || o.billed.start.Before(o.start.Truncate(time.Minute))
-}
-
 func (r *Result) count(p *plan, o outcome) {
 	r.Lines++
 	if least, most := p.bounds(o.line); o.blurred {
@@ -154,4 +137,17 @@ func (l *line) is(b *billed) bool {
 
 func (l *line) String() string {
 	return fmt.Sprintf("%s of %s from %s to %s", l.meter.name, l.customer, stamp(l.start), stamp(l.end))
+}
+
+// Result counts the lines of a seed.
+type Result struct {
+	Lines   int // that the model has computed
+	Strict  int // of those, lines with usage that had to equal the model
+	Blurred int // lines with usage that was counted before weir could know their bounds
+	Carried int // lines from which relays have carried usage forward
+	Differ  int // lines that differ, because usage was late
+}
+
+func (r Result) String() string {
+	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried", r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried)
 }

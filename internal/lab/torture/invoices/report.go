@@ -105,3 +105,20 @@ func (s statements) about(o *outcome) {
 		}
 	}
 }
+
+// outcome is a line by the model, at Stripe, and in weir's report.
+type outcome struct {
+	*line
+	owed    quantity
+	blurred bool // see plan.blurred
+	floats  bool // no run came in time to repeat its period's level, which may so be on the line of either price or customer
+	billed  *billed
+	report  *reported // nil if weir says nothing
+	carried quantity  // forward, from this line
+	listed  quantity  // as unsettled, before anybody has asked for a comparison
+}
+
+// misleads reports whether Stripe hides which usage a line bills: it shows no price, or more than the price's time.
+func (o outcome) misleads() bool {
+	return o.billed.meter == "" || o.billed.start.Before(o.start.Truncate(time.Minute))
+}

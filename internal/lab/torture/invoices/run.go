@@ -10,19 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Result counts the lines of a seed.
-type Result struct {
-	Lines   int // that the model has computed
-	Strict  int // of those, lines with usage that had to equal the model
-	Blurred int // lines with usage that was counted before weir could know their bounds
-	Carried int // lines from which relays have carried usage forward
-	Differ  int // lines that differ, because usage was late
-}
-
-func (r Result) String() string {
-	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried", r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried)
-}
-
 // Run plays a seed, and judges its invoices.
 func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
 	w := &world{plan: draw(seed), arena: a}
