@@ -8,14 +8,6 @@ import (
 	"time"
 )
 
-// What can be wrong with a line.
-const (
-	wrongBill   = "wrong bill"
-	wrongReport = "wrong report"
-	wrongCarry  = "wrong carry"
-	wrongList   = "wrong list of late usage"
-)
-
 // judge compares the finalized lines with the model, and weir's reports with both.
 func (w *world) judge(ctx context.Context) (result Result, err error) {
 	finalized, err := w.stripe.finalized()

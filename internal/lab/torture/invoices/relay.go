@@ -6,23 +6,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
 )
-
-// gate serves the sandbox to weir, and strikes at the request that a run's fault names.
-type gate struct {
-	*httptest.Server
-	stripe *stripe
-
-	mu    sync.Mutex
-	run   run
-	relay *process.Relay
-	seen  int // requests with usage in this run
-}
 
 func newGate(s *stripe) *gate {
 	g := &gate{stripe: s}

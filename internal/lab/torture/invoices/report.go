@@ -12,23 +12,6 @@ import (
 	"time"
 )
 
-// reported is what weir invoices says about a line.
-type reported struct {
-	Invoice, Customer, Meter string
-	End                      time.Time `json:"period_end"`
-	Status, Why              string
-	Difference               quantity
-	Amount                   quantity // that is unsettled
-	Causes                   []struct{ Code string }
-}
-
-func (r *reported) String() string {
-	if r == nil {
-		return "nothing"
-	}
-	return fmt.Sprintf("%s %v %v %s", r.Status, r.Difference, r.Causes, r.Why)
-}
-
 // UnmarshalJSON reads a number of cents, which is a quantity in hundredths, or a decimal in quotes.
 func (q *quantity) UnmarshalJSON(text []byte) error {
 	decimal, err := strconv.Unquote(string(text))
@@ -104,21 +87,4 @@ func (s statements) about(o *outcome) {
 			o.carried += c.Amount
 		}
 	}
-}
-
-// outcome is a line by the model, at Stripe, and in weir's report.
-type outcome struct {
-	*line
-	owed    quantity
-	blurred bool // see plan.blurred
-	floats  bool // no run came in time to repeat its period's level, which may so be on the line of either price or customer
-	billed  *billed
-	report  *reported // nil if weir says nothing
-	carried quantity  // forward, from this line
-	listed  quantity  // as unsettled, before anybody has asked for a comparison
-}
-
-// misleads reports whether Stripe hides which usage a line bills: it shows no price, or more than the price's time.
-func (o outcome) misleads() bool {
-	return o.billed.meter == "" || o.billed.start.Before(o.start.Truncate(time.Minute))
 }

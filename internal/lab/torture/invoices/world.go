@@ -5,12 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/process"
 )
 
 // world is a seed while it runs.
@@ -60,4 +64,15 @@ func (w *world) command(ctx context.Context, role string, args ...string) (out [
 		return out, exit.ExitCode(), nil
 	}
 	return out, 0, err
+}
+
+// gate serves the sandbox to weir, and strikes at the request that a run's fault names.
+type gate struct {
+	*httptest.Server
+	stripe *stripe
+
+	mu    sync.Mutex
+	run   run
+	relay *process.Relay
+	seen  int // requests with usage in this run
 }
