@@ -9,7 +9,6 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
@@ -89,7 +88,7 @@ func decode(raw io.Reader, charset string) (io.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	var from encoding.Encoding = unicode.UTF8
+	from := unicode.UTF8
 	if charset != "" {
 		if from, err = htmlindex.Get(charset); err != nil {
 			return nil, inputError("--encoding %q: need a name such as utf-8, windows-1252, iso-8859-2 or shift_jis", charset)
