@@ -64,7 +64,7 @@ WITH lines AS MATERIALIZED (
     SELECT l.n, l.ends, true, w.w -- a level that wasn't sent, since weir took a later one for that of the same period
       FROM lines l,
            LATERAL (SELECT w FROM weir.windows w
-                     WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last' AND w.from_at >= l.begins AND w.from_at < l.ends
+                     WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last' AND w.from_at >= l.begins AND w.from_at < l.ends AND w.last_at < l.ends
                        AND (SELECT until FROM weir.period(l.tenant_key, l.meter, l.ends - interval '1 second')) > l.ends + interval '1 minute'
                      ORDER BY w.from_at DESC, w.revision DESC
                      LIMIT 1) w

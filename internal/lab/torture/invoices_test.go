@@ -51,9 +51,9 @@ var invoiceMutants = []mutant{
 		notice: []string{"max", "unique"},
 	},
 	{
-		name:   "a correction goes to the tenant's new customer",
+		name:   "a window that has sent an item follows the tenant to its new customer",
 		trim:   []edit{{"migrations/schema/functions/address.sql", "ref, mapping_version, configured, coalesce(", "ref, mapping_version, configured, coalesce(configured,"}},
-		notice: []string{"sum", "count"},
+		notice: []string{"sum", "count", "max", "unique"},
 	},
 }
 
