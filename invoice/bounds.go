@@ -58,7 +58,7 @@ WITH lines AS MATERIALIZED (
            LATERAL (SELECT w, p.begins, min(p.begins) OVER (PARTITION BY w.destination) AS first
                       FROM weir.windows w, weir.period(w.tenant_key, w.meter, greatest(w.first_at, l.begins + interval '1 minute')) p
                      WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate IN ('max', 'unique')
-                       AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends) w
+                       AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND w.total <> 0) w
      WHERE w.begins > w.first
      UNION ALL
     SELECT l.n, l.ends, true, w.w -- a level that wasn't sent, since weir took a later one for that of the same period

@@ -16,6 +16,7 @@ WITH RECURSIVE noted AS (
     SELECT DISTINCT ON (t.tenant_key, p.begins) t.tenant_key, p.since, greatest(p.since, m.valid_from) AS from_at
       FROM tenants t,
            LATERAL (SELECT now() UNION ALL
+                    SELECT a.at FROM weir.audits a WHERE a.kind = 'repeat/' || :meter UNION ALL -- its period may have been learnt since
                     SELECT e.at FROM weir.edges e, weir.audits a
                      WHERE a.kind = 'repeat/' || :meter AND e.tenant_key = t.tenant_key AND e.at > a.at AND e.at < now() AND (:meter = ANY (e.meters)) IS NOT FALSE) moments (at),
            weir.period(t.tenant_key, :meter, moments.at) p,
