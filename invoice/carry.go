@@ -125,7 +125,9 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 	if why := unbillable(subscriptions, s.facts.Line.MeterID, now); why != "" {
 		return refuse(why)
 	}
-	plan.Amount = amount
+	if plan.Amount = amount; copied {
+		plan.Warning = "a restore or failover may have lost the record of an earlier carry: check with weir reconcile that the provider has no more than weir sent"
+	}
 	return plan, c.draw(ctx, plan, now)
 }
 

@@ -49,8 +49,11 @@ func customersOf(lines []Result) []string {
 
 // judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
 func (c *Config) judgeAll(ctx context.Context, report *Report, customers []string, budget *Budget) (unread, err error) {
-	open := tallies(report.Lines)
-	forgotten, err := c.count(ctx, open, customers, report)
+	open, tenants := tallies(report.Lines), customerTenants{}
+	forgotten, err := c.count(ctx, open, customers, tenants, report)
+	if err == nil {
+		err = c.addLevels(ctx, open, tenants)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +75,7 @@ func (c *Config) judgeAll(ctx context.Context, report *Report, customers []strin
 			})
 		}
 	}
-	return unread, c.doubtBounds(ctx, report)
+	return unread, c.doubtBounds(ctx, report.Lines, tenants)
 }
 
 // results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
@@ -131,7 +134,7 @@ func tallies(results []Result) map[string][]*tally {
 }
 
 // count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
-func (c *Config) count(ctx context.Context, open map[string][]*tally, customers []string, report *Report) (forgotten time.Time, err error) {
+func (c *Config) count(ctx context.Context, open map[string][]*tally, customers []string, tenants customerTenants, report *Report) (forgotten time.Time, err error) {
 	var starts []time.Time
 	for _, series := range open {
 		for _, t := range series {
@@ -146,7 +149,7 @@ func (c *Config) count(ctx context.Context, open map[string][]*tally, customers 
 	since := slices.MinFunc(starts, time.Time.Compare)
 	return c.eachUsage(ctx, since, customers, func(it, cancel *item, u reconcile.Usage) {
 		if it.SubjectKind == "window" && open[u.Customer] != nil {
-			report.noteTenant(u.Customer, it.TenantKey)
+			tenants.note(u.Customer, it.TenantKey)
 		}
 		for _, t := range open[u.Customer] {
 			if t.Meter == u.Meter {

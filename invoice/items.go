@@ -17,7 +17,7 @@ type item struct {
 	machine.Item
 	state               machine.State
 	abandoned           bool
-	held                bool       // it is a held window, which has no item yet
+	lacking             Code       // why the usage of a window has no item; "" for an item
 	attempted, accepted *time.Time // the first attempt; nil if there was none
 }
 
@@ -93,7 +93,7 @@ func (c *Config) eachUsage(ctx context.Context, since time.Time, customers []str
 		if err := c.eachItem(ctx, tx, sql, since, which, visit); err != nil {
 			return err
 		}
-		if err := c.eachHeld(ctx, tx, since, func(u reconcile.Usage) { do(&item{held: true}, nil, u) }); err != nil {
+		if err := c.eachHeld(ctx, tx, since, func(u reconcile.Usage) { do(&item{lacking: Held}, nil, u) }); err != nil {
 			return err
 		}
 		forgotten, err = c.forgottenUntil(ctx, tx)
@@ -135,7 +135,7 @@ func (c *Config) forgottenUntil(ctx context.Context, tx pgx.Tx) (time.Time, erro
 
 // rank orders the levels of one second. A held window would get the latest item.
 func (it *item) rank() int64 {
-	if it.held {
+	if it.lacking != "" {
 		return math.MaxInt64
 	}
 	return it.ID

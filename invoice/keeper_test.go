@@ -332,3 +332,29 @@ func TestHeldWindowsCount(t *testing.T) {
 	r.unsettled("9 held")
 	r.carried("")
 }
+
+// The provider bills no less than 0, so a correction that was carried into a quiet period is lost.
+func TestSwallowedCorrection(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.send("2", hour, hour)
+	payload := fmt.Sprintf(`{"customer": %q, "meter": "tokens", "value": "-7", "timestamp": %d}`, r.customer, r.zero.Add(2*hour).Unix())
+	item := r.claim(r.insert(invoice.CarryKind, payload), 2*hour)
+	r.deliver(item, 2*hour)
+	r.accept(item, 2*hour)
+	r.round(r.keeper("sk_test_weir", 0))
+	r.unsettled("-5 swallowed")
+}
+
+func TestCarryWarnsAfterARestore(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.send("7", 2*hour, 2*day)
+	r.round(r.keeper("sk_test_weir", 0))
+	line := &r.unsettled("7 late")[0]
+	before := r.planCarry(line).Warning
+	r.db.Exec(t, `UPDATE weir.home SET gaps = tstzmultirange(tstzrange(now() - interval '1 hour', now()))`)
+	if after := r.planCarry(line).Warning; before != "" || !strings.Contains(after, "restore") {
+		t.Errorf("warnings: %q before the restore, %q after it", before, after)
+	}
+}

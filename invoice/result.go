@@ -12,18 +12,6 @@ type Report struct {
 	Unlined []Stored `json:"unlined,omitempty"`
 	// Incomplete is why something that was asked for wasn't read from the provider, or "".
 	Incomplete string `json:"incomplete,omitempty"`
-
-	tenants map[string]map[string]bool // by customer, those whose raw usage went there
-}
-
-func (r *Report) noteTenant(customer, tenant string) {
-	if r.tenants == nil {
-		r.tenants = map[string]map[string]bool{}
-	}
-	if r.tenants[customer] == nil {
-		r.tenants[customer] = map[string]bool{}
-	}
-	r.tenants[customer][tenant] = true
 }
 
 // Count returns the number of lines with a status.
@@ -109,6 +97,7 @@ const (
 	MoreAtProvider Code = "more_at_provider"
 	LessAtProvider Code = "less_at_provider"
 	Held           Code = "held"
+	MissedLevel    Code = "missed_level"
 	NoLine         Code = "no_line"
 	AcrossBound    Code = "across_bound"
 	Swallowed      Code = "swallowed"
@@ -131,5 +120,6 @@ var meanings = map[Code]string{
 	AcrossBound:    "counted across the bound of a period, so the line may be too low or too high",
 	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
 	Held:           "in windows that are held, and have no item yet",
+	MissedLevel:    "the period's level was never sent, since weir didn't know the period in time",
 	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
 }

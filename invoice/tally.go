@@ -28,8 +28,8 @@ type group struct {
 func fate(it *item, l *Line) group {
 	untried := it.attempted == nil || it.attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
 	switch {
-	case it.held:
-		return group{code: Held, sure: true}
+	case it.lacking != "":
+		return group{code: it.lacking, sure: true}
 	case it.abandoned:
 		return group{code: Abandoned}
 	case it.state.Open():
@@ -96,12 +96,16 @@ type tally struct {
 	groups     map[group]*Cause // with their items
 	unreadable int64            // an item that may belong to the line, or 0
 	credited   bool             // a correction was carried into it
+	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	shared     bool             // another line bills the same meter for a part of the period
 }
 
 // add adds an item's usage, if it concerns the line. cancel is the item that cancels it, or nil.
 func (t *tally) add(it, cancel *item, u reconcile.Usage) {
 	k := class{usage: fate(it, &t.Line), cancelled: cancel != nil}
+	if it.lacking == "" && (it.SubjectKind != "window" || it.abandoned || cancel != nil) && (Span{t.Start, t.End}).has(u.At) {
+		t.byHand = true
+	}
 	switch {
 	case u.At.Before(t.Start):
 		if !t.InvoiceStart.IsZero() && !u.At.Before(t.InvoiceStart) && !it.abandoned && cancel == nil {
@@ -145,7 +149,7 @@ func (t *tally) note(g group, id int64) {
 		c = &Cause{Code: g.code, Why: meanings[g.code], sure: g.sure}
 		t.groups[g] = c
 	}
-	if id == 0 { // a held window
+	if id == 0 { // a window without an item
 		return
 	}
 	if c.Items++; len(c.Examples) < maxExamples {

@@ -51,13 +51,16 @@ $$;
 REVOKE ALL ON FUNCTION weir.replace_learnt FROM PUBLIC;
 CREATE OR REPLACE TRIGGER replace_learnt BEFORE INSERT ON weir.edges FOR EACH ROW WHEN (NEW.learnt IS NULL) EXECUTE FUNCTION weir.replace_learnt();
 
--- A window without rows repeats a level, or has what another window has counted across an edge.
+-- A window without rows repeats a level, or has what another window has counted across an edge. A window
+-- that was split off another takes over what that has sent for it.
 -- +goose StatementBegin
 ALTER TABLE weir.windows
     DROP CONSTRAINT IF EXISTS windows_rows_check,
-    ADD CONSTRAINT windows_rows_check CHECK (rows > 0 OR rows = 0 AND aggregate IN ('last', 'max', 'unique')) NOT VALID;
+    ADD CONSTRAINT windows_rows_check CHECK (rows > 0 OR rows = 0 AND aggregate IN ('last', 'max', 'unique')) NOT VALID,
+    DROP CONSTRAINT IF EXISTS windows_revision_check,
+    ADD CONSTRAINT windows_revision_check CHECK (revision > 0 OR revision = 0 AND emitted + corrected = 0) NOT VALID;
 -- +goose StatementEnd
-ALTER TABLE weir.windows VALIDATE CONSTRAINT windows_rows_check;
+ALTER TABLE weir.windows VALIDATE CONSTRAINT windows_rows_check, VALIDATE CONSTRAINT windows_revision_check;
 
 -- +goose StatementBegin
 -- What is counted in each hour, also in the one that is running. A maximum and a number of unique things belong to a
@@ -93,6 +96,8 @@ SELECT tenant_key, meter, dimensions::jsonb AS dimensions, hour,
 -- +goose StatementEnd
 DELETE FROM weir.windows WHERE rows = 0;
 ALTER TABLE weir.windows DROP CONSTRAINT IF EXISTS windows_rows_check, ADD CONSTRAINT windows_rows_check CHECK (rows > 0);
+UPDATE weir.windows SET revision = 1 WHERE revision = 0 AND emitted <> 0;
+ALTER TABLE weir.windows DROP CONSTRAINT IF EXISTS windows_revision_check, ADD CONSTRAINT windows_revision_check CHECK (revision > 0 OR revision = 0 AND emitted = 0);
 DROP FUNCTION IF EXISTS weir.replace_learnt CASCADE;
 ALTER TABLE weir.edges DROP COLUMN IF EXISTS learnt, DROP COLUMN IF EXISTS recounted;
 DROP TABLE IF EXISTS weir.periods;

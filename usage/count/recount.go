@@ -2,6 +2,7 @@ package count
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -9,16 +10,22 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-var recountSQL = statement("recount", variables{"keep": "$1::float8"})
+var (
+	splitSQL   = statement("split", variables{"keep": "$1::float8"})
+	recountSQL = statement("recount", variables{"keep": "$1::float8"})
+)
 
-// Recount makes maxima and unique keys exact in the periods whose start was learnt too late, as far as their rows are
-// still there. keep is Counter.Keep. If there is such a period, it reads all of weir.usage once, beside the cuts.
+// Recount reads the rows of the windows again that reach across an edge which was learnt too late, as far as those rows
+// are still there. keep is Counter.Keep. It runs beside the cuts, and reads weir.usage only if there is such a window.
 func Recount(ctx context.Context, db DB, keep time.Duration) error {
-	return machine.Wrap("recount periods", pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '2s'; SET LOCAL jit = off`)
-		if err == nil {
-			_, err = tx.Exec(ctx, recountSQL, keep.Seconds())
-		}
-		return err
-	}))
+	run := func(sql string) error {
+		return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '2s'; SET LOCAL jit = off`)
+			if err == nil {
+				_, err = tx.Exec(ctx, sql, keep.Seconds())
+			}
+			return err
+		})
+	}
+	return errors.Join(machine.Wrap("split windows", run(splitSQL)), machine.Wrap("recount periods", run(recountSQL)))
 }

@@ -30,6 +30,8 @@ type State struct {
 	Followed time.Time `json:"followed,omitzero"`
 	Listed   time.Time `json:"listed,omitzero"`
 	Pages    int       `json:"pages,omitempty"`
+	// Missed is from when on changes may have expired unread. The next listing makes up for them.
+	Missed time.Time `json:"missed,omitzero"`
 	// Denied is why the key may not learn periods at all, and Blind why it may not read changes.
 	Denied string `json:"denied,omitempty"`
 	Blind  string `json:"blind,omitempty"`

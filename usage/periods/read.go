@@ -1,6 +1,7 @@
 package periods
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -41,7 +42,7 @@ func (r *round) spend(ctx context.Context) error {
 func (r *round) read(ctx context.Context) error {
 	s := r.state
 	if s.Followed.IsZero() || r.now.Sub(s.Followed) > remembered {
-		s.Listed = time.Time{}
+		s.Listed, s.Missed = time.Time{}, cmp.Or(s.Missed, s.Followed)
 	}
 	if s.Blind == "" || r.listingDue() {
 		err := r.follow(ctx)
@@ -112,7 +113,7 @@ func (r *round) follow(ctx context.Context) error {
 
 // list applies the present state of all subscriptions, and asks about those that are no longer listed.
 func (r *round) list(ctx context.Context) error {
-	running, err := r.running(ctx)
+	running, err := r.running(ctx, cmp.Or(r.state.Missed, r.now))
 	if err != nil {
 		return err
 	}
@@ -136,7 +137,7 @@ func (r *round) list(ctx context.Context) error {
 	if err := r.get(ctx, slices.DeleteFunc(running, func(id string) bool { return listed[id] })); err != nil {
 		return err
 	}
-	r.state.Listed, r.state.Pages = r.now, pages
+	r.state.Listed, r.state.Pages, r.state.Missed = r.now, pages, time.Time{}
 	return nil
 }
 

@@ -78,8 +78,8 @@ func (l *Learner) update(ctx context.Context, ids []string, change func(id strin
 	}))
 }
 
-// running returns the subscriptions that have a period which hasn't ended.
-func (l *Learner) running(ctx context.Context) ([]string, error) {
-	rows, err := l.DB.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > now()`, l.Lane)
+// running returns the subscriptions that have a period which hadn't ended at a time.
+func (l *Learner) running(ctx context.Context, at time.Time) ([]string, error) {
+	rows, err := l.DB.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > $2`, l.Lane, at)
 	return machine.Collect("read billing periods", rows, err, pgx.RowTo[string])
 }

@@ -156,6 +156,8 @@ func printDecisions(w io.Writer, decisions []invoice.Decision, done string) {
 		result := done
 		if d.Refused != "" {
 			result = "left out: " + d.Refused
+		} else if d.Warning != "" {
+			result += "; MAY BE BILLED TWICE: " + d.Warning
 		}
 		rows = append(rows, []string{d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount.String(), result})
 	}

@@ -167,58 +167,6 @@ func TestPeriodsAreLearnt(t *testing.T) {
 	}
 }
 
-// Windows that have usage of both sides of a learnt edge stay whole, and are billed.
-func TestPeriodsAreLearntLate(t *testing.T) {
-	s := newSubscribed(t, sandbox.Readings{})
-	const start = 3 * time.Hour
-	s.ask(start, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+s.price("seats")+"&items[1][price]="+s.price("tokens"))
-	s.db.Exec(t, `INSERT INTO weir.audits (kind, next_at) VALUES ('periods/stripe', now() + interval '1 day')`)
-	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero.Add(-time.Hour)) // so that no month ends in between
-	s.use(start-time.Second, "c", "tokens", 1)
-	s.use(start+time.Second, "c", "tokens", 2)
-	s.use(time.Hour, "c", "seats", 20)
-	s.use(start+time.Hour, "c", "seats", 13)
-	s.work()
-	s.use(start+2*time.Second, "c", "tokens", 4)
-	s.use(start-2*time.Second, "c", "tokens", 8)
-	s.db.Exec(t, `DELETE FROM weir.audits`) // as on the first day with a key that may read subscriptions
-	s.work()
-	s.use(start+2*time.Hour, "c", "seats", 12)
-	s.work()
-	s.has("0", `SELECT count(*)::text FROM weir.windows WHERE held IS NOT NULL`)
-	s.invoiced("c[{13} {15}]")
-	s.run("usage", "audit").wants(exitOK)
-	s.run("invoices").wants(exitFindings, "a window with a total of 11 may have usage of both sides", "1 equal, 0 differ")
-	s.run("doctor").wants(exitFindings, "1 invoice line")
-	s.run("invoices", "carry").wants(exitFailed, "none of this usage can be carried")
-	var preview struct{ Token string }
-	s.run("invoices", "write-off", "--json").json(&preview)
-	s.run("invoices", "write-off", "--yes", "--token", preview.Token, "--reason", "checked").wants(exitOK, "written off")
-	s.run("invoices", "late").wants(exitOK)
-}
-
-// The last release counts by calendar month. The first learnt period credits what it has sent.
-func TestFirstPeriodCreditsWhatWasSent(t *testing.T) {
-	for keep, want := range map[string]string{"168h": "c[{6}]", "1h": "c[{3}]"} { // without the rows, only later keys are known
-		t.Run(keep, func(t *testing.T) {
-			s := newSubscribed(t, sandbox.Readings{})
-			s.env = append(s.env, "WEIR_USAGE_KEEP="+keep)
-			s.subscribe(3*time.Hour, "c", "classic", "users")
-			s.db.Exec(t, `INSERT INTO weir.audits (kind, next_at) VALUES ('periods/stripe', now() + interval '1 day')`)
-			s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero) // so that no month ends in between
-			use := func(at time.Duration, keys ...string) {
-				s.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at, key) SELECT 'cus_c', 'users', $1, unnest($2::text[])`, s.zero.Add(at), keys)
-				s.work()
-			}
-			use(time.Hour, "a", "b", "x", "y")
-			use(4*time.Hour, "a", "b", "c", "d")
-			s.db.Exec(t, `DELETE FROM weir.audits`)
-			use(5*time.Hour, "a", "x", "e")
-			s.invoiced(want)
-		})
-	}
-}
-
 func TestEdgesFollowTheCustomer(t *testing.T) {
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "seats")

@@ -50,6 +50,9 @@ func TestReleases(t *testing.T) {
 			check("flag", func(t *testing.T) []string { return flagBreaks(t, old, now) })
 			check("setting", func(t *testing.T) []string { return settingBreaks(t, old, now) })
 			check("tag", func(t *testing.T) []string { return tagBreaks(t, old, now) })
+			if commit != first {
+				t.Run("periods", func(t *testing.T) { creditsWhatWasSent(t, old, now) })
+			}
 			check("output", func(t *testing.T) []string {
 				filled, fresh := newSite(t, old, commit), newSite(t, now, commit)
 				filled.work(nil)

@@ -34,7 +34,7 @@ CREATE TABLE weir.windows (
     CONSTRAINT windows_pkey PRIMARY KEY (source, tenant_key, meter, from_at, dimensions),
     CONSTRAINT windows_held_check CHECK (held IS NULL OR next_at IS NOT NULL),
     CONSTRAINT windows_last_at_check CHECK (last_at >= from_at),
-    CONSTRAINT windows_revision_check CHECK (revision > 0 OR revision = 0 AND emitted = 0::numeric),
+    CONSTRAINT windows_revision_check CHECK (revision > 0 OR revision = 0 AND (emitted + corrected) = 0::numeric),
     CONSTRAINT windows_rows_check CHECK (rows > 0 OR rows = 0 AND (aggregate = ANY (ARRAY['last', 'max', 'unique']))),
     CONSTRAINT windows_to_at_check CHECK (from_at < to_at)
 ) WITH (fillfactor=50, autovacuum_vacuum_scale_factor=0.02);

@@ -134,7 +134,7 @@ WITH rows AS NOT MATERIALIZED (
         ON CONFLICT DO NOTHING
  RETURNING tenant_key, meter, from_at, dimensions
 ), windows AS (
-    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, next_at)
+    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, destination, next_at)
     SELECT :source, tenant_key, meter, from_at, dimensions, max(to_at), aggregate, sum(rows), sum(value),
            CASE aggregate
            WHEN 'sum' THEN sum(value)
@@ -143,6 +143,12 @@ WITH rows AS NOT MATERIALIZED (
            WHEN 'last' THEN (max(last))[2]
            WHEN 'unique' THEN coalesce(min(k.fresh), 0) END,
            min(names), min(first_at), max(last_at), min(opens),
+           -- A correction goes where the original went, also if an edge has been learnt between the original's window and its time.
+           CASE WHEN aggregate IN ('sum', 'count') AND from_at = min(opens) THEN
+           (SELECT o.destination FROM weir.windows o
+             WHERE (o.source, o.tenant_key, o.meter, o.dimensions) = (:source, free.tenant_key, free.meter, free.dimensions)
+               AND o.from_at > free.from_at - interval '1 hour' AND o.from_at < free.from_at AND o.last_at >= free.from_at
+             LIMIT 1) END,
            least(now() + every, greatest(max(to_at), now()) + grace, min(send_by))
       FROM free
       LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k

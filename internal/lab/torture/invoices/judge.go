@@ -63,7 +63,11 @@ func (p *plan) verdict(o, before outcome) string {
 		return ""
 	case o.floats && !slices.ContainsFunc(o.rows(), o.has):
 		return ""
-	case o.blurred: // weir can't know by how much it is wrong, but must not call it right
+	case o.blurred && o.report.doubts(): // weir says that it can't know by how much the line is wrong
+		return ""
+	case o.blurred && o.meter.name != maximum && o.meter.name != unique:
+		return unreported(o)
+	case o.blurred:
 		if o.billed.quantity != o.owed && !o.misleads() && (o.report == nil || o.report.Status == "equal") {
 			return wrongReport + " of a blurred line"
 		}

@@ -26,6 +26,7 @@ type line struct {
 type bound struct {
 	at       time.Time
 	told     time.Time // from when it is in weir.edges, or can be learnt
+	needs    time.Time // it can only be learnt if the event of this time was read too
 	inserted bool
 	flushed  bool // the application flushes in the last minutes
 }
@@ -71,7 +72,9 @@ func (p *plan) linesOf(t *tenant, customer string, s *subscription) (all []*line
 				begins: period.start, start: period.start, end: period.end, opens: opens, closes: closes, fixed: p.fixed(period, m),
 			}
 			if period.repriced == m {
-				all = append(all, l.parts(p.sudden(s, period.repricedAt), s.flexible)...)
+				change := p.sudden(s, period.repricedAt)
+				change.needs = period.start // or nothing shows that the period began with another price
+				all = append(all, l.parts(change, s.flexible)...)
 			} else {
 				all = append(all, &l)
 			}

@@ -2,6 +2,7 @@ package invoices
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -30,13 +31,19 @@ type reported struct {
 	Difference               quantity
 	Amount                   quantity // that is unsettled
 	Causes                   []struct{ Code string }
+	Notes                    []string
+}
+
+// doubts reports whether weir says that a window has usage of both sides of a bound.
+func (r *reported) doubts() bool {
+	return r != nil && strings.Contains(fmt.Sprint(r.Why, r.Notes), "didn't know in time of the bound")
 }
 
 func (r *reported) String() string {
 	if r == nil {
 		return "nothing"
 	}
-	return fmt.Sprintf("%s %v %v %s", r.Status, r.Difference, r.Causes, r.Why)
+	return fmt.Sprintf("%s %v %v %s %q", r.Status, r.Difference, r.Causes, r.Why, r.Notes)
 }
 
 // What can be wrong with a line.

@@ -13,6 +13,8 @@ const (
 	horizon = 22 * time.Hour
 	// stripeTakes is how old usage may be, less a day.
 	stripeTakes = 34 * 24 * time.Hour
+	// eventsStay is how long Stripe lists an event.
+	eventsStay = 30 * 24 * time.Hour
 	// longestWait is more than any meter's every.
 	longestWait = 25 * time.Hour
 )
@@ -53,6 +55,10 @@ func (p *plan) known(b bound) time.Time {
 	if b.inserted {
 		return b.told
 	}
+	never := p.runs[len(p.runs)-1].at.Add(time.Second)
+	if !b.needs.IsZero() && p.known(bound{told: b.needs}).Sub(b.needs) > eventsStay {
+		return never
+	}
 	var before time.Time
 	for _, u := range p.runs {
 		if u.fault == absent {
@@ -63,11 +69,11 @@ func (p *plan) known(b bound) time.Time {
 		}
 		before = u.at
 	}
-	return p.runs[len(p.runs)-1].at.Add(time.Second)
+	return never
 }
 
-// blurred reports whether usage from a bound's minute on may have been counted before weir knew the bound. weir bills a
-// window with usage on both sides in the later period, so the ledger alone doesn't say what the lines around it owe.
+// blurred reports whether usage from a bound's minute on may have been counted before weir knew the bound. The ledger
+// alone doesn't say what the lines around it can have then.
 func (p *plan) blurred(l *line, b bound) bool {
 	known := p.known(b)
 	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(r *row) bool {

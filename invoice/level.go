@@ -1,0 +1,91 @@
+package invoice
+
+import (
+	"context"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// Only the latest of several levels becomes an item, so the items can't show that a line's own level was never sent.
+// The windows can.
+
+// levelsSQL returns the level that the windows give each line: the sum of the series' latest levels, as of the line's
+// latest usage, or as of its start if it has none and the meter repeats its level.
+const levelsSQL = linesSQL + `
+SELECT l.n, moment.at, true, v.level::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
+       a.address - '{lane,account,mode}'::text[]
+       || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM moment.at))::bigint, 'customer', coalesce(own.customer, next.customer, a.configured ->> 'customer'))
+  FROM lines l
+  JOIN bounds opens ON (opens.n, opens.tenant_key, opens.meter, opens.opens) = (l.n, l.tenant_key, l.meter, true)
+  JOIN bounds closes ON (closes.n, closes.tenant_key, closes.meter, closes.opens) = (l.n, l.tenant_key, l.meter, false)
+ CROSS JOIN LATERAL (
+       WITH RECURSIVE series (dimensions) AS (
+           SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last'
+            UNION ALL
+           SELECT (SELECT min(w.dimensions) FROM weir.windows w
+                    WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last' AND w.dimensions > s.dimensions)
+             FROM series s
+            WHERE s.dimensions IS NOT NULL)
+       SELECT array_agg(dimensions) AS list FROM series WHERE dimensions IS NOT NULL) series
+  LEFT JOIN LATERAL (
+       SELECT w.last_at, w.destination ->> 'customer' AS customer
+         FROM unnest(series.list) s, LATERAL (
+              SELECT * FROM weir.windows w
+               WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.rows > 0
+                 AND w.from_at > opens.at - interval '1 hour' AND w.from_at < closes.at AND w.last_at >= opens.at AND coalesce(w.first_at, w.from_at) < closes.at
+                 AND (w.destination ->> 'customer' = l.customer) IS NOT FALSE
+               ORDER BY w.from_at DESC
+               LIMIT 1) w
+        ORDER BY w.last_at DESC
+        LIMIT 1) own ON true
+  LEFT JOIN LATERAL ( -- A level is repeated for the tenant's customer at the period's start.
+       SELECT w.destination ->> 'customer' AS customer
+         FROM unnest(series.list) s, LATERAL (
+              SELECT * FROM weir.windows w
+               WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.from_at >= opens.at
+               ORDER BY w.from_at
+               LIMIT 1) w
+        WHERE own.last_at IS NULL
+        ORDER BY w.from_at
+        LIMIT 1) next ON true
+ CROSS JOIN LATERAL (SELECT coalesce(own.last_at + interval '1 microsecond', opens.at) AS at) moment
+ CROSS JOIN LATERAL (
+       SELECT sum(total) FILTER (WHERE (names = newest_names) IS NOT FALSE) AS level, (array_agg(whole ORDER BY last_at DESC))[1] AS newest
+         FROM (SELECT w.*, first_value(w.names) OVER (ORDER BY w.last_at DESC) AS newest_names
+                 FROM unnest(series.list) s, LATERAL (
+                      SELECT w.*, w AS whole FROM weir.windows w
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.rows > 0
+                         AND w.from_at < moment.at AND coalesce(w.first_at, w.from_at) < moment.at
+                       ORDER BY w.from_at DESC, w.last_at DESC
+                       LIMIT 1) w) latest
+       HAVING bool_and(last_at < moment.at AND written_off IS NULL)
+              -- Retention may have removed a series' level of that time.
+          AND (count(*) = cardinality(array_remove(series.list, '{"": ""}')) OR NOT EXISTS (SELECT FROM weir.past_windows p WHERE p.meter = l.meter))) v
+ CROSS JOIN LATERAL weir.address(v.newest) a
+ WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
+   AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
+            ELSE EXISTS (SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins)
+                 AND coalesce(opens.kind = 'period', l.whole) END
+ ORDER BY l.n, moment.at DESC`
+
+// addLevels adds a line's level to its tally if no item has it.
+func (c *Config) addLevels(ctx context.Context, open map[string][]*tally, tenants customerTenants) error {
+	var tallies []*tally
+	var lines []*Result
+	for _, series := range open {
+		for _, t := range series {
+			if t.formula == reconcile.Last && !t.byHand {
+				tallies, lines = append(tallies, t), append(lines, t.Result)
+			}
+		}
+	}
+	return c.eachLine(ctx, levelsSQL, lines, tenants, func(i int, _ time.Time, _ bool, level decimal.Decimal) {
+		t := tallies[i]
+		if sent, _ := t.usage(nil); !sent.Equal(decimal.Max(level, decimal.Zero)) {
+			t.add(&item{lacking: MissedLevel}, nil, reconcile.Usage{At: t.End.Add(-time.Nanosecond), Value: level})
+		}
+	})
+}
