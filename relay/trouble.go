@@ -48,6 +48,9 @@ func (s Step) blocks() bool {
 // Blocks reports whether items wait because of the trouble.
 func (t Trouble) Blocks() bool { return t.Step.blocks() }
 
+// Lasts reports whether the step has failed for so long that it is more than a connection which was cut once.
+func (t Trouble) Lasts(now time.Time) bool { return now.Sub(t.Since) > troubledAfter }
+
 // ofLane reports whether the step belongs to a single lane.
 func (s Step) ofLane() bool {
 	return slices.Contains([]Step{StepClaim, StepSweep, StepDue, StepSettle, StepPlace, StepRow}, s)

@@ -127,7 +127,7 @@ func troubles(f *Flow) (all []Need) {
 			if t.Blocks() {
 				n.Level, n.Text = monitor.Bad, n.Text+" Items wait."
 			}
-			n.Fails = t.Blocks() || t.Step == relay.StepRow
+			n.Fails = t.Blocks() && t.Lasts(f.Now) || t.Step == relay.StepRow
 			add(n)
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/relay"
 )
 
 // Whoever works through the list from the top meets the earliest deadline first.
@@ -40,5 +41,17 @@ func TestNeedsWithoutADeadline(t *testing.T) {
 	slices.Reverse(got)
 	if slices.SortFunc(got, byDeadline); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// A connection that was cut once is shown, but only a step that goes on failing fails weir doctor.
+func TestOnlyLastingTroublesFail(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for age, fails := range map[time.Duration]bool{2 * time.Second: false, time.Minute: true} {
+		report := &monitor.Report{Troubles: []relay.Trouble{{Step: relay.StepSweep, Since: now.Add(-age)}}}
+		found := troubles(&Flow{Fleet: monitor.Fleet{Now: now, Relays: []monitor.Relay{{Report: report}}}})
+		if len(found) != 1 || found[0].Fails != fails {
+			t.Errorf("after %v: %+v", age, found)
+		}
 	}
 }
