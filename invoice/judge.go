@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/shopspring/decimal"
 )
@@ -23,7 +24,7 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	case explained:
 	case t.unreadable != 0:
 		t.Why = fmt.Sprintf("item %d may belong to this line, but the lane can't read it", t.unreadable)
-	case !equal && t.Doubt != "":
+	case !equal && t.Doubt != "" && !slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }):
 		t.Why = t.Doubt
 	case lacks && t.shared:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
