@@ -8,7 +8,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Activity is what a lane has done since the relay was started.
@@ -57,6 +56,19 @@ type activity struct {
 	failed []FailedCall // since the provider last worked
 }
 
+func (a *activity) on(e event) {
+	switch e := e.(type) {
+	case itemInserted:
+		a.committed.Add(1)
+	case itemsReady:
+		for i := range e.items {
+			a.leaves(&e.items[i], e.commit[e.items[i].ID], e.at)
+		}
+	case callJudged:
+		a.called(e)
+	}
+}
+
 // leaves counts an item that is about to be sent. commit is zero if no wake has told it.
 func (a *activity) leaves(it *machine.Item, commit, now time.Time) {
 	switch {
@@ -69,20 +81,21 @@ func (a *activity) leaves(it *machine.Item, commit, now time.Time) {
 }
 
 // called counts a call, and follows the lane's pauses.
-func (a *activity) called(first *machine.Item, outcomes []exporter.Outcome, c schedule.Call, news schedule.News, now time.Time) {
+func (a *activity) called(c callJudged) {
+	first, took, now := &c.items[0], c.during.Duration(), c.at
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i := range outcomes {
-		a.calls.Outcomes[outcomes[i].Kind]++
+	for i := range c.outcomes {
+		a.calls.Outcomes[c.outcomes[i].Kind]++
 	}
-	health := news.Cause.Health
+	health := c.Cause.Health
 	if health == exporter.NotCalled {
 		return
 	}
 	if health != exporter.Unreachable {
-		a.calls.Answers[bucket(c.Took)]++
+		a.calls.Answers[bucket(took)]++
 	}
-	if c.Probe {
+	if c.probe {
 		a.calls.Probes++
 	}
 	if health == exporter.Healthy {
@@ -90,15 +103,15 @@ func (a *activity) called(first *machine.Item, outcomes []exporter.Outcome, c sc
 		return
 	}
 	with := func(calls []FailedCall) []FailedCall {
-		cause := machine.Cause{Code: news.Cause.Code, Detail: news.Cause.Detail}
-		return append(slices.Clone(calls[max(0, len(calls)-keptCalls+1):]), FailedCall{now, c.Took, first.ID, first.TenantKey, cause.String()})
+		cause := machine.Cause{Code: c.Cause.Code, Detail: c.Cause.Detail}
+		return append(slices.Clone(calls[max(0, len(calls)-keptCalls+1):]), FailedCall{now, took, first.ID, first.TenantKey, cause.String()})
 	}
 	a.failed = with(a.failed)
 	switch p := a.calls.Pause; {
-	case news.Paused == "":
-	case news.Was == "" || p == nil:
+	case c.Paused == "":
+	case c.Was == "" || p == nil:
 		a.calls.Pause = &Pause{Since: now, Causes: a.failed}
-	case c.Probe:
+	case c.probe:
 		a.calls.Pause = &Pause{Since: p.Since, Causes: p.Causes, Probes: p.Probes + 1, Latest: with(p.Latest)}
 	}
 }

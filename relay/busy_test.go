@@ -71,7 +71,7 @@ func TestBusyKey(t *testing.T) {
 	})
 	close(others)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 1000})
-	lane := r.lanes[0].metrics
+	lane := r.lanes[0].observers.metrics
 	if claims := testutil.ToFloat64(lane.woken) + testutil.ToFloat64(lane.swept); claims > 8000 {
 		t.Errorf("want few claims an item, got %v for 1000", claims)
 	} else {

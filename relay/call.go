@@ -42,21 +42,12 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 	ended.Took = time.Since(start)
 	l.heedPeers(ctx, items, outcomes, on)
 	timed(items, ended.Took)
-	l.hooks.called(items, Interval{start, start.Add(ended.Took)})
 	l.sent.Store(start.UnixNano())
-	l.metrics.delivered(outcomes, ended.Took)
-	now := time.Now()
-	l.notices.duplicates(items, outcomes, now)
-	l.pace.note(items, outcomes, on.until.Add(-l.store.Policy().Lease), now)
+	e := callEnded{items, outcomes, Interval{start, start.Add(ended.Took)}, l.claimedAt(on), time.Now(), on.probe}
+	l.emit(e)
 	if !on.pass {
 		l.tried(key, items, outcomes)
-		learnt := l.flow.Learn(ended, outcomes, now)
-		if learnt.Isolated {
-			l.log.Warn("key isolated, since the provider fails for it", "item", items[0].ID, "tenant", items[0].TenantKey,
-				"code", learnt.Cause.Code, "detail", learnt.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent")
-		}
-		l.notices.pause(learnt, on.probe, now)
-		l.activity.called(&items[0], outcomes, ended, learnt, now)
+		l.emit(callJudged{e, l.flow.Learn(ended, outcomes, e.at)})
 	}
 	return outcomes
 }

@@ -18,6 +18,8 @@ type claimed struct {
 	items  []machine.Item
 	commit map[int64]time.Time // when woken items committed, by the server's clock
 	more   bool                // there may be more to do at once
+
+	woken, swept int // how many of the items wakes and sweeps have found
 }
 
 // sortSpan limits the time for sorting due items by their keys before the next claim.
@@ -62,7 +64,7 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 		if len(c.items) > 0 {
 			last = c.items[len(c.items)-1].ID
 		}
-		l.metrics.claimed(l.metrics.swept, len(c.items))
+		c.swept = len(c.items)
 		return len(c.items), last, err
 	})
 	if l.sweepFailed.After(now) && ctx.Err() == nil { // the next sweep names its items
@@ -210,16 +212,14 @@ func (l *lane) take(wakes []schedule.Wake, claim func(ids []int64) ([]machine.It
 		return c, missing, err
 	}
 	c.items = items
-	swept := 0
 	for i := range c.items {
 		if missing[c.items[i].ID].Swept {
-			swept++
+			c.swept++
 		}
 		delete(missing, c.items[i].ID)
 		delete(l.skipped, c.items[i].ID)
 	}
-	l.metrics.claimed(l.metrics.swept, swept)
-	l.metrics.claimed(l.metrics.woken, len(c.items)-swept)
+	c.woken = len(c.items) - c.swept
 	return c, missing, nil
 }
 
@@ -243,7 +243,7 @@ func (l *lane) lookUp(ctx context.Context, missing map[int64]schedule.Wake, skip
 	if due > 0 {
 		l.home.suspect()
 	}
-	l.metrics.unseen.Add(float64(hidden + due))
+	l.emit(wakesMissed(hidden + due))
 	return nil
 }
 
@@ -270,7 +270,7 @@ func (l *lane) sweepPage(ctx context.Context, n int, page func(after int64) (fou
 	if !complete {
 		return nil
 	}
-	l.metrics.sweeps.Inc()
+	l.emit(sweepEnded{})
 	l.queue.LookupBegan()
 	defer l.queue.LookedUp()
 	since := always
@@ -307,3 +307,6 @@ func (l *lane) claimer() machine.Claimer {
 
 // leased returns a lease that begins now.
 func (l *lane) leased() lease { return lease{until: time.Now().Add(l.store.Policy().Lease)} }
+
+// claimedAt returns when a lease began.
+func (l *lane) claimedAt(on lease) time.Time { return on.until.Add(-l.store.Policy().Lease) }

@@ -15,8 +15,7 @@ import (
 func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
-	l.metrics.takenOver(c.items, l.store.Policy())
-	l.hooks.claimed(c.items, Interval{c.until.Add(-l.store.Policy().Lease), now})
+	l.emit(claimEnded{c.items, c.woken, c.swept, l.store.Policy(), Interval{l.claimedAt(c.lease), now}})
 	ready := c.items[:0]
 	for _, it := range c.items {
 		if it.Unread {
@@ -31,12 +30,9 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 			l.notSent(it, c.probe, exhausted(why))
 			continue
 		}
-		if at, ok := c.commit[it.ID]; ok && !at.IsZero() {
-			l.metrics.commitToSend.Observe(max(0, now.Sub(at).Seconds()))
-		}
-		l.activity.leaves(&it, c.commit[it.ID], now)
 		ready = append(ready, it)
 	}
+	l.emit(itemsReady{ready, c.commit, now})
 	if l.key != nil {
 		for _, it := range ready {
 			l.sendKeyed(ctx, claimedItem{c.lease, it})

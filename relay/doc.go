@@ -18,6 +18,9 @@
 //	      ▲                         └─▶ checkpoint.Counter                                         │
 //	      └────────────────────────────────────────────────────────────────────────────────────────┘
 //
+// A lane emits an event for each of its steps. Metrics, Hooks, the lane's notices in the relay's log, and the pace and
+// activity in Status are made from those events.
+//
 // Each exporter has a lane of its own. Several relays may work on one database: they share the items by SKIP LOCKED,
 // one of them streams, and the others poll until they get the slot.
 //

@@ -6,12 +6,14 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Metrics, hooks, activity, pace and the log agree about one call: it has two outcomes of each kind, and another relay
@@ -85,5 +87,27 @@ func TestObserversAgree(t *testing.T) {
 	agree("log lines of the lost lease", 1, log.with(`"late outcomes discarded" lane=stripe items=1 `))
 	if f := status.LastFailure; status.PerSecond <= 0 || status.PerSecond > 2 || status.LastSuccess == nil || f == nil || f.Item != 9 || f.Outcome != "quarantined" {
 		t.Errorf("want a pace of two accepted items, and item 9 as the last failure, got %+v, %+v", status.PaceStatus, f)
+	}
+}
+
+// Without hooks, the events of items that are accepted allocate nothing.
+func TestEventsAllocateNothing(t *testing.T) {
+	l, now := loose(t, newProvider()), time.Now()
+	claimed, ids, batch := items("a", "b"), []int64{1, 2}, make([]settlement, 2)
+	outcomes := []exporter.Outcome{{Kind: exporter.Accepted}, {Kind: exporter.Accepted}}
+	commit := map[int64]time.Time{1: now}
+	allocations := testing.AllocsPerRun(10_000, func() { // so many that other goroutines don't count
+		l.emit(itemInserted{})
+		l.emit(itemWoken(wakeSource(0)))
+		l.emit(claimEnded{items: claimed, woken: 1, swept: 1})
+		l.emit(itemsReady{claimed, commit, now})
+		call := callEnded{claimed, outcomes, Interval{now, now}, now, now, false}
+		l.emit(call)
+		l.emit(callJudged{call, schedule.News{Cause: &outcomes[0]}})
+		l.emit(itemsSettled{state: machine.Accepted, ids: ids})
+		l.emit(settleEnded{batch: batch})
+	})
+	if allocations > 0 {
+		t.Errorf("%v allocations", allocations)
 	}
 }

@@ -38,14 +38,8 @@ type Attempt struct {
 	Claim, Call, Settle Interval
 }
 
-// Interval is when a step began and ended, by the relay's clock.
-type Interval struct{ Began, Ended time.Time }
-
-// Duration returns how long the step took.
-func (i Interval) Duration() time.Duration { return i.Ended.Sub(i.Began) }
-
-// observer follows a lane's items from the claim to the settle, and calls the hooks. A nil observer does nothing.
-type observer struct {
+// hookCaller follows a lane's items from the claim to the settle, and calls the hooks.
+type hookCaller struct {
 	hooks   Hooks
 	written map[int64]machine.State // by the current settle; only for settle
 
@@ -64,59 +58,45 @@ func keyOfClaim(it *machine.Item) claimKey { return claimKey{it.Ref(), it.Histor
 // steps are the times of an attempt that isn't settled yet.
 type steps struct{ claim, call Interval }
 
-func newObserver(h Hooks) *observer {
+// newHookCaller returns nil if there are no hooks.
+func newHookCaller(h Hooks) *hookCaller {
 	if h.OnClaimed == nil && h.OnSettled == nil && h.OnUnsettled == nil {
 		return nil
 	}
-	return &observer{hooks: h, written: map[int64]machine.State{}, open: map[claimKey]steps{}}
+	return &hookCaller{hooks: h, written: map[int64]machine.State{}, open: map[claimKey]steps{}}
 }
 
-// claimed records a claim, and calls OnClaimed.
-func (o *observer) claimed(items []machine.Item, during Interval) {
-	if o == nil {
-		return
-	}
-	o.mu.Lock()
-	for i := range items {
-		o.open[keyOfClaim(&items[i])] = steps{claim: during}
-	}
-	o.mu.Unlock()
-	if o.hooks.OnClaimed != nil {
-		for _, it := range items {
-			o.hooks.OnClaimed(it)
+func (o *hookCaller) on(e event) {
+	switch e := e.(type) {
+	case claimEnded:
+		o.mu.Lock()
+		for i := range e.items {
+			o.open[keyOfClaim(&e.items[i])] = steps{claim: e.during}
 		}
+		o.mu.Unlock()
+		if o.hooks.OnClaimed != nil {
+			for _, it := range e.items {
+				o.hooks.OnClaimed(it)
+			}
+		}
+	case callEnded:
+		o.mu.Lock()
+		for i := range e.items {
+			key := keyOfClaim(&e.items[i])
+			o.open[key] = steps{o.open[key].claim, e.during}
+		}
+		o.mu.Unlock()
+	case itemsSettled:
+		for _, id := range e.ids {
+			o.written[id] = e.state
+		}
+	case settleEnded:
+		o.ended(o.take(e.batch, e.waiting, Interval{e.began, time.Now()}))
 	}
 }
 
-// called records a call of the exporter.
-func (o *observer) called(items []machine.Item, during Interval) {
-	if o == nil {
-		return
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for i := range items {
-		key := keyOfClaim(&items[i])
-		o.open[key] = steps{o.open[key].claim, during}
-	}
-}
-
-// wrote records the items that a statement has moved to state.
-func (o *observer) wrote(state machine.State, ids []int64) {
-	if o == nil {
-		return
-	}
-	for _, id := range ids {
-		o.written[id] = state
-	}
-}
-
-// ended calls OnSettled or OnUnsettled for the items of a batch, except for those whose outcomes still wait.
-func (o *observer) ended(batch, waiting []settlement, began time.Time) {
-	if o == nil {
-		return
-	}
-	attempts := o.take(batch, waiting, Interval{began, time.Now()})
+// ended calls OnSettled or OnUnsettled for each attempt.
+func (o *hookCaller) ended(attempts []Attempt) {
 	// A batch may have several claims of one item. Only the latest can have passed the fence.
 	latest := make(map[int64]*Attempt, len(attempts))
 	for i := range attempts {
@@ -141,7 +121,7 @@ func (o *observer) ended(batch, waiting []settlement, began time.Time) {
 }
 
 // take removes and returns the attempts of a batch that aren't in waiting.
-func (o *observer) take(batch, waiting []settlement, settle Interval) []Attempt {
+func (o *hookCaller) take(batch, waiting []settlement, settle Interval) []Attempt {
 	waits := make(map[claimKey]bool, len(waiting))
 	for i := range waiting {
 		waits[keyOfClaim(&waiting[i].item)] = true

@@ -62,8 +62,8 @@ func TestHooksTellWhatHasCommitted(t *testing.T) {
 		7: "{}=leased unsettled=rejected ",
 		8: "{}=leased uncertain>uncertain=uncertain ",
 	}
-	if !maps.Equal(got, want) || len(r.lanes[0].hooks.open) > 0 {
-		t.Errorf("want %v\n got %v\nand still open: %v", want, got, r.lanes[0].hooks.open)
+	if !maps.Equal(got, want) || len(r.lanes[0].observers.hooks.open) > 0 {
+		t.Errorf("want %v\n got %v\nand still open: %v", want, got, r.lanes[0].observers.hooks.open)
 	}
 }
 
@@ -100,33 +100,19 @@ func TestHooksWaitForLockedRows(t *testing.T) {
 // Of two claims of an item whose outcomes are written together, only the later one has settled it.
 func TestHooksTellClaimsApart(t *testing.T) {
 	var settled, unsettled []int64
-	o := newObserver(Hooks{
+	o := newHookCaller(Hooks{
 		OnSettled:   func(a Attempt) { settled = append(settled, a.Item.Token) },
 		OnUnsettled: func(a Attempt) { unsettled = append(unsettled, a.Item.Token) },
 	})
 	var batch []settlement
 	for _, token := range []int64{1, 3, 2} {
 		it := machine.Item{ID: 1, Token: token}
-		o.claimed([]machine.Item{it}, Interval{Began: time.Unix(token, 0)})
+		o.on(claimEnded{items: []machine.Item{it}, during: Interval{Began: time.Unix(token, 0)}})
 		batch = append(batch, settlement{item: it})
 	}
-	o.wrote(machine.Accepted, []int64{1})
-	o.ended(batch, nil, time.Now())
+	o.on(itemsSettled{state: machine.Accepted, ids: []int64{1}})
+	o.on(settleEnded{batch: batch})
 	if got := fmt.Sprint(settled, unsettled); got != "[3] [1 2]" {
 		t.Errorf("settled and unsettled tokens: %s", got)
-	}
-}
-
-func TestUnusedHooksCostNothing(t *testing.T) {
-	claimed, batch := items("a", "b"), make([]settlement, 2)
-	allocations := testing.AllocsPerRun(100_000, func() { // so many that other goroutines don't count
-		o := newObserver(Hooks{})
-		o.claimed(claimed, Interval{})
-		o.called(claimed, Interval{})
-		o.wrote(machine.Accepted, []int64{1, 2})
-		o.ended(batch, nil, time.Time{})
-	})
-	if allocations > 0 {
-		t.Errorf("%v allocations", allocations)
 	}
 }

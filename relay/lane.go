@@ -35,8 +35,8 @@ type lane struct {
 	old     *oldItems                  // nil unless the provider bills
 	trouble *troubles                  // the steps that fail
 	log     *slog.Logger
-	metrics *laneMetrics
-	hooks   *observer // nil without hooks
+
+	observers *observers // of its events
 
 	queue         *schedule.Queue       // which items to claim
 	wakesWentLast bool                  // the last claim was by wakes, not by a sweep; only for claimLoop
@@ -56,12 +56,8 @@ type lane struct {
 	claimsRefused bool                 // the claim of a newer item is refused
 
 	history history
-	pace    pace
-	notices notices
 	seen    atomic.Pointer[lastCheck] // the last check; nil if it failed
 	combed  time.Time                 // when an overdue item last caused a sweep; only for watch
-
-	activity activity
 
 	streaming atomic.Bool   // the stream sends wakes
 	begun     sync.Once     // closes reached
@@ -73,22 +69,22 @@ type lane struct {
 	passing   sync.Mutex    // held by Pass and Drain
 }
 
-func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, log *slog.Logger, metrics *laneMetrics) *lane {
+func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, log *slog.Logger, o *observers) *lane {
 	l := &lane{
-		name:     c.Name,
-		order:    c.Order,
-		owner:    owner,
-		mark:     rand.Text(),
-		export:   c.Exporter,
-		limits:   currentLimits(c.Exporter.Limits()),
-		store:    store.Within(cmp.Or(c.Horizon, store.Policy().Horizon)),
-		home:     home,
-		log:      log.With("lane", c.Name),
-		metrics:  metrics,
-		trouble:  &troubles{},
-		settling: settleQueue{added: make(chan struct{}, 1)},
-		settled:  map[machine.State]int{},
-		reached:  make(chan struct{}),
+		name:      c.Name,
+		order:     c.Order,
+		owner:     owner,
+		mark:      rand.Text(),
+		export:    c.Exporter,
+		limits:    currentLimits(c.Exporter.Limits()),
+		store:     store.Within(cmp.Or(c.Horizon, store.Policy().Horizon)),
+		home:      home,
+		log:       log.With("lane", c.Name),
+		observers: o,
+		trouble:   &troubles{},
+		settling:  settleQueue{added: make(chan struct{}, 1)},
+		settled:   map[machine.State]int{},
+		reached:   make(chan struct{}),
 	}
 	if keyed, ok := c.Exporter.(exporter.Keyed); ok {
 		l.key, l.limits.Batch = keyed.Key, 1
@@ -97,10 +93,12 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	l.flow = schedule.NewFlow(l.limits)
 	l.unclaimed.id = func(w schedule.Wake) int64 { return w.ID }
 	l.unwritten.id = func(s settlement) int64 { return s.item.ID }
-	l.notices.log = l.log
 	l.history.keeps = c.History
 	return l
 }
+
+// emit tells the observers of a step.
+func (l *lane) emit(e event) { l.observers.emit(e) }
 
 // ordered reports whether items may wait for others.
 func (l *lane) ordered() bool { return l.order != "" && l.order != machine.BestEffort }

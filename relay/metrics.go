@@ -2,13 +2,12 @@ package relay
 
 import (
 	"regexp"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/machine"
 )
 
 // metrics has the counters and histograms of the relay's own steps; collector.go has the gauges. No label contains
@@ -33,11 +32,16 @@ type metrics struct {
 var latencies = []float64{.00025, .0005, .00075, .001, .0015, .002, .003, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300}
 
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
+	var all []prometheus.Collector
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "weir", Name: name, Help: help}, labels)
+		c := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "weir", Name: name, Help: help}, labels)
+		all = append(all, c)
+		return c
 	}
 	histogram := func(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
-		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "weir", Name: name, Help: help, Buckets: buckets}, labels)
+		h := prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "weir", Name: name, Help: help, Buckets: buckets}, labels)
+		all = append(all, h)
+		return h
 	}
 	m := &metrics{
 		wakes:        counter("wakes_total", "Wakes that lanes received, one an item, by source: insert, update.", "source"),
@@ -54,8 +58,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		stale:        counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or settled, by exporter.", "exporter"),
 		rateWait:     counter("rate_limit_wait_seconds_total", "Seconds that the lane has waited for its own rate limit, by exporter.", "exporter"),
 	}
-	for _, c := range []prometheus.Collector{m.wakes, m.claims, m.takeovers, m.batch, m.unseen, m.sweeps, m.commitToSend, m.deliveries, m.codes,
-		m.duration, m.settled, m.stale, m.rateWait} {
+	for _, c := range all {
 		if err := reg.Register(c); err != nil {
 			return nil, err
 		}
@@ -79,16 +82,14 @@ type laneMetrics struct {
 	stale        prometheus.Counter
 	rateWait     prometheus.Counter
 	outcomes     [exporter.Quarantined + 1]prometheus.Counter
-	codes        map[string]bool // codes that may be labels
+	labels       codeLabels
 }
 
-// ownCodes are the codes of outcomes that the relay makes itself.
-var ownCodes = []string{"handed_back", "exhausted", "exporter_panic", "exporter_answer"}
-
-func (m *metrics) lane(name string, e exporter.Exporter) *laneMetrics {
+func (m *metrics) lane(name string, labels codeLabels) *laneMetrics {
 	l := &laneMetrics{
 		name:         name,
 		all:          m,
+		labels:       labels,
 		woken:        m.claims.WithLabelValues(name, "wake"),
 		swept:        m.claims.WithLabelValues(name, "sweep"),
 		requeued:     m.takeovers.WithLabelValues(name, "requeued"),
@@ -104,16 +105,53 @@ func (m *metrics) lane(name string, e exporter.Exporter) *laneMetrics {
 	for kind := exporter.Accepted; kind <= exporter.Quarantined; kind++ {
 		l.outcomes[kind] = m.deliveries.WithLabelValues(name, kind.String())
 	}
-	l.codes = map[string]bool{}
-	for _, code := range ownCodes {
-		l.codes[code] = true
-	}
-	if coded, ok := e.(exporter.Coded); ok {
-		for _, code := range coded.Codes() {
-			l.codes[code] = true
-		}
-	}
 	return l
+}
+
+func (l *laneMetrics) on(e event) {
+	switch e := e.(type) {
+	case claimEnded:
+		l.claimed(l.swept, e.swept)
+		l.claimed(l.woken, e.woken)
+		for i := range e.items {
+			switch it := &e.items[i]; {
+			case !it.TakenOver:
+			case it.Exhausted(e.policy) == "":
+				l.requeued.Inc()
+			default:
+				l.givenUp.Inc()
+			}
+		}
+	case itemsReady:
+		for i := range e.items {
+			if commit := e.commit[e.items[i].ID]; !commit.IsZero() {
+				l.commitToSend.Observe(max(0, e.at.Sub(commit).Seconds()))
+			}
+		}
+	case callEnded:
+		l.duration.Observe(e.during.Duration().Seconds())
+		for i := range e.outcomes {
+			o := &e.outcomes[i]
+			l.outcomes[o.Kind].Inc()
+			if o.Code != "" {
+				l.all.codes.WithLabelValues(l.name, o.Kind.String(), l.labels.of(o.Code)).Inc()
+			}
+		}
+	case itemsSettled:
+		l.all.settled.WithLabelValues(l.name, string(e.state)).Add(float64(len(e.ids)))
+	case outcomesLate:
+		l.stale.Add(float64(e))
+	case outcomesLost:
+		l.stale.Add(float64(e))
+	case itemWoken:
+		l.all.wakes.WithLabelValues(string(e)).Inc()
+	case wakesMissed:
+		l.unseen.Add(float64(e))
+	case sweepEnded:
+		l.sweeps.Inc()
+	case rateWaited:
+		l.rateWait.Add(time.Duration(e).Seconds())
+	}
 }
 
 func (l *laneMetrics) claimed(source prometheus.Counter, n int) {
@@ -123,125 +161,25 @@ func (l *laneMetrics) claimed(source prometheus.Counter, n int) {
 	}
 }
 
-// takenOver counts those of the claimed items whose lease had expired.
-func (l *laneMetrics) takenOver(items []machine.Item, p machine.Policy) {
-	for i := range items {
-		switch it := &items[i]; {
-		case !it.TakenOver:
-		case it.Exhausted(p) == "":
-			l.requeued.Inc()
-		default:
-			l.givenUp.Inc()
-		}
-	}
-}
+// codeLabels has the codes of outcomes that may be labels.
+type codeLabels []string
 
-// delivered counts the outcomes of one call.
-func (l *laneMetrics) delivered(outcomes []exporter.Outcome, took time.Duration) {
-	l.duration.Observe(took.Seconds())
-	for i := range outcomes {
-		l.outcomes[outcomes[i].Kind].Inc()
-		if outcomes[i].Code != "" {
-			l.all.codes.WithLabelValues(l.name, outcomes[i].Kind.String(), l.code(outcomes[i].Code)).Inc()
-		}
+// ownCodes are the codes of outcomes that the relay makes itself.
+var ownCodes = []string{"handed_back", "exhausted", "exporter_panic", "exporter_answer"}
+
+func newCodeLabels(e exporter.Exporter) codeLabels {
+	if coded, ok := e.(exporter.Coded); ok {
+		return slices.Concat(ownCodes, coded.Codes())
 	}
+	return ownCodes
 }
 
 var httpCode = regexp.MustCompile(`^http_[1-5][0-9][0-9]$`)
 
-// code returns an outcome's code as a label. Providers may have any number of codes, so unknown ones become "other".
-func (l *laneMetrics) code(code string) string {
-	if l.codes[code] || httpCode.MatchString(code) {
+// of returns an outcome's code as a label. Providers may have any number of codes, so unknown ones become "other".
+func (c codeLabels) of(code string) string {
+	if slices.Contains(c, code) || httpCode.MatchString(code) {
 		return code
 	}
 	return "other"
-}
-
-func (l *laneMetrics) settled(state machine.State, n int) {
-	l.all.settled.WithLabelValues(l.name, string(state)).Add(float64(n))
-}
-
-// paceSeconds is the time over which a lane's pace is measured.
-const paceSeconds = 60
-
-// pace measures a lane's throughput and latency.
-type pace struct {
-	mu      sync.Mutex
-	began   time.Time
-	seconds [paceSeconds]second // a ring; the index is the Unix time modulo its length
-	success time.Time           // when the provider last took an item
-	failure *Failure            // the latest one
-}
-
-// second has the items that the provider took in one second.
-type second struct {
-	at    int64 // Unix time
-	items int64
-	took  time.Duration // the sum of their times from insertion to response
-}
-
-// Failure is an attempt after which the provider hasn't accepted the item.
-type Failure struct {
-	At      time.Time `json:"at"`
-	Item    int64     `json:"item"`
-	Outcome string    `json:"outcome"` // retry, uncertain, rejected or quarantined
-	Code    string    `json:"code"`
-}
-
-// note records the outcomes of a call. claimed is the time of the claim, by this host's clock.
-func (p *pace) note(items []machine.Item, outcomes []exporter.Outcome, claimed, now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.began.IsZero() {
-		p.began = now
-	}
-	s := &p.seconds[now.Unix()%paceSeconds]
-	if s.at != now.Unix() {
-		*s = second{at: now.Unix()}
-	}
-	for i := range outcomes {
-		o := &outcomes[i]
-		switch {
-		case o.Kind == exporter.Accepted:
-			p.success = now
-			s.items++
-			// The time until the claim is by the database's clock, and the rest by this host's.
-			s.took += max(0, items[i].ClaimedAt.Sub(items[i].InsertedAt)) + now.Sub(claimed)
-		case o.Health != exporter.NotCalled || o.Kind != exporter.Retry:
-			p.failure = &Failure{At: now, Item: items[i].ID, Outcome: o.Kind.String(), Code: o.Code}
-		}
-	}
-}
-
-// PaceStatus has a lane's throughput and latency over the last minute.
-type PaceStatus struct {
-	PerSecond float64 `json:"accepted_per_second"`
-	// Latency is the mean time from an item's insertion to the provider's acceptance; absent if there was none.
-	Latency     *float64   `json:"latency_seconds,omitempty"`
-	LastSuccess *time.Time `json:"last_success,omitempty"`
-	LastFailure *Failure   `json:"last_failure,omitempty"`
-}
-
-func (p *pace) status(now time.Time) PaceStatus {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var sum second
-	for _, s := range p.seconds {
-		if now.Unix()-s.at < paceSeconds {
-			sum.items += s.items
-			sum.took += s.took
-		}
-	}
-	var out PaceStatus
-	if sum.items > 0 {
-		out.PerSecond = float64(sum.items) / min(paceSeconds, max(1, now.Sub(p.began).Seconds()))
-		mean := sum.took.Seconds() / float64(sum.items)
-		out.Latency = &mean
-	}
-	if !p.success.IsZero() {
-		success := p.success
-		out.LastSuccess = &success
-	}
-	out.LastFailure = p.failure
-	return out
 }

@@ -10,14 +10,13 @@ import (
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// This file logs what happens to a lane's items, without a message for each item.
-
 // setbackEvery is the least time between two log messages about one kind of setback.
 const setbackEvery = time.Minute
 
 // notices logs what happens to a lane's items, without a message for each.
 type notices struct {
-	log *slog.Logger
+	log    *slog.Logger
+	labels codeLabels
 
 	mu        sync.Mutex
 	setbacks  map[setback]*setbacks
@@ -25,6 +24,32 @@ type notices struct {
 	paused    bool                 // the current pause was logged
 	elsewhere int64                // items that the provider had before any relay of this database sent them
 	doubled   time.Time            // when that was last logged
+}
+
+func (n *notices) on(e event) {
+	switch e := e.(type) {
+	case callEnded:
+		n.duplicates(e.items, e.outcomes, e.at)
+	case callJudged:
+		if e.Isolated {
+			n.log.Warn("key isolated, since the provider fails for it", "item", e.items[0].ID, "tenant", e.items[0].TenantKey,
+				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent")
+		}
+		n.pause(e.News, e.probe, e.at)
+	case itemsSettled:
+		if e.state != machine.Accepted && e.state != machine.Pending { // they wait for a person
+			for _, id := range e.ids {
+				n.setback(setback{e.state, n.labels.of(e.codes[id])}, id, time.Now())
+			}
+		}
+	case outcomesLate:
+		n.log.Warn("late outcomes discarded", "items", int(e),
+			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease")
+	case outcomesLost:
+		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
+	case laneChecked:
+		n.flush(time.Time(e))
+	}
 }
 
 // setback is a kind of outcome after which an item waits for a person.

@@ -212,7 +212,7 @@ func lateOutcome(t *testing.T, before func(*pgtest.DB)) {
 	before(db)
 	close(release)
 	pgtest.Eventually(t, patience, func() error {
-		if got := testutil.ToFloat64(r.lanes[0].metrics.stale); got != 1 {
+		if got := testutil.ToFloat64(r.lanes[0].observers.metrics.stale); got != 1 {
 			return fmt.Errorf("%v stale", got)
 		}
 		return nil

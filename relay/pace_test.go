@@ -16,12 +16,15 @@ func TestPace(t *testing.T) {
 		t.Errorf("at the beginning: %+v", s)
 	}
 	item := machine.Item{ID: 7, InsertedAt: now.Add(-3 * time.Second), ClaimedAt: now.Add(-2 * time.Second)}
+	call := func(o exporter.Outcome, claimed, ended time.Time) {
+		p.on(callEnded{items: []machine.Item{item}, outcomes: []exporter.Outcome{o}, claimed: claimed, at: ended})
+	}
 	for i := range 10 { // one a second, each a second in the table and half a second on its way
 		at := now.Add(time.Duration(i) * time.Second)
-		p.note([]machine.Item{item}, []exporter.Outcome{{Kind: exporter.Accepted}}, at.Add(-500*time.Millisecond), at)
+		call(exporter.Outcome{Kind: exporter.Accepted}, at.Add(-500*time.Millisecond), at)
 	}
 	at := now.Add(10 * time.Second)
-	p.note([]machine.Item{item}, []exporter.Outcome{{Kind: exporter.Rejected, Code: "no"}}, at, at)
+	call(exporter.Outcome{Kind: exporter.Rejected, Code: "no"}, at, at)
 	s := p.status(at)
 	if s.PerSecond != 1 || s.Latency == nil || *s.Latency != 1.5 || !s.LastSuccess.Equal(at.Add(-time.Second)) {
 		t.Errorf("got %+v", s)

@@ -77,7 +77,7 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 	me.Lanes = maps.Clone(me.Lanes)
 	for _, l := range lanes {
 		lane := me.Lanes[l.name]
-		lane.Elsewhere, lane.Waits = l.notices.sentElsewhere(), l.waits()
+		lane.Elsewhere, lane.Waits = l.observers.notices.sentElsewhere(), l.waits()
 		if placed, ok := l.export.(exporter.Placed); ok {
 			lane.Place = placed.Place()
 		}

@@ -55,10 +55,10 @@ func New(c Config) (*Relay, error) {
 	r.peers = newPresence(c, r.store)
 	r.trouble = &troubles{}
 	r.home.trouble, r.peers.trouble = r.trouble, r.trouble
-	r.waker = &waker{lanes: make(map[string]*lane), metrics: m}
+	r.waker = &waker{lanes: make(map[string]*lane)}
 	for _, lc := range c.Lanes {
-		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, m.lane(lc.Name, lc.Exporter))
-		l.peers, l.trouble, l.hooks, l.redact = r.peers, r.trouble, newObserver(c.Hooks), c.Redact
+		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, newObservers(lc, m, c.Hooks, c.Logger))
+		l.peers, l.trouble, l.redact = r.peers, r.trouble, c.Redact
 		if l.old, err = newOldItems(lc.Exporter, l.store.Policy().Horizon, c.reconciling(lc)); err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
 		}

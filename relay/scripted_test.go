@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -44,15 +43,21 @@ func all(k exporter.Kind, items []machine.Item) []exporter.Outcome {
 	return out
 }
 
-// loose is a lane without a database: what it would settle piles up in its settler.
-func loose(t *testing.T, e exporter.Exporter) *lane {
+// unheard returns the observers of a lane whose metrics and log nobody reads.
+func unheard(t *testing.T, c LaneConfig) *observers {
 	t.Helper()
 	m, err := newMetrics(prometheus.NewRegistry())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newLane(LaneConfig{Name: "x", Exporter: e}, "test", machine.NewStore(nil, machine.DefaultPolicy()), &homeWatch{},
-		slog.New(slog.DiscardHandler), m.lane("x", e))
+	return newObservers(c, m, Hooks{}, quiet())
+}
+
+// loose is a lane without a database: what it would settle piles up in its settler.
+func loose(t *testing.T, e exporter.Exporter) *lane {
+	t.Helper()
+	c := LaneConfig{Name: "x", Exporter: e}
+	return newLane(c, "test", machine.NewStore(nil, machine.DefaultPolicy()), &homeWatch{}, quiet(), unheard(t, c))
 }
 
 // settled takes out what the lane would settle.

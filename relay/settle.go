@@ -34,7 +34,7 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 			began = time.Now()
 			left := l.write(ctx, batch)
 			l.unwritten.add(left, time.Now())
-			l.hooks.ended(batch, left, began)
+			l.emit(settleEnded{batch, left, began})
 			l.flow.Free() // the claim loop may be waiting for room
 		}
 		if ctx.Err() == nil {
@@ -50,7 +50,7 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 			why := cmp.Or(l.unwritten.refusals(1).Unwrap(), ctx.Err())
 			left := l.unwritten.drain()
 			l.abandon(len(left), why)
-			l.hooks.ended(left, nil, time.Now())
+			l.emit(settleEnded{left, nil, time.Now()})
 			return
 		}
 		var fires <-chan time.Time
@@ -96,7 +96,7 @@ func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement
 	}
 	for failures := 0; ; failures++ {
 		if now := l.home.current(); now == nil || now.Home().History != store.Home().History {
-			l.lost(len(batch))
+			l.emit(outcomesLost(len(batch)))
 			l.trouble.works(l.log, l.name, StepSettle)
 			return nil
 		}
@@ -146,9 +146,7 @@ func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settl
 		stale = l.overtaken(ctx, store, batch)
 	}
 	if stale > 0 {
-		l.metrics.stale.Add(float64(stale))
-		l.log.Warn("late outcomes discarded", "items", stale,
-			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease")
+		l.emit(outcomesLate(stale))
 	}
 	l.home.suspect()
 	return left, cmp.Or(failure, machine.ErrUnchanged), nil
@@ -172,13 +170,7 @@ func (l *lane) attempt(ctx context.Context, batch *settleBatch, run runner) (cha
 	err = batch.run(ctx, run, func(state machine.State, ids []int64) {
 		changed += len(ids)
 		l.settled[state] += len(ids)
-		l.hooks.wrote(state, ids)
-		l.metrics.settled(state, len(ids))
-		if state != machine.Accepted && state != machine.Pending { // they wait for a person
-			for _, id := range ids {
-				l.notices.setback(setback{state, l.metrics.code(batch.codes[id])}, id, time.Now())
-			}
-		}
+		l.emit(itemsSettled{state, ids, batch.codes})
 	})
 	return changed, err
 }
@@ -202,17 +194,8 @@ func (l *lane) ofHome(batch []settlement) (*machine.Store, []settlement) {
 		return store, batch
 	}
 	ours := slices.DeleteFunc(slices.Clone(batch), foreign)
-	l.lost(len(batch) - len(ours))
+	l.emit(outcomesLost(len(batch) - len(ours)))
 	return store, ours
-}
-
-// lost counts outcomes from a history that the database has left.
-func (l *lane) lost(n int) {
-	if n == 0 {
-		return
-	}
-	l.metrics.stale.Add(float64(n))
-	l.log.Warn("outcomes dropped, since the database is another copy now", "items", n, "hint", "items that are still leased here are sent again, under the same identifiers")
 }
 
 // wakeSuccessors wakes the items that were waiting in line behind those of batch. If it fails, a sweep finds them.

@@ -114,17 +114,17 @@ func (r *Relay) Position() uint64 {
 
 func (l *lane) status() LaneStatus {
 	now := time.Now()
-	s := LaneStatus{Name: l.name, Order: l.order, Progress: l.progressed(), PaceStatus: l.pace.status(now)}
+	s := LaneStatus{Name: l.name, Order: l.order, Progress: l.progressed(), PaceStatus: l.observers.pace.status(now)}
 	s.Paused, s.NextProbe = l.flow.Paused(now)
 	if s.Order == "" {
 		s.Order = machine.BestEffort
 	}
 	s.Ready, s.Later, s.Sweeping = l.queue.Depth()
 	s.Unsettled = l.settling.depth()
-	s.Activity, s.Limits, s.Policy = l.activity.read(), l.limits, l.store.Policy()
+	s.Activity, s.Limits, s.Policy = l.observers.activity.read(), l.limits, l.store.Policy()
 	s.Window = l.flow.Limit()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)
-	s.Elsewhere, s.OldItems = l.notices.sentElsewhere(), l.old.waits()
+	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.old.waits()
 	s.Held, _ = l.flow.Held()
 	if seen := l.checked(); seen != nil {
 		age := seen.oldest.Seconds()

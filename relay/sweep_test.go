@@ -4,8 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -14,11 +12,8 @@ import (
 // overDatabase is a lane that the test drives by hand.
 func overDatabase(t *testing.T, db *pgtest.DB) *lane {
 	t.Helper()
-	m, err := newMetrics(prometheus.NewRegistry())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return newLane(LaneConfig{Name: "stripe", Exporter: newProvider()}, "test", machine.NewStore(db.Pool(), hasty()), &homeWatch{}, quiet(), m.lane("stripe", newProvider()))
+	c := LaneConfig{Name: "stripe", Exporter: newProvider()}
+	return newLane(c, "test", machine.NewStore(db.Pool(), hasty()), &homeWatch{}, quiet(), unheard(t, c))
 }
 
 func claimN(t *testing.T, l *lane, n, want int) []machine.Item {

@@ -16,7 +16,6 @@ import (
 // counts from the change's arrival. So the clocks of the two hosts needn't agree.
 type waker struct {
 	lanes        map[string]*lane
-	metrics      *metrics
 	commit       time.Time   // of the open transaction, by the server's clock
 	arrived      time.Time   // of the open transaction, by this host's
 	streamedOnce atomic.Bool // the stream has started at least once
@@ -61,7 +60,7 @@ func (d *waker) change(c *pgoutput.Change) {
 		return // another relay's lane
 	}
 	if c.Kind == pgoutput.Insert {
-		l.activity.committed.Add(1)
+		l.emit(itemInserted{})
 	}
 	if c.State == machine.Pending && c.Kind == pgoutput.Update && !c.From.Open() {
 		// A person has requeued it. A wake could come before that commit is visible, find the item still settled, and
@@ -72,7 +71,7 @@ func (d *waker) change(c *pgoutput.Change) {
 	case machine.Pending:
 		delay := c.NextAttemptAt.Sub(d.commit)
 		if c.Kind == pgoutput.Insert || delay <= 0 {
-			d.metrics.wakes.WithLabelValues(wakeSource(c.Kind)).Inc()
+			l.emit(itemWoken(wakeSource(c.Kind)))
 			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})
 		} else {
 			l.queue.WakeAt(c.ID, d.arrived.Add(delay))

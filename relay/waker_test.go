@@ -6,8 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -16,12 +14,8 @@ import (
 
 func ringing(t *testing.T) (*waker, *lane) {
 	t.Helper()
-	m, err := newMetrics(prometheus.NewRegistry())
-	if err != nil {
-		t.Fatal(err)
-	}
 	l := loose(t, &scripted{limits: exporter.Limits{Concurrency: 1, Batch: 1, Timeout: time.Second}})
-	return &waker{lanes: map[string]*lane{"x": l}, metrics: m}, l
+	return &waker{lanes: map[string]*lane{"x": l}}, l
 }
 
 // The server's clock may be anywhere: a delay counts from the commit, and starts at its arrival.
