@@ -1,11 +1,9 @@
 package relay
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -130,7 +128,7 @@ func testCopies(t *testing.T, bin postgres.Binaries, installed []postgres.Binari
 }
 
 func (c copied) test(t *testing.T, provider *forgetful) {
-	var log syncBuffer
+	var log lines
 	metrics := prometheus.NewRegistry()
 	r := start(t, c.url, provider, func(cfg *Config) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -218,22 +216,4 @@ func metric(t *testing.T, from prometheus.Gatherer, name string) float64 {
 	}
 	t.Fatalf("there is no metric %s", name)
 	return 0
-}
-
-// syncBuffer is a log that is read while it is written.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
 }

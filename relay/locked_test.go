@@ -25,11 +25,13 @@ func (l *lines) Write(b []byte) (int, error) {
 	return l.all.Write(b)
 }
 
-func (l *lines) with(text string) int {
+func (l *lines) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Count(l.all.String(), text)
+	return l.all.String()
 }
+
+func (l *lines) with(text string) int { return strings.Count(l.String(), text) }
 
 // Somebody has locked rows in a client, and gone to lunch. Only these rows' outcomes wait.
 func TestLockedRowsKeepNobodyBack(t *testing.T) {

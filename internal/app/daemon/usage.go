@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -53,16 +54,8 @@ const (
 
 // Run looks until ctx ends.
 func (u *uncounted) Run(ctx context.Context) {
-	next := time.NewTimer(uncountedFirst)
-	defer next.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-next.C:
-			next.Reset(uncountedEvery)
-			u.look(ctx)
-		}
+	if wait.For(ctx, uncountedFirst) == nil {
+		every(ctx, uncountedEvery, u.look)
 	}
 }
 
