@@ -44,10 +44,10 @@ func (l *lane) call(ctx context.Context, key string, items []machine.Item, on le
 	timed(items, ended.Took)
 	l.sent.Store(start.UnixNano())
 	e := callEnded{items, outcomes, Interval{start, start.Add(ended.Took)}, l.claimedAt(on), time.Now(), on.probe}
-	l.emit(e)
+	l.observers.emit(e)
 	if !on.pass {
 		l.tried(key, items, outcomes)
-		l.emit(callJudged{e, l.flow.Learn(ended, outcomes, e.at)})
+		l.observers.emit(callJudged{e, l.flow.Learn(ended, outcomes, e.at)})
 	}
 	return outcomes
 }

@@ -243,7 +243,7 @@ func (l *lane) lookUp(ctx context.Context, missing map[int64]schedule.Wake, skip
 	if due > 0 {
 		l.home.suspect()
 	}
-	l.emit(wakesMissed(hidden + due))
+	l.observers.emit(wakesMissed(hidden + due))
 	return nil
 }
 
@@ -270,7 +270,7 @@ func (l *lane) sweepPage(ctx context.Context, n int, page func(after int64) (fou
 	if !complete {
 		return nil
 	}
-	l.emit(sweepEnded{})
+	l.observers.emit(sweepEnded{})
 	l.queue.LookupBegan()
 	defer l.queue.LookedUp()
 	since := always

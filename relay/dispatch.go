@@ -15,7 +15,7 @@ import (
 func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
-	l.emit(claimEnded{c.items, c.woken, c.swept, l.store.Policy(), Interval{l.claimedAt(c.lease), now}})
+	l.observers.emit(claimEnded{c.items, c.woken, c.swept, l.store.Policy(), Interval{l.claimedAt(c.lease), now}})
 	ready := c.items[:0]
 	for _, it := range c.items {
 		if it.Unread {
@@ -32,7 +32,7 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 		}
 		ready = append(ready, it)
 	}
-	l.emit(itemsReady{ready, c.commit, now})
+	l.observers.emit(itemsReady{ready, c.commit, now})
 	if l.key != nil {
 		for _, it := range ready {
 			l.sendKeyed(ctx, claimedItem{c.lease, it})

@@ -97,15 +97,15 @@ func TestEventsAllocateNothing(t *testing.T) {
 	outcomes := []exporter.Outcome{{Kind: exporter.Accepted}, {Kind: exporter.Accepted}}
 	commit := map[int64]time.Time{1: now}
 	allocations := testing.AllocsPerRun(10_000, func() { // so many that other goroutines don't count
-		l.emit(itemInserted{})
-		l.emit(itemWoken(wakeSource(0)))
-		l.emit(claimEnded{items: claimed, woken: 1, swept: 1})
-		l.emit(itemsReady{claimed, commit, now})
+		l.observers.emit(itemInserted{})
+		l.observers.emit(itemWoken(wakeSource(0)))
+		l.observers.emit(claimEnded{items: claimed, woken: 1, swept: 1})
+		l.observers.emit(itemsReady{claimed, commit, now})
 		call := callEnded{claimed, outcomes, Interval{now, now}, now, now, false}
-		l.emit(call)
-		l.emit(callJudged{call, schedule.News{Cause: &outcomes[0]}})
-		l.emit(itemsSettled{state: machine.Accepted, ids: ids})
-		l.emit(settleEnded{batch: batch})
+		l.observers.emit(call)
+		l.observers.emit(callJudged{call, schedule.News{Cause: &outcomes[0]}})
+		l.observers.emit(itemsSettled{state: machine.Accepted, ids: ids})
+		l.observers.emit(settleEnded{batch: batch})
 	})
 	if allocations > 0 {
 		t.Errorf("%v allocations", allocations)

@@ -97,9 +97,6 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	return l
 }
 
-// emit tells the observers of a step.
-func (l *lane) emit(e event) { l.observers.emit(e) }
-
 // ordered reports whether items may wait for others.
 func (l *lane) ordered() bool { return l.order != "" && l.order != machine.BestEffort }
 

@@ -96,7 +96,7 @@ func (l *lane) looksAhead(now time.Time) bool {
 func (l *lane) waitForRoom(ctx context.Context, room schedule.Permit) {
 	began := time.Now()
 	if l.wait(ctx, room.Again, false); room.Rated {
-		l.emit(rateWaited(time.Since(began)))
+		l.observers.emit(rateWaited(time.Since(began)))
 	}
 }
 

@@ -64,7 +64,7 @@ func (l *lane) writePart(ctx context.Context, p *part[settlement]) {
 		}
 	}
 	l.unwritten.tried(p, left, machine.Wrap("its outcome can't be written", failure), began, time.Now())
-	l.emit(settleEnded{p.rows, left, began})
+	l.observers.emit(settleEnded{p.rows, left, began})
 	if len(left) < len(p.rows) {
 		for _, s := range p.rows {
 			if !l.unwritten.holds(s.item.ID) { // claims have dropped its wakes meanwhile

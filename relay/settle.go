@@ -34,7 +34,7 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 			began = time.Now()
 			left := l.write(ctx, batch)
 			l.unwritten.add(left, time.Now())
-			l.emit(settleEnded{batch, left, began})
+			l.observers.emit(settleEnded{batch, left, began})
 			l.flow.Free() // the claim loop may be waiting for room
 		}
 		if ctx.Err() == nil {
@@ -50,7 +50,7 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 			why := cmp.Or(l.unwritten.refusals(1).Unwrap(), ctx.Err())
 			left := l.unwritten.drain()
 			l.abandon(len(left), why)
-			l.emit(settleEnded{left, nil, time.Now()})
+			l.observers.emit(settleEnded{left, nil, time.Now()})
 			return
 		}
 		var fires <-chan time.Time
@@ -96,7 +96,7 @@ func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement
 	}
 	for failures := 0; ; failures++ {
 		if now := l.home.current(); now == nil || now.Home().History != store.Home().History {
-			l.emit(outcomesLost(len(batch)))
+			l.observers.emit(outcomesLost(len(batch)))
 			l.trouble.works(l.log, l.name, StepSettle)
 			return nil
 		}
@@ -146,7 +146,7 @@ func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settl
 		stale = l.overtaken(ctx, store, batch)
 	}
 	if stale > 0 {
-		l.emit(outcomesLate(stale))
+		l.observers.emit(outcomesLate(stale))
 	}
 	l.home.suspect()
 	return left, cmp.Or(failure, machine.ErrUnchanged), nil
@@ -170,7 +170,7 @@ func (l *lane) attempt(ctx context.Context, batch *settleBatch, run runner) (cha
 	err = batch.run(ctx, run, func(state machine.State, ids []int64) {
 		changed += len(ids)
 		l.settled[state] += len(ids)
-		l.emit(itemsSettled{state, ids, batch.codes})
+		l.observers.emit(itemsSettled{state, ids, batch.codes})
 	})
 	return changed, err
 }
@@ -194,7 +194,7 @@ func (l *lane) ofHome(batch []settlement) (*machine.Store, []settlement) {
 		return store, batch
 	}
 	ours := slices.DeleteFunc(slices.Clone(batch), foreign)
-	l.emit(outcomesLost(len(batch) - len(ours)))
+	l.observers.emit(outcomesLost(len(batch) - len(ours)))
 	return store, ours
 }
 

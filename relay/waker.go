@@ -60,7 +60,7 @@ func (d *waker) change(c *pgoutput.Change) {
 		return // another relay's lane
 	}
 	if c.Kind == pgoutput.Insert {
-		l.emit(itemInserted{})
+		l.observers.emit(itemInserted{})
 	}
 	if c.State == machine.Pending && c.Kind == pgoutput.Update && !c.From.Open() {
 		// A person has requeued it. A wake could come before that commit is visible, find the item still settled, and
@@ -71,7 +71,7 @@ func (d *waker) change(c *pgoutput.Change) {
 	case machine.Pending:
 		delay := c.NextAttemptAt.Sub(d.commit)
 		if c.Kind == pgoutput.Insert || delay <= 0 {
-			l.emit(itemWoken(wakeSource(c.Kind)))
+			l.observers.emit(itemWoken(wakeSource(c.Kind)))
 			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})
 		} else {
 			l.queue.WakeAt(c.ID, d.arrived.Add(delay))

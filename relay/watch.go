@@ -70,7 +70,7 @@ func (r *Relay) watch(ctx context.Context) {
 		}
 		r.supervise()
 		for _, l := range r.lanes {
-			l.emit(laneChecked(time.Now()))
+			l.observers.emit(laneChecked(time.Now()))
 		}
 		select {
 		case <-ctx.Done():
