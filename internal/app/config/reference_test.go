@@ -10,34 +10,33 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 )
 
-var update = flag.Bool("update", false, "write reference.md, and the same table in docs/configuration.md")
+var update = flag.Bool("update", false, "write reference.md, and the tables of docs/configuration.md")
 
-// The reference is what the comments say, for every setting, and docs/configuration.md quotes it.
+// The reference is what the comments say, for every setting, and so is the end of docs/configuration.md.
 func TestReference(t *testing.T) {
-	const docs = "../../../docs/configuration.md"
-	want := config.Table(t, lanes.Types())
+	const docs, mark = "../../../docs/configuration.md", "<!-- go generate ./internal/app/config writes the rest -->\n"
+	rows := config.Rows(t, lanes.Types())
+	table, page := config.Table(rows), config.Page(t, rows)
 	text, err := os.ReadFile(docs)
 	if err != nil {
 		t.Fatal(err)
 	}
+	before, got, found := strings.Cut(string(text), mark)
+	if !found {
+		t.Fatalf("%s lacks the line %q", docs, mark)
+	}
 	if *update {
-		before, old, _ := strings.Cut(string(text), "| Key | Environment |")
-		if _, after, more := strings.Cut(old, "\n\n"); more {
-			old = "\n" + after
-		} else {
-			old = ""
-		}
-		for file, text := range map[string]string{"reference.md": want, docs: before + want + old} {
+		for file, text := range map[string]string{"reference.md": table, docs: before + mark + page} {
 			if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
 		return
 	}
-	if config.Reference() != want {
+	if config.Reference() != table {
 		t.Error("reference.md isn't what the comments say: run go generate ./internal/app/config")
 	}
-	if !strings.Contains(string(text), want) {
+	if got != page {
 		t.Errorf("%s doesn't hold the reference: run go generate ./internal/app/config", docs)
 	}
 }

@@ -15,8 +15,28 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// Table lists all settings, as they are if nobody sets them.
-func Table(t *testing.T, types []exporter.Type) string {
+// Row describes one setting.
+type Row struct{ Path, Variable, Default, Meaning string }
+
+// Table is the output of weir config reference.
+func Table(rows []Row) string {
+	var b strings.Builder
+	b.WriteString("| Key | Environment | Default | Meaning |\n| --- | --- | --- | --- |\n")
+	for _, r := range rows {
+		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", code(r.Path), code(r.Variable), code(r.Default), r.Meaning)
+	}
+	return b.String()
+}
+
+func code(s string) string {
+	if s == "" {
+		return ""
+	}
+	return "`" + s + "`"
+}
+
+// Rows lists all settings, as they are if nobody sets them.
+func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
 	text := "inbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
 	for i, lane := range types {
 		text += fmt.Sprintf("  lane%d: {type: %q, %q: %s}\n", i, lane.Name, lane.Name, example(reflect.TypeOf(lane.Settings()).Elem()))
@@ -28,17 +48,12 @@ func Table(t *testing.T, types []exporter.Type) string {
 		t.Fatal(o.errs)
 	}
 	key, variable := regexp.MustCompile(`\.lane\d+\.`), regexp.MustCompile(`_LANE\d+_`)
-	code := func(s string) string {
-		if s == "" {
-			return ""
-		}
-		return "`" + variable.ReplaceAllString(key.ReplaceAllString(s, ".<lane>."), "_<LANE>_") + "`"
+	anyLane := func(s string) string {
+		return variable.ReplaceAllString(key.ReplaceAllString(s, ".<lane>."), "_<LANE>_")
 	}
 	comments, seen := map[string]string{}, map[string]bool{}
-	var b strings.Builder
-	b.WriteString("| Key | Environment | Default | Meaning |\n| --- | --- | --- | --- |\n")
 	for _, l := range o.settings {
-		path := code(l.path)
+		path := anyLane(l.path)
 		if seen[path] {
 			continue // what all lanes have
 		}
@@ -61,9 +76,9 @@ func Table(t *testing.T, types []exporter.Type) string {
 		if l.field.Tag.Get("oneof") == "types" {
 			value = "stripe"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", path, code(strings.Join(variables(l.path), " ")), code(value), meaning)
+		rows = append(rows, Row{path, anyLane(strings.Join(variables(l.path), " ")), value, meaning})
 	}
-	return b.String()
+	return rows
 }
 
 // example returns settings of type t in YAML, with one entry in each map of structs.
