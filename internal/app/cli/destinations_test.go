@@ -12,18 +12,23 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// tryPage does what a page in docs/destinations says under "Try it", in which program is the file of the Go code: it receives what
-// weir sends, and applies it once. Only the database and the ports are the test's: change puts them in. functions are shell
-// functions that stand for programs of the destination.
-func tryPage(t *testing.T, page, program string, change *strings.Replacer, functions string) {
+// tryPage does what a page in docs/destinations says under "Try it", with the program of the same name in examples/consumers: it
+// receives what weir sends, and applies it once. Only the database and the ports are the test's: change puts them in. functions are
+// shell functions that stand for programs of the destination.
+func tryPage(t *testing.T, page string, change *strings.Replacer, functions string) {
 	t.Helper()
 	text := map[string]string{}
 	for _, b := range blocks(t, repository+"/docs/destinations/"+page, "## Try it") {
 		text[b.language] = b.text
 	}
+	program := strings.TrimSuffix(page, ".md") + ".go"
+	source, err := os.ReadFile(repository + "/examples/consumers/" + program)
+	if err != nil || !strings.Contains(text["sh"], "go run examples/consumers/"+program) {
+		t.Fatalf("%s doesn't run %s (%v)", page, program, err)
+	}
 	db := pgtest.New(t)
 	s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t))
-	for name, content := range map[string]string{program: text["go"], "weir.yaml": text["yaml"]} {
+	for name, content := range map[string]string{program: string(source), "weir.yaml": text["yaml"]} {
 		if err := os.WriteFile(filepath.Join(s.dir, name), []byte(change.Replace(content)), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -65,5 +70,5 @@ go() { exec ./program; }
 func TestWebhookPage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	tryPage(t, "webhook.md", "receiver.go", strings.NewReplacer("8080", freePort(t)), "")
+	tryPage(t, "webhook.md", strings.NewReplacer("8080", freePort(t)), "")
 }

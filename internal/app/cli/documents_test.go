@@ -132,7 +132,7 @@ func TestDocumentedConfiguration(t *testing.T) {
 		}
 		return path
 	}
-	for _, path := range []string{repository + "/docs/configuration.md", repository + "/README.md"} {
+	for _, path := range []string{repository + "/docs/configuration.md", repository + "/docs/destinations/stripe.md", repository + "/README.md"} {
 		for _, b := range blocks(t, path, "") {
 			if b.language == "sh" && path == repository+"/docs/configuration.md" {
 				db := pgtest.Migrated(t)

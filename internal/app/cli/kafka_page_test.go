@@ -17,5 +17,5 @@ func TestKafkaPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer broker.Close()
-	tryPage(t, "kafka.md", "consumer.go", strings.NewReplacer("localhost:9092", broker.ListenAddrs()[0]), "kafka-topics.sh() { :; }")
+	tryPage(t, "kafka.md", strings.NewReplacer("localhost:9092", broker.ListenAddrs()[0]), "kafka-topics.sh() { :; }")
 }

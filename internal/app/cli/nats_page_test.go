@@ -23,5 +23,5 @@ func TestNATSPage(t *testing.T) {
 	if !s.ReadyForConnections(time.Minute) {
 		t.Fatal("the server doesn't start")
 	}
-	tryPage(t, "nats.md", "consumer.go", strings.NewReplacer("localhost:4222", s.Addr().String()), "nats-server() { :; }")
+	tryPage(t, "nats.md", strings.NewReplacer("localhost:4222", s.Addr().String()), "nats-server() { :; }")
 }

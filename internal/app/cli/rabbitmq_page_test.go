@@ -12,5 +12,5 @@ func TestRabbitMQPage(t *testing.T) {
 		t.Skip("a long test: make test-all runs it")
 	}
 	t.Parallel()
-	tryPage(t, "rabbitmq.md", "consumer.go", strings.NewReplacer("127.0.0.1:5672", rabbit.Start(t).Address), "")
+	tryPage(t, "rabbitmq.md", strings.NewReplacer("127.0.0.1:5672", rabbit.Start(t).Address), "")
 }
