@@ -152,7 +152,7 @@ func TestStandstillsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	var table strings.Builder
-	table.WriteString("| what is wrong | `weir doctor` fails | `/healthz` | a line of the log | above zero | `weir status` |\n|---|---|---|---|---|---|\n")
+	table.WriteString("| what is wrong | `weir doctor` says | the relay's log says | `/healthz` | step |\n|---|---|---|---|---|\n")
 	code := func(s string) string {
 		if s == "" {
 			return "–"
@@ -162,9 +162,10 @@ func TestStandstillsAreDocumented(t *testing.T) {
 	for _, s := range standstills {
 		health := "ok"
 		if s.health != "" {
-			health = "503 `" + s.health + "`"
+			health = "503"
 		}
-		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s | %s |\n", s.what, code(s.doctor), health, code(s.log), code(strings.Replace(s.metric, `exporter="",`, "", 1)), code(s.status))
+		_, step, _ := strings.Cut(strings.TrimSuffix(s.metric, `"}`), `step="`)
+		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s |\n", s.what, code(s.doctor), code(s.log), health, code(step))
 	}
 	const begin, end = "<!-- standstills -->\n", "<!-- end -->"
 	before, rest, _ := strings.Cut(string(text), begin)
