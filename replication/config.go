@@ -23,7 +23,7 @@ type Config struct {
 	// URLSetting is the name of the setting that holds URL, for error messages. Defaults to "database.replication_url".
 	URLSetting string
 	// Name of the replication slot. If relays share it, one streams and the others stand by. Keep the name fixed: the
-	// server keeps its log for ever for a slot that nobody reads.
+	// server keeps WAL for ever for a slot that nobody reads.
 	Slot string `yaml:"slot"`
 	// Name of the publication, as the migrations create it.
 	Publication string `yaml:"publication"`
@@ -32,7 +32,7 @@ type Config struct {
 	// How long the server waits for a message from the relay. After that it drops the stream, and another relay can
 	// have the slot.
 	WalSenderTimeout time.Duration `yaml:"wal_sender_timeout"`
-	// How much log the slot may make the server keep. Above that the relay gives the slot up, sweeps, and creates a new
+	// How much WAL the slot may make the server keep. Above that the relay gives the slot up, sweeps, and creates a new
 	// one. This delays items and loses none. 0: no limit.
 	MaxRetainedWAL int64 `yaml:"max_retained_wal"`
 	// DB, if set, is queried about the slot every StatusInterval, for Status and for MaxRetainedWAL. An ordinary pool

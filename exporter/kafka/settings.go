@@ -24,9 +24,9 @@ type Settings struct {
 	Topic string `yaml:"topic"`
 	// Whether to connect with TLS.
 	TLS bool `yaml:"tls"`
-	// Certificates of the authorities that vouch for the brokers, as PEM. Empty: those that this machine trusts.
+	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
-	// weir's own certificate and its key, as PEM, for brokers that ask for one.
+	// weir's own certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
 	// Mechanism by which weir logs in.
 	SASL string `yaml:"sasl" oneof:"none plain scram_sha_256 scram_sha_512"`
@@ -34,8 +34,8 @@ type Settings struct {
 	User string `yaml:"user"`
 	// Password for sasl.
 	Password exporter.Secret `yaml:"password"`
-	// Whether to send an item again if its first attempt may have arrived. The consumers must then ignore identifiers that
-	// they have seen. false: the item becomes uncertain, and a person decides.
+	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
+	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
 	// Largest message, before compression; the topic's max.message.bytes must allow it. Items with a larger one are
 	// rejected.

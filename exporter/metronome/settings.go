@@ -28,7 +28,7 @@ type Settings struct {
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
-	// How long the lane waits if Metronome asks for fewer calls and doesn't say for how long.
+	// How long the lane waits if the provider asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
 }
 

@@ -37,9 +37,9 @@ type Settings struct {
 	Password exporter.Secret `yaml:"password"`
 	// Content of a credentials file, as nsc makes it: the user's JWT and seed.
 	Credentials exporter.Secret `yaml:"credentials"`
-	// Certificates of the authorities that vouch for the servers, as PEM. Empty: those that this machine trusts.
+	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
-	// weir's own certificate and its key, as PEM, for servers that ask for one.
+	// weir's own certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
 	// Maximum number of calls in flight, each with up to 100 messages.
 	Concurrency int `yaml:"concurrency"`

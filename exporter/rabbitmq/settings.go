@@ -22,7 +22,7 @@ type Settings struct {
 	User string `yaml:"user"`
 	// The user's password.
 	Password exporter.Secret `yaml:"password"`
-	// Certificates of the authorities that the server's is from, as PEM. Empty: those that the system trusts.
+	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
 	// weir's own certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
@@ -30,7 +30,7 @@ type Settings struct {
 	Exchange string `yaml:"exchange"`
 	// Routing key of all items. Empty: each item's order_key.
 	RoutingKey string `yaml:"routing_key"`
-	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore a message_id that they
+	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
 	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
 	// Maximum number of connections. Each has one call of up to 100 items in flight.

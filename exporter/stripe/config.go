@@ -51,7 +51,7 @@ type Config struct {
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
-	// How long the lane waits if Stripe asks for fewer calls and doesn't say for how long.
+	// How long the lane waits if the provider asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
 	// How many combinations of dimensions a customer may have on a meter, over all events. Stripe drops events with
 	// further ones after accepting them, so weir quarantines their items. 0: Stripe's limit, 100. -1: no limit.

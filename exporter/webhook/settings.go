@@ -33,8 +33,8 @@ type Settings struct {
 	EventType string `yaml:"event_type"`
 	// Networks to which the lane may connect besides the public internet, such as 10.0.0.0/8 or 127.0.0.1/32.
 	Networks []string `yaml:"networks"`
-	// Whether to send an item again if its first attempt may have arrived. The receiver must then ignore ids that it has
-	// seen. false: the item becomes uncertain, and a person decides.
+	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
+	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
 	// Largest body. Items with a larger one are rejected.
 	MaxBody int64 `yaml:"max_body"`
@@ -44,7 +44,7 @@ type Settings struct {
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
-	// How long the lane waits if the receiver asks for fewer calls and doesn't say for how long.
+	// How long the lane waits if the provider asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
 }
 

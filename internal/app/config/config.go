@@ -91,8 +91,7 @@ type Lane struct {
 	// Which items the relay removes when they are older than keep. confirmed: those that the provider's sums have confirmed.
 	// accepted: also accepted and abandoned ones, for lanes in which nothing confirms. never: none.
 	Remove string `yaml:"remove" oneof:"confirmed accepted never"`
-	// How long an item stays after it was settled. If a producer enqueues it again after that, it is sent again. At least 36
-	// days for Stripe and Metronome.
+	// How long an item stays after it was settled. At least 36 days for Stripe and Metronome.
 	Keep time.Duration `yaml:"keep"`
 	// Settings are those of the section that Type names.
 	Settings exporter.Settings

@@ -2,6 +2,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,8 @@ type Config struct {
 	Logger   *slog.Logger
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
 	Once     bool                            // send what is due and return, without reconcilers and listeners
+
+	registry *prometheus.Registry // takes the metrics; only tests set it
 }
 
 // Run runs a relay, its reconcilers and its listeners until ctx ends.
@@ -41,7 +44,7 @@ func Run(ctx context.Context, with Config) error {
 	for _, warning := range c.Warnings() {
 		log.Warn(warning)
 	}
-	registry := prometheus.NewRegistry()
+	registry := cmp.Or(with.registry, prometheus.NewRegistry())
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(buildInfo(with.Version, with.Revision))
 	accounts := newStripeLanes(c, pool, log, registry)
