@@ -2,8 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"log/slog"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -22,34 +19,6 @@ type Database struct {
 	*connect.Pool
 	Settings *config.Config
 	Logger   *slog.Logger
-}
-
-// Token returns a fingerprint of what a preview shows. Before the change, the same is read again, and its fingerprint compared.
-// Items change while a person thinks, so their previews are stored instead (Database.Preview).
-func Token(shown ...any) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%+v", shown))
-	return hex.EncodeToString(sum[:6])
-}
-
-// ChangedError is returned if something has changed since the preview. Nothing was done.
-type ChangedError struct {
-	Token string
-	Hour  *reconcile.Comparison // as it is now, if the preview was of an hour that still has usage
-}
-
-func (e *ChangedError) Error() string {
-	if e.Hour != nil {
-		return fmt.Sprintf("the hour has changed since this preview, so nothing was done: now weir has sent %s, and Stripe has %s: run the preview again", e.Hour.Expected, e.Hour.Found)
-	}
-	return fmt.Sprintf("--token %s: something has changed since this preview, so nothing was done: run it again without --yes and --token", e.Token)
-}
-
-// Check returns a ChangedError unless the given token is that of what would be done now.
-func Check(given, now string) error {
-	if given != now {
-		return &ChangedError{Token: given}
-	}
-	return nil
 }
 
 // InputError is returned if the operator's input is invalid. Nothing was done.

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -42,13 +43,10 @@ func (db *Database) MoveLane(ctx context.Context, name, token string, by machine
 		m.From = append(m.From, l.Where())
 	}
 	if known.Forbids(name, here) != "" || len(known.Beyond(name, here)) > 0 {
-		m.Token = Token("move", name, m.From, m.To)
+		m.Token = tokens.Of("move", name, m.From, m.To)
 	}
-	if token == "" {
-		return m, nil
-	}
-	if err := Check(token, m.Token); err != nil {
-		return nil, err
+	if yes, err := tokens.Confirms(token, m.Token); !yes {
+		return m, err
 	}
 	_, err = db.record(ctx, machine.Act{Action: MoveAction, Selection: "lane " + name + " to " + m.To}, by, func(tx pgx.Tx, _ *machine.Act) error {
 		return home.Move(ctx, tx, name, here)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -81,6 +82,19 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		d.Checks[0].Answer, d.Checks[0].Warn = "Only if Stripe has counted none of them. It gives no sum: "+d.Hour.Why, true
 	}
 	return nil
+}
+
+// ChangedError is returned if an hour has changed since its preview. Nothing was done.
+type ChangedError struct {
+	Token string
+	Hour  *reconcile.Comparison // as it is now; nil if it has no usage
+}
+
+func (e *ChangedError) Error() string {
+	if e.Hour == nil {
+		return tokens.Changed(e.Token).Error()
+	}
+	return fmt.Sprintf("the hour has changed since this preview, so nothing was done: now weir has sent %s, and Stripe has %s: run the preview again", e.Hour.Expected, e.Hour.Found)
 }
 
 // decision asks Stripe for the previewed hour again. It returns the step that performs the action, or that fails if the

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/inbox"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -56,12 +57,12 @@ func (db *Database) Prune(ctx context.Context, consumers []string, keep time.Dur
 		return nil, err
 	}
 	// The token leaves out the counts: a relay may have removed some of these records since.
-	p := &Pruning{Token: timedToken(at, "inbox prune", keeps), Performed: token != ""}
+	p := &Pruning{Token: tokens.At(at, "inbox prune", keeps)}
+	if p.Performed, err = tokens.Confirms(token, p.Token); err != nil {
+		return nil, err
+	}
 	do := inbox.CountBefore
 	if p.Performed {
-		if err := Check(token, p.Token); err != nil {
-			return nil, err
-		}
 		do = inbox.ForgetBefore
 	}
 	for _, name := range slices.Sorted(maps.Keys(keeps)) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -81,12 +82,12 @@ func (db *Database) Mend(ctx context.Context, token string) (*Mending, error) {
 		m.Orphaned += int64(len(found.Orphaned))
 		torn = append(append(torn, found.Unstaged...), found.Orphaned...)
 	})
-	m.Token = Token("mend", torn)
-	if err != nil || token == "" {
-		return m, err
-	}
-	if err := Check(token, m.Token); err != nil {
+	if err != nil {
 		return nil, err
+	}
+	m.Token = tokens.Of("mend", torn)
+	if yes, err := tokens.Confirms(token, m.Token); !yes {
+		return m, err
 	}
 	m.Performed, m.Unstaged, m.Orphaned = true, 0, 0
 	for part := range slices.Chunk(torn, machine.ComparePage) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -89,16 +90,13 @@ func (db *Database) Downgrade(ctx context.Context, token string) (*Downgrade, er
 	if err != nil {
 		return nil, err
 	}
-	d := &Downgrade{Token: Token("migrate down", versions, url)}
+	d := &Downgrade{Token: tokens.Of("migrate down", versions, url)}
 	for i := range versions {
 		if versions[i].Applied {
 			d.Migration = &versions[i]
 		}
 	}
-	if token == "" {
-		return d, nil
-	}
-	if err := Check(token, d.Token); err != nil || d.Migration == nil {
+	if yes, err := tokens.Confirms(token, d.Token); !yes || d.Migration == nil {
 		return d, err
 	}
 	d.Undone = true

@@ -1,17 +1,13 @@
 package admin
 
 import (
-	"bytes"
 	"context"
-	"crypto/pbkdf2"
-	"crypto/sha256"
-	"encoding/base32"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -116,7 +112,7 @@ func (p *Preview) abridged() Preview {
 //
 // Errors: machine.ErrNoPreview, machine.ErrAltered.
 func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, error) {
-	if !IsToken(token) {
+	if !tokens.Is(token) {
 		return nil, machine.ErrNoPreview
 	}
 	token = strings.ToUpper(token)
@@ -126,7 +122,7 @@ func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, erro
 		return nil, err
 	}
 	var kept stored
-	if is, err := tokenOf(text); err != nil || is != token || json.Unmarshal(text, &kept) != nil {
+	if is, err := tokens.OfJSON(text); err != nil || is != token || json.Unmarshal(text, &kept) != nil {
 		return nil, machine.ErrAltered
 	}
 	p := &kept.Preview
@@ -158,29 +154,3 @@ func (p *Preview) Verb() string {
 
 // Command returns what confirms the preview in a shell. The person adds the reason, and --may-bill-twice if need be.
 func (p *Preview) Command() string { return "weir " + p.Verb() + " --yes " + p.Token + " --reason …" }
-
-// tokenOf returns 40 bits of a digest of JSON, in letters that a person can read out to another. Since they are few, the
-// digest is a slow one.
-func tokenOf(text []byte) (string, error) {
-	var value any // the database changes the spaces, and the order of keys
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	if err := d.Decode(&value); err != nil {
-		return "", err
-	}
-	text, err := json.Marshal(value)
-	if err != nil {
-		return "", err
-	}
-	digest, err := pbkdf2.Key(sha256.New, string(text), []byte("the token of a preview"), 4096, sha256.Size)
-	if err != nil {
-		return "", err
-	}
-	letters := strings.NewReplacer("I", "8", "O", "9").Replace(base32.StdEncoding.EncodeToString(digest))
-	return letters[:4] + "-" + letters[4:8], nil
-}
-
-var tokenForm = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)
-
-// IsToken reports whether s has the form of a stored preview's token. No id or identifier has it.
-func IsToken(s string) bool { return tokenForm.MatchString(s) }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -75,12 +76,9 @@ func (db *Database) Undo(ctx context.Context, acknowledgement int64, token strin
 	if err != nil {
 		return nil, err
 	}
-	now := Token("undo", acknowledgement, k)
-	if token == "" {
-		return &Undone{Acknowledgement: acknowledgement, Hour: &k, Token: now}, nil
-	}
-	if err := Check(token, now); err != nil {
-		return nil, err
+	now := tokens.Of("undo", acknowledgement, k)
+	if yes, err := tokens.Confirms(token, now); !yes {
+		return &Undone{Acknowledgement: acknowledgement, Hour: &k, Token: now}, err
 	}
 	_, err = db.record(ctx, machine.Act{Action: "undo", Selection: Place(k.Key), Asked: 1}, by, func(tx pgx.Tx, a *machine.Act) error {
 		a.Acknowledgement = acknowledgement

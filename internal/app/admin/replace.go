@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
@@ -46,12 +47,9 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	for _, id := range missing {
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
 	}
-	out.Ready, out.Token = len(ready), Token("replace", ready)
-	if yes.Token == "" {
-		return out, nil
-	}
-	if err := Check(yes.Token, out.Token); err != nil {
-		return nil, err
+	out.Ready, out.Token = len(ready), tokens.Of("replace", ready)
+	if confirmed, err := tokens.Confirms(yes.Token, out.Token); !confirmed {
+		return out, err
 	}
 	if out.Risky > 0 && !yes.MayBillTwice {
 		return nil, riskRefused(out.Risky)

@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/retention"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
@@ -35,11 +34,10 @@ func (db *Database) Remove(ctx context.Context, r machine.Retention, token strin
 	if out.Consumers, err = db.handled(ctx, before); err != nil {
 		return nil, err
 	}
-	out.Token = timedToken(r.At, "gc", r.Keep, r.Accepted, out.Detail, out.Consumers)
-	if token != "" {
-		if err := Check(token, out.Token); err != nil {
-			return nil, err
-		}
+	out.Token = tokens.At(r.At, "gc", r.Keep, r.Accepted, out.Detail, out.Consumers)
+	if yes, err := tokens.Confirms(token, out.Token); err != nil {
+		return nil, err
+	} else if yes {
 		return db.remove(ctx, store, r, before, out.Consumers)
 	}
 	out.Detail, out.Consumers = append([]machine.Removable{}, out.Detail...), append([]Handled{}, out.Consumers...)
@@ -67,22 +65,16 @@ func (db *Database) Removable(ctx context.Context, r machine.Retention, show fun
 	}
 }
 
-// timedToken is Token for a preview that depends on its time.
-func timedToken(at time.Time, shown ...any) string {
-	return strconv.FormatInt(at.UnixMicro(), 36) + "-" + Token(at.UnixMicro(), shown)
-}
-
-// previewedAt returns the time in a token of timedToken, or without a token, the database's time.
+// previewedAt returns the time in a token of tokens.At, or without a token, the database's time.
 func (db *Database) previewedAt(ctx context.Context, token string) (time.Time, error) {
 	if token == "" {
 		return machine.Now(ctx, db)
 	}
-	text, _, _ := strings.Cut(token, "-")
-	at, err := strconv.ParseInt(text, 36, 64)
+	at, err := tokens.Time(token)
 	if err != nil {
-		return time.Time{}, inputf("--token %q: must be a token that the preview has printed", token)
+		return at, InputError{err}
 	}
-	return time.UnixMicro(at), nil
+	return at, nil
 }
 
 // Rule says which items of a lane relays remove, and how many are old enough.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -72,11 +73,8 @@ func (db *Database) DropSlot(ctx context.Context, token string) (*DroppedSlot, e
 	if err != nil {
 		return nil, err
 	}
-	d := &DroppedSlot{Slot: s, Token: Token("slot drop", s.Name, s.Exists, s.Confirmed)}
-	if token == "" {
-		return d, nil
-	}
-	if err := Check(token, d.Token); err != nil || !s.Exists {
+	d := &DroppedSlot{Slot: s, Token: tokens.Of("slot drop", s.Name, s.Exists, s.Confirmed)}
+	if yes, err := tokens.Confirms(token, d.Token); !yes || !s.Exists {
 		return d, err
 	}
 	d.Dropped = true

@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -37,18 +39,12 @@ func (db *Database) AdoptUsage(ctx context.Context, copiedAt time.Time, token st
 	a := &AdoptedUsage{}
 	var changed error
 	adoption, err := count.Adopt(ctx, db, copiedAt, func(now count.Adoption) bool {
-		a.Token = Token("usage adopt", copiedAt.UTC(), now.Counted, now.Uncounted)
-		if token != "" {
-			changed = Check(token, a.Token)
-		}
-		a.Done = token != "" && changed == nil
+		a.Token = tokens.Of("usage adopt", copiedAt.UTC(), now.Counted, now.Uncounted)
+		a.Done, changed = tokens.Confirms(token, a.Token)
 		return a.Done
 	})
 	a.Adoption = adoption
-	if err == nil {
-		err = changed
-	}
-	return a, err
+	return a, cmp.Or(err, changed)
 }
 
 // SetMeterMode previews what changes if meters are billed in another mode, live or test: all of them if none is named.
@@ -57,18 +53,12 @@ func (db *Database) SetMeterMode(ctx context.Context, mode string, meters []stri
 	m := &MeterModes{}
 	var changed error
 	moved, err := count.SetMode(ctx, db, mode, meters, func(now []count.Moved) bool {
-		m.Token = Token("usage mode", mode, now)
-		if token != "" {
-			changed = Check(token, m.Token)
-		}
-		m.Done = token != "" && changed == nil
+		m.Token = tokens.Of("usage mode", mode, now)
+		m.Done, changed = tokens.Confirms(token, m.Token)
 		return m.Done
 	})
 	m.Meters = moved
-	if err == nil {
-		err = changed
-	}
-	return m, err
+	return m, cmp.Or(err, changed)
 }
 
 // MeterModes are the meters whose mode was changed, or would be.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -59,7 +60,7 @@ func fixUsage[T any](ctx context.Context, db *Database, action, selection string
 	fix := &UsageFix[T]{}
 	try := func(tx pgx.Tx) (err error) {
 		fix.Changes, err = change(tx)
-		fix.Token = Token(action, selection, fix.Changes)
+		fix.Token = tokens.Of(action, selection, fix.Changes)
 		return err
 	}
 	if yes.Token == "" {
@@ -74,7 +75,8 @@ func fixUsage[T any](ctx context.Context, db *Database, action, selection string
 		if err := try(tx); err != nil {
 			return err
 		}
-		return Check(yes.Token, fix.Token)
+		_, err := tokens.Confirms(yes.Token, fix.Token)
+		return err
 	})
 	fix.Done = err == nil
 	return fix, err
