@@ -73,7 +73,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		o.Unbilled = new(o.Queue.Items + o.Unserved)
 	}
 	s := cmp.Or(o.Safety, &monitor.Safety{})
-	if s.Audited != nil {
+	if s.Audited != nil || s.Unstaged > 0 {
 		o.Lost = new(s.Unstaged + max(s.Unplaced, 0))
 	}
 	if s.Audited != nil || len(s.Twice) > 0 {
@@ -120,6 +120,8 @@ func (o *Overview) safe() string {
 		return "Stripe has counted other usage than weir sent."
 	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
 		return "Usage differs from what was counted of it."
+	case o.Safety != nil && o.Safety.Orphaned > 0:
+		return "Items were deleted from the outbox, and may be lost."
 	case open(Sent):
 		return "No recent audit tells whether an item is lost."
 	case open(Aggregated):

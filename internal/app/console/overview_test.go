@@ -129,7 +129,7 @@ func TestLostAndBilledTwice(t *testing.T) {
 	p.commit(2, "stripe", "acme", "")
 	p.audit()
 	p.get("/").has("2 rows are lost.", "Lost 2 ", "Billed twice 0 ", "weir mend")
-	p.db.Exec(t, `UPDATE weir.audits SET at = now() - interval '27 hours'`)
+	p.db.Exec(t, `UPDATE weir.audits SET at = now() - interval '27 hours', next_at = now() - interval '27 hours'`)
 	p.get("/").has("Lost — ")
 }
 

@@ -77,7 +77,9 @@ func (p *plant) relay() (stop func()) {
 
 func (p *plant) audit() {
 	p.t.Helper()
-	p.ok((&monitor.Auditor{DB: p.pool, Owner: "relay-a", Events: map[string]string{"tokens": "tokens"}}).Once(p.t.Context()))
+	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Audit(p.t.Context(), 0)
+	p.ok(err)
+	p.ok((&monitor.Auditor{DB: p.pool, Events: map[string]string{"tokens": "tokens"}}).Once(p.t.Context()))
 }
 
 // commit enqueues n items, quarantined if there is a reason, and returns the id of the first.
