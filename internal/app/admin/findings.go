@@ -15,6 +15,7 @@ import (
 // checks has the check of weir doctor for each kind of need. The others belong to "lanes".
 var checks = map[string]string{
 	"stopped": "relays", "polling": "relays", "copy": "copy", "old": "old items", "meters": "meters", "slot": "slots",
+	"subscription": "subscriptions", "retention": "retention", "account": "accounts",
 	"periods": "periods", "usage": "usage", "held": "usage", "lost": "audits", "counts": "audits", "unverified": "verification", "unchecked": "health",
 	"twice": "bills", "reason": "bills", "queue": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
 }

@@ -15,7 +15,7 @@ import (
 // needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices InvoiceLanes) []Need {
 	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), invoices.needs(),
-		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s), problems(s.Problems), unverifiable(f), polling(f))...)
+		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s), problems(s.Problems), reported(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }
@@ -91,6 +91,10 @@ func losses(f *Flow, s *monitor.Safety) (all []Need) {
 	if s.Unstaged > 0 {
 		lost(agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")+" never sent.",
 			"The outbox's triggers didn't run. Run `weir mend`.")
+	}
+	if s.Orphaned > 0 {
+		lost(agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")+", so there is nothing to send.",
+			"Find out who deletes rows of `weir.outbox`, and run `weir mend`. Enqueue the items again that weren't sent.")
 	}
 	if n := countDrift(f); n > 0 {
 		all = append(all, Need{Kind: "counts", Level: monitor.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",

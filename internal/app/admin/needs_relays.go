@@ -43,6 +43,27 @@ func announced(f *Flow) (all []Need) {
 	return all
 }
 
+// reported returns the problems in the relays' reports, each once.
+func reported(f *Flow) []Need {
+	var all []monitor.Problem
+	for _, r := range f.Relays {
+		for _, p := range deref(r.Report).Problems {
+			if !slices.Contains(all, p) {
+				all = append(all, p)
+			}
+		}
+	}
+	return problems(all)
+}
+
+func slotAtRisk(f *Flow) []Need {
+	if f.Slot == nil || f.Slot.WALStatus != "unreserved" {
+		return nil
+	}
+	return []Need{{Kind: "slot", Level: monitor.Warn, Text: fmt.Sprintf("The server is about to invalidate slot `%s`. That would delay items, and lose none.", f.Slot.Name),
+		More: "Check that a relay reads the slot, or raise `max_slot_wal_keep_size`."}}
+}
+
 // problems returns the results of an inspection.
 func problems(found []monitor.Problem) (all []Need) {
 	for _, p := range found {

@@ -39,14 +39,11 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			d.add(check, Fail, "compare its view and the grants with docs/subscriptions.md", "%s: %s", name, pgerr.Text(err))
 			continue
 		}
-		if err != nil {
-			s.Problem = err.Error()
-		}
-		switch problem, mend, _ := strings.Cut(s.Problem, ": "); {
-		case problem != "":
+		switch {
+		case err != nil && err.Error() != s.Problem:
+			problem, mend, _ := strings.Cut(err.Error(), ": ")
 			d.add(check, Fail, mend, "%s: %s", name, problem)
-		case s.Held > 0:
-			d.add(check, Warn, "correct the rows or the view; weir subscriptions lists them", "%s: %s can't become items", name, units.Plural(int(s.Held), "row"))
+		case s.Problem != "" || s.Held > 0: // the check health reports these
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)
 		default:

@@ -1,0 +1,29 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/subscription"
+)
+
+// subscriptions looks for rows of the application's tables that don't become items.
+func (in *Inspection) subscriptions(ctx context.Context) error {
+	all, err := subscription.ReadStatus(ctx, in.DB)
+	if pgerr.Missing(err) { // a relay that follows none need not read them
+		return nil
+	}
+	for _, s := range all {
+		if problem, fix, _ := strings.Cut(s.Problem, ": "); problem != "" {
+			in.add("subscription", Bad, cmp.Or(fix, "see docs/subscriptions.md"), "subscription %s: %s", s.Name, problem)
+		}
+		if s.Held > 0 {
+			in.add("subscription", Warn, "correct the rows or the view; weir subscriptions lists them",
+				"subscription %s: %s can't become items", s.Name, units.Plural(int(s.Held), "row"))
+		}
+	}
+	return err
+}
