@@ -112,39 +112,22 @@ func (r *Relay) lookForSlots(ctx context.Context) {
 	}
 }
 
-// halvesPage is how many items each check compares.
-const halvesPage = 6000
-
-// halves counts the items that lack one of their two rows. It goes through the whole outbox, a page at a time, again
-// and again.
-type halves struct {
-	after              int64 // the id after which the next page begins
-	unstaged, orphaned int   // found so far in this round
-}
-
-// check compares one page. It raises the published numbers as soon as it finds more, and lowers them at the end of a
-// round.
-func (h *halves) check(ctx context.Context, r *Relay) error {
-	found, next, err := r.store.Compare(ctx, h.after, halvesPage)
+// auditItems continues the audit of all items that the relays share, and publishes its result.
+func (r *Relay) auditItems(ctx context.Context, rest time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	found, err := r.store.Audit(ctx, rest)
 	defer r.compared.Store(err == nil)
 	if err != nil {
 		return err
 	}
-	h.after = next
-	h.unstaged += len(found.Unstaged)
-	h.orphaned += len(found.Orphaned)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	was := r.halves
-	r.halves = HalvesStatus{max(h.unstaged, was.Unstaged), max(h.orphaned, was.Orphaned)}
-	if next == 0 {
-		r.halves = HalvesStatus{h.unstaged, h.orphaned}
-		*h = halves{}
-	}
-	if r.halves != (HalvesStatus{}) && was == (HalvesStatus{}) {
-		r.log.Warn("items lack one of their two rows", "never_sent", r.halves.Unstaged, "nothing_to_send", r.halves.Orphaned,
+	if found != (machine.Incomplete{}) && r.halves == (HalvesStatus{}) {
+		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
 			"hint", "the triggers of weir.outbox didn't run for them: run weir mend")
 	}
+	r.halves = HalvesStatus(found)
 	return nil
 }
 

@@ -37,7 +37,7 @@ func (r *Relay) watch(ctx context.Context) {
 	every := r.checkEvery()
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	var torn halves
+	var unaudited error
 	var rested time.Time
 	for checks := 0; ; checks++ {
 		began := time.Now()
@@ -46,7 +46,8 @@ func (r *Relay) watch(ctx context.Context) {
 			r.compareSchema(ctx)
 			r.lookForSlots(ctx)
 		}
-		switch err := r.checkItems(ctx, every, people); {
+		err := r.checkItems(ctx, every, people)
+		switch {
 		case ctx.Err() != nil:
 			return
 		case errors.Is(err, machine.ErrUnstaged):
@@ -60,11 +61,11 @@ func (r *Relay) watch(ctx context.Context) {
 		default:
 			r.trouble.works(r.log, "", StepLook)
 			r.trouble.works(r.log, "", StepStage)
-			if !people {
-				break
-			}
-			if err := torn.check(ctx, r); err != nil && ctx.Err() == nil {
-				r.log.Debug("rows of items not compared", "error", err)
+		}
+		if people && (err == nil || errors.Is(err, machine.ErrUnstaged)) {
+			was := unaudited
+			if unaudited = r.auditItems(ctx, peopleEvery*every-every/2); unaudited != nil && was == nil && ctx.Err() == nil {
+				r.log.Warn("items not audited; delivery doesn't need it", "error", unaudited)
 			}
 			rested = time.Now().Add(min(peopleRest*time.Since(began), peopleRestMost))
 		}

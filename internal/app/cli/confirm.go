@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
@@ -71,7 +71,7 @@ func whoActs(by machine.Operator) string {
 
 // takeToken reads --yes TOKEN, and returns the other arguments.
 func (f *fence) takeToken(args []string) []string {
-	if !f.yes || f.token != "" || len(args) == 0 || !admin.IsToken(args[0]) {
+	if !f.yes || f.token != "" || len(args) == 0 || !tokens.Is(args[0]) {
 		return args
 	}
 	f.token = args[0]

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/deprecated"
 	"github.com/weir-relay/weir/machine"
 )
@@ -84,7 +85,7 @@ func (c invocation) is(flag string) bool { return c.value(flag) == "true" }
 // tokenless reports whether the command has --yes and names no preview. An empty --token names one: it is what a script
 // passes if its preview has failed.
 func (c invocation) tokenless() bool {
-	return c.is("yes") && !c.Flags().Changed("token") && !slices.ContainsFunc(c.args, func(arg string) bool { return arg == "" || admin.IsToken(arg) })
+	return c.is("yes") && !c.Flags().Changed("token") && !slices.ContainsFunc(c.args, func(arg string) bool { return arg == "" || tokens.Is(arg) })
 }
 
 // capture calls do with --json, and reads what it would print into each of into. Findings are no error.

@@ -21,23 +21,35 @@ INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('t', 'tokens', 1);
 INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
 VALUES ('far', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe", "sent_elsewhere": 3}, "eu": {"aside": "its url differs"}}');
 INSERT INTO weir.reports VALUES (to_timestamp(1), '', now() + interval '1 day',
-       '{"troubles": [{"step": "claim", "lane": "stripe", "error": "permission denied", "fix": "grant it"}]}');
+       '{"troubles": [{"step": "claim", "lane": "stripe", "error": "permission denied", "fix": "grant it"}],
+         "problems": [{"kind": "retention", "level": "warn", "text": "old rows of items stay", "fix": "grant it"}]}');
+INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', '', '', now(), now(), '{7,8}');
+INSERT INTO weir.subscriptions (name, snapshot) VALUES ('orders', pg_current_snapshot());
 INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
 VALUES ('stripe', 'test', 'tokens', 'cus_1', '2026-01-01Z', 'sum', 5, 7, 'provider', '', '[]', now());
 INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
 VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs', '{}', '{}', 7)`)
+	stage(t, db, "deleted", machine.Confirmed)
+	db.Exec(t, `SET LOCAL session_replication_role = replica; DELETE FROM weir.outbox WHERE subject_ref = 'deleted'`)
+	if _, err := machine.NewStore(db.Pool(), machine.DefaultPolicy()).Audit(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
 	var findings []doctor.Finding
 	c.run("doctor", "--offline", "--json").wants(exitFindings).json(&findings)
 	status, top := c.run("status").wants(exitOK).stdout, c.run("top").wants(exitOK).stdout
 	for text, level := range map[string]doctor.Level{
-		"1 item is rejected":         doctor.Fail,
-		"which no relay runs":        doctor.Fail,
-		"raw usage that no relay":    doctor.Fail,
-		"is alive and also bills":    doctor.Warn,
-		"its url differs":            doctor.Fail,
-		"fails. Items wait":          doctor.Fail,
-		"1 hour differs from Stripe": doctor.Fail,
-		"1 invoice line differs":     doctor.Fail,
+		"1 item is rejected":                    doctor.Fail,
+		"which no relay runs":                   doctor.Fail,
+		"raw usage that no relay":               doctor.Fail,
+		"is alive and also bills":               doctor.Warn,
+		"its url differs":                       doctor.Fail,
+		"fails. Items wait":                     doctor.Fail,
+		"1 hour differs from Stripe":            doctor.Fail,
+		"1 invoice line differs":                doctor.Fail,
+		"1 delivery row has lost":               doctor.Warn,
+		"old rows of items stay":                doctor.Warn,
+		"cover 2 accepted items":                doctor.Warn,
+		"subscription orders: its view is gone": doctor.Fail,
 	} {
 		var got doctor.Level
 		for _, f := range findings {
@@ -51,7 +63,7 @@ VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs'
 	}
 	var s admin.Status
 	c.run("status", "--json").wants(exitOK).json(&s)
-	if len(s.Needs) != 8 || len(s.Unserved) != 1 || !strings.HasPrefix(s.Title, "1 invoice line differs") {
+	if len(s.Needs) != 12 || len(s.Unserved) != 1 || !strings.HasPrefix(s.Title, "1 invoice line differs") {
 		t.Errorf("status: got %+v", s)
 	}
 }

@@ -97,12 +97,12 @@ doctor --offline
 
 // masks are what differs from run to run.
 var masks = []struct{ pattern, by string }{
-	{`(?m)\b[2-9A-Z]{4}-[2-9A-Z]{4}([ "]|$)`, "TOKEN$1"},
+	{`(?m)\b(?:[0-9a-z]{9,12}-)?[2-9A-Z]{4}-[2-9A-Z]{4}([ ":]|$)`, "TOKEN$1"},
 	{`(Yes|Not for all)\. By weir\.edges[^"\n]*(",\s*"warn": \w+)?`, "BY THE DAY OF THE MONTH"},
 	{`("looked_by": ?"|\(preview: )[^")]*`, "${1}USER"},
 	{`weir_[0-9a-f]{64}`, "weir_HASH"},
 	{`("(lease_token|[a-z_]*_bytes|active_pid)": ?)\d+`, "${1}N"},
-	{`\b([0-9a-z]{9,12}-)?[0-9a-f]{12}\b`, "TOKEN"},
+	{`\b[0-9a-f]{12}\b`, "TOKEN"},
 	{`\d{4}-\d\d-\d\dT[0-9:.]+(Z|\+\d\d:\d\d)`, "TIME"},
 	{`\b\d{10}\b`, "UNIX"},
 	{`("oldest_open": {\n *"stripe": )[0-9.e-]+`, "${1}N"},

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/reconcile"
@@ -97,7 +98,7 @@ func (r *reconciliation) query() (q reconcile.Query, err error) {
 	if !q.To.IsZero() && !q.From.Before(q.To) {
 		return q, usagef("--from %s is not before --to %s", r.from, r.to)
 	}
-	acts := r.known || len(r.missing) > 0 || r.undo != 0 || admin.IsToken(r.token)
+	acts := r.known || len(r.missing) > 0 || r.undo != 0 || tokens.Is(r.token)
 	switch {
 	case r.known && len(r.missing) > 0, r.undo != 0 && (r.known || len(r.missing) > 0):
 		return q, usagef("use only one of --acknowledge, --missing and --undo: --acknowledge if Stripe has more, --missing if it has less")

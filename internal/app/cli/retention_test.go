@@ -58,6 +58,7 @@ func TestRelayRemovesOldRows(t *testing.T) {
 	b := readBuild()
 	s.exports(`weir_retention_failing{table="items"} 1`, `weir_retention_removed_total{table="attempts"} 2`,
 		fmt.Sprintf(`weir_build_info{goversion=%q,migrations="%d",revision=%q,version=%q} 1`, b.Go, b.Migrations, b.Revision, b.Version))
+	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(s.run("top").stdout, "old rows of items aren't removed") })
 	s.sql(`GRANT DELETE ON weir.outbox TO ` + s.role)
 	s.exports(`weir_retention_failing{table="items"} 0`, `weir_retention_removed_total{table="items"} 1`, `weir_retention_unconfirmed_items{exporter="stripe"} 1`)
 	warns("lane stripe keeps at least 1 accepted item for more than 9600h")

@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/combinations"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -39,7 +42,8 @@ type stripeLane struct {
 	exporter *stripe.Exporter
 	log      *slog.Logger
 	findings *prometheus.GaugeVec
-	said     string // what was logged last, so that hourly checks don't repeat it
+	said     string                          // what was logged last, so that hourly checks don't repeat it
+	issues   atomic.Pointer[[]account.Issue] // of the latest check; nil before the first
 }
 
 func newStripeLanes(c *config.Config, db machine.DB, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
@@ -112,6 +116,7 @@ func (s *stripeLanes) watch(ctx context.Context) {
 
 // report sets the metrics from a check, and logs its issues if they are new.
 func (l *stripeLane) report(found []account.Issue, err error) {
+	l.issues.Store(&found)
 	if err != nil {
 		l.log.Warn("Stripe couldn't be asked about the lane's meters; delivering anyway, except windows and negative values until they are known", "error", err)
 		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
@@ -140,6 +145,23 @@ func (l *stripeLane) report(found []account.Issue, err error) {
 	if len(found) == 0 {
 		l.log.Info("Stripe accepts the key, and the meters have no issues", "mode", l.exporter.Mode())
 	}
+}
+
+// problems returns the errors of the latest checks. They may be an hour old, so they don't fail weir doctor.
+func (s *stripeLanes) problems() (all []monitor.Problem) {
+	for _, l := range s.lanes {
+		for _, f := range *cmp.Or(l.issues.Load(), new([]account.Issue)) {
+			if f.Severity == account.Error {
+				detail := f.Detail
+				if f.Meter != "" {
+					detail = "meter " + f.Meter + ": " + detail
+				}
+				all = append(all, monitor.Problem{Kind: "account", Level: monitor.Warn, Fix: f.Hint + "; weir doctor checks again at once",
+					Text: fmt.Sprintf("the hourly check of the Stripe account of lane %s has found an error: %s", l.name, detail)})
+			}
+		}
+	}
+	return all
 }
 
 // broken returns the issues that make items fail or bill them wrongly.

@@ -45,6 +45,9 @@ func TestStripeLaneReports(t *testing.T) {
 	if n := strings.Count(said.String(), "there are none"); n != 1 {
 		t.Errorf("said %d times:\n%s", n, &said)
 	}
+	if got := accounts.problems(); len(got) != 1 || !strings.Contains(got[0].Text, "there are none") {
+		t.Errorf("want the issue in the relay's report, got %+v", got)
+	}
 	const want = `
 # HELP weir_stripe_account_issues Issues that the latest check of key, account and meters found, by exporter and severity: error, warning. weir doctor names them.
 # TYPE weir_stripe_account_issues gauge

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/relay"
@@ -141,7 +142,8 @@ func Run(ctx context.Context, with Config) error {
 	}
 	watching, endWatch := context.WithCancel(ctx)
 	var beside crash.Group
-	beside.Go(func() { record(watching, c, pool, r, countUsage, reconcilers, log) })
+	problems := func() []monitor.Problem { return append(accounts.problems(), *old.problems.Load()...) }
+	beside.Go(func() { record(watching, c, pool, r, countUsage, reconcilers, problems, log) })
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { reconcileAll(watching, reconcilers) })
 	beside.Go(func() { billing.Run(watching) })

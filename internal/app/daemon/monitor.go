@@ -16,8 +16,8 @@ import (
 )
 
 // record keeps in the database what the console and weir top show of a relay, until ctx ends.
-func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.Relay, usage worker, reconcilers map[string]*reconcile.Reconciler, log *slog.Logger) {
-	recorder := &monitor.Recorder{DB: pool, Status: r.Status, Redact: c.Redact, Logger: log}
+func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.Relay, usage worker, reconcilers map[string]*reconcile.Reconciler, problems func() []monitor.Problem, log *slog.Logger) {
+	recorder := &monitor.Recorder{DB: pool, Status: r.Status, Problems: problems, Redact: c.Redact, Logger: log}
 	recorder.Verifying = func(lane string) *monitor.Verifying {
 		if !c.Confirms(lane) {
 			return nil
@@ -27,7 +27,7 @@ func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.
 	if counter, counts := usage.(*count.Counter); counts {
 		recorder.Usage = counter.Status
 	}
-	auditor := &monitor.Auditor{DB: pool, Owner: r.Status().Owner, Changes: recorder.Changes, Events: map[string]string{}, Slot: c.Replication.Slot, Logger: log}
+	auditor := &monitor.Auditor{DB: pool, Changes: recorder.Changes, Events: map[string]string{}, Slot: c.Replication.Slot, Logger: log}
 	for name, m := range c.Usage.Meters {
 		auditor.Events[name] = cmp.Or(m.Event, name)
 		if s, ok := c.Lanes[m.Lane].Settings.(*stripe.Settings); ok && m.Feature != "" {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -32,6 +33,8 @@ type remover struct {
 	atHome   func() bool // false in a copy, which somebody may have restored for the sake of its old rows
 	log      *slog.Logger
 
+	problems atomic.Pointer[[]monitor.Problem] // of the latest round
+
 	removed              *prometheus.CounterVec
 	failing, unconfirmed *prometheus.GaugeVec
 }
@@ -46,6 +49,7 @@ func newRemover(c *config.Config, pool *connect.Pool, atHome func() bool, log *s
 		unconfirmed: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "unconfirmed_items",
 			Help: "Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted once a day."}, []string{"exporter"}),
 	}
+	r.problems.Store(new([]monitor.Problem))
 	registry.MustRegister(r.removed, r.failing, r.unconfirmed)
 	for _, rule := range c.Removals() {
 		r.lanes = append(r.lanes, retention.Lane{Store: r.store, Rule: rule})
@@ -62,6 +66,8 @@ func (r *remover) run(ctx context.Context) {
 
 // round removes what is due. A table that fails doesn't hold up the others.
 func (r *remover) round(ctx context.Context) {
+	var problems []monitor.Problem
+	defer r.problems.Store(&problems)
 	if !r.atHome() {
 		r.unconfirmed.Reset()
 		return
@@ -79,6 +85,8 @@ func (r *remover) round(ctx context.Context) {
 			r.failing.WithLabelValues(table).Set(0)
 		case ctx.Err() == nil:
 			r.failing.WithLabelValues(table).Set(1)
+			problems = append(problems, monitor.Problem{Kind: "retention", Level: monitor.Warn,
+				Text: fmt.Sprintf("old rows of %s aren't removed: %v", table, err), Fix: "the relay tries again by itself; weir migrate roles grants what it lacks"})
 			r.log.Warn("old rows are not removed; trying again later", "table", table, "error", err, "hint", "run weir doctor")
 		}
 	}

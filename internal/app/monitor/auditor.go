@@ -3,14 +3,12 @@ package monitor
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -23,7 +21,6 @@ type Auditor struct {
 		count.Queryer
 		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
 	}
-	Owner string
 	// Changes is Recorder.Changes. While it stands still, audits are rare.
 	Changes func() int64
 	// Events has the provider's event name of each meter of raw usage. If it is empty, usage isn't audited.
@@ -53,10 +50,9 @@ const (
 )
 
 func (a *Auditor) audits() []*audit {
-	all := []*audit{{kind: "items", busy: time.Minute, idle: time.Hour, run: a.items}}
-	all = append(all, &audit{kind: "problems", busy: 15 * time.Second, idle: time.Minute, run: func(ctx context.Context) (any, error) {
+	all := []*audit{{kind: "problems", busy: 15 * time.Second, idle: time.Minute, run: func(ctx context.Context) (any, error) {
 		return Inspection{DB: a.DB, Slot: a.Slot, Counts: len(a.Events) > 0}.Problems(ctx), ctx.Err()
-	}})
+	}}}
 	if len(a.Events) > 0 {
 		all = append(all, &audit{kind: "usage", busy: 10 * time.Second, idle: 10 * time.Minute, run: func(ctx context.Context) (result any, err error) {
 			err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
@@ -163,19 +159,4 @@ func (a *Auditor) make(ctx context.Context, k *audit) error {
 		_, err = a.DB.Exec(ctx, resultSQL, k.kind, took.Seconds(), rest.Seconds(), string(text))
 	}
 	return machine.Wrap("audit "+k.kind, err)
-}
-
-// ItemAudit is the result of comparing weir.outbox with weir.deliveries.
-type ItemAudit struct {
-	Unstaged int64 `json:"unstaged"` // rows without a state, which are never sent
-}
-
-func (a *Auditor) items(ctx context.Context) (any, error) {
-	var found ItemAudit
-	_, err := machine.NewStore(a.DB, machine.DefaultPolicy()).Mismatches(ctx, func(m machine.Mismatch) { found.Unstaged += int64(len(m.Unstaged)) })
-	if err == nil && found.Unstaged > 0 {
-		text := fmt.Sprintf("Audit: %s of the outbox without a state.", units.Plural(int(found.Unstaged), "row"))
-		err = Note(ctx, a.DB, Event{Kind: "audit", Level: Bad, Text: text, By: a.Owner})
-	}
-	return found, err
 }

@@ -3,7 +3,7 @@
 //
 //	a relay's status ── Recorder ──▶ weir.reports, weir.rollups, weir.events ──┐
 //	                                                                           ├──▶ the Read functions
-//	items, windows ──── Auditor ───▶ weir.audits, weir.ledger ─────────────────┘
+//	windows, problems ─ Auditor ───▶ weir.audits, weir.ledger ─────────────────┘
 //
 // # Invariants
 //

@@ -102,6 +102,9 @@ func (j *journal) follow(before, s *sample, r *Report) {
 			j.tell(s, Event{Kind: "unserved", Level: Bad}, "Items wait for lane `%s`. No relay runs it.", lane)
 		}
 	}
+	if n := s.Halves.Unstaged; n > before.Halves.Unstaged {
+		j.tell(s, Event{Kind: "audit", Level: Bad}, "Audit: %s of the outbox without a state.", units.Plural(n, "row"))
+	}
 	for _, t := range r.Troubles {
 		if !slices.ContainsFunc(before.Troubles, func(k relay.Trouble) bool { return k.Step == t.Step && k.Lane == t.Lane }) {
 			j.tell(s, Event{Kind: "trouble " + string(t.Step), Lane: t.Lane, Level: Bad}, "The step `%s` fails: %s", t.Step, t.Error)

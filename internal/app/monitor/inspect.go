@@ -10,12 +10,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // Problem is something wrong that takes too long to find for a page.
 type Problem struct {
-	// Kind is row, old, combinations, meters, usage, periods, slot or unchecked.
+	// Kind is row, old, combinations, meters, usage, periods, subscription, unverified, slot, account, retention or unchecked.
 	Kind  string `json:"kind"`
 	Level Level  `json:"level"`
 	Text  string `json:"text"`
@@ -27,6 +28,7 @@ type Inspection struct {
 	DB interface {
 		machine.DB
 		count.Queryer
+		subscription.DB
 	}
 	// Slot is the relays' slot, and Counts reports whether the settings have meters of raw usage.
 	Slot   string
@@ -48,6 +50,8 @@ func (in Inspection) Problems(ctx context.Context) []Problem {
 		{"Combinations of dimensions", in.combinations},
 		{"Raw usage", in.usage},
 		{"Billing periods", in.periods},
+		{"Subscriptions", in.subscriptions},
+		{"Accepted items", in.unconfirmable},
 		{"Unused slots", in.slots},
 	} {
 		if err := check.run(ctx); err != nil {
@@ -114,6 +118,22 @@ func (in *Inspection) combinations(ctx context.Context) error {
 	waits, err := machine.Unrecorded(ctx, in.DB)
 	for _, text := range waits {
 		in.add("combinations", Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
+	}
+	return err
+}
+
+// unconfirmable looks for accepted items that their lane's mapping doesn't cover.
+func (in *Inspection) unconfirmable(ctx context.Context) error {
+	var lane string
+	var n int
+	rows, err := in.DB.Query(ctx, `SELECT exporter, sum(cardinality(items)) FROM weir.awaiting WHERE meter = '' GROUP BY 1 ORDER BY 1`)
+	err = machine.Each("count unreadable items", rows, err, []any{&lane, &n}, func() error {
+		in.add("unverified", Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
+			"the mapping of lane %s doesn't cover %s, which Stripe's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
+		return nil
+	})
+	if pgerr.Missing(err) { // a relay that doesn't reconcile need not read them
+		return nil
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -25,6 +26,8 @@ type Recorder struct {
 	Usage func() count.Status
 	// Verifying returns nil for a lane that isn't compared with its provider. It may be nil itself.
 	Verifying func(lane string) *Verifying
+	// Problems returns those of the Report. It may be nil.
+	Problems func() []Problem
 	// Redact removes secrets from the texts of errors.
 	Redact func(string) string
 	// Interval is the time between two looks at the status. Defaults to 2 s.
@@ -99,6 +102,12 @@ func (r *Recorder) take(s *sample) {
 		r.samples = r.samples[1:]
 	}
 	r.report = s.report(r.samples[0], r.Redact)
+	if r.Problems != nil {
+		for _, p := range r.Problems() {
+			p.Text, p.Fix = sanitize.Line(r.Redact(p.Text)), sanitize.Line(r.Redact(p.Fix))
+			r.report.Problems = append(r.report.Problems, p)
+		}
+	}
 	r.samples = append(r.samples, s)
 	r.journal.follow(before, s, &r.report)
 	rollups := s.rollups(before)

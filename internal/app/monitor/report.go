@@ -20,6 +20,8 @@ type Report struct {
 	Stream   Stream                `json:"stream"`
 	Lanes    map[string]LaneReport `json:"lanes"`
 	Troubles []relay.Trouble       `json:"troubles,omitempty"`
+	// Problems are what only the relay's process knows, besides its Troubles.
+	Problems []Problem `json:"problems,omitempty"`
 	// Usage is nil if the relay has no meters.
 	Usage *count.Status `json:"usage,omitempty"`
 }

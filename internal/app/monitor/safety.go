@@ -13,8 +13,9 @@ import (
 type Safety struct {
 	// Audited is when the last audit of the items began, or nil if none has in 26 hours.
 	Audited  *time.Time `json:"audited"`
-	Unstaged int64      `json:"unstaged"` // rows of the outbox without a state
-	Unplaced int64      `json:"unplaced"` // counted rows of usage that no window has; negative if windows have too many
+	Unstaged int64      `json:"unstaged"`           // rows of the outbox without a state
+	Orphaned int64      `json:"orphaned,omitempty"` // rows of weir.deliveries without an item
+	Unplaced int64      `json:"unplaced"`           // counted rows of usage that no window has; negative if windows have too many
 	// UsageAudited reports that raw usage was audited in those 26 hours.
 	UsageAudited bool `json:"usage_audited"`
 	// Accepted is when the first item of any lane was accepted that no provider's sum has confirmed, or nil.
@@ -82,11 +83,14 @@ SELECT json_agg(h ORDER BY since, meter)
 const safetySQL = `
 WITH audits AS (
     SELECT * FROM weir.audits WHERE kind IN ('items', 'usage', 'problems') AND at > now() - interval '26 hours'
+), latest AS ( -- what a round has found counts before the round ends
+    SELECT result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + machine.DiffersSQL + ` LIMIT $1::integer
 )
 SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
-       (SELECT result -> 'unstaged' FROM audits WHERE kind = 'items') AS unstaged,
+       (SELECT result -> 'unstaged' FROM latest) AS unstaged,
+       (SELECT result -> 'orphaned' FROM latest) AS orphaned,
        (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,
        EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
        (SELECT result FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes') AS problems,
