@@ -31,7 +31,7 @@ var (
 	descAttention     = desc("attention_items", "Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.", "exporter", "state")
 	descWindow        = desc("lane_concurrency_limit", "Limit on concurrent calls to the provider, as adapted by the lane, by exporter.", "exporter")
 	descPaused        = desc("lane_paused", "1 while the lane has paused its claims, else 0, by exporter and reason: unreachable, unauthorized, rate_limited, halted.", "exporter", "reason")
-	descHalting       = desc("lane_halting_item", "The id of the item behind which a lane with stop_the_line stands still, by exporter; absent if there is none.", "exporter")
+	descHalting       = desc("lane_halting_item", "The id of the item that blocks a lane with stop_the_line, by exporter; absent if there is none.", "exporter")
 	descIsolated      = desc("isolated_keys", "Keys, such as one customer on one meter, whose items wait because the provider fails on them, by exporter.", "exporter")
 	descElsewhere     = desc("sent_elsewhere_total", "Items that the provider had before any relay of this database sent them, by exporter. Above 0, a copy of the database is alive and bills too.", "exporter")
 	descUnserved      = desc("unserved_lanes", "Lanes, up to 100, that have open items and no relay on this database.")

@@ -124,7 +124,7 @@ func TestDrainWaitsForRateLimits(t *testing.T) {
 
 func TestDrainSaysWhyItemsAreLeft(t *testing.T) {
 	for want, prepare := range map[string]func(t *testing.T, db *pgtest.DB, p *provider, stop func()){
-		"stands still behind item 1": func(_ *testing.T, _ *pgtest.DB, p *provider, _ func()) {
+		"is blocked by item 1": func(_ *testing.T, _ *pgtest.DB, p *provider, _ func()) {
 			p.say(func(*machine.Item) exporter.Outcome { return exporter.Outcome{Kind: exporter.Rejected, Code: "no"} })
 		},
 		"context canceled": func(_ *testing.T, _ *pgtest.DB, p *provider, stop func()) {

@@ -143,7 +143,7 @@ const Halted = "halted"
 func (s *LaneStatus) Standstill() string {
 	switch {
 	case s.HaltedBy != 0:
-		return fmt.Sprintf("stands still behind item %d, which needs a person: weir show %[1]d", s.HaltedBy)
+		return fmt.Sprintf("is blocked by item %d, which needs a person: weir show %[1]d", s.HaltedBy)
 	case s.Paused == "":
 		return ""
 	case s.LastFailure != nil:

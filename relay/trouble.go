@@ -40,6 +40,17 @@ const (
 var Steps = []Step{StepCommit, StepClaim, StepSweep, StepDue, StepSettle, StepPlace, StepLook, StepHome, StepStage, StepStream, StepCheckpoint,
 	StepRelays, StepSchema, StepClock, StepAttend, StepRow}
 
+var stepWork = map[Step]string{
+	StepCommit: "committing", StepClaim: "claiming new items", StepSweep: "searching for due items", StepDue: "claiming due items",
+	StepSettle: "recording outcomes", StepPlace: "agreeing on the destination with other relays", StepLook: "reading items",
+	StepHome: "identifying the database", StepStage: "giving new items their state", StepStream: "reading the WAL",
+	StepCheckpoint: "saving the WAL position", StepRelays: "reporting to other relays", StepSchema: "checking the schema",
+	StepClock: "checking the clock", StepAttend: "recording that a relay works here", StepRow: "updating some items",
+}
+
+// Work says in words what the step does, and names it.
+func (s Step) Work() string { return fmt.Sprintf("%s (step %s)", stepWork[s], string(s)) }
+
 // blocks reports whether items wait while the step fails.
 func (s Step) blocks() bool {
 	return !slices.Contains([]Step{StepStream, StepCheckpoint, StepRelays, StepSchema, StepClock, StepAttend, StepRow}, s)
@@ -70,7 +81,7 @@ type Trouble struct {
 }
 
 func (t Trouble) String() string {
-	text := fmt.Sprintf("%s has failed for %v: %s", t.Step, time.Since(t.Since).Round(time.Second), t.Error)
+	text := fmt.Sprintf("%s has failed for %v: %s", t.Step.Work(), time.Since(t.Since).Round(time.Second), t.Error)
 	if t.Lane != "" {
 		text = "lane " + t.Lane + ": " + text
 	}

@@ -11,7 +11,7 @@ import (
 
 // Config says how a relay follows a subscription.
 type Config struct {
-	// How often the relay looks for new rows, at most 1m. If their table is in the publication, the log wakes it at once.
+	// How often the relay looks for new rows, at most 1m. If their table is in the publication, the WAL wakes it at once.
 	Interval time.Duration `yaml:"interval"`
 }
 

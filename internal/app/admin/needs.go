@@ -126,7 +126,7 @@ func troubles(f *Flow) (all []Need) {
 			add(Need{Level: monitor.Bad, Text: fmt.Sprintf("`%s` sends nothing from this copy of the database.", r.Owner), More: r.Report.Away + "."})
 		}
 		for _, t := range r.Report.Troubles {
-			n := Need{Level: monitor.Warn, Lane: t.Lane, Since: &t.Since, Text: fmt.Sprintf("The step `%s` of `%s` fails.", t.Step, r.Owner),
+			n := Need{Level: monitor.Warn, Lane: t.Lane, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
 				More: t.Error + " → " + cmp.Or(t.Fix, "run `weir doctor`")}
 			if t.Blocks() {
 				n.Level, n.Text = monitor.Bad, n.Text+" Items wait."

@@ -155,7 +155,7 @@ func usageMetrics(status func() count.Status) []prometheus.Collector {
 		}, func() float64 { return float64(len(status().Differences)) })},
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "cut_seconds",
-			Help: "Duration of the latest cut that found something to do.",
+			Help: "Duration of the latest round of counting that found something to do.",
 		}, func() float64 { return status().Took.Seconds() }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "lag_seconds",

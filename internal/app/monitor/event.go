@@ -107,7 +107,7 @@ func (j *journal) follow(before, s *sample, r *Report) {
 	}
 	for _, t := range r.Troubles {
 		if !slices.ContainsFunc(before.Troubles, func(k relay.Trouble) bool { return k.Step == t.Step && k.Lane == t.Lane }) {
-			j.tell(s, Event{Kind: "trouble " + string(t.Step), Lane: t.Lane, Level: Bad}, "The step `%s` fails: %s", t.Step, t.Error)
+			j.tell(s, Event{Kind: "trouble " + string(t.Step), Lane: t.Lane, Level: Bad}, "The relay fails at %s: %s", t.Step.Work(), t.Error)
 		}
 	}
 	for i := range s.Lanes {
