@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/catalog"
 )
 
 // cursor is a row of weir.subscriptions. New rows are those of the transactions that were running at its snapshot, and
@@ -20,6 +22,7 @@ type cursor struct {
 
 var (
 	errUnknown = errors.New("the database doesn't have it: create its view and call weir.subscribe(), as docs/subscriptions.md shows")
+	errRewound = errors.New("the server's transaction ids went backwards, as after pg_resetwal -x: it waits until they pass its cursor; see docs/tables.md")
 	errCopied  = errors.New("its rows carry transaction ids that this server hasn't given out, as after a dump: subscribe again, as docs/subscriptions.md shows under Copies")
 )
 
@@ -27,22 +30,35 @@ const readSQL = `
 SELECT pg_snapshot_xmax(snapshot)::text, ARRAY(SELECT pg_snapshot_xip(snapshot))::text,
        cut_at NOT BETWEEN now() - make_interval(secs => $2) AND clock_timestamp()
        OR EXISTS (SELECT FROM weir.staged_rows WHERE subscription = $1 AND retry_at <= now()),
-       copied OR pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())
+       copied, pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())
   FROM weir.subscriptions
  WHERE name = $1`
 
 // readCursor reads a subscription's cursor.
 func readCursor(ctx context.Context, tx pgx.Tx, name string) (cursor, error) {
 	c := cursor{name: name}
-	var copied bool
-	err := tx.QueryRow(ctx, readSQL, name, heartbeat.Seconds()).Scan(&c.xmax, &c.running, &c.due, &copied)
+	var copied, rewound bool
+	err := tx.QueryRow(ctx, readSQL, name, heartbeat.Seconds()).Scan(&c.xmax, &c.running, &c.due, &copied, &rewound)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return c, errUnknown
 	case copied:
 		return c, errCopied
+	case rewound:
+		return c, errRewound
 	}
 	return c, err
+}
+
+// latchSQL has Postgres compute copied again, which makes it true.
+const latchSQL = `UPDATE weir.subscriptions SET cut_at = cut_at WHERE name = $1 AND 'subscription_' || name NOT IN (` + catalog.Guarded + `)`
+
+// latch ends tx. It keeps a subscription stopped after errRewound, unless triggers record the rows that get old ids.
+func latch(ctx context.Context, tx pgx.Tx, name string) error {
+	if _, err := tx.Exec(ctx, latchSQL, name); err != nil {
+		return err
+	}
+	return tx.Commit(ctx)
 }
 
 // newSQL is the new rows of the view %[1]s. The first condition lets a partial index serve.

@@ -17,7 +17,9 @@ func Cut(ctx context.Context, db DB, name string) (Result, error) {
 		return Result{}, err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has committed, or has nothing to keep
-	if work, err := look(ctx, tx, name); err != nil || !work {
+	if work, err := look(ctx, tx, name); errors.Is(err, errRewound) {
+		return Result{}, errors.Join(err, latch(ctx, tx, name))
+	} else if err != nil || !work {
 		return Result{}, err
 	}
 	done, err := cut(ctx, tx, name, pageSize)

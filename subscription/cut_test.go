@@ -34,7 +34,7 @@ func TestEachCommittedRowOnce(t *testing.T) {
 
 	w.exec(`INSERT INTO public.orders (account, labels) VALUES ('cus_1', 0)`)
 	w.yields("")
-	if s := w.status(); s.Items != 5 || s.Skipped != 1 || s.Held+s.Waiting != 0 || s.Problem != "" {
+	if s := w.status(); s.Items != 5 || s.Skipped != 1 || s.Held+s.Waiting != 0 || !strings.Contains(s.Problem, "(4 changed)") {
 		t.Errorf("got %+v", s)
 	}
 	w.exec(w.documented("Ending a subscription")[0])
@@ -46,11 +46,12 @@ func TestEachCommittedRowOnce(t *testing.T) {
 // A snapshot takes its own transaction for ended if a later one has.
 func TestRowsOfTheSubscribingTransaction(t *testing.T) {
 	w := subscribed(t)
+	w.exec(`DELETE FROM weir.subscriptions`)
 	tx, err := w.app.Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, first := tx.Exec(t.Context(), `DELETE FROM weir.subscriptions;`+order)
+	_, first := tx.Exec(t.Context(), order)
 	w.exec(order)
 	_, second := tx.Exec(t.Context(), `SELECT weir.subscribe('orders')`)
 	if err := errors.Join(first, second, tx.Commit(t.Context())); err != nil {

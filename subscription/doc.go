@@ -1,5 +1,5 @@
-// Package subscription turns the new rows of an application's table into items of the outbox, each once, without a
-// trigger and without a change in the code that writes them. It is part of the engine: its API may change in any
+// Package subscription turns the new rows of an application's table into items of the outbox, each once, without
+// a change in the code that writes them. It is part of the engine: its API may change in any
 // release.
 //
 // A column's default marks each row with the transaction that wrote it. The view weir.subscription_NAME says which item
@@ -16,6 +16,8 @@
 // # Invariants
 //
 //   - Each row that the cursor has passed is staged, or enqueued, or counted as skipped.
+//   - A row that is deleted too early, or copied or changed too late, is in weir.escaped_rows: weir.subscribe creates
+//     the triggers that record it.
 //   - Of several relays, one cuts: it holds the lock on the cursor's row from before it reads the cursor until it commits.
 //   - Rows become items in the order of the cuts that staged them, and within a cut in the order of their keys. Only a
 //     row that is held comes later.

@@ -32,11 +32,13 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
        s.cut_at,
        CASE WHEN m.filled IS NULL THEN format('no table of its view has the column weir_%s: add it, as docs/subscriptions.md shows', s.name)
             WHEN NOT m.filled THEN format('new rows aren''t marked: give weir_%s the default pg_current_xact_id(), and set it to DEFAULT in the rows that were missed', s.name)
+            WHEN escapes IS NOT NULL THEN escapes
             WHEN NOT m.indexed THEN format('each cut reads the whole table: create an index on weir_%s', s.name)
             WHEN s.cut_at < now() - interval '5 minutes'
             THEN format('no relay has followed it for five minutes: add subscriptions.%s to the configuration of a relay; if one has it, its log says why', s.name)
             ELSE '' END
   FROM weir.subscriptions s
+ CROSS JOIN weir.view_problem('subscription_' || s.name) escapes
  CROSS JOIN LATERAL (
        SELECT count(*) - count(error) AS waiting, count(error) AS held FROM weir.staged_rows WHERE subscription = s.name) r
  CROSS JOIN LATERAL (
@@ -65,7 +67,7 @@ func readStatus(ctx context.Context, db DB) ([]Status, error) {
 	}
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Status])
 	for i, s := range all {
-		if _, err := readCursor(ctx, tx, s.Name); errors.Is(err, errCopied) {
+		if _, err := readCursor(ctx, tx, s.Name); errors.Is(err, errCopied) || errors.Is(err, errRewound) {
 			all[i].Problem = err.Error()
 		} else if _, err := readView(ctx, tx, s.Name); err != nil {
 			all[i].Problem = err.Error()

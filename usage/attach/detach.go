@@ -32,6 +32,13 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 	if gone && !loseUncounted {
 		return nil, fmt.Errorf("%s is gone, so its last rows can't be counted: create it again, or add --lose-uncounted", view)
 	}
+	var problem string
+	if err := db.QueryRow(ctx, `SELECT coalesce(weir.view_problem($1), '')`, "source_"+source).Scan(&problem); err != nil {
+		return nil, fmt.Errorf("look at %s: %w", view, err)
+	}
+	if problem != "" && !loseUncounted {
+		return nil, fmt.Errorf("%s: %s; or add --lose-uncounted", view, problem)
+	}
 	rows, err := db.Query(ctx, behindSQL, view)
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", view, err)
@@ -41,7 +48,8 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		return nil, fmt.Errorf("look at %s: %w", view, err)
 	}
 	p := &Plan{Source: source, Table: view}
-	last := []string{fmt.Sprintf("SELECT weir.detach_usage(%s, lose_uncounted => %t);", quoted(source), loseUncounted), "DROP VIEW IF EXISTS " + view + ";"}
+	unguard := "SELECT weir.unguard(" + quoted("source_"+source) + ");"
+	last := []string{unguard, fmt.Sprintf("SELECT weir.detach_usage(%s, lose_uncounted => %t);", quoted(source), loseUncounted), "DROP VIEW IF EXISTS " + view + ";"}
 	for _, name := range tables {
 		t, err := look(ctx, db, name)
 		if err != nil {
@@ -49,7 +57,7 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		}
 		p.Table, p.Lacks = t.name, t.lacks
 		if t.filled {
-			p.Steps = append(p.Steps, transaction("ALTER TABLE "+name+" ALTER COLUMN weir_xact SET DEFAULT '0';"))
+			p.Steps = append(p.Steps, transaction(unguard, "ALTER TABLE "+name+" ALTER COLUMN weir_xact SET DEFAULT '0';"))
 		}
 		last = append(last, "ALTER TABLE "+name+" DROP COLUMN weir_xact;")
 	}

@@ -31,11 +31,12 @@ var hints = map[string]string{
 	"dimensions": "jsonb is needed: name each one instead, as in dimensions.region=region",
 }
 
-// columnsSQL returns the lines of the view: each column of weir.usage, from the SQL that is mapped to it.
-func columnsSQL(ctx context.Context, db Queryer, t table, source string, mapping map[string]string) (string, error) {
+// columnsSQL returns the lines of the view: each column of weir.usage, from the SQL that is mapped to it. It also
+// returns the SQL of the column at.
+func columnsSQL(ctx context.Context, db Queryer, t table, source string, mapping map[string]string) (view, at string, err error) {
 	own, err := fields(ctx, db, t, "*")
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	named := map[string]bool{}
 	for _, f := range own {
@@ -56,12 +57,12 @@ func columnsSQL(ctx context.Context, db Queryer, t table, source string, mapping
 		case slices.Contains(columns, column):
 			given[column] = sql
 		default:
-			return "", fmt.Errorf("%s is no column of weir.usage: map %s, or dimensions.NAME", column, strings.Join(columns, ", "))
+			return "", "", fmt.Errorf("%s is no column of weir.usage: map %s, or dimensions.NAME", column, strings.Join(columns, ", "))
 		}
 	}
 	if len(dimensions) > 0 {
 		if given["dimensions"] != "" {
-			return "", fmt.Errorf("dimensions is mapped, and single dimensions too: keep one of them")
+			return "", "", fmt.Errorf("dimensions is mapped, and single dimensions too: keep one of them")
 		}
 		given["dimensions"] = "jsonb_build_object(" + strings.Join(dimensions, ", ") + ")"
 	}
@@ -76,14 +77,17 @@ func columnsSQL(ctx context.Context, db Queryer, t table, source string, mapping
 			sql = defaults[column]
 		}
 		if sql == "" {
-			return "", fmt.Errorf("%s has no column %s: say which one it is, as in --map %s=NAME", t.name, column, column)
+			return "", "", fmt.Errorf("%s has no column %s: say which one it is, as in --map %s=NAME", t.name, column, column)
 		}
 		if sql, err = typed(ctx, db, t, column, sql); err != nil {
-			return "", err
+			return "", "", err
+		}
+		if column == "at" {
+			at = sql
 		}
 		lines = append(lines, sql+" AS "+column)
 	}
-	return strings.Join(append(lines, "weir_xact AS xact"), ",\n       "), nil
+	return strings.Join(append(lines, "weir_xact AS xact"), ",\n       "), at, nil
 }
 
 // typed converts an expression to the type of a column.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -28,40 +29,55 @@ func transaction(statements ...string) string {
 	return "BEGIN;\nSET LOCAL lock_timeout = '" + lockTimeout + "';\n" + strings.Join(statements, "\n") + "\nCOMMIT;"
 }
 
-// Attach returns the steps that make a table or view a source. source may be "": it then has the table's name. mapping
-// has the SQL of columns of weir.usage that the table lacks, by their names, and dimensions.NAME.
+// Options say what the rows of a table mean, and which of them count.
+type Options struct {
+	// Source names the source. Defaults to the table's name.
+	Source string
+	// Mapping has the SQL of columns of weir.usage that the table lacks, by their names, and dimensions.NAME.
+	Mapping map[string]string
+	// Final is a condition on the table's columns. A row counts when it first holds. "": when the row is inserted, unless
+	// the source has a condition already.
+	Final string
+	// Since has the rows from before the attachment count too whose at isn't earlier. Zero: none of them counts.
+	Since time.Time
+}
+
+// Attach is With for a source and a mapping alone.
 func Attach(ctx context.Context, db Queryer, name, source string, mapping map[string]string) (*Plan, error) {
+	return With(ctx, db, name, Options{Source: source, Mapping: mapping})
+}
+
+// With returns the steps that make a table or view a source. If the source exists, they restore what it lacks, and its
+// cursor stays where it is.
+func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error) {
 	t, err := look(ctx, db, name)
 	if err != nil {
 		return nil, err
 	}
-	source = cmp.Or(source, t.plain)
+	source := cmp.Or(o.Source, t.plain)
+	others := slices.DeleteFunc(slices.Clone(t.attached), func(s string) bool { return s == source })
 	switch {
 	case !word.MatchString(source) || source == "usage":
 		return nil, fmt.Errorf("%s can't name a source: choose a name of up to 50 small letters, digits and _", source)
-	case len(t.attached) > 0:
-		return nil, fmt.Errorf("%s is attached as %s: its rows would count twice", t.name, t.attached[0])
+	case len(others) > 0:
+		return nil, fmt.Errorf("%s is attached as %s: its rows would count twice", t.name, others[0])
 	case !slices.Contains([]string{"r", "p", "v"}, t.kind):
 		return nil, fmt.Errorf("%s is neither a table nor a view", t.name)
 	case t.kind == "v" && !t.column:
 		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, as docs/attach.md shows, or attach the table", t.name)
+	case t.kind == "v" && !o.Since.IsZero():
+		return nil, fmt.Errorf("%s is a view, so --since can't mark its rows: set weir_xact to DEFAULT in the earlier rows of its table", t.name)
 	}
-	if len(t.lacks) == 0 { // the last step checks it too, but by then the table is changed
-		var used bool
-		if err := db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.windows WHERE source = $1)`, source).Scan(&used); err == nil && used {
-			return nil, fmt.Errorf("usage was counted as %s before: choose another name with --name, and keep the meter with --map \"meter='%[1]s'\"", source)
+	var was existing
+	if len(t.lacks) == 0 { // the last step checks the name too, but by then the table is changed
+		if was, err = lookUp(ctx, db, source, t, o); err != nil {
+			return nil, err
 		}
 	}
-	lines, err := columnsSQL(ctx, db, t, source, mapping)
-	if err != nil {
-		return nil, err
-	}
-	readers, err := readers(ctx, db)
-	if err != nil {
-		return nil, err
+	if _, err := fields(ctx, db, t, "("+cmp.Or(o.Final, "true")+") IS TRUE"); err != nil && t.kind != "v" {
+		return nil, fmt.Errorf("--final needs a condition on the columns of %s: %w", t.name, err)
 	}
 	p := &Plan{Source: source, Table: t.name, Lacks: t.lacks}
-	view := "weir.source_" + source
 	var last []string
 	if t.kind != "v" {
 		if !t.column {
@@ -76,12 +92,40 @@ func Attach(ctx context.Context, db Queryer, name, source string, mapping map[st
 			last = append(last, "ALTER TABLE "+t.name+" ALTER COLUMN weir_xact SET DEFAULT pg_current_xact_id();")
 		}
 	}
-	last = append(last, "CREATE VIEW "+view+" AS\nSELECT "+lines+"\n  FROM "+t.name+";")
+	view := "weir.source_" + source
+	var lines, at string
+	if keep := len(t.attached) > 0 && len(o.Mapping) == 0 && o.Since.IsZero(); !keep {
+		if lines, at, err = columnsSQL(ctx, db, t, source, o.Mapping); err != nil {
+			return nil, err
+		}
+	}
+	if len(t.attached) == 0 { // a view that reads the table stays: its owner may have changed it
+		create := "CREATE VIEW "
+		if was.view {
+			create = "CREATE OR REPLACE VIEW "
+		}
+		last = append(last, create+view+" AS\nSELECT "+lines+"\n  FROM "+t.name+";")
+	} else if len(o.Mapping) > 0 {
+		p.Steps = append([]string{"-- " + view + " stays as it is. To change the mapping, use CREATE OR REPLACE VIEW."}, p.Steps...)
+	}
+	readers, err := readers(ctx, db)
+	if err != nil {
+		return nil, err
+	}
 	if len(readers) > 0 {
 		last = append(last, "GRANT SELECT ON "+view+" TO "+strings.Join(readers, ", ")+";")
 	}
-	last = append(last, "SELECT weir.attach_usage("+quoted(source)+");")
-	p.Steps = append(p.Steps, transaction(last...))
+	if !was.cursor {
+		last = append(last, "SELECT weir.attach_usage("+quoted(source)+");")
+	}
+	guard := quoted("source_" + source)
+	if o.Final != "" {
+		guard += ", final => " + quoted(o.Final)
+	}
+	p.Steps = append(p.Steps, transaction(append(last, "SELECT weir.guard("+guard+");")...))
+	if !o.Since.IsZero() {
+		p.Steps = append(p.Steps, backfill(t, source, at, cmp.Or(o.Final, was.final, "true"), o.Since))
+	}
 	return p, nil
 }
 
@@ -102,7 +146,7 @@ SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_user
 }
 
 // indexesSQL lists a table and its partitions, from the top down: the name of the index for cuts and of the parent's,
-// whether it exists and is valid, and whether the parent's is valid.
+// whether it exists and is valid, and whether the parent's is valid. A renamed table keeps its index's name.
 const indexesSQL = `
 WITH tree AS (
     SELECT relid, parentrelid, isleaf, level FROM pg_partition_tree(to_regclass($1)) WHERE level IS NOT NULL
@@ -114,7 +158,14 @@ WITH tree AS (
       JOIN pg_class c ON c.oid = t.relid
       JOIN pg_namespace n ON n.oid = c.relnamespace
      CROSS JOIN LATERAL (
-           SELECT CASE WHEN octet_length(c.relname) <= 49 THEN c.relname || '_weir_xact_idx' ELSE 'weir_xact_' || c.oid || '_idx' END AS index) i
+           SELECT coalesce(
+                  (SELECT min(x.relname::text)
+                     FROM pg_index i
+                     JOIN pg_class x ON x.oid = i.indexrelid
+                     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0] AND a.attname = 'weir_xact'
+                    WHERE i.indrelid = c.oid AND i.indnatts = 1 AND i.indpred IS NULL),
+                  CASE WHEN octet_length(c.relname) <= 49 AND to_regclass(format('%I.%I', n.nspname, c.relname || '_weir_xact_idx')) IS NULL
+                       THEN c.relname || '_weir_xact_idx' ELSE 'weir_xact_' || c.oid || '_idx' END) AS index) i
 )
 SELECT t.name, t.isleaf, quote_ident(t.index), t.path, coalesce(p.path, ''),
        i.indexrelid IS NOT NULL, coalesce(i.indisvalid, false), coalesce(above.indisvalid, false)

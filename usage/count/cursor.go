@@ -60,7 +60,7 @@ const readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
        OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
-       ` + copiedSQL + `
+       ` + copiedSQL + `, ` + rewoundSQL + `
   FROM weir.cursors
  WHERE source = $1`
 
@@ -76,14 +76,15 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c cursor, now snapshot
 	c.source = source
 	var counted, current, was string
 	var rewritten, copied bool
-	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &counted, &current, &was, &c.history, &rewritten, &copied); err != nil {
+	var rewound uint64
+	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &counted, &current, &was, &c.history, &rewritten, &copied, &rewound); err != nil {
 		return c, now, fmt.Errorf("cursor: %w", err)
 	}
 	if rewritten {
 		return c, now, fmt.Errorf("%w: it is being rewritten", ErrBusy)
 	}
 	if copied {
-		return c, now, &CopiedError{source}
+		return c, now, stopped(source, rewound)
 	}
 	if c.snapshot, err = parseSnapshot(counted); err != nil {
 		return c, now, err

@@ -98,7 +98,7 @@ func (c *Cutter) try(ctx context.Context, search bool) (Cut, error) {
 	cut, err := c.cut(ctx, tx, search)
 	if err != nil {
 		_ = tx.Rollback(context.WithoutCancel(ctx)) // the connection may be gone
-		return Cut{}, fmt.Errorf("cut: %w", busy(err))
+		return Cut{}, fmt.Errorf("cut: %w", busy(c.latch(ctx, err)))
 	}
 	return cut, nil
 }

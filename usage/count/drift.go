@@ -30,6 +30,15 @@ func readDrift(ctx context.Context, db Queryer, sources []SourceProgress) (drift
 		return nil, err
 	}
 	for _, s := range sources {
+		if s.Source != Own {
+			var problem string
+			if err := db.QueryRow(ctx, `SELECT coalesce(weir.view_problem($1), '')`, "source_"+s.Source).Scan(&problem); err != nil {
+				return nil, err
+			}
+			if problem != "" {
+				drift = append(drift, s.Relation()+": "+problem)
+			}
+		}
 		if s.Problem != "" {
 			continue // its rows may not be there to read, and in a copy all ids are another server's
 		}

@@ -34,7 +34,7 @@ func (e *CopiedError) Error() string {
 	if e.Source != Own {
 		mend = "run weir usage detach " + e.Source + " --lose-uncounted, and attach the table again under another name"
 	}
-	return "nothing is counted, since this is a copy by a dump or a subscription, and the transaction ids of its rows mean nothing here: " + mend
+	return "nothing is counted, since this is a copy by a dump or a subscription, or its transaction ids went backwards, so those of its rows mean nothing here: " + mend
 }
 
 // busy adds ErrBusy to errors that mean it.

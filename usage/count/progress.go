@@ -52,7 +52,7 @@ type Waiting struct {
 
 // cursorSQL asks for first rows in the order of the index. Asked whether any exists, the planner would read them all.
 const cursorSQL = `
-SELECT source, rows, cut_at, ` + copiedSQL + `,
+SELECT source, rows, cut_at, ` + copiedSQL + `, ` + rewoundSQL + `,
        (SELECT xact FROM %[1]s WHERE xact >= pg_snapshot_xmax(snapshot) ORDER BY xact LIMIT 1) IS NOT NULL
        OR EXISTS (SELECT FROM pg_snapshot_xip(snapshot) running (xid)
                    WHERE pg_visible_in_snapshot(running.xid, pg_current_snapshot())
@@ -64,8 +64,8 @@ SELECT source, rows, cut_at, ` + copiedSQL + `,
 // problemSQL finds out what somebody has done to an attached table that keeps cuts from finding its new rows.
 var problemSQL = `
 WITH marked AS (` + catalog.Marked("$1", "'weir_xact'") + `)
-SELECT CASE WHEN to_regclass($1) IS NULL THEN 'the view is gone: create it again, or detach the table'
-            WHEN NOT has_table_privilege(to_regclass($1), 'SELECT') THEN 'the role lacks SELECT on it: grant it to the role of the relays'
+SELECT CASE WHEN to_regclass($1) IS NULL THEN 'the view is gone: run weir usage attach again, or detach the table'
+            WHEN NOT has_table_privilege(to_regclass($1), 'SELECT') THEN 'the role lacks SELECT on it: run weir usage attach again, or grant it to the role of the relays'
             WHEN EXISTS (SELECT FROM marked WHERE NOT filled) THEN 'weir_xact has no default, so new rows don''t count: detach the table, or set the default pg_current_xact_id()'
             WHEN EXISTS (SELECT FROM marked WHERE NOT indexed) THEN 'weir_xact has no valid index, so each cut reads the whole table: create one'
             ELSE '' END`
@@ -132,11 +132,12 @@ func progress(ctx context.Context, db Queryer, source string) (s SourceProgress,
 		}
 	}
 	var copied bool
+	var rewound uint64
 	var failure string
-	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &copied, &s.Uncounted, &failure)
+	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &copied, &rewound, &s.Uncounted, &failure)
 	s.Problem = cmp.Or(s.Problem, failure)
 	if copied {
-		s.Problem = (&CopiedError{source}).Error()
+		s.Problem = stopped(source, rewound).Error()
 	}
 	return s, err
 }

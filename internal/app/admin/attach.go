@@ -10,8 +10,8 @@ import (
 )
 
 // AttachUsage returns the SQL that makes a table a source of usage. With apply it runs it, and tells done of each step.
-func (db *Database) AttachUsage(ctx context.Context, table, source string, mapping map[string]string, apply bool, done func(string)) (*attach.Plan, error) {
-	p, err := attach.Attach(ctx, db, table, source, mapping)
+func (db *Database) AttachUsage(ctx context.Context, table string, o attach.Options, apply bool, done func(string)) (*attach.Plan, error) {
+	p, err := attach.With(ctx, db, table, o)
 	return db.apply(ctx, p, err, apply, done)
 }
 

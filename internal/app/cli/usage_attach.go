@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,8 @@ import (
 )
 
 func (a *app) usageAttachCommand() *cobra.Command {
-	var source string
+	var o attach.Options
+	var since string
 	var columns []string
 	var apply bool
 	c := &cobra.Command{
@@ -22,9 +24,13 @@ func (a *app) usageAttachCommand() *cobra.Command {
 		Long: `Count the new rows of a table of your own as usage, or those of a view. It prints the SQL that does
 it: keep it among your migrations, or run it with --apply.
 
-The table gets a column weir_xact, whose default is the transaction that writes the row, and an index
-on it. The view weir.source_NAME says what a row means: --map gives the SQL of each column of
-weir.usage that your table lacks. Rows that are there already don't count.
+The table gets a column weir_xact, whose default is the transaction that writes the row, an index on
+it, and triggers that record the rows that weir would miss. The view weir.source_NAME says what a row
+means: --map gives the SQL of each column of weir.usage that your table lacks. Rows that are there
+already count only with --since. If your application completes its rows later, use --final.
+
+If the table is attached already, the command restores what is missing: the view, its grants, the
+index or the triggers. It also points the view at a table that has replaced the attached one.
 
 No statement holds up your application for more than 2 seconds; --apply tries again for a minute. If it
 fails, the same command goes on from there.`,
@@ -33,16 +39,24 @@ fails, the same command goes on from there.`,
     --map dimensions.region=region --apply`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			mapping := map[string]string{}
+			o.Mapping = map[string]string{}
 			for _, m := range columns {
 				column, sql, ok := strings.Cut(m, "=")
-				if !ok || mapping[column] != "" {
+				if !ok || o.Mapping[column] != "" {
 					return usagef("--map %s: write COLUMN=SQL once for each column", m)
 				}
-				mapping[column] = sql
+				o.Mapping[column] = sql
+			}
+			if c.Flags().Changed("since") {
+				var err error
+				if o.Since, err = time.Parse(time.RFC3339, since); err != nil {
+					if o.Since, err = time.Parse(time.DateOnly, since); err != nil {
+						return usagef("--since %s: write a date, which is in UTC, or a time with its zone, such as 2026-03-01T00:00:00Z", since)
+					}
+				}
 			}
 			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				p, err := db.AttachUsage(ctx, args[0], source, mapping, apply, a.ran)
+				p, err := db.AttachUsage(ctx, args[0], o, apply, a.ran)
 				if err != nil {
 					return err
 				}
@@ -50,8 +64,10 @@ fails, the same command goes on from there.`,
 			})
 		},
 	}
-	c.Flags().StringVar(&source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
+	c.Flags().StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
 	c.Flags().StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
+	c.Flags().StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
+	c.Flags().StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
 	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c
 }

@@ -42,6 +42,9 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		if err != nil {
 			s.Problem = err.Error()
 		}
+		if s.Problem == "" {
+			d.guarded(ctx, check, "subscription_"+name)
+		}
 		switch problem, mend, _ := strings.Cut(s.Problem, ": "); {
 		case problem != "":
 			d.add(check, Fail, mend, "%s: %s", name, problem)

@@ -1,0 +1,552 @@
+-- +goose NO TRANSACTION
+-- +goose Up
+
+-- Triggers on an application's table ask whether a row still waits to become an item.
+DROP INDEX CONCURRENTLY IF EXISTS weir.staged_rows_xact_idx;
+CREATE INDEX CONCURRENTLY staged_rows_xact_idx ON weir.staged_rows (xact);
+
+-- +goose StatementBegin
+SET LOCAL lock_timeout = '2s';
+
+-- What weir knows of the tables behind the view of an attached source or a subscription. Each move of the view's cursor
+-- updates it.
+CREATE TABLE IF NOT EXISTS weir.views (
+    view    text COLLATE "C" PRIMARY KEY,      -- source_NAME or subscription_NAME
+    mark    name NOT NULL,                     -- the column for the transaction that wrote a row
+    tables  regclass[] NOT NULL DEFAULT '{}',  -- those that have it, with their partitions
+    names   text[] NOT NULL DEFAULT '{}',      -- all that the tables have had, without those of partitions
+    columns name[] NOT NULL DEFAULT '{}',      -- those that the view reads
+    guarded boolean NOT NULL DEFAULT false,    -- weir.guard has created its triggers
+    final   text,                              -- the condition under which a row is complete; NULL: always
+    saved   text                               -- the statements that undo weir.drop_view
+);
+
+-- Writes to an application's table that its cursor may not see. weir reads a row once, when the cursor passes the row's
+-- mark. So it misses a row that is deleted before that moment, and one that is copied or changed after it.
+CREATE TABLE IF NOT EXISTS weir.escaped_rows (
+    view      text COLLATE "C" NOT NULL,
+    id        bigint GENERATED ALWAYS AS IDENTITY,
+    what      text NOT NULL CHECK (what IN ('copied', 'changed', 'deleted')),
+    relation  regclass NOT NULL,
+    mark      xid8 NOT NULL,
+    data      jsonb NOT NULL,                               -- the row
+    was       jsonb,                                        -- the row before the change
+    certain   boolean NOT NULL DEFAULT false,               -- false: the cursor's next move decides whether it was missed
+    noted_by  xid8 NOT NULL DEFAULT pg_current_xact_id(),
+    noted_at  timestamptz NOT NULL DEFAULT clock_timestamp(),
+    PRIMARY KEY (view, id)
+);
+CREATE INDEX IF NOT EXISTS escaped_rows_open_idx ON weir.escaped_rows (view, mark) WHERE NOT certain;
+
+-- Returns the cursor of a view.
+CREATE OR REPLACE FUNCTION weir.counted(view text) RETURNS pg_snapshot
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF starts_with(view, 'source_') THEN
+        RETURN (SELECT snapshot FROM weir.cursors WHERE source = substr(view, 8));
+    END IF;
+    RETURN (SELECT snapshot FROM weir.subscriptions WHERE name = substr(view, 14));
+END
+$$;
+
+-- Returns the condition that a cursor hasn't passed a row, in a form that an index serves.
+CREATE OR REPLACE FUNCTION weir.uncounted(mark name, counted pg_snapshot) RETURNS text
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+SELECT format('(%1$I > ''0'' AND (%1$I >= %2$L OR %1$I = ANY (%3$L)))', mark, pg_snapshot_xmax(counted), ARRAY(SELECT pg_snapshot_xip(counted)))
+$$;
+
+-- Lists the tables whose marks a view reads, with their partitions and children. A top table inherits no row triggers
+-- from another one of them. columns are those that the view reads of the table or its parent.
+CREATE OR REPLACE FUNCTION weir.tables_behind(view text, mark name) RETURNS TABLE (id regclass, name text, top boolean, columns name[])
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+WITH RECURSIVE reads (id, number) AS (
+    SELECT to_regclass(format('weir.%I', view))::oid, 0
+     UNION
+    SELECT d.refobjid, d.refobjsubid
+      FROM reads r
+      JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
+      JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+), marked (id, columns) AS (
+    SELECT r.id, array_agg(a.attname ORDER BY a.attname)
+      FROM reads r
+      JOIN pg_attribute a ON a.attrelid = r.id AND a.attnum = r.number
+     GROUP BY r.id
+    HAVING bool_or(a.attname = mark)
+     UNION
+    SELECT i.inhrelid, m.columns FROM marked m JOIN pg_inherits i ON i.inhparent = m.id
+)
+SELECT c.oid::regclass, c.oid::regclass::text,
+       NOT (c.relispartition AND EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid AND inhparent IN (SELECT id FROM marked))), m.columns
+  FROM marked m
+  JOIN pg_class c ON c.oid = m.id AND c.relkind IN ('r', 'p')
+$$;
+
+-- Records which tables are behind a view.
+CREATE OR REPLACE FUNCTION weir.note_tables(view text) RETURNS void
+LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+WITH behind AS (
+    SELECT b.* FROM weir.views v, weir.tables_behind(v.view, v.mark) b WHERE v.view = note_tables.view
+), found AS (
+    SELECT ARRAY(SELECT id FROM behind ORDER BY 1) AS tables, ARRAY(SELECT name FROM behind WHERE top) AS names,
+           ARRAY(SELECT DISTINCT unnest(columns) FROM behind ORDER BY 1) AS columns
+)
+UPDATE weir.views v
+   SET tables = f.tables, columns = f.columns,
+       names = ARRAY(SELECT unnest(f.names) UNION SELECT n FROM unnest(v.names) n WHERE n <> ALL (v.tables::text[]))
+  FROM found f
+ WHERE v.view = note_tables.view AND f.tables <> '{}'
+   AND NOT (v.tables = f.tables AND v.columns = f.columns AND v.names @> f.names)
+$$;
+
+-- Lists the triggers that weir.guard has created for a view, with their clones on partitions.
+CREATE OR REPLACE FUNCTION weir.guards(view text) RETURNS TABLE (id oid, relation regclass, name name, job text, cloned boolean, enabled boolean)
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+SELECT t.oid, t.tgrelid::regclass, t.tgname, split_part(t.tgname, '_', 2), t.tgparentid <> 0, t.tgenabled IN ('O', 'A')
+  FROM pg_depend d
+  JOIN pg_trigger t ON t.oid = d.objid
+ WHERE d.refclassid = 'pg_proc'::regclass AND d.classid = 'pg_trigger'::regclass
+   AND d.refobjid IN (to_regprocedure('weir.note_escape()'), to_regprocedure('weir.mark_final()'))
+   AND split_part(encode(t.tgargs, 'escape'), E'\\000', 1) = view
+$$;
+
+-- Says why a view's cursor must not move, and after a colon what to do: it would pass rows that the view doesn't show.
+-- It returns NULL if the cursor may move. Tables that the owner of this schema may not read are taken as empty.
+CREATE OR REPLACE FUNCTION weir.hidden_rows(view text, counted pg_snapshot) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off AS $$
+DECLARE
+    known  weir.views := (SELECT v FROM weir.views v WHERE v.view = hidden_rows.view);
+    behind regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark));
+    other  regclass;
+    hidden boolean;
+BEGIN
+    IF behind = '{}' THEN
+        RETURN NULL; -- the view is gone, which stops the cursor anyway
+    END IF;
+    SELECT c.oid INTO other
+      FROM unnest(known.names) name
+      JOIN pg_namespace n ON n.nspname = (parse_ident(name))[1]::name
+      JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = (parse_ident(name))[2]::name
+     WHERE c.relkind IN ('r', 'p') AND c.oid <> ALL (behind)
+       AND c.oid <> ALL (known.tables);
+    IF FOUND THEN
+        RETURN format('the table %s was replaced, and the view still reads the old one, so all rows wait: point the view at the new table', other);
+    END IF;
+    FOR other IN SELECT attrelid FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid AND c.relkind = 'r'
+                  WHERE attrelid = ANY (known.tables || behind) AND attname = known.mark AND (attrelid = ANY (behind)) <> (attrelid = ANY (known.tables))
+                  ORDER BY attrelid = ANY (behind) LOOP -- weir.guard accepts only what comes after the tables that have left
+        BEGIN
+            IF other <> ALL (behind) THEN
+                EXECUTE format('SELECT EXISTS (SELECT %1$I FROM ONLY %2$s WHERE %3$s EXCEPT (%4$s))', known.mark, other, weir.uncounted(known.mark, counted),
+                               (SELECT string_agg(format('SELECT %I FROM ONLY %s WHERE %s', known.mark, t, weir.uncounted(known.mark, counted)), ' UNION ALL ') FROM unnest(behind) t))
+                   INTO hidden;
+                IF hidden THEN
+                    RETURN format('%s has left the view with rows that aren''t counted, so all rows wait: copy its rows WHERE %s to the table that takes its place, with their %I',
+                                  other, weir.uncounted(known.mark, counted), known.mark);
+                END IF;
+            ELSIF pg_partition_root(other) = ANY (known.tables) THEN
+                EXECUTE format('SELECT EXISTS (SELECT FROM ONLY %s WHERE %2$I > ''1'' AND pg_visible_in_snapshot(%2$I, $1))', other, known.mark) INTO hidden USING counted;
+                IF hidden THEN
+                    RETURN format('the new partition %s came with rows that the cursor has passed, so all rows wait: if they aren''t billed, set their %I to DEFAULT; if they are, run SELECT weir.guard(%L)',
+                                  other, known.mark, view);
+                END IF;
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            NULL;
+        END;
+    END LOOP;
+    IF known.final IS NOT NULL AND EXISTS (SELECT unnest(behind) EXCEPT SELECT relation FROM weir.guards(view) WHERE job = 'final' AND enabled) THEN
+        RETURN format('a table lacks the trigger that marks final rows, so all rows wait: run SELECT weir.guard(%L)', view);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- Says which rows of a view's tables aren't billed or may not be, and after a colon what to do. NULL if there are none.
+-- If all new rows were deleted, no cursor moves to make that certain.
+CREATE OR REPLACE FUNCTION weir.view_problem(view text) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+SELECT coalesce(
+       weir.hidden_rows(v.view, counted),
+       (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
+               || '): weir.escaped_rows has the rows; bill or dismiss them, as docs/tables.md shows'
+          FROM (SELECT what, count(*) AS n
+                  FROM weir.escaped_rows e
+                 WHERE e.view = v.view
+                   AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
+                                             ELSE pg_visible_in_snapshot(mark, counted) END)
+                 GROUP BY what) e),
+       (SELECT format('%s lacks weir''s triggers, so rows can escape unnoticed: run SELECT weir.guard(%L)', b.name, v.view)
+          FROM weir.tables_behind(v.view, v.mark) b
+          LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(v.view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
+         WHERE v.guarded AND g.n IS DISTINCT FROM 2
+         LIMIT 1))
+  FROM weir.views v, weir.counted(v.view) counted
+ WHERE v.view = view_problem.view
+$$;
+
+-- Follows each move of a cursor. It refuses one that would pass hidden rows, and decides which of the noted writes the
+-- pass has missed: it has seen the same writes as this function.
+CREATE OR REPLACE FUNCTION weir.check_pass() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+    name    text;
+    problem text;
+BEGIN
+    IF TG_RELID = 'weir.staged_rows'::regclass THEN -- a subscription reads a staged row once more, for its item
+        UPDATE weir.escaped_rows e SET certain = true
+         WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
+        RETURN NULL;
+    ELSIF TG_RELID = 'weir.cursors'::regclass THEN
+        name := 'source_' || NEW.source;
+    ELSIF TG_RELID = 'weir.subscriptions'::regclass THEN
+        name := 'subscription_' || NEW.name;
+    ELSE
+        RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    problem := weir.hidden_rows(name, OLD.snapshot);
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    PERFORM weir.note_tables(name);
+    WITH judged AS (
+        SELECT e.id, (what = 'deleted') = CASE
+               WHEN TG_TABLE_NAME = 'cursors' THEN NOT pg_visible_in_snapshot(mark, OLD.snapshot)
+               WHEN what = 'copied' THEN NOT pg_visible_in_snapshot(mark, OLD.snapshot) AND pg_visible_in_snapshot(noted_by, NEW.snapshot)
+               ELSE NOT pg_visible_in_snapshot(mark, OLD.snapshot)
+                    OR EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = e.mark AND s.subscription = substr(e.view, 14)) END AS missed
+          FROM weir.escaped_rows e
+         WHERE e.view = name AND NOT certain AND pg_visible_in_snapshot(mark, NEW.snapshot)
+    ), seen AS (
+        DELETE FROM weir.escaped_rows e USING judged j WHERE e.view = name AND e.id = j.id AND NOT j.missed
+    )
+    UPDATE weir.escaped_rows e SET certain = true FROM judged j WHERE e.view = name AND e.id = j.id AND j.missed;
+    RETURN NULL;
+END
+$$;
+
+-- The trigger on an application's table that fills weir.escaped_rows. Its arguments are the view and the mark's column.
+-- It changes no row and refuses none.
+CREATE OR REPLACE FUNCTION weir.note_escape() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off SET extra_float_digits = 1 AS $$
+DECLARE
+    own     xid8 := pg_current_xact_id();
+    counted pg_snapshot := weir.counted(TG_ARGV[0]);
+    reused  boolean := pg_visible_in_snapshot(own, counted); -- the server's transaction ids went backwards
+    marked  xid8;
+    earlier xid8;
+    staged  boolean;
+    shows   text; -- digests of the columns that the view reads
+    showed  text;
+    kind    text;
+    noted   bigint;
+    last    text[];
+BEGIN
+    IF TG_NARGS <> 2 THEN
+        RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
+    ELSIF counted IS NULL OR current_setting('weir.moving', true) = 'on' THEN
+        RETURN NULL;
+    ELSIF (TG_LEVEL = 'ROW' OR TG_OP = 'TRUNCATE') AND NOT EXISTS (
+           SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
+        RETURN NULL; -- not, or no longer, a table of the view
+    ELSIF TG_LEVEL = 'STATEMENT' AND TG_OP <> 'TRUNCATE' THEN
+        IF reused OR TG_OP = 'UPDATE' AND pg_partition_root(TG_RELID) IS NOT NULL THEN
+            PERFORM set_config('weir.every_row', 'on', true); -- has the trigger for INSERT fire for rows with the right mark too
+        END IF;
+        RETURN NULL;
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        BEGIN
+            EXECUTE format('INSERT INTO weir.escaped_rows (view, what, relation, mark, data)
+                            SELECT $1, ''deleted'', $2, %1$I, weir.row_json(t.*) FROM %2$s t
+                             WHERE (%3$s OR %1$I > ''0'' AND %1$I = ANY ($3)) AND (tableoid = $2 OR tableoid <> ALL ($4))',
+                           TG_ARGV[1], TG_RELID::regclass, weir.uncounted(TG_ARGV[1]::name, counted))
+              USING TG_ARGV[0], TG_RELID, ARRAY(SELECT DISTINCT xact FROM weir.staged_rows WHERE 'subscription_' || subscription = TG_ARGV[0]),
+                    ARRAY(SELECT relation::oid FROM weir.guards(TG_ARGV[0]) WHERE job = 'emptied');
+        EXCEPTION WHEN insufficient_privilege THEN
+            RAISE WARNING 'weir may not read %, so rows that it hasn''t counted are lost', TG_RELID::regclass;
+        END;
+        RETURN NULL;
+    END IF;
+
+    IF TG_ARGV[1] = 'weir_xact' THEN
+        marked := coalesce(NEW.weir_xact, OLD.weir_xact);
+        earlier := OLD.weir_xact;
+    ELSE
+        EXECUTE format('SELECT coalesce(($1).%1$I, ($2).%1$I), ($2).%1$I', TG_ARGV[1]) INTO marked, earlier USING NEW, OLD;
+        staged := EXISTS (SELECT FROM weir.staged_rows WHERE xact = marked AND subscription = substr(TG_ARGV[0], 14));
+    END IF;
+    IF marked > '1' AND (TG_OP = 'UPDATE' OR current_setting('weir.every_row', true) = 'on') THEN
+        EXECUTE (SELECT format('SELECT md5(ROW(%s)::text), md5(ROW(%s)::text)', string_agg(format('($1).%I', attname), ', ' ORDER BY attname),
+                               string_agg(format('($2).%I', attname), ', ' ORDER BY attname))
+                   FROM weir.views v
+                   JOIN pg_attribute ON attrelid = TG_RELID AND attname = ANY (v.columns) AND attname <> v.mark
+                  WHERE v.view = TG_ARGV[0])
+           INTO shows, showed USING NEW, OLD;
+    END IF;
+    -- An UPDATE that moves a row to another partition fires a DELETE and then an INSERT.
+    last := nullif(current_setting('weir.deleted_' || TG_ARGV[0], true), '');
+    IF TG_OP = 'DELETE' THEN
+        IF marked > '1' AND (staged OR NOT pg_visible_in_snapshot(marked, counted)) THEN
+            INSERT INTO weir.escaped_rows (view, what, relation, mark, data)
+            VALUES (TG_ARGV[0], 'deleted', TG_RELID, marked, weir.row_json(OLD)) RETURNING id INTO noted;
+        END IF;
+        PERFORM set_config('weir.deleted_' || TG_ARGV[0], ARRAY[marked::text, noted::text, TG_RELID::text, showed]::text, true);
+        RETURN NULL;
+    ELSIF TG_OP = 'INSERT' AND last[1] = marked::text AND last[3] <> TG_RELID::text THEN
+        DELETE FROM weir.escaped_rows WHERE view = TG_ARGV[0] AND id = last[2]::bigint AND noted_by = own;
+        PERFORM set_config('weir.deleted_' || TG_ARGV[0], '', true);
+        kind := CASE WHEN shows <> last[4] AND marked <> own AND staged IS NOT TRUE THEN 'changed' END;
+    ELSIF marked = own THEN
+        kind := CASE WHEN reused AND earlier IS DISTINCT FROM own THEN 'copied' END;
+    ELSIF TG_OP = 'INSERT' THEN
+        kind := CASE WHEN marked <> '1' THEN 'copied' END;
+    ELSE
+        kind := CASE WHEN shows <> showed AND staged IS NOT TRUE THEN 'changed' END;
+    END IF;
+    IF kind IS NOT NULL THEN
+        INSERT INTO weir.escaped_rows (view, what, relation, mark, data, was)
+        VALUES (TG_ARGV[0], kind, TG_RELID, marked, weir.row_json(NEW), CASE TG_OP WHEN 'UPDATE' THEN weir.row_json(OLD) END);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- Returns a row as JSON. to_jsonb would run a cast that a type's owner has written, with this schema's privileges: in a
+-- database that has such a cast, the row becomes one string.
+CREATE OR REPLACE FUNCTION weir.row_json(r anyelement) RETURNS jsonb
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_cast c JOIN pg_proc p ON p.oid = c.castfunc JOIN pg_language l ON l.oid = p.prolang
+                WHERE c.oid >= 16384 AND c.casttarget IN ('json'::regtype, 'jsonb'::regtype) AND l.lanname NOT IN ('c', 'internal')) THEN
+        RETURN to_jsonb(format('%s', r));
+    END IF;
+    RETURN to_jsonb(r);
+EXCEPTION WHEN data_exception THEN -- json takes text that jsonb doesn't
+    RETURN to_jsonb(format('%s', r));
+END
+$$;
+
+-- The trigger that gives a row the mark 1 until it is final, and then the id of the transaction that has made it so.
+-- No transaction has the id 1. Its arguments are the view and the mark's column.
+CREATE OR REPLACE FUNCTION weir.mark_final() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    marked xid8;
+BEGIN
+    EXECUTE format('SELECT coalesce(($1).%1$I, ($2).%1$I)', TG_ARGV[1]) INTO marked USING OLD, NEW;
+    marked := CASE WHEN marked <= '1' THEN pg_current_xact_id() WHEN TG_OP = 'INSERT' THEN '1' ELSE marked END;
+    RETURN jsonb_populate_record(NEW, jsonb_build_object(TG_ARGV[1], marked::text));
+END
+$$;
+
+-- Drops the triggers that weir.guard has created for a view.
+CREATE OR REPLACE FUNCTION weir.unguard(view text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    EXECUTE (SELECT coalesce(string_agg(format('DROP TRIGGER %I ON %s', name, relation), ';'), '') FROM weir.guards(view) WHERE NOT cloned);
+    UPDATE weir.views v SET guarded = false, final = NULL WHERE v.view = unguard.view;
+END
+$$;
+
+-- Creates weir's triggers on the tables behind a view, and accepts these tables as the right ones. final is a condition
+-- on their columns: a row counts when it first holds. NULL keeps the condition, and '' removes it.
+CREATE OR REPLACE FUNCTION weir.guard(view text, final text DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = warning AS $$
+DECLARE
+    known   weir.views := (SELECT v FROM weir.views v WHERE v.view = guard.view);
+    problem text := weir.hidden_rows(view, weir.counted(view));
+    t       record;
+    holds   text;
+    part    text[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.tables_behind(view, known.mark)) THEN
+        RAISE EXCEPTION 'weir.guard: weir.% is not the view of an attached table or a subscription', view
+            USING ERRCODE = 'undefined_table', HINT = 'Write source_NAME or subscription_NAME. The view must read the table''s column of type xid8.';
+    ELSIF strpos(problem, 'weir.guard(') = 0 THEN
+        RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    final := nullif(coalesce(final, known.final), '');
+    PERFORM weir.unguard(view);
+    FOR t IN SELECT * FROM weir.tables_behind(view, known.mark) LOOP
+        IF t.top AND final IS NOT NULL THEN
+            -- An index takes only a condition that depends on nothing but the row. A view writes it with the row's name.
+            EXECUTE format('CREATE TEMP TABLE weir_row (LIKE %s); CREATE INDEX ON pg_temp.weir_row (%I) WHERE (%3$s);
+                            CREATE TEMP VIEW weir_final AS SELECT FROM pg_temp.weir_row, (SELECT) other WHERE (%3$s) IS TRUE', t.id, known.mark, final);
+            holds := substring(pg_get_viewdef('pg_temp.weir_final'::text::regclass) FROM '\sWHERE (.*);$');
+            DROP TABLE pg_temp.weir_row CASCADE;
+        END IF;
+        FOREACH part SLICE 1 IN ARRAY ARRAY[
+            ['emptied', 'BEFORE TRUNCATE', 'STATEMENT', 'note_escape'],
+            ['reused', 'BEFORE INSERT OR UPDATE', 'STATEMENT', 'note_escape'],
+            ['copied', 'AFTER INSERT', format('ROW WHEN (NEW.%I NOT IN (pg_current_xact_id(), ''1'') OR current_setting(''weir.every_row'', true) = ''on'')', known.mark), 'note_escape'],
+            ['changed', 'AFTER UPDATE', 'ROW', 'note_escape'],
+            ['deleted', 'AFTER DELETE', 'ROW', 'note_escape'],
+            ['begun', 'BEFORE INSERT', format('ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
+            ['final', 'BEFORE UPDATE', format('ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
+                                              known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.')), 'mark_final']] LOOP
+            CONTINUE WHEN part[3] <> 'STATEMENT' AND NOT t.top OR part[4] = 'mark_final' AND final IS NULL;
+            -- The names differ between tables, so that one can become a partition of another.
+            EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s EXECUTE FUNCTION weir.%I(%L, %L)',
+                           format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8)), part[2], t.id, part[3], part[4], view, known.mark);
+        END LOOP;
+        -- Postgres clones the triggers to a new partition, if its creator may execute their functions.
+        EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.note_escape, weir.mark_final TO %s', relowner::regrole)), '')
+                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND NOT has_function_privilege(relowner, 'weir.note_escape()', 'EXECUTE'));
+        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger, and can still wait
+            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE; ALTER TABLE %1$s ENABLE TRIGGER %5$I',
+                           t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
+        END IF;
+    END LOOP;
+    UPDATE weir.views v SET guarded = true, final = guard.final, names = '{}' WHERE v.view = guard.view;
+    PERFORM weir.note_tables(view);
+END
+$$;
+
+-- Has the escaped rows of one kind counted, and returns their number. A deleted row is inserted again. Any other row gets
+-- a new mark, and so counts with its whole present value.
+CREATE OR REPLACE FUNCTION weir.bill_escaped(view text, what text) RETURNS bigint
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    known  weir.views := (SELECT v FROM weir.views v WHERE v.view = bill_escaped.view);
+    tops   regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark) WHERE top);
+    e      weir.escaped_rows;
+    target regclass;
+    kept   text;
+    keys   text;
+    fields text;
+    place  record;
+    billed bigint := 0;
+BEGIN
+    IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted')) IS NOT TRUE THEN
+        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed or deleted' USING ERRCODE = 'invalid_parameter_value';
+    ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
+        RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
+    UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
+    FOR e IN DELETE FROM weir.escaped_rows r
+              WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what
+                AND (r.certain OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
+          RETURNING * LOOP
+        target := CASE WHEN cardinality(tops) = 1 THEN tops[1] ELSE coalesce(pg_partition_root(e.relation), e.relation) END;
+        kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(NULL::%s, $1)' END, target);
+        SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.conkey)),
+               string_agg(quote_ident(attname), ', ') FILTER (WHERE attgenerated = '' AND attname <> known.mark AND (e.data ? attname OR jsonb_typeof(e.data) = 'string'))
+          INTO keys, fields
+          FROM pg_attribute LEFT JOIN pg_constraint p ON p.conrelid = attrelid AND p.contype = 'p'
+         WHERE attrelid = target AND attnum > 0 AND NOT attisdropped;
+        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id FROM %s t, %s k WHERE t.%I = $2 AND %s LIMIT 1', target, kept, known.mark,
+                       coalesce(keys, CASE what WHEN 'deleted' THEN 'false' ELSE 'ROW(t.*)::text = ROW(k.*)::text' END))
+           INTO place USING e.data, e.mark;
+        IF place.id IS NOT NULL AND what <> 'deleted' THEN
+            EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
+        ELSIF place.id IS NULL AND what <> 'changed' THEN
+            EXECUTE format('INSERT INTO %s (%2$s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM %3$s k', target, fields, kept) USING e.data;
+        ELSE
+            CONTINUE; -- a deleted row that is back already, or an earlier version of a changed one
+        END IF;
+        billed := billed + 1;
+    END LOOP;
+    RETURN billed;
+END
+$$;
+
+-- Drops a view, and the triggers that depend on columns of its tables, so that the columns' types can change. Call
+-- weir.restore_view in the same transaction.
+CREATE OR REPLACE FUNCTION weir.drop_view(view text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    UPDATE weir.views v
+       SET saved = concat(format('CREATE VIEW %1$s %2$s AS %3$s ALTER VIEW %1$s OWNER TO %4$s;', c.oid::regclass,
+                                 'WITH (' || array_to_string(c.reloptions, ', ') || ')', pg_get_viewdef(c.oid), c.relowner::regrole),
+                          (SELECT string_agg(format('GRANT SELECT ON %s TO %s;', c.oid::regclass, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END), '')
+                             FROM aclexplode(c.relacl) WHERE privilege_type = 'SELECT'),
+                          (SELECT string_agg(pg_get_triggerdef(id) || ';', '') FROM weir.guards(v.view) WHERE job IN ('begun', 'final') AND NOT cloned))
+      FROM pg_class c
+     WHERE v.view = drop_view.view AND c.oid = to_regclass(format('weir.%I', v.view));
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'weir.drop_view: weir.% is not the view of an attached table or a subscription', view USING ERRCODE = 'undefined_table';
+    END IF;
+    EXECUTE format('DROP VIEW weir.%I;', view)
+         || (SELECT coalesce(string_agg(format('DROP TRIGGER %I ON %s', name, relation), ';'), '') FROM weir.guards(view) WHERE job IN ('begun', 'final') AND NOT cloned);
+END
+$$;
+
+-- Creates what weir.drop_view has dropped, with the view's owner and readers.
+CREATE OR REPLACE FUNCTION weir.restore_view(view text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    statements text := (SELECT saved FROM weir.views v WHERE v.view = restore_view.view);
+BEGIN
+    IF statements IS NULL THEN
+        RAISE EXCEPTION 'weir.restore_view: weir.drop_view hasn''t dropped weir.%', view USING ERRCODE = 'undefined_object';
+    END IF;
+    EXECUTE statements;
+    UPDATE weir.views v SET saved = NULL WHERE v.view = restore_view.view;
+END
+$$;
+
+-- Keeps a row in weir.views for each cursor of a view. A subscription gets its triggers here, and an attached table from
+-- weir usage attach. A role that doesn't own the tables leaves their triggers as they are.
+CREATE OR REPLACE FUNCTION weir.note_view() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '2s' AS $$
+DECLARE
+    changed jsonb := to_jsonb(coalesce(NEW, OLD));
+    name    text := coalesce('source_' || (changed ->> 'source'), 'subscription_' || (changed ->> 'name'));
+    marked  name := 'weir_' || coalesce(changed ->> 'name', 'xact');
+BEGIN
+    IF name = 'source_usage' THEN
+        RETURN NULL;
+    END IF;
+    DELETE FROM weir.escaped_rows WHERE view = name;
+    DELETE FROM weir.views WHERE view = name;
+    IF TG_OP = 'INSERT' THEN
+        INSERT INTO weir.views (view, mark) VALUES (name, marked);
+        PERFORM weir.note_tables(name);
+    END IF;
+    BEGIN
+        IF TG_OP = 'DELETE' THEN
+            PERFORM weir.unguard(name);
+        ELSIF TG_TABLE_NAME = 'subscriptions' AND EXISTS (SELECT FROM weir.tables_behind(name, marked)) THEN
+            PERFORM weir.guard(name);
+        END IF;
+    EXCEPTION WHEN insufficient_privilege THEN
+        RAISE WARNING 'weir.%: the triggers of its table stay as they are: %', name, SQLERRM;
+    END;
+    RETURN NULL;
+END
+$$;
+
+CREATE OR REPLACE TRIGGER note_view AFTER INSERT OR DELETE ON weir.cursors FOR EACH ROW EXECUTE FUNCTION weir.note_view();
+CREATE OR REPLACE TRIGGER note_view AFTER INSERT OR DELETE ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.note_view();
+CREATE OR REPLACE TRIGGER check_pass AFTER UPDATE OF snapshot ON weir.cursors
+    FOR EACH ROW WHEN (NEW.source <> 'usage') EXECUTE FUNCTION weir.check_pass();
+CREATE OR REPLACE TRIGGER check_pass AFTER UPDATE OF snapshot ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.check_pass();
+CREATE OR REPLACE TRIGGER check_pass AFTER DELETE ON weir.staged_rows REFERENCING OLD TABLE AS gone
+    FOR EACH STATEMENT EXECUTE FUNCTION weir.check_pass();
+
+INSERT INTO weir.views (view, mark)
+SELECT 'source_' || source, 'weir_xact' FROM weir.cursors WHERE source <> 'usage'
+ UNION ALL
+SELECT 'subscription_' || name, 'weir_' || name FROM weir.subscriptions
+    ON CONFLICT DO NOTHING;
+SELECT weir.note_tables(view) FROM weir.views;
+
+REVOKE ALL ON FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
+    weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
+    weir.restore_view, weir.note_view FROM PUBLIC;
+
+-- Whoever may read a cursor may ask what it misses.
+DO $$ BEGIN
+    EXECUTE (SELECT coalesce(string_agg(DISTINCT format('GRANT EXECUTE ON FUNCTION weir.view_problem TO %s', grantee::regrole), ';'), '')
+               FROM pg_class c, aclexplode(c.relacl)
+              WHERE c.oid IN ('weir.cursors'::regclass, 'weir.subscriptions'::regclass) AND privilege_type = 'SELECT' AND grantee NOT IN (0, c.relowner));
+END $$;
+-- +goose StatementEnd
+
+-- +goose Down
+DROP FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
+    weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
+    weir.restore_view, weir.note_view CASCADE;
+DROP TABLE weir.views, weir.escaped_rows;
+DROP INDEX weir.staged_rows_xact_idx;

@@ -1,0 +1,76 @@
+package subscription
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+// A row that the cursor would miss is reported, and becomes one item after the fix.
+func TestNoRowEscapes(t *testing.T) {
+	bill := func(what string) string { return `SELECT weir.bill_escaped('subscription_orders', '` + what + `')` }
+	for name, tt := range map[string]struct{ does, says, fix, ids string }{
+		"copied":    {`INSERT INTO orders (account, labels, weir_orders) SELECT account, 1, weir_orders FROM orders WHERE id = 2`, "1 copied", bill("copied"), "4"},
+		"deleted":   {order + `DELETE FROM orders WHERE id = 4`, "1 deleted", bill("deleted"), "4"},
+		"completed": {`UPDATE orders SET labels = 9 WHERE id = 2`, "1 changed", bill("changed"), "2"},
+		"held":      {`DELETE FROM orders WHERE id = 3`, "1 deleted", `UPDATE weir.escaped_rows SET data = data || '{"account": "a"}';` + bill("deleted"), "3"},
+		"replaced": {`ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING ALL);` + order, "was replaced",
+			mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders')`), "4"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := subscribed(t)
+			w.exec(`INSERT INTO orders (account, labels) VALUES ('a', 0)`) // 2 is skipped,
+			w.exec(`INSERT INTO orders (account, labels) VALUES ('', 1)`)  // and 3 is held
+			w.yields("")
+			w.exec(tt.does)
+			w.later()
+			if _, err := Cut(t.Context(), w.relay, "orders"); err != nil && !strings.Contains(err.Error(), tt.says) {
+				t.Fatal(err)
+			}
+			if got := w.status().Problem; !strings.Contains(got, tt.says) {
+				t.Errorf("want %q said, got %q", tt.says, got)
+			}
+			w.exec(tt.fix)
+			w.yields(tt.ids)
+			if got := w.status().Problem; got != "" {
+				t.Errorf("after the fix: %s", got)
+			}
+		})
+	}
+}
+
+// A row becomes an item once, when it first is final. The documented end leaves no trigger behind.
+func TestFinalRows(t *testing.T) {
+	w := subscribed(t)
+	w.exec(`SELECT weir.guard('subscription_orders', final => 'labels > 0')`)
+	w.exec(`INSERT INTO orders (account, labels) VALUES ('a', 0), ('a', 1)`)
+	w.yields("3")
+	w.exec(`UPDATE orders SET labels = 9 WHERE id = 2`)
+	w.yields("2")
+	w.exec(`UPDATE orders SET labels = labels; DELETE FROM orders`)
+	w.yields("")
+	if got := w.status().Problem; got != "" {
+		t.Error(got)
+	}
+	w.exec(w.documented("Ending a subscription")[0])
+	if n := w.text(`SELECT count(*) FROM pg_trigger WHERE tgrelid = 'orders'::regclass`); n != "0" {
+		t.Errorf("%s triggers are left", n)
+	}
+}
+
+// Rows that get ids which the cursor has passed are recorded. Without the triggers, the subscription stays stopped.
+func TestIDsGoBackwards(t *testing.T) {
+	for guard, says := range map[string]string{"guard": "1 copied", "unguard": errCopied.Error()} {
+		w := subscribed(t)
+		w.exec(`SELECT weir.` + guard + `('subscription_orders');
+			UPDATE weir.subscriptions SET cut_at = now(), snapshot = format('%1$s:%1$s:', pg_current_xact_id()::text::bigint + 5000)::pg_snapshot`)
+		w.exec(order)
+		if _, err := Cut(t.Context(), w.relay, "orders"); !errors.Is(err, errRewound) {
+			t.Errorf("got %v", err)
+		}
+		w.exec(`DO $$ BEGIN FOR i IN 1..5001 LOOP SET LOCAL synchronous_commit = off; PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`)
+		if got := w.status().Problem; !strings.Contains(got, says) {
+			t.Errorf("want %q said, got %q", says, got)
+		}
+	}
+}

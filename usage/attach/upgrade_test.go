@@ -1,0 +1,43 @@
+package attach
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
+)
+
+// released is how release df61312 attaches a table.
+const released = `
+ALTER TABLE calls ADD COLUMN weir_xact xid8 NOT NULL DEFAULT '0';
+CREATE INDEX calls_weir_xact_idx ON calls (weir_xact);
+ALTER TABLE calls ALTER COLUMN weir_xact SET DEFAULT pg_current_xact_id();
+CREATE VIEW weir.source_calls AS
+SELECT tenant_key, 'calls'::text AS meter, value::numeric, at, '{}'::jsonb AS dimensions, NULL::text AS key, weir_xact AS xact FROM calls;
+SELECT weir.attach_usage('calls');`
+
+// A table that the last release has attached goes on counting, and weir notices its replacement without triggers.
+func TestTableOfTheLastRelease(t *testing.T) {
+	a := app{t, pgtest.Migrated(t)}
+	steps, err := migrations.Status(t.Context(), a.db.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range len(steps) - 1 - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == "second_proof" }) {
+		if err := migrations.Down(t.Context(), a.db.URL()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.exec(`INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('calls', 'sum', 'test', '0');` + plain + `; INSERT INTO calls (value) VALUES (1)`)
+	a.exec(released)
+	a.exec(`INSERT INTO calls (value) VALUES (10)`)
+	if err := migrations.Up(t.Context(), a.db.URL()); err != nil {
+		t.Fatal(err)
+	}
+	a.shows("10", "")
+	a.exec(replace + `INSERT INTO calls (value) VALUES (500); INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
+	a.shows("10", "was replaced")
+	a.attach(Options{})
+	a.shows("510", "")
+}

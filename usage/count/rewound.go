@@ -1,0 +1,48 @@
+package count
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/catalog"
+)
+
+// This file deals with a server whose transaction ids went backwards, as after pg_resetwal -x. Its new rows get ids that
+// the cursor takes for counted.
+
+// rewoundSQL is the id that the server has to reach before a source counts again, if the triggers of its table record
+// the rows until then. Otherwise it is 0.
+const rewoundSQL = `
+CASE WHEN NOT copied AND pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())
+      AND 'source_' || source IN (` + catalog.Guarded + `)
+     THEN pg_snapshot_xmax(snapshot)::text::bigint ELSE 0 END`
+
+// stopped says why the cursor of a source doesn't fit the server's transaction ids. rewound is the value of rewoundSQL.
+func stopped(source string, rewound uint64) error {
+	if rewound == 0 {
+		return &CopiedError{source}
+	}
+	return fmt.Errorf("nothing is counted, since the server's transaction ids went backwards: counting resumes at id %d; see docs/tables.md", rewound)
+}
+
+// latchSQL has Postgres compute copied again, which makes it true.
+const latchSQL = `
+UPDATE weir.cursors
+   SET written_at = written_at
+ WHERE source = $1 AND NOT copied AND pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())`
+
+// latch keeps a source stopped after a CopiedError, also once the server's ids have caught up with its cursor. It returns
+// cause.
+func (c *Cutter) latch(ctx context.Context, cause error) error {
+	if _, is := errors.AsType[*CopiedError](cause); is {
+		_ = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{}, func(tx pgx.Tx) error { // the next cut tries again
+			_, err := tx.Exec(ctx, latchSQL, cmp.Or(c.Source, Own))
+			return err
+		})
+	}
+	return cause
+}
