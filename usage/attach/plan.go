@@ -73,6 +73,8 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 		if was, err = lookUp(ctx, db, source, t, o); err != nil {
 			return nil, err
 		}
+	} else { // the plan is for another role, and this one may not even read the cursors
+		_ = db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.cursors WHERE source = $1)`, source).Scan(&was.cursor)
 	}
 	if _, err := fields(ctx, db, t, "("+cmp.Or(o.Final, "true")+") IS TRUE"); err != nil && t.kind != "v" {
 		return nil, fmt.Errorf("--final needs a condition on the columns of %s: %w", t.name, err)

@@ -60,7 +60,7 @@ const readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
        OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
-       ` + copiedSQL + `, ` + rewoundSQL + `
+       ` + copiedSQL + `, ` + rewoundSQL + `, written_at < pg_postmaster_start_time()
   FROM weir.cursors
  WHERE source = $1`
 
@@ -75,9 +75,9 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c cursor, now snapshot
 	}
 	c.source = source
 	var counted, current, was string
-	var rewritten, copied bool
+	var rewritten, copied, restarted bool
 	var rewound uint64
-	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &counted, &current, &was, &c.history, &rewritten, &copied, &rewound); err != nil {
+	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &counted, &current, &was, &c.history, &rewritten, &copied, &rewound, &restarted); err != nil {
 		return c, now, fmt.Errorf("cursor: %w", err)
 	}
 	if rewritten {
@@ -91,6 +91,11 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c cursor, now snapshot
 	}
 	if now, err = parseSnapshot(current); err != nil {
 		return c, now, err
+	}
+	if restarted && source == Own {
+		if err := c.reused(ctx, tx); err != nil {
+			return c, now, err
+		}
 	}
 	c.moved = was != c.history
 	return c, now, nil

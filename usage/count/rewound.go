@@ -29,11 +29,29 @@ func stopped(source string, rewound uint64) error {
 	return fmt.Errorf("nothing is counted, since the server's transaction ids went backwards: counting resumes at id %d; see docs/tables.md", rewound)
 }
 
+// reusedSQL looks among the last rows before a cursor that is older than the server's start for one that is younger.
+const reusedSQL = `
+SELECT coalesce(bool_or(inserted_at > pg_postmaster_start_time() AND pg_visible_in_snapshot(xact, '%s')), false)
+  FROM (SELECT xact, inserted_at FROM weir.usage WHERE xact < '%d' ORDER BY xact DESC LIMIT 1000) r`
+
+// reused returns a CopiedError if the ids went backwards and have caught up again while no relay ran.
+func (c cursor) reused(ctx context.Context, tx pgx.Tx) error {
+	var found bool
+	if err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, c.snapshot, c.snapshot.xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found); err != nil {
+		return fmt.Errorf("look for reused transaction ids: %w", err)
+	}
+	if found {
+		return &CopiedError{Own}
+	}
+	return nil
+}
+
 // latchSQL has Postgres compute copied again, which makes it true.
 const latchSQL = `
 UPDATE weir.cursors
    SET written_at = written_at
- WHERE source = $1 AND NOT copied AND pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())`
+ WHERE source = $1 AND NOT copied
+   AND (pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot()) OR written_at < pg_postmaster_start_time())`
 
 // latch keeps a source stopped after a CopiedError, also once the server's ids have caught up with its cursor. It returns
 // cause.

@@ -1,0 +1,48 @@
+package count
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/postgres"
+)
+
+// A restart stops nothing, unless the server has since given out ids that the cursor has passed. Moving the cursor ahead
+// leaves the same state as pg_resetwal -x does.
+func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
+	server := pgtest.Cluster(t, postgres.Options{})
+	url := server.URL("postgres")
+	if err := pgtest.Migrate(t.Context(), url); err != nil {
+		t.Fatal(err)
+	}
+	exec := func(sql string) {
+		t.Helper()
+		if _, err := pgtest.Open(t, url, nil).Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	restart := func() (Cut, error) {
+		t.Helper()
+		if err := server.Restart(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		exec(`INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
+		exec(`DO $$ BEGIN FOR i IN 1..200 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`)
+		return (&Cutter{DB: pgtest.Open(t, url, nil)}).Cut(t.Context())
+	}
+	for range 2 {
+		if done, err := restart(); err != nil || done.Rows != 1 {
+			t.Fatalf("got %+v, %v", done, err)
+		}
+	}
+	exec(`UPDATE weir.cursors SET written_at = now(), snapshot = format('%1$s:%1$s:', pg_current_xact_id()::text::bigint + 100)::pg_snapshot`)
+	_, err := restart()
+	if _, is := errors.AsType[*CopiedError](err); !is {
+		t.Fatalf("got %v", err)
+	}
+	exec(`SELECT weir.adopt_usage(pg_postmaster_start_time())`)
+	if done, err := (&Cutter{DB: pgtest.Open(t, url, nil)}).Cut(t.Context()); err != nil || done.Rows != 1 {
+		t.Errorf("after the adoption: got %+v, %v", done, err)
+	}
+}
