@@ -54,6 +54,8 @@ var rows = map[string]map[string]string{
 	"usage_events":  {"source": "'s'", "event_id": "'e'", "content": "1", "at": "now()"},
 	"subscriptions": {"name": "'orders'", "snapshot": "'3:3:'"},
 	"staged_rows":   {"subscription": "'orders'", "key": "'1'", "xact": "'3'"},
+	"views":         {"view": "'source_calls'", "mark": "'weir_xact'"},
+	"escaped_rows":  {"view": "'source_calls'", "what": "'copied'", "relation": "'weir.usage'", "mark": "'3'", "data": "'{}'"},
 	"usage_memory":  {"since": "now()"},
 	"reports":       {"started_at": "'2026-11-30Z'", "owner": "'w'", "report": "'{}'"},
 	"rollups":       {"minutes": "1", "at": "'2026-11-30Z'", "lane": "'stripe'"},
@@ -282,6 +284,10 @@ var violations = map[string][]string{
 	"staged_rows_pkey":                       {twice(insert("staged_rows", "position = 7"))},
 	"staged_rows_subscription_fkey":          {insert("staged_rows", "subscription = 'other'")},
 	"staged_rows_error_check":                {insert("staged_rows", "error = 'e'"), insert("staged_rows", "retry_at = now()")},
+
+	"views_pkey":              {twice(insert("views"))},
+	"escaped_rows_pkey":       {twice(insert("escaped_rows", "id = 7"))},
+	"escaped_rows_what_check": {insert("escaped_rows", "what = 'lost'")},
 
 	"combinations_pkey": {twice(insert("combinations"))},
 

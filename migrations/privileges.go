@@ -86,6 +86,9 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	}
 	all, err := Privileges(ctx, db)
 	for _, p := range all {
+		if p.Role != "PUBLIC" && (p.Object == "function (as owner) note_escape" || p.Object == "function mark_final") {
+			continue // weir.guard grants them to the owner of a partitioned table
+		}
 		roles := []string{"app", "weir_consumer", "weir_reader"}
 		if p.Relay {
 			roles = append(roles, "weir_relay")

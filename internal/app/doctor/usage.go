@@ -59,6 +59,11 @@ func (d *Doctor) usage(ctx context.Context) {
 		d.add(check, Warn, "relays compare the provider's sums, and bill the difference; if that takes more than a day, weir reconcile list says why",
 			"the provider has %s from before a failover, perhaps with another value", units.Plural(int(p.InDoubt), "item"))
 	}
+	for _, s := range p.Sources {
+		if s.Source != count.Own {
+			d.guarded(ctx, check, "source_"+s.Source)
+		}
+	}
 	failure := d.cutFailure(ctx)
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {

@@ -12,3 +12,5 @@ CREATE TABLE weir.staged_rows (
         CASCADE,
     CONSTRAINT staged_rows_error_check CHECK ((error IS NULL) = (retry_at = '-infinity'::timestamptz))
 );
+
+CREATE INDEX staged_rows_xact_idx ON weir.staged_rows (xact);

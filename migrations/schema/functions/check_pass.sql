@@ -1,0 +1,44 @@
+-- Follows each move of a cursor. It refuses one that would pass hidden rows, and decides which of the noted writes the
+-- pass has missed: it has seen the same writes as this function.
+CREATE OR REPLACE FUNCTION weir.check_pass()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    name    text;
+    problem text;
+BEGIN
+    IF TG_RELID = 'weir.staged_rows'::regclass THEN -- a subscription reads a staged row once more, for its item
+        UPDATE weir.escaped_rows e SET certain = true
+         WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
+        RETURN NULL;
+    ELSIF TG_RELID = 'weir.cursors'::regclass THEN
+        name := 'source_' || NEW.source;
+    ELSIF TG_RELID = 'weir.subscriptions'::regclass THEN
+        name := 'subscription_' || NEW.name;
+    ELSE
+        RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    problem := weir.hidden_rows(name, OLD.snapshot);
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    PERFORM weir.note_tables(name);
+    WITH judged AS (
+        SELECT e.id, (what = 'deleted') = CASE
+               WHEN TG_TABLE_NAME = 'cursors' THEN NOT pg_visible_in_snapshot(mark, OLD.snapshot)
+               WHEN what = 'copied' THEN NOT pg_visible_in_snapshot(mark, OLD.snapshot) AND pg_visible_in_snapshot(noted_by, NEW.snapshot)
+               ELSE NOT pg_visible_in_snapshot(mark, OLD.snapshot)
+                    OR EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = e.mark AND s.subscription = substr(e.view, 14)) END AS missed
+          FROM weir.escaped_rows e
+         WHERE e.view = name AND NOT certain AND pg_visible_in_snapshot(mark, NEW.snapshot)
+    ), seen AS (
+        DELETE FROM weir.escaped_rows e USING judged j WHERE e.view = name AND e.id = j.id AND NOT j.missed
+    )
+    UPDATE weir.escaped_rows e SET certain = true FROM judged j WHERE e.view = name AND e.id = j.id AND j.missed;
+    RETURN NULL;
+END
+$function$;

@@ -1,0 +1,57 @@
+-- Creates weir's triggers on the tables behind a view, and accepts these tables as the right ones. final is a condition
+-- on their columns: a row counts when it first holds. NULL keeps the condition, and '' removes it.
+CREATE OR REPLACE FUNCTION weir.guard(view text, final text DEFAULT NULL::text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET client_min_messages TO 'warning'
+AS $function$
+DECLARE
+    known   weir.views := (SELECT v FROM weir.views v WHERE v.view = guard.view);
+    problem text := weir.hidden_rows(view, weir.counted(view));
+    t       record;
+    holds   text;
+    part    text[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.tables_behind(view, known.mark)) THEN
+        RAISE EXCEPTION 'weir.guard: weir.% is not the view of an attached table or a subscription', view
+            USING ERRCODE = 'undefined_table', HINT = 'Write source_NAME or subscription_NAME. The view must read the table''s column of type xid8.';
+    ELSIF strpos(problem, 'weir.guard(') = 0 THEN
+        RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    final := nullif(coalesce(final, known.final), '');
+    PERFORM weir.unguard(view);
+    FOR t IN SELECT * FROM weir.tables_behind(view, known.mark) LOOP
+        IF t.top AND final IS NOT NULL THEN
+            -- An index takes only a condition that depends on nothing but the row. A view writes it with the row's name.
+            EXECUTE format('CREATE TEMP TABLE weir_row (LIKE %s); CREATE INDEX ON pg_temp.weir_row (%I) WHERE (%3$s);
+                            CREATE TEMP VIEW weir_final AS SELECT FROM pg_temp.weir_row, (SELECT) other WHERE (%3$s) IS TRUE', t.id, known.mark, final);
+            holds := substring(pg_get_viewdef('pg_temp.weir_final'::text::regclass) FROM '\sWHERE (.*);$');
+            DROP TABLE pg_temp.weir_row CASCADE;
+        END IF;
+        FOREACH part SLICE 1 IN ARRAY ARRAY[
+            ['emptied', 'BEFORE TRUNCATE', 'STATEMENT', 'note_escape'],
+            ['reused', 'BEFORE INSERT OR UPDATE', 'STATEMENT', 'note_escape'],
+            ['copied', 'AFTER INSERT', format('ROW WHEN (NEW.%I NOT IN (pg_current_xact_id(), ''1'') OR current_setting(''weir.every_row'', true) = ''on'')', known.mark), 'note_escape'],
+            ['changed', 'AFTER UPDATE', 'ROW', 'note_escape'],
+            ['deleted', 'AFTER DELETE', 'ROW', 'note_escape'],
+            ['begun', 'BEFORE INSERT', format('ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
+            ['final', 'BEFORE UPDATE', format('ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
+                                              known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.')), 'mark_final']] LOOP
+            CONTINUE WHEN part[3] <> 'STATEMENT' AND NOT t.top OR part[4] = 'mark_final' AND final IS NULL;
+            -- The names differ between tables, so that one can become a partition of another.
+            EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s EXECUTE FUNCTION weir.%I(%L, %L)',
+                           format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8)), part[2], t.id, part[3], part[4], view, known.mark);
+        END LOOP;
+        -- Postgres clones the triggers to a new partition, if its creator may execute their functions.
+        EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.note_escape, weir.mark_final TO %s', relowner::regrole)), '')
+                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND NOT has_function_privilege(relowner, 'weir.note_escape()', 'EXECUTE'));
+        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger, and can still wait
+            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE; ALTER TABLE %1$s ENABLE TRIGGER %5$I',
+                           t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
+        END IF;
+    END LOOP;
+    UPDATE weir.views v SET guarded = true, final = guard.final, names = '{}' WHERE v.view = guard.view;
+    PERFORM weir.note_tables(view);
+END
+$function$;

@@ -1,0 +1,57 @@
+-- Says why a view's cursor must not move, and after a colon what to do: it would pass rows that the view doesn't show.
+-- It returns NULL if the cursor may move. Tables that the owner of this schema may not read are taken as empty.
+CREATE OR REPLACE FUNCTION weir.hidden_rows(view text, counted pg_snapshot)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+ SET row_security TO 'off'
+AS $function$
+DECLARE
+    known  weir.views := (SELECT v FROM weir.views v WHERE v.view = hidden_rows.view);
+    behind regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark));
+    other  regclass;
+    hidden boolean;
+BEGIN
+    IF behind = '{}' THEN
+        RETURN NULL; -- the view is gone, which stops the cursor anyway
+    END IF;
+    SELECT c.oid INTO other
+      FROM unnest(known.names) name
+      JOIN pg_namespace n ON n.nspname = (parse_ident(name))[1]::name
+      JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = (parse_ident(name))[2]::name
+     WHERE c.relkind IN ('r', 'p') AND c.oid <> ALL (behind)
+       AND c.oid <> ALL (known.tables);
+    IF FOUND THEN
+        RETURN format('the table %s was replaced, and the view still reads the old one, so all rows wait: point the view at the new table', other);
+    END IF;
+    FOR other IN SELECT attrelid FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid AND c.relkind = 'r'
+                  WHERE attrelid = ANY (known.tables || behind) AND attname = known.mark AND (attrelid = ANY (behind)) <> (attrelid = ANY (known.tables))
+                  ORDER BY attrelid = ANY (behind) LOOP -- weir.guard accepts only what comes after the tables that have left
+        BEGIN
+            IF other <> ALL (behind) THEN
+                EXECUTE format('SELECT EXISTS (SELECT %1$I FROM ONLY %2$s WHERE %3$s EXCEPT (%4$s))', known.mark, other, weir.uncounted(known.mark, counted),
+                               (SELECT string_agg(format('SELECT %I FROM ONLY %s WHERE %s', known.mark, t, weir.uncounted(known.mark, counted)), ' UNION ALL ') FROM unnest(behind) t))
+                   INTO hidden;
+                IF hidden THEN
+                    RETURN format('%s has left the view with rows that aren''t counted, so all rows wait: copy its rows WHERE %s to the table that takes its place, with their %I',
+                                  other, weir.uncounted(known.mark, counted), known.mark);
+                END IF;
+            ELSIF pg_partition_root(other) = ANY (known.tables) THEN
+                EXECUTE format('SELECT EXISTS (SELECT FROM ONLY %s WHERE %2$I > ''1'' AND pg_visible_in_snapshot(%2$I, $1))', other, known.mark) INTO hidden USING counted;
+                IF hidden THEN
+                    RETURN format('the new partition %s came with rows that the cursor has passed, so all rows wait: if they aren''t billed, set their %I to DEFAULT; if they are, run SELECT weir.guard(%L)',
+                                  other, known.mark, view);
+                END IF;
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            NULL;
+        END;
+    END LOOP;
+    IF known.final IS NOT NULL AND EXISTS (SELECT unnest(behind) EXCEPT SELECT relation FROM weir.guards(view) WHERE job = 'final' AND enabled) THEN
+        RETURN format('a table lacks the trigger that marks final rows, so all rows wait: run SELECT weir.guard(%L)', view);
+    END IF;
+    RETURN NULL;
+END
+$function$;

@@ -1,0 +1,16 @@
+-- Creates what weir.drop_view has dropped, with the view's owner and readers.
+CREATE OR REPLACE FUNCTION weir.restore_view(view text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    statements text := (SELECT saved FROM weir.views v WHERE v.view = restore_view.view);
+BEGIN
+    IF statements IS NULL THEN
+        RAISE EXCEPTION 'weir.restore_view: weir.drop_view hasn''t dropped weir.%', view USING ERRCODE = 'undefined_object';
+    END IF;
+    EXECUTE statements;
+    UPDATE weir.views v SET saved = NULL WHERE v.view = restore_view.view;
+END
+$function$;

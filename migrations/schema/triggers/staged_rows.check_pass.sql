@@ -1,0 +1,2 @@
+CREATE TRIGGER check_pass AFTER DELETE ON weir.staged_rows REFERENCING OLD TABLE AS gone FOR EACH STATEMENT
+        EXECUTE FUNCTION weir.check_pass();
