@@ -8,14 +8,39 @@ type Report struct {
 	Requests int      `json:"requests"`
 	// Unreadable counts the items that name no customer and that the lane can't read. They count for no line.
 	Unreadable int `json:"unreadable_items"`
+	// Unlined is the usage without a line that waits for a person, as relays have found it. Recall sets it.
+	Unlined []Stored `json:"unlined,omitempty"`
 	// Incomplete is why something that was asked for wasn't read from the provider, or "".
 	Incomplete string `json:"incomplete,omitempty"`
+
+	tenants map[string]map[string]bool // by customer, those whose raw usage went there
+}
+
+func (r *Report) noteTenant(customer, tenant string) {
+	if r.tenants == nil {
+		r.tenants = map[string]map[string]bool{}
+	}
+	if r.tenants[customer] == nil {
+		r.tenants[customer] = map[string]bool{}
+	}
+	r.tenants[customer][tenant] = true
 }
 
 // Count returns the number of lines with a status.
 func (r *Report) Count(s Status) (n int) {
 	for i := range r.Lines {
 		if r.Lines[i].Status == s {
+			n++
+		}
+	}
+	return n
+}
+
+// Open returns the number of differences that nobody has settled.
+func (r *Report) Open() int {
+	n := len(r.Unlined)
+	for i := range r.Lines {
+		if r.Lines[i].flawed() && !r.Lines[i].Settled {
 			n++
 		}
 	}
@@ -41,7 +66,17 @@ type Result struct {
 	Difference decimal.NullDecimal `json:"difference"`    // invoiced minus expected; null unless it differs
 	Why        string              `json:"why,omitempty"` // it isn't compared
 	Causes     []Cause             `json:"causes,omitempty"`
+	// Settled means that the difference was carried forward or written off. Recall sets it.
+	Settled bool `json:"settled,omitempty"`
+
+	facts     facts
+	before    int  // items of the invoice's period that are earlier than the line's
+	forgotten bool // retention may have removed its items
+	foreign   bool // the lane has no usage for it
 }
+
+// flawed reports whether the line differs, or is in doubt.
+func (r *Result) flawed() bool { return r.Status == Differs || len(r.Causes) > 0 }
 
 // Cause is a part of a difference.
 type Cause struct {
@@ -51,6 +86,8 @@ type Cause struct {
 	Items    int             `json:"items,omitempty"`
 	Examples []int64         `json:"examples,omitempty"` // the ids of a few of them
 	Why      string          `json:"why"`
+
+	sure bool // its items can't be on the line
 }
 
 // Code names a cause.
@@ -71,6 +108,10 @@ const (
 	SameSecond     Code = "same_second"
 	MoreAtProvider Code = "more_at_provider"
 	LessAtProvider Code = "less_at_provider"
+	Held           Code = "held"
+	NoLine         Code = "no_line"
+	AcrossBound    Code = "across_bound"
+	Swallowed      Code = "swallowed"
 )
 
 var meanings = map[Code]string{
@@ -87,4 +128,8 @@ var meanings = map[Code]string{
 	SameSecond:     "several levels have the same second, and the provider took an earlier one",
 	MoreAtProvider: "the invoice has more than this lane sent: another sender, a repeat or an edit",
 	LessAtProvider: "accepted in time, but not on the line: dropped, cancelled, edited, or used before a price change",
+	AcrossBound:    "counted across the bound of a period, so the line may be too low or too high",
+	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
+	Held:           "in windows that are held, and have no item yet",
+	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
 }

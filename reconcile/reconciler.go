@@ -25,8 +25,9 @@ type Reconciler struct {
 	clearing clearing
 	checked  bool // a round of this process has checked weir.awaiting for unreadable items
 
-	mu     sync.Mutex      // guards the fields below
-	warned map[string]bool // meters that were logged as incomparable
+	mu      sync.Mutex      // guards the fields below
+	warned  map[string]bool // meters that were logged as incomparable
+	failure error           // of the latest RunIfDue in Run
 }
 
 // Formula is how a meter turns an hour's events into one number.
@@ -105,7 +106,7 @@ type Config struct {
 	// How long weir waits before it trusts Stripe's sum of an hour, from the end of the hour and from the acceptance of its
 	// last item. Stripe's sums follow the events with an unspecified delay.
 	Grace time.Duration `yaml:"grace"`
-	// How often weir compares accepted items with Stripe's sums. Relays on one database take turns.
+	// How often weir compares accepted items with Stripe's sums, and asks for changes of subscriptions. Relays on one database take turns.
 	Interval time.Duration `yaml:"interval"`
 	// Maximum number of requests an hour with which a lane confirms accepted items. One request covers 100 hours of a
 	// customer on a meter. They count towards read_allowance, and slow down as that runs low.

@@ -312,6 +312,23 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdrift
           description: '`weir reconcile list` shows which hours, and by how much.'
 
+      - alert: WeirInvoiceDiffers
+        expr: max by (exporter) (last_over_time(weir_invoice_lines{result="unsettled"}[30m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} invoice lines of {{ $labels.exporter }} differ from the usage, and nobody has settled them'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicediffers
+          description: '`weir invoices late` shows the customers, the amounts and the causes.'
+
+      - alert: WeirInvoicesNotCompared
+        expr: max by (exporter) (last_over_time(weir_invoice_comparison_incomplete[30m])) > 0
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: 'for a day, weir has been unable to compare all invoices of {{ $labels.exporter }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicesnotcompared
+          description: '`weir doctor` says why. Delivery is not affected.'
+
       - alert: WeirReportedFailures
         expr: max by (exporter) (last_over_time(weir_reconcile_reported_failures[30m])) > 0
         for: 1d
@@ -387,6 +404,24 @@ groups:
           summary: 'relays have different settings for meters of raw usage'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirmetersdiffer
           description: '`weir usage status` says which relay differs, and what to do.'
+
+      - alert: WeirPeriodsUnknown
+        expr: max by (exporter) (weir_usage_periods_failing) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: 'lane {{ $labels.exporter }} learns no billing periods'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsunknown
+          description: '`weir doctor` says why. Usage is billed by the periods that are known.'
+
+      - alert: WeirPeriodsConflict
+        expr: max by (exporter) (weir_usage_period_conflicts) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'a maximum or a number of unique keys will be billed twice in one period of lane {{ $labels.exporter }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsconflict
+          description: '`weir doctor` names the tenant and the edge.'
 
       - alert: WeirUsageHeld
         expr: max(weir_usage_held_windows) > 0

@@ -29,6 +29,9 @@ type Meter struct {
 	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
 	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
 	MaxSeries int `yaml:"max_series"`
+	// Field of an HTTP event's data that holds the value, or for unique the key, as in total_tokens or $.usage.input.
+	// The dimensions are then fields of data too, and other fields are ignored. Empty: data has weir's own form.
+	ValueField string `yaml:"value_field"`
 	// Lane that sends the items.
 	Lane string `yaml:"lane"`
 	// The provider's meter. Empty: it has the same name.
@@ -38,6 +41,12 @@ type Meter struct {
 	// Which customer the items name. tenant: the tenant_key is the provider's customer, unless weir.customers names
 	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks.
 	Customers string `yaml:"customers" oneof:"tenant table"`
+	// Whether a meter with the aggregate last sends its level again in each billing period, until the level is 0 or the
+	// subscription ends. Otherwise a period without a new row bills nothing.
+	Repeat bool `yaml:"repeat"`
+	// Whether relays bill usage in the current period if Stripe accepted it after its invoice was finalized, and the
+	// invoice lacks it. Only for sum and count. Otherwise a person decides: see weir invoices late.
+	CarryForward bool `yaml:"carry_forward"`
 }
 
 // DefaultMeter returns the settings of a meter that has none.
@@ -62,6 +71,7 @@ const StripeSeries = 100
 var (
 	plain = regexp.MustCompile(`^[!-~]{1,100}$`)
 	key   = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,100}$`)
+	field = regexp.MustCompile(`^(\$\.)?[\pL\pN_-]+(\.[\pL\pN_-]+)*$`)
 )
 
 // ValidateMeters checks meters by their names.
@@ -81,7 +91,10 @@ func (m Meter) validate() error {
 	wrong.Check(m.Every >= time.Minute, "every", "%v: need 1m or more", m.Every)
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
+	wrong.Check(!m.Repeat || m.Aggregate == "last", "repeat", "only a level can be repeated: remove it, or use the aggregate last")
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
+	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)
+	wrong.Check(!m.CarryForward || m.Aggregate == "sum" || m.Aggregate == "count", "carry_forward", "is only for the aggregates sum and count, not for %s: remove it", m.Aggregate)
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
 	}

@@ -4,14 +4,20 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/invoice"
 )
 
-// Overview is what the console's first page and weir top show. What isn't known is nil.
+// Overview is the one model of weir's health: the console, weir top, weir status and weir doctor all show its Needs. What
+// isn't known is nil.
 type Overview struct {
 	// Title answers whether the money is safe, and how much needs a person.
 	Title string `json:"title"`
+	// Unverified says which steps from the recorded usage to the invoice aren't checked, and why.
+	Unverified []Gap `json:"unverified"`
 	// Lost are rows without a state, and counted usage that no window has. Twice are
 	// items that may be billed twice. Neither is known without an audit.
 	Lost  *int64 `json:"lost"`
@@ -21,14 +27,35 @@ type Overview struct {
 	Unserved int64  `json:"without_a_lane"`
 	Needs    []Need `json:"needs"`
 	*Flow
-	Safety    *monitor.Safety `json:"safety"`
-	Queue     *Waiting        `json:"queue"`
-	SafetyErr error           `json:"-"`
-	QueueErr  error           `json:"-"`
+	Safety      *monitor.Safety `json:"safety"`
+	Queue       *Waiting        `json:"queue"`
+	Invoices    InvoiceLanes    `json:"invoices"`
+	InvoicesErr error           `json:"-"`
+	SafetyErr   error           `json:"-"`
+	QueueErr    error           `json:"-"`
 }
 
-// Overview reads it in six statements. A part that fails leaves the others standing.
+// Overview reads it in seven statements. A part that fails leaves the others standing.
 func (db *Database) Overview(ctx context.Context) (*Overview, error) {
+	return db.overview(ctx, inspectNever)
+}
+
+// inspecting says when a reader makes its own monitor.Inspection, instead of taking the relays' latest one.
+type inspecting int
+
+const (
+	inspectNever   inspecting = iota // it reads again every few seconds
+	inspectIfQuick                   // unless that takes longer than quick, and the relays have a recent one
+	inspectAlways
+)
+
+const quick = 3 * time.Second
+
+func (db *Database) inspect(ctx context.Context, slot string) []monitor.Problem {
+	return monitor.Inspection{DB: db, Slot: slot, Counts: len(db.Settings.Usage.Meters) > 0}.Problems(ctx)
+}
+
+func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, error) {
 	f, err := db.Flow(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("overview: %w", err)
@@ -36,6 +63,7 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	o := &Overview{Flow: f}
 	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db)
 	o.Queue, o.QueueErr = Queue(ctx, db)
+	o.Invoices, o.InvoicesErr = invoice.Summarize(ctx, db)
 	for _, l := range f.Lanes {
 		if !l.Runs() {
 			o.Unserved += *cmp.Or(l.Waiting, &l.Open)
@@ -51,16 +79,34 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	if s.Audited != nil || len(s.Twice) > 0 {
 		o.Twice = new(int64(len(s.Twice)))
 	}
-	o.Needs = needsOf(f, s, cmp.Or(o.Queue, &Waiting{}))
+	if !f.Runs() {
+		s.Problems = nil // nobody keeps them up to date
+	}
+	switch {
+	case when == inspectAlways, when == inspectIfQuick && s.Problems == nil:
+		s.Problems = db.inspect(ctx, f.Slot.Name)
+	case when == inspectIfQuick:
+		bounded, cancel := context.WithTimeout(ctx, quick)
+		defer cancel()
+		if found := db.inspect(bounded, f.Slot.Name); bounded.Err() == nil {
+			s.Problems = found
+		}
+	}
+	queue := cmp.Or(o.Queue, &Waiting{})
+	o.Needs = needsOf(f, s, queue, o.Invoices)
+	failUnbilled(o.Needs, f, queue, db.Settings)
+	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil
 }
 
 // Err returns why a part couldn't be read, or nil.
-func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr) }
+func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr, o.InvoicesErr) }
 
+// safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
 func (o *Overview) safe() string {
 	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
+	open := func(l Link) bool { return slices.ContainsFunc(o.Unverified, func(g Gap) bool { return g.Link == l }) }
 	switch {
 	case lost > 0 && twice > 0:
 		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
@@ -68,10 +114,20 @@ func (o *Overview) safe() string {
 		return agreeing(lost, "row is", "rows are") + " lost."
 	case twice > 0:
 		return agreeing(twice, "item", "items") + " may be billed twice."
-	case o.Lost == nil:
-		return "No recent audit tells whether an item is lost."
-	case o.Safety.Unplaced < 0 || usageDrift(o.Flow):
+	case o.Invoices.differ() != "":
+		return o.Invoices.differ()
+	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
+		return "Stripe has counted other usage than weir sent."
+	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
 		return "Usage differs from what was counted of it."
+	case open(Sent):
+		return "No recent audit tells whether an item is lost."
+	case open(Aggregated):
+		return "weir has lost no item, but raw usage isn't verified."
+	case open(Counted):
+		return "weir has lost no item, but the provider's count isn't fully verified."
+	case open(Invoiced):
+		return "No item is lost or counted twice, but invoices aren't fully verified."
 	}
 	return "No item is lost or billed twice."
 }

@@ -13,18 +13,21 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/replication"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // Status is what weir status prints: an overview of items, slot and relays.
 type Status struct {
+	// Title, Unverified and Needs are those of the Overview.
+	Title      string `json:"title"`
+	Unverified []Gap  `json:"unverified"`
+	Needs      []Need `json:"needs"`
+
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
 	Stale     bool                               `json:"stale"`                    // the checkpoint is old, because no relay is streaming
@@ -88,46 +91,42 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 	if s.Relays, err = home.Relays(ctx, db); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
-	if err := db.standstills(ctx, s); err != nil {
-		return nil, err
-	}
-	if s.Meters, err = doctor.Differences(ctx, db); err != nil && !pgerr.Missing(err) {
+	if s.Meters, err = count.Differences(ctx, db, monitor.Plans(s.Relays)); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
 	if s.Slot, err = db.Slot(ctx); err != nil {
+		return nil, err
+	}
+	if err := db.health(ctx, s); err != nil {
 		return nil, err
 	}
 	s.Stale = s.Counted == "checkpoint" && !s.Slot.Active
 	return s, nil
 }
 
-// standstills adds the lanes whose items go nowhere. It asks the database, since the relays may be out of reach.
-func (db *Database) standstills(ctx context.Context, s *Status) (err error) {
-	stops := map[string]bool{} // of every known lane, whether it has machine.StopTheLine
-	for name, lane := range db.Settings.Lanes {
-		stops[name] = lane.Order == machine.StopTheLine
+// health adds what the Overview knows to be wrong.
+func (db *Database) health(ctx context.Context, s *Status) error {
+	o, err := db.overview(ctx, inspectIfQuick)
+	if pgerr.Missing(err) {
+		s.Title, s.Unverified = "Nothing is verified.", []Gap{}
+		s.Needs = problems([]monitor.Problem{monitor.Unchecked("Relays and lanes", err)})
+		return nil
+	} else if err != nil {
+		return err
 	}
-	for _, r := range s.Relays {
-		for name, lane := range r.Lanes {
-			stops[name] = stops[name] || lane.Order == machine.StopTheLine
-		}
+	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Needs, map[string]int64{}
+	if err := o.Err(); err != nil {
+		s.Needs = append(s.Needs, problems([]monitor.Problem{monitor.Unchecked("A part of weir's state", err)})...)
 	}
-	store := machine.NewStore(db, db.Settings.Policy)
-	s.Halted = map[string]int64{}
-	for name := range stops {
-		if !stops[name] {
-			continue
+	for _, l := range o.Lanes {
+		if l.HaltedBy != 0 {
+			s.Halted[l.Lane] = l.HaltedBy
 		}
-		id, err := store.Halts(ctx, name)
-		if err != nil {
-			return err
-		}
-		if id != 0 {
-			s.Halted[name] = id
+		if l.Since != nil && l.Unknown() {
+			s.Unserved = append(s.Unserved, l.Lane)
 		}
 	}
-	s.Unserved, err = store.Unserved(ctx, slices.Collect(maps.Keys(stops)))
-	return err
+	return nil
 }
 
 // RelayReport holds the parts of a running relay's /status that a person needs.
@@ -165,78 +164,4 @@ func AskRelay(ctx context.Context, address string) *RelayReport {
 		return nil
 	}
 	return &report
-}
-
-// Slot is the state of the slot on the server.
-type Slot struct {
-	Name          string     `json:"name"`
-	Exists        bool       `json:"exists"`
-	Active        bool       `json:"active"`
-	ActivePID     int32      `json:"active_pid,omitempty"`
-	WALStatus     string     `json:"wal_status,omitempty"`
-	Confirmed     string     `json:"confirmed,omitempty"` // LSN
-	Unconfirmed   int64      `json:"unconfirmed_bytes"`
-	RetainedBytes int64      `json:"retained_bytes"`
-	SafeBytes     *int64     `json:"safe_bytes,omitempty"`
-	InactiveSince *time.Time `json:"inactive_since,omitempty"`
-	Invalidation  string     `json:"invalidation,omitempty"`
-	Lost          bool       `json:"lost"`
-	Failover      bool       `json:"failover"`
-	// Forgotten holds slots with other names that relays have created and nobody reads.
-	Forgotten []checkpoint.ForgottenSlot `json:"forgotten_slots,omitempty"`
-}
-
-// Slot returns the state of the slot, and of those that relays have left behind.
-func (db *Database) Slot(ctx context.Context) (*Slot, error) {
-	s, err := db.slot(ctx)
-	if err == nil {
-		s.Forgotten, err = checkpoint.Forgotten(ctx, db, s.Name)
-	}
-	return s, err
-}
-
-func (db *Database) slot(ctx context.Context) (*Slot, error) {
-	return db.slotNamed(ctx, db.Settings.Replication.Slot)
-}
-
-func (db *Database) slotNamed(ctx context.Context, name string) (*Slot, error) {
-	i, err := replication.Inspect(ctx, db, name)
-	s := &Slot{
-		Name: name, Exists: i.Exists, Active: i.Active, ActivePID: i.ActivePID, WALStatus: i.WALStatus,
-		Unconfirmed: i.Unconfirmed, RetainedBytes: i.RetainedBytes, SafeBytes: i.SafeBytes, InactiveSince: i.InactiveSince,
-		Invalidation: i.Invalidation, Lost: i.Lost(), Failover: i.Failover,
-	}
-	if i.Confirmed > 0 {
-		s.Confirmed = i.Confirmed.String()
-	}
-	return s, err
-}
-
-// CreateSlot creates the slot and counts the existing items. It returns the position from which the server keeps WAL.
-func (db *Database) CreateSlot(ctx context.Context) (replication.LSN, error) {
-	return replication.Create(ctx, lanes.Replication(db.Settings, db.Logger), checkpoint.NewCounter(db.Pool, db.Logger))
-}
-
-// DroppedSlot is a slot that was dropped, or would be.
-type DroppedSlot struct {
-	Dropped bool   `json:"dropped"`
-	Slot    *Slot  `json:"slot"`
-	Token   string `json:"token"`
-}
-
-// DropSlot shows the slot. With the preview's token, it drops the slot, unless something has read it since.
-func (db *Database) DropSlot(ctx context.Context, token string) (*DroppedSlot, error) {
-	s, err := db.slot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	d := &DroppedSlot{Slot: s, Token: Token("slot drop", s.Name, s.Exists, s.Confirmed)}
-	if token == "" {
-		return d, nil
-	}
-	if err := Check(token, d.Token); err != nil || !s.Exists {
-		return d, err
-	}
-	d.Dropped = true
-	return d, replication.Drop(ctx, lanes.Replication(db.Settings, db.Logger))
 }

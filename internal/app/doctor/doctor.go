@@ -12,18 +12,21 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).whole,
 	(*Doctor).home,
 	(*Doctor).privileges,
+	(*Doctor).verifyingRole,
 	(*Doctor).producers,
 	(*Doctor).rehearse,
 	(*Doctor).commit,
-	(*Doctor).lanes,
-	(*Doctor).oldItems,
+	(*Doctor).health,
 	(*Doctor).upkeep,
 	(*Doctor).retention,
 	(*Doctor).halves,
-	(*Doctor).forgotten,
 	(*Doctor).usage,
-	(*Doctor).bills,
 	(*Doctor).subscriptions,
+}
+
+// health adds what weir knows to be wrong, as weir status, weir top and the console show it.
+func (d *Doctor) health(ctx context.Context) {
+	d.findings = append(d.findings, d.Health(ctx, d.pool)...)
 }
 
 // Examine runs all checks that are possible, and returns their findings.
@@ -39,7 +42,7 @@ func (d *Doctor) Examine(ctx context.Context) []Finding {
 		}
 	} else {
 		defer pool.Close()
-		d.db = pool
+		d.db, d.pool = pool, pool
 		d.server(ctx)
 		d.pending(ctx)
 		d.wraparound(ctx)

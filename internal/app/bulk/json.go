@@ -1,0 +1,91 @@
+package bulk
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/base/units"
+)
+
+// objects turns JSON objects into rows.
+type objects struct {
+	*columns
+	members strict.Members
+	cells   []cell
+}
+
+func (o *objects) row(line int, text []byte) row {
+	if !utf8.Valid(text) {
+		return row{line: line, err: errors.New("is not valid UTF-8: correct it, or name the file's encoding with --encoding")}
+	}
+	input := string(text)
+	if o.clean != nil {
+		text = o.clean(text)
+	}
+	o.cells = o.cells[:0]
+	err := o.members.Each(text, o.add)
+	return row{line, input, o.cells, err}
+}
+
+func (o *objects) add(name, value string, isString bool) error {
+	key, err := o.resolve(name, "key")
+	if key == "" {
+		return err
+	}
+	if len(o.cells) == maxColumns {
+		return fmt.Errorf("has more than %d keys", maxColumns)
+	}
+	if err := o.clash(key, o.cells); err != nil {
+		return err
+	}
+	c := cell{key, value, literal}
+	if isString {
+		c.form = quoted
+	}
+	o.cells = append(o.cells, c)
+	return nil
+}
+
+// jsonLines reads one object from each line, so that a bad line doesn't affect the next.
+type jsonLines struct {
+	in   *splitter
+	noun string
+	row  func(line int, text []byte) row
+}
+
+func (l *jsonLines) next() (row, error) {
+	for {
+		p, err := l.in.next()
+		if err != nil {
+			return row{}, err
+		}
+		if p.long {
+			return row{line: p.from, err: fmt.Errorf("is longer than %s: write one %s a line", units.Bytes(maxRecord), l.noun)}, nil
+		}
+		if text := bytes.TrimSpace(bytes.TrimPrefix(p.text, []byte(byteOrderMark))); len(text) > 0 {
+			return l.row(p.from, text), nil
+		}
+	}
+}
+
+// jsonValues reads objects that stand in arrays or follow each other. After a mistake of syntax nobody can tell where
+// the next object begins, so such a mistake ends the input.
+type jsonValues struct {
+	in  *strict.Values
+	row func(line int, text []byte) row
+}
+
+func (v *jsonValues) next() (row, error) {
+	value, line, err := v.in.Next()
+	switch {
+	case errors.Is(err, io.EOF):
+		return row{}, err
+	case err != nil:
+		return row{}, inputError("the JSON can't be read beyond line %d: %v", line, err)
+	}
+	return v.row(line, value), nil
+}

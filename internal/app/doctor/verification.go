@@ -1,0 +1,18 @@
+package doctor
+
+import (
+	"context"
+	"strings"
+)
+
+// verifyingRole warns of a role that keeps the default from taking effect. If a setting needs the same privileges, the
+// check of privileges fails instead.
+func (d *Doctor) verifyingRole(ctx context.Context) {
+	if d.Afterwards || !d.Config.ConfirmsAny() {
+		return
+	}
+	if missing, err := d.lacks(ctx, needsAfterwards); err == nil && len(missing) > 0 { // the check of privileges reports an error
+		d.add("verification", Warn, "run weir migrate roles, or set reconcile.enabled to false",
+			"what Stripe counts isn't verified, since the role lacks %s", strings.Join(missing, ", "))
+	}
+}

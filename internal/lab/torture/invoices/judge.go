@@ -1,0 +1,145 @@
+package invoices
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// judge compares the finalized lines with the model, and weir's reports with both.
+func (w *world) judge(ctx context.Context) (result Result, err error) {
+	finalized, err := w.stripe.finalized()
+	if err != nil {
+		return result, err
+	}
+	said, err := w.statements(ctx)
+	if err != nil {
+		return result, err
+	}
+	var wrong []error
+	var before outcome
+	for _, l := range w.lines() {
+		o := outcome{line: l, owed: l.value(l.rows()), billed: &billed{customer: l.customer, end: l.end}}
+		o.blurred = w.blurred(l, l.opens) || w.blurred(l, l.closes) || l.shares() && before.blurred
+		if !l.dropped {
+			i := slices.IndexFunc(finalized, l.is)
+			if i < 0 {
+				return result, fmt.Errorf("the sandbox has finalized no line for %v", l)
+			}
+			o.billed = finalized[i]
+			finalized = slices.Delete(finalized, i, i+1)
+			result.count(w.plan, o)
+		}
+		said.about(&o)
+		o.floats = (l.removed && l.repeated(l.rows()) || l.meter.repeat && l.movesWithin()) && !w.repeats(l) || before.floats && before.removed
+		result.Carried += min(int(o.carried), 1)
+		if problem := w.verdict(o, before); problem != "" {
+			least, most := w.bounds(l)
+			wrong = append(wrong, fmt.Errorf("%s: %v: the model has %v, the runs allow %v to %v, the invoice has %v; weir says %v, lists %v and has carried %v",
+				problem, l, o.owed, least, most, o.billed.quantity, o.report, o.listed, o.carried))
+			w.explain(ctx, wrong[len(wrong)-1], l)
+		}
+		before = o
+	}
+	for _, b := range finalized {
+		if b.quantity != 0 && !b.end.After(w.end().Add(spread)) {
+			wrong = append(wrong, fmt.Errorf("%s: the model has no line for %+v", wrongBill, *b))
+		}
+	}
+	return result, errors.Join(wrong...)
+}
+
+// verdict returns what is wrong with a line, or "". The line before it is that of the old price, if it has one.
+func (p *plan) verdict(o, before outcome) string {
+	switch {
+	case o.dropped:
+		// weir waits for the period of a flexible subscription, which may bill items that it no longer shows.
+		waits := o.listed == 0 && slices.ContainsFunc(o.tenant.subscriptions, func(s *subscription) bool { return s.flexible })
+		if !o.blurred && !p.rules.WholePeriodLines && !waits && o.listed != o.owed {
+			return wrongList
+		}
+		return ""
+	case o.floats && !slices.ContainsFunc(o.rows(), o.has):
+		return ""
+	case o.blurred: // weir can't know by how much it is wrong, but must not call it right
+		if o.billed.quantity != o.owed && !o.misleads() && (o.report == nil || o.report.Status == "equal") {
+			return wrongReport + " of a blurred line"
+		}
+		return ""
+	}
+	if least, most := p.bounds(o.line); o.billed.quantity < least || o.billed.quantity > most {
+		return wrongBill
+	}
+	if least, most := p.mayCarry(o); o.carried < least || o.carried > most {
+		return wrongCarry
+	}
+	if o.report != nil && o.listed != -o.report.Difference-o.carried {
+		return wrongList
+	}
+	switch {
+	case o.removed && (o.meter.name == maximum || o.meter.name == unique) && !p.allTimely(o.line):
+		return "" // judged with the next line
+	case o.shares() && !p.settled(o.line):
+		return unreported(before, o)
+	}
+	return unreported(o)
+}
+
+// unreported returns a problem unless weir reports exactly by how much some lines together differ from the model.
+func unreported(lines ...outcome) string {
+	var rest quantity
+	for _, o := range lines {
+		switch {
+		case o.misleads():
+			return ""
+		case o.report == nil:
+			return wrongReport
+		case o.report.Status == "differs" && len(o.report.Causes) == 0:
+			return wrongReport + " without a cause"
+		}
+		rest += o.billed.quantity - o.owed - o.report.Difference
+	}
+	if rest != 0 {
+		return wrongReport
+	}
+	return ""
+}
+
+func (r *Result) count(p *plan, o outcome) {
+	r.Lines++
+	if least, most := p.bounds(o.line); o.blurred {
+		r.Blurred++
+	} else if o.owed != 0 && least == o.owed && most == o.owed {
+		r.Strict++
+	}
+	if o.billed.quantity != o.owed {
+		r.Differ++
+	}
+}
+
+// is reports whether Stripe's line is the model's. A line with a metered price shows minutes.
+func (l *line) is(b *billed) bool {
+	if b.meter == "" {
+		return b.customer == l.customer && l.removed && b.end.Equal(l.end)
+	}
+	return b.customer == l.customer && b.meter == l.meter.name && b.end.Equal(l.end.Truncate(time.Minute))
+}
+
+func (l *line) String() string {
+	return fmt.Sprintf("%s of %s from %s to %s", l.meter.name, l.customer, stamp(l.start), stamp(l.end))
+}
+
+// Result counts the lines of a seed.
+type Result struct {
+	Lines   int // that the model has computed
+	Strict  int // of those, lines with usage that had to equal the model
+	Blurred int // lines with usage that was counted before weir could know their bounds
+	Carried int // lines from which relays have carried usage forward
+	Differ  int // lines that differ, because usage was late
+}
+
+func (r Result) String() string {
+	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried", r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried)
+}

@@ -1,0 +1,166 @@
+package invoices
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// This file says what the seed's runs let a line have. It looks only at the plan, never at what weir did.
+
+const (
+	// horizon is how long weir may send an item again, less the hour by which it rounds.
+	horizon = 22 * time.Hour
+	// stripeTakes is how old usage may be, less a day.
+	stripeTakes = 34 * 24 * time.Hour
+	// longestWait is more than any meter's every.
+	longestWait = 25 * time.Hour
+)
+
+// timely reports whether a row has to be on a line: whether a healthy run comes in time, at which the row is due.
+func (p *plan) timely(r *row, l *line) bool {
+	known := p.known(l.closes)
+	var counted, tried time.Time // the first healthy run; the first of the faulty ones since
+	for _, u := range p.runs {
+		switch {
+		case u.fault == absent || u.at.Before(r.recorded):
+			continue
+		case u.at.Add(spread + p.lag).After(l.fixed), u.at.Sub(r.at) > stripeTakes, !tried.IsZero() && u.at.Sub(tried) > horizon:
+			return false
+		case u.fault != healthy:
+			tried = earliest(tried, u.at)
+			continue
+		}
+		ending := l.end.Sub(u.at) <= 2*time.Minute
+		if ending && (!u.at.Before(known) || l.closes.flushed && u.at.Before(l.end)) || !counted.IsZero() && u.at.Sub(counted) > longestWait {
+			return true
+		}
+		counted, tried = earliest(counted, u.at), time.Time{}
+	}
+	return false
+}
+
+// earliest returns the first time, unless it is zero.
+func earliest(first, next time.Time) time.Time {
+	if first.IsZero() {
+		return next
+	}
+	return first
+}
+
+// known returns from when weir knows a bound: once it is inserted, or once a run that reaches Stripe is due to ask.
+func (p *plan) known(b bound) time.Time {
+	if b.inserted {
+		return b.told
+	}
+	var before time.Time
+	for _, u := range p.runs {
+		if u.fault == absent {
+			continue
+		}
+		if u.fault != outage && u.at.After(b.told) && u.at.Sub(before) > p.learnEvery+spread {
+			return u.at
+		}
+		before = u.at
+	}
+	return p.runs[len(p.runs)-1].at.Add(time.Second)
+}
+
+// blurred reports whether usage from a bound's minute on may have been counted before weir knew the bound. weir bills a
+// window with usage on both sides in the later period, so the ledger alone doesn't say what the lines around it owe.
+func (p *plan) blurred(l *line, b bound) bool {
+	known := p.known(b)
+	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(r *row) bool {
+		return !r.at.Before(b.at.Truncate(time.Minute)) && slices.ContainsFunc(p.runs, func(u run) bool {
+			return u.fault != absent && !u.at.Before(r.recorded) && u.at.Before(known)
+		})
+	})
+}
+
+// possible reports whether any relay ran between the recording of a row and the fixing of a line.
+func (p *plan) possible(r *row, l *line) bool {
+	return slices.ContainsFunc(p.runs, func(u run) bool {
+		return u.fault != absent && !u.at.Before(r.recorded) && !u.at.Add(p.lag).After(l.fixed)
+	})
+}
+
+// repeats reports whether a level has to be repeated on a line: a healthy run within it knows its start and the level.
+func (p *plan) repeats(l *line) bool {
+	ready, until, counted := p.known(l.opens), l.end, false
+	if renewed := p.known(p.planned(l.period.planned, l.period.start)); renewed.After(ready) { // the subscription goes on
+		ready = renewed
+	}
+	if l.movesWithin() {
+		until = l.tenant.moved
+	}
+	var recorded time.Time
+	for _, r := range l.rows() {
+		if r.at.Before(l.start) {
+			recorded = r.recorded
+		}
+	}
+	for _, u := range p.runs {
+		if u.fault == healthy && counted && u.at.After(l.start) && !u.at.Before(ready) && u.at.Before(until) {
+			return p.timely(&row{at: l.start, recorded: l.start}, l)
+		}
+		counted = counted || u.fault == healthy && !u.at.Before(recorded)
+	}
+	return false
+}
+
+func (l *line) movesWithin() bool {
+	return l.tenant.moved.After(l.start) && l.tenant.moved.Before(l.end)
+}
+
+// bounds returns the least and the most that a line may have. If all its rows are timely, both are its value.
+func (p *plan) bounds(l *line) (least, most quantity) {
+	if l.meter.name == last && l.repeated(l.rows()) && !p.repeats(l) {
+		return 0, math.MaxInt64
+	}
+	var low, high []*row
+	for _, r := range l.rows() {
+		switch {
+		case p.timely(r, l):
+			low, high = append(low, r), append(high, r)
+		case !p.possible(r, l) && !l.meter.repeat:
+		case l.meter.name == last: // any level on the way
+			return 0, math.MaxInt64
+		case r.lowers != nil && !slices.Contains(low, r.lowers):
+		case r.value < 0 || r.lowers != nil:
+			low = append(low, r)
+		default:
+			high = append(high, r)
+		}
+	}
+	// A maximum is sent in gains. If an earlier one may be stuck, a later, timely row doesn't make up for it.
+	stuck := l.meter.name == maximum && slices.ContainsFunc(high, func(r *row) bool {
+		return !slices.Contains(low, r) && slices.ContainsFunc(low, func(later *row) bool { return later.recorded.After(r.recorded) && p.timely(later, l) })
+	})
+	if stuck {
+		low = nil
+	}
+	if l.shares() {
+		if p.settled(l) {
+			return l.reached(low, l.end) - l.reached(high, l.start), l.reached(high, l.end) - l.reached(low, l.start)
+		}
+		return 0, l.reached(high, l.end)
+	}
+	return l.value(low), l.value(high)
+}
+
+// shares reports whether a line bills what a maximum or a number of keys has gained since a price change.
+func (l *line) shares() bool {
+	return (l.meter.name == maximum || l.meter.name == unique) && l.begins.Before(l.start)
+}
+
+// settled reports whether all usage before the price change of such a line was timely. If not, a gain may be at either
+// price, and only the sum of the period's lines is known.
+func (p *plan) settled(l *line) bool {
+	old := *l
+	old.start, old.end, old.closes, old.fixed = l.begins, l.start, l.opens, l.start
+	return p.allTimely(&old)
+}
+
+func (p *plan) allTimely(l *line) bool {
+	return !slices.ContainsFunc(l.rows(), func(r *row) bool { return !p.timely(r, l) })
+}
