@@ -8,16 +8,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
-// cursor is a row of weir.subscriptions. New rows are those of the transactions that were running at its snapshot, and
+// position is a row of weir.subscriptions. New rows are those of the transactions that were running at its snapshot, and
 // of all from xmax on.
-type cursor struct {
-	name    string
-	xmax    string
-	running string // an array of xid8
-	due     bool   // there are staged rows to enqueue, or it is time for the heartbeat
+type position struct {
+	name     string
+	snapshot cursor.Snapshot
+	due      bool // there are staged rows to enqueue, or it is time for the heartbeat
 }
 
 var (
@@ -26,34 +25,36 @@ var (
 	errCopied  = errors.New("its rows carry transaction ids that this server hasn't given out, as after a dump: subscribe again, as docs/subscriptions.md shows under Copies")
 )
 
-const readSQL = `
-SELECT pg_snapshot_xmax(snapshot)::text, ARRAY(SELECT pg_snapshot_xip(snapshot))::text,
+var stateSQL = cursor.StateSQL(`'subscription_' || name`)
+
+var readSQL = `
+SELECT snapshot::text,
        cut_at NOT BETWEEN now() - make_interval(secs => $2) AND clock_timestamp()
        OR EXISTS (SELECT FROM weir.staged_rows WHERE subscription = $1 AND retry_at <= now()),
-       copied, pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())
+       ` + stateSQL + `
   FROM weir.subscriptions
  WHERE name = $1`
 
 // readCursor reads a subscription's cursor.
-func readCursor(ctx context.Context, tx pgx.Tx, name string) (cursor, error) {
-	c := cursor{name: name}
-	var copied, rewound bool
-	err := tx.QueryRow(ctx, readSQL, name, heartbeat.Seconds()).Scan(&c.xmax, &c.running, &c.due, &copied, &rewound)
+func readCursor(ctx context.Context, tx pgx.Tx, name string) (position, error) {
+	c := position{name: name}
+	var state cursor.State
+	err := tx.QueryRow(ctx, readSQL, name, heartbeat.Seconds()).Scan(&c.snapshot, &c.due, &state)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return c, errUnknown
-	case copied:
+	case state == cursor.Copied:
 		return c, errCopied
-	case rewound:
+	case state == cursor.Rewound:
 		return c, errRewound
 	}
 	return c, err
 }
 
 // latchSQL has Postgres compute copied again, which makes it true.
-const latchSQL = `UPDATE weir.subscriptions SET cut_at = cut_at WHERE name = $1 AND 'subscription_' || name NOT IN (` + catalog.Guarded + `)`
+var latchSQL = `UPDATE weir.subscriptions SET cut_at = cut_at WHERE name = $1 AND NOT copied AND ` + stateSQL + ` = 'copied'`
 
-// latch ends tx. It keeps a subscription stopped after errRewound, unless triggers record the rows that get old ids.
+// latch ends tx. It keeps a subscription stopped after errCopied, also once the server's ids have caught up with its cursor.
 func latch(ctx context.Context, tx pgx.Tx, name string) error {
 	if _, err := tx.Exec(ctx, latchSQL, name); err != nil {
 		return err
@@ -63,19 +64,16 @@ func latch(ctx context.Context, tx pgx.Tx, name string) error {
 
 // newSQL is the new rows of the view %[1]s. The first condition lets a partial index serve.
 const newSQL = `
-    SELECT key, xact FROM %[1]s WHERE xact > '0' AND xact >= $1::text::xid8
+    SELECT key, xact FROM %[1]s WHERE xact > '0' AND xact >= $1::bigint::text::xid8
      UNION ALL
-    SELECT key, xact FROM %[1]s WHERE xact > '0' AND xact = ANY ($2::text::xid8[])`
+    SELECT key, xact FROM %[1]s WHERE xact > '0' AND xact = ANY ($2::bigint[]::text::xid8[])`
 
-// No transaction of this server can have written a visible row with an id that the snapshot takes for running.
-const behindSQL = `
-SELECT EXISTS (` + newSQL + `),
-       EXISTS (SELECT FROM %[1]s WHERE xact > '0' AND xact >= pg_snapshot_xmax(pg_current_snapshot()))`
+const behindSQL = `SELECT EXISTS (` + newSQL + `), %[2]s`
 
 // behind reports whether there are new rows. It also locks the view, whose shape then stays as it is.
-func (c cursor) behind(ctx context.Context, tx pgx.Tx) (behind bool, err error) {
+func (c position) behind(ctx context.Context, tx pgx.Tx) (behind bool, err error) {
 	var foreign bool
-	err = tx.QueryRow(ctx, fmt.Sprintf(behindSQL, viewName(c.name)), c.xmax, c.running).Scan(&behind, &foreign)
+	err = tx.QueryRow(ctx, fmt.Sprintf(behindSQL, viewName(c.name), cursor.ForeignSQL(viewName(c.name))), c.snapshot.Xmax, c.snapshot.Running).Scan(&behind, &foreign)
 	if foreign {
 		return false, errCopied
 	}
@@ -101,8 +99,8 @@ UPDATE weir.subscriptions
  WHERE name = $3`
 
 // stage records the keys of the new rows, and moves the cursor past them.
-func (c cursor) stage(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, fmt.Sprintf(stageSQL, viewName(c.name)), c.xmax, c.running, c.name)
+func (c position) stage(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, fmt.Sprintf(stageSQL, viewName(c.name)), c.snapshot.Xmax, c.snapshot.Running, c.name)
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "23502" && pg.ColumnName == "key" { // not_null_violation
 		return errors.New("the column key of its view is NULL in a row: select the table's primary key")
 	}

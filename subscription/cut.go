@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
 // Cut stages the new rows of a subscription, and enqueues the next page of staged rows, in one transaction. If there is
@@ -17,7 +19,7 @@ func Cut(ctx context.Context, db DB, name string) (Result, error) {
 		return Result{}, err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has committed, or has nothing to keep
-	if work, err := look(ctx, tx, name); errors.Is(err, errRewound) {
+	if work, err := look(ctx, tx, name); errors.Is(err, errCopied) {
 		return Result{}, errors.Join(err, latch(ctx, tx, name))
 	} else if err != nil || !work {
 		return Result{}, err
@@ -60,20 +62,6 @@ func Rehearse(ctx context.Context, db DB, name string) error {
 	return nil
 }
 
-// beginSQL gives the view an ordinary planner that prefers indexes. A relay that freezes in a cut loses its lock. A commit
-// that isn't durable could be lost in a crash after its items were sent.
-const beginSQL = `
-SET LOCAL lock_timeout = '2s';
-SET LOCAL idle_in_transaction_session_timeout = '30s';
-SET LOCAL synchronous_commit = on;
-SET LOCAL plan_cache_mode = auto;
-SET LOCAL enable_seqscan = off;
-SET LOCAL jit = off;
-SET LOCAL enable_hashjoin = on;
-SET LOCAL seq_page_cost = 1;
-SET LOCAL random_page_cost = 1.1;
-SET LOCAL cpu_index_tuple_cost = 0.005`
-
 // begin begins a transaction in which each statement takes its snapshot after its locks. With an older snapshot, a table
 // that ALTER TABLE has rewritten would look empty.
 func begin(ctx context.Context, db DB) (pgx.Tx, error) {
@@ -81,7 +69,7 @@ func begin(ctx context.Context, db DB) (pgx.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := tx.Exec(ctx, beginSQL); err != nil {
+	if _, err := tx.Exec(ctx, cursor.Settings); err != nil {
 		return nil, errors.Join(err, tx.Rollback(context.WithoutCancel(ctx)))
 	}
 	return tx, nil

@@ -7,17 +7,18 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/machine"
 )
 
-// cursor is the row of weir.cursors: up to which transactions usage has been counted.
-type cursor struct {
+// position is the row of weir.cursors: up to which transactions usage has been counted.
+type position struct {
 	source   string
 	cut      int64
-	snapshot snapshot // what has been counted
-	history  string   // the one that the cut runs in
-	failure  string   // why it lists committed transactions as running
-	moved    bool     // it isn't the one of the cut before
+	snapshot cursor.Snapshot // what has been counted
+	history  string          // the one that the cut runs in
+	failure  string          // why it lists committed transactions as running
+	moved    bool            // it isn't the one of the cut before
 }
 
 // beginSQL comes first in a cut.
@@ -25,42 +26,26 @@ type cursor struct {
 // THE ORDER MATTERS: the lock comes before the transaction's snapshot. A cut that waited for a rewriting ALTER TABLE
 // under an older snapshot would see an empty table, and move the cursor past its rows. If somebody truncates the edges
 // or customers and fills them again, it would bill as if there were none.
-//
-// A commit that isn't durable could be lost in a crash after its items were sent. A relay that freezes in a cut loses its
-// lock, so that another one counts.
-const beginSQL = `
-SET LOCAL lock_timeout = '2s';
+const beginSQL = cursor.Settings + `
 LOCK TABLE ONLY %s, weir.edges, weir.customers IN ACCESS SHARE MODE;
-SET LOCAL synchronous_commit = on;
-SET LOCAL idle_in_transaction_session_timeout = '30s';
-SET LOCAL plan_cache_mode = auto;
-SET LOCAL enable_seqscan = off;
-SET LOCAL jit = off;
 SET LOCAL enable_indexscan = on;
 SET LOCAL enable_bitmapscan = on;
 SET LOCAL enable_tidscan = on;
 SET LOCAL enable_nestloop = on;
-SET LOCAL enable_hashjoin = on;
 SET LOCAL enable_hashagg = on;
 SET LOCAL enable_sort = off;
 SET LOCAL max_parallel_workers_per_gather = 0;
-SET LOCAL seq_page_cost = 1;
-SET LOCAL random_page_cost = 1.1;
-SET LOCAL cpu_index_tuple_cost = 0.005;
 SET LOCAL work_mem = '64MB'`
 
-// copiedSQL tells whether the cursor's transaction ids are those of another server, or of this one before it was left
-// for a while. A promoted standby, a restored backup and pg_upgrade go on with the ids, and have the cursor that belongs
-// to their rows. After a dump, ids that the cursor takes for counted are given out again.
-const copiedSQL = `(copied OR pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot()))`
+var stateSQL = cursor.StateSQL(`'source_' || source`)
 
 // readSQL takes the transaction's snapshot. Through a pooler it was taken before the lock; the files of the tables %s
 // tell whether one was rewritten in between.
-const readSQL = `
+var readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
        OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
-       ` + copiedSQL + `, ` + rewoundSQL + `, written_at < pg_postmaster_start_time()
+       ` + stateSQL + `, written_at < pg_postmaster_start_time()
   FROM weir.cursors
  WHERE source = $1`
 
@@ -68,28 +53,22 @@ SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, 
 const partsSQL = `SELECT c.* FROM weir.usage_partitions p JOIN pg_class c ON c.relname = p.name AND c.relnamespace = 'weir'::regnamespace`
 
 // read returns the cursor of a source, and the snapshot of the transaction.
-func read(ctx context.Context, tx pgx.Tx, source string) (c cursor, now snapshot, err error) {
+func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor.Snapshot, err error) {
 	tables := partsSQL
 	if source != Own {
 		tables = catalog.Behind("'" + relation(source) + "'")
 	}
 	c.source = source
-	var counted, current, was string
-	var rewritten, copied, restarted bool
-	var rewound uint64
-	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &counted, &current, &was, &c.history, &rewritten, &copied, &rewound, &restarted); err != nil {
+	var was string
+	var rewritten, restarted bool
+	var state cursor.State
+	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted); err != nil {
 		return c, now, fmt.Errorf("cursor: %w", err)
 	}
 	if rewritten {
 		return c, now, fmt.Errorf("%w: it is being rewritten", ErrBusy)
 	}
-	if copied {
-		return c, now, stopped(source, rewound)
-	}
-	if c.snapshot, err = parseSnapshot(counted); err != nil {
-		return c, now, err
-	}
-	if now, err = parseSnapshot(current); err != nil {
+	if err := stopped(source, state); err != nil {
 		return c, now, err
 	}
 	if restarted && source == Own {
@@ -111,7 +90,7 @@ SELECT cut
    FOR UPDATE NOWAIT`
 
 // lock keeps other cuts out. It fails if one of them has moved the cursor.
-func (c cursor) lock(ctx context.Context, tx pgx.Tx) error {
+func (c position) lock(ctx context.Context, tx pgx.Tx) error {
 	if err := tx.QueryRow(ctx, lockSQL, c.source, c.cut).Scan(&c.cut); err != nil {
 		return fmt.Errorf("lock the cursor: %w", err)
 	}
@@ -126,7 +105,7 @@ UPDATE weir.cursors
    AND cut = $2`
 
 // move records that the transactions of to are counted, and rows of them.
-func (c cursor) move(ctx context.Context, tx pgx.Tx, to snapshot, rows int64, failure string) error {
+func (c position) move(ctx context.Context, tx pgx.Tx, to cursor.Snapshot, rows int64, failure string) error {
 	tag, err := tx.Exec(ctx, moveSQL, c.source, c.cut, to.String(), rows, c.history, failure)
 	if err != nil {
 		return fmt.Errorf("move the cursor: %w", err)

@@ -110,21 +110,21 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 	if _, err := tx.Exec(ctx, fmt.Sprintf(beginSQL, relation(source))); err != nil {
 		return done, err
 	}
-	cursor, now, err := read(ctx, tx, source)
+	at, now, err := read(ctx, tx, source)
 	if err != nil {
 		return done, err
 	}
-	c.unmapped = c.unmapped.still(cursor.snapshot, began)
+	c.unmapped = c.unmapped.still(at.snapshot, began)
 	var suspects []string
-	if search || began.After(c.aside.until) || cursor.failure == "" {
+	if search || began.After(c.aside.until) || at.failure == "" {
 		suspects, c.aside = c.aside.tenants, aside{}
 	}
 	if err := c.aside.set(ctx, tx); err != nil {
 		return done, err
 	}
 	// A transaction that still runs shows no rows, and may have millions that the index would lead to.
-	from := cursor.snapshot.ending(now.running)
-	work, err := look(ctx, tx, c.aside, source, c.modes(), from.ending(c.unmapped.ids), now)
+	from := at.snapshot.Ending(now.Running)
+	work, err := look(ctx, tx, c.aside, source, c.modes(), from.Ending(c.unmapped.ids), now)
 	if err != nil {
 		return done, err
 	}
@@ -136,15 +136,15 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		c.placed = c.placed && done.Locked != ""
 	}
 	work.strays = work.strays && (!locks || !c.placed) && len(c.aside.tenants) == 0
-	if !work.any() && !cursor.moved && (cursor.failure == "" || len(c.unmapped.ids)+len(c.aside.tenants) > 0) {
-		return Cut{Next: work.next, Running: work.others, Failure: cursor.failure}, tx.Rollback(ctx)
+	if !work.any() && !at.moved && (at.failure == "" || len(c.unmapped.ids)+len(c.aside.tenants) > 0) {
+		return Cut{Next: work.next, Running: work.others, Failure: at.failure}, tx.Rollback(ctx)
 	}
-	if err := cursor.lock(ctx, tx); err != nil {
+	if err := at.lock(ctx, tx); err != nil {
 		return done, err
 	}
 	to := now
 	if work.first != 0 {
-		to = now.before(work.first + cmp.Or(c.span, firstSpan))
+		to = now.Before(work.first + cmp.Or(c.span, firstSpan))
 	}
 	done.Running = work.others
 	c.wrote = true
@@ -170,7 +170,7 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 			}
 		}
 		// Else usage from before the request may be left.
-		return c.emit(ctx, tx, a, work.flush && to.xmax == now.xmax, &done)
+		return c.emit(ctx, tx, a, work.flush && to.Xmax == now.Xmax, &done)
 	}
 	if search {
 		if suspects, err = tenants(ctx, tx, newRows(source, from, to, c.unmapped.ids)); err != nil {
@@ -195,17 +195,17 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		c.placed = c.placed || work.strays
 	}
 	done.Failure = cmp.Or(c.unmapped.failure(), c.aside.failure())
-	if err := cursor.move(ctx, tx, to.keeping(c.unmapped.ids), done.Rows, done.Failure); err != nil {
+	if err := at.move(ctx, tx, to.Keeping(c.unmapped.ids), done.Rows, done.Failure); err != nil {
 		return done, err
 	}
 	if err := tx.Commit(ctx); err != nil {
 		return done, fmt.Errorf("commit: %w", err)
 	}
-	if to.xmax < now.xmax {
+	if to.Xmax < now.Xmax {
 		done.More = true
 	}
 	if work.first != 0 {
-		c.adapt(to.xmax-work.first, time.Since(began), done.More)
+		c.adapt(to.Xmax-work.first, time.Since(began), done.More)
 	}
 	return done, nil
 }

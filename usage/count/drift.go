@@ -2,7 +2,8 @@ package count
 
 import (
 	"context"
-	"fmt"
+
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
 // MendDrift says what to do about Progress.Drift.
@@ -21,10 +22,6 @@ SELECT ARRAY(
            OR drift IS NOT NULL
         ORDER BY name)`
 
-// aheadSQL tells whether %s has a row of a transaction that hasn't happened. No cut finds it until the server gets to that
-// id, which may take years.
-const aheadSQL = `SELECT (SELECT xact FROM %s WHERE xact >= pg_snapshot_xmax(pg_current_snapshot()) ORDER BY xact LIMIT 1) IS NOT NULL`
-
 func readDrift(ctx context.Context, db Queryer, sources []SourceProgress) (drift []string, err error) {
 	if err := db.QueryRow(ctx, driftSQL).Scan(&drift); err != nil {
 		return nil, err
@@ -32,7 +29,7 @@ func readDrift(ctx context.Context, db Queryer, sources []SourceProgress) (drift
 	for _, s := range sources {
 		if s.Source != Own {
 			var problem string
-			if err := db.QueryRow(ctx, `SELECT coalesce(weir.view_problem($1), '')`, "source_"+s.Source).Scan(&problem); err != nil {
+			if err := db.QueryRow(ctx, `SELECT problem FROM weir.view_problem($1)`, "source_"+s.Source).Scan(&problem); err != nil {
 				return nil, err
 			}
 			if problem != "" {
@@ -43,7 +40,7 @@ func readDrift(ctx context.Context, db Queryer, sources []SourceProgress) (drift
 			continue // its rows may not be there to read, and in a copy all ids are another server's
 		}
 		var ahead bool
-		if err := db.QueryRow(ctx, fmt.Sprintf(aheadSQL, s.Relation())).Scan(&ahead); err != nil {
+		if err := db.QueryRow(ctx, `SELECT `+cursor.ForeignSQL(s.Relation())).Scan(&ahead); err != nil {
 			return nil, err
 		}
 		if ahead {

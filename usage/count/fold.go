@@ -6,13 +6,15 @@ import (
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
 // This file adds the rows that became visible since the last cut to their windows.
 
 // fold counts the rows of a source that became visible between two snapshots, except those of some transactions, and
 // returns their number. With locks, the usage of windows that somebody else has locked becomes strays.
-func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
+func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to cursor.Snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
 	g, err := readGrouping(ctx, tx)
 	if err != nil {
 		return 0, fmt.Errorf("meters: %w", err)
@@ -41,12 +43,12 @@ func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to snaps
 // A visible row of the first range began after the older snapshot, and one of the second had not ended then: so each is
 // counted once. The ids are written out, since the planner finds the partitions by them. It joins the two ranges in a
 // bitmap, and reads the rows a page at a time.
-func newRows(source string, from, to snapshot, except []uint64) string {
+func newRows(source string, from, to cursor.Snapshot, except []uint64) string {
 	others := ""
 	if len(except) > 0 {
-		others = " AND xact <> ALL ('{" + list(except) + "}'::xid8[])"
+		others = " AND xact <> ALL ('{" + cursor.List(except) + "}'::xid8[])"
 	}
-	return rowsSQL(source, fmt.Sprintf("(xact >= '%d' AND xact < '%d'", from.xmax, to.xmax)+" OR "+among(from.running)+")"+others)
+	return rowsSQL(source, fmt.Sprintf("(xact >= '%d' AND xact < '%d'", from.Xmax, to.Xmax)+" OR "+among(from.Running)+")"+others)
 }
 
 // among returns the condition that a row belongs to one of the transactions.
@@ -54,5 +56,5 @@ func among(ids []uint64) string {
 	if len(ids) == 0 {
 		return "false" // for an empty array, the planner keeps all partitions
 	}
-	return "xact = ANY ('{" + list(ids) + "}'::xid8[])"
+	return "xact = ANY ('{" + cursor.List(ids) + "}'::xid8[])"
 }

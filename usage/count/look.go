@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
 // work says what the next cut has to do.
@@ -33,8 +35,8 @@ SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AN
   FROM (` + nextSQL + `) n`
 
 // look finds out what there is to do. It writes nothing: the log of a database in which nothing happens stays as it is.
-func look(ctx context.Context, tx pgx.Tx, a aside, source, modes string, from, to snapshot) (w work, err error) {
-	sql := fmt.Sprintf(a.in(lookSQL), from.xmax, to.xmax, among(from.running), from.xmin, to.xmin, relation(source), source)
+func look(ctx context.Context, tx pgx.Tx, a aside, source, modes string, from, to cursor.Snapshot) (w work, err error) {
+	sql := fmt.Sprintf(a.in(lookSQL), from.Xmax, to.Xmax, among(from.Running), from.Xmin, to.Xmin, relation(source), source)
 	var next *time.Time
 	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol, modes).Scan(&w.first, &w.late, &w.strays, &w.due, &next, &w.closed, &w.flush, &w.others); err != nil {
 		return w, fmt.Errorf("look for usage: %w", err)

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -51,8 +52,8 @@ type Waiting struct {
 }
 
 // cursorSQL asks for first rows in the order of the index. Asked whether any exists, the planner would read them all.
-const cursorSQL = `
-SELECT source, rows, cut_at, ` + copiedSQL + `, ` + rewoundSQL + `,
+var cursorSQL = `
+SELECT source, rows, cut_at, ` + stateSQL + `,
        (SELECT xact FROM %[1]s WHERE xact >= pg_snapshot_xmax(snapshot) ORDER BY xact LIMIT 1) IS NOT NULL
        OR EXISTS (SELECT FROM pg_snapshot_xip(snapshot) running (xid)
                    WHERE pg_visible_in_snapshot(running.xid, pg_current_snapshot())
@@ -131,13 +132,12 @@ func progress(ctx context.Context, db Queryer, source string) (s SourceProgress,
 			rows = "(SELECT NULL::xid8 AS xact) r" // they may not be there to read
 		}
 	}
-	var copied bool
-	var rewound uint64
+	state := cursor.Fits
 	var failure string
-	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &copied, &rewound, &s.Uncounted, &failure)
+	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &state, &s.Uncounted, &failure)
 	s.Problem = cmp.Or(s.Problem, failure)
-	if copied {
-		s.Problem = stopped(source, rewound).Error()
+	if why := stopped(source, state); why != nil {
+		s.Problem = why.Error()
 	}
 	return s, err
 }

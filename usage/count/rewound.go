@@ -8,25 +8,21 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
 // This file deals with a server whose transaction ids went backwards, as after pg_resetwal -x. Its new rows get ids that
 // the cursor takes for counted.
 
-// rewoundSQL is the id that the server has to reach before a source counts again, if the triggers of its table record
-// the rows until then. Otherwise it is 0.
-const rewoundSQL = `
-CASE WHEN NOT copied AND pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot())
-      AND 'source_' || source IN (` + catalog.Guarded + `)
-     THEN pg_snapshot_xmax(snapshot)::text::bigint ELSE 0 END`
-
-// stopped says why the cursor of a source doesn't fit the server's transaction ids. rewound is the value of rewoundSQL.
-func stopped(source string, rewound uint64) error {
-	if rewound == 0 {
+// stopped says why the cursor of a source doesn't fit the server's transaction ids, or returns nil if it does.
+func stopped(source string, state cursor.State) error {
+	switch state {
+	case cursor.Copied:
 		return &CopiedError{source}
+	case cursor.Rewound:
+		return errors.New("nothing is counted, since the server's transaction ids went backwards: counting resumes when they pass the cursor; see docs/tables.md")
 	}
-	return fmt.Errorf("nothing is counted, since the server's transaction ids went backwards: counting resumes at id %d; see docs/tables.md", rewound)
+	return nil
 }
 
 // reusedSQL looks among the last rows before a cursor that is older than the server's start for one that is younger.
@@ -35,9 +31,9 @@ SELECT coalesce(bool_or(inserted_at > pg_postmaster_start_time() AND pg_visible_
   FROM (SELECT xact, inserted_at FROM weir.usage WHERE xact < '%d' ORDER BY xact DESC LIMIT 1000) r`
 
 // reused returns a CopiedError if the ids went backwards and have caught up again while no relay ran.
-func (c cursor) reused(ctx context.Context, tx pgx.Tx) error {
+func (c position) reused(ctx context.Context, tx pgx.Tx) error {
 	var found bool
-	if err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, c.snapshot, c.snapshot.xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found); err != nil {
+	if err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, c.snapshot, c.snapshot.Xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found); err != nil {
 		return fmt.Errorf("look for reused transaction ids: %w", err)
 	}
 	if found {
@@ -51,7 +47,7 @@ const latchSQL = `
 UPDATE weir.cursors
    SET written_at = written_at
  WHERE source = $1 AND NOT copied
-   AND (pg_snapshot_xmax(snapshot) > pg_snapshot_xmax(pg_current_snapshot()) OR written_at < pg_postmaster_start_time())`
+   AND (` + cursor.Ahead + ` OR written_at < pg_postmaster_start_time())`
 
 // latch keeps a source stopped after a CopiedError, also once the server's ids have caught up with its cursor. It returns
 // cause.

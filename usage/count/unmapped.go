@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/weir-relay/weir/internal/base/cursor"
 )
 
 // unmapped are the transactions for whose rows the view of an attached table fails, as by a cast or a division by zero.
@@ -26,8 +28,8 @@ const (
 )
 
 // still returns those that a cut from s leaves out. ONLY THOSE THAT s LISTS: another relay may have counted the others.
-func (u unmapped) still(s snapshot, now time.Time) unmapped {
-	if now.After(u.until) || slices.ContainsFunc(u.ids, func(id uint64) bool { return !slices.Contains(s.running, id) }) {
+func (u unmapped) still(s cursor.Snapshot, now time.Time) unmapped {
+	if now.After(u.until) || slices.ContainsFunc(u.ids, func(id uint64) bool { return !slices.Contains(s.Running, id) }) {
 		return unmapped{}
 	}
 	return u
@@ -43,7 +45,7 @@ func (u unmapped) failure() string {
 }
 
 // around runs fold. If the data makes that fail, it finds the transactions that do, and runs fold again without them.
-func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, to snapshot, fold func(except []uint64) error) error {
+func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, to cursor.Snapshot, fold func(except []uint64) error) error {
 	if source == Own { // its constraints keep such rows out
 		return fold(nil)
 	}
@@ -52,11 +54,11 @@ func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, t
 		return err
 	}
 	var ids []uint64
-	sql := fmt.Sprintf(`SELECT array_agg(DISTINCT xact::text::bigint) FROM %s WHERE xact >= '%d' AND xact < '%d'`, relation(source), from.xmax, to.xmax)
+	sql := fmt.Sprintf(`SELECT array_agg(DISTINCT xact::text::bigint) FROM %s WHERE xact >= '%d' AND xact < '%d'`, relation(source), from.Xmax, to.Xmax)
 	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&ids); err != nil {
 		return err
 	}
-	if err := u.bisect(ctx, tx, source, append(from.ending(u.ids).running, ids...)); err != nil {
+	if err := u.bisect(ctx, tx, source, append(from.Ending(u.ids).Running, ids...)); err != nil {
 		return err
 	}
 	if u.until.IsZero() {
