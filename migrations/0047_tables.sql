@@ -16,7 +16,8 @@ CREATE TABLE IF NOT EXISTS weir.views (
     tables  regclass[] NOT NULL DEFAULT '{}',  -- those that have it, with their partitions
     names   text[] NOT NULL DEFAULT '{}',      -- all that the tables have had, without those of partitions
     columns name[] NOT NULL DEFAULT '{}',      -- those that the view reads
-    guarded boolean NOT NULL DEFAULT false,    -- weir.guard has created its triggers
+    guarded boolean,                           -- true after weir.guard, false after weir.unguard; NULL: nobody has chosen
+    writes  numeric,                           -- the tables' updated and deleted rows by Postgres' statistics, at first
     final   text,                              -- the condition under which a row is complete; NULL: always
     saved   text                               -- the statements that undo weir.drop_view
 );
@@ -92,6 +93,7 @@ WITH behind AS (
 )
 UPDATE weir.views v
    SET tables = f.tables, columns = f.columns,
+       writes = coalesce(v.writes, (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(f.tables) t)),
        names = ARRAY(SELECT unnest(f.names) UNION SELECT n FROM unnest(v.names) n WHERE n <> ALL (v.tables::text[]))
   FROM found f
  WHERE v.view = note_tables.view AND f.tables <> '{}'
@@ -161,9 +163,9 @@ BEGIN
 END
 $$;
 
--- Says which rows of a view's tables aren't billed or may not be, and after a colon what to do. NULL if there are none.
--- If all new rows were deleted, no cursor moves to make that certain.
-CREATE OR REPLACE FUNCTION weir.view_problem(view text) RETURNS text
+-- Says which rows of a view's tables aren't billed or may not be (problem), and which writes weir doesn't see (unwatched).
+-- Each is '', or ends with a colon and what to do. If all new rows were deleted, no cursor moves to make that certain.
+CREATE OR REPLACE FUNCTION weir.view_problem(view text) RETURNS TABLE (problem text, unwatched text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 SELECT coalesce(
        weir.hidden_rows(v.view, counted),
@@ -175,17 +177,29 @@ SELECT coalesce(
                    AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
                                              ELSE pg_visible_in_snapshot(mark, counted) END)
                  GROUP BY what) e),
-       (SELECT format('%s lacks weir''s triggers, so rows can escape unnoticed: run SELECT weir.guard(%L)', b.name, v.view)
-          FROM weir.tables_behind(v.view, v.mark) b
-          LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(v.view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
-         WHERE v.guarded AND g.n IS DISTINCT FROM 2
-         LIMIT 1))
-  FROM weir.views v, weir.counted(v.view) counted
- WHERE v.view = view_problem.view
+       CASE WHEN v.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
+            WHEN v.guarded IS NULL AND (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(v.tables) t) NOT IN (0, v.writes)
+            THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or weir.unguard to accept that', bare.name, fix)
+            ELSE '' END),
+       CASE WHEN bare.top THEN format('without weir''s triggers, rows of %s that are copied, changed or deleted early go unbilled and unnoticed: %s', bare.name, fix)
+            WHEN NOT bare.top THEN format('%s is newer than weir''s triggers, so weir doesn''t check statements that name this partition: %s', bare.name, fix)
+            ELSE coalesce((SELECT format('weir doesn''t check statements that name %s, the parent of its table: point the view at the parent, and %s', inhparent::regclass, fix)
+                             FROM pg_inherits WHERE inhrelid = ANY (v.tables) AND inhparent <> ALL (v.tables) LIMIT 1), '') END
+  FROM (SELECT) one
+  LEFT JOIN weir.views v ON v.view = view_problem.view
+ CROSS JOIN weir.counted(v.view) counted
+ CROSS JOIN format('run SELECT weir.guard(%L)', v.view) fix
+  LEFT JOIN LATERAL (
+       SELECT b.name, b.top
+         FROM weir.tables_behind(v.view, v.mark) b
+         LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(v.view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
+        WHERE g.n IS DISTINCT FROM 2
+        ORDER BY b.top DESC, b.name
+        LIMIT 1) bare ON true
 $$;
 
--- Follows each move of a cursor. It refuses one that would pass hidden rows, and decides which of the noted writes the
--- pass has missed: it has seen the same writes as this function.
+-- Follows each cursor of a view, and keeps its row in weir.views. It refuses a move that would pass hidden rows, and
+-- decides which of the noted writes the pass has missed: it has seen the same writes as this function.
 CREATE OR REPLACE FUNCTION weir.check_pass() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
@@ -197,11 +211,20 @@ BEGIN
          WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
         RETURN NULL;
     ELSIF TG_RELID = 'weir.cursors'::regclass THEN
-        name := 'source_' || NEW.source;
+        name := 'source_' || coalesce(NEW.source, OLD.source);
     ELSIF TG_RELID = 'weir.subscriptions'::regclass THEN
-        name := 'subscription_' || NEW.name;
+        name := 'subscription_' || coalesce(NEW.name, OLD.name);
     ELSE
         RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    IF TG_OP <> 'UPDATE' THEN
+        DELETE FROM weir.escaped_rows WHERE view = name;
+        DELETE FROM weir.views WHERE view = name;
+        INSERT INTO weir.views (view, mark)
+        SELECT name, CASE TG_TABLE_NAME WHEN 'cursors' THEN 'weir_xact' ELSE 'weir_' || substr(name, 14) END
+         WHERE TG_OP = 'INSERT' AND name <> 'source_usage';
+        PERFORM weir.note_tables(name);
+        RETURN NULL;
     END IF;
     problem := weir.hidden_rows(name, OLD.snapshot);
     IF problem IS NOT NULL THEN
@@ -225,87 +248,75 @@ END
 $$;
 
 -- The trigger on an application's table that fills weir.escaped_rows. Its arguments are the view and the mark's column.
--- It changes no row and refuses none.
+-- It runs once for a statement, changes no row and refuses none. It reads no table that another application transaction
+-- writes, so it causes no serialization failure. It depends on no column, so migrations can rename, alter and drop them.
 CREATE OR REPLACE FUNCTION weir.note_escape() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off SET extra_float_digits = 1 AS $$
+#variable_conflict use_variable
 DECLARE
-    own     xid8 := pg_current_xact_id();
-    counted pg_snapshot := weir.counted(TG_ARGV[0]);
-    reused  boolean := pg_visible_in_snapshot(own, counted); -- the server's transaction ids went backwards
-    marked  xid8;
-    earlier xid8;
-    staged  boolean;
-    shows   text; -- digests of the columns that the view reads
-    showed  text;
-    kind    text;
-    noted   bigint;
-    last    text[];
+    own     xid8 := pg_current_xact_id_if_assigned();
+    counted pg_snapshot;
+    oldest  xid8;    -- no row with a lower mark waits for weir
+    reused  boolean; -- the server's transaction ids went backwards
+    shown   text;    -- SQL for the columns that the view reads
+    escaped text;    -- a query of the rows to note
+    suspect boolean;
+    -- The queries have the parameters $1 own, $2 reused, $3 oldest, $4 counted, $5 the view and $6 the table.
+    staged  CONSTANT text := 'EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = mark AND ''subscription_'' || s.subscription = $5)';
 BEGIN
-    IF TG_NARGS <> 2 THEN
-        RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF counted IS NULL OR current_setting('weir.moving', true) = 'on' THEN
+    IF own IS NULL AND TG_OP <> 'TRUNCATE' OR current_setting('weir.moving', true) = 'on' THEN
         RETURN NULL;
-    ELSIF (TG_LEVEL = 'ROW' OR TG_OP = 'TRUNCATE') AND NOT EXISTS (
-           SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
-        RETURN NULL; -- not, or no longer, a table of the view
-    ELSIF TG_LEVEL = 'STATEMENT' AND TG_OP <> 'TRUNCATE' THEN
-        IF reused OR TG_OP = 'UPDATE' AND pg_partition_root(TG_RELID) IS NOT NULL THEN
-            PERFORM set_config('weir.every_row', 'on', true); -- has the trigger for INSERT fire for rows with the right mark too
+    ELSIF TG_ARGV[1] = 'weir_xact' THEN
+        SELECT snapshot INTO counted FROM weir.cursors WHERE source = substr(TG_ARGV[0], 8);
+    ELSE
+        SELECT snapshot INTO counted FROM weir.subscriptions WHERE name = substr(TG_ARGV[0], 14);
+        IF TG_OP IN ('DELETE', 'TRUNCATE') THEN
+            SELECT xact INTO oldest FROM weir.staged_rows ORDER BY xact LIMIT 1;
         END IF;
+    END IF;
+    IF counted IS NULL THEN
         RETURN NULL;
-    ELSIF TG_OP = 'TRUNCATE' THEN
-        BEGIN
-            EXECUTE format('INSERT INTO weir.escaped_rows (view, what, relation, mark, data)
-                            SELECT $1, ''deleted'', $2, %1$I, weir.row_json(t.*) FROM %2$s t
-                             WHERE (%3$s OR %1$I > ''0'' AND %1$I = ANY ($3)) AND (tableoid = $2 OR tableoid <> ALL ($4))',
-                           TG_ARGV[1], TG_RELID::regclass, weir.uncounted(TG_ARGV[1]::name, counted))
-              USING TG_ARGV[0], TG_RELID, ARRAY(SELECT DISTINCT xact FROM weir.staged_rows WHERE 'subscription_' || subscription = TG_ARGV[0]),
-                    ARRAY(SELECT relation::oid FROM weir.guards(TG_ARGV[0]) WHERE job = 'emptied');
-        EXCEPTION WHEN insufficient_privilege THEN
-            RAISE WARNING 'weir may not read %, so rows that it hasn''t counted are lost', TG_RELID::regclass;
-        END;
+    END IF;
+    reused := pg_visible_in_snapshot(own, counted);
+    oldest := least(oldest, pg_snapshot_xmin(counted));
+
+    -- An ordinary statement ends after one cheap test. Postgres keeps the plan of a test that isn't in EXECUTE.
+    IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
+        suspect := EXISTS (SELECT FROM new_rows t WHERE t.weir_xact NOT IN (own, '1'));
+    ELSIF TG_OP = 'DELETE' AND TG_ARGV[1] = 'weir_xact' THEN
+        suspect := EXISTS (SELECT FROM old_rows t WHERE t.weir_xact >= oldest);
+    ELSIF TG_OP = 'INSERT' THEN
+        EXECUTE format('SELECT true FROM new_rows WHERE %I <> $1', TG_ARGV[1]) INTO suspect USING own;
+    ELSIF TG_OP = 'DELETE' THEN
+        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
+    ELSIF TG_OP = 'UPDATE' THEN
+        SELECT 'ROW(' || array_to_string(ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND attname = ANY (v.columns)), ', ') || ')'
+          INTO shown FROM weir.views v WHERE v.view = TG_ARGV[0];
+        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$s::text, 0)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$s::text, 0)) FROM new_rows)', shown) INTO suspect;
+    END IF;
+    IF (suspect OR reused OR TG_OP = 'TRUNCATE') IS NOT TRUE THEN
         RETURN NULL;
+    ELSIF NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
+        RETURN NULL; -- no longer a table of the view
     END IF;
 
-    IF TG_ARGV[1] = 'weir_xact' THEN
-        marked := coalesce(NEW.weir_xact, OLD.weir_xact);
-        earlier := OLD.weir_xact;
-    ELSE
-        EXECUTE format('SELECT coalesce(($1).%1$I, ($2).%1$I), ($2).%1$I', TG_ARGV[1]) INTO marked, earlier USING NEW, OLD;
-        staged := EXISTS (SELECT FROM weir.staged_rows WHERE xact = marked AND subscription = substr(TG_ARGV[0], 14));
-    END IF;
-    IF marked > '1' AND (TG_OP = 'UPDATE' OR current_setting('weir.every_row', true) = 'on') THEN
-        EXECUTE (SELECT format('SELECT md5(ROW(%s)::text), md5(ROW(%s)::text)', string_agg(format('($1).%I', attname), ', ' ORDER BY attname),
-                               string_agg(format('($2).%I', attname), ', ' ORDER BY attname))
-                   FROM weir.views v
-                   JOIN pg_attribute ON attrelid = TG_RELID AND attname = ANY (v.columns) AND attname <> v.mark
-                  WHERE v.view = TG_ARGV[0])
-           INTO shows, showed USING NEW, OLD;
-    END IF;
-    -- An UPDATE that moves a row to another partition fires a DELETE and then an INSERT.
-    last := nullif(current_setting('weir.deleted_' || TG_ARGV[0], true), '');
-    IF TG_OP = 'DELETE' THEN
-        IF marked > '1' AND (staged OR NOT pg_visible_in_snapshot(marked, counted)) THEN
-            INSERT INTO weir.escaped_rows (view, what, relation, mark, data)
-            VALUES (TG_ARGV[0], 'deleted', TG_RELID, marked, weir.row_json(OLD)) RETURNING id INTO noted;
-        END IF;
-        PERFORM set_config('weir.deleted_' || TG_ARGV[0], ARRAY[marked::text, noted::text, TG_RELID::text, showed]::text, true);
-        RETURN NULL;
-    ELSIF TG_OP = 'INSERT' AND last[1] = marked::text AND last[3] <> TG_RELID::text THEN
-        DELETE FROM weir.escaped_rows WHERE view = TG_ARGV[0] AND id = last[2]::bigint AND noted_by = own;
-        PERFORM set_config('weir.deleted_' || TG_ARGV[0], '', true);
-        kind := CASE WHEN shows <> last[4] AND marked <> own AND staged IS NOT TRUE THEN 'changed' END;
-    ELSIF marked = own THEN
-        kind := CASE WHEN reused AND earlier IS DISTINCT FROM own THEN 'copied' END;
-    ELSIF TG_OP = 'INSERT' THEN
-        kind := CASE WHEN marked <> '1' THEN 'copied' END;
-    ELSE
-        kind := CASE WHEN shows <> showed AND staged IS NOT TRUE THEN 'changed' END;
-    END IF;
-    IF kind IS NOT NULL THEN
-        INSERT INTO weir.escaped_rows (view, what, relation, mark, data, was)
-        VALUES (TG_ARGV[0], kind, TG_RELID, marked, weir.row_json(NEW), CASE TG_OP WHEN 'UPDATE' THEN weir.row_json(OLD) END);
-    END IF;
+    escaped := CASE TG_OP
+        WHEN 'INSERT' THEN format('SELECT ''copied'', t.%1$I, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.%1$I <> ''1'' AND (t.%1$I <> $1 OR $2)', TG_ARGV[1])
+        -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
+        WHEN 'UPDATE' THEN format('SELECT CASE mark WHEN $1 THEN ''copied'' ELSE ''changed'' END, mark, weir.row_json(n.r), weir.row_json(o.r)
+                                     FROM (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
+                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
+                                    WHERE CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND n.shown <> o.shown AND NOT %3$s END', TG_ARGV[1], shown, staged)
+        ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
+                      WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1],
+                    CASE TG_OP WHEN 'DELETE' THEN 'old_rows t' -- TRUNCATE also fires the triggers of the partitions that have one
+                    ELSE format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))',
+                                TG_RELID::regclass, TG_ARGV[1]) END, staged) END;
+    EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was) SELECT $5, $6, e.* FROM (%s) e', escaped)
+      USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
+    RETURN NULL;
+EXCEPTION WHEN undefined_column OR insufficient_privilege THEN -- the mark is gone, or weir may not read a truncated table
+    RAISE WARNING 'weir.%: rows of this statement may go unbilled: %', TG_ARGV[0], SQLERRM;
     RETURN NULL;
 END
 $$;
@@ -356,6 +367,7 @@ DECLARE
     problem text := weir.hidden_rows(view, weir.counted(view));
     t       record;
     holds   text;
+    called  name;
     part    text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM weir.tables_behind(view, known.mark)) THEN
@@ -375,22 +387,24 @@ BEGIN
             DROP TABLE pg_temp.weir_row CASCADE;
         END IF;
         FOREACH part SLICE 1 IN ARRAY ARRAY[
-            ['emptied', 'BEFORE TRUNCATE', 'STATEMENT', 'note_escape'],
-            ['reused', 'BEFORE INSERT OR UPDATE', 'STATEMENT', 'note_escape'],
-            ['copied', 'AFTER INSERT', format('ROW WHEN (NEW.%I NOT IN (pg_current_xact_id(), ''1'') OR current_setting(''weir.every_row'', true) = ''on'')', known.mark), 'note_escape'],
-            ['changed', 'AFTER UPDATE', 'ROW', 'note_escape'],
-            ['deleted', 'AFTER DELETE', 'ROW', 'note_escape'],
-            ['begun', 'BEFORE INSERT', format('ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
-            ['final', 'BEFORE UPDATE', format('ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
+            ['copied', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', 'note_escape'],
+            ['changed', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', 'note_escape'],
+            ['deleted', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 'note_escape'],
+            ['emptied', 'BEFORE TRUNCATE', '', 'note_escape'],
+            ['begun', 'BEFORE INSERT', format('FOR EACH ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
+            ['final', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
                                               known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.')), 'mark_final']] LOOP
-            CONTINUE WHEN part[3] <> 'STATEMENT' AND NOT t.top OR part[4] = 'mark_final' AND final IS NULL;
+            CONTINUE WHEN part[4] = 'mark_final' AND (final IS NULL OR NOT t.top);
             -- The names differ between tables, so that one can become a partition of another.
-            EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s EXECUTE FUNCTION weir.%I(%L, %L)',
-                           format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8)), part[2], t.id, part[3], part[4], view, known.mark);
+            called := format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8));
+            EXECUTE format('CREATE TRIGGER %I %s ON %s %s EXECUTE FUNCTION weir.%I(%L, %L)', called, part[2], t.id, part[3], part[4], view, known.mark);
+            IF part[4] = 'note_escape' THEN -- also with session_replication_role = replica
+                EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', t.id, called);
+            END IF;
         END LOOP;
-        -- Postgres clones the triggers to a new partition, if its creator may execute their functions.
-        EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.note_escape, weir.mark_final TO %s', relowner::regrole)), '')
-                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND NOT has_function_privilege(relowner, 'weir.note_escape()', 'EXECUTE'));
+        -- Postgres clones row triggers to a new partition, if its creator may execute their function.
+        EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.mark_final TO %s', relowner::regrole)), '')
+                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND final IS NOT NULL AND NOT has_function_privilege(relowner, 'weir.mark_final()', 'EXECUTE'));
         IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger, and can still wait
             EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE; ALTER TABLE %1$s ENABLE TRIGGER %5$I',
                            t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
@@ -486,38 +500,30 @@ BEGIN
 END
 $$;
 
--- Keeps a row in weir.views for each cursor of a view. A subscription gets its triggers here, and an attached table from
--- weir usage attach. A role that doesn't own the tables leaves their triggers as they are.
+-- Gives a new subscription its triggers, and drops those of a cursor that is deleted. If the caller can't do that, the
+-- triggers stay as they are. An attached table gets its triggers from weir usage attach.
 CREATE OR REPLACE FUNCTION weir.note_view() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '2s' AS $$
 DECLARE
     changed jsonb := to_jsonb(coalesce(NEW, OLD));
     name    text := coalesce('source_' || (changed ->> 'source'), 'subscription_' || (changed ->> 'name'));
-    marked  name := 'weir_' || coalesce(changed ->> 'name', 'xact');
 BEGIN
-    IF name = 'source_usage' THEN
-        RETURN NULL;
+    IF TG_OP = 'DELETE' THEN
+        PERFORM weir.unguard(name);
+    ELSIF EXISTS (SELECT FROM weir.tables_behind(name, 'weir_' || (changed ->> 'name'))) THEN
+        PERFORM weir.guard(name);
     END IF;
-    DELETE FROM weir.escaped_rows WHERE view = name;
-    DELETE FROM weir.views WHERE view = name;
-    IF TG_OP = 'INSERT' THEN
-        INSERT INTO weir.views (view, mark) VALUES (name, marked);
-        PERFORM weir.note_tables(name);
-    END IF;
-    BEGIN
-        IF TG_OP = 'DELETE' THEN
-            PERFORM weir.unguard(name);
-        ELSIF TG_TABLE_NAME = 'subscriptions' AND EXISTS (SELECT FROM weir.tables_behind(name, marked)) THEN
-            PERFORM weir.guard(name);
-        END IF;
-    EXCEPTION WHEN insufficient_privilege THEN
-        RAISE WARNING 'weir.%: the triggers of its table stay as they are: %', name, SQLERRM;
-    END;
+    RETURN NULL;
+EXCEPTION WHEN insufficient_privilege OR lock_not_available OR feature_not_supported THEN
+    RAISE WARNING 'weir.%: the triggers of its table stay as they are: %', name, SQLERRM;
     RETURN NULL;
 END
 $$;
 
-CREATE OR REPLACE TRIGGER note_view AFTER INSERT OR DELETE ON weir.cursors FOR EACH ROW EXECUTE FUNCTION weir.note_view();
+-- THE ORDER MATTERS: Postgres fires keep_view before note_view, by their names.
+CREATE OR REPLACE TRIGGER keep_view AFTER INSERT OR DELETE ON weir.cursors FOR EACH ROW EXECUTE FUNCTION weir.check_pass();
+CREATE OR REPLACE TRIGGER keep_view AFTER INSERT OR DELETE ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.check_pass();
+CREATE OR REPLACE TRIGGER note_view AFTER DELETE ON weir.cursors FOR EACH ROW WHEN (OLD.source <> 'usage') EXECUTE FUNCTION weir.note_view();
 CREATE OR REPLACE TRIGGER note_view AFTER INSERT OR DELETE ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.note_view();
 CREATE OR REPLACE TRIGGER check_pass AFTER UPDATE OF snapshot ON weir.cursors
     FOR EACH ROW WHEN (NEW.source <> 'usage') EXECUTE FUNCTION weir.check_pass();

@@ -86,8 +86,8 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	}
 	all, err := Privileges(ctx, db)
 	for _, p := range all {
-		if p.Role != "PUBLIC" && (p.Object == "function (as owner) note_escape" || p.Object == "function mark_final") {
-			continue // weir.guard grants them to the owner of a partitioned table
+		if p.Role != "PUBLIC" && p.Object == "function mark_final" {
+			continue // weir.guard grants it to the owner of a partitioned table
 		}
 		roles := []string{"app", "weir_consumer", "weir_reader"}
 		if p.Relay {

@@ -65,12 +65,25 @@ func TestIDsGoBackwards(t *testing.T) {
 		w.exec(`SELECT weir.` + guard + `('subscription_orders');
 			UPDATE weir.subscriptions SET cut_at = now(), snapshot = format('%1$s:%1$s:', pg_current_xact_id()::text::bigint + 5000)::pg_snapshot`)
 		w.exec(order)
-		if _, err := Cut(t.Context(), w.relay, "orders"); !errors.Is(err, errRewound) {
+		if _, err := Cut(t.Context(), w.relay, "orders"); !errors.Is(err, map[string]error{"guard": errRewound, "unguard": errCopied}[guard]) {
 			t.Errorf("got %v", err)
 		}
 		w.exec(`DO $$ BEGIN FOR i IN 1..5001 LOOP SET LOCAL synchronous_commit = off; PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`)
 		if got := w.status().Problem; !strings.Contains(got, says) {
 			t.Errorf("want %q said, got %q", says, got)
 		}
+	}
+}
+
+// A role that may subscribe needs no privilege for the triggers. The subscription then goes without them, and says so.
+func TestSubscribeWithoutOwningTheTable(t *testing.T) {
+	w := subscribed(t)
+	w.exec(`GRANT USAGE ON SCHEMA weir TO pg_signal_backend; GRANT SELECT, INSERT, DELETE ON weir.subscriptions TO pg_signal_backend;
+		GRANT EXECUTE ON FUNCTION weir.subscribe, weir.copied TO pg_signal_backend; SELECT weir.unguard('subscription_orders');
+		SET LOCAL ROLE pg_signal_backend; DELETE FROM weir.subscriptions; SELECT weir.subscribe('orders')`)
+	w.exec(order)
+	w.yields("2")
+	if got := w.text(`SELECT unwatched FROM weir.view_problem('subscription_orders')`); !strings.Contains(got, "without weir's triggers") {
+		t.Errorf("got %q", got)
 	}
 }

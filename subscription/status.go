@@ -32,7 +32,7 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
        s.cut_at,
        CASE WHEN m.filled IS NULL THEN format('no table of its view has the column weir_%s: add it, as docs/subscriptions.md shows', s.name)
             WHEN NOT m.filled THEN format('new rows aren''t marked: give weir_%s the default pg_current_xact_id(), and set it to DEFAULT in the rows that were missed', s.name)
-            WHEN escapes IS NOT NULL THEN escapes
+            WHEN escapes.problem <> '' THEN escapes.problem
             WHEN NOT m.indexed THEN format('each cut reads the whole table: create an index on weir_%s', s.name)
             WHEN s.cut_at < now() - interval '5 minutes'
             THEN format('no relay has followed it for five minutes: add subscriptions.%s to the configuration of a relay; if one has it, its log says why', s.name)

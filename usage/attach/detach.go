@@ -18,6 +18,9 @@ SELECT DISTINCT format('%I.%I', n.nspname, c.relname)
  WHERE w.ev_class = to_regclass($1)
  ORDER BY 1`
 
+// problemSQL says which rows a detachment would lose. Missing triggers alone are no reason to keep a table attached.
+const problemSQL = `SELECT CASE WHEN strpos(problem, 'lacks weir''s triggers') = 0 THEN problem ELSE '' END FROM weir.view_problem($1)`
+
 // Detach returns the steps that end the counting of a source. Between the first and the last one a relay has to count
 // what is left, unless that may be lost.
 func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) (*Plan, error) {
@@ -33,7 +36,7 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		return nil, fmt.Errorf("%s is gone, so its last rows can't be counted: create it again, or add --lose-uncounted", view)
 	}
 	var problem string
-	if err := db.QueryRow(ctx, `SELECT coalesce(weir.view_problem($1), '')`, "source_"+source).Scan(&problem); err != nil {
+	if err := db.QueryRow(ctx, problemSQL, "source_"+source).Scan(&problem); err != nil {
 		return nil, fmt.Errorf("look at %s: %w", view, err)
 	}
 	if problem != "" && !loseUncounted {

@@ -69,6 +69,7 @@ func TestNoRowEscapes(t *testing.T) {
 	const (
 		five = `INSERT INTO calls (value) VALUES (5);`
 		dup  = `INSERT INTO calls (value, weir_xact) SELECT value, weir_xact FROM calls;`
+		odd  = `ALTER TABLE calls DROP done, ADD own int, ADD oldest int, ADD t int, ADD r int, ADD mark int, ADD i json`
 		load = `CREATE TABLE calls_b (LIKE calls INCLUDING DEFAULTS); INSERT INTO calls_b (id, value, note) VALUES (9, 5, 'b');`
 	)
 	for name, tt := range map[string]struct{ table, before, does, billed, says, fix, then string }{
@@ -84,6 +85,14 @@ func TestNoRowEscapes(t *testing.T) {
 		"harmless":           {plain, "", five + `UPDATE calls SET note = 'x'; UPDATE calls SET value = 6 WHERE value = 5; DELETE FROM calls WHERE value = 10`, "16", "", "SELECT", "16"},
 		"moved":              {partitioned, "", five + `UPDATE calls SET note = 'a'`, "15", "", "SELECT", "15"},
 		"moved and changed":  {partitioned, `INSERT INTO calls (value) VALUES (0)`, `UPDATE calls SET note = 'a', value = 900 WHERE value = 0`, "10", "1 changed", bill("changed"), "910"},
+		"as a replica":       {plain, "", `SET LOCAL session_replication_role = replica;` + dup, "10", "1 copied", bill("copied"), "20"},
+		"in a partition":     {partitioned, "", five + `DELETE FROM calls_null WHERE value = 5`, "10", "1 deleted", bill("deleted"), "15"},
+		"upserted":           {plain, `INSERT INTO calls (id, value) VALUES (7, 0)`, `INSERT INTO calls (id, value) VALUES (7, 900), (8, 5) ON CONFLICT (id) DO UPDATE SET value = excluded.value`, "15", "1 changed", bill("changed"), "915"},
+		"merged":             {plain, "", five + `MERGE INTO calls USING (SELECT 5) s (n) ON value = n WHEN MATCHED THEN DELETE`, "10", "1 deleted", bill("deleted"), "15"},
+		"one of many":        {partitioned, `INSERT INTO calls (value) SELECT 0 FROM generate_series(1, 9)`, `UPDATE calls SET note = CASE WHEN id % 2 = 0 THEN 'a' END, value = CASE id WHEN 6 THEN 7 ELSE value END`, "10", "1 changed", bill("changed"), "17"},
+		"every column":       {plain, "", `UPDATE calls SET tenant_key = 't', value = 10, at = '2026-03-10Z', note = 'x', weir_xact = weir_xact`, "10", "", "SELECT", "10"},
+		"odd columns":        {plain, odd, five + `UPDATE calls SET own = 1; DELETE FROM calls WHERE value = 5`, "10", "1 deleted", bill("deleted"), "15"},
+		"odd and changed":    {plain, odd, `UPDATE calls SET value = 3`, "10", "1 changed", bill("changed"), "13"},
 		"renamed":            {plain, "", five + `ALTER TABLE calls RENAME TO other; ALTER TABLE other RENAME value TO n; UPDATE other SET note = 'x'`, "15", "", "SELECT", "15"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -213,4 +222,65 @@ func TestOwnerAddsPartitions(t *testing.T) {
 	a := attached(t, `GRANT CREATE ON SCHEMA public TO pg_signal_backend;`+as+partitioned, Options{Final: "done"})
 	a.exec(as + `CREATE TABLE calls_b PARTITION OF calls FOR VALUES IN ('b'); INSERT INTO calls (value, note) VALUES (5, 'b'); UPDATE calls SET done = true`)
 	a.shows("5", "")
+	a.unwatched("calls_b is newer than")
+	a.exec(`SELECT weir.guard('source_calls')`)
+	a.unwatched("")
+}
+
+// unwatched checks what weir says of the writes that it can't see.
+func (a app) unwatched(want string) {
+	a.Helper()
+	if got := text(a.T, a.db, `SELECT unwatched FROM weir.view_problem('source_calls')`); !strings.Contains(got, want) || (got == "") != (want == "") {
+		a.Errorf("want %q said, got %q", want, got)
+	}
+}
+
+// A table can go without triggers. It counts, and weir says what it can't notice.
+func TestNoTriggers(t *testing.T) {
+	a := attached(t, plain, Options{NoTriggers: true})
+	a.exec(`INSERT INTO calls (value) VALUES (5); UPDATE calls SET note = 'x'; SELECT pg_stat_force_next_flush()`)
+	a.shows("5", "")
+	a.unwatched("without weir's triggers")
+	if n := text(t, a.db, `SELECT count(*)::text FROM pg_trigger WHERE tgrelid = 'calls'::regclass`); n != "0" {
+		t.Errorf("the table has %s triggers", n)
+	}
+	if _, err := With(t.Context(), fresh(t, a.db), "public.calls", Options{NoTriggers: true, Final: "done"}); err == nil || !strings.Contains(err.Error(), "needs triggers") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// The triggers abort no write: not between concurrent transactions of a role without privileges of weir's, while the
+// cursor moves, and not after a migration has dropped the mark.
+func TestTriggersRefuseNothing(t *testing.T) {
+	for _, level := range []pgx.TxIsoLevel{pgx.RepeatableRead, pgx.Serializable} {
+		a := attached(t, partitioned+`; GRANT ALL ON calls, calls_a, calls_null TO pg_signal_backend`, Options{})
+		var open []pgx.Tx
+		for range 2 {
+			tx, err := a.db.Pool().BeginTx(t.Context(), pgx.TxOptions{IsoLevel: level})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer tx.Rollback(t.Context()) //nolint:errcheck // it has committed, unless the test has failed
+			open = append(open, tx)
+		}
+		// Each has a partition of its own, so that only the triggers could make them conflict.
+		for round := range 2 {
+			for i, writes := range []string{"calls_a", "calls_null"} {
+				writes = strings.NewReplacer("TABLE", writes, "NOTE", []string{"'a'", "NULL"}[i]).Replace(`SET LOCAL ROLE pg_signal_backend;
+					INSERT INTO TABLE (id, value, note) VALUES (1, 1, NOTE); UPDATE TABLE SET value = 2; DELETE FROM TABLE`)
+				if _, err := open[i].Exec(t.Context(), writes); err != nil {
+					t.Fatalf("%s, round %d: %v", level, round, err)
+				}
+			}
+			a.exec(`INSERT INTO calls (value) VALUES (5)`)
+			a.shows([]string{"5", "10"}[round], "")
+		}
+		for _, tx := range open {
+			if err := tx.Commit(t.Context()); err != nil {
+				t.Fatalf("%s: %v", level, err)
+			}
+		}
+		a.shows("10", "4 deleted")
+		a.exec(`ALTER TABLE calls DROP weir_xact CASCADE; INSERT INTO calls (value) VALUES (1); UPDATE calls SET value = 2; DELETE FROM calls; TRUNCATE calls`)
+	}
 }

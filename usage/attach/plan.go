@@ -40,6 +40,8 @@ type Options struct {
 	Final string
 	// Since has the rows from before the attachment count too whose at isn't earlier. Zero: none of them counts.
 	Since time.Time
+	// NoTriggers leaves the table without weir's triggers. Rows that are copied, changed or deleted early then go unnoticed.
+	NoTriggers bool
 }
 
 // Attach is With for a source and a mapping alone.
@@ -120,11 +122,16 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	if !was.cursor {
 		last = append(last, "SELECT weir.attach_usage("+quoted(source)+");")
 	}
-	guard := quoted("source_" + source)
-	if o.Final != "" {
+	guard := "guard(" + quoted("source_"+source)
+	switch {
+	case o.NoTriggers && cmp.Or(o.Final, was.final) != "":
+		return nil, fmt.Errorf("%s has a condition for final rows, which needs triggers: leave out --no-triggers", source)
+	case o.NoTriggers:
+		guard = "un" + guard
+	case o.Final != "":
 		guard += ", final => " + quoted(o.Final)
 	}
-	p.Steps = append(p.Steps, transaction(append(last, "SELECT weir.guard("+guard+");")...))
+	p.Steps = append(p.Steps, transaction(append(last, "SELECT weir."+guard+");")...))
 	if !o.Since.IsZero() {
 		p.Steps = append(p.Steps, backfill(t, source, at, cmp.Or(o.Final, was.final, "true"), o.Since))
 	}

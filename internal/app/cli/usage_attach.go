@@ -67,6 +67,7 @@ fails, the same command goes on from there.`,
 	c.Flags().StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
 	c.Flags().StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
 	c.Flags().StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
+	c.Flags().BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
 	c.Flags().StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
 	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c

@@ -47,6 +47,7 @@ func (in Inspection) Problems(ctx context.Context) []Problem {
 		{"Old items", in.oldItems},
 		{"Combinations of dimensions", in.combinations},
 		{"Raw usage", in.usage},
+		{"The application's tables", in.tables},
 		{"Billing periods", in.periods},
 		{"Unused slots", in.slots},
 	} {

@@ -16,11 +16,20 @@ BEGIN
          WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
         RETURN NULL;
     ELSIF TG_RELID = 'weir.cursors'::regclass THEN
-        name := 'source_' || NEW.source;
+        name := 'source_' || coalesce(NEW.source, OLD.source);
     ELSIF TG_RELID = 'weir.subscriptions'::regclass THEN
-        name := 'subscription_' || NEW.name;
+        name := 'subscription_' || coalesce(NEW.name, OLD.name);
     ELSE
         RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    IF TG_OP <> 'UPDATE' THEN
+        DELETE FROM weir.escaped_rows WHERE view = name;
+        DELETE FROM weir.views WHERE view = name;
+        INSERT INTO weir.views (view, mark)
+        SELECT name, CASE TG_TABLE_NAME WHEN 'cursors' THEN 'weir_xact' ELSE 'weir_' || substr(name, 14) END
+         WHERE TG_OP = 'INSERT' AND name <> 'source_usage';
+        PERFORM weir.note_tables(name);
+        RETURN NULL;
     END IF;
     problem := weir.hidden_rows(name, OLD.snapshot);
     IF problem IS NOT NULL THEN

@@ -11,6 +11,7 @@ DECLARE
     problem text := weir.hidden_rows(view, weir.counted(view));
     t       record;
     holds   text;
+    called  name;
     part    text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM weir.tables_behind(view, known.mark)) THEN
@@ -30,22 +31,24 @@ BEGIN
             DROP TABLE pg_temp.weir_row CASCADE;
         END IF;
         FOREACH part SLICE 1 IN ARRAY ARRAY[
-            ['emptied', 'BEFORE TRUNCATE', 'STATEMENT', 'note_escape'],
-            ['reused', 'BEFORE INSERT OR UPDATE', 'STATEMENT', 'note_escape'],
-            ['copied', 'AFTER INSERT', format('ROW WHEN (NEW.%I NOT IN (pg_current_xact_id(), ''1'') OR current_setting(''weir.every_row'', true) = ''on'')', known.mark), 'note_escape'],
-            ['changed', 'AFTER UPDATE', 'ROW', 'note_escape'],
-            ['deleted', 'AFTER DELETE', 'ROW', 'note_escape'],
-            ['begun', 'BEFORE INSERT', format('ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
-            ['final', 'BEFORE UPDATE', format('ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
+            ['copied', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', 'note_escape'],
+            ['changed', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', 'note_escape'],
+            ['deleted', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 'note_escape'],
+            ['emptied', 'BEFORE TRUNCATE', '', 'note_escape'],
+            ['begun', 'BEFORE INSERT', format('FOR EACH ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
+            ['final', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
                                               known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.')), 'mark_final']] LOOP
-            CONTINUE WHEN part[3] <> 'STATEMENT' AND NOT t.top OR part[4] = 'mark_final' AND final IS NULL;
+            CONTINUE WHEN part[4] = 'mark_final' AND (final IS NULL OR NOT t.top);
             -- The names differ between tables, so that one can become a partition of another.
-            EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s EXECUTE FUNCTION weir.%I(%L, %L)',
-                           format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8)), part[2], t.id, part[3], part[4], view, known.mark);
+            called := format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8));
+            EXECUTE format('CREATE TRIGGER %I %s ON %s %s EXECUTE FUNCTION weir.%I(%L, %L)', called, part[2], t.id, part[3], part[4], view, known.mark);
+            IF part[4] = 'note_escape' THEN -- also with session_replication_role = replica
+                EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', t.id, called);
+            END IF;
         END LOOP;
-        -- Postgres clones the triggers to a new partition, if its creator may execute their functions.
-        EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.note_escape, weir.mark_final TO %s', relowner::regrole)), '')
-                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND NOT has_function_privilege(relowner, 'weir.note_escape()', 'EXECUTE'));
+        -- Postgres clones row triggers to a new partition, if its creator may execute their function.
+        EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.mark_final TO %s', relowner::regrole)), '')
+                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND final IS NOT NULL AND NOT has_function_privilege(relowner, 'weir.mark_final()', 'EXECUTE'));
         IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger, and can still wait
             EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE; ALTER TABLE %1$s ENABLE TRIGGER %5$I',
                            t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));

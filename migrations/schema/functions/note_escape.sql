@@ -9,84 +9,71 @@ CREATE OR REPLACE FUNCTION weir.note_escape()
  SET row_security TO 'off'
  SET extra_float_digits TO '1'
 AS $function$
+#variable_conflict use_variable
 DECLARE
-    own     xid8 := pg_current_xact_id();
-    counted pg_snapshot := weir.counted(TG_ARGV[0]);
-    reused  boolean := pg_visible_in_snapshot(own, counted); -- the server's transaction ids went backwards
-    marked  xid8;
-    earlier xid8;
-    staged  boolean;
-    shows   text; -- digests of the columns that the view reads
-    showed  text;
-    kind    text;
-    noted   bigint;
-    last    text[];
+    own     xid8 := pg_current_xact_id_if_assigned();
+    counted pg_snapshot;
+    oldest  xid8;    -- no row with a lower mark waits for weir
+    reused  boolean; -- the server's transaction ids went backwards
+    shown   text;    -- SQL for the columns that the view reads
+    escaped text;    -- a query of the rows to note
+    suspect boolean;
+    -- The queries have the parameters $1 own, $2 reused, $3 oldest, $4 counted, $5 the view and $6 the table.
+    staged  CONSTANT text := 'EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = mark AND ''subscription_'' || s.subscription = $5)';
 BEGIN
-    IF TG_NARGS <> 2 THEN
-        RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF counted IS NULL OR current_setting('weir.moving', true) = 'on' THEN
+    IF own IS NULL AND TG_OP <> 'TRUNCATE' OR current_setting('weir.moving', true) = 'on' THEN
         RETURN NULL;
-    ELSIF (TG_LEVEL = 'ROW' OR TG_OP = 'TRUNCATE') AND NOT EXISTS (
-           SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
-        RETURN NULL; -- not, or no longer, a table of the view
-    ELSIF TG_LEVEL = 'STATEMENT' AND TG_OP <> 'TRUNCATE' THEN
-        IF reused OR TG_OP = 'UPDATE' AND pg_partition_root(TG_RELID) IS NOT NULL THEN
-            PERFORM set_config('weir.every_row', 'on', true); -- has the trigger for INSERT fire for rows with the right mark too
+    ELSIF TG_ARGV[1] = 'weir_xact' THEN
+        SELECT snapshot INTO counted FROM weir.cursors WHERE source = substr(TG_ARGV[0], 8);
+    ELSE
+        SELECT snapshot INTO counted FROM weir.subscriptions WHERE name = substr(TG_ARGV[0], 14);
+        IF TG_OP IN ('DELETE', 'TRUNCATE') THEN
+            SELECT xact INTO oldest FROM weir.staged_rows ORDER BY xact LIMIT 1;
         END IF;
+    END IF;
+    IF counted IS NULL THEN
         RETURN NULL;
-    ELSIF TG_OP = 'TRUNCATE' THEN
-        BEGIN
-            EXECUTE format('INSERT INTO weir.escaped_rows (view, what, relation, mark, data)
-                            SELECT $1, ''deleted'', $2, %1$I, weir.row_json(t.*) FROM %2$s t
-                             WHERE (%3$s OR %1$I > ''0'' AND %1$I = ANY ($3)) AND (tableoid = $2 OR tableoid <> ALL ($4))',
-                           TG_ARGV[1], TG_RELID::regclass, weir.uncounted(TG_ARGV[1]::name, counted))
-              USING TG_ARGV[0], TG_RELID, ARRAY(SELECT DISTINCT xact FROM weir.staged_rows WHERE 'subscription_' || subscription = TG_ARGV[0]),
-                    ARRAY(SELECT relation::oid FROM weir.guards(TG_ARGV[0]) WHERE job = 'emptied');
-        EXCEPTION WHEN insufficient_privilege THEN
-            RAISE WARNING 'weir may not read %, so rows that it hasn''t counted are lost', TG_RELID::regclass;
-        END;
+    END IF;
+    reused := pg_visible_in_snapshot(own, counted);
+    oldest := least(oldest, pg_snapshot_xmin(counted));
+
+    -- An ordinary statement ends after one cheap test. Postgres keeps the plan of a test that isn't in EXECUTE.
+    IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
+        suspect := EXISTS (SELECT FROM new_rows t WHERE t.weir_xact NOT IN (own, '1'));
+    ELSIF TG_OP = 'DELETE' AND TG_ARGV[1] = 'weir_xact' THEN
+        suspect := EXISTS (SELECT FROM old_rows t WHERE t.weir_xact >= oldest);
+    ELSIF TG_OP = 'INSERT' THEN
+        EXECUTE format('SELECT true FROM new_rows WHERE %I <> $1', TG_ARGV[1]) INTO suspect USING own;
+    ELSIF TG_OP = 'DELETE' THEN
+        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
+    ELSIF TG_OP = 'UPDATE' THEN
+        SELECT 'ROW(' || array_to_string(ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND attname = ANY (v.columns)), ', ') || ')'
+          INTO shown FROM weir.views v WHERE v.view = TG_ARGV[0];
+        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$s::text, 0)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$s::text, 0)) FROM new_rows)', shown) INTO suspect;
+    END IF;
+    IF (suspect OR reused OR TG_OP = 'TRUNCATE') IS NOT TRUE THEN
         RETURN NULL;
+    ELSIF NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
+        RETURN NULL; -- no longer a table of the view
     END IF;
 
-    IF TG_ARGV[1] = 'weir_xact' THEN
-        marked := coalesce(NEW.weir_xact, OLD.weir_xact);
-        earlier := OLD.weir_xact;
-    ELSE
-        EXECUTE format('SELECT coalesce(($1).%1$I, ($2).%1$I), ($2).%1$I', TG_ARGV[1]) INTO marked, earlier USING NEW, OLD;
-        staged := EXISTS (SELECT FROM weir.staged_rows WHERE xact = marked AND subscription = substr(TG_ARGV[0], 14));
-    END IF;
-    IF marked > '1' AND (TG_OP = 'UPDATE' OR current_setting('weir.every_row', true) = 'on') THEN
-        EXECUTE (SELECT format('SELECT md5(ROW(%s)::text), md5(ROW(%s)::text)', string_agg(format('($1).%I', attname), ', ' ORDER BY attname),
-                               string_agg(format('($2).%I', attname), ', ' ORDER BY attname))
-                   FROM weir.views v
-                   JOIN pg_attribute ON attrelid = TG_RELID AND attname = ANY (v.columns) AND attname <> v.mark
-                  WHERE v.view = TG_ARGV[0])
-           INTO shows, showed USING NEW, OLD;
-    END IF;
-    -- An UPDATE that moves a row to another partition fires a DELETE and then an INSERT.
-    last := nullif(current_setting('weir.deleted_' || TG_ARGV[0], true), '');
-    IF TG_OP = 'DELETE' THEN
-        IF marked > '1' AND (staged OR NOT pg_visible_in_snapshot(marked, counted)) THEN
-            INSERT INTO weir.escaped_rows (view, what, relation, mark, data)
-            VALUES (TG_ARGV[0], 'deleted', TG_RELID, marked, weir.row_json(OLD)) RETURNING id INTO noted;
-        END IF;
-        PERFORM set_config('weir.deleted_' || TG_ARGV[0], ARRAY[marked::text, noted::text, TG_RELID::text, showed]::text, true);
-        RETURN NULL;
-    ELSIF TG_OP = 'INSERT' AND last[1] = marked::text AND last[3] <> TG_RELID::text THEN
-        DELETE FROM weir.escaped_rows WHERE view = TG_ARGV[0] AND id = last[2]::bigint AND noted_by = own;
-        PERFORM set_config('weir.deleted_' || TG_ARGV[0], '', true);
-        kind := CASE WHEN shows <> last[4] AND marked <> own AND staged IS NOT TRUE THEN 'changed' END;
-    ELSIF marked = own THEN
-        kind := CASE WHEN reused AND earlier IS DISTINCT FROM own THEN 'copied' END;
-    ELSIF TG_OP = 'INSERT' THEN
-        kind := CASE WHEN marked <> '1' THEN 'copied' END;
-    ELSE
-        kind := CASE WHEN shows <> showed AND staged IS NOT TRUE THEN 'changed' END;
-    END IF;
-    IF kind IS NOT NULL THEN
-        INSERT INTO weir.escaped_rows (view, what, relation, mark, data, was)
-        VALUES (TG_ARGV[0], kind, TG_RELID, marked, weir.row_json(NEW), CASE TG_OP WHEN 'UPDATE' THEN weir.row_json(OLD) END);
-    END IF;
+    escaped := CASE TG_OP
+        WHEN 'INSERT' THEN format('SELECT ''copied'', t.%1$I, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.%1$I <> ''1'' AND (t.%1$I <> $1 OR $2)', TG_ARGV[1])
+        -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
+        WHEN 'UPDATE' THEN format('SELECT CASE mark WHEN $1 THEN ''copied'' ELSE ''changed'' END, mark, weir.row_json(n.r), weir.row_json(o.r)
+                                     FROM (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
+                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
+                                    WHERE CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND n.shown <> o.shown AND NOT %3$s END', TG_ARGV[1], shown, staged)
+        ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
+                      WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1],
+                    CASE TG_OP WHEN 'DELETE' THEN 'old_rows t' -- TRUNCATE also fires the triggers of the partitions that have one
+                    ELSE format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))',
+                                TG_RELID::regclass, TG_ARGV[1]) END, staged) END;
+    EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was) SELECT $5, $6, e.* FROM (%s) e', escaped)
+      USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
+    RETURN NULL;
+EXCEPTION WHEN undefined_column OR insufficient_privilege THEN -- the mark is gone, or weir may not read a truncated table
+    RAISE WARNING 'weir.%: rows of this statement may go unbilled: %', TG_ARGV[0], SQLERRM;
     RETURN NULL;
 END
 $function$;

@@ -13,6 +13,7 @@ WITH behind AS (
 )
 UPDATE weir.views v
    SET tables = f.tables, columns = f.columns,
+       writes = coalesce(v.writes, (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(f.tables) t)),
        names = ARRAY(SELECT unnest(f.names) UNION SELECT n FROM unnest(v.names) n WHERE n <> ALL (v.tables::text[]))
   FROM found f
  WHERE v.view = note_tables.view AND f.tables <> '{}'

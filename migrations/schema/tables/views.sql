@@ -6,7 +6,8 @@ CREATE TABLE weir.views (
     tables  regclass[] NOT NULL DEFAULT '{}'::regclass[],                    -- those that have it, with their partitions
     names   text[] NOT NULL DEFAULT '{}'::text[],                            -- all that the tables have had, without those of partitions
     columns name[] NOT NULL DEFAULT '{}'::name[],                            -- those that the view reads
-    guarded boolean NOT NULL DEFAULT false,                                  -- weir.guard has created its triggers
+    guarded boolean,                                                         -- weir.guard has created its triggers
+    writes  numeric,                                                         -- the tables' updated and deleted rows by Postgres' statistics, at first
     final   text,                                                            -- the condition under which a row is complete; NULL: always
     saved   text,                                                            -- the statements that undo weir.drop_view
 

@@ -1,1 +1,2 @@
-CREATE TRIGGER note_view AFTER INSERT OR DELETE ON weir.cursors FOR EACH ROW EXECUTE FUNCTION weir.note_view();
+CREATE TRIGGER note_view AFTER DELETE ON weir.cursors FOR EACH ROW WHEN (old.source <> 'usage')
+        EXECUTE FUNCTION weir.note_view();

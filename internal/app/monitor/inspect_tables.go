@@ -1,0 +1,27 @@
+package monitor
+
+import (
+	"context"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+)
+
+// tables warns of writes to attached and subscribed tables that can escape unnoticed.
+func (in *Inspection) tables(ctx context.Context) error {
+	for _, views := range []string{
+		`SELECT 'source_' || source FROM weir.cursors WHERE source <> 'usage'`,
+		`SELECT 'subscription_' || name FROM weir.subscriptions`,
+	} {
+		var all []string
+		err := in.DB.QueryRow(ctx, `SELECT ARRAY(SELECT unwatched FROM (`+views+`) v (name), weir.view_problem(name) WHERE unwatched <> '' ORDER BY name)`).Scan(&all)
+		if err != nil && !pgerr.Missing(err) { // a role need not read the cursors that it doesn't move
+			return err
+		}
+		for _, unwatched := range all {
+			text, fix, _ := strings.Cut(unwatched, ": ")
+			in.add("usage", Warn, fix, "%s", text)
+		}
+	}
+	return nil
+}
