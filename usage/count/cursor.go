@@ -72,7 +72,7 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor
 		return c, now, err
 	}
 	if restarted && source == Own {
-		if err := c.reused(ctx, tx); err != nil {
+		if err := reused(ctx, tx, c.snapshot); err != nil {
 			return c, now, err
 		}
 	}

@@ -31,9 +31,9 @@ SELECT coalesce(bool_or(inserted_at > pg_postmaster_start_time() AND pg_visible_
   FROM (SELECT xact, inserted_at FROM weir.usage WHERE xact < '%d' ORDER BY xact DESC LIMIT 1000) r`
 
 // reused returns a CopiedError if the ids went backwards and have caught up again while no relay ran.
-func (c position) reused(ctx context.Context, tx pgx.Tx) error {
+func reused(ctx context.Context, tx pgx.Tx, counted cursor.Snapshot) error {
 	var found bool
-	if err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, c.snapshot, c.snapshot.Xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found); err != nil {
+	if err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, counted, counted.Xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found); err != nil {
 		return fmt.Errorf("look for reused transaction ids: %w", err)
 	}
 	if found {
