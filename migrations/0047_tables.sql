@@ -264,7 +264,9 @@ DECLARE
     -- The queries have the parameters $1 own, $2 reused, $3 oldest, $4 counted, $5 the view and $6 the table.
     staged  CONSTANT text := 'EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = mark AND ''subscription_'' || s.subscription = $5)';
 BEGIN
-    IF own IS NULL AND TG_OP <> 'TRUNCATE' OR current_setting('weir.moving', true) = 'on' THEN
+    IF TG_NARGS <> 2 THEN
+        RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
+    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR current_setting('weir.moving', true) = 'on' THEN
         RETURN NULL;
     ELSIF TG_ARGV[1] = 'weir_xact' THEN
         SELECT snapshot INTO counted FROM weir.cursors WHERE source = substr(TG_ARGV[0], 8);
@@ -316,6 +318,9 @@ BEGIN
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
     RETURN NULL;
 EXCEPTION WHEN undefined_column OR insufficient_privilege THEN -- the mark is gone, or weir may not read a truncated table
+    IF TG_NARGS <> 2 THEN
+        RAISE;
+    END IF;
     RAISE WARNING 'weir.%: rows of this statement may go unbilled: %', TG_ARGV[0], SQLERRM;
     RETURN NULL;
 END
