@@ -18,6 +18,9 @@ SELECT DISTINCT format('%I.%I', n.nspname, c.relname)
  WHERE w.ev_class = to_regclass($1)
  ORDER BY 1`
 
+// problemSQL says which rows a detachment would lose. Missing triggers alone are no reason to keep a table attached.
+const problemSQL = `SELECT CASE WHEN strpos(problem, 'lacks weir''s triggers') = 0 THEN problem ELSE '' END FROM weir.view_problem($1)`
+
 // Detach returns the steps that end the counting of a source. Between the first and the last one a relay has to count
 // what is left, unless that may be lost.
 func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) (*Plan, error) {
@@ -32,6 +35,13 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 	if gone && !loseUncounted {
 		return nil, fmt.Errorf("%s is gone, so its last rows can't be counted: create it again, or add --lose-uncounted", view)
 	}
+	var problem string
+	if err := db.QueryRow(ctx, problemSQL, "source_"+source).Scan(&problem); err != nil {
+		return nil, fmt.Errorf("look at %s: %w", view, err)
+	}
+	if problem != "" && !loseUncounted {
+		return nil, fmt.Errorf("%s: %s; or add --lose-uncounted", view, problem)
+	}
 	rows, err := db.Query(ctx, behindSQL, view)
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", view, err)
@@ -41,7 +51,8 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		return nil, fmt.Errorf("look at %s: %w", view, err)
 	}
 	p := &Plan{Source: source, Table: view}
-	last := []string{fmt.Sprintf("SELECT weir.detach_usage(%s, lose_uncounted => %t);", quoted(source), loseUncounted), "DROP VIEW IF EXISTS " + view + ";"}
+	unguard := "SELECT weir.unguard(" + quoted("source_"+source) + ");"
+	last := []string{unguard, fmt.Sprintf("SELECT weir.detach_usage(%s, lose_uncounted => %t);", quoted(source), loseUncounted), "DROP VIEW IF EXISTS " + view + ";"}
 	for _, name := range tables {
 		t, err := look(ctx, db, name)
 		if err != nil {
@@ -49,7 +60,7 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		}
 		p.Table, p.Lacks = t.name, t.lacks
 		if t.filled {
-			p.Steps = append(p.Steps, transaction("ALTER TABLE "+name+" ALTER COLUMN weir_xact SET DEFAULT '0';"))
+			p.Steps = append(p.Steps, transaction(unguard, "ALTER TABLE "+name+" ALTER COLUMN weir_xact SET DEFAULT '0';"))
 		}
 		last = append(last, "ALTER TABLE "+name+" DROP COLUMN weir_xact;")
 	}

@@ -49,6 +49,7 @@ func (in Inspection) Problems(ctx context.Context) []Problem {
 		{"Old items", in.oldItems},
 		{"Combinations of dimensions", in.combinations},
 		{"Raw usage", in.usage},
+		{"The application's tables", in.tables},
 		{"Billing periods", in.periods},
 		{"Subscriptions", in.subscriptions},
 		{"Accepted items", in.unconfirmable},
