@@ -125,7 +125,7 @@ invoices: need-tests ## Simulate several billing periods, and check each invoice
 
 chaos: build need-tests ## Check the README's promises through failovers, restores and copies, for SEEDS seeds from START on
 	@command -v pgbouncer >/dev/null && ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres pgbouncer libfaketime
-	$(GO) run ./internal/lab/chaos/cmd -weir $(WEIR_BIN) -start $(START) -seeds $(SEEDS)
+	$(GO) run ./internal/lab/torture/cmd -chaos -program $(WEIR_BIN) -start $(START) -seeds $(SEEDS)
 
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
 	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 30m -v ./internal/lab/torture

@@ -3,11 +3,8 @@ package relay
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -15,45 +12,16 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 
 // pair is a primary, its standby, and the ways to whichever takes writes.
 type pair struct {
 	primary, standby *postgres.Cluster
-	url              string        // names both
-	front            string        // one address, as of a load balancer
-	behind           *atomic.Int64 // the port that it leads to
-}
-
-// balance returns an address of its own that leads to the port behind.
-func balance(t *testing.T, behind *atomic.Int64) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = listener.Close() })
-	go func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", behind.Load()))
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			for _, way := range [][2]net.Conn{{client, server}, {server, client}} {
-				go func() {
-					_, _ = io.Copy(way[0], way[1])
-					_, _ = client.Close(), server.Close()
-				}()
-			}
-		}
-	}()
-	return listener.Addr().String()
+	url              string       // names both
+	front            string       // one address, as of a load balancer
+	balancer         *proxy.Proxy // listens there
 }
 
 // pairOf makes a primary with weir's schema in its database postgres, and a standby that is synchronised as far as the
@@ -94,9 +62,11 @@ func pairOf(t *testing.T, bin postgres.Binaries) pair {
 	}
 	at.Host = fmt.Sprintf("127.0.0.1:%d,127.0.0.1:%d", p.primary.Port(), p.standby.Port())
 	p.url = at.String() + "&target_session_attrs=read-write"
-	p.behind = &atomic.Int64{}
-	p.behind.Store(int64(p.primary.Port()))
-	at.Host = balance(t, p.behind)
+	if p.balancer, err = proxy.New(fmt.Sprint("127.0.0.1:", p.primary.Port())); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.balancer.Close)
+	at.Host = p.balancer.Address()
 	p.front = at.String()
 	return p
 }
@@ -110,7 +80,7 @@ func (p pair) failOver(t *testing.T) {
 	if err := p.standby.Promote(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	p.behind.Store(int64(p.standby.Port()))
+	p.balancer.Lead(fmt.Sprint("127.0.0.1:", p.standby.Port()))
 }
 
 // A standby is promoted that lacks the last commits, and with them items whose calls are in flight.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,32 +32,44 @@ func unsent(t *testing.T, o exporter.Outcome) {
 }
 
 func unreachable(t *testing.T, r *rig) {
-	r.proxy.stop()
+	r.proxy.Close()
 	items := r.items(1)
 	o := r.deliver(t.Context(), t, items...)[0]
 	unsent(t, o)
 	if o.Health != exporter.Unreachable {
 		t.Errorf("got health %d, want Unreachable: the lane's breaker counts it", o.Health)
 	}
-	r.proxy.start()
+	r.reopen(t)
 	r.accept(t, items...)
 	r.expect(t, 1, items...)
 }
 
 func slow(t *testing.T, r *rig) {
-	r.proxy.set(linger)
+	r.proxy.Put(proxy.Harm{Delay: 20 * time.Millisecond}, proxy.ToServer, proxy.ToClient)
 	items := r.items(min(10, r.limits.Batch))
 	r.accept(t, items...)
 	r.expect(t, 1, items...)
 }
 
+// mode is what the proxy does to one direction.
+type mode struct {
+	harm      proxy.Harm
+	direction proxy.Direction
+}
+
+var (
+	swallow    = mode{proxy.Harm{Swallow: true}, proxy.ToServer}
+	cutRequest = mode{proxy.Harm{Tear: true}, proxy.ToServer}
+	loseAnswer = mode{proxy.Harm{Drop: true}, proxy.ToClient}
+)
+
 // during makes a call whose context has a deadline or is cancelled, while the proxy is in mode m.
 func (r *rig) during(t *testing.T, m mode, deadline time.Duration, end func(cancel func())) (machine.Item, exporter.Outcome) {
 	t.Helper()
 	r.accept(t, r.items(1)...) // connects
-	r.proxy.set(m)
+	off := r.proxy.Put(m.harm, m.direction)
 	select {
-	case <-r.proxy.sent:
+	case <-r.sent:
 	default:
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
@@ -69,7 +82,8 @@ func (r *rig) during(t *testing.T, m mode, deadline time.Duration, end func(canc
 	if ends, _ := ctx.Deadline(); time.Since(ends) > late {
 		t.Errorf("Deliver returned %v after its context's deadline", time.Since(ends))
 	}
-	r.proxy.restore()
+	r.proxy.Reset()
+	off()
 	return item, o
 }
 
@@ -116,7 +130,7 @@ func cancelledDuring(t *testing.T, r *rig) {
 	var mu sync.Mutex
 	item, o := r.during(t, swallow, r.limits.Timeout, func(cancel func()) {
 		select {
-		case <-r.proxy.sent:
+		case <-r.sent:
 		case <-t.Context().Done():
 		}
 		mu.Lock()
@@ -155,8 +169,8 @@ func restarted(t *testing.T, r *rig) {
 	if r.Restart != nil {
 		r.Restart(t)
 	} else {
-		r.proxy.stop()
-		r.proxy.start()
+		r.proxy.Close()
+		r.reopen(t)
 	}
 	working.Wait()
 	r.expect(t, 1000, all...)
@@ -167,6 +181,6 @@ func closed(t *testing.T, r *rig) {
 	item, o := r.during(t, swallow, 300*time.Millisecond, nil)
 	unsure(t, o)
 	r.close(t)
-	r.export = r.New(t, r.proxy.address)
+	r.export = r.New(t, r.proxy.Address())
 	r.absent(t, item)
 }

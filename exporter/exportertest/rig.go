@@ -12,23 +12,36 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 
 // rig is an exporter that reaches its destination through a proxy.
 type rig struct {
 	Destination
-	proxy  *proxy
+	proxy  *proxy.Proxy
+	sent   chan struct{} // gets a value when the exporter has sent something
 	export exporter.Exporter
 	limits exporter.Limits
 }
 
 func newRig(t *testing.T, d Destination) *rig {
-	r := &rig{Destination: d, proxy: newProxy(t, d.Address)}
+	p, err := proxy.New(d.Address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Close)
+	r := &rig{Destination: d, proxy: p, sent: make(chan struct{}, 1)}
+	p.Gate(proxy.ToServer, func() {
+		select {
+		case r.sent <- struct{}{}:
+		default:
+		}
+	})
 	if r.Payload == nil {
 		r.Payload = func(n int) string { return fmt.Sprintf(`{"n": %d}`, n) }
 	}
-	r.export = r.New(t, r.proxy.address)
+	r.export = r.New(t, p.Address())
 	r.limits = r.export.Limits()
 	if _, keyed := r.export.(exporter.Keyed); keyed {
 		r.limits.Batch = 1 // as in a relay
@@ -173,5 +186,13 @@ func (r *rig) absent(t *testing.T, items ...machine.Item) {
 		if n := r.Arrived(items[i].Identifier()); n > 0 {
 			t.Errorf("item %d has arrived %d times, want 0", items[i].ID, n)
 		}
+	}
+}
+
+// reopen makes the proxy take connections again.
+func (r *rig) reopen(t *testing.T) {
+	t.Helper()
+	if err := r.proxy.Reopen(); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -29,7 +29,6 @@ var connecting = map[string]string{
 	"internal/lab/postgres":         "it starts the server, and checks whether that responds",
 	"internal/lab/pgtest":           "tests connect like any other program",
 	"internal/lab/pgtest/container": "likewise",
-	"internal/lab/chaos":            "it knows weir only by its documentation",
 	"internal/lab/torture":          "its connections are producers', or break on purpose",
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -22,13 +23,14 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/metronometest"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/rabbit"
 )
 
 // destination is what a lane sends to, with its consumer.
 type destination struct {
-	lane     string // also its type
-	door     *door
+	lane     string                  // also its type
+	door     *proxy.Proxy            // keeps its address while the server behind it restarts
 	settings string                  // of the lane, in YAML
 	restart  func() (address string) // a broker keeps only what it has written to its files
 	count    func() int              // of the effects
@@ -45,7 +47,7 @@ var starters = map[string]func(*testing.T, *pgtest.DB, *destination){
 func (d *destination) run(t *testing.T, start func() (address string, stop func())) {
 	address, stop := start()
 	t.Cleanup(func() { stop() })
-	d.door.open(address)
+	d.door.Lead(address)
 	d.restart = func() string {
 		stop()
 		address, stop = start()
@@ -64,7 +66,7 @@ func startStripe(t *testing.T, _ *pgtest.DB, d *destination) {
 	stripe := sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
 	t.Cleanup(stripe.Close)
 	d.serve(t, stripe.Handler())
-	d.settings = fmt.Sprintf("url: 'http://%s', key: sk_test_weir, rate: -1, concurrency: 32", d.door.Addr())
+	d.settings = fmt.Sprintf("url: 'http://%s', key: sk_test_weir, rate: -1, concurrency: 32", d.door.Address())
 	d.count = func() int { return stripe.Totals().Billed }
 	d.values = func() (values []string) {
 		for e := range stripe.Entries() {
@@ -77,7 +79,7 @@ func startStripe(t *testing.T, _ *pgtest.DB, d *destination) {
 func startMetronome(t *testing.T, _ *pgtest.DB, d *destination) {
 	api := metronometest.New()
 	d.serve(t, api)
-	d.settings = fmt.Sprintf("url: 'http://%s', token: %s, mode: test, concurrency: 2", d.door.Addr(), metronometest.Token)
+	d.settings = fmt.Sprintf("url: 'http://%s', token: %s, mode: test, concurrency: 2", d.door.Address(), metronometest.Token)
 	d.count = api.Len
 	d.values = func() (values []string) {
 		for _, e := range api.Events() {
@@ -97,7 +99,17 @@ func startWebhook(t *testing.T, db *pgtest.DB, d *destination) {
 		}
 		c.apply(message{r.Header.Get("Webhook-Id"), body})
 	}))
-	d.settings = fmt.Sprintf("url: 'http://%s', networks: [127.0.0.1/32], concurrency: 8", d.door.Addr())
+	d.settings = fmt.Sprintf("url: 'http://%s', networks: [127.0.0.1/32], concurrency: 8", d.door.Address())
+}
+
+// behind is a listener that names its door's address as its own.
+type behind struct {
+	net.Listener
+	door *proxy.Proxy
+}
+
+func (b behind) Addr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(b.door.Address()))
 }
 
 func startKafka(t *testing.T, db *pgtest.DB, d *destination) {
@@ -110,10 +122,10 @@ func startKafka(t *testing.T, db *pgtest.DB, d *destination) {
 		check(t, err)
 		return listener.Addr().String(), broker.Close
 	})
-	d.settings = fmt.Sprintf("brokers: ['%s'], topic: usage, batch: 100, concurrency: 2", d.door.Addr())
+	d.settings = fmt.Sprintf("brokers: ['%s'], topic: usage, batch: 100, concurrency: 2", d.door.Address())
 	c := newConsumer(t, db, d)
 	c.run(func(ctx context.Context) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(d.door.Addr().String()), kgo.ConsumeTopics("usage"), kgo.MetadataMinAge(250*time.Millisecond))
+		client, err := kgo.NewClient(kgo.SeedBrokers(d.door.Address()), kgo.ConsumeTopics("usage"), kgo.MetadataMinAge(250*time.Millisecond))
 		if err != nil {
 			return err
 		}
@@ -147,7 +159,7 @@ func startNATS(t *testing.T, db *pgtest.DB, d *destination) {
 		}
 		return s.Addr().String(), func() { s.Shutdown(); s.WaitForShutdown() }
 	})
-	d.settings = fmt.Sprintf("servers: ['nats://%s'], stream: USAGE, subject: usage, concurrency: 2", d.door.Addr())
+	d.settings = fmt.Sprintf("servers: ['nats://%s'], stream: USAGE, subject: usage, concurrency: 2", d.door.Address())
 	c := newConsumer(t, db, d)
 	applied := d.values
 	d.repeated, d.values = nil, func() []string {
@@ -159,7 +171,7 @@ func startNATS(t *testing.T, db *pgtest.DB, d *destination) {
 		return applied()
 	}
 	c.run(func(ctx context.Context) error {
-		conn, err := nats.Connect(d.door.Addr().String(), nats.NoReconnect())
+		conn, err := nats.Connect(d.door.Address(), nats.NoReconnect())
 		if err != nil {
 			return err
 		}
@@ -203,12 +215,12 @@ func startRabbitMQ(t *testing.T, db *pgtest.DB, d *destination) {
 	node := rabbit.Start(t)
 	_, err := node.Channel(t).QueueDeclare("usage", true, false, false, false, nil)
 	check(t, err)
-	d.door.open(node.Address)
+	d.door.Lead(node.Address)
 	d.restart = func() string { node.Restart(t); return node.Address }
-	d.settings = fmt.Sprintf("url: 'amqp://%s', user: %s, password: %[2]s, routing_key: usage, concurrency: 2", d.door.Addr(), rabbit.User)
+	d.settings = fmt.Sprintf("url: 'amqp://%s', user: %s, password: %[2]s, routing_key: usage, concurrency: 2", d.door.Address(), rabbit.User)
 	c := newConsumer(t, db, d)
 	c.run(func(ctx context.Context) error {
-		conn, err := amqp.Dial("amqp://" + d.door.Addr().String())
+		conn, err := amqp.Dial("amqp://" + d.door.Address())
 		if err != nil {
 			return err
 		}

@@ -88,7 +88,7 @@ func (s *scene) restartDestinations(before, during int) {
 		up = slices.DeleteFunc(up, func(d *destination) bool {
 			delivers := s.count(d, `state = 'accepted'`) > accepted[d]
 			if delivers {
-				d.door.shut()
+				d.door.Lead("")
 			}
 			return delivers
 		})
@@ -100,6 +100,6 @@ func (s *scene) restartDestinations(before, during int) {
 	s.enqueue(during)
 	for _, d := range s.destinations {
 		s.await(d.lane+" meets the outage", func() error { return atLeast(s.count(d, `open AND last_error IS NOT NULL`), 1) })
-		d.door.open(d.restart())
+		d.door.Lead(d.restart())
 	}
 }

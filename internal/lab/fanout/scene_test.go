@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 )
 
 // scene is a database with two relays, which have a lane for each destination.
@@ -48,7 +49,10 @@ lanes:
 		if start == nil {
 			t.Fatalf("lanes of type %s have no destination here: add one to starters", kind.Name)
 		}
-		d := &destination{lane: kind.Name, door: newDoor(t)}
+		door, err := proxy.New("")
+		check(t, err)
+		t.Cleanup(door.Close)
+		d := &destination{lane: kind.Name, door: door}
 		start(t, s.db, d)
 		s.destinations = append(s.destinations, d)
 		config += fmt.Sprintf("  %s: {type: %[1]s, %[1]s: {timeout: 5s, %s}}\n", d.lane, d.settings)

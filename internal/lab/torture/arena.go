@@ -1,14 +1,11 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,44 +14,70 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// Arena is the Postgres server of make torture, on which seeds run one after the other, each in its own database.
+// Arena is the Postgres server on which seeds run one after the other, each in its own database.
 type Arena struct {
-	options Options
-	cluster *postgres.Cluster
-	grant   string // the statements that grant the roles their privileges
+	options  Options
+	pages    pages
+	calendar calendar
+	setUp    postgres.Options    // of each server
+	cluster  *postgres.Cluster   // the primary
+	all      []*postgres.Cluster // also its copies and successors
 }
 
 // Open starts the server.
 func Open(ctx context.Context, o Options) (*Arena, error) {
-	return openIn(ctx, o, "")
+	return openIn(ctx, o, "", 0)
 }
 
-// openIn starts the server with its data below dir.
-func openIn(ctx context.Context, o Options, dir string) (*Arena, error) {
-	if o.Patience == 0 {
-		o.Patience = 45 * time.Second
-	}
-	create, grant, err := readRoles(o.Sources)
-	if err != nil {
-		return nil, err
-	}
-	cluster, err := postgres.Start(ctx, postgres.Options{NoFsync: true, Dir: dir, Settings: map[string]string{
+// openIn starts the server with its data below dir, some days ago.
+func openIn(ctx context.Context, o Options, dir string, days int) (_ *Arena, err error) {
+	o.Patience = cmp.Or(o.Patience, 45*time.Second)
+	a := &Arena{options: o, setUp: postgres.Options{NoFsync: true, Dir: dir, Settings: map[string]string{
 		// The runs cut the log off themselves, and keep nothing from one to the next.
 		"wal_keep_size": "0", "max_wal_size": "64MB", "log_min_messages": "log",
 		"max_prepared_transactions": "20",
-	}})
-	if err != nil {
+	}}}
+	if o.blows {
+		a.setUp.Settings["wal_keep_size"] = "64MB" // for backups and standbys
+	}
+	if a.pages, err = readPages(o.Sources); err != nil {
 		return nil, err
 	}
-	a := &Arena{options: o, cluster: cluster, grant: grant}
-	if err := a.admin(ctx, create); err != nil {
+	if a.setUp.Env, err = a.calendar.begin(days); err == nil {
+		a.cluster, err = a.start(ctx)
+	}
+	if err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
 	return a, nil
 }
 
-// Close stops the server and removes its files.
-func (a *Arena) Close() error { return a.cluster.Stop() }
+// start starts a new server with the roles.
+func (a *Arena) start(ctx context.Context) (*postgres.Cluster, error) {
+	c, err := a.keep(postgres.Start(ctx, a.setUp))
+	if err != nil {
+		return nil, err
+	}
+	return c, run(ctx, c.URL("postgres"), a.pages.roles)
+}
+
+// keep remembers a server that has started, for Close.
+func (a *Arena) keep(c *postgres.Cluster, err error) (*postgres.Cluster, error) {
+	if err == nil {
+		a.all = append(a.all, c)
+	}
+	return c, err
+}
+
+// Close stops the servers and removes their files.
+func (a *Arena) Close() (err error) {
+	for _, c := range a.all {
+		err = errors.Join(err, c.Stop())
+	}
+	return errors.Join(err, a.calendar.end())
+}
+
+func address(c *postgres.Cluster) string { return fmt.Sprintf("127.0.0.1:%d", c.Port()) }
 
 // admin runs statements in the maintenance database.
 func (a *Arena) admin(ctx context.Context, statements ...string) error {
@@ -79,7 +102,7 @@ func run(ctx context.Context, url string, statements ...string) error {
 type Options struct {
 	// Program is weir's executable.
 	Program string
-	// Sources is the folder of weir's sources: docs/roles.md there has the roles.
+	// Sources is the folder of weir's sources: its documents have the roles and the INSERT.
 	Sources string
 	// Dir gets a folder for each seed that fails.
 	Dir string
@@ -94,44 +117,8 @@ type Options struct {
 	// Patience is how long a run may take to finish after its last fault. Defaults to 45 seconds: the pauses of lanes
 	// and streams double while something is down.
 	Patience time.Duration
-}
 
-// The roles are those of docs/roles.md, with the privileges listed there, and the schema's owner. None of them is a
-// superuser; only the harness is.
-const (
-	ownerRole    = "weir_owner"
-	relayRole    = "weir_relay"
-	streamRole   = "weir_stream"
-	producerRole = "app"
-
-	rolePassword = "torture"
-)
-
-var comment = regexp.MustCompile(`--[^\n]*`)
-
-// readRoles returns the statements under Privileges: those that create roles, once for a server, and those that grant
-// them privileges, in each database.
-func readRoles(sources string) (create, grant string, err error) {
-	path := filepath.Join(sources, "docs", "roles.md")
-	page, err := os.ReadFile(path)
-	if err != nil {
-		return "", "", err
-	}
-	_, section, _ := strings.Cut(string(page), "## Privileges")
-	_, section, _ = strings.Cut(section, "```sql\n")
-	section, _, found := strings.Cut(section, "```")
-	if !found {
-		return "", "", fmt.Errorf("%s has no SQL under Privileges", path)
-	}
-	create = "CREATE ROLE " + ownerRole + " LOGIN PASSWORD '" + rolePassword + "';"
-	for statement := range strings.SplitAfterSeq(comment.ReplaceAllString(section, ""), ";") {
-		if strings.Contains(statement, "CREATE ROLE") {
-			create += strings.ReplaceAll(statement, "'…'", "'"+rolePassword+"'")
-		} else {
-			grant += statement
-		}
-	}
-	return create, grant, nil
+	blows bool // the server is for one seed of RunBlow
 }
 
 // meteringSQL makes partitions for the transactions of one run, since the relay's own are for an hour each, and a table
@@ -159,7 +146,11 @@ func (a *Arena) database(ctx context.Context, name string) error {
 	if err := migrations.Up(ctx, owner); err != nil {
 		return err
 	}
-	return run(ctx, owner, append([]string{a.grant, meteringSQL}, a.options.Schema...)...)
+	statements := []string{a.pages.grants}
+	if !a.options.blows {
+		statements = append(statements, meteringSQL)
+	}
+	return run(ctx, owner, append(statements, a.options.Schema...)...)
 }
 
 func (a *Arena) url(role, database string) string {

@@ -39,6 +39,7 @@ func (w *world) check(ctx context.Context) {
 		}
 		w.checkOrder(rows)
 	}
+	w.checkPromises(ctx, 0)
 	if !w.failed() {
 		w.checkAudit(ctx)
 	}

@@ -18,7 +18,18 @@
 // outcome that the database refuses, old items that an unseen original has billed, a rolling deploy of a mapping version,
 // or a restart of production beside a relay whose lane has the type null.
 //
+// # Blows
+//
+// make chaos runs seeds of another profile, on the same parts. The seed's last digit selects one major strike, its blow:
+// a failover that loses commits, a restore, a cutover, a copy of the database, or a day without a database. Its tens
+// digit selects the variant, and an odd one adds a customer for whom the provider always fails. weir's settings are
+// close to their defaults, producers use the statements of README.md, and Postgres and the provider share a clock that
+// leaps by days.
+//
 // # What is checked
+//
+// Package judge, which shares no code with weir, checks README's promises in every run. If records make no progress,
+// /healthz has to say so. Without a blow, the harness also checks these:
 //
 //   - Each committed item is billed once, or is uncertain or quarantined for a reason that is true.
 //   - Nothing remains of what was rolled back.

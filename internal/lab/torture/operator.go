@@ -40,16 +40,28 @@ func (w *world) attend(ctx context.Context, it Item, state machine.State) error 
 // person is the harness's name for decisions that weir leaves to people.
 const person = "torture"
 
-// weir runs one of weir's commands as an operator with the relay's role, and parses its JSON output into answer.
-func (w *world) weir(ctx context.Context, answer any, args ...string) error {
+// command runs one of weir's commands as the operator, with more variables, and returns its JSON output.
+func (w *world) command(ctx context.Context, env []string, args ...string) ([]byte, error) {
 	command := exec.CommandContext(ctx, w.arena.options.Program, append(args, "--json", "--config", w.operator)...)
-	command.Env = []string{"HOME=" + w.dir}
-	var out, said bytes.Buffer
-	command.Stdout, command.Stderr = &out, &said
-	err := command.Run()
+	command.Env = append([]string{"HOME=" + w.dir}, env...)
+	var said bytes.Buffer
+	command.Stderr = &said
+	out, err := command.Output()
 	w.journal.note("weir %s: %v", strings.Join(args, " "), errors.Join(err, errors.New(strings.TrimSpace(said.String()))))
-	if decoded := json.Unmarshal(out.Bytes(), answer); decoded != nil {
-		return missed(fmt.Errorf("weir %s: %w: %s", args[0], errors.Join(err, decoded), said.String()))
+	if err != nil && command.ProcessState.ExitCode() != needsAttention {
+		return out, fmt.Errorf("weir %s: %w: %s", args[0], err, &said)
+	}
+	return out, nil
+}
+
+// needsAttention is the exit code of a command that has worked, and has found trouble.
+const needsAttention = 3
+
+// weir runs a command, and parses its output into answer.
+func (w *world) weir(ctx context.Context, answer any, args ...string) error {
+	out, err := w.command(ctx, nil, args...)
+	if decoded := json.Unmarshal(out, answer); decoded != nil {
+		return missed(fmt.Errorf("weir %s: %w", args[0], errors.Join(err, decoded)))
 	}
 	return nil
 }
@@ -123,9 +135,13 @@ SELECT identifier, state FROM weir.items
 }
 
 // newOperator writes the configuration for the operator's commands: the relays' own, but with connections that no fault
-// harms.
+// harms. After a blow, the operator is the superuser.
 func (w *world) newOperator() error {
 	w.operator = filepath.Join(w.dir, "operator.yaml")
-	text := w.yaml(w.arena.url(relayRole, w.database), w.arena.url(streamRole, w.database), w.relays[0].listen, w.plan.Relays, w.lane)
+	url := w.arena.url(relayRole, w.database)
+	if w.plan.Blow != "" {
+		url = w.arena.cluster.URL(w.database)
+	}
+	text := w.yaml(url, w.arena.url(streamRole, w.database), w.relays[0].listen, w.plan.Relays, w.lane)
 	return os.WriteFile(w.operator, []byte(text), 0o600)
 }

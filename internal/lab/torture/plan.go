@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Plan is everything that a seed of make torture decides.
+// Plan is everything that a seed decides.
 type Plan struct {
 	Seed   uint64
 	At     time.Time // of the usage
@@ -33,6 +33,11 @@ type Plan struct {
 	Producers [][]Transaction
 	Moods     []fault.Rule // of the provider, from the end of the trial on
 	Tracks    [][]Strike   // tracks run at the same time, the strikes of a track one after the other
+
+	Blow    string // its kind in a plan of make chaos; "" in others, which have none of the following
+	Days    int    // how many pass
+	Calls   int    // concurrency of a relay; 0 is weir's default
+	Deleted bool   // the provider doesn't know the first customer
 }
 
 // Strike is one fault.

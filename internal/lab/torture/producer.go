@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/lab/torture/judge"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -33,15 +34,9 @@ var errRollback = errors.New("rolled back as planned")
 
 func (w *world) commit(ctx context.Context, tx *Transaction) error {
 	for failures := 0; ; failures++ {
-		err := pgx.BeginFunc(ctx, w.app.Load(), func(t pgx.Tx) error { return tx.run(ctx, t) })
+		err := w.attempt(ctx, tx)
 		switch {
-		case err == nil:
-			w.truth.commit(tx.Items)
-			w.truth.undo(tx.Undone)
-			return nil
-		case errors.Is(err, errRollback):
-			w.truth.undo(tx.Items)
-			w.truth.undo(tx.Undone)
+		case err == nil, errors.Is(err, errRollback):
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -57,15 +52,55 @@ func (w *world) commit(ctx context.Context, tx *Transaction) error {
 	}
 }
 
+// attempt runs a transaction once, and records its outcome.
+func (w *world) attempt(ctx context.Context, tx *Transaction) error {
+	began, outcome := time.Now(), judge.RolledBack
+	err := pgx.BeginFunc(ctx, w.app.Load(), func(t pgx.Tx) error {
+		err := tx.run(ctx, t)
+		if err == nil {
+			outcome = judge.Unknown // until COMMIT has its response
+		}
+		return err
+	})
+	if err == nil {
+		outcome = judge.Committed
+	}
+	w.record(tx, began, outcome)
+	return err
+}
+
+// record adds a transaction that has just ended to the truth.
+func (w *world) record(tx *Transaction, began time.Time, outcome judge.Outcome) {
+	note := func(items []Item, outcome judge.Outcome) {
+		for _, it := range items {
+			mark := w.plan.mark(it.identifier(), fmt.Sprint(it.Value))
+			w.truth.journal.Note(judge.Record{Ref: it.Ref, Mark: mark, Customer: it.Customer, Last: tx.Last}, began, outcome)
+		}
+		switch outcome {
+		case judge.Committed:
+			w.truth.commit(items)
+		case judge.RolledBack:
+			w.truth.undo(items)
+		}
+	}
+	note(tx.Items, outcome)
+	note(tx.Undone, judge.RolledBack)
+}
+
 func (tx *Transaction) run(ctx context.Context, t pgx.Tx) error {
+	if tx.SQL != "" && tx.SQL != enqueueSQL {
+		if _, err := t.Exec(ctx, "SET LOCAL ROLE "+inserterRole); err != nil {
+			return err
+		}
+	}
 	for items := range slices.Chunk(tx.Items, 2000) {
-		if err := enqueue(ctx, t, items); err != nil {
+		if err := tx.enqueue(ctx, t, items); err != nil {
 			return err
 		}
 	}
 	if tx.Undone != nil {
 		err := pgx.BeginFunc(ctx, t, func(savepoint pgx.Tx) error {
-			if err := enqueue(ctx, savepoint, tx.Undone); err != nil {
+			if err := tx.enqueue(ctx, savepoint, tx.Undone); err != nil {
 				return err
 			}
 			return errRollback
@@ -83,10 +118,16 @@ func (tx *Transaction) run(ctx context.Context, t pgx.Tx) error {
 	return nil
 }
 
-func enqueue(ctx context.Context, t pgx.Tx, items []Item) error {
+func (tx *Transaction) enqueue(ctx context.Context, t pgx.Tx, items []Item) error {
 	made := make([]outbox.Item, 0, len(items))
 	for i := range items {
 		item := items[i].outbox()
+		if tx.SQL != "" {
+			if _, err := t.Exec(ctx, tx.SQL, item.TenantKey, item.SubjectRef, item.Payload); err != nil {
+				return err
+			}
+			continue
+		}
 		if items[i].Flaw == noValue {
 			if _, err := t.Exec(ctx, plainSQL, item.TenantKey, item.SubjectRef, item.Mode, item.MappingVersion, item.Payload, item.OrderKey); err != nil {
 				return err
@@ -94,6 +135,9 @@ func enqueue(ctx context.Context, t pgx.Tx, items []Item) error {
 			continue
 		}
 		made = append(made, item)
+	}
+	if tx.SQL != "" {
+		return nil
 	}
 	_, err := outbox.Enqueue(ctx, t, made...)
 	return err

@@ -44,13 +44,16 @@ type call struct {
 	ref      string    // Request-Id of the response, "" if it had none
 }
 
-func newProvider(p *Plan) (*provider, error) {
-	config := sandbox.Config{Seed: p.Seed}
+func newProvider(p *Plan, now func() time.Time) (*provider, error) {
+	config := sandbox.Config{Seed: p.Seed, Clock: now}
 	for _, name := range meters {
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
 	}
 	// The shortest times that the policy allows for: whatever is repeated later is billed twice.
 	config.UniquenessWindow = p.Horizon + 2*lease
+	if p.Blow != "" {
+		config.UniquenessWindow, config.Concurrency = 24*time.Hour, sandbox.ConcurrencyLockTimeout
+	}
 	config.IdempotencyWindow = config.UniquenessWindow
 	whose := map[string]int{}
 	for i := range p.Relays + 1 {
@@ -97,7 +100,8 @@ func (s *provider) record(next http.Handler) http.Handler {
 		received := time.Now()
 		body, _ := io.ReadAll(r.Body) // the sandbox validates it
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		gone := false
+		form, _ := url.ParseQuery(string(body))
+		gone := s.plan.Deleted && form.Get("payload[stripe_customer_id]") == "cus_0"
 		s.mu.Lock()
 		relay := s.whose[strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")]
 		c := &call{relay: relay, received: received}

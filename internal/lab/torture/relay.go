@@ -11,31 +11,32 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 )
 
 // relay is one of the relays of make torture: one process at a time, with its own links.
 type relay struct {
-	index   int
-	world   *world
-	pool    *link
-	stream  *link
-	listen  string
-	config  string
-	logFile *os.File
+	index    int
+	database string
+	world    *world
+	pool     *proxy.Proxy
+	stream   *proxy.Proxy
+	listen   string
+	config   string
+	logFile  *os.File
 
 	mu          sync.Mutex
 	process     *process.Relay // nil while it is down
 	incarnation int
 }
 
-func (w *world) newRelay(index int) (*relay, error) {
-	r := &relay{index: index, world: w, config: filepath.Join(w.dir, fmt.Sprintf("relay-%d.yaml", index))}
-	server := fmt.Sprintf("127.0.0.1:%d", w.arena.cluster.Port())
+func (w *world) newRelay(index int, database string) (*relay, error) {
+	r := &relay{index: index, database: database, world: w, config: filepath.Join(w.dir, fmt.Sprintf("relay-%d.yaml", index))}
 	var err error
-	if r.pool, err = newLink(w.way()); err != nil {
+	if r.pool, err = proxy.New(w.way()); err != nil {
 		return nil, err
 	}
-	if r.stream, err = newLink(server); err != nil {
+	if r.stream, err = proxy.New(w.server()); err != nil {
 		return nil, err
 	}
 	if r.listen, err = process.FreeAddress(); err != nil {
@@ -50,12 +51,15 @@ func (w *world) newRelay(index int) (*relay, error) {
 // configure writes the configuration that the relay reads at its next start.
 func (r *relay) configure(lane laneConfig) error {
 	w := r.world
-	return os.WriteFile(r.config, []byte(w.yaml(w.url(r.pool, relayRole), w.url(r.stream, streamRole), r.listen, r.index, lane)), 0o600)
+	return os.WriteFile(r.config, []byte(w.yaml(w.url(r.pool, relayRole, r.database), w.url(r.stream, streamRole, r.database), r.listen, r.index, lane)), 0o600)
 }
 
 // yaml returns a configuration with two ways to the database, and with caller's key for the provider.
 func (w *world) yaml(url, replicationURL, listen string, caller int, lane laneConfig) string {
 	p := w.plan
+	if p.Blow != "" {
+		return w.blowYAML(url, replicationURL, listen, caller)
+	}
 	return fmt.Sprintf(`database:
   url: %s
   replication_url: %s
@@ -70,7 +74,7 @@ policy:
   max_attempts: %d
   horizon: %s
 reconcile:
-  enabled: false # the judge follows items until they are accepted
+  enabled: false # the checks follow items until they are accepted
   grace: 1s
 relay:
   poll_interval: 200ms
@@ -125,16 +129,28 @@ func (r *relay) start() error {
 		return nil
 	}
 	if r.process != nil {
-		r.world.fail("relay %d ended by itself: %v", r.index, r.process.Ended())
+		r.ended(r.process.Ended())
 	}
 	r.incarnation++
 	r.world.journal.note("relay %d starts as r%d.%d", r.index, r.index, r.incarnation)
 	var err error
 	r.process, err = process.Start(process.Options{
 		Program: r.world.arena.options.Program, Config: r.config, Home: r.world.dir, Listen: r.listen, Log: r.logFile,
-		Args: []string{"--set", "relay.owner=" + owner(r.index, r.incarnation)},
+		Args: []string{"--set", "relay.owner=" + owner(r.index, r.incarnation)}, Env: []string{promptExit},
 	})
 	return err
+}
+
+// promptExit spares a program that was built with the race detector its last second of sleep.
+const promptExit = "GORACE=atexit_sleep_ms=0"
+
+// ended records that the relay has ended by itself. Only a blow gives it a reason to.
+func (r *relay) ended(err error) {
+	record := r.world.fail
+	if r.world.plan.Blow != "" {
+		record = r.world.journal.note
+	}
+	record("relay %d ended by itself: %v", r.index, err)
 }
 
 // kill kills the relay like a crash, at any point of its work.
@@ -159,7 +175,7 @@ func (r *relay) end(how string, end func(*process.Relay) error) error {
 		return nil
 	}
 	if err := r.process.Ended(); err != nil {
-		r.world.fail("relay %d ended by itself: %v", r.index, err)
+		r.ended(err)
 	}
 	r.world.journal.note("relay %d is %s", r.index, how)
 	err := end(r.process)
@@ -217,7 +233,7 @@ func (r *relay) close() {
 	if r.process != nil {
 		_ = r.process.Kill() // normally it was stopped in order before
 	}
-	r.pool.close()
-	r.stream.close()
+	r.pool.Close()
+	r.stream.Close()
 	r.logFile.Close()
 }

@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -21,6 +23,18 @@ import (
 // the folder with the evidence.
 func (a *Arena) Run(ctx context.Context, seed uint64) error {
 	return a.run(ctx, draw(seed, yesterday(), a.options))
+}
+
+// RunBlow is Run for a seed of make chaos, which needs servers of its own. Options.Strikes doesn't apply, and Patience
+// defaults to 15 seconds.
+func RunBlow(ctx context.Context, seed uint64, o Options) error {
+	p := drawBlow(seed, o)
+	o.blows, o.Patience = true, cmp.Or(o.Patience, 15*time.Second)
+	a, err := openIn(ctx, o, "", p.Days)
+	if err != nil {
+		return fmt.Errorf("seed %d: set up: %w", seed, err)
+	}
+	return errors.Join(a.run(ctx, p), a.Close())
 }
 
 // shownFaults limits the findings in an error.
@@ -69,16 +83,21 @@ func (a *Arena) newWorld(ctx context.Context, p *Plan) (_ *world, err error) {
 	if err := a.database(ctx, w.database); err != nil {
 		return nil, err
 	}
+	if p.Blow != "" {
+		if w.front, err = proxy.New(address(a.cluster)); err != nil {
+			return nil, err
+		}
+	}
 	if err := w.connect(ctx); err != nil {
 		return nil, err
 	}
 	if p.Pooler != "" {
 		w.pooler, err = postgres.StartPooler(ctx, postgres.PoolerOptions{
-			Server: fmt.Sprintf("127.0.0.1:%d", a.cluster.Port()), Mode: p.Pooler, Users: map[string]string{relayRole: rolePassword},
+			Server: w.server(), Mode: p.Pooler, Users: map[string]string{relayRole: rolePassword},
 			// After a server was down, the pooler pauses for 15 s.
 			Settings: map[string]string{"server_login_retry": "0.2"},
 		})
-		if errors.Is(err, postgres.ErrNoPooler) {
+		if errors.Is(err, postgres.ErrNoPooler) && p.Blow == "" {
 			w.journal.note("without a pooler: %v", err)
 		} else if err != nil {
 			return nil, err
@@ -89,14 +108,16 @@ func (a *Arena) newWorld(ctx context.Context, p *Plan) (_ *world, err error) {
 UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', oid::text) FROM pg_database WHERE datname = current_database()`); err != nil {
 		return nil, err
 	}
-	if w.history, err = newHistory(ctx, w); err != nil {
-		return nil, err
+	if p.Blow == "" {
+		if w.history, err = newHistory(ctx, w); err != nil {
+			return nil, err
+		}
 	}
-	if w.provider, err = newProvider(p); err != nil {
+	if w.provider, err = newProvider(p, a.calendar.now); err != nil {
 		return nil, err
 	}
 	for i := range p.Relays {
-		r, err := w.newRelay(i)
+		r, err := w.newRelay(i, w.database)
 		if err != nil {
 			return nil, err
 		}
@@ -114,6 +135,10 @@ func (w *world) play(ctx context.Context) {
 			w.fail("start: %w", err)
 			return
 		}
+	}
+	if w.plan.Blow != "" {
+		w.playBlow(ctx)
+		return
 	}
 	if t := w.plan.Trial; t.Kind != "" {
 		if err := w.try(ctx); err != nil {
@@ -188,7 +213,9 @@ func (w *world) close(ctx context.Context) []error {
 			w.fail("harness: stop the pooler: %w", err)
 		}
 	}
-	if err := w.drop(ctx); err != nil {
+	if w.front != nil {
+		w.front.Close() // the database goes with its server
+	} else if err := w.drop(ctx); err != nil {
 		w.fail("drop the database: %w", err)
 	}
 	w.mu.Lock()

@@ -110,8 +110,8 @@ func TestScenarioFailover(t *testing.T) {
 			return err
 		}
 		for _, r := range w.relays {
-			r.pool.lead(fmt.Sprintf("127.0.0.1:%d", standby.Port()))
-			r.stream.lead(fmt.Sprintf("127.0.0.1:%d", standby.Port()))
+			r.pool.Lead(address(standby))
+			r.stream.Lead(address(standby))
 		}
 		w.journal.note("the standby is the primary")
 		for range 20 {
@@ -144,7 +144,7 @@ func TestScenarioDiskFull(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	a, err := openIn(t.Context(), Options{Program: build(t), Sources: root(t), Dir: t.TempDir()}, dir)
+	a, err := openIn(t.Context(), Options{Program: build(t), Sources: root(t), Dir: t.TempDir()}, dir, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

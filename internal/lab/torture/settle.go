@@ -3,7 +3,6 @@ package torture
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"syscall"
@@ -26,14 +25,7 @@ func (w *world) settle(ctx context.Context) {
 	if err := w.addFaults(w.plan.poison()); err != nil {
 		w.fail("harness: %w", err)
 	}
-	for _, r := range w.relays {
-		if _, err := r.signal(syscall.SIGCONT); err != nil && !errors.Is(err, errDown) {
-			w.journal.note("relay %d: %v", r.index, err)
-		}
-		if err := r.start(); err != nil {
-			w.fail("start: %w", err)
-		}
-	}
+	w.revive()
 	if w.plan.Poisoned > 0 && w.plan.Order == machine.BestEffort {
 		w.journal.note("nothing fails any more but some customers' calls")
 		if !w.rest(ctx, w.others) {
@@ -43,6 +35,16 @@ func (w *world) settle(ctx context.Context) {
 	w.provider.ClearFaults()
 	w.journal.note("all faults are over")
 	w.rest(ctx, w.unsettled)
+}
+
+// revive makes all relays run.
+func (w *world) revive() {
+	w.signalAll(syscall.SIGCONT)
+	for _, r := range w.relays {
+		if err := r.start(); err != nil {
+			w.fail("start: %w", err)
+		}
+	}
 }
 
 func (w *world) addFaults(rules []fault.Rule) error {

@@ -3,10 +3,12 @@ package torture
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 )
 
 // strikes plays one track of a plan of make torture: its faults (strikes), one after the other.
@@ -38,8 +40,8 @@ func (w *world) strike(ctx context.Context, s Strike) error {
 		"kill-after-claim":   func() error { return w.killAfterClaim(ctx) },
 		"kill-after-request": func() error { return w.killAtCall(ctx, fault.Before) },
 		"kill-after-taken":   func() error { return w.killAtCall(ctx, fault.After) },
-		"kill-after-answer":  func() error { return w.killAtSettle(ctx, toServer) },
-		"kill-after-settle":  func() error { return w.killAtSettle(ctx, toRelay) },
+		"kill-after-answer":  func() error { return w.killAtSettle(ctx, proxy.ToServer) },
+		"kill-after-settle":  func() error { return w.killAtSettle(ctx, proxy.ToClient) },
 		"kill-before-status": func() error { return w.killBeforeStatus(ctx) },
 		"outage": func() error {
 			w.provider.Down(true)
@@ -53,31 +55,53 @@ func (w *world) strike(ctx context.Context, s Strike) error {
 		"terminate-walsender": func() error { return w.terminate(ctx, "walsender") },
 		"cut-pool":            func() error { return cut(ctx, r.pool, s.For) },
 		"cut-stream":          func() error { return cut(ctx, r.stream, s.For) },
-		"hold-pool":           func() error { return r.pool.during(ctx, s.For, harm{hold: true}, toServer, toRelay) },
-		"hold-stream":         func() error { return r.stream.during(ctx, s.For, harm{hold: true}, toServer, toRelay) },
-		"swallow-pool":        func() error { return forgotten(ctx, r.pool, s.For, harm{swallow: true}, toServer, toRelay) },
-		"swallow-stream":      func() error { return forgotten(ctx, r.stream, s.For, harm{swallow: true}, toServer, toRelay) },
-		"half-pool":           func() error { return forgotten(ctx, r.pool, s.For, harm{swallow: true}, toRelay) },
-		"half-stream":         func() error { return forgotten(ctx, r.stream, s.For, harm{swallow: true}, toServer) },
-		"cut-message-pool":    func() error { return forgotten(ctx, r.pool, s.For, harm{limit: s.N}, toRelay) },
-		"cut-message-stream":  func() error { return forgotten(ctx, r.stream, s.For, harm{limit: s.N}, toRelay) },
-		"delay":               func() error { return r.pool.during(ctx, s.For, harm{delay: s.For / 20}, toServer, toRelay) },
-		"drop-slot":           func() error { return w.dropSlot(ctx) },
-		"steal-slot":          func() error { return w.stealSlot(ctx, s.For*2) },
-		"lose-slot":           func() error { return w.loseSlot(ctx) },
-		"late-visibility":     func() error { return w.lateVisibility(ctx, s.For) },
-		"long-transaction":    func() error { return w.longTransaction(ctx, s.For*2) },
-		"kill-in-cut":         func() error { return w.killInCut(ctx, s.N%len(cutSteps)) },
-		"flush":               func() error { return w.flush(ctx) },
-		"trim":                func() error { return w.trim(ctx) },
-		"requeue":             func() error { return w.requeue(ctx) },
-		"abandon":             func() error { return w.abandon(ctx) },
-		"recover":             func() error { return w.recover(ctx, s, false) },
-		"recover-by-proof":    func() error { return w.recover(ctx, s, true) },
-		"hold":                func() error { return w.hold(ctx) },
-		"mend":                func() error { return w.part(ctx) },
-		"next-day":            func() error { return w.nextDay(ctx) },
-		copyDatabase:          func() error { return w.copy(ctx) },
+		"hold-pool": func() error {
+			return during(ctx, r.pool, s.For, proxy.Harm{Hold: true}, proxy.ToServer, proxy.ToClient)
+		},
+		"hold-stream": func() error {
+			return during(ctx, r.stream, s.For, proxy.Harm{Hold: true}, proxy.ToServer, proxy.ToClient)
+		},
+		"swallow-pool": func() error {
+			return forgotten(ctx, r.pool, s.For, proxy.Harm{Swallow: true}, proxy.ToServer, proxy.ToClient)
+		},
+		"swallow-stream": func() error {
+			return forgotten(ctx, r.stream, s.For, proxy.Harm{Swallow: true}, proxy.ToServer, proxy.ToClient)
+		},
+		"half-pool":          func() error { return forgotten(ctx, r.pool, s.For, proxy.Harm{Swallow: true}, proxy.ToClient) },
+		"half-stream":        func() error { return forgotten(ctx, r.stream, s.For, proxy.Harm{Swallow: true}, proxy.ToServer) },
+		"cut-message-pool":   func() error { return forgotten(ctx, r.pool, s.For, proxy.Harm{Limit: s.N}, proxy.ToClient) },
+		"cut-message-stream": func() error { return forgotten(ctx, r.stream, s.For, proxy.Harm{Limit: s.N}, proxy.ToClient) },
+		"delay": func() error {
+			return during(ctx, r.pool, s.For, proxy.Harm{Delay: s.For / 20}, proxy.ToServer, proxy.ToClient)
+		},
+		"drop-slot":        func() error { return w.dropSlot(ctx) },
+		"steal-slot":       func() error { return w.stealSlot(ctx, s.For*2) },
+		"lose-slot":        func() error { return w.loseSlot(ctx) },
+		"late-visibility":  func() error { return w.lateVisibility(ctx, s.For) },
+		"long-transaction": func() error { return w.longTransaction(ctx, s.For*2) },
+		"kill-in-cut":      func() error { return w.killInCut(ctx, s.N%len(cutSteps)) },
+		"flush":            func() error { return w.flush(ctx) },
+		"trim":             func() error { return w.trim(ctx) },
+		"requeue":          func() error { return w.requeue(ctx) },
+		"abandon":          func() error { return w.abandon(ctx) },
+		"recover":          func() error { return w.recover(ctx, s, false) },
+		"recover-by-proof": func() error { return w.recover(ctx, s, true) },
+		"hold":             func() error { return w.hold(ctx) },
+		"mend":             func() error { return w.part(ctx) },
+		"next-day":         func() error { return w.nextDay(ctx) },
+		copyDatabase:       func() error { return w.copy(ctx) },
+
+		// These belong to plans with a blow.
+		"freeze-long":  func() error { return w.freezeLong(r, time.Duration(s.N)*longLease/3200) },
+		"cut-all":      func() error { return cut(ctx, w.front, s.For) },
+		"storm":        func() error { return w.storm(ctx, s) },
+		"slow-answers": func() error { return w.slowAnswers(ctx) },
+		"failover":     func() error { return w.failover(ctx, s) },
+		"cutover":      func() error { return w.cutover(ctx) },
+		"restore":      func() error { return w.restore(ctx) },
+		"staging":      func() error { return w.staging(ctx) },
+		"copy-back":    func() error { return w.copyBack(ctx) },
+		"night":        func() error { return w.night(ctx, s) },
 	}
 	if do := strikes[s.Kind]; do != nil {
 		return do()

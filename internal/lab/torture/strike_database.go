@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/proxy"
 )
 
 // crash is a strike of make torture: it crashes Postgres, and starts it again after a while.
@@ -45,18 +47,23 @@ func unlessDown(err error) error {
 }
 
 // cut closes a link's connections, and refuses new ones for a while.
-func cut(ctx context.Context, l *link, d time.Duration) error {
-	l.cut()
-	defer l.mend()
+func cut(ctx context.Context, l *proxy.Proxy, d time.Duration) error {
+	l.Cut()
+	defer l.Mend()
+	return wait.For(ctx, d)
+}
+
+// during harms a link for a while.
+func during(ctx context.Context, l *proxy.Proxy, d time.Duration, h proxy.Harm, directions ...proxy.Direction) error {
+	defer l.Put(h, directions...)()
 	return wait.For(ctx, d)
 }
 
 // forgotten harms a link for a while, and then closes its connections, like a network that has forgotten them: lost
 // data is never sent again.
-func forgotten(ctx context.Context, l *link, d time.Duration, h harm, directions ...direction) error {
-	err := l.during(ctx, d, h, directions...)
-	l.cut()
-	l.mend()
+func forgotten(ctx context.Context, l *proxy.Proxy, d time.Duration, h proxy.Harm, directions ...proxy.Direction) error {
+	err := during(ctx, l, d, h, directions...)
+	l.Reset()
 	return err
 }
 
@@ -118,7 +125,7 @@ func (w *world) loseSlot(ctx context.Context) error {
 	w.mend.Lock()
 	defer w.mend.Unlock()
 	for _, r := range w.relays {
-		defer r.stream.put(harm{hold: true}, toServer)()
+		defer r.stream.Put(proxy.Harm{Hold: true}, proxy.ToServer)()
 	}
 	conn, err := w.db().Acquire(ctx)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/torture/judge"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -111,7 +112,7 @@ func (w *world) part(ctx context.Context) error {
 		return unlessDown(err)
 	}
 	w.truth.remove(orphaned)
-	w.truth.commit([]Item{unstaged})
+	w.record(&Transaction{Items: []Item{unstaged}}, time.Now(), judge.Committed)
 	return w.persist(ctx, func() error {
 		var shown struct{ Token string }
 		if err := w.weir(ctx, &shown, "mend"); err != nil {
@@ -195,6 +196,11 @@ func (w *world) copy(ctx context.Context) error {
 	if len(w.provider.seen(it.identifier())) > 0 {
 		w.fail("item %s was sent from a copy that nobody had adopted", it.Ref)
 	}
+	return w.adopt(ctx)
+}
+
+// adopt lets relays send from the database, if it is a copy.
+func (w *world) adopt(ctx context.Context) error {
 	return w.persist(ctx, func() error {
 		var found struct {
 			Sends   bool
@@ -204,7 +210,7 @@ func (w *world) copy(ctx context.Context) error {
 			return err
 		}
 		if found.Sends {
-			return nil // the command succeeded, but its response was lost
+			return nil // it is no copy, or the response to an earlier command was lost
 		}
 		return w.weir(ctx, &found, "adopt", found.History, "--actor", person, "--reason", "torture")
 	})
@@ -213,10 +219,10 @@ func (w *world) copy(ctx context.Context) error {
 // replace makes the copy. Nobody commits meanwhile, so the copy loses nothing else.
 func (w *world) replace(ctx context.Context) error {
 	for _, r := range w.relays {
-		r.pool.cut()
-		defer r.pool.mend()
-		r.stream.cut()
-		defer r.stream.mend()
+		r.pool.Cut()
+		defer r.pool.Mend()
+		r.stream.Cut()
+		defer r.stream.Mend()
 	}
 	name, twin := w.database, w.database+"_copy"
 	terminate := "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = '" + name + "' AND pid <> pg_backend_pid()"

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -207,11 +208,11 @@ func (w *world) conceal(ctx context.Context, it Item, state machine.State) (off 
 		}
 	}
 	for _, r := range w.relays {
-		r.pool.gate.Store(&gate)
+		r.pool.Gate(proxy.ToClient, gate)
 	}
 	return func() {
 		for _, r := range w.relays {
-			r.pool.gate.Store(nil)
+			r.pool.Gate(proxy.ToClient, nil)
 		}
 		close(over)
 	}
@@ -246,7 +247,7 @@ func (w *world) killAtCall(ctx context.Context, when fault.When) error {
 
 // killAtSettle kills a relay that has its response: before its settle reaches the server, or once the settle has
 // committed and before the relay knows it.
-func (w *world) killAtSettle(ctx context.Context, d direction) error {
+func (w *world) killAtSettle(ctx context.Context, d proxy.Direction) error {
 	it, off, err := w.expose(ctx, fault.Action{Kind: fault.Delay, Delay: 60 * time.Millisecond})
 	defer off()
 	if err != nil {
@@ -257,8 +258,8 @@ func (w *world) killAtSettle(ctx context.Context, d direction) error {
 		return err
 	}
 	r := w.relays[c.relay]
-	if d == toServer {
-		defer r.pool.put(harm{hold: true}, d)()
+	if d == proxy.ToServer {
+		defer r.pool.Put(proxy.Harm{Hold: true}, d)()
 		if _, err := w.caught(ctx, it, func(c call) bool { return !c.ended.IsZero() }); err != nil {
 			return err
 		}
@@ -281,7 +282,7 @@ func (w *world) killBeforeStatus(ctx context.Context) error {
 		if !r.streams(ctx) {
 			continue
 		}
-		defer r.stream.put(harm{hold: true}, toServer)()
+		defer r.stream.Put(proxy.Harm{Hold: true}, proxy.ToServer)()
 		lsn, err := w.enqueueOne(ctx, w.aim())
 		if err != nil {
 			return err

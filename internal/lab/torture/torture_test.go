@@ -73,3 +73,32 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 }
+
+// Ten seeds of make chaos in a row have every blow, and a seed has one plan.
+func TestBlows(t *testing.T) {
+	got := map[string]bool{}
+	for seed := range uint64(len(blows)) {
+		p := drawBlow(seed, Options{})
+		if got[p.Blow] = true; !reflect.DeepEqual(p, drawBlow(seed, Options{})) {
+			t.Errorf("seed %d has two plans", seed)
+		}
+	}
+	if len(got) != len(blows) {
+		t.Errorf("got only %v", got)
+	}
+}
+
+// The documents still have the statements that the harness copies.
+func TestPages(t *testing.T) {
+	if p, err := readPages(root(t)); err != nil || p.grants == "" {
+		t.Errorf("got %+v (%v)", p, err)
+	}
+}
+
+// One seed of make chaos, with a failover.
+func TestScenarioBlow(t *testing.T) {
+	slow(t)
+	if err := RunBlow(t.Context(), 1, Options{Program: build(t), Sources: root(t), Dir: t.TempDir()}); err != nil {
+		t.Error(err)
+	}
+}

@@ -7,16 +7,19 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/torture/judge"
 	"github.com/weir-relay/weir/outbox"
 )
 
-// Transaction is one transaction of a producer, as a seed of make torture plans it.
+// Transaction is one transaction of a producer, as a seed plans it.
 type Transaction struct {
 	Pause    time.Duration // before it
 	Items    []Item
 	Undone   []Item        // enqueued after a savepoint, and rolled back to it
 	Linger   time.Duration // between the last statement and the commit, so that ids commit late
 	Rollback bool
+	SQL      string // the documented statement that enqueues each item; "" for package outbox
+	Last     bool   // it comes after all faults
 }
 
 // flaw is what is wrong with an item.
@@ -76,18 +79,7 @@ func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 	producers := make([][]Transaction, 2+r.IntN(3))
 	for i := range producers {
 		for range 10 + r.IntN(20) {
-			tx := Transaction{Pause: upTo(r, 80*time.Millisecond), Items: items(1 + r.IntN(6))}
-			switch r.IntN(12) {
-			case 0:
-				tx.Rollback = true
-			case 1:
-				tx.Undone = items(1 + r.IntN(3))
-			case 2:
-				tx.Linger = upTo(r, 500*time.Millisecond)
-			case 3:
-				tx.Items = append(tx.Items, shared[r.IntN(len(shared))])
-			}
-			producers[i] = append(producers[i], tx)
+			producers[i] = append(producers[i], drawTransaction(r, items, func() Item { return pick(r, shared...) }))
 		}
 	}
 	if p.Bulk > 0 {
@@ -100,6 +92,22 @@ func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 		line[r.IntN(len(line))].Items = large
 	}
 	return producers
+}
+
+// drawTransaction draws a transaction of new items. It may roll back, commit late, or enqueue a known item again.
+func drawTransaction(r *rand.Rand, items func(n int) []Item, known func() Item) Transaction {
+	tx := Transaction{Pause: upTo(r, 80*time.Millisecond), Items: items(1 + r.IntN(6))}
+	switch r.IntN(12) {
+	case 0:
+		tx.Rollback = true
+	case 1:
+		tx.Undone = items(1 + r.IntN(3))
+	case 2:
+		tx.Linger = upTo(r, 500*time.Millisecond)
+	case 3:
+		tx.Items = append(tx.Items, known())
+	}
+	return tx
 }
 
 // outbox returns the item for package outbox.
@@ -144,6 +152,8 @@ func (it Item) identifier() string { return outbox.Identifier(it.outbox()) }
 // truth is what the producers know of their transactions. They repeat a commit whose response was lost, so in the end
 // every outcome is known.
 type truth struct {
+	journal judge.Journal // each transaction, also in a plan with a blow, whose producers don't repeat them
+
 	mu        sync.Mutex
 	committed map[string]Item // by identifier
 	undone    map[string]Item // rolled back, and not enqueued by anybody else
@@ -185,6 +195,7 @@ func (t *truth) requeued(it Item) {
 func (t *truth) remove(it Item) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.journal.Remove(it.Ref)
 	delete(t.committed, it.identifier())
 	t.removed[it.identifier()] = it
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/lab/torture/judge"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -56,7 +57,7 @@ func (w *world) unseenOriginal(ctx context.Context) error {
 // commitOld commits items as if they had been inserted two horizons ago.
 func (w *world) commitOld(ctx context.Context, items []Item) error {
 	err := pgx.BeginFunc(ctx, w.db(), func(tx pgx.Tx) error {
-		if err := enqueue(ctx, tx, items); err != nil {
+		if err := new(Transaction).enqueue(ctx, tx, items); err != nil {
 			return err
 		}
 		if _, err := tx.Exec(ctx, `SET LOCAL session_replication_role = replica`); err != nil {
@@ -66,7 +67,7 @@ func (w *world) commitOld(ctx context.Context, items []Item) error {
 		return err
 	})
 	if err == nil {
-		w.truth.commit(items)
+		w.record(&Transaction{Items: items}, time.Now(), judge.Committed)
 	}
 	return err
 }

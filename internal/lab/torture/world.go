@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 )
 
 // world is the state of one run of make torture.
@@ -27,6 +28,8 @@ type world struct {
 	pool      atomic.Pointer[pgxpool.Pool] // the harness's own connections, without a link
 	app       atomic.Pointer[pgxpool.Pool] // the producers'
 	pooler    *postgres.Pooler             // nil if relays connect to the server itself
+	front     *proxy.Proxy                 // leads to the primary; nil unless the plan has a blow
+	quiet     sync.RWMutex                 // locked while the producers of such a plan must not write
 	operator  string                       // configuration file of the operator's commands
 	lane      laneConfig                   // of the operator, and of all relays outside a trial
 	provider  *provider
@@ -50,32 +53,44 @@ type world struct {
 
 // connect connects the harness and the producers to the database.
 func (w *world) connect(ctx context.Context) error {
-	for pool, url := range map[*atomic.Pointer[pgxpool.Pool]]string{
-		&w.pool: w.arena.cluster.URL(w.database), &w.app: w.arena.url(producerRole, w.database),
-	} {
-		config, err := pgxpool.ParseConfig(url)
-		if err != nil {
-			return err
-		}
-		config.ConnConfig.RuntimeParams["application_name"] = "torture"
-		config.MaxConns = 16
-		opened, err := pgxpool.NewWithConfig(ctx, config)
-		if err != nil {
-			return err
-		}
-		if old := pool.Swap(opened); old != nil {
-			old.Close()
-		}
+	if err := w.open(ctx, &w.pool, w.arena.cluster.URL(w.database)); err != nil {
+		return err
+	}
+	return w.open(ctx, &w.app, strings.Replace(w.arena.url(producerRole, w.database), address(w.arena.cluster), w.server(), 1))
+}
+
+// open replaces a pool.
+func (w *world) open(ctx context.Context, pool *atomic.Pointer[pgxpool.Pool], url string) error {
+	config, err := pgxpool.ParseConfig(url)
+	if err != nil {
+		return err
+	}
+	config.ConnConfig.RuntimeParams["application_name"] = "torture"
+	config.MaxConns = 16
+	opened, err := pgxpool.NewWithConfig(ctx, config)
+	if err != nil {
+		return err
+	}
+	if old := pool.Swap(opened); old != nil {
+		old.Close()
 	}
 	return nil
 }
 
-// way returns the address for the relays' links: the server, or the pooler in front of it.
+// server returns the address by which producers, relays and the pooler reach the primary.
+func (w *world) server() string {
+	if w.front != nil {
+		return w.front.Address()
+	}
+	return address(w.arena.cluster)
+}
+
+// way returns the address for the relays' pools: the server, or the pooler in front of it.
 func (w *world) way() string {
 	if w.pooler != nil {
 		return w.pooler.Address()
 	}
-	return fmt.Sprintf("127.0.0.1:%d", w.arena.cluster.Port())
+	return w.server()
 }
 
 // db returns the harness's own connections to the database.
@@ -84,12 +99,12 @@ func (w *world) db() *pgxpool.Pool { return w.pool.Load() }
 // slot returns the name of weir's slot. Slots belong to the server, so each run has its own.
 func (w *world) slot() string { return "weir_" + w.database }
 
-func (w *world) url(l *link, role string) string {
-	u, err := url.Parse(w.arena.url(role, w.database))
+func (w *world) url(l *proxy.Proxy, role, database string) string {
+	u, err := url.Parse(w.arena.url(role, database))
 	if err != nil {
 		panic(err) // the arena made it
 	}
-	u.Host = l.address()
+	u.Host = l.Address()
 	q := u.Query()
 	q.Set("application_name", "weir")
 	if w.plan.Local {

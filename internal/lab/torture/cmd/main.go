@@ -1,6 +1,7 @@
 // Command torture runs seeds of package torture or of its invoice simulation, and says which failed.
 //
 //	go run ./internal/lab/torture/cmd -start 1 -seeds 20
+//	go run ./internal/lab/torture/cmd -chaos -start 2 -step 10 -seeds 3
 //	go run ./internal/lab/torture/cmd -invoices -seeds 300
 package main
 
@@ -26,6 +27,8 @@ import (
 func main() {
 	start := flag.Uint64("start", 1, "the first seed")
 	seeds := flag.Uint64("seeds", 20, "how many seeds")
+	step := flag.Uint64("step", 1, "the distance from one seed to the next; with -chaos, 10 keeps the kind of blow")
+	chaos := flag.Bool("chaos", false, "run seeds with a blow instead: a failover, a restore, a copy; -strikes doesn't apply")
 	program := flag.String("program", "", "weir's executable; empty: it is built here")
 	dir := flag.String("dir", filepath.Join(os.TempDir(), "weir-torture"), "the folder that gets the evidence of failures")
 	keep := flag.Bool("keep", false, "keep the evidence of passed seeds too")
@@ -36,12 +39,14 @@ func main() {
 	k := faults
 	if *simulate {
 		k = simulation
+	} else if *chaos {
+		k = blows
 	}
 	var kinds []string
 	if *strikes != "" {
 		kinds = strings.Split(*strikes, ",")
 	}
-	failed, err := run(context.Background(), k, *start, *seeds, torture.Options{Program: *program, Sources: ".", Dir: *dir, Keep: *keep, Strikes: kinds, Relays: *relays})
+	failed, err := run(context.Background(), k, *start, *seeds, *step, torture.Options{Program: *program, Sources: ".", Dir: *dir, Keep: *keep, Strikes: kinds, Relays: *relays})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "torture:", err)
 		os.Exit(2)
@@ -72,6 +77,11 @@ var (
 		a, err := torture.Open(ctx, o)
 		return arena{func(ctx context.Context, seed uint64) (string, error) { return "ok", a.Run(ctx, seed) }, a.Close}, err
 	}}
+	// Each seed starts its own servers.
+	blows = kind{flags: " -chaos", atOnce: 1, open: func(_ context.Context, o torture.Options) (arena, error) {
+		run := func(ctx context.Context, seed uint64) (string, error) { return "ok", torture.RunBlow(ctx, seed, o) }
+		return arena{run, func() error { return nil }}, nil
+	}}
 	// A seed starts weir dozens of times, which the race detector would slow down. It also waits for weir's pauses between reads.
 	simulation = kind{flags: " -invoices", atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := invoices.Open(ctx, invoices.Options{Program: o.Program, Dir: o.Dir, Keep: o.Keep})
@@ -82,8 +92,12 @@ var (
 	}}
 )
 
-func run(ctx context.Context, k kind, start, seeds uint64, o torture.Options) (failed int, err error) {
-	if o.Program == "" {
+func run(ctx context.Context, k kind, start, seeds, step uint64, o torture.Options) (failed int, err error) {
+	if o.Program != "" {
+		if o.Program, err = filepath.Abs(o.Program); err != nil {
+			return 0, err
+		}
+	} else {
 		folder, err := os.MkdirTemp("", "weir-torture-build-")
 		if err != nil {
 			return 0, err
@@ -125,8 +139,8 @@ func run(ctx context.Context, k kind, start, seeds uint64, o torture.Options) (f
 			return nil
 		})
 	}
-	for seed := start; seed < start+seeds; seed++ {
-		next <- seed
+	for i := range seeds {
+		next <- start + i*step
 	}
 	close(next)
 	return failed, workers.Wait()

@@ -1,0 +1,87 @@
+package torture
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// The roles are those of docs/roles.md, with the privileges listed there, and the schema's owner. None of them is a
+// superuser; only the harness is.
+const (
+	ownerRole    = "weir_owner"
+	relayRole    = "weir_relay"
+	streamRole   = "weir_stream"
+	producerRole = "app"
+	inserterRole = "inserter" // a producer that may only INSERT
+
+	rolePassword = "torture"
+)
+
+// pages are the statements that users copy from the documentation. The harness reads them there, so it always checks
+// the current text.
+type pages struct {
+	roles  string // docs/roles.md: creates the roles, once for a server
+	grants string // and gives them their privileges, in each database
+	insert string // README.md: $1 is the tenant, $2 the subject_ref, $3 the payload
+}
+
+// enqueueSQL is the other documented statement, with the parameters of pages.insert.
+const enqueueSQL = `SELECT weir.enqueue($1, $2, 'live', '1', $3)`
+
+// examples are the values in README's INSERT, and their replacements here.
+var examples = map[string]string{
+	`'acme'`:                         "$1",
+	`'usage:[^']*' \|\| hour`:        "$2",
+	`'(live|test)'`:                  "'live'",
+	`jsonb_build_object\(.*, hour\)`: "$3",
+}
+
+var (
+	comment  = regexp.MustCompile(`--[^\n]*`)
+	producer = regexp.MustCompile(`\b` + producerRole + `\b`)
+)
+
+func readPages(sources string) (p pages, err error) {
+	if p.insert, err = block(filepath.Join(sources, "README.md"), "INSERT INTO weir.outbox"); err != nil {
+		return p, err
+	}
+	for pattern, here := range examples {
+		value := regexp.MustCompile(pattern)
+		if !value.MatchString(p.insert) {
+			return p, fmt.Errorf("the INSERT of README.md no longer contains %s: update the harness", pattern)
+		}
+		p.insert = value.ReplaceAllLiteralString(p.insert, here)
+	}
+	privileges, err := block(filepath.Join(sources, "docs", "roles.md"), "CREATE ROLE "+relayRole)
+	p.roles = "CREATE ROLE " + ownerRole + " LOGIN PASSWORD '" + rolePassword + "';"
+	for statement := range strings.SplitAfterSeq(comment.ReplaceAllString(privileges, ""), ";") {
+		statement = strings.TrimSpace(strings.ReplaceAll(statement, "'…'", "'"+rolePassword+"'"))
+		if producer.MatchString(statement) && !strings.HasPrefix(statement, "GRANT SELECT") && !strings.HasPrefix(statement, "GRANT EXECUTE") {
+			statement += producer.ReplaceAllString(statement, inserterRole)
+		}
+		if strings.HasPrefix(statement, "CREATE ROLE") {
+			p.roles += statement
+		} else {
+			p.grants += statement
+		}
+	}
+	p.roles += "GRANT " + inserterRole + " TO " + producerRole
+	return p, err
+}
+
+// block returns the first SQL example of a document that contains text.
+func block(path, text string) (string, error) {
+	document, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	for _, part := range strings.Split(string(document), "```sql\n")[1:] {
+		if example, _, _ := strings.Cut(part, "```"); strings.Contains(example, text) {
+			return example, nil
+		}
+	}
+	return "", fmt.Errorf("%s no longer has an SQL example with %q", path, text)
+}
