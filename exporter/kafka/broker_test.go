@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -10,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/testcontainers/testcontainers-go"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/exportertest"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/tool"
 )
 
 // What the broker in this process shows also holds for Apache Kafka.
@@ -54,22 +55,18 @@ func realBroker(t *testing.T) string {
 	if address := os.Getenv("WEIR_TEST_KAFKA"); address != "" {
 		return address
 	}
-	t.Log("needs Docker, or the host:port of a broker in WEIR_TEST_KAFKA")
-	testcontainers.SkipIfProviderIsNotHealthy(t)
-	const image = "apache/kafka:4.1.0"
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	container, err := testcontainers.Run(ctx, image, testcontainers.WithExposedPorts("9092/tcp"))
-	testcontainers.CleanupContainer(t, container)
-	if err != nil {
-		t.Skipf("Docker can't get or start %s: %v", image, err)
+	container, err := tool.Start("container", "kafka")
+	if errors.Is(err, tool.ErrNotReady) {
+		t.Skipf("needs Docker, or the host:port of a broker in WEIR_TEST_KAFKA: %v", err)
+	} else if err != nil {
+		t.Fatal(err)
 	}
-	var address string
-	pgtest.Eventually(t, time.Minute, func() (err error) {
-		address, err = container.PortEndpoint(t.Context(), "9092/tcp", "")
-		return err
+	t.Cleanup(func() {
+		if err := container.Close(); err != nil {
+			t.Error(err)
+		}
 	})
-	return address
+	return container.Ready
 }
 
 // realTopic creates a topic for this test, and returns when it takes records.

@@ -1,16 +1,17 @@
 package nats
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
@@ -27,13 +28,11 @@ func (*password) Require(func(string) error) error { return nil }
 // A refused password or a missing permission pauses the lane at once, and costs no item an attempt. A new password works without a
 // restart.
 func TestPermissions(t *testing.T) {
-	b := start(t, func(o *server.Options) {
-		read := &server.SubjectPermission{Allow: []string{"$JS.API.STREAM.INFO.USAGE"}}
-		o.Users = []*server.User{
-			{Username: "admin", Password: "admin"}, {Username: "weir", Password: "right-password"},
-			{Username: "reader", Password: "right-password", Permissions: &server.Permissions{Publish: read}},
-		}
-	}, nats.UserInfo("admin", "admin"))
+	b := start(t, `authorization {users: [
+		{user: admin, password: admin}
+		{user: weir, password: right-password}
+		{user: reader, password: right-password, permissions: {publish: {allow: ["$JS.API.STREAM.INFO.USAGE"]}}}
+	]}`, nats.UserInfo("admin", "admin"))
 	b.stream(t, nil)
 	secret := &password{"wrong-password"}
 	s := b.settings()
@@ -62,10 +61,11 @@ func TestTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	own := certificate + string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
-	b := start(t, func(o *server.Options) {
-		o.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
-		o.AllowNonTLS = true // for the test's own client
-	})
+	file := filepath.Join(t.TempDir(), "server.pem")
+	if err := os.WriteFile(file, []byte(own), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := start(t, fmt.Sprintf(`tls {cert_file: %q, key_file: %[1]q}, allow_non_tls: true`, file)) // the test's own client has no TLS
 	b.stream(t, nil)
 	s := b.settings()
 	s.Servers[0] = strings.Replace(s.Servers[0], "nats:", "tls:", 1)
@@ -82,15 +82,13 @@ func TestCredentials(t *testing.T) {
 	account, name := pair(t, nkeys.CreateAccount)
 	_, system := pair(t, nkeys.CreateAccount)
 	user, id := pair(t, nkeys.CreateUser)
-	accounts := &server.MemAccResolver{}
+	accounts := ""
 	for _, public := range []string{name, system} {
 		claims := jwt.NewAccountClaims(public)
 		if public == name {
 			claims.Limits.JetStreamLimits = jwt.JetStreamLimits{DiskStorage: -1, Streams: -1, Consumer: -1}
 		}
-		if err := accounts.Store(public, encode(t, claims, operator)); err != nil {
-			t.Fatal(err)
-		}
+		accounts += fmt.Sprintf("%s: %q\n", public, encode(t, claims, operator))
 	}
 	seed, err := user.Seed()
 	if err != nil {
@@ -100,9 +98,8 @@ func TestCredentials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := start(t, func(o *server.Options) {
-		o.TrustedKeys, o.SystemAccount, o.AccountResolver = []string{trusted}, system, accounts
-	}, nats.UserCredentialBytes(file))
+	config := fmt.Sprintf("trusted: %q\nsystem_account: %q\nresolver: MEMORY\nresolver_preload {\n%s}", trusted, system, accounts)
+	b := start(t, config, nats.UserCredentialBytes(file))
 	b.stream(t, nil)
 	s := b.settings()
 	deliver(t, connect(t, s), newItem("1"), "unauthorized")

@@ -4,12 +4,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/url"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-relay/weir/exporter"
@@ -20,20 +19,18 @@ import (
 // cluster starts three servers that replicate streams.
 func cluster(t *testing.T) map[string]*broker {
 	t.Helper()
-	ports, routes := make([]int, 3), make([]*url.URL, 3)
+	ports, routes := make([]int, 3), make([]string, 3)
 	for i := range ports {
 		port, err := postgres.FreePort()
 		if err != nil {
 			t.Fatal(err)
 		}
-		ports[i], routes[i] = port, &url.URL{Scheme: "nats", Host: fmt.Sprintf("127.0.0.1:%d", port)}
+		ports[i], routes[i] = port, fmt.Sprintf(`"nats://127.0.0.1:%d"`, port)
 	}
 	all := map[string]*broker{}
 	for i, port := range ports {
 		name := fmt.Sprintf("server-%d", i)
-		all[name] = start(t, func(o *server.Options) {
-			o.ServerName, o.Routes, o.Cluster = name, routes, server.ClusterOpts{Name: "cluster", Host: "127.0.0.1", Port: port}
-		})
+		all[name] = start(t, fmt.Sprintf(`server_name: %q, cluster {name: cluster, listen: "127.0.0.1:%d", routes: [%s]}`, name, port, strings.Join(routes, ", ")))
 	}
 	return all
 }

@@ -41,11 +41,11 @@ func TestConformance(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
 	}
-	b := start(t, nil)
+	b := start(t, "")
 	stored := &contents{stream: b.stream(t, nil), ids: map[string]int{}}
 	exportertest.Run(t, func(t *testing.T) exportertest.Destination {
 		return exportertest.Destination{
-			Address: b.Addr().String(),
+			Address: b.address,
 			New: func(t *testing.T, address string) exporter.Exporter {
 				s := b.settings()
 				s.Servers = []string{"nats://" + address}

@@ -7,37 +7,43 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/tool"
 )
 
 // patience is how long a test waits for what must happen in the end.
 const patience = time.Minute
 
-// broker is a real server in this process, with a client of its own.
+// broker is a real server, with a client of its own.
 type broker struct {
-	*server.Server
-	options server.Options
+	server  *tool.Process
+	address string
+	config  string
 	js      jetstream.JetStream
 }
 
-// start starts a server with JetStream. change, if not nil, first changes its options. as says who the test's own client is.
-func start(t *testing.T, change func(*server.Options), as ...nats.Option) *broker {
+// start starts a server with JetStream. config has more lines of its configuration. as says who the test's own client is.
+func start(t *testing.T, config string, as ...nats.Option) *broker {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("needs a NATS server: make test-all runs it")
+	}
 	port, err := postgres.FreePort() // nobody takes it during a restart
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &broker{options: server.Options{Host: "127.0.0.1", Port: port, JetStream: true, StoreDir: t.TempDir(), NoSigs: true, NoLog: true}}
-	if change != nil {
-		change(&b.options)
-	}
+	b := &broker{address: fmt.Sprint("127.0.0.1:", port)}
+	b.config = fmt.Sprintf("listen: %q\njetstream {store_dir: %q}\n%s\n", b.address, t.TempDir(), config)
 	b.run(t)
-	t.Cleanup(func() { b.stop() })
+	t.Cleanup(func() {
+		if err := b.server.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 	conn, err := nats.Connect(b.settings().Servers[0], append(as, nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
@@ -51,21 +57,14 @@ func start(t *testing.T, change func(*server.Options), as ...nats.Option) *broke
 
 func (b *broker) run(t *testing.T) {
 	t.Helper()
-	options := b.options
-	s, err := server.NewServer(&options)
+	server, err := tool.Start("nats", b.config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Start()
-	if b.Server = s; !s.ReadyForConnections(patience) {
-		t.Fatal("the server doesn't start")
-	}
+	b.server = server
 }
 
-func (b *broker) stop() {
-	b.Shutdown()
-	b.WaitForShutdown()
-}
+func (b *broker) stop() { b.server.Close() }
 
 // stream makes a stream that is fit for the defaults. change, if not nil, first changes its configuration.
 func (b *broker) stream(t *testing.T, change func(*jetstream.StreamConfig)) jetstream.Stream {
@@ -85,7 +84,7 @@ func (b *broker) stream(t *testing.T, change func(*jetstream.StreamConfig)) jets
 // settings returns those of a lane that sends to the stream.
 func (b *broker) settings() *Settings {
 	s := Defaults()
-	s.Servers, s.Stream, s.Subject = []string{fmt.Sprintf("nats://127.0.0.1:%d", b.options.Port)}, "USAGE", "usage.{tenant_key}"
+	s.Servers, s.Stream, s.Subject = []string{"nats://" + b.address}, "USAGE", "usage.{tenant_key}"
 	return s
 }
 

@@ -44,7 +44,7 @@ func severities(t *testing.T, e *Exporter) (all []exporter.Severity) {
 }
 
 func TestMessage(t *testing.T) {
-	b := start(t, nil)
+	b := start(t, "")
 	stream := b.stream(t, nil)
 	e := connect(t, b.settings())
 	item := newItem("order:17 € ünï")
@@ -67,7 +67,7 @@ func TestRestartForgetsNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
 	}
-	b := start(t, nil)
+	b := start(t, "")
 	stream := b.stream(t, nil)
 	e := connect(t, b.settings())
 	deliver(t, e, newItem("1"), "")
@@ -87,7 +87,7 @@ func TestRestartForgetsNothing(t *testing.T) {
 
 // The lane waits while its stream isn't there, is another one or may take an item twice. Once that is mended, it continues.
 func TestStreams(t *testing.T) {
-	b := start(t, nil)
+	b := start(t, "")
 	e := connect(t, b.settings())
 	fails := []exporter.Severity{exporter.Error}
 	deliver(t, e, newItem("1"), "unreachable")

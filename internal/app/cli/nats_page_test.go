@@ -1,11 +1,11 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
+	"github.com/weir-relay/weir/internal/lab/tool"
 )
 
 func TestNATSPage(t *testing.T) {
@@ -13,15 +13,10 @@ func TestNATSPage(t *testing.T) {
 		t.Skip("a long test: make test-all runs it")
 	}
 	t.Parallel()
-	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoSigs: true, NoLog: true})
+	server, err := tool.Start("nats", fmt.Sprintf(`listen: "127.0.0.1:-1", jetstream {store_dir: %q}`, t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Start()
-	defer s.WaitForShutdown()
-	defer s.Shutdown()
-	if !s.ReadyForConnections(time.Minute) {
-		t.Fatal("the server doesn't start")
-	}
-	tryPage(t, "nats.md", "consumer.go", strings.NewReplacer("localhost:4222", s.Addr().String()), "nats-server() { :; }")
+	defer server.Close()
+	tryPage(t, "nats.md", "consumer.go", strings.NewReplacer("localhost:4222", server.Ready), "nats-server() { :; }")
 }

@@ -25,7 +25,7 @@ import (
 func collector(t *testing.T) (address string, said *output) {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "collector")
-	build := exec.CommandContext(t.Context(), "go", "build", "-C", repository+"/internal/lab/collector", "-buildvcs=false", "-o", program)
+	build := exec.CommandContext(t.Context(), "go", "build", "-C", repository+"/internal/lab/thirdparty/collector", "-buildvcs=false", "-o", program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the collector: %v\n%s", err, out)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -100,7 +101,8 @@ var siblings = []struct {
 	{"internal/app/licences/gather", nil, "it reads what go list says, not the program"},
 	{"internal/lab/postgres", []string{"internal/base/wait"}, "it runs any Postgres, with or without weir's schema"},
 	{"internal/lab/metronometest", nil, "a stand-in that shared code with what it tests would share its mistakes"},
-	{"internal/lab/browser", nil, "it sees pages as a person does"},
+	{"internal/lab/browser", []string{"internal/lab/tool"}, "it sees pages as a person does"},
+	{"internal/lab/tool", nil, "it runs commands, and knows none of them"},
 	{"internal/lab/rabbit", []string{"internal/lab/postgres", "internal/base/wait"}, "it runs any RabbitMQ; it takes its ports as the private Postgres does"},
 	{"internal/lab/process", []string{"internal/lab/postgres", "internal/base/wait"}, "it runs weir as a process, and sees what a user sees; it takes its ports as the private server does"},
 	{"internal/lab/demo", []string{"internal/lab/sample", "exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "usage"},
@@ -117,8 +119,7 @@ var siblings = []struct {
 	{"internal/lab/proxy", []string{"internal/base/wait"}, "it passes bytes on, and knows no protocol"},
 	{"internal/lab/suite", nil, "it reads what go test prints"},
 	{"internal/lab/loopback", nil, "any test may use it"},
-	{"internal/lab/pgtest/container", []string{"internal/base/wait"}, "it runs any Postgres in Docker"},
-	{"internal/lab/pgtest", []string{"internal/base/connect", "internal/lab/loopback", "internal/lab/postgres", "migrations"}, "all tests use it, so it uses none of what they test but the schema and the way to it"},
+	{"internal/lab/pgtest", []string{"internal/base/connect", "internal/lab/loopback", "internal/lab/postgres", "internal/lab/tool", "migrations"}, "all tests use it, so it uses none of what they test but the schema and the way to it"},
 	{"internal/app/cli", []string{"..."}, "its commands reach every part"},
 	{strings.TrimSuffix(module, "/"), []string{"exporter", "internal/app/cli"}, "it is the way in for a main of somebody else"},
 	{"examples/exporter", []string{"exporter", "machine"}, "it shows what another module can do"},
@@ -143,15 +144,10 @@ var homes = []struct {
 	{"go.opentelemetry.io/otel/sdk", []string{"internal/app/otlp"}, "programs that import weir bring their own provider"},
 	{"go.yaml.in/yaml", []string{"internal/app/config"}, "one package reads the settings"},
 	{"gorm.io", []string{"outbox/gormoutbox"}, "only those who use GORM are linked with it"},
-	{"github.com/uptrace/bun", nil, "tests show that its transactions do"},
-	{"github.com/jmoiron/sqlx", nil, "tests show that its transactions do"},
-	{"github.com/lib/pq", nil, "a producer chooses its driver"},
 	{"github.com/pressly/goose", []string{"migrations"}, "one package changes the schema"},
 	{"github.com/prometheus", []string{"relay", "reconcile", "internal/app/daemon"}, "what is counted below those two is answered to them, so the packages there need no registry"},
 	{"github.com/jackc/pglogrepl", []string{"replication", "replication/pgoutput", "checkpoint", "internal/lab/bench", "internal/lab/torture"},
 		"the replication protocol is spoken in one place; the others take its LSN, and what measures and checks weir speaks it bare"},
-	{"github.com/chromedp", []string{"internal/lab/browser"}, "it drives a browser for tests"},
-	{"github.com/testcontainers", []string{"internal/lab/pgtest/container"}, "it starts containers for tests"},
 	{"database/sql", []string{"internal/base/connect", "migrations", "outbox", "outbox/gormoutbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
 	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/torture/invoices"},
 		"it is for jitter and made-up data: nothing that identifies an item is random"},
@@ -161,12 +157,9 @@ var homes = []struct {
 var binary = []struct{ imported, why string }{
 	{"testing", "tests stay tests"},
 	{module + "internal/lab/pgtest", "tests stay tests"},
-	{"github.com/testcontainers", "it brings Docker's client along"},
 	{module + "internal/lab/proxy", "it breaks connections for tests"},
 	{"github.com/twmb/franz-go/pkg/kfake", "it is a broker for tests"},
 	{"github.com/cloudevents", "it panics at some events"},
-	{"github.com/nats-io/nats-server", "it is a server for tests"},
-	{"github.com/lib/pq", "one driver speaks to Postgres"},
 	{"gorm.io", "it is for producers"},
 	{"google.golang.org/grpc", "it is large, and spans go by HTTP"},
 	{"net/http/pprof", "it shows memory to whoever asks"},
@@ -216,6 +209,19 @@ func TestBinary(t *testing.T) {
 			if within(p.ImportPath, ban.imported) {
 				t.Errorf("weir is linked with %s: %s", p.ImportPath, ban.why)
 			}
+		}
+	}
+}
+
+// What only tests need of other projects stays in the module internal/lab/thirdparty, and go install can build weir.
+func TestModule(t *testing.T) {
+	text, err := os.ReadFile("../../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, word := range []string{"replace ", "thirdparty", "chromedp", "nats-server", "testcontainers", "uptrace/bun", "jmoiron/sqlx", "lib/pq"} {
+		if strings.Contains(string(text), word) {
+			t.Errorf("go.mod contains %q", word)
 		}
 	}
 }

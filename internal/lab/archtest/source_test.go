@@ -12,11 +12,10 @@ import (
 
 // environment lists the packages that may read the process's environment.
 var environment = map[string]string{
-	"internal/app/cli":              "Main hands it to what reads the settings",
-	"internal/lab/postgres":         "WEIR_POSTGRES_BIN, and what the server's programs inherit",
-	"internal/lab/pgtest":           "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
-	"internal/lab/pgtest/container": "WEIR_TEST_IMAGE, likewise",
-	"internal/lab/loopback":         "it leaves alone the hosts that such variables name",
+	"internal/app/cli":      "Main hands it to what reads the settings",
+	"internal/lab/postgres": "WEIR_POSTGRES_BIN, and what the server's programs inherit",
+	"internal/lab/pgtest":   "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
+	"internal/lab/loopback": "it leaves alone the hosts that such variables name",
 }
 
 // reads are the functions of package os that look at the environment or change it.
@@ -28,7 +27,6 @@ var connecting = map[string]string{
 	"internal/base/connect":         "the other packages connect through this one: to the primary, with weir's settings, and without functions that others may have planted",
 	"internal/lab/postgres":         "it starts the server, and checks whether that responds",
 	"internal/lab/pgtest":           "tests connect like any other program",
-	"internal/lab/pgtest/container": "likewise",
 	"internal/lab/torture":          "its connections are producers', or break on purpose",
 }
 

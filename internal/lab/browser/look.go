@@ -9,31 +9,25 @@ import (
 	"os"
 	"strings"
 	"sync"
-
-	"github.com/chromedp/cdproto/emulation"
-	"github.com/chromedp/chromedp"
 )
 
 // Look sets the window's width in pixels, and the system's theme: light or dark.
 func (tab *Tab) Look(width int64, theme string) {
 	tab.t.Helper()
-	tab.do(chromedp.EmulateViewport(width, 844))
-	call(tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
-		{Name: "prefers-color-scheme", Value: theme}, {Name: "prefers-reduced-motion", Value: "reduce"},
-	}})
+	tab.do(Step{Kind: Window, Width: width, Text: theme})
 	tab.Until(fmt.Sprintf(`innerWidth === %d && matchMedia("(prefers-color-scheme: %s)").matches`, width, theme))
 }
 
 // Zone sets the browser's time zone, such as Asia/Kolkata.
 func (tab *Tab) Zone(name string) {
 	tab.t.Helper()
-	call(tab, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: name})
+	tab.do(Step{Kind: TimeZone, Text: name})
 }
 
 // NoScript turns the pages' JavaScript off.
 func (tab *Tab) NoScript() {
 	tab.t.Helper()
-	call(tab, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
+	tab.do(Step{Kind: ScriptsOff})
 }
 
 // Hide tells the page that its tab is hidden, or visible again. A headless browser has nothing to cover it with.
@@ -46,9 +40,7 @@ func (tab *Tab) Hide(hidden bool) {
 // Screenshot saves the whole page as a PNG file.
 func (tab *Tab) Screenshot(file string) {
 	tab.t.Helper()
-	picture, err := run(tab, chromedp.FullScreenshot(100))
-	tab.must(err)
-	tab.must(os.WriteFile(file, picture, 0o644))
+	tab.must(os.WriteFile(file, tab.do(Step{Kind: ShootPage}), 0o644))
 }
 
 //go:embed axe.min.js.gz

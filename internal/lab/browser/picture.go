@@ -8,16 +8,12 @@ import (
 	"maps"
 	"os"
 	"slices"
-
-	"github.com/chromedp/chromedp"
 )
 
 // Picture saves what the window shows as a small PNG file, with its most frequent colours and one of each other shade.
 func (tab *Tab) Picture(file string) {
 	tab.t.Helper()
-	shot, err := run(tab, chromedp.CaptureScreenshot())
-	tab.must(err)
-	full, err := png.Decode(bytes.NewReader(shot))
+	full, err := png.Decode(bytes.NewReader(tab.do(Step{Kind: ShootWindow})))
 	tab.must(err)
 	uses := map[color.Color]int{}
 	for y := range full.Bounds().Dy() {

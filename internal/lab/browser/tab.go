@@ -1,24 +1,19 @@
 package browser
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
+	"net/rpc"
 	"testing"
 	"time"
-
-	"github.com/chromedp/cdproto/cdp"
-	"github.com/chromedp/chromedp"
 )
 
 // Tab is a tab of one test. Its methods wait for what they need, and fail the test if it doesn't come.
 type Tab struct {
-	t   testing.TB
-	ctx context.Context
+	t      testing.TB
+	driver *rpc.Client
+	id     int
 }
-
-// patience only ends tests that have failed.
-const patience = 2 * time.Minute
 
 func (tab *Tab) must(err error) {
 	tab.t.Helper()
@@ -27,28 +22,23 @@ func (tab *Tab) must(err error) {
 	}
 }
 
-func run[T any](tab *Tab, action chromedp.Action[T]) (T, error) {
-	ctx, cancel := context.WithTimeout(tab.ctx, patience)
-	defer cancel()
-	return chromedp.Run(ctx, action)
+func (tab *Tab) try(s Step) (result []byte, err error) {
+	s.Tab = tab.id
+	err = tab.driver.Call("Driver.Do", s, &result)
+	return result, err
 }
 
-func (tab *Tab) do(action chromedp.Action[chromedp.Void]) {
+func (tab *Tab) do(s Step) []byte {
 	tab.t.Helper()
-	_, err := run(tab, action)
+	result, err := tab.try(s)
 	tab.must(err)
-}
-
-func call[P, R any](tab *Tab, command cdp.Command[P, R], parameters P) {
-	tab.t.Helper()
-	_, err := chromedp.Call(tab.ctx, command, parameters)
-	tab.must(err)
+	return result
 }
 
 // Open loads a page.
 func (tab *Tab) Open(url string) {
 	tab.t.Helper()
-	tab.do(chromedp.Navigate(url))
+	tab.do(Step{Kind: Navigate, Text: url})
 }
 
 // Back goes to the page before, and waits for it.
@@ -63,11 +53,9 @@ func (tab *Tab) Back() {
 // Eval runs JavaScript, also where pages may run none, and stores its value in out, unless that is nil.
 func (tab *Tab) Eval(script string, out any) {
 	tab.t.Helper()
-	value, err := run(tab, chromedp.Evaluate[[]byte](script, chromedp.EvalAwaitPromise))
-	if err == nil && out != nil {
-		err = json.Unmarshal(value, out)
+	if value := tab.do(Step{Kind: Evaluate, Text: script}); out != nil {
+		tab.must(json.Unmarshal(value, out))
 	}
-	tab.must(err)
 }
 
 // Until waits until a page has loaded on which a JavaScript expression is true.
@@ -75,11 +63,11 @@ func (tab *Tab) Until(condition string) {
 	tab.t.Helper()
 	began := time.Now()
 	for range time.Tick(25 * time.Millisecond) {
-		holds, err := run(tab, chromedp.Evaluate[bool](`document.readyState === "complete" && !!(`+condition+`)`)) // fails between two pages
-		if holds {
+		holds, err := tab.try(Step{Kind: Evaluate, Text: `document.readyState === "complete" && !!(` + condition + `)`}) // fails between two pages
+		if string(holds) == "true" {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > Patience {
 			tab.t.Fatalf("never true: %s (%v); the page says:\n%s", condition, err, tab.Text())
 		}
 	}
@@ -141,5 +129,5 @@ func (tab *Tab) Fill(label, value string) {
 func (tab *Tab) Press(keys string) {
 	tab.t.Helper()
 	tab.Eval(`new Promise(painted => requestAnimationFrame(() => requestAnimationFrame(painted)))`, nil)
-	tab.do(chromedp.KeyEvent(keys))
+	tab.do(Step{Kind: Keys, Text: keys})
 }

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -25,6 +24,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/rabbit"
+	"github.com/weir-relay/weir/internal/lab/tool"
 )
 
 // destination is what a lane sends to, with its consumer.
@@ -149,24 +149,24 @@ func startKafka(t *testing.T, db *pgtest.DB, d *destination) {
 
 func startNATS(t *testing.T, db *pgtest.DB, d *destination) {
 	files := t.TempDir()
-	var s *server.Server
 	d.run(t, func() (string, func()) {
-		var err error
-		s, err = server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: files, NoSigs: true, NoLog: true})
+		server, err := tool.Start("nats", fmt.Sprintf(`listen: "127.0.0.1:-1", jetstream {store_dir: %q}`, files))
 		check(t, err)
-		if s.Start(); !s.ReadyForConnections(2 * time.Minute) {
-			t.Fatal("NATS doesn't start")
-		}
-		return s.Addr().String(), func() { s.Shutdown(); s.WaitForShutdown() }
+		return server.Ready, func() { check(t, server.Close()) }
 	})
 	d.settings = fmt.Sprintf("servers: ['nats://%s'], stream: USAGE, subject: usage, concurrency: 2", d.door.Address())
 	c := newConsumer(t, db, d)
 	applied := d.values
 	d.repeated, d.values = nil, func() []string {
-		stored, err := s.Jsz(nil)
+		conn, err := nats.Connect(d.door.Address())
 		check(t, err)
-		if stored.Messages != items {
-			t.Errorf("the stream has %d messages, want each item once", stored.Messages)
+		defer conn.Close()
+		js, err := jetstream.New(conn)
+		check(t, err)
+		stream, err := js.Stream(t.Context(), "USAGE")
+		check(t, err)
+		if stored := stream.CachedInfo().State.Msgs; stored != items {
+			t.Errorf("the stream has %d messages, want each item once", stored)
 		}
 		return applied()
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/tool"
 )
 
 // Cluster starts a server for this test alone, which may crash and restart it. The server is stopped when the test
@@ -48,6 +49,14 @@ func local(ctx context.Context) (string, func() error, error) {
 	return c.URL("postgres"), c.Stop, nil
 }
 
+func docker() (string, func() error, error) {
+	container, err := tool.Start("container", "postgres")
+	if err != nil {
+		return "", nil, err
+	}
+	return container.Ready, container.Close, nil
+}
+
 // auto uses Docker only if no server programs are installed: if a local server is installed and doesn't start, the test
 // should fail.
 func auto(ctx context.Context) (string, func() error, error) {
@@ -55,7 +64,7 @@ func auto(ctx context.Context) (string, func() error, error) {
 	if !errors.Is(localErr, postgres.ErrNotInstalled) {
 		return url, stop, localErr
 	}
-	url, stop, dockerErr := docker(ctx)
+	url, stop, dockerErr := docker()
 	if dockerErr != nil {
 		return "", nil, errors.Join(errors.New("tests need a Postgres server: install one (Debian and Ubuntu: apt-get install postgresql), start Docker, or set WEIR_TEST_POSTGRES to the URL of one"),
 			fmt.Errorf("local: %w", localErr), fmt.Errorf("docker: %w", dockerErr))

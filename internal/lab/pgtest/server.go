@@ -111,7 +111,7 @@ func provide(ctx context.Context, mode string) (url string, stop func() error, e
 	case mode == "local":
 		return local(ctx)
 	case mode == "docker":
-		return docker(ctx)
+		return docker()
 	case strings.HasPrefix(mode, "postgres://"), strings.HasPrefix(mode, "postgresql://"):
 		return mode, func() error { return nil }, nil
 	default:

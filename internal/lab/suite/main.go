@@ -28,6 +28,7 @@ func main() {
 	slow := flag.Duration("slow", 5*time.Second, "print the tests that take this long")
 	skips := flag.String("skips", "show", "what to do about a skip that isn't allowed: show or fail")
 	parallel := flag.Int("p", 2, "how many packages are tested at once")
+	flag.StringVar(&r.module, "module", ".", "run go test in this `folder`")
 	flag.Func("allow", "a `file` that lists allowed skips; repeatable", r.allow)
 	flag.Parse()
 	args := flag.Args()
@@ -73,7 +74,7 @@ func finishTests(r *report, file string, parallel int, args []string) error {
 
 func goTest(r *report, args []string) error {
 	command := exec.Command("go", append([]string{"test", "-json"}, args...)...)
-	command.Stderr = os.Stderr
+	command.Dir, command.Stderr = r.module, os.Stderr
 	events, err := command.StdoutPipe()
 	if err != nil {
 		return err

@@ -34,6 +34,7 @@ type allowance struct{ text, reason string }
 // report collects the results of go test. Only read is safe for concurrent use.
 type report struct {
 	out        io.Writer
+	module     string // the folder in which go test runs
 	verbose    bool
 	allowances []allowance
 
