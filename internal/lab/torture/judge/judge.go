@@ -1,8 +1,10 @@
 // Package judge checks the promises of README.md from outside. It imports nothing of weir, and knows only what a user
-// can know: the producers' journal, the provider's ledger, the rows of weir.outbox, and the output of weir list.
+// can know: the producers' journal, the provider's ledger, the rows of weir.outbox, and the output of weir list
+// and weir status.
 //
 //   - A record that committed and is still in the database is billed once, or weir list --attention shows it with a
 //     reason, or a person has abandoned it.
+//     If the provider still fails for its customer, the record has an error, or weir status names the customer.
 //   - No record is billed twice, and no record that rolled back is billed.
 //   - A record that committed is still there, unless a fault lost the commits of that time.
 //   - A record that is enqueued after all faults is billed, not merely held.
@@ -47,13 +49,19 @@ type item struct {
 
 // Judge compares the journal with what the witnesses say.
 func (j *Journal) Judge(w Witnesses) (Verdict, error) {
-	items, err := w.list()
+	items, err := w.list("--include-abandoned")
 	if err != nil {
 		return Verdict{}, err
 	}
 	attention, err := w.list("--attention")
 	if err != nil {
 		return Verdict{}, err
+	}
+	var status []byte
+	if len(w.Failing) > 0 {
+		if status, err = w.Weir("status"); err != nil {
+			return Verdict{}, err
+		}
 	}
 	billed := w.Ledger() // after the lists, so that it has whatever they call accepted
 	there := map[string]bool{}
@@ -86,6 +94,7 @@ func (j *Journal) Judge(w Witnesses) (Verdict, error) {
 		case held && waiting.Reason == "" && waiting.Error == "":
 			complain(broken, "held without a reason")
 		case held, it.Abandoned != "", failing && it.Error != "":
+		case failing && it.State == "pending" && bytes.Contains(status, []byte(`"`+r.Customer+" ")): // an isolated key
 		case it.State == "accepted" || it.State == "confirmed":
 			complain(broken, "accepted, and never billed")
 		default:
