@@ -61,8 +61,9 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 	@.ci/postgres
 	bin/weir demo
 
+# make lint runs go vet. Without GORACE, each program that has the race detector would sleep for a second before it ends.
 SUITE = mkdir -p bin && $(GO) build -buildvcs=false -o bin/suite ./internal/lab/suite && \
-	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" CGO_ENABLED=1 bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt -allow .ci/skips
+	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt -allow .ci/skips
 
 test: need-tests ## Run the tests that need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
 	@$(SUITE) -leave bin/left-out.txt -- -short -race -timeout 20m $(TESTFLAGS) $(PKG)
@@ -76,7 +77,7 @@ test-all: test need-tools ## Run make test, then what it leaves out: brokers, br
 
 test-newest: need-go ## Run the short tests of CORE on Postgres NEWEST, from the system or from conda-forge
 	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN; \
-	$(SUITE) -leave /dev/null -- -short -vet=off -timeout 20m $(TESTFLAGS) $(CORE)
+	$(SUITE) -leave /dev/null -- -short -timeout 20m $(TESTFLAGS) $(CORE)
 
 poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once in each of MODES
 	@for mode in $(MODES); do echo "PgBouncer in $$mode mode:"; export WEIR_TEST_POOLER=$$mode; \

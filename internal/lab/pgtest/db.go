@@ -51,7 +51,8 @@ func Migrated(t testing.TB) *DB {
 	if err != nil {
 		t.Fatalf("pgtest: migrate template: %v", err)
 	}
-	db := create(t, s, "TEMPLATE "+identifier(template))
+	// Copying the files costs half as much as the default strategy, and writes no WAL that other tests' slots would read.
+	db := create(t, s, "TEMPLATE "+identifier(template)+" STRATEGY file_copy")
 	db.Exec(t, originalSQL)
 	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
 	return db

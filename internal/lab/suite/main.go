@@ -73,7 +73,7 @@ func finishTests(r *report, file string, parallel int, args []string) error {
 }
 
 func goTest(r *report, args []string) error {
-	command := exec.Command("go", append([]string{"test", "-json"}, args...)...)
+	command := exec.Command("go", append([]string{"test", "-json", "-vet=off"}, args...)...)
 	command.Dir, command.Stderr = r.module, os.Stderr
 	events, err := command.StdoutPipe()
 	if err != nil {
