@@ -210,3 +210,12 @@ func client(ctx context.Context, database string, input []byte, program string, 
 	}
 	return out, nil
 }
+
+// moveTo leads everybody to a server.
+func (w *world) moveTo(ctx context.Context, server *postgres.Cluster) error {
+	w.arena.cluster = server
+	w.front.Lead(address(server))
+	w.journal.note("the primary is at %s", address(server))
+	w.app.Load().Reset()
+	return inTurn(func() error { return w.open(ctx, &w.pool, server.URL(w.database)) }, w.newOperator)
+}

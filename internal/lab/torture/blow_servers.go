@@ -15,15 +15,6 @@ import (
 
 // This file has the blows that move to another server.
 
-// moveTo leads everybody to a server.
-func (w *world) moveTo(ctx context.Context, server *postgres.Cluster) error {
-	w.arena.cluster = server
-	w.front.Lead(address(server))
-	w.journal.note("the primary is at %s", address(server))
-	w.app.Load().Reset()
-	return inTurn(func() error { return w.open(ctx, &w.pool, server.URL(w.database)) }, w.newOperator)
-}
-
 // failover promotes an asynchronous standby that lacks the last commits, while calls for them are in flight. The new
 // primary's sequences assign their ids to other items.
 func (w *world) failover(ctx context.Context, s Strike) error {

@@ -11,15 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/judge"
 )
 
-// mark returns what tells an item on the ledger. In a plan with a blow, values are unique, so the judge needn't trust
-// weir's identifiers.
-func (p *Plan) mark(identifier, value string) string {
-	if p.Blow != "" {
-		return value
-	}
-	return identifier
-}
-
 // checkPromises asks the judge, until no record waits unseen or patience is over.
 func (w *world) checkPromises(ctx context.Context, patience time.Duration) {
 	for deadline := time.Now().Add(patience); ; {

@@ -256,3 +256,23 @@ func (p *Plan) dealTrial(only []string) {
 		p.Relays = max(p.Relays, 2)
 	}
 }
+
+// failing returns the customers for whom the provider fails until the end.
+func (p *Plan) failing() []string {
+	if p.Blow != "" && (p.Poisoned > 0 || p.Deleted) {
+		return []string{"cus_0"}
+	}
+	return nil
+}
+
+// mark returns what tells an item on the ledger. In a plan with a blow, values are unique, so the judge needn't trust
+// weir's identifiers.
+func (p *Plan) mark(identifier, value string) string {
+	if p.Blow != "" {
+		return value
+	}
+	return identifier
+}
+
+// longLease is the lease in a plan with a blow: twice the timeout of a call, which may last through a failover.
+const longLease = 8 * time.Second

@@ -237,3 +237,17 @@ func (r *relay) close() {
 	r.stream.Close()
 	r.logFile.Close()
 }
+
+// blowYAML returns a configuration that is close to weir's defaults.
+func (w *world) blowYAML(url, replicationURL, listen string, caller int) string {
+	return fmt.Sprintf(`database:
+  url: %s
+  replication_url: %s
+policy: {lease: %s, backoff_base: 200ms, backoff_max: 1s}
+relay: {poll_interval: 200ms, sweep_interval: 3s}
+http: {listen: "%s"}
+lanes:
+  stripe:
+    stripe: {key: %s, url: "http://%s", timeout: %s, rate_limit_delay: 300ms, concurrency: %d}
+`, url, replicationURL, longLease, listen, w.plan.secretKey(caller), w.provider.address, longLease/2, w.plan.Calls)
+}

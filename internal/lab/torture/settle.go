@@ -210,3 +210,12 @@ func (w *world) position(ctx context.Context, sql string) (pglogrepl.LSN, bool) 
 	at, err := pglogrepl.ParseLSN(text)
 	return at, err == nil
 }
+
+// signalAll sends a signal to each relay that runs.
+func (w *world) signalAll(s syscall.Signal) {
+	for _, r := range w.relays {
+		if _, err := r.signal(s); err != nil {
+			w.journal.note("relay %d: %v", r.index, err)
+		}
+	}
+}

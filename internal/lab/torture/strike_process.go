@@ -299,3 +299,11 @@ func (w *world) killBeforeStatus(ctx context.Context) error {
 	}
 	return fmt.Errorf("%w: nobody streams", errMissed)
 }
+
+// freezeLong freezes a relay, maybe for longer than its lease. The run continues meanwhile.
+func (w *world) freezeLong(r *relay, d time.Duration) error {
+	if sent, _ := r.signal(syscall.SIGSTOP); sent {
+		time.AfterFunc(d, func() { _, _ = r.signal(syscall.SIGCONT) }) // it may have ended
+	}
+	return nil
+}
