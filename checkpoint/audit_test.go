@@ -64,6 +64,9 @@ func TestAuditUnderLoad(t *testing.T) {
 
 // Reconnects and truncations interrupt audits, and never make one find what isn't there.
 func TestAuditOfCountsThatStartOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	r := setUp(t)
 	r.start().streaming()
 	stop := traffic(t, r.pool, 5, 2, true)

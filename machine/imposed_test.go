@@ -14,6 +14,9 @@ import (
 // Whatever a database or a role is given with ALTER … SET, weir reads and writes the same. The table is the
 // server's own: every parameter that a session may have, at the values that are farthest from its default.
 func TestImposedSettingsChangeNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	f := newFixture(t, DefaultPolicy())
 	rows, err := f.db.Pool().Query(t.Context(), `
 SELECT name, unnest(CASE vartype

@@ -46,6 +46,7 @@ func TestFlaws(t *testing.T) {
 
 // One rule for producers in every language, at every character there is.
 func TestFlawsAgreeAtEveryCharacter(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	rows, err := db.Pool().Query(t.Context(), `
 SELECT c, coalesce(weir.flaw('a' || chr(c) || 'a'), '')

@@ -15,6 +15,7 @@ import (
 // Most items have one key, which the provider takes one at a time: the others don't wait for them, and they
 // themselves are not claimed over and over.
 func TestBusyKey(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Batch, p.limits.Concurrency = 1, 4

@@ -67,6 +67,7 @@ SELECT $1::text || i % $2::int, gen_random_uuid(), $1::text || i % $2::int, 'tes
 
 // A good customer's item that is newer than the failing ones leaves within 5 seconds.
 func TestFailingCustomersStopNobody(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		customers, items                            int
 		hangs, polls, restarts, more, busy, unkeyed bool

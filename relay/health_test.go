@@ -274,6 +274,7 @@ func TestSweepsAreNotMadeInALoop(t *testing.T) {
 
 // A lane that is kept busy by wakes completes its sweeps all the same, and the other way round.
 func TestSweepsAndWakesShareTheLane(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Batch, p.limits.Concurrency = 1, 4

@@ -53,6 +53,7 @@ func reports(t *testing.T, db *pgtest.DB, words ...string) {
 // Whatever refuses the claim or the outcome of one row costs only that row. The row is named, and goes on by
 // itself.
 func TestRefusedRowCostsOnlyItself(t *testing.T) {
+	pgtest.Long(t)
 	for state, stays := range map[machine.State]machine.State{machine.Leased: machine.Pending, machine.Accepted: machine.Leased} {
 		for name, o := range obstacles {
 			t.Run(fmt.Sprint(name, " ", state), func(t *testing.T) {
@@ -79,6 +80,7 @@ func TestRefusedRowCostsOnlyItself(t *testing.T) {
 
 // More outcomes than a lane holds follow the refused one, and all are written.
 func TestRefusedOutcomeStopsNoBacklog(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, strings.ReplaceAll(obstacles["check"].sql, "STATE", "accepted"))
 	start(t, db.URL(), newProvider(), nil).streams(t)
@@ -151,6 +153,7 @@ func TestDrainPassesRefusedRows(t *testing.T) {
 
 // However many rows the database refuses to lease, newer ones leave, and some of the refused ones are named.
 func TestManyRefusedClaims(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `ALTER TABLE weir.deliveries ADD CONSTRAINT mine CHECK (id > 5000 OR state <> 'leased')`)
 	enqueue(t, db.Pool(), "refused", 5000)

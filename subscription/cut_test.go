@@ -168,6 +168,7 @@ func TestWrongTablesAreNamed(t *testing.T) {
 
 // Nothing twice: relays cut at once, and lose their connections at any point, while producers write.
 func TestRivalsThatDie(t *testing.T) {
+	pgtest.Long(t)
 	w := subscribed(t)
 	running, stop := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -214,6 +215,7 @@ func TestRivalsThatDie(t *testing.T) {
 }
 
 func TestHangingRowWaitsAlone(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	w := subscribed(t)
 	w.exec(`CREATE FUNCTION public.slow(seconds int) RETURNS jsonb STABLE LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(seconds); RETURN '{}'; END $$`)

@@ -18,6 +18,9 @@ import (
 
 // A hostile payload only affects its own item, and costs little.
 func TestHostilePayloads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	const much = 1_000_000
 	usage := func(field, text string) string {
 		return `{"customer":"c","meter":"m","value":1,"timestamp":1772366400,"` + field + `":` + text + `}`

@@ -45,6 +45,9 @@ func billed(t *testing.T, s *sandbox.Sandbox, item *machine.Item) int {
 // One failed attempt, then another: whatever became of the first, the item is billed once and ends accepted.
 // The exporter finds out about a lost response, and doesn't assume it.
 func TestSecondAttemptSettlesIt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	tests := []struct {
 		name   string
 		action fault.Action

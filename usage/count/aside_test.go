@@ -12,6 +12,7 @@ import (
 // Whichever statement of a cut the database refuses for one tenant, the others are billed, the cause is named, and the
 // tenant is billed once when it is gone.
 func TestRefusedTenantWaitsAlone(t *testing.T) {
+	pgtest.Long(t)
 	const refuse = `CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'not_t3'; END$$; `
 	const skip = `CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RETURN NULL; END$$; `
 	const ofT3 = ` FOR EACH ROW WHEN (NEW.tenant_key = 't3') EXECUTE FUNCTION public.refuse()`

@@ -56,6 +56,7 @@ func commit(t *testing.T, db *pgtest.DB, change func(pgx.Tx) error) {
 
 // A meter of last values bills the sum of each series' latest level, in whatever order the rows come.
 func TestLevelsAddUp(t *testing.T) {
+	pgtest.Long(t)
 	const eu, us = ` {"r":"eu"}`, ` {"r":"us"}`
 	for name, steps := range map[string][]string{
 		"two series": {"t last 500 2026-03-10T12:10:00Z" + eu, "t last 3 2026-03-10T12:20:00Z" + us, "= t last 03 503",
@@ -85,6 +86,7 @@ const settle = `SET LOCAL session_replication_role = replica; DELETE FROM weir.d
 
 // A correction goes where the original went, and a new destination starts from zero.
 func TestDestinations(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		toA = `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'A')`
 		toB = `UPDATE weir.customers SET customer = 'B'`

@@ -36,6 +36,7 @@ SELECT to_char(begins AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI ') || to_char(ends
 
 // Usage is sent before its period or price ends, whatever every and grace say, and whenever the edge was inserted.
 func TestUsageIsDueBeforeItsEdge(t *testing.T) {
+	pgtest.Long(t)
 	const use = `INSERT INTO weir.usage (tenant_key, meter, value, key, at) SELECT 't', meter, 5, 'ada', now() - interval '10 minutes' FROM weir.meters`
 	for _, kind := range []string{"period", "price"} {
 		for _, seconds := range []int{-60, 30, 3600} {

@@ -51,6 +51,7 @@ func TestLockedItemHoldsOneWindow(t *testing.T) {
 // Somebody has locked a window, such as by SELECT … FOR UPDATE in a console: its usage waits, and all other usage is
 // counted and billed.
 func TestLockedWindowWaitsAlone(t *testing.T) {
+	pgtest.Long(t)
 	for _, aggregate := range []string{"sum", "count", "last", "max", "unique"} {
 		t.Run(aggregate, func(t *testing.T) {
 			db := pgtest.Migrated(t)

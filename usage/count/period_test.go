@@ -14,6 +14,7 @@ import (
 
 // Nothing is billed twice: however a period comes to have several windows, it bills its maximum and its keys once.
 func TestPeriodsAreBilledOnce(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		edge    = `INSERT INTO weir.edges VALUES ('t', '2026-03-15Z')`
 		long    = `INSERT INTO weir.edges VALUES ('t', '2026-03-15Z'), ('t', '2026-06-15Z')`

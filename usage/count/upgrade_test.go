@@ -22,6 +22,7 @@ VALUES ('t', 'window', 'usage/max/2026-03-05T00:00:00Z/1', 'test', '1', '{"custo
 
 // A period that the last release has billed in part isn't billed again, and its window keeps its identifiers.
 func TestUpgradeBillsNothingAgain(t *testing.T) {
+	pgtest.Long(t)
 	const held = `DO $$ BEGIN ASSERT EXISTS (SELECT FROM weir.windows WHERE held = 'late_edge'); END $$`
 	for name, tt := range map[string]struct {
 		before string

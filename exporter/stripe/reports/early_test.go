@@ -144,6 +144,9 @@ func TestEveryMeterIsPolled(t *testing.T) {
 
 // Several pages are read to the end, even if the budget allows only one request at a time.
 func TestPollGoesOnWithTheNextPage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test: make test-all runs it")
+	}
 	r := newRig(t, sandbox.Config{})
 	r.hook.Close()
 	var bad []machine.Item

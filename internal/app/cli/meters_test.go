@@ -205,6 +205,7 @@ func TestCorrectionNeedsAMeterThatSums(t *testing.T) {
 
 // doctor misses a meter of usage.meters, weir usage meters creates it, and the running relay bills and reconciles it.
 func TestMissingMeterIsCreatedAndReconciled(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{otherMeter}},
 		"other: {grace: 1ms}, calls: {grace: 1ms, aggregate: count}, level: {grace: 1ms, aggregate: last, event: seats}")
@@ -247,6 +248,7 @@ lanes: {stripe: {stripe: {mapping: {version: "1", features: {chat: {meter: token
 
 // Stripe's limit on combinations of dimensions holds over all events: across hours, restarts, and removed items.
 func TestCombinationsBeyondTheLimitAreQuarantined(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, stream := range []string{"false", "true"} {
 		t.Run("stream "+stream, func(t *testing.T) {
@@ -280,6 +282,7 @@ func TestCombinationsBeyondTheLimitAreQuarantined(t *testing.T) {
 
 // If an error report names a batch and not its event, weir doesn't take the failure for somebody else's.
 func TestReportNamesABatch(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	address := freeAddress(t)
 	m := newMetered(t, sandbox.Config{

@@ -170,6 +170,7 @@ func TestCopyThatEnqueuesTheSameUsageLater(t *testing.T) {
 
 // After a weekend without a relay, the backlog leaves by itself and in order, for one request a customer.
 func TestWeekendWithoutARelay(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	const customers = 30 // more than rounds may ask about in an hour
 	stripe := newAccount(t)
@@ -219,6 +220,7 @@ func TestSumsThatFailHoldNothingElse(t *testing.T) {
 
 // Where the sums can't decide, doctor fails, and its advice releases the whole backlog with one confirmation.
 func TestOldItemsThatNeedAPerson(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	then := ago(30 * time.Hour)
 	for name, tt := range map[string]struct {
@@ -279,6 +281,7 @@ func TestOldItemsThatNeedAPerson(t *testing.T) {
 
 // What weir makes of old rows is old too, even in a copy in which a relay has always worked.
 func TestItemsMadeOfOldRows(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	stripe, then := newAccount(t), ago(30*time.Hour)
 	file := stripeLaneFile(stripe.url, "sk_test_weir", "") + "usage: {meters: {tokens: {customers: table}}}\n"

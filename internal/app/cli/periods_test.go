@@ -169,6 +169,7 @@ func TestPeriodsAreLearnt(t *testing.T) {
 
 // Windows that have usage of both sides of a learnt edge stay whole, and are billed.
 func TestPeriodsAreLearntLate(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	const start = 3 * time.Hour
 	s.ask(start, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+s.price("seats")+"&items[1][price]="+s.price("tokens"))

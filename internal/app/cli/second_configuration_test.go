@@ -31,6 +31,7 @@ func stripeLaneFile(url, key, more string) string {
 
 // In a rolling deploy, the old relay leaves to the new one what only that can send, from the moment it is ready.
 func TestRollingDeployQuarantinesNothing(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for name, tt := range map[string]struct{ mapping, version, feature string }{
 		"a new version": {`version: "2", accepted_versions: ["1"], features: {chat: {meter: tokens}}`, "2", "chat"},
@@ -65,6 +66,7 @@ func TestRollingDeployQuarantinesNothing(t *testing.T) {
 
 // While production restarts, no relay with another destination takes the lane's live items.
 func TestLaneKeepsItsDestination(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, standby := range []string{"null", "another url", "a test key", "a key that hides its account"} {
 		t.Run(standby, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 )
 
 func TestMigrate(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.New(t)
 	c := newCLI(t, way(t, db.URL())...)
