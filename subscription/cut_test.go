@@ -169,6 +169,7 @@ func TestWrongTablesAreNamed(t *testing.T) {
 
 // Nothing twice: relays cut at once, and lose their connections at any point, while producers write.
 func TestRivalsThatDie(t *testing.T) {
+	pgtest.Long(t)
 	w := subscribed(t)
 	running, stop := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -215,6 +216,7 @@ func TestRivalsThatDie(t *testing.T) {
 }
 
 func TestHangingRowWaitsAlone(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	w := subscribed(t)
 	w.exec(`CREATE FUNCTION public.slow(seconds int) RETURNS jsonb STABLE LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(seconds); RETURN '{}'; END $$`)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -33,7 +34,7 @@ var siblings = []struct {
 	{"exporter", []string{"machine"}, "the contract speaks of items, not of how they were found"},
 	{"exporter/null", []string{"exporter", "machine"}, "an exporter sees the contract only"},
 	{"exporter/nats", []string{"exporter", "internal/base/crash", "internal/base/sanitize", "internal/base/secure", "internal/base/setting", "internal/base/units", "machine"}, "an exporter sees the contract only"},
-	{"exporter/exportertest", []string{"exporter", "internal/base/wait", "machine"}, "it tests any exporter, so it knows none"},
+	{"exporter/exportertest", []string{"exporter", "internal/base/wait", "internal/lab/proxy", "machine"}, "it tests any exporter, so it knows none"},
 	{"exporter/webhook", []string{"exporter", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/transmit", "machine"}, "an exporter sees the contract only"},
 	{"exporter/kafka", []string{"exporter", "internal/base/sanitize", "internal/base/secure", "internal/base/setting", "machine"}, "an exporter sees the contract only"},
 	{"exporter/rabbitmq", []string{"exporter", "internal/base/crash", "internal/base/sanitize", "internal/base/secure", "internal/base/setting", "machine"}, "an exporter sees the contract only"},
@@ -102,25 +103,25 @@ var siblings = []struct {
 	{"internal/app/licences/gather", nil, "it reads what go list says, not the program"},
 	{"internal/lab/postgres", []string{"internal/base/wait"}, "it runs any Postgres, with or without weir's schema"},
 	{"internal/lab/metronometest", nil, "a stand-in that shared code with what it tests would share its mistakes"},
-	{"internal/lab/browser", nil, "it sees pages as a person does"},
+	{"internal/lab/browser", []string{"internal/lab/tool"}, "it sees pages as a person does"},
+	{"internal/lab/tool", nil, "it runs commands, and knows none of them"},
 	{"internal/lab/rabbit", []string{"internal/lab/postgres", "internal/base/wait"}, "it runs any RabbitMQ; it takes its ports as the private Postgres does"},
 	{"internal/lab/process", []string{"internal/lab/postgres", "internal/base/wait"}, "it runs weir as a process, and sees what a user sees; it takes its ports as the private server does"},
 	{"internal/lab/demo", []string{"internal/lab/sample", "exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "usage"},
 		"the demo runs the program that users run, not its packages"},
 	{"internal/lab/bench", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "internal/base/wait"},
 		"figures are taken from the program that users run, not from its packages"},
-	{"internal/lab/torture", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "internal/base/wait"},
+	{"internal/lab/torture", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/process", "internal/lab/postgres", "internal/lab/proxy", "internal/lab/torture/judge", "machine", "migrations", "outbox", "internal/base/wait"},
 		"faults reach weir only from outside: what is tested is the program that users run"},
 	{"internal/lab/night", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/pgtest", "internal/lab/process"}, "its troubles reach weir only from outside, and it repairs none"},
 	{"internal/lab/torture/invoices", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/invoicing", "internal/lab/process", "internal/lab/postgres", "internal/base/wait"},
 		"a model that shared code with weir would share its mistakes"},
 	{"internal/lab/torture/cmd", []string{"internal/lab/torture", "internal/lab/torture/invoices"}, "it reads the command line, nothing else"},
-	{"internal/lab/chaos", nil, "it judges weir by its documents, and shares nothing with it"},
-	{"internal/lab/chaos/cmd", []string{"internal/lab/chaos"}, "it reads the command line, nothing else"},
+	{"internal/lab/torture/judge", nil, "it judges weir by its documents, and shares nothing with it"},
+	{"internal/lab/proxy", []string{"internal/base/wait"}, "it passes bytes on, and knows no protocol"},
 	{"internal/lab/suite", nil, "it reads what go test prints"},
 	{"internal/lab/loopback", nil, "any test may use it"},
-	{"internal/lab/pgtest/container", []string{"internal/base/wait"}, "it runs any Postgres in Docker"},
-	{"internal/lab/pgtest", []string{"internal/base/connect", "internal/lab/loopback", "internal/lab/postgres", "migrations"}, "all tests use it, so it uses none of what they test but the schema and the way to it"},
+	{"internal/lab/pgtest", []string{"internal/base/connect", "internal/lab/loopback", "internal/lab/postgres", "internal/lab/tool", "migrations"}, "all tests use it, so it uses none of what they test but the schema and the way to it"},
 	{"internal/app/cli", []string{"..."}, "its commands reach every part"},
 	{strings.TrimSuffix(module, "/"), []string{"exporter", "internal/app/cli"}, "it is the way in for a main of somebody else"},
 	{"examples/exporter", []string{"exporter", "machine"}, "it shows what another module can do"},
@@ -133,8 +134,8 @@ var homes = []struct {
 	only     []string
 	why      string // it is for no others
 }{
-	{"os/signal", []string{"internal/app/cli", "internal/lab/chaos/cmd"}, "the process's signals belong to what main calls"},
-	{"flag", []string{"internal/lab/suite", "internal/lab/sample/generate", "internal/lab/chaos/cmd", "internal/lab/torture/cmd"}, "weir's flags are cobra's"},
+	{"os/signal", []string{"internal/app/cli"}, "the process's signals belong to what main calls"},
+	{"flag", []string{"internal/lab/suite", "internal/lab/sample/generate", "internal/lab/torture/cmd"}, "weir's flags are cobra's"},
 	{"github.com/spf13/cobra", []string{"internal/app/cli"}, "the command line is the program's business"},
 	{"github.com/stripe/stripe-go", []string{"exporter/stripe", "exporter/stripe/account", "exporter/stripe/evidence", "exporter/stripe/internal/api"}, "one exporter knows Stripe's client"},
 	{"github.com/twmb/franz-go", []string{"exporter/kafka"}, "one exporter knows Kafka's client"},
@@ -145,17 +146,12 @@ var homes = []struct {
 	{"go.opentelemetry.io/otel/sdk", []string{"internal/app/otlp"}, "programs that import weir bring their own provider"},
 	{"go.yaml.in/yaml", []string{"internal/app/config"}, "one package reads the settings"},
 	{"gorm.io", []string{"outbox/gormoutbox"}, "only those who use GORM are linked with it"},
-	{"github.com/uptrace/bun", nil, "tests show that its transactions do"},
-	{"github.com/jmoiron/sqlx", nil, "tests show that its transactions do"},
-	{"github.com/lib/pq", nil, "a producer chooses its driver"},
 	{"github.com/pressly/goose", []string{"migrations"}, "one package changes the schema"},
 	{"github.com/prometheus", []string{"relay", "reconcile", "internal/app/daemon"}, "what is counted below those two is answered to them, so the packages there need no registry"},
 	{"github.com/jackc/pglogrepl", []string{"replication", "replication/pgoutput", "checkpoint", "internal/lab/bench", "internal/lab/torture"},
 		"the replication protocol is spoken in one place; the others take its LSN, and what measures and checks weir speaks it bare"},
-	{"github.com/chromedp", []string{"internal/lab/browser"}, "it drives a browser for tests"},
-	{"github.com/testcontainers", []string{"internal/lab/pgtest/container"}, "it starts containers for tests"},
 	{"database/sql", []string{"internal/base/connect", "migrations", "outbox", "outbox/gormoutbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
-	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/torture/invoices", "internal/lab/chaos"},
+	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/torture/invoices"},
 		"it is for jitter and made-up data: nothing that identifies an item is random"},
 }
 
@@ -163,12 +159,9 @@ var homes = []struct {
 var binary = []struct{ imported, why string }{
 	{"testing", "tests stay tests"},
 	{module + "internal/lab/pgtest", "tests stay tests"},
-	{"github.com/testcontainers", "it brings Docker's client along"},
-	{"github.com/Shopify/toxiproxy", "it breaks connections for tests"},
+	{module + "internal/lab/proxy", "it breaks connections for tests"},
 	{"github.com/twmb/franz-go/pkg/kfake", "it is a broker for tests"},
 	{"github.com/cloudevents", "it panics at some events"},
-	{"github.com/nats-io/nats-server", "it is a server for tests"},
-	{"github.com/lib/pq", "one driver speaks to Postgres"},
 	{"gorm.io", "it is for producers"},
 	{"google.golang.org/grpc", "it is large, and spans go by HTTP"},
 	{"net/http/pprof", "it shows memory to whoever asks"},
@@ -218,6 +211,19 @@ func TestBinary(t *testing.T) {
 			if within(p.ImportPath, ban.imported) {
 				t.Errorf("weir is linked with %s: %s", p.ImportPath, ban.why)
 			}
+		}
+	}
+}
+
+// What only tests need of other projects stays in the module internal/lab/thirdparty, and go install can build weir.
+func TestModule(t *testing.T) {
+	text, err := os.ReadFile("../../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, word := range []string{"replace ", "thirdparty", "chromedp", "nats-server", "testcontainers", "uptrace/bun", "jmoiron/sqlx", "lib/pq"} {
+		if strings.Contains(string(text), word) {
+			t.Errorf("go.mod contains %q", word)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Plan is everything that a seed of make torture decides.
+// Plan is everything that a seed decides.
 type Plan struct {
 	Seed   uint64
 	At     time.Time // of the usage
@@ -33,6 +33,11 @@ type Plan struct {
 	Producers [][]Transaction
 	Moods     []fault.Rule // of the provider, from the end of the trial on
 	Tracks    [][]Strike   // tracks run at the same time, the strikes of a track one after the other
+
+	Blow    string // its kind in a plan of make chaos; "" in others, which have none of the following
+	Days    int    // how many pass
+	Calls   int    // concurrency of a relay; 0 is weir's default
+	Deleted bool   // the provider doesn't know the first customer
 }
 
 // Strike is one fault.
@@ -251,3 +256,23 @@ func (p *Plan) dealTrial(only []string) {
 		p.Relays = max(p.Relays, 2)
 	}
 }
+
+// failing returns the customers for whom the provider fails until the end.
+func (p *Plan) failing() []string {
+	if p.Blow != "" && (p.Poisoned > 0 || p.Deleted) {
+		return []string{"cus_0"}
+	}
+	return nil
+}
+
+// mark returns what tells an item on the ledger. In a plan with a blow, values are unique, so the judge needn't trust
+// weir's identifiers.
+func (p *Plan) mark(identifier, value string) string {
+	if p.Blow != "" {
+		return value
+	}
+	return identifier
+}
+
+// longLease is the lease in a plan with a blow: twice the timeout of a call, which may last through a failover.
+const longLease = 8 * time.Second
