@@ -47,7 +47,7 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format model peers fuzz cover bench cost gobench torture invoices chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-consumers model peers fuzz cover bench cost gobench torture invoices chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -86,10 +86,13 @@ poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once i
 
 MODULES = $(patsubst %/go.mod,%,$(shell find . -name go.mod -not -path './bin/*' -not -path '*/testdata/*'))
 
-lint: lint-format $(addprefix lint/,$(MODULES)) ## Check format, go vet and staticcheck, in every module
+lint: lint-format lint-consumers $(addprefix lint/,$(MODULES)) ## Check format, go vet and staticcheck, in every module
 
 lint-format: need-go
 	@files=$$(gofmt -l .); test -z "$$files" || { echo "gofmt -w these:"; echo "$$files"; exit 1; } >&2
+
+lint-consumers: need-staticcheck # each file is a program of its own, which ./... leaves out
+	for file in examples/consumers/*.go; do $(GO) vet $$file && CGO_ENABLED=0 bin/tools/staticcheck $$file || exit; done
 
 lint/./deploy/helm: export GOFLAGS += -trimpath # as make chart does, so that Helm is compiled once
 lint/./deploy/helm: export CGO_ENABLED = 0
