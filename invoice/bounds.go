@@ -19,7 +19,8 @@ const crossingSQL = linesSQL + `, found AS (
            LATERAL (SELECT w FROM weir.windows w
                      WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter) AND w.from_at > b.at - interval '61 minutes' AND w.from_at <= b.at
                        AND w.aggregate NOT IN ('max', 'unique')
-                       AND (w.first_at < b.at AND w.last_at >= b.at OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at)
+                       AND (w.first_at < b.at AND w.last_at >= b.at AND NOT (b.opens AND w.aggregate = 'last') -- a later level is right anyway
+                            OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at)
                     OFFSET 0) w
      UNION ALL
     SELECT b.n, b.at, true, w
@@ -61,7 +62,12 @@ func (c *Config) doubtBounds(ctx context.Context, results []Result, tenants cust
 	for i := range results {
 		lines[i] = &results[i]
 	}
+	noted := -1
 	return c.eachLine(ctx, crossingSQL, lines, tenants, func(i int, at time.Time, crosses bool, total decimal.Decimal) {
+		if i == noted {
+			return
+		}
+		noted = i
 		why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
 		if crosses {
 			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s may have usage of both sides", at.UTC().Format(time.RFC3339), total)
@@ -70,7 +76,7 @@ func (c *Config) doubtBounds(ctx context.Context, results []Result, tenants cust
 		case Equal:
 			l.doubt(AcrossBound, total, why)
 		case Differs:
-			l.Notes = append(l.Notes, why)
+			l.Notes, l.facts.Crossed = append(l.Notes, why), true
 		}
 	})
 }

@@ -51,6 +51,9 @@ func (s *Stored) Missed() decimal.Decimal {
 }
 
 func (s *Stored) provablyLate() decimal.Decimal {
+	if s.facts.Crossed {
+		return decimal.Zero
+	}
 	return decimal.Min(s.within(s.facts.Late), s.Missed())
 }
 
@@ -127,6 +130,8 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 	}
 	if plan.Amount = amount; copied {
 		plan.Warning = "a restore or failover may have lost the record of an earlier carry: check with weir reconcile that the provider has no more than weir sent"
+	} else if s.facts.Crossed {
+		plan.Warning = "weir didn't know a bound of this line in time, so some of the usage may belong to another period or to none"
 	}
 	return plan, c.draw(ctx, plan, now)
 }

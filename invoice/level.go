@@ -12,7 +12,7 @@ import (
 // Only the latest of several levels becomes an item, so the items can't show that a line's own level was never sent.
 // The windows can.
 
-// levelsSQL returns the level that the windows give each line: the sum of the series' latest levels, as of the line's
+// levelsSQL returns the level that each tenant's windows give a line: the sum of the series' latest levels, as of the line's
 // latest usage, or as of its start if it has none and the meter repeats its level.
 const levelsSQL = linesSQL + `
 SELECT l.n, moment.at, true, v.level::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
@@ -69,7 +69,7 @@ SELECT l.n, moment.at, true, v.level::text, a.address ->> 'account', coalesce(a.
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
             ELSE EXISTS (SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins)
                  AND coalesce(opens.kind = 'period', l.whole) END
- ORDER BY l.n, moment.at DESC`
+ ORDER BY l.n`
 
 // addLevels adds a line's level to its tally if no item has it.
 func (c *Config) addLevels(ctx context.Context, open map[string][]*tally, tenants customerTenants) error {
@@ -82,10 +82,18 @@ func (c *Config) addLevels(ctx context.Context, open map[string][]*tally, tenant
 			}
 		}
 	}
-	return c.eachLine(ctx, levelsSQL, lines, tenants, func(i int, _ time.Time, _ bool, level decimal.Decimal) {
-		t := tallies[i]
-		if sent, _ := t.usage(nil); !sent.Equal(decimal.Max(level, decimal.Zero)) {
-			t.add(&item{lacking: MissedLevel}, nil, reconcile.Usage{At: t.End.Add(-time.Nanosecond), Value: level})
-		}
+	levels := map[*tally][]decimal.Decimal{} // one for each tenant
+	err := c.eachLine(ctx, levelsSQL, lines, tenants, func(i int, _ time.Time, _ bool, level decimal.Decimal) {
+		levels[tallies[i]] = append(levels[tallies[i]], level)
 	})
+	for t, all := range levels {
+		level, cause := decimal.Sum(decimal.Zero, all...), MissedLevel
+		if len(all) > 1 {
+			cause = SharedLevel
+		}
+		if sent, _ := t.usage(nil); !sent.Equal(decimal.Max(level, decimal.Zero)) {
+			t.add(&item{lacking: cause}, nil, reconcile.Usage{At: t.End.Add(-time.Nanosecond), Value: level})
+		}
+	}
+	return err
 }

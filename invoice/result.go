@@ -98,6 +98,7 @@ const (
 	LessAtProvider Code = "less_at_provider"
 	Held           Code = "held"
 	MissedLevel    Code = "missed_level"
+	SharedLevel    Code = "shared_level"
 	NoLine         Code = "no_line"
 	AcrossBound    Code = "across_bound"
 	Swallowed      Code = "swallowed"
@@ -121,5 +122,6 @@ var meanings = map[Code]string{
 	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
 	Held:           "in windows that are held, and have no item yet",
 	MissedLevel:    "the period's level was never sent, since weir didn't know the period in time",
+	SharedLevel:    "several tenants have sent their levels to this customer, and the provider keeps only the latest",
 	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
 }

@@ -25,7 +25,7 @@ type Decision struct {
 	End      time.Time       `json:"period_end"`
 	Amount   decimal.Decimal `json:"amount"`
 	Refused  string          `json:"refused,omitempty"` // why the usage can't be carried forward
-	Warning  string          `json:"warning,omitempty"` // why carrying it may bill it twice
+	Warning  string          `json:"warning,omitempty"` // why carrying it may bill too much
 }
 
 // Settlement is a Decision that isn't applied yet.

@@ -25,6 +25,7 @@ type facts struct {
 	// The latest comparison has set these.
 	Model   int64           `json:",omitempty"` // the first accepted item of the line
 	Late    decimal.Decimal // what it lacks of items that were first attempted after it was fixed
+	Crossed bool            `json:",omitempty"` // a window has usage of both sides of a bound, so the difference may be another
 	Divided bool            `json:",omitempty"` // the amounts are in the price's unit, not in the meter's
 }
 

@@ -45,8 +45,8 @@ func (c customerTenants) note(customer, tenant string) {
 }
 
 // eachLine runs a statement that begins with linesSQL. Its rows are ordered by line, and have the line's number, a time,
-// a flag, an amount, and the account, mapping version and payload of an item. For each line, do gets the first row whose
-// item the lane would send to the line's customer and meter.
+// a flag, an amount, and the account, mapping version and payload of an item. do gets the rows whose item the lane would
+// send to the line's customer and meter.
 func (c *Config) eachLine(ctx context.Context, sql string, lines []*Result, tenants customerTenants, do func(i int, at time.Time, flag bool, amount decimal.Decimal)) error {
 	var may bool
 	if err := c.DB.QueryRow(ctx, mayReadHeldSQL).Scan(&may); err != nil || !may || len(lines) == 0 {
@@ -62,14 +62,13 @@ func (c *Config) eachLine(ctx context.Context, sql string, lines []*Result, tena
 	}
 	named, _ := json.Marshal(tenants) // texts: it can't fail
 	it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: "window"}
-	var n, done int
+	var n int
 	var at time.Time
 	var flag bool
 	var amount decimal.Decimal
 	rows, err := c.DB.Query(ctx, sql, it.Exporter, it.Mode, customers, starts, ends, whole, string(named))
 	return machine.Each("read the windows of invoice lines", rows, err, []any{&n, &at, &flag, &amount, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}, func() error {
-		if u, readable := c.Records.Usage(&it); readable && u.Customer == lines[n-1].Customer && u.Meter == lines[n-1].Meter && n != done {
-			done = n
+		if u, readable := c.Records.Usage(&it); readable && u.Customer == lines[n-1].Customer && u.Meter == lines[n-1].Meter {
 			do(n-1, at, flag, amount)
 		}
 		return nil

@@ -157,7 +157,7 @@ func printDecisions(w io.Writer, decisions []invoice.Decision, done string) {
 		if d.Refused != "" {
 			result = "left out: " + d.Refused
 		} else if d.Warning != "" {
-			result += "; MAY BE BILLED TWICE: " + d.Warning
+			result += "; MAY BILL TOO MUCH: " + d.Warning
 		}
 		rows = append(rows, []string{d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount.String(), result})
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // ignorant keeps relays from learning periods, until the test calls the function that it returns.
@@ -47,6 +48,7 @@ func TestLateEdgeSplitsWindows(t *testing.T) {
 
 // Without its rows, a window stays whole and is billed in the later period.
 func TestLateEdgeLeavesALineInDoubt(t *testing.T) {
+	pgtest.Long(t)
 	s := lateStart(t, "1h")
 	s.invoiced("c[{20} {15}]")
 	s.run("invoices").wants(exitFindings, "a window with a total of 11 may have usage of both sides", "0 equal, 0 differ")
@@ -76,6 +78,7 @@ func TestCorrectionFollowsItsOriginalAcrossALateEdge(t *testing.T) {
 
 // A level that never became an item is missing from its line by an exact amount.
 func TestMissedLevelsAreReported(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.ignorant()
 	s.db.Exec(t, `INSERT INTO weir.edges SELECT unnest('{cus_reset,cus_silent}'::text[]), $1`, s.zero.Add(-2*time.Hour)) // so that no month ends in between
@@ -115,4 +118,40 @@ func TestFirstPeriodCreditsWhatWasSent(t *testing.T) {
 			s.invoiced(want)
 		})
 	}
+}
+
+// A window is split at each edge, also at one that only a late row makes it cross.
+func TestTwoLateEdgesInOneWindow(t *testing.T) {
+	pgtest.Long(t)
+	s := newSubscribed(t, sandbox.Readings{})
+	hour := s.zero.Add(3 * time.Hour).Truncate(time.Hour).Sub(s.zero)
+	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero) // so that no month ends in between
+	learnt := func(at time.Duration) {
+		s.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at, meters, learnt) VALUES ('cus_c', $1, '{tokens}', '{"tokens": "cus_c"}')`, s.zero.Add(hour+at))
+	}
+	s.use(hour+15*time.Minute, "c", "tokens", 10)
+	s.work()
+	s.use(hour+35*time.Minute, "c", "tokens", 100)
+	s.work()
+	learnt(10 * time.Minute)
+	learnt(30 * time.Minute)
+	s.work()
+	s.use(hour+5*time.Minute, "c", "tokens", 1000)
+	s.work()
+	s.work()
+	s.has("1000 10 100", `SELECT string_agg(sum::text, ' ' ORDER BY side)
+		FROM (SELECT (SELECT max(at) FROM weir.edges WHERE at < (payload ->> 'timestamp')::timestamptz) AS side, sum((payload ->> 'value')::numeric) FROM weir.outbox GROUP BY 1) s`)
+	s.run("usage", "audit").wants(exitOK)
+}
+
+func TestTenantsThatShareALevelAreReported(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.subscribe(0, "c", "classic", "disk")
+	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_c'), ('cus_b', 'cus_c')`)
+	s.use(time.Hour, "a", "disk", 500)
+	s.use(2*time.Hour, "b", "disk", 3)
+	s.work()
+	s.run("doctor").wants(exitFindings, "cus_a and cus_b both send a level of disk to customer cus_c")
+	s.invoiced("c[{3}]")
+	s.run("invoices").wants(exitFindings, "-500 several tenants have sent their levels")
 }

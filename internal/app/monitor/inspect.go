@@ -51,6 +51,7 @@ func (in Inspection) Problems(ctx context.Context) []Problem {
 		{"Raw usage", in.usage},
 		{"The application's tables", in.tables},
 		{"Billing periods", in.periods},
+		{"Levels", in.sharedLevels},
 		{"Subscriptions", in.subscriptions},
 		{"Accepted items", in.unconfirmable},
 		{"Unused slots", in.slots},

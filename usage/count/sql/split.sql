@@ -13,22 +13,23 @@ WITH crossing AS MATERIALIZED (
               AND w.aggregate IN ('sum', 'count', 'last') AND coalesce(w.first_at, w.from_at) < e.at AND w.last_at >= e.at
            OFFSET 0) w
      WHERE e.learnt IS NOT NULL AND e.at <= now() AND e.at > now() - CASE WHEN :keep = 0 THEN interval '35 days' ELSE :keep * interval '1 second' END
-       AND w.written_off IS NULL AND w.corrected = 0
+       AND w.written_off IS NULL
      ORDER BY w.tenant_key, w.meter, w.from_at, w.dimensions, e.at DESC
 ), clear AS MATERIALIZED (
-    SELECT c.*, i.later, c.rows + coalesce(n.rows, 0) AS both_rows, greatest(c.last_at, n.last_at) AS both_until,
-           least(c.to_at, c.moved_at, (SELECT until FROM weir.period(c.tenant_key, c.meter, c.edge))) AS until
+    SELECT c.*, i.later, c.rows + coalesce(n.rows, 0) AS both_rows, greatest(c.last_at, n.last_at) AS both_until, least(c.to_at, c.moved_at, p.until) AS until
       FROM crossing c
+     CROSS JOIN LATERAL weir.period(c.tenant_key, c.meter, c.edge) p
      CROSS JOIN LATERAL weir.address(c.whole) a
       LEFT JOIN weir.windows n ON (n.source, n.tenant_key, n.meter, n.from_at, n.dimensions) = (c.source, c.tenant_key, c.meter, c.edge, c.dimensions)
      CROSS JOIN LATERAL (
-           SELECT count(*) AS items, coalesce(sum((o.payload ->> 'value')::numeric) FILTER (WHERE stamp > c.edge), 0) AS later,
+           SELECT count(*) AS items, coalesce(sum(value) FILTER (WHERE stamp > c.edge AND stamp < p.until), 0) AS later,
+                  coalesce(sum(value) FILTER (WHERE stamp >= p.until), 0) AS moved, -- by splits at later edges
                   bool_or(stamp >= date_trunc('minute', c.edge, 'UTC') AND (stamp <= c.edge OR c.aggregate = 'last')) AS unclear
-             FROM weir.outbox o, LATERAL (SELECT (o.payload ->> 'timestamp')::timestamptz AS stamp) s
+             FROM weir.outbox o, LATERAL (SELECT (o.payload ->> 'timestamp')::timestamptz AS stamp, (o.payload ->> 'value')::numeric AS value) s
             WHERE o.identity = ANY (ARRAY(
                   SELECT weir.identity(c.tenant_key, 'window', a.ref || '/' || r, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
                     FROM generate_series(1, least(c.revision, 1000)) r))) i
-     WHERE i.items = c.revision AND i.unclear IS NOT TRUE
+     WHERE i.items = c.revision AND i.unclear IS NOT TRUE AND i.moved = c.corrected
        AND (n.source IS NULL OR (SELECT address FROM weir.address(n)) IS NOT DISTINCT FROM a.address)
 ), found AS MATERIALIZED (
     SELECT c.tenant_key, c.meter, c.from_at, c.dimensions, count(*) AS both_rows,
@@ -50,12 +51,12 @@ WITH crossing AS MATERIALIZED (
 ), earlier AS (
     UPDATE weir.windows w
        SET rows = f.rows, value = f.value, total = f.total, last_at = f.last_at,
-           emitted = w.emitted - c.later, corrected = c.later, next_at = now()
+           emitted = w.emitted - c.later, corrected = w.corrected + c.later, next_at = now()
       FROM clear c
       JOIN found f USING (tenant_key, meter, from_at, dimensions, both_rows)
      WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (c.source, c.tenant_key, c.meter, c.from_at, c.dimensions)
        AND f.rows BETWEEN 1 AND c.rows - 1
-       AND (w.rows, w.revision, w.corrected) = (c.rows, c.revision, 0) AND w.written_off IS NULL -- the fence
+       AND (w.rows, w.revision, w.corrected) = (c.rows, c.revision, c.corrected) AND w.written_off IS NULL -- the fence
  RETURNING c.source, c.tenant_key, c.meter, c.edge, c.dimensions, c.until, c.aggregate, c.rows - f.rows AS rows, c.value - f.value AS value,
            CASE c.aggregate WHEN 'last' THEN c.total ELSE c.total - f.total END AS total,
            c.later, c.names, f.next_at AS first_at, c.last_at, w.destination, w.moved_at, coalesce(c.next_at, now()) AS next_at

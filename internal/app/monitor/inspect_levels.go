@@ -1,0 +1,39 @@
+package monitor
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
+)
+
+// sharedLevelsSQL finds customers with several tenants that have a level other than 0 on the same meter.
+const sharedLevelsSQL = `
+SELECT c.customer, m.meter, min(tenant), max(tenant)
+  FROM (SELECT DISTINCT meter, exporter FROM weir.meters WHERE aggregate = 'last') m,
+       LATERAL (SELECT customer, array_agg(tenant_key) AS tenants FROM weir.customers WHERE exporter = m.exporter GROUP BY customer HAVING count(*) > 1) c,
+       unnest(c.tenants) tenant
+ WHERE EXISTS (SELECT FROM (SELECT DISTINCT ON (dimensions) total
+                              FROM weir.windows w
+                             WHERE (w.tenant_key, w.meter) = (tenant, m.meter) AND w.aggregate = 'last' AND w.from_at > now() - interval '35 days'
+                             ORDER BY dimensions, from_at DESC) latest
+                WHERE total <> 0)
+ GROUP BY 1, 2
+HAVING count(*) > 1
+ ORDER BY 1, 2
+ LIMIT 5`
+
+// sharedLevels looks for tenants whose levels replace each other at the provider.
+func (in *Inspection) sharedLevels(ctx context.Context) error {
+	var customer, meter, one, other string
+	rows, err := in.DB.Query(ctx, sharedLevelsSQL)
+	err = machine.Each("look for shared levels", rows, err, []any{&customer, &meter, &one, &other}, func() error {
+		in.add("usage", Bad, "record the level 0 for all but one tenant, and record their levels under that tenant, with a dimension",
+			"the tenants %s and %s both send a level of %s to customer %s, who is billed only the later one", one, other, meter, customer)
+		return nil
+	})
+	if pgerr.Missing(err) { // a relay that counts no usage need not read them
+		return nil
+	}
+	return err
+}
