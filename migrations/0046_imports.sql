@@ -1,14 +1,77 @@
 -- +goose Up
 
+-- Remember the names that were imported so far, in their normal form. This takes one step in the index for each name.
+WITH RECURSIVE files (source, at) AS (
+    SELECT 'import/' COLLATE "C", NULL::timestamptz
+     UNION ALL
+    SELECT e.source, e.at
+      FROM files f
+     CROSS JOIN LATERAL (SELECT source, at FROM weir.usage_events WHERE source > f.source AND source < 'import0' ORDER BY source, event_id LIMIT 1) e
+)
+INSERT INTO weir.usage_events (source, event_id, content, at)
+SELECT CASE WHEN source ~* extensions THEN 'import/' || regexp_replace(lower(source), '^.*[/\\]|' || extensions, '', 'g') ELSE lower(source) END,
+       'first import', 0, least(at, now()) + interval '9600 hours'
+  FROM files, (VALUES ('(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$')) v (extensions)
+ WHERE at IS NOT NULL
+    ON CONFLICT DO NOTHING;
+
+-- weir doesn't know from which files the events with an id came that were recorded before unnamed_until.
+ALTER TABLE weir.usage_memory ADD COLUMN unnamed_until timestamptz NOT NULL DEFAULT '-infinity';
+UPDATE weir.usage_memory SET unnamed_until = now() WHERE since > '-infinity' OR EXISTS (SELECT FROM weir.usage_events);
+
 -- +goose StatementBegin
--- Returns the events without an id of their own that weir remembers of the files with a name. Their event_id begins
--- with the number of the import that recorded them, or is 'line N'. It also returns the events whose id is one of
--- markers, such as NULL, with own = false: a line of the file may have been recorded under it.
-CREATE FUNCTION weir.imported_events(name text, markers text[]) RETURNS TABLE (own boolean, event_id text, content bigint)
+-- Returns what weir remembers of the files whose name matches the regular expression spellings, by kind:
+--
+--   line       an event without an id of its own. Its event_id begins with the number of its import, or is 'line N'
+--   marker     an event whose id is one of markers, such as NULL: a line of the file may have been recorded under it
+--   span       an import of events with ids. Its event_id is 'ids FROM TO', their times in microseconds since 1970
+--   forgotten  weir.usage_memory.since, in such microseconds, as content
+--   unnamed    weir.usage_memory.unnamed_until, likewise
+CREATE FUNCTION weir.imported_events(spellings text, markers text[]) RETURNS TABLE (kind text, event_id text, content bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
-SELECT true, event_id, content FROM weir.usage_events WHERE source = 'import/' || name AND event_id <> 'first import'
+WITH RECURSIVE files (source) AS ( -- one step in the index for each name
+    SELECT min(source) FROM weir.usage_events WHERE source > 'import/' AND source < 'import0'
+     UNION ALL
+    SELECT (SELECT min(source) FROM weir.usage_events WHERE source > f.source AND source < 'import0') FROM files f WHERE f.source IS NOT NULL
+)
+SELECT CASE WHEN starts_with(e.event_id, 'ids ') THEN 'span' ELSE 'line' END, e.event_id, e.content
+  FROM files f
+ CROSS JOIN LATERAL (SELECT event_id, content FROM weir.usage_events WHERE source = f.source AND event_id <> 'first import' OFFSET 0) e
+ WHERE substr(f.source, length('import/') + 1) ~* spellings
  UNION ALL
-SELECT false, event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+SELECT 'marker', event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+ UNION ALL
+SELECT t.kind, '', (extract(epoch FROM t.at) * 1e6)::bigint
+  FROM weir.usage_memory m, LATERAL (VALUES ('forgotten', m.since), ('unnamed', m.unnamed_until)) t (kind, at)
+ WHERE isfinite(t.at)
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the content that is recorded under each id, or NULL. An id without a source may be recorded with one of nulls
+-- as its source.
+CREATE FUNCTION weir.event_contents(sources text[], ids text[], nulls text[]) RETURNS bigint[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+SELECT array_agg(coalesce((SELECT content FROM weir.usage_events WHERE source = g.source AND event_id = g.id),
+                          (SELECT content FROM weir.usage_events WHERE g.source = '' AND source = ANY (nulls) AND event_id = g.id LIMIT 1))
+                 ORDER BY g.n)
+  FROM unnest(sources, ids) WITH ORDINALITY g (source, id, n)
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Counts the rows of weir.usage that have one of contents, and happened between earliest and latest. Of those that
+-- happened outside of named, it counts only the rows whose id or file weir may not know.
+CREATE FUNCTION weir.equal_usage(contents bigint[], earliest timestamptz, latest timestamptz, named tstzrange)
+RETURNS TABLE (content bigint, copies bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_nestloop = off SET jit = off AS $$
+SELECT u.content, count(*)
+  FROM (SELECT hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content
+          FROM weir.usage
+         WHERE at BETWEEN earliest AND latest
+           AND (at <@ named OR inserted_at < (SELECT greatest(since, unnamed_until) FROM weir.usage_memory))) u
+ WHERE u.content IN (SELECT unnest(contents))
+ GROUP BY u.content
 $$;
 -- +goose StatementEnd
 
@@ -21,9 +84,10 @@ $$;
 --
 -- run is the number of this import, or NULL if the batch has only events with ids of their own. seen is the highest
 -- event_id of the name that the caller has compared the file with. It is the fence: of two imports that have seen the
--- same, only the first to write goes on.
-CREATE FUNCTION weir.import_events(name text, run text, seen text, backfill boolean, sources text[], ids text[], tenants text[],
-                                   meters text[], amounts numeric[], times timestamptz[], dimension_sets jsonb[], keys text[])
+-- same, only the first to write goes on. span is the event_id that notes the times of the file, or NULL if the batch has
+-- no event with an id of its own.
+CREATE FUNCTION weir.import_events(name text, run text, seen text, span text, backfill boolean, sources text[], ids text[],
+                                   tenants text[], meters text[], amounts numeric[], times timestamptz[], dimension_sets jsonb[], keys text[])
 RETURNS TABLE (n integer, reason text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
@@ -46,10 +110,15 @@ BEGIN
         PERFORM pg_advisory_xact_lock(hashtextextended('weir.' || own, 0));
         SELECT max(event_id) INTO highest FROM weir.usage_events WHERE source = own AND event_id < ':';
         IF highest > seen AND NOT starts_with(highest, run) THEN
-            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name)
-                USING ERRCODE = 'object_in_use';
+            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name);
         END IF;
         lapsed := EXISTS (SELECT FROM weir.usage_events WHERE source = own AND event_id = 'first import' AND at < complete + outlasts);
+    END IF;
+
+    IF span IS NOT NULL THEN
+        INSERT INTO weir.usage_events (source, event_id, content, at)
+        VALUES (own, span, 0, now() + outlasts)
+            ON CONFLICT DO NOTHING;
     END IF;
 
     -- Most batches have only new events, and plain inserts store those in half the time.
@@ -127,7 +196,7 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION weir.imported_events, weir.import_events FROM PUBLIC;
+REVOKE ALL ON FUNCTION weir.imported_events, weir.import_events, weir.event_contents, weir.equal_usage FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Whoever can record events can import them.
@@ -136,7 +205,7 @@ DECLARE
     statement text;
 BEGIN
     FOR statement IN
-        SELECT format('GRANT EXECUTE ON FUNCTION weir.imported_events, weir.import_events TO %s', a.grantee::regrole)
+        SELECT format('GRANT EXECUTE ON FUNCTION weir.imported_events, weir.import_events, weir.event_contents, weir.equal_usage TO %s', a.grantee::regrole)
           FROM pg_proc p, aclexplode(p.proacl) a
          WHERE p.oid = 'weir.record_events'::regproc AND a.grantee NOT IN (0, p.proowner)
     LOOP
@@ -147,4 +216,5 @@ $$;
 -- +goose StatementEnd
 
 -- +goose Down
-DROP FUNCTION weir.import_events, weir.imported_events;
+DROP FUNCTION weir.imported_events, weir.import_events, weir.event_contents, weir.equal_usage;
+ALTER TABLE weir.usage_memory DROP COLUMN unnamed_until;

@@ -48,6 +48,9 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 		}
 		first = cmp.Or(first, err)
 	}
+	if !s.settled && !e.At.IsZero() {
+		s.span.Add(e.At)
+	}
 	return e, first
 }
 

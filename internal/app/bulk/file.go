@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/strict"
 )
 
@@ -117,7 +118,12 @@ func (f *File[T]) survey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return f.spelling.settle()
+	s := f.spelling
+	if err := s.settle(); err != nil || s.dateOrder.either.line == 0 {
+		return err
+	}
+	s.settled, s.span, s.dateOrder.either = false, ledger.Span{}, witness{} // it has dates that were read before their order was known
+	return f.survey(ctx)
 }
 
 // each reads the file from its beginning. It writes the bytes that it has read to progress.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -22,15 +23,33 @@ import (
 // It compares the lines that have no event_id with what is recorded under the file's name, by their content. Lines that
 // are left over are new, unless recorded events are left over too: then a line may be the correction of such an event,
 // and nothing is recorded. A file of refused lines is compared in the same way with what was recorded after them.
+//
+// Nothing is recorded either if a line that isn't recognised has a twin: see package ledger.
 type Import struct {
 	Name     string // "": the name of the file, or of the file whose refused lines it holds
-	Append   bool   // lines that aren't recorded are new, even if recorded lines are missing
+	Append   bool   // lines that aren't recorded are new, even if recorded lines are missing or equal to them
 	Backfill bool   // lines that are too old to be recognised are new
 
 	Billable func(usage.Event) error // returns why an event isn't valid, or must not be recorded
 
-	ledger   *ledger.Ledger
-	recorded []bool // by the index of the record, as far as any is
+	ledger *ledger.Ledger
+	found  []finding // by the index of the record, as far as any is recorded
+}
+
+// finding is what the comparison has found of a record.
+type finding byte
+
+const (
+	recorded finding = iota + 1 // as it is
+	changed                     // its id is recorded with other content
+)
+
+func (im *Import) mark(r *Record[usage.Event], f finding) {
+	im.found = append(append(im.found, make([]finding, r.index-len(im.found))...), f)
+}
+
+func (im *Import) is(r *Record[usage.Event], f finding) bool {
+	return r.index < len(im.found) && im.found[r.index] == f
 }
 
 // maxImportName leaves room for the prefix of a source.
@@ -38,12 +57,12 @@ const maxImportName = 255 - len("import/")
 
 func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Pool, origin *Origin) (err error) {
 	var from int64
-	if f.refused != nil {
+	if im.Name = ledger.Name(im.Name); f.refused != nil {
 		if im.Name = cmp.Or(im.Name, f.refused.Name); im.Name == f.refused.Name {
 			from = f.refused.From
 		}
 	} else if im.Name == "" && f.path != "-" {
-		im.Name = uncompressed(f.path)
+		im.Name = ledger.Name(filepath.Base(f.path))
 	}
 	if len(im.Name) > maxImportName {
 		return inputError("the name has %d bytes, at most %d fit: choose another with --name", len(im.Name), maxImportName)
@@ -51,51 +70,87 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	if origin.Name, origin.From = im.Name, from; db == nil {
 		return nil
 	}
-	if im.ledger, err = ledger.Read(ctx, db, im.Name, from, slices.Concat(markers, f.dialect.Null)); err != nil {
+	im.ledger, err = ledger.Read(ctx, db, ledger.File{Name: im.Name, From: from, Markers: slices.Concat(markers, f.dialect.Null),
+		Nulls: f.dialect.Null, Span: f.spelling.span, Backfill: im.Backfill})
+	if err != nil {
 		return err
 	}
-	var others []string
+	var others, twins []int
 	if !im.ledger.Empty() {
-		if others, err = im.compare(ctx, f, db); err != nil {
+		if others, twins, err = im.compare(ctx, f, db); err != nil {
 			return fmt.Errorf("compare with earlier imports: %w", err)
 		}
 	}
 	var missing int
-	if missing, origin.From = im.ledger.Missing(); missing == 0 || len(others) == 0 || im.Append {
-		return nil
-	}
-	if f.refused != nil {
+	switch missing, origin.From = im.ledger.Missing(); {
+	case im.Append || others == nil:
+	case missing > 0 && f.refused != nil:
 		return doubt("other imports of %q may have recorded a version of these lines: %s. weir can't tell a corrected line from a new one.\n"+
-			"If none of them is recorded in any version, add --append", im.Name, strings.Join(others, ", "))
+			"If none of them is recorded in any version, add --append", im.Name, listed(others))
+	case missing > 0:
+		return doubt("the file lacks %s recorded under the name %q, and has other lines: %s. weir can't tell a corrected line from a new one.\n"+
+			"If these lines are new events, add --append. To correct a recorded event, leave its line as it was, and add a line with the difference",
+			units.Plural(missing, "event"), im.Name, listed(others))
+	case twins != nil:
+		return doubt("these lines equal recorded events, whose event_id or source was different or is forgotten: %s. weir can't tell a repeated line from a new one.\n"+
+			"If they are the recorded events, restore their ids or remove the lines. If they are further events, add --append", listed(twins))
 	}
-	return doubt("the file lacks %s recorded under the name %q, and has other lines: %s. weir can't tell a corrected line from a new one.\n"+
-		"If these lines are new events, add --append. To correct a recorded event, leave its line as it was, and add a line with the difference",
-		units.Plural(missing, "event"), im.Name, strings.Join(others, ", "))
+	return nil
 }
 
-// compare marks the records that are recorded under the name, and returns the first lines of the other valid ones.
-func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool) (others []string, err error) {
-	const shown, size = 10, 2000
+// shown is how many lines a message lists.
+const shown = 10
+
+func listed(lines []int) string {
+	var texts []string
+	for _, line := range lines[:min(len(lines), shown)] {
+		texts = append(texts, fmt.Sprint(line))
+	}
+	if len(lines) > shown {
+		texts = append(texts, "…")
+	}
+	return strings.Join(texts, ", ")
+}
+
+// compare marks the records that are recorded. It returns the first lines of the other valid ones, and those with twins.
+func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool) (others, twins []int, err error) {
+	const size = 2000
 	var records []Record[usage.Event]
+	var noted ledger.Twins
 	flush := func() error {
 		var batch ledger.Batch
 		for _, r := range records {
 			batch.Add(r.Item, r.index)
 		}
 		contents, err := batch.Contents(ctx, db)
+		if err != nil {
+			return err
+		}
+		byID, err := im.ledger.Recorded(ctx, db, &batch)
+		if err != nil {
+			return err
+		}
 		for i, content := range contents {
-			switch r := records[i]; {
-			case r.Item.ID == "" && im.ledger.Take(content):
-				im.recorded = append(append(im.recorded, make([]bool, r.index-len(im.recorded))...), true)
+			r := records[i]
+			known := r.Item.ID != "" && byID[i] != nil
+			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content)
+			switch {
+			case same:
+				im.mark(&r, recorded)
+			case known:
+				im.mark(&r, changed)
+				continue
 			case im.Billable(r.Item) != nil:
-			case len(others) < shown:
-				others = append(others, fmt.Sprint(r.Line))
-			case len(others) == shown:
-				others = append(others, "…")
+				continue
+			case len(others) <= shown:
+				others = append(others, r.Line)
+			}
+			if !im.Append {
+				im.ledger.Note(&noted, r.Line, r.Item.At, content, same)
 			}
 		}
 		records = records[:0]
-		return err
+		return nil
 	}
 	err = f.each(ctx, io.Discard, func(r Record[usage.Event]) error {
 		if r.Err != nil || identifiable(r.Item, im.Name) != nil || r.Item.Validate() != nil {
@@ -109,15 +164,14 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 	if err == nil {
 		err = flush()
 	}
-	return others, err
-}
-
-func (im *Import) isRecorded(r *Record[usage.Event]) bool {
-	return r.index < len(im.recorded) && im.recorded[r.index]
+	if err == nil {
+		twins, err = im.ledger.Find(ctx, db, &noted)
+	}
+	return others, twins, err
 }
 
 func (im *Import) check(r *Record[usage.Event]) error {
-	if im.isRecorded(r) {
+	if im.is(r, recorded) {
 		return nil
 	}
 	if err := identifiable(r.Item, im.Name); err != nil {
@@ -133,17 +187,20 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 	var batch ledger.Batch
 	var sent []int
 	for i := range records {
-		if im.isRecorded(&records[i]) {
+		switch r := &records[i]; {
+		case im.is(r, recorded):
 			done.existing++
-			continue
+		case im.is(r, changed):
+			done.refused = append(done.refused, refusal{i, usage.Different.String(), true})
+		default:
+			batch.Add(r.Item, r.index)
+			sent = append(sent, i)
 		}
-		batch.Add(records[i].Item, records[i].index)
-		sent = append(sent, i)
 	}
 	if sent == nil {
 		return done, nil
 	}
-	refused, err := im.ledger.Record(ctx, tx, &batch, im.Backfill)
+	refused, err := im.ledger.Record(ctx, tx, &batch)
 	for _, r := range refused {
 		why := r.Reason.String()
 		switch r.Reason {
@@ -158,5 +215,6 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 		}
 		done.refused = append(done.refused, refusal{sent[r.Index], why, r.Reason == usage.Different})
 	}
+	slices.SortFunc(done.refused, func(a, b refusal) int { return a.index - b.index })
 	return done, err
 }

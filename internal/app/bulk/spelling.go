@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 )
 
 // spelling reads the values of a file. During the survey it notes what each value shows about how the file is written.
@@ -21,6 +23,8 @@ type spelling struct {
 	decimal, dateOrder choice
 	thousands          [2]witness       // the first value that is a thousand times larger in this way than in the other
 	doubts             map[string]error // the first that each flag would settle
+
+	span ledger.Span // of the events
 
 	layout int                       // of the last time, since the next one probably has the same
 	zones  map[string]*time.Location // that values have named

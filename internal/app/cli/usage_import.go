@@ -47,8 +47,8 @@ each file a name of its own, and keep it when you add, remove or correct lines.`
 	}
 	flags := c.Flags()
 	o.flags(flags, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
-	flags.StringVar(&target.Name, "name", "", "`name` by which lines without an event_id are recognised (default: the file's name)")
-	flags.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing")
+	flags.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
+	flags.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
 	flags.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
 	return c
 }

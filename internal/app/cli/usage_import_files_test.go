@@ -243,7 +243,9 @@ func TestUsageBackfill(t *testing.T) {
 	im.file(ids, "--backfill").wants(exitOK, "0 recorded")
 
 	forget()
-	im.values("1 2 3 5", "--backfill").wants(exitFindings, "an earlier import of this name", "0 recorded")
+	im.file(ids, "--backfill").wants(exitFindings, "is forgotten: 1.", "Nothing was recorded.")
+	im.values("1 2 3 5", "--backfill").wants(exitFindings, "is forgotten: 2, 3, 4.", "Nothing was recorded.")
+	im.values("1 2 3 5", "--backfill", "--append").wants(exitFindings, "an earlier import of this name", "0 recorded")
 	im.values("5", "--backfill", "--name", "rest").wants(exitOK, "1 recorded")
 	im.has("1 2 3 4 5")
 }

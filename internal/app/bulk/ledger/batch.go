@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,6 +56,16 @@ func (b *Batch) Contents(ctx context.Context, db *connect.Pool) ([]int64, error)
 	return pgx.CollectRows(rows, pgx.RowTo[int64])
 }
 
+const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[])`
+
+// Recorded returns the content that is recorded under the id of each event, or nil. It is empty if no event has an id.
+func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) (contents []*int64, err error) {
+	if slices.ContainsFunc(b.ids, func(id string) bool { return id != "" }) {
+		err = db.QueryRow(ctx, recordedSQL, b.sources, b.ids, l.Nulls).Scan(&contents)
+	}
+	return contents, err
+}
+
 // Reasons why an event isn't recorded, besides those of package usage.
 const (
 	Existing usage.Reason = "existing" // it is recorded already
@@ -63,21 +74,23 @@ const (
 
 const recordSQL = `
 SELECT n - 1, '', reason
-  FROM weir.import_events($1, nullif($2, ''), $3, $4, $5::text[], $6::text[], $7::text[], $8::text[], $9::text[]::numeric[],
-                          $10::timestamptz[], $11::text[]::jsonb[], $12::text[])`
+  FROM weir.import_events($1, nullif($2, ''), $3, nullif($4, ''), $5, $6::text[], $7::text[], $8::text[], $9::text[],
+                          $10::text[]::numeric[], $11::timestamptz[], $12::text[]::jsonb[], $13::text[])`
 
 // Record records a batch as part of tx, and returns the events that it didn't record. An event without an id is new to
-// it: leave out those that Take has found. With backfill, so is an event that is too old to be recognised.
-func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch, backfill bool) ([]usage.Refusal, error) {
-	var run string
-	source := "import/" + l.name
+// it: leave out those that Take has found. With Backfill, so is an event that is too old to be recognised.
+func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refusal, error) {
+	var run, span string
+	source := "import/" + l.Name
 	for i, id := range b.ids {
 		if id == "" {
 			b.sources[i], b.ids[i] = source, fmt.Sprintf("%0*d.%010d", runDigits, l.run, b.places[i])
 			run = b.ids[i][:runDigits]
+		} else if span == "" && l.Name != "" {
+			span = fmt.Sprintf(spanID, l.Span.From, l.Span.To)
 		}
 	}
-	rows, err := tx.Query(ctx, recordSQL, l.name, run, l.seen, backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
+	rows, err := tx.Query(ctx, recordSQL, l.Name, run, l.seen, span, l.Backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
 	if err != nil {
 		return nil, err
 	}

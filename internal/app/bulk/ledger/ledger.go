@@ -3,6 +3,7 @@
 // A line without an id of its own is identified by its content: what counts is how often a content is recorded under
 // the name. Its row in weir.usage_events has the source import/NAME, and an event_id that only has to be unique: the
 // number of the import and the line's place in the file. Rows with the event_id "line N" count in the same way.
+// Of lines with ids, the name keeps only the span of their times: that is where a changed id can have a twin.
 //
 // Invariant: the event_id of each new row is higher than all that its import has seen. weir.import_events() relies on
 // it to fence imports that run at the same time.
@@ -15,18 +16,32 @@ import (
 	"slices"
 	"sort"
 	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
-// Ledger holds what was recorded under a name when it was read. It takes 24 bytes for each such event.
+// File describes the file that is being imported.
+type File struct {
+	Name     string   // in its normal form
+	From     int64    // the number of the first import to compare it with
+	Markers  []string // texts that may have been recorded in place of a missing id
+	Nulls    []string // texts that are read as a missing source, and may have been recorded as one
+	Span     Span
+	Backfill bool // events that are too old to be recognised may be recorded
+}
+
+// Ledger holds what was recorded under a name when it was read. It takes 24 bytes for each event without an id.
 type Ledger struct {
-	name    string
+	File
 	run     int64   // the number of this import: microseconds since 1970, and higher than any other of the name
 	seen    string  // the highest event_id
 	entries []entry // by content; among equal ones, those that are taken come first
+
+	named              Span  // covers the earlier imports of events with ids whose times overlap the file's
+	forgotten, unnamed int64 // the times of weir.usage_memory, or 0
 }
 
 type entry struct {
@@ -38,31 +53,45 @@ type entry struct {
 
 const (
 	runDigits = 16
-	readSQL   = `SELECT own, event_id, content FROM weir.imported_events($1, $2::text[])`
+	spanID    = "ids %d %d"
+	readSQL   = `SELECT kind, event_id, content FROM weir.imported_events($1, $2::text[])`
 	clockSQL  = `SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint`
 )
 
-// Read returns the events that imports from the number from on have recorded under a name, and those whose id is one
-// of markers.
-func Read(ctx context.Context, db *connect.Pool, name string, from int64, markers []string) (*Ledger, error) {
-	l := &Ledger{name: name}
+// Read returns what weir remembers of a file's name.
+func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
+	l := &Ledger{File: f}
 	if err := db.QueryRow(ctx, clockSQL).Scan(&l.run); err != nil {
 		return nil, fmt.Errorf("read earlier imports: %w", err)
 	}
-	l.run = max(l.run, from)
-	rows, err := db.Query(ctx, readSQL, name, markers)
+	l.run = max(l.run, f.From)
+	rows, err := db.Query(ctx, readSQL, spellings(f.Name), f.Markers)
 	if err != nil {
 		return nil, fmt.Errorf("read earlier imports: %w", err)
 	}
-	var e entry
-	var id string
-	_, err = pgx.ForEachRow(rows, []any{&e.own, &id, &e.content}, func() error {
-		if e.run = 0; e.own && id < ":" {
-			e.run, _ = strconv.ParseInt(id[:min(len(id), runDigits)], 10, 64)
-			l.seen, l.run = max(l.seen, id), max(l.run, e.run+1)
-		}
-		if e.run >= from {
-			l.entries = append(l.entries, e)
+	var kind, id string
+	var content int64
+	_, err = pgx.ForEachRow(rows, []any{&kind, &id, &content}, func() error {
+		switch kind {
+		case "forgotten":
+			l.forgotten = content
+		case "unnamed":
+			l.unnamed = content
+		case "span":
+			var s Span
+			if _, err := fmt.Sscanf(id, spanID, &s.From, &s.To); err == nil && s.overlaps(f.Span) {
+				l.named.Add(time.UnixMicro(s.From))
+				l.named.Add(time.UnixMicro(s.To))
+			}
+		default:
+			e := entry{content: content, own: kind == "line"}
+			if e.own && id < ":" {
+				e.run, _ = strconv.ParseInt(id[:min(len(id), runDigits)], 10, 64)
+				l.seen, l.run = max(l.seen, id), max(l.run, e.run+1)
+			}
+			if e.run >= f.From {
+				l.entries = append(l.entries, e)
+			}
 		}
 		return nil
 	})
@@ -74,7 +103,7 @@ func Read(ctx context.Context, db *connect.Pool, name string, from int64, marker
 }
 
 // Empty reports whether there is nothing to compare a file with.
-func (l *Ledger) Empty() bool { return len(l.entries) == 0 }
+func (l *Ledger) Empty() bool { return len(l.entries) == 0 && !l.exposed(l.Span) }
 
 // Take reports whether an event with this content is recorded that no earlier call has taken.
 func (l *Ledger) Take(content int64) bool {

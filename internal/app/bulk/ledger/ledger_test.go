@@ -23,7 +23,7 @@ func TestImportsAtOnce(t *testing.T) {
 	}
 	defer pool.Close()
 	read := func() *Ledger {
-		l, err := Read(ctx, pool, "march.csv", 0, nil)
+		l, err := Read(ctx, pool, File{Name: "march"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +34,7 @@ func TestImportsAtOnce(t *testing.T) {
 		err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			var b Batch
 			b.Add(usage.Event{TenantKey: "t", Meter: "m", At: time.Now()}, place)
-			_, err := l.Record(ctx, tx, &b, false)
+			_, err := l.Record(ctx, tx, &b)
 			return err
 		})
 		if fenced != (err != nil) || fenced && !strings.Contains(err.Error(), "another import") {
@@ -51,5 +51,14 @@ func TestImportsAtOnce(t *testing.T) {
 	record(first, 2, true)
 	if n, _ := read().Missing(); n != 3 {
 		t.Errorf("want 3 events, got %d", n)
+	}
+}
+
+func TestName(t *testing.T) {
+	for name, want := range map[string]string{"dec.csv.gz": "dec", "exports/DEC.TSV": "dec", `C:\exports\dec.json`: "dec", "dec": "dec",
+		"eu/march": "eu/march", "2026.03.csv": "2026.03", "usage.1": "usage.1", ".csv": ".csv", "": ""} {
+		if got := Name(name); got != want || Name(got) != got {
+			t.Errorf("%s: want %q, got %q", name, want, got)
+		}
 	}
 }

@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+// lines imports a file whose lines have the given columns, and the same tenant, meter and time.
+func (im importer) lines(name, columns, lines string, flags ...string) *result {
+	im.t.Helper()
+	text := "tenant_key,meter,at," + columns + "\n"
+	for line := range strings.FieldsSeq(lines) {
+		text += "t,m,2026-03-01T12:00:00Z," + line + "\n"
+	}
+	return im.file(saved(im.dir, name, text), flags...)
+}
+
+func TestUsageImportUnderOtherSpellings(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 1, 'line 2', '2026-03-01T12:00:00Z', source => 'import/out/Dec (1).csv.gz')`)
+	im.lines("dec (1).csv", "value", "1 2").wants(exitOK, "1 recorded, 1 already there")
+	im.lines("DEC (1).TSV", "value", "1 2").wants(exitOK, "0 recorded")
+	for _, name := range []string{"dec (1)", "dec (1).csv.gz", "exports/dec (1).csv"} {
+		im.lines("fixed.csv", "value", "1 2", "--name", name).wants(exitOK, "0 recorded")
+	}
+	im.lines("fixed.csv", "value", "3", "--name", "eu/march").wants(exitOK, "1 recorded")
+	im.lines("fixed.csv", "value", "3", "--name", "us/march").wants(exitOK, "1 recorded")
+	im.has("1 2 3 3")
+}
+
+func TestUsageImportOfChangedIDs(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.lines("f.csv", "value,event_id", "1,01 2,02").wants(exitOK, "2 recorded")
+	im.lines("f.csv", "value,event_id", "1,1 2,2").wants(exitFindings, "forgotten: 2, 3.", "--append", "Nothing was recorded.")
+	im.lines("f.csv", "value,event_id", "1,01 2,03 7,04").wants(exitFindings, "forgotten: 3.")
+	im.lines("f.csv", "value,event_id,source", "1,01,api").wants(exitFindings, "forgotten: 2.")
+	im.lines("f.csv", "value", "1 2").wants(exitFindings, "forgotten: 2, 3.")
+	im.has("1 2")
+	im.lines("f.csv", "value,event_id", "2,05 2,02").wants(exitOK, "1 recorded, 1 already there")
+	im.lines("f.csv", "value,event_id", "3,06").wants(exitOK, "1 recorded")
+	im.lines("f.csv", "value,event_id", "3,07", "--append").wants(exitOK, "1 recorded")
+	im.lines("f.csv", "value,event_id", "3,07").wants(exitOK, "0 recorded")
+	im.lines("g.csv", "value,event_id", "3,08").wants(exitOK, "1 recorded")
+	im.has("1 2 2 3 3 3")
+
+	// The times of a file are known only once the order of its dates is.
+	const dates = "tenant_key,meter,value,at,event_id\nt,m,8,03/01/2026 10:00Z,ID\nt,m,9,03/13/2026 10:00Z,b"
+	im.file(saved(im.dir, "us.csv", dates)).wants(exitOK, "2 recorded")
+	im.file(saved(im.dir, "us.csv", strings.Replace(dates, "ID", "a", 1))).wants(exitFindings, "forgotten: 2.")
+}
+
+// Release df61312 didn't note which file an id came from, took NULL for a source, and forgot names with their events.
+func TestUsageImportOfUnnamedEvents(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 1, '01', '2026-03-01T12:00:00Z', source => 'NULL')`)
+	im.db.Exec(t, `UPDATE weir.usage_memory SET unnamed_until = now()`)
+	im.lines("f.csv", "value,event_id,source", "1,1,NULL", "--null", "NULL").wants(exitFindings, "forgotten: 2.")
+	im.lines("f.csv", "value,event_id,source", "5,01,NULL", "--null", "NULL").wants(exitFindings, "line 2: is recorded with other")
+	im.lines("f.csv", "value,event_id,source", "1,01,NULL 2,02,NULL", "--null", "NULL").wants(exitOK, "1 recorded, 1 already there")
+	im.db.Exec(t, `UPDATE weir.usage_memory SET since = now(); DELETE FROM weir.usage_events`)
+	im.lines("g.csv", "value", "1 3", "--backfill").wants(exitFindings, "forgotten: 2.")
+	im.lines("g.csv", "value", "3", "--backfill").wants(exitOK, "1 recorded")
+	im.has("1 2 3")
+}
