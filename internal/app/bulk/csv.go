@@ -21,6 +21,7 @@ type csvRows struct {
 	comma  rune
 	buffer *bufio.Reader // encoding/csv would allocate one for each record
 
+	columns *columns
 	header  []string // as the file has it
 	cells   []cell   // one for each column that is read
 	places  []int    // of these columns
@@ -33,9 +34,9 @@ const maxColumns = 1000
 // errEncoding marks a row of CSV that isn't UTF-8.
 var errEncoding = errors.New("is not valid UTF-8")
 
-func newCSV(in io.Reader, delimiter string) *csvRows {
+func newCSV(in io.Reader, delimiter string, escaped bool) *csvRows {
 	comma, _ := utf8.DecodeRuneInString(delimiter)
-	return &csvRows{in: split(in, &quotes{comma: delimiter}), comma: comma, buffer: bufio.NewReader(nil)}
+	return &csvRows{in: split(in, &quotes{comma: delimiter, escaped: escaped}), comma: comma, buffer: bufio.NewReader(nil)}
 }
 
 // next skips rows of empty cells, and repetitions of the header, which files have that were joined.
@@ -45,8 +46,18 @@ func (r *csvRows) next() (row, error) {
 		if p.from == 0 {
 			return row{}, err // there is no record
 		}
-		if err == nil && (!slices.ContainsFunc(fields, filled) || slices.EqualFunc(fields, r.header, sameName)) {
+		if err == nil && !slices.ContainsFunc(fields, filled) {
 			continue
+		}
+		if err == nil && r.isHeader(fields) {
+			if slices.EqualFunc(fields, r.header, func(a, b string) bool { return fold(a) == fold(b) }) {
+				continue
+			}
+			return row{}, doubt("line %d is a header with other columns than the first one: load each part of the file by itself, under a name of its own", p.from)
+		}
+		if err == nil && r.swallows(p) {
+			err = fmt.Errorf("has a quote that takes everything up to line %d, although these lines look like records: "+
+				"remove the quotes, or write the record as JSON", p.to)
 		}
 		next := row{line: p.from, err: err}
 		if utf8.Valid(p.text) {
@@ -60,8 +71,6 @@ func (r *csvRows) next() (row, error) {
 }
 
 func filled(field string) bool { return strings.TrimSpace(field) != "" }
-
-func sameName(field, name string) bool { return strings.TrimPrefix(field, byteOrderMark) == name }
 
 // read returns the next record that isn't empty, with its fields or its error.
 func (r *csvRows) read() (piece, []string, error) {
@@ -91,10 +100,13 @@ func (r *csvRows) parse(p piece) ([]string, error) {
 	case r.in.quotes.fields > maxColumns:
 		return nil, fmt.Errorf("has more than %d columns", maxColumns)
 	}
-	if !bytes.Contains(p.text, []byte(`"`)) {
+	if r.in.quotes.escaped || !r.hasQuotes(p.text) {
 		text := strings.TrimSuffix(strings.TrimSuffix(string(p.text), "\n"), "\r")
 		if text == "" {
 			return nil, io.EOF
+		}
+		if r.in.quotes.escaped {
+			return unescaped(text), nil
 		}
 		return strings.Split(text, r.in.quotes.comma), nil
 	}
@@ -107,6 +119,25 @@ func (r *csvRows) parse(p piece) ([]string, error) {
 		return nil, fmt.Errorf("is not CSV: %w%s", syntax.Err, joined)
 	}
 	return fields, err
+}
+
+// hasQuotes reports whether a record has quotes that aren't text. Between tabs, programs quote only whole fields.
+func (r *csvRows) hasQuotes(text []byte) bool {
+	if r.comma == '\t' {
+		return bytes.HasPrefix(text, []byte(`"`)) || bytes.Contains(text, []byte("\t\""))
+	}
+	return bytes.Contains(text, []byte(`"`))
+}
+
+// swallows reports whether a quoted field joins lines that have all columns by themselves, as two stray quotes do.
+func (r *csvRows) swallows(p piece) bool {
+	if p.to == p.from || len(r.header) < 3 {
+		return false
+	}
+	text, comma := bytes.TrimRight(p.text, "\r\n"), []byte(r.in.quotes.comma)
+	first, _, _ := bytes.Cut(text, []byte("\n"))
+	last := text[bytes.LastIndexByte(text, '\n')+1:]
+	return min(bytes.Count(first, comma), bytes.Count(last, comma)) >= len(r.header)-1
 }
 
 // fill returns the cells of a record.

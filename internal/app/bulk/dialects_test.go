@@ -203,6 +203,28 @@ func TestPaddedColumns(t *testing.T) {
 	}
 }
 
+func TestClearInputs(t *testing.T) {
+	const at = " 2026-12-24T14:03:07Z"
+	for name, tt := range map[string]struct {
+		input string
+		flags Dialect
+		want  []string
+	}{
+		"JSON between tabs": {"tenant_key\tat\tdimensions\na\t1798120987\t{\"region\": \"eu\"}", Dialect{}, []string{"a " + at + " eu"}},
+		"text of COPY": {"tenant_key\tat\tdimensions\tevent_id\n" + `"A\\b` + "\t1798120987\t" + `{"region": "e\\"u"}` + "\t\\N", Dialect{Format: "copy"},
+			[]string{`"A\b ` + at + ` e"u`}},
+		"year first":         {"tenant_key,at\na,26/12/24 14:03:07Z", Dialect{DateOrder: "ymd"}, []string{"a " + at}},
+		"year last":          {"tenant_key,at\na,12/24/26 14:03:07Z\nb,12/1/26 0:00Z", Dialect{}, []string{"a " + at, "b  2026-12-01T00:00:00Z"}},
+		"header in capitals": {"tenant_key,at\nTENANT KEY,AT\na,1798120987", Dialect{}, []string{"a " + at}},
+		"meter without values": {`{"tenant_key":"a","meter":"m","at":1798120987}` + "\n" + `{"tenant_key":"b","meter":"n","value":2,"at":1798120987}`, Dialect{},
+			[]string{"a " + at, "b 2" + at}},
+	} {
+		if got, err := events(t, tt.input, tt.flags); err != nil || !slices.Equal(got, tt.want) {
+			t.Errorf("%s: want %q, got %q, %v", name, tt.want, got, err)
+		}
+	}
+}
+
 // What can be read in two ways, or in none, is never taken for one of them.
 func TestUnclearInputs(t *testing.T) {
 	const head = "tenant_key,value,at,event_id\n"
@@ -234,6 +256,14 @@ func TestUnclearInputs(t *testing.T) {
 		"array that is cut off":    {"[\n{\"meter\":\"m\"},\n{\"meter\":\"m\"}", Dialect{}, "can't be read beyond line 3"},
 		"line in an array":         {"[\n{\"meter\":\"m\"},\n\n{\"x\":\n1}]", Dialect{}, `line 4: the key "x"`},
 		"gzip that is cut off":     {gzipped(head + "a,1,1798120987,\n")[:40], Dialect{}, "cut off"},
+		"missing value":            {`{"meter":"m"}` + "\n" + `{"meter":"m","value":9}`, Dialect{}, "line 1: value is missing"},
+		"stray quotes":             {"meter,value,key\nm,5,\"x\nm,6,y\nm,7,z\"", Dialect{}, "line 2: has a quote that takes everything up to line 4"},
+		"mixed encodings":          {"tenant_key,value\nM\xfcller,1\nMüller,2", Dialect{Encoding: "windows-1252"}, "line 3: tenant_key is written in UTF-8"},
+		"second header":            {"meter,value,key\nm,5,7\nmeter,key,value\nm,7,5", Dialect{}, "line 3 is a header with other columns"},
+		"backslash between tabs":   {"tenant_key\tvalue\nA\\\\b\t1", Dialect{}, "--format copy"},
+		"year or day":              {head + "a,1,26/12/24 10:00Z,", Dialect{}, "--date-order ymd"},
+		"PST":                      {head + "a,1,2026-01-02 10:00 PST,", Dialect{}, "--zone America/Los_Angeles"},
+		"list under a key":         {`{"data": [{"meter":"m"}]}`, Dialect{}, `the key "data" holds a list of objects: if these are the events`},
 		"workbook":                 {"PK\x03\x04", Dialect{}, "save the sheet as CSV"},
 	} {
 		if got, err := events(t, tt.input, tt.flags); !strings.Contains(fmt.Sprint(got, err), tt.want) {

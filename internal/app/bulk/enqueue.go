@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
+	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -33,8 +35,22 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 	for i := range records {
 		items[i] = records[i].Item
 	}
-	if e.fresh && copied(ctx, tx, items) {
-		return landed{}, nil
+	others, err := ledger.OtherVersions(ctx, tx, items)
+	if err != nil {
+		return landed{}, err
+	}
+	var sent []int
+	for i, it := range items {
+		if version, ok := others[i]; ok {
+			done.refused = append(done.refused, refusal{i, fmt.Sprintf("exists with the mapping_version %s, which a spreadsheet may have saved as %s: "+
+				"write %[1]s, or to send the item again, a version that is another number", version, it.MappingVersion), false})
+			continue
+		}
+		items[len(sent)] = it
+		sent = append(sent, i)
+	}
+	if items = items[:len(sent)]; len(items) == 0 || e.fresh && copied(ctx, tx, items) {
+		return done, nil
 	}
 	receipts, err := outbox.Enqueue(ctx, tx, items...)
 	var mismatch *outbox.PayloadMismatchError
@@ -47,9 +63,16 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 		}
 	}
 	if mismatch != nil {
-		for _, m := range mismatch.Items {
+		same, err := ledger.SameAmounts(ctx, tx, items, mismatch.Items)
+		if err != nil {
+			return landed{}, err
+		}
+		for n, m := range mismatch.Items {
+			if slices.Contains(same, n) {
+				continue
+			}
 			done.existing--
-			done.refused = append(done.refused, refusal{m.Index, fmt.Sprintf("item %d already exists with another payload, and stays as it is: "+
+			done.refused = append(done.refused, refusal{sent[m.Index], fmt.Sprintf("item %d already exists with another payload, and stays as it is: "+
 				"to bill a changed amount, enqueue the difference with a new subject_ref", m.ID), true})
 		}
 	}

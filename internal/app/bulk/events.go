@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/strict"
@@ -16,6 +17,7 @@ var Events = Kind[usage.Event]{schema{noun: "event", keys: keysOf[usage.Event]()
 
 // buildEvent reads all cells, also after a mistake, so that the survey sees each of them.
 func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
+	valued := false
 	for _, c := range cells {
 		var err error
 		switch c.name {
@@ -31,6 +33,7 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 			e.Source, err = identifier(c, s)
 		case "value":
 			e.Value, err = s.number(c)
+			valued = true
 		case "at":
 			e.At, err = s.time(c)
 		case "dimensions":
@@ -48,10 +51,28 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 		}
 		first = cmp.Or(first, err)
 	}
-	if !s.settled && !e.At.IsZero() {
-		s.span.Add(e.At)
+	switch {
+	case !s.settled:
+		if !e.At.IsZero() {
+			s.span.Add(e.At)
+		}
+		s.noteValue(e.Meter, valued)
+	case first == nil && !valued && slices.Contains(s.Valued, e.Meter):
+		first = errors.New("value is missing, although other lines of the meter have one: write a number, also if it is 1")
 	}
 	return e, first
+}
+
+// noteValue finds the meters that have lines with a value and lines without.
+func (s *spelling) noteValue(meter string, valued bool) {
+	const maxMeters = 10_000
+	first, seen := s.valued[meter]
+	switch {
+	case !seen && len(s.valued) < maxMeters && len(meter) <= maxName:
+		s.valued[strings.Clone(meter)] = valued
+	case seen && first != valued && !slices.Contains(s.Valued, meter):
+		s.Valued = append(s.Valued, strings.Clone(meter))
+	}
 }
 
 // identifier refuses spaces around an id instead of removing them: the id may be recorded with them or without.

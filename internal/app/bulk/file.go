@@ -22,6 +22,7 @@ type File[T any] struct {
 	dialect  Dialect
 	columns  *columns
 	spelling *spelling
+	guessed  bool     // no flag has named the format
 	spanning bool     // JSON that isn't one object a line
 	header   []string // of CSV
 	refused  *Origin  // set if it is a file of refused lines
@@ -29,7 +30,7 @@ type File[T any] struct {
 
 // Open reads all of data, to find out how it is written. Its error is an InputError, a Doubt or that of ctx.
 func Open[T any](ctx context.Context, kind Kind[T], data *io.SectionReader, path string, d Dialect) (*File[T], error) {
-	f := &File[T]{kind: kind, data: data, path: path, dialect: d}
+	f := &File[T]{kind: kind, data: data, path: path, dialect: d, guessed: d.Format == ""}
 	err := f.detect()
 	if err == nil {
 		err = f.survey(ctx)
@@ -129,6 +130,7 @@ func (f *File[T]) survey(ctx context.Context) error {
 // each reads the file from its beginning. It writes the bytes that it has read to progress.
 func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Record[T]) error) error {
 	in, err := f.rows(io.TeeReader(io.NewSectionReader(f.data, 0, f.data.Size()), progress))
+	charset := singleByte(f.dialect.Encoding)
 	for index := 0; err == nil; index++ {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -138,6 +140,14 @@ func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Recor
 			return nil
 		} else if err != nil {
 			break
+		}
+		if !f.spelling.settled && f.guessed && f.refused == nil && f.dialect.Delimiter == "\t" {
+			if err := maybeEscaped(next); err != nil {
+				return err
+			}
+		}
+		if next.err == nil && charset != nil {
+			next.err = misdecoded(next.cells, charset)
 		}
 		r := Record[T]{Line: next.line, Input: next.input, Err: next.err, index: index}
 		if r.Err == nil {
@@ -160,7 +170,7 @@ func (f *File[T]) rows(raw io.Reader) (rows, error) {
 		corrected, err := corrections(f.refused, f.columns)
 		return &jsonLines{split(text, nil), f.kind.noun, corrected}, err
 	case f.dialect.Format == "csv":
-		table := newCSV(text, f.dialect.Delimiter)
+		table := newCSV(text, f.dialect.Delimiter, f.dialect.Escaped)
 		err := table.begin(f.dialect.HeaderLine, f.columns)
 		f.header = table.header
 		return table, err

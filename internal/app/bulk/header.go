@@ -35,7 +35,7 @@ func findHeader(head []byte, c *columns, d Dialect) (best header) {
 
 func headerBy(delimiter string, head []byte, c *columns, line int) header {
 	const titles = 100 // rows that may precede the header
-	r := newCSV(bytes.NewReader(head), delimiter)
+	r := newCSV(bytes.NewReader(head), delimiter, false)
 	fullest, above := 0, 0
 	for range titles + line {
 		p, fields, _ := r.read()
@@ -94,9 +94,26 @@ func (r *csvRows) begin(line int, c *columns) error {
 	}
 }
 
+// isHeader reports whether a row names columns: it repeats the header, or most of its cells are names.
+func (r *csvRows) isHeader(fields []string) bool {
+	if slices.EqualFunc(fields, r.header, func(field, name string) bool { return strings.TrimPrefix(field, byteOrderMark) == name }) {
+		return true
+	}
+	if slices.ContainsFunc(fields, func(field string) bool { return field != "" && digits(field[:1]) }) {
+		return false // as nearly all records
+	}
+	known := 0
+	for _, name := range fields {
+		if _, err := r.columns.resolve(name, "column"); err == nil {
+			known++
+		}
+	}
+	return known >= 2 && 2*known > len(fields)
+}
+
 // name gives the columns their keys.
 func (r *csvRows) name(names []string, c *columns) error {
-	r.header = slices.Clone(names)
+	r.header, r.columns = slices.Clone(names), c
 	for i, name := range names {
 		unnamed := strings.TrimSpace(name) == ""
 		if unnamed {

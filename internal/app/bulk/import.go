@@ -208,13 +208,13 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 			done.existing++
 			continue
 		case usage.Forgotten:
-			why = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): if you are sure that it isn't, add --backfill"
+			why = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): " +
+				"if you are sure that it isn't, add --backfill, which may count it again if it is"
 		case ledger.Imported:
 			why = "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
 				"import only the lines that you know to be missing, with another --name and --backfill"
 		}
 		done.refused = append(done.refused, refusal{sent[r.Index], why, r.Reason == usage.Different})
 	}
-	slices.SortFunc(done.refused, func(a, b refusal) int { return a.index - b.index })
 	return done, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"unicode/utf8"
 
 	"github.com/weir-relay/weir/internal/base/strict"
@@ -31,8 +32,15 @@ func (o *objects) row(line int, text []byte) row {
 	return row{line, input, o.cells, err}
 }
 
+// wrapped matches a list of objects, as an API returns its results under a key.
+var wrapped = regexp.MustCompile(`^\[\s*\{`)
+
 func (o *objects) add(name, value string, isString bool) error {
 	key, err := o.resolve(name, "key")
+	if err != nil && !isString && wrapped.MatchString(value) {
+		return fmt.Errorf("the key %.40q holds a list of objects: if these are the %ss, take the list out, as jq '.data' does for the key data; "+
+			"otherwise add --ignore %.40[1]q", name, o.noun)
+	}
 	if key == "" {
 		return err
 	}

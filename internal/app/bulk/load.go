@@ -209,6 +209,7 @@ func (l *loader[T]) transact(ctx context.Context, batch []Record[T]) error {
 	}
 	l.Existing += int64(done.existing)
 	l.Inserted += int64(len(batch) - done.existing - len(done.refused))
+	slices.SortFunc(done.refused, func(a, b refusal) int { return a.index - b.index })
 	for _, r := range done.refused {
 		if r.mismatch {
 			l.Mismatched++

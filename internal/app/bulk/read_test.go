@@ -178,7 +178,7 @@ func FuzzCSV(f *testing.F) {
 			if r, err := open(t, Items, input, Dialect{Delimiter: comma}); err == nil {
 				reading(t, r, err)
 			}
-			mine := newCSV(strings.NewReader(input), comma)
+			mine := newCSV(strings.NewReader(input), comma, false)
 			theirs := csv.NewReader(strings.NewReader(input))
 			theirs.Comma, theirs.FieldsPerRecord = mine.comma, -1
 			for {

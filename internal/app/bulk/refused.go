@@ -43,7 +43,7 @@ func originOf(head []byte) *Origin {
 // corrections returns a function that reads the input of a refused line as its file was read.
 func corrections(from *Origin, c *columns) (func(int, []byte) row, error) {
 	objects := &objects{columns: c}
-	table := newCSV(strings.NewReader(""), from.Delimiter)
+	table := newCSV(strings.NewReader(""), from.Delimiter, from.Escaped)
 	if err := table.name(from.Header, c); err != nil {
 		return nil, err
 	}

@@ -22,16 +22,19 @@ type spelling struct {
 
 	decimal, dateOrder choice
 	thousands          [2]witness       // the first value that is a thousand times larger in this way than in the other
+	yearFirst          witness          // the first date that may begin with its year
+	yearLast           bool             // a date of that form can't
 	doubts             map[string]error // the first that each flag would settle
 
-	span ledger.Span // of the events
+	span   ledger.Span     // of the events
+	valued map[string]bool // by meter: whether its first line has a value
 
 	layout int                       // of the last time, since the next one probably has the same
 	zones  map[string]*time.Location // that values have named
 }
 
 func newSpelling(d *Dialect) (s *spelling, err error) {
-	s = &spelling{Dialect: d, doubts: map[string]error{}, zones: map[string]*time.Location{},
+	s = &spelling{Dialect: d, doubts: map[string]error{}, valued: map[string]bool{}, zones: map[string]*time.Location{},
 		decimal: choice{flag: "--decimal", ways: [2]string{"point", "comma"}, chosen: &d.Decimal,
 			means: [2]string{"a decimal point", "a decimal comma"}},
 		dateOrder: choice{flag: "--date-order", ways: [2]string{"dmy", "mdy"}, chosen: &d.DateOrder,
@@ -56,7 +59,7 @@ func (s *spelling) unsure(flag, format string, args ...any) error {
 
 // settle ends the survey.
 func (s *spelling) settle() error {
-	if err := errors.Join(s.settleDecimal(), s.dateOrder.settle(), s.doubts["--zone"], s.doubts["--null"]); err != nil {
+	if err := errors.Join(s.settleDecimal(), s.settleDateOrder(), s.doubts["--zone"], s.doubts["--null"]); err != nil {
 		return Doubt{err}
 	}
 	s.settled = true

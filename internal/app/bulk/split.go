@@ -62,6 +62,7 @@ func (s *splitter) next() (piece, error) {
 // at the end of its line.
 type quotes struct {
 	comma   string
+	escaped bool // the text format of COPY, in which quotes are text
 	state   quoteState
 	matched int // matched bytes of comma
 	fields  int // of this record, so far
@@ -79,6 +80,9 @@ const (
 
 // scan processes part, and reports whether it ends inside quotes.
 func (q *quotes) scan(part []byte) (open bool) {
+	if q.escaped {
+		return false
+	}
 	for _, b := range part {
 		switch {
 		case q.state == fieldQuoted:

@@ -94,10 +94,34 @@ func (s *spelling) wallTime(local, text string) (time.Time, bool) {
 			return dmy, true
 		}
 		mdy, notMDY := time.Parse(l.mdy, local)
+		if clock, short := strings.CutPrefix(l.dmy, "2/1/06"); short && (s.DateOrder == "" || s.DateOrder == "ymd") {
+			ymd, notYMD := time.Parse("06/1/2"+clock, local)
+			switch {
+			case notYMD != nil:
+				s.yearLast = s.yearLast || notDMY == nil || notMDY == nil
+			case s.DateOrder == "ymd":
+				s.layout = at
+				return ymd, true
+			case s.yearFirst.line == 0:
+				s.yearFirst = witness{s.line, text}
+			}
+		}
+		if s.DateOrder == "ymd" {
+			continue
+		}
 		if way := s.dateOrder.pick(witness{s.line, text}, [2]bool{notDMY == nil, notMDY == nil}, dmy.Equal(mdy)); way >= 0 {
 			s.layout = at
 			return [2]time.Time{dmy, mdy}[way], true
 		}
 	}
 	return time.Time{}, false
+}
+
+// settleDateOrder also asks whether a date such as 26/12/24 begins with its year.
+func (s *spelling) settleDateOrder() error {
+	if w := s.yearFirst; s.DateOrder == "" && w.line != 0 && !s.yearLast {
+		return fmt.Errorf("line %d: %.40q can be read with the year first or last, and no other line shows which: "+
+			"add --date-order ymd, --date-order dmy or --date-order mdy", w.line, w.text)
+	}
+	return s.dateOrder.settle()
 }

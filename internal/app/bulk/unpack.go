@@ -5,10 +5,14 @@ import (
 	"bytes"
 	"compress/bzip2"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
@@ -108,6 +112,28 @@ func decode(raw io.Reader, charset string) (io.Reader, error) {
 		return in, nil // its decoder would replace bad bytes, and so hide them
 	}
 	return from.NewDecoder().Reader(in), nil
+}
+
+// singleByte returns the encoding with a name if it has one byte for each character, or nil.
+func singleByte(name string) *charmap.Charmap {
+	found, _ := htmlindex.Get(name) // decode reports a wrong name
+	charset, _ := found.(*charmap.Charmap)
+	return charset
+}
+
+// misdecoded returns an error if a cell that was decoded from charset is UTF-8 in the file. Other text hardly ever is.
+func misdecoded(cells []cell, charset *charmap.Charmap) error {
+	for _, c := range cells {
+		if utf8.RuneCountInString(c.text) == len(c.text) {
+			continue
+		}
+		// The decoder has replaced the bytes that charset lacks, and UTF-8 has them only within a character.
+		raw, err := charset.NewEncoder().String(strings.ReplaceAll(c.text, "\ufffd", string(charset.DecodeByte(0xa0))))
+		if err == nil && utf8.ValidString(raw) {
+			return fmt.Errorf("%s is written in UTF-8, and would be read as %.40q: save all of the file in one encoding", c.name, c.text)
+		}
+	}
+	return nil
 }
 
 // returns reads a text whose lines end in a carriage return alone, as Excel for Mac can save it.

@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -31,6 +32,12 @@ var abbreviations = map[string]int{
 	"Z": 0, "UT": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "MEZ": 1, "MESZ": 2, "EET": 2, "EEST": 3,
 	"MSK": 3, "SAST": 2, "HKT": 8, "SGT": 8, "JST": 9, "KST": 9, "AWST": 8, "AEST": 10, "AEDT": 11, "NZST": 12, "NZDT": 13,
 	"EST": -5, "EDT": -4, "MST": -7, "MDT": -6, "PDT": -7, "AKST": -9, "AKDT": -8, "HST": -10,
+}
+
+// meanings has the common zones of abbreviations that stand for several.
+var meanings = map[string]string{
+	"PST": "America/Los_Angeles or Asia/Manila", "CST": "America/Chicago or Asia/Shanghai", "CDT": "America/Chicago or America/Havana",
+	"IST": "Asia/Kolkata, Europe/Dublin or Asia/Jerusalem", "BST": "Europe/London", "AST": "America/Halifax", "ADT": "America/Halifax",
 }
 
 var offset = regexp.MustCompile(`^(?:UTC|GMT)?([-+])(1[0-5]|0?[0-9])(?::?([0-5][0-9]))?(?::([0-5][0-9]))?$`)
@@ -70,7 +77,8 @@ func (s *spelling) place(wall time.Time, name, key, text string) (time.Time, err
 	case zone == nil && name == "":
 		return wall, s.unsure("--zone", "%s names no time zone: %.40q: add the zone of the file's times, as in --zone UTC or --zone Europe/Berlin", key, text)
 	case zone == nil:
-		return wall, s.unsure("--zone", "%s is %.60q, and %.40s doesn't name one time zone: add the zone that is meant, as in --zone America/Chicago", key, text, name)
+		return wall, s.unsure("--zone", "%s is %.60q, and %.40s doesn't name one time zone: add the zone that is meant, as in --zone %s",
+			key, text, name, cmp.Or(meanings[strings.ToUpper(name)], "Europe/Berlin"))
 	}
 	// Around a change of the clocks there are two offsets, of which none, one or both fit.
 	var found time.Time

@@ -178,7 +178,7 @@ func TestEnqueueRefusals(t *testing.T) {
 		"two ways":    {"payload,payload.a\n", []string{"--format", "csv"}, "both payload and payload.a"},
 		"colons":      {"mode:payload\n", []string{"--format", "csv"}, "--delimiter"},
 		"delimiter":   {"", []string{"--format", "csv", "--delimiter", "::"}, "need one character"},
-		"format":      {"", []string{"--format", "xml"}, "must be ndjson or csv"},
+		"format":      {"", []string{"--format", "xml"}, "must be ndjson, csv or copy"},
 		"extension":   {"", []string{"usage.xml"}, "usage.xml"},
 		"no file":     {"", []string{"gone.ndjson"}, "gone.ndjson"},
 		"batch":       {"", []string{"--batch", "0"}, "--batch 0"},

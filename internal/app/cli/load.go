@@ -36,12 +36,12 @@ type wording struct {
 
 func (o *loading) flags(flags *pflag.FlagSet, words wording) {
 	o.words = words
-	flags.StringVar(&o.Format, "format", "", "`format` of the file: ndjson or csv (default: detected)")
+	flags.StringVar(&o.Format, "format", "", "`format` of the file: ndjson, csv or copy (default: detected)")
 	flags.StringVar(&o.Delimiter, "delimiter", "", "`character` between the columns of CSV, or tab (default: detected)")
 	flags.StringVar(&o.Encoding, "encoding", "", "`name` of the file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)")
 	flags.IntVar(&o.HeaderLine, "header-line", 0, "`number` of the line that names the columns (default: detected)")
 	flags.StringVar(&o.Decimal, "decimal", "", "`sign` before the decimals: point or comma (default: detected)")
-	flags.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy or mdy (default: detected)")
+	flags.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy, mdy or ymd (default: detected)")
 	flags.StringVar(&o.Zone, "zone", "", "time `zone` of times that name none, such as UTC or Europe/Berlin")
 	flags.StringArrayVar(&o.Null, "null", nil, "`text` that stands for a missing value, such as NULL, or '' for none; repeatable")
 	flags.StringArrayVar(&o.Columns, "column", nil, "read a column or key under another name, as `FROM=TO`; repeatable")

@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // lines imports a file whose lines have the given columns, and the same tenant, meter and time.
@@ -64,4 +67,33 @@ func TestUsageImportOfUnnamedEvents(t *testing.T) {
 	im.lines("g.csv", "value", "1 3", "--backfill").wants(exitFindings, "forgotten: 2.")
 	im.lines("g.csv", "value", "3", "--backfill").wants(exitOK, "1 recorded")
 	im.has("1 2 3")
+}
+
+func TestUsageImportOfAMissingValue(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	refused := filepath.Join(im.dir, "bad.ndjson")
+	im.file(saved(im.dir, "f.ndjson", event("9")+"\n"+strings.Replace(event("1"), `,"value":1`, "", 1)), "--errors", refused).wants(exitFindings, "1 recorded")
+	im.file(refused).wants(exitFindings, "value is missing")
+	im.has("9")
+}
+
+func TestEnqueueOfNumbersSavedAgain(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	at := time.Now().Unix()
+	enqueue := func(lines ...string) *result {
+		c.stdin = "tenant_key,payload.customer,payload.meter,payload.timestamp,subject_ref,mapping_version,payload.value\n"
+		for _, line := range lines {
+			c.stdin += fmt.Sprintf("t,cus_1,m,%d,%s\n", at, line)
+		}
+		return c.run("enqueue", "--mode", "test")
+	}
+	enqueue("a,1,5.50", "b,2.10,1").wants(exitOK, "2 enqueued")
+	enqueue("a,1,5.5").wants(exitOK, "0 enqueued, 1 already there")
+	enqueue("a,1.0,5.50", "a,1,5.05", "b,2.1,1", "c,1.0,1", "a,10,1").wants(exitFindings, "line 2: exists with the mapping_version 1,",
+		"line 3: item", "line 4: exists with the mapping_version 2.10,", "2 enqueued")
+	if n := countItems(t, db); n != 4 {
+		t.Errorf("want 4 items, got %d", n)
+	}
 }
