@@ -87,7 +87,7 @@ var siblings = []struct {
 	{"internal/app/console", []string{"internal/app/admin", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "usage/count", "invoice"},
 		"it shows what the database knows, and acts as the commands do: it knows no running relay"},
 	{"internal/app/bulk", []string{"internal/base/connect", "internal/base/setting", "internal/base/strict", "internal/base/units", "outbox", "usage", "exporter/stripe/payload", "internal/app/bulk/ledger", "internal/base/crash"}, "it reads files and does what producers do: it knows no relay, and no command line"},
-	{"internal/app/bulk/ledger", []string{"internal/base/connect", "usage"}, "it knows what was imported, and no format of files"},
+	{"internal/app/bulk/ledger", []string{"internal/base/connect", "outbox", "usage"}, "it knows what was imported, and no format of files"},
 	{"internal/app/monitor", []string{"subscription", "usage/periods", "exporter", "home", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "relay/schedule", "replication", "usage/count", "checkpoint"},
 		"it looks at the parts, and none of them knows of it"},
 	{"internal/base/units", []string{"internal/base/redact"}, "whoever writes to people uses them"},

@@ -7,7 +7,7 @@
 -- run is the number of this import, or NULL if the batch has only events with ids of their own. seen is the highest
 -- event_id of the name that the caller has compared the file with. It is the fence: of two imports that have seen the
 -- same, only the first to write goes on.
-CREATE OR REPLACE FUNCTION weir.import_events(name text, run text, seen text, backfill boolean, sources text[], ids text[], tenants text[], meters text[], amounts numeric[], times timestamp with time zone[], dimension_sets jsonb[], keys text[])
+CREATE OR REPLACE FUNCTION weir.import_events(name text, run text, seen text, span text, backfill boolean, sources text[], ids text[], tenants text[], meters text[], amounts numeric[], times timestamp with time zone[], dimension_sets jsonb[], keys text[])
  RETURNS TABLE(n integer, reason text)
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -35,10 +35,15 @@ BEGIN
         PERFORM pg_advisory_xact_lock(hashtextextended('weir.' || own, 0));
         SELECT max(event_id) INTO highest FROM weir.usage_events WHERE source = own AND event_id < ':';
         IF highest > seen AND NOT starts_with(highest, run) THEN
-            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name)
-                USING ERRCODE = 'object_in_use';
+            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name);
         END IF;
         lapsed := EXISTS (SELECT FROM weir.usage_events WHERE source = own AND event_id = 'first import' AND at < complete + outlasts);
+    END IF;
+
+    IF span IS NOT NULL THEN
+        INSERT INTO weir.usage_events (source, event_id, content, at)
+        VALUES (own, span, 0, now() + outlasts)
+            ON CONFLICT DO NOTHING;
     END IF;
 
     -- Most batches have only new events, and plain inserts store those in half the time.

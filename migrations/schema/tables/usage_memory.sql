@@ -1,8 +1,11 @@
 -- How far back weir.usage_events is complete. An event that happened earlier may have been recorded and forgotten, so
 -- it is refused if it has an id.
 CREATE TABLE weir.usage_memory (
-    one   boolean NOT NULL DEFAULT true,
-    since timestamptz NOT NULL DEFAULT '-infinity'::timestamptz,
+    one           boolean NOT NULL DEFAULT true,
+    since         timestamptz NOT NULL DEFAULT '-infinity'::timestamptz,
+
+    -- weir doesn't know from which files the events with an id came that were recorded before unnamed_until.
+    unnamed_until timestamptz NOT NULL DEFAULT '-infinity'::timestamptz,
 
     CONSTRAINT usage_memory_pkey PRIMARY KEY (one),
     CONSTRAINT usage_memory_one_check CHECK (one)
