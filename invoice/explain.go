@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // reading is a tally in the unit of its line.
@@ -100,6 +102,8 @@ func (r reading) explain() (causes []Cause, explained bool) {
 		return r.causes(fit), true
 	case slices.ContainsFunc(tied, func(level decimal.Decimal) bool { return r.matches(r.scale(level)) }):
 		return rest(SameSecond, sure), true
+	case r.formula == reconcile.Last && slices.ContainsFunc(open, func(g group) bool { return g.code != AtStart && g.code != AtEnd }):
+		// If only some of a group's levels came in time, the line may have any of them.
 	case r.Quantity.GreaterThan(r.value(most)):
 		return rest(MoreAtProvider, most), false
 	case r.Quantity.LessThan(r.value(least)):
