@@ -24,7 +24,8 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	case explained:
 	case t.unreadable != 0:
 		t.Why = fmt.Sprintf("item %d may belong to this line, but the lane can't read it", t.unreadable)
-	case !equal && t.Doubt != "" && !slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }):
+	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
+	case !equal && t.Doubt != "":
 		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)
 	case lacks && t.shared:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
