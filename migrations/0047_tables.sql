@@ -27,9 +27,9 @@ CREATE TABLE IF NOT EXISTS weir.views (
 CREATE TABLE IF NOT EXISTS weir.escaped_rows (
     view      text COLLATE "C" NOT NULL,
     id        bigint GENERATED ALWAYS AS IDENTITY,
-    what      text NOT NULL CHECK (what IN ('copied', 'changed', 'deleted')),
+    what      text NOT NULL CHECK (what IN ('copied', 'changed', 'deleted', 'renewed')),
     relation  regclass NOT NULL,
-    mark      xid8 NOT NULL,
+    mark      xid8 NOT NULL,                                -- of a renewed row: the one that it had
     data      jsonb NOT NULL,                               -- the row
     was       jsonb,                                        -- the row before the change
     certain   boolean NOT NULL DEFAULT false,               -- false: the cursor's next move decides whether it was missed
@@ -111,7 +111,37 @@ SELECT t.oid, t.tgrelid::regclass, t.tgname, split_part(t.tgname, '_', 2), t.tgp
    AND split_part(encode(t.tgargs, 'escape'), E'\\000', 1) = view
 $$;
 
--- Says why a view's cursor must not move, and after a colon what to do: it would pass rows that the view doesn't show.
+-- Returns a view's condition for final rows, or NULL. It is read from the trigger, which follows renamed columns.
+CREATE OR REPLACE FUNCTION weir.final_of(view text) RETURNS text
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+SELECT coalesce((SELECT regexp_replace(substring(pg_get_triggerdef(id) FROM 'CASE\s+WHEN \((.*) IS TRUE\) THEN ''1''::xid8'), '(''[^'']*''|"[^"]*")|\mnew\.', '\1', 'g')
+                   FROM weir.guards(v.view) WHERE job = 'begun' AND NOT cloned LIMIT 1), v.final)
+  FROM weir.views v
+ WHERE v.view = final_of.view AND v.final IS NOT NULL
+$$;
+
+-- Returns a table of a view that has final rows with the mark 1, or NULL. They became final without weir's trigger.
+CREATE OR REPLACE FUNCTION weir.unmarked(view text, mark name) RETURNS regclass
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off AS $$
+DECLARE
+    final text := weir.final_of(view);
+    t     regclass;
+    stuck boolean;
+BEGIN
+    FOR t IN SELECT id FROM weir.tables_behind(view, mark) WHERE top AND final IS NOT NULL LOOP
+        EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE %I = ''1'' AND (%s))', t, mark, final) INTO stuck;
+        IF stuck THEN
+            RETURN t;
+        END IF;
+    END LOOP;
+    RETURN NULL;
+EXCEPTION WHEN insufficient_privilege THEN
+    RETURN NULL;
+END
+$$;
+
+-- Says why a view's cursor must not move, and after a colon what to do: it would pass rows that the view doesn't show,
+-- or count rows twice. A subscription can't do the latter, since a row's item keeps its identifier.
 -- It returns NULL if the cursor may move. Tables that the owner of this schema may not read are taken as empty.
 CREATE OR REPLACE FUNCTION weir.hidden_rows(view text, counted pg_snapshot) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off AS $$
@@ -120,6 +150,12 @@ DECLARE
     behind regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark));
     other  regclass;
     hidden boolean;
+    unlike boolean := false;
+    moved  timestamptz;
+    joined regclass[] := ARRAY(SELECT unnest(behind) EXCEPT SELECT unnest(known.tables));
+    shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
+    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''0'' in %s, '
+                            'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
 BEGIN
     IF behind = '{}' THEN
         RETURN NULL; -- the view is gone, which stops the cursor anyway
@@ -144,6 +180,13 @@ BEGIN
                 IF hidden THEN
                     RETURN format('%s has left the view with rows that aren''t counted, so all rows wait: copy its rows WHERE %s to the table that takes its place, with their %I',
                                   other, weir.uncounted(known.mark, counted), known.mark);
+                ELSIF joined <> '{}' AND starts_with(view, 'source_') THEN
+                    EXECUTE format('SELECT EXISTS (%3$s) AND EXISTS (SELECT FROM ONLY %1$s WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) AND ROW(%2$s)::text IN (%3$s))', other, shown,
+                                   (SELECT string_agg(format('SELECT ROW(%s)::text FROM ONLY %s WHERE %s', shown, t, weir.uncounted(known.mark, counted)), ' UNION ALL ') FROM unnest(joined) t))
+                       INTO hidden USING counted;
+                    IF hidden THEN
+                        RETURN format(copies, format('those that have the same (%s) as a row of %s', shown, other));
+                    END IF;
                 END IF;
             ELSIF pg_partition_root(other) = ANY (known.tables) THEN
                 EXECUTE format('SELECT EXISTS (SELECT FROM ONLY %s WHERE %2$I > ''1'' AND pg_visible_in_snapshot(%2$I, $1))', other, known.mark) INTO hidden USING counted;
@@ -154,8 +197,26 @@ BEGIN
             END IF;
         EXCEPTION WHEN insufficient_privilege THEN
             NULL;
+        WHEN undefined_column THEN
+            unlike := true;
         END;
     END LOOP;
+    -- If the old table is gone or has other columns, any row from before the cursor's last move may be a copy.
+    IF starts_with(view, 'source_') AND known.tables <> '{}'
+       AND (unlike OR NOT behind && known.tables AND NOT EXISTS (SELECT FROM pg_class WHERE oid = ANY (known.tables))) THEN
+        moved := (SELECT written_at FROM weir.cursors WHERE source = substr(view, 8));
+        BEGIN
+            EXECUTE format('SELECT EXISTS (SELECT FROM weir.%I WHERE %s AND at < $1)', view, weir.uncounted('xact', counted)) INTO hidden USING moved;
+            IF hidden THEN
+                RETURN format(copies, format('those whose time is before %s', moved));
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            NULL;
+        END;
+    END IF;
+    IF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = hidden_rows.view AND NOT certain AND what = 'renewed' AND pg_visible_in_snapshot(mark, counted)) THEN
+        RETURN format('counted rows got a new weir_xact and would count twice, so all rows wait: leave that column out of upserts, and run SELECT weir.bill_escaped(%L, ''renewed'')', view);
+    END IF;
     IF known.final IS NOT NULL AND EXISTS (SELECT unnest(behind) EXCEPT SELECT relation FROM weir.guards(view) WHERE job = 'final' AND enabled) THEN
         RETURN format('a table lacks the trigger that marks final rows, so all rows wait: run SELECT weir.guard(%L)', view);
     END IF;
@@ -177,7 +238,9 @@ SELECT coalesce(
                    AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
                                              ELSE pg_visible_in_snapshot(mark, counted) END)
                  GROUP BY what) e),
+       weir.unmarked(v.view, v.mark)::text || ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix,
        CASE WHEN v.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
+            WHEN v.guarded AND bare.written THEN format('the partition %s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s', bare.name, fix)
             WHEN v.guarded IS NULL AND (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(v.tables) t) NOT IN (0, v.writes)
             THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or weir.unguard to accept that', bare.name, fix)
             ELSE '' END),
@@ -190,11 +253,11 @@ SELECT coalesce(
  CROSS JOIN weir.counted(v.view) counted
  CROSS JOIN format('run SELECT weir.guard(%L)', v.view) fix
   LEFT JOIN LATERAL (
-       SELECT b.name, b.top
+       SELECT b.name, b.top, pg_stat_get_tuples_updated(b.id) + pg_stat_get_tuples_deleted(b.id) > 0 AS written
          FROM weir.tables_behind(v.view, v.mark) b
          LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(v.view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
         WHERE g.n IS DISTINCT FROM 2
-        ORDER BY b.top DESC, b.name
+        ORDER BY b.top DESC, written DESC, b.name
         LIMIT 1) bare ON true
 $$;
 
@@ -210,6 +273,9 @@ BEGIN
         UPDATE weir.escaped_rows e SET certain = true
          WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
         RETURN NULL;
+    ELSIF TG_RELID = 'weir.escaped_rows'::regclass THEN
+        RAISE EXCEPTION 'a renewed row would count twice if it were dismissed: run SELECT weir.bill_escaped(%, ''renewed'')', quote_literal(OLD.view)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     ELSIF TG_RELID = 'weir.cursors'::regclass THEN
         name := 'source_' || coalesce(NEW.source, OLD.source);
     ELSIF TG_RELID = 'weir.subscriptions'::regclass THEN
@@ -261,12 +327,15 @@ DECLARE
     shown   text;    -- SQL for the columns that the view reads
     escaped text;    -- a query of the rows to note
     suspect boolean;
+    moving  text := current_setting('weir.moving', true); -- on, or billing within weir.bill_escaped
+    callers text;
+    renewed text := 'false'; -- SQL for whether a row has got a new mark by accident
     -- The queries have the parameters $1 own, $2 reused, $3 oldest, $4 counted, $5 the view and $6 the table.
     staged  CONSTANT text := 'EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = mark AND ''subscription_'' || s.subscription = $5)';
 BEGIN
     IF TG_NARGS <> 2 THEN
         RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR current_setting('weir.moving', true) = 'on' THEN
+    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR moving = 'billing' OR moving = 'on' AND (TG_OP <> 'INSERT' OR TG_ARGV[1] <> 'weir_xact') THEN
         RETURN NULL;
     ELSIF TG_ARGV[1] = 'weir_xact' THEN
         SELECT snapshot INTO counted FROM weir.cursors WHERE source = substr(TG_ARGV[0], 8);
@@ -296,19 +365,27 @@ BEGIN
           INTO shown FROM weir.views v WHERE v.view = TG_ARGV[0];
         EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$s::text, 0)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$s::text, 0)) FROM new_rows)', shown) INTO suspect;
     END IF;
-    IF (suspect OR reused OR TG_OP = 'TRUNCATE') IS NOT TRUE THEN
+    IF (suspect OR reused OR moving = 'on' OR TG_OP = 'TRUNCATE') IS NOT TRUE THEN
         RETURN NULL;
     ELSIF NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
         RETURN NULL; -- no longer a table of the view
     END IF;
 
-    escaped := CASE TG_OP
-        WHEN 'INSERT' THEN format('SELECT ''copied'', t.%1$I, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.%1$I <> ''1'' AND (t.%1$I <> $1 OR $2)', TG_ARGV[1])
+    -- A new mark is meant only if the statement spells it out. Its value is the same as that of an upsert's excluded row.
+    GET DIAGNOSTICS callers = PG_CONTEXT;
+    IF TG_OP = 'UPDATE' AND TG_ARGV[1] = 'weir_xact' AND concat_ws(' ', current_query(), callers) !~* 'weir_xact"?\s*=\s*\(?(default\M|(pg_catalog\.)?pg_current_xact_id)' THEN
+        renewed := format('(mark <> earlier AND earlier NOT IN (''1'', $1) AND earlier >= %L AND NOT pg_visible_in_snapshot(mark, $4))',
+                          (SELECT CASE WHEN v.final IS NULL THEN '0' ELSE '1' END FROM weir.views v WHERE v.view = TG_ARGV[0]));
+    END IF;
+    escaped := CASE
+        WHEN moving = 'on' THEN 'SELECT ''renewed'', ''0''::xid8, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.weir_xact = $1'
+        WHEN TG_OP = 'INSERT' THEN format('SELECT ''copied'', t.%1$I, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.%1$I <> ''1'' AND (t.%1$I <> $1 OR $2)', TG_ARGV[1])
         -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
-        WHEN 'UPDATE' THEN format('SELECT CASE mark WHEN $1 THEN ''copied'' ELSE ''changed'' END, mark, weir.row_json(n.r), weir.row_json(o.r)
+        WHEN TG_OP = 'UPDATE' THEN format('SELECT CASE WHEN %4$s THEN ''renewed'' WHEN mark = $1 THEN ''copied'' ELSE ''changed'' END,
+                                          CASE WHEN %4$s THEN earlier ELSE mark END, weir.row_json(n.r), weir.row_json(o.r)
                                      FROM (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
                                      JOIN (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
-                                    WHERE CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND n.shown <> o.shown AND NOT %3$s END', TG_ARGV[1], shown, staged)
+                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND n.shown <> o.shown AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1],
                     CASE TG_OP WHEN 'DELETE' THEN 'old_rows t' -- TRUNCATE also fires the triggers of the partitions that have one
@@ -381,7 +458,7 @@ BEGIN
     ELSIF strpos(problem, 'weir.guard(') = 0 THEN
         RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
-    final := nullif(coalesce(final, known.final), '');
+    final := nullif(coalesce(final, weir.final_of(view)), '');
     PERFORM weir.unguard(view);
     FOR t IN SELECT * FROM weir.tables_behind(view, known.mark) LOOP
         IF t.top AND final IS NOT NULL THEN
@@ -410,8 +487,9 @@ BEGIN
         -- Postgres clones row triggers to a new partition, if its creator may execute their function.
         EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.mark_final TO %s', relowner::regrole)), '')
                    FROM pg_class WHERE oid = t.id AND relkind = 'p' AND final IS NOT NULL AND NOT has_function_privilege(relowner, 'weir.mark_final()', 'EXECUTE'));
-        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger, and can still wait
-            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE; ALTER TABLE %1$s ENABLE TRIGGER %5$I',
+        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger: some can still wait, and some are final
+            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE;
+                            UPDATE %1$s SET %2$I = pg_current_xact_id() WHERE %2$I = ''1'' AND (%4$s); ALTER TABLE %1$s ENABLE TRIGGER %5$I',
                            t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
         END IF;
     END LOOP;
@@ -421,7 +499,8 @@ END
 $$;
 
 -- Has the escaped rows of one kind counted, and returns their number. A deleted row is inserted again. Any other row gets
--- a new mark, and so counts with its whole present value.
+-- a new mark, and so counts with its whole present value. A renewed row gets its earlier mark back, and so counts once.
+-- For the other views of its table, a row that is inserted again has the mark 0 until their own call.
 CREATE OR REPLACE FUNCTION weir.bill_escaped(view text, what text) RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -432,40 +511,94 @@ DECLARE
     kept   text;
     keys   text;
     fields text;
+    same   text;
+    others text[];
+    lost   text;
     place  record;
+    latest jsonb;
+    unsure boolean;
     billed bigint := 0;
+    taken  bigint := 0;
+    moving text := coalesce(current_setting('weir.moving', true), '');
+    marks  name[] := ARRAY(SELECT mark FROM weir.views);
+    reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
 BEGIN
-    IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted')) IS NOT TRUE THEN
-        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed or deleted' USING ERRCODE = 'invalid_parameter_value';
+    IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
+        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
     ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
         RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
     UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
-    FOR e IN DELETE FROM weir.escaped_rows r
+    PERFORM set_config('weir.moving', 'billing', true);
+    FOR e IN SELECT * FROM weir.escaped_rows r
               WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what
-                AND (r.certain OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
-          RETURNING * LOOP
+                AND (r.certain OR r.what = 'renewed' OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
+              ORDER BY CASE r.what WHEN 'renewed' THEN -r.id ELSE r.id END
+                FOR UPDATE LOOP
         target := CASE WHEN cardinality(tops) = 1 THEN tops[1] ELSE coalesce(pg_partition_root(e.relation), e.relation) END;
         kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(NULL::%s, $1)' END, target);
-        SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.conkey)),
-               string_agg(quote_ident(attname), ', ') FILTER (WHERE attgenerated = '' AND attname <> known.mark AND (e.data ? attname OR jsonb_typeof(e.data) = 'string'))
-          INTO keys, fields
-          FROM pg_attribute LEFT JOIN pg_constraint p ON p.conrelid = attrelid AND p.contype = 'p'
+        SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.key)),
+               string_agg(quote_ident(attname), ', ') FILTER (WHERE attgenerated = '' AND saved AND NOT marking),
+               string_agg(format('t.%1$I::text IS NOT DISTINCT FROM k.%1$I::text', attname), ' AND ') FILTER (WHERE saved AND NOT marking),
+               array_agg(quote_ident(attname)) FILTER (WHERE marking AND attname <> known.mark),
+               string_agg(quote_ident(attname), ', ') FILTER (WHERE NOT saved AND NOT marking AND attgenerated = '' AND (attname = ANY (reads) OR attnum = ANY (p.key)
+                   OR EXISTS (SELECT FROM jsonb_each(CASE WHEN NOT saved THEN e.data END) j
+                               WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target))))
+          INTO keys, fields, same, others, lost
+          FROM pg_attribute
+          LEFT JOIN (SELECT indkey::int2[] AS key FROM pg_index -- the primary key, or else a unique key that the row has values for
+                      WHERE indrelid = target AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
+                            SELECT FROM pg_attribute a WHERE a.attrelid = target AND a.attnum = ANY (indkey) AND e.data ->> a.attname IS NULL))
+                      ORDER BY indisprimary DESC, indexrelid LIMIT 1) p ON true
+         CROSS JOIN LATERAL (SELECT e.data ? attname OR jsonb_typeof(e.data) = 'string', attname = ANY (marks)) c (saved, marking)
          WHERE attrelid = target AND attnum > 0 AND NOT attisdropped;
-        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id FROM %s t, %s k WHERE t.%I = $2 AND %s LIMIT 1', target, kept, known.mark,
-                       coalesce(keys, CASE what WHEN 'deleted' THEN 'false' ELSE 'ROW(t.*)::text = ROW(k.*)::text' END))
-           INTO place USING e.data, e.mark;
-        IF place.id IS NOT NULL AND what <> 'deleted' THEN
-            EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
-        ELSIF place.id IS NULL AND what <> 'changed' THEN
-            EXECUTE format('INSERT INTO %s (%2$s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM %3$s k', target, fields, kept) USING e.data;
-        ELSE
-            CONTINUE; -- a deleted row that is back already, or an earlier version of a changed one
+        IF lost IS NOT NULL THEN
+            RAISE EXCEPTION 'weir.bill_escaped: the saved row % has no value for % of %, so nothing is billed', e.id, lost, target USING ERRCODE = 'undefined_column',
+                HINT = 'If a column was renamed, run UPDATE weir.escaped_rows SET data = data - ''OLD'' || jsonb_build_object(''NEW'', data -> ''OLD'') WHERE data ? ''OLD'', and try again.';
         END IF;
-        billed := billed + 1;
+        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id, t.%3$I AS mark FROM %1$s t, %2$s k WHERE %4$s LIMIT 1', target, kept, known.mark,
+                       format(CASE WHEN what = 'renewed' THEN 't.%1$I = k.%1$I AND %2$s'
+                                   WHEN what <> 'deleted' THEN 't.%1$I = $2 AND %2$s'
+                                   WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''0'') AND %2$s AND %3$s'
+                                   ELSE 'false' END, known.mark, coalesce(keys, same), same))
+           INTO place USING e.data, e.mark;
+        IF what = 'renewed' THEN
+            IF place.id IS NULL AND keys IS NULL THEN
+                EXECUTE format('SELECT true FROM %s t, %s k WHERE t.weir_xact = k.weir_xact LIMIT 1', target, kept) INTO unsure USING e.data;
+                IF unsure THEN
+                    RAISE EXCEPTION 'weir.bill_escaped: % has no key, and a renewed row has changed since, so it can''t be found', target USING ERRCODE = 'no_data_found',
+                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''0'' if they are billed, or else to DEFAULT. Then try again.';
+                END IF;
+            END IF;
+            EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
+               INTO latest USING place.part, place.id, e.mark;
+            -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
+            UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
+            billed := billed + (latest IS NOT NULL)::int;
+            CONTINUE WHEN e.mark > '0' AND pg_visible_in_snapshot(e.mark, weir.counted(view))
+                      AND (latest IS NULL OR jsonb_typeof(latest) = 'string' OR EXISTS (SELECT FROM unnest(reads) c WHERE latest -> c::text IS DISTINCT FROM e.was -> c::text));
+        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '0') THEN
+            EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
+            billed := billed + 1;
+        ELSIF place.id IS NULL AND what <> 'changed' THEN
+            BEGIN
+                EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM %s k', target, array_to_string(fields || others, ', '),
+                               fields || repeat(', ''0''', coalesce(cardinality(others), 0)), kept) USING e.data;
+                billed := billed + 1;
+            EXCEPTION WHEN unique_violation THEN
+                taken := taken + 1;
+                CONTINUE;
+            END;
+        END IF; -- else a deleted row that is back already, or an earlier version of a changed one
+        DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.id = e.id;
     END LOOP;
+    PERFORM set_config('weir.moving', moving, true);
+    IF taken > 0 THEN
+        RAISE WARNING 'weir.bill_escaped: rows whose key is taken stay in weir.escaped_rows, % in all', taken
+            USING HINT = 'Give them another key in its column data, or delete the row that has the key once it is counted. Then call weir.bill_escaped again.';
+    END IF;
     RETURN billed;
 END
 $$;
@@ -502,6 +635,9 @@ BEGIN
     END IF;
     EXECUTE statements;
     UPDATE weir.views v SET saved = NULL WHERE v.view = restore_view.view;
+EXCEPTION WHEN undefined_column OR undefined_table THEN
+    RAISE EXCEPTION 'weir.restore_view: %', SQLERRM USING ERRCODE = SQLSTATE,
+        HINT = 'Rename columns and tables before weir.drop_view or after weir.restore_view: the view follows a new name by itself.';
 END
 $$;
 
@@ -533,6 +669,8 @@ CREATE OR REPLACE TRIGGER note_view AFTER INSERT OR DELETE ON weir.subscriptions
 CREATE OR REPLACE TRIGGER check_pass AFTER UPDATE OF snapshot ON weir.cursors
     FOR EACH ROW WHEN (NEW.source <> 'usage') EXECUTE FUNCTION weir.check_pass();
 CREATE OR REPLACE TRIGGER check_pass AFTER UPDATE OF snapshot ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.check_pass();
+CREATE OR REPLACE TRIGGER check_pass BEFORE DELETE ON weir.escaped_rows
+    FOR EACH ROW WHEN (OLD.what = 'renewed' AND pg_trigger_depth() = 0) EXECUTE FUNCTION weir.check_pass();
 CREATE OR REPLACE TRIGGER check_pass AFTER DELETE ON weir.staged_rows REFERENCING OLD TABLE AS gone
     FOR EACH STATEMENT EXECUTE FUNCTION weir.check_pass();
 
@@ -544,7 +682,7 @@ SELECT 'subscription_' || name, 'weir_' || name FROM weir.subscriptions
 SELECT weir.note_tables(view) FROM weir.views;
 
 REVOKE ALL ON FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
-    weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
+    weir.final_of, weir.unmarked, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
     weir.restore_view, weir.note_view FROM PUBLIC;
 
 -- Whoever may read a cursor may ask what it misses.
@@ -557,7 +695,7 @@ END $$;
 
 -- +goose Down
 DROP FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
-    weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
+    weir.final_of, weir.unmarked, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
     weir.restore_view, weir.note_view CASCADE;
 DROP TABLE weir.views, weir.escaped_rows;
 DROP INDEX weir.staged_rows_xact_idx;

@@ -88,6 +88,12 @@ func TestNoRowEscapes(t *testing.T) {
 		"as a replica":       {plain, "", `SET LOCAL session_replication_role = replica;` + dup, "10", "1 copied", bill("copied"), "20"},
 		"in a partition":     {partitioned, "", five + `DELETE FROM calls_null WHERE value = 5`, "10", "1 deleted", bill("deleted"), "15"},
 		"upserted":           {plain, `INSERT INTO calls (id, value) VALUES (7, 0)`, `INSERT INTO calls (id, value) VALUES (7, 900), (8, 5) ON CONFLICT (id) DO UPDATE SET value = excluded.value`, "15", "1 changed", bill("changed"), "915"},
+		"upserted whole":     {plain, "", upsert("10"), "10", "would count twice", bill("renewed"), "10"},
+		"upserted twice":     {plain, "", upsert("10") + `COMMIT;` + upsert("10") + five, "10", "would count twice", bill("renewed"), "15"},
+		"upserted unread":    {plain, "", `UPDATE calls SET id = 9;` + `INSERT INTO calls (id, value) VALUES (1, 5); COMMIT;` + upsert("6"), "16", "", "SELECT", "16"},
+		"marked on purpose":  {plain, "", `UPDATE calls SET weir_xact = DEFAULT`, "20", "", "SELECT", "20"},
+		"moved without mark": {partitioned, "", `SET LOCAL weir.moving = on; INSERT INTO calls (id, value, note) SELECT id, value, 'a' FROM calls`, "10", "would count twice", bill("renewed"), "10"},
+		"key used twice":     {plain, "", strings.Repeat(`INSERT INTO calls (id, value) VALUES (7, 5); DELETE FROM calls WHERE id = 7;`, 2) + `COMMIT;` + bill("deleted"), "15", "1 deleted", `DELETE FROM calls WHERE id = 7;` + bill("deleted"), "20"},
 		"merged":             {plain, "", five + `MERGE INTO calls USING (SELECT 5) s (n) ON value = n WHEN MATCHED THEN DELETE`, "10", "1 deleted", bill("deleted"), "15"},
 		"one of many":        {partitioned, `INSERT INTO calls (value) SELECT 0 FROM generate_series(1, 9)`, `UPDATE calls SET note = CASE WHEN id % 2 = 0 THEN 'a' END, value = CASE id WHEN 6 THEN 7 ELSE value END`, "10", "1 changed", bill("changed"), "17"},
 		"every column":       {plain, "", `UPDATE calls SET tenant_key = 't', value = 10, at = '2026-03-10Z', note = 'x', weir_xact = weir_xact`, "10", "", "SELECT", "10"},
@@ -220,10 +226,14 @@ func TestIDsGoBackwards(t *testing.T) {
 func TestOwnerAddsPartitions(t *testing.T) {
 	const as = `SET LOCAL ROLE pg_signal_backend;`
 	a := attached(t, `GRANT CREATE ON SCHEMA public TO pg_signal_backend;`+as+partitioned, Options{Final: "done"})
-	a.exec(as + `CREATE TABLE calls_b PARTITION OF calls FOR VALUES IN ('b'); INSERT INTO calls (value, note) VALUES (5, 'b'); UPDATE calls SET done = true`)
-	a.shows("5", "")
+	a.exec(as + `CREATE TABLE calls_b PARTITION OF calls FOR VALUES IN ('b'); INSERT INTO calls (value, note) VALUES (5, 'b')`)
+	a.shows("0", "")
 	a.unwatched("calls_b is newer than")
+	a.exec(`SELECT pg_stat_force_next_flush();` + as + `UPDATE calls_b SET done = true`)
+	pgtest.Eventually(t, time.Minute, func() bool { return text(t, a.db, `SELECT problem FROM weir.view_problem('source_calls')`) != "" })
+	a.shows("5", "calls_b lacks weir's triggers")
 	a.exec(`SELECT weir.guard('source_calls')`)
+	a.shows("5", "")
 	a.unwatched("")
 }
 

@@ -13,40 +13,94 @@ DECLARE
     kept   text;
     keys   text;
     fields text;
+    same   text;
+    others text[];
+    lost   text;
     place  record;
+    latest jsonb;
+    unsure boolean;
     billed bigint := 0;
+    taken  bigint := 0;
+    moving text := coalesce(current_setting('weir.moving', true), '');
+    marks  name[] := ARRAY(SELECT mark FROM weir.views);
+    reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
 BEGIN
-    IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted')) IS NOT TRUE THEN
-        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed or deleted' USING ERRCODE = 'invalid_parameter_value';
+    IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
+        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
     ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
         RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
     UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
-    FOR e IN DELETE FROM weir.escaped_rows r
+    PERFORM set_config('weir.moving', 'billing', true);
+    FOR e IN SELECT * FROM weir.escaped_rows r
               WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what
-                AND (r.certain OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
-          RETURNING * LOOP
+                AND (r.certain OR r.what = 'renewed' OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
+              ORDER BY CASE r.what WHEN 'renewed' THEN -r.id ELSE r.id END
+                FOR UPDATE LOOP
         target := CASE WHEN cardinality(tops) = 1 THEN tops[1] ELSE coalesce(pg_partition_root(e.relation), e.relation) END;
         kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(NULL::%s, $1)' END, target);
-        SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.conkey)),
-               string_agg(quote_ident(attname), ', ') FILTER (WHERE attgenerated = '' AND attname <> known.mark AND (e.data ? attname OR jsonb_typeof(e.data) = 'string'))
-          INTO keys, fields
-          FROM pg_attribute LEFT JOIN pg_constraint p ON p.conrelid = attrelid AND p.contype = 'p'
+        SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.key)),
+               string_agg(quote_ident(attname), ', ') FILTER (WHERE attgenerated = '' AND saved AND NOT marking),
+               string_agg(format('t.%1$I::text IS NOT DISTINCT FROM k.%1$I::text', attname), ' AND ') FILTER (WHERE saved AND NOT marking),
+               array_agg(quote_ident(attname)) FILTER (WHERE marking AND attname <> known.mark),
+               string_agg(quote_ident(attname), ', ') FILTER (WHERE NOT saved AND NOT marking AND attgenerated = '' AND (attname = ANY (reads) OR attnum = ANY (p.key)
+                   OR EXISTS (SELECT FROM jsonb_each(CASE WHEN NOT saved THEN e.data END) j
+                               WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target))))
+          INTO keys, fields, same, others, lost
+          FROM pg_attribute
+          LEFT JOIN (SELECT indkey::int2[] AS key FROM pg_index -- the primary key, or else a unique key that the row has values for
+                      WHERE indrelid = target AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
+                            SELECT FROM pg_attribute a WHERE a.attrelid = target AND a.attnum = ANY (indkey) AND e.data ->> a.attname IS NULL))
+                      ORDER BY indisprimary DESC, indexrelid LIMIT 1) p ON true
+         CROSS JOIN LATERAL (SELECT e.data ? attname OR jsonb_typeof(e.data) = 'string', attname = ANY (marks)) c (saved, marking)
          WHERE attrelid = target AND attnum > 0 AND NOT attisdropped;
-        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id FROM %s t, %s k WHERE t.%I = $2 AND %s LIMIT 1', target, kept, known.mark,
-                       coalesce(keys, CASE what WHEN 'deleted' THEN 'false' ELSE 'ROW(t.*)::text = ROW(k.*)::text' END))
-           INTO place USING e.data, e.mark;
-        IF place.id IS NOT NULL AND what <> 'deleted' THEN
-            EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
-        ELSIF place.id IS NULL AND what <> 'changed' THEN
-            EXECUTE format('INSERT INTO %s (%2$s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM %3$s k', target, fields, kept) USING e.data;
-        ELSE
-            CONTINUE; -- a deleted row that is back already, or an earlier version of a changed one
+        IF lost IS NOT NULL THEN
+            RAISE EXCEPTION 'weir.bill_escaped: the saved row % has no value for % of %, so nothing is billed', e.id, lost, target USING ERRCODE = 'undefined_column',
+                HINT = 'If a column was renamed, run UPDATE weir.escaped_rows SET data = data - ''OLD'' || jsonb_build_object(''NEW'', data -> ''OLD'') WHERE data ? ''OLD'', and try again.';
         END IF;
-        billed := billed + 1;
+        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id, t.%3$I AS mark FROM %1$s t, %2$s k WHERE %4$s LIMIT 1', target, kept, known.mark,
+                       format(CASE WHEN what = 'renewed' THEN 't.%1$I = k.%1$I AND %2$s'
+                                   WHEN what <> 'deleted' THEN 't.%1$I = $2 AND %2$s'
+                                   WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''0'') AND %2$s AND %3$s'
+                                   ELSE 'false' END, known.mark, coalesce(keys, same), same))
+           INTO place USING e.data, e.mark;
+        IF what = 'renewed' THEN
+            IF place.id IS NULL AND keys IS NULL THEN
+                EXECUTE format('SELECT true FROM %s t, %s k WHERE t.weir_xact = k.weir_xact LIMIT 1', target, kept) INTO unsure USING e.data;
+                IF unsure THEN
+                    RAISE EXCEPTION 'weir.bill_escaped: % has no key, and a renewed row has changed since, so it can''t be found', target USING ERRCODE = 'no_data_found',
+                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''0'' if they are billed, or else to DEFAULT. Then try again.';
+                END IF;
+            END IF;
+            EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
+               INTO latest USING place.part, place.id, e.mark;
+            -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
+            UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
+            billed := billed + (latest IS NOT NULL)::int;
+            CONTINUE WHEN e.mark > '0' AND pg_visible_in_snapshot(e.mark, weir.counted(view))
+                      AND (latest IS NULL OR jsonb_typeof(latest) = 'string' OR EXISTS (SELECT FROM unnest(reads) c WHERE latest -> c::text IS DISTINCT FROM e.was -> c::text));
+        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '0') THEN
+            EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
+            billed := billed + 1;
+        ELSIF place.id IS NULL AND what <> 'changed' THEN
+            BEGIN
+                EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM %s k', target, array_to_string(fields || others, ', '),
+                               fields || repeat(', ''0''', coalesce(cardinality(others), 0)), kept) USING e.data;
+                billed := billed + 1;
+            EXCEPTION WHEN unique_violation THEN
+                taken := taken + 1;
+                CONTINUE;
+            END;
+        END IF; -- else a deleted row that is back already, or an earlier version of a changed one
+        DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.id = e.id;
     END LOOP;
+    PERFORM set_config('weir.moving', moving, true);
+    IF taken > 0 THEN
+        RAISE WARNING 'weir.bill_escaped: rows whose key is taken stay in weir.escaped_rows, % in all', taken
+            USING HINT = 'Give them another key in its column data, or delete the row that has the key once it is counted. Then call weir.bill_escaped again.';
+    END IF;
     RETURN billed;
 END
 $function$;

@@ -15,6 +15,9 @@ BEGIN
         UPDATE weir.escaped_rows e SET certain = true
          WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
         RETURN NULL;
+    ELSIF TG_RELID = 'weir.escaped_rows'::regclass THEN
+        RAISE EXCEPTION 'a renewed row would count twice if it were dismissed: run SELECT weir.bill_escaped(%, ''renewed'')', quote_literal(OLD.view)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     ELSIF TG_RELID = 'weir.cursors'::regclass THEN
         name := 'source_' || coalesce(NEW.source, OLD.source);
     ELSIF TG_RELID = 'weir.subscriptions'::regclass THEN

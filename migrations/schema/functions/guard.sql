@@ -20,7 +20,7 @@ BEGIN
     ELSIF strpos(problem, 'weir.guard(') = 0 THEN
         RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
-    final := nullif(coalesce(final, known.final), '');
+    final := nullif(coalesce(final, weir.final_of(view)), '');
     PERFORM weir.unguard(view);
     FOR t IN SELECT * FROM weir.tables_behind(view, known.mark) LOOP
         IF t.top AND final IS NOT NULL THEN
@@ -49,8 +49,9 @@ BEGIN
         -- Postgres clones row triggers to a new partition, if its creator may execute their function.
         EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.mark_final TO %s', relowner::regrole)), '')
                    FROM pg_class WHERE oid = t.id AND relkind = 'p' AND final IS NOT NULL AND NOT has_function_privilege(relowner, 'weir.mark_final()', 'EXECUTE'));
-        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger, and can still wait
-            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE; ALTER TABLE %1$s ENABLE TRIGGER %5$I',
+        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger: some can still wait, and some are final
+            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE;
+                            UPDATE %1$s SET %2$I = pg_current_xact_id() WHERE %2$I = ''1'' AND (%4$s); ALTER TABLE %1$s ENABLE TRIGGER %5$I',
                            t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
         END IF;
     END LOOP;

@@ -13,6 +13,12 @@ DECLARE
     behind regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark));
     other  regclass;
     hidden boolean;
+    unlike boolean := false;
+    moved  timestamptz;
+    joined regclass[] := ARRAY(SELECT unnest(behind) EXCEPT SELECT unnest(known.tables));
+    shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
+    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''0'' in %s, '
+                            'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
 BEGIN
     IF behind = '{}' THEN
         RETURN NULL; -- the view is gone, which stops the cursor anyway
@@ -37,6 +43,13 @@ BEGIN
                 IF hidden THEN
                     RETURN format('%s has left the view with rows that aren''t counted, so all rows wait: copy its rows WHERE %s to the table that takes its place, with their %I',
                                   other, weir.uncounted(known.mark, counted), known.mark);
+                ELSIF joined <> '{}' AND starts_with(view, 'source_') THEN
+                    EXECUTE format('SELECT EXISTS (%3$s) AND EXISTS (SELECT FROM ONLY %1$s WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) AND ROW(%2$s)::text IN (%3$s))', other, shown,
+                                   (SELECT string_agg(format('SELECT ROW(%s)::text FROM ONLY %s WHERE %s', shown, t, weir.uncounted(known.mark, counted)), ' UNION ALL ') FROM unnest(joined) t))
+                       INTO hidden USING counted;
+                    IF hidden THEN
+                        RETURN format(copies, format('those that have the same (%s) as a row of %s', shown, other));
+                    END IF;
                 END IF;
             ELSIF pg_partition_root(other) = ANY (known.tables) THEN
                 EXECUTE format('SELECT EXISTS (SELECT FROM ONLY %s WHERE %2$I > ''1'' AND pg_visible_in_snapshot(%2$I, $1))', other, known.mark) INTO hidden USING counted;
@@ -47,8 +60,26 @@ BEGIN
             END IF;
         EXCEPTION WHEN insufficient_privilege THEN
             NULL;
+        WHEN undefined_column THEN
+            unlike := true;
         END;
     END LOOP;
+    -- If the old table is gone or has other columns, any row from before the cursor's last move may be a copy.
+    IF starts_with(view, 'source_') AND known.tables <> '{}'
+       AND (unlike OR NOT behind && known.tables AND NOT EXISTS (SELECT FROM pg_class WHERE oid = ANY (known.tables))) THEN
+        moved := (SELECT written_at FROM weir.cursors WHERE source = substr(view, 8));
+        BEGIN
+            EXECUTE format('SELECT EXISTS (SELECT FROM weir.%I WHERE %s AND at < $1)', view, weir.uncounted('xact', counted)) INTO hidden USING moved;
+            IF hidden THEN
+                RETURN format(copies, format('those whose time is before %s', moved));
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            NULL;
+        END;
+    END IF;
+    IF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = hidden_rows.view AND NOT certain AND what = 'renewed' AND pg_visible_in_snapshot(mark, counted)) THEN
+        RETURN format('counted rows got a new weir_xact and would count twice, so all rows wait: leave that column out of upserts, and run SELECT weir.bill_escaped(%L, ''renewed'')', view);
+    END IF;
     IF known.final IS NOT NULL AND EXISTS (SELECT unnest(behind) EXCEPT SELECT relation FROM weir.guards(view) WHERE job = 'final' AND enabled) THEN
         RETURN format('a table lacks the trigger that marks final rows, so all rows wait: run SELECT weir.guard(%L)', view);
     END IF;

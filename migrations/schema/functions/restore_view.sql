@@ -12,5 +12,8 @@ BEGIN
     END IF;
     EXECUTE statements;
     UPDATE weir.views v SET saved = NULL WHERE v.view = restore_view.view;
+EXCEPTION WHEN undefined_column OR undefined_table THEN
+    RAISE EXCEPTION 'weir.restore_view: %', SQLERRM USING ERRCODE = SQLSTATE,
+        HINT = 'Rename columns and tables before weir.drop_view or after weir.restore_view: the view follows a new name by itself.';
 END
 $function$;

@@ -17,7 +17,9 @@ SELECT coalesce(
                    AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
                                              ELSE pg_visible_in_snapshot(mark, counted) END)
                  GROUP BY what) e),
+       weir.unmarked(v.view, v.mark)::text || ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix,
        CASE WHEN v.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
+            WHEN v.guarded AND bare.written THEN format('the partition %s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s', bare.name, fix)
             WHEN v.guarded IS NULL AND (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(v.tables) t) NOT IN (0, v.writes)
             THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or weir.unguard to accept that', bare.name, fix)
             ELSE '' END),
@@ -30,10 +32,10 @@ SELECT coalesce(
  CROSS JOIN weir.counted(v.view) counted
  CROSS JOIN format('run SELECT weir.guard(%L)', v.view) fix
   LEFT JOIN LATERAL (
-       SELECT b.name, b.top
+       SELECT b.name, b.top, pg_stat_get_tuples_updated(b.id) + pg_stat_get_tuples_deleted(b.id) > 0 AS written
          FROM weir.tables_behind(v.view, v.mark) b
          LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(v.view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
         WHERE g.n IS DISTINCT FROM 2
-        ORDER BY b.top DESC, b.name
+        ORDER BY b.top DESC, written DESC, b.name
         LIMIT 1) bare ON true
 $function$;

@@ -5,7 +5,7 @@ CREATE TABLE weir.escaped_rows (
     id       bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
     what     text NOT NULL,
     relation regclass NOT NULL,
-    mark     xid8 NOT NULL,
+    mark     xid8 NOT NULL,                                                  -- of a renewed row: the one that it had
     data     jsonb NOT NULL,                                                 -- the row
     was      jsonb,                                                          -- the row before the change
     certain  boolean NOT NULL DEFAULT false,                                 -- false: the cursor's next move decides whether it was missed
@@ -13,7 +13,7 @@ CREATE TABLE weir.escaped_rows (
     noted_at timestamptz NOT NULL DEFAULT clock_timestamp(),
 
     CONSTRAINT escaped_rows_pkey PRIMARY KEY (view, id),
-    CONSTRAINT escaped_rows_what_check CHECK (what = ANY (ARRAY['copied', 'changed', 'deleted']))
+    CONSTRAINT escaped_rows_what_check CHECK (what = ANY (ARRAY['copied', 'changed', 'deleted', 'renewed']))
 );
 
 CREATE INDEX escaped_rows_open_idx ON weir.escaped_rows (view, mark) WHERE NOT certain;
