@@ -43,7 +43,7 @@ VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs'
 		"raw usage that no relay":               doctor.Fail,
 		"is alive and also bills":               doctor.Warn,
 		"its url differs":                       doctor.Fail,
-		"fails. Items wait":                     doctor.Fail,
+		"(step claim). Items wait":              doctor.Fail,
 		"1 hour differs from Stripe":            doctor.Fail,
 		"1 invoice line differs":                doctor.Fail,
 		"1 delivery row has lost":               doctor.Warn,
