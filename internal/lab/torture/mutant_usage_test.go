@@ -23,8 +23,8 @@ var usageMutants = []mutant{
 	{
 		name: "a cut from the oldest transaction that ran, instead of the list of those",
 		edits: []edit{
-			{"usage/count/fold.go", "from.xmax, to.xmax)", "from.xmin, to.xmax)"},
-			{"usage/count/fold.go", "among(from.running)", "among(nil)"},
+			{"usage/count/fold.go", "from.Xmax, to.Xmax)", "from.Xmin, to.Xmax)"},
+			{"usage/count/fold.go", "among(from.Running)", "among(nil)"},
 		},
 		strikes: []string{"none"},
 		relays:  1,
