@@ -97,16 +97,7 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err
 	// its own.
 	other := fmt.Sprintf("pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.<>) %d", int32(pg.PID()))
 	version := major(pg.ParameterStatus("server_version"))
-	greeting := "BEGIN; " + unhurried(version) + "; SELECT pg_catalog.pg_is_in_recovery(), " + other + ", " + settings(s.more, version, other) + "; COMMIT"
-	results, err := pg.Exec(ctx, greeting).ReadAll()
-	// A role's own statement_timeout applies until the greeting has reset it, and may be shorter than a busy server
-	// needs.
-	for tries := 0; tries < patience && hurried(ctx, err); tries++ {
-		if _, err = pg.Exec(ctx, "ROLLBACK").ReadAll(); err != nil {
-			return false, fmt.Errorf("%w: %w", errHurried, err) // a tiny idle_in_transaction_session_timeout was faster
-		}
-		results, err = pg.Exec(ctx, greeting).ReadAll()
-	}
+	results, err := insist(ctx, pg, "SELECT pg_catalog.pg_is_in_recovery(), "+other+", "+settings(s.more, version, other)+"; COMMIT")
 	if unknown := code(err) == "42704" || code(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
 		return false, errUnknownKeyword
 	}
@@ -123,11 +114,25 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err
 	if string(answer[1]) == "f" {
 		return false, nil
 	}
-	if _, err := pg.Exec(ctx, "BEGIN; SET LOCAL idle_in_transaction_session_timeout = 0").ReadAll(); err != nil {
+	if _, err := insist(ctx, pg, "SET LOCAL idle_in_transaction_session_timeout = 0"); err != nil {
 		return true, fmt.Errorf("%w that takes no transactions: put it into transaction or session mode: %w", ErrPooler, err)
 	}
 	_, err = pg.Exec(ctx, "ROLLBACK").ReadAll()
 	return true, err
+}
+
+// insist begins a transaction without a role's own timeouts, and runs sql in it. Those timeouts apply until they are
+// reset, and may be shorter than a busy server needs for that.
+func insist(ctx context.Context, pg *pgconn.PgConn, sql string) ([]*pgconn.Result, error) {
+	sql = "BEGIN; " + unhurried(major(pg.ParameterStatus("server_version"))) + "; " + sql
+	results, err := pg.Exec(ctx, sql).ReadAll()
+	for tries := 0; tries < patience && hurried(ctx, err); tries++ {
+		if _, err = pg.Exec(ctx, "ROLLBACK").ReadAll(); err != nil {
+			return nil, fmt.Errorf("%w: %w", errHurried, err) // a tiny idle_in_transaction_session_timeout was faster
+		}
+		results, err = pg.Exec(ctx, sql).ReadAll()
+	}
+	return results, err
 }
 
 // unhurried resets a role's own timeouts, before the other settings are made.
