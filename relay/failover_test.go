@@ -138,10 +138,14 @@ func failOverWithCallsInFlight(t *testing.T, bin postgres.Binaries, way func(p p
 	eventually(t, standby, map[machine.State]int{machine.Accepted: before})
 	slot := r.config.Replication.Slot
 	if bin.Major >= 17 {
-		// The standby checks at most every half minute, and keeps the slot once the primary's has moved past where it
-		// began itself.
+		// The standby keeps the slot once the primary's has moved past where its own began, which may be after the last
+		// item. An idle relay confirms nothing by itself, and the standby looks only every half minute unless it is woken.
 		pgtest.Eventually(t, 3*patience, func() (err error) {
 			execute(t, p.primary.URL("postgres"), `SELECT pg_log_standby_snapshot()`)
+			if err := r.counter.Flush(t.Context()); err != nil {
+				return err
+			}
+			execute(t, p.standby.URL("postgres"), `SELECT pg_reload_conf()`)
 			var synced bool
 			err = standby.QueryRow(t.Context(), `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND synced AND NOT temporary)`, slot).Scan(&synced)
 			if err == nil && !synced {
