@@ -1,43 +1,50 @@
 package docs
 
 import (
+	"go/parser"
+	"go/token"
 	"os"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
 
-// room finds a line of the tree in layout.md: two spaces for each level, a folder, what it is for.
-var room = regexp.MustCompile(`(?m)^((?:  )*)(\S+)/ +\S`)
-
-// layout.md has every folder with Go files, and no folder that doesn't exist.
+// architecture.md lists every top-level folder with Go files and no other, and leaves the rest to package comments.
 func TestLayoutIsComplete(t *testing.T) {
-	text, err := os.ReadFile("layout.md")
+	text, err := os.ReadFile("architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, tree, _ := strings.Cut(string(text), "```\n")
-	tree, _, _ = strings.Cut(tree, "```\n")
-	var listed, above []string
-	for _, line := range room.FindAllStringSubmatch(tree, -1) {
-		level := min(len(line[1])/2, len(above))
-		above = append(above[:level], line[2])
-		folder := path.Join(above...)
-		if info, err := os.Stat(path.Join(root, folder)); err != nil || !info.IsDir() {
-			t.Errorf("there is no folder %s", folder)
+	_, table, _ := strings.Cut(string(text), "\n| folders |")
+	table, _, _ = strings.Cut(table, "\n\n")
+	listed := map[string]bool{".": true}
+	for _, cell := range regexp.MustCompile(`(?m)^\|[^|]*`).FindAllString(table, -1) {
+		for _, found := range inCode.FindAllStringSubmatch(cell, -1) {
+			listed[found[1]] = true
+			if info, err := os.Stat(path.Join(root, found[1])); err != nil || !info.IsDir() {
+				t.Errorf("there is no folder %s", found[1])
+			}
 		}
-		listed = append(listed, folder)
 	}
-	missing := map[string]bool{}
-	files(t, ".go", func(name string, _ []byte) error {
-		if folder := path.Dir(name); !slices.Contains(listed, folder) && !strings.Contains(name, "testdata/") {
-			missing[folder] = true
+	explained := map[string]bool{}
+	files(t, ".go", func(name string, text []byte) error {
+		if strings.Contains(name, "testdata/") {
+			return nil
 		}
-		return nil
+		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.PackageClauseOnly|parser.ParseComments)
+		if err == nil {
+			explained[path.Dir(name)] = explained[path.Dir(name)] || file.Doc != nil
+		}
+		return err
 	})
-	for folder := range missing {
-		t.Errorf("layout.md lacks %s", folder)
+	top := regexp.MustCompile(`^(internal/)?[^/]+`)
+	for folder, has := range explained {
+		if !listed[top.FindString(folder)] {
+			t.Errorf("architecture.md lacks %s", top.FindString(folder))
+		}
+		if !has {
+			t.Errorf("%s has no package comment", folder)
+		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// grants is the one source of all privileges. docs/roles.md quotes it, and privileges.txt is its effect.
+// grants is the one source of all privileges. docs/roles.md links to it, and privileges.txt is its effect.
 //
 //go:embed grants.txt
 var grants string

@@ -106,10 +106,10 @@ func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	found := map[string]bool{}
 	for _, path := range []string{
-		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/commands.md", "docs/configuration.md", "docs/deployment.md",
+		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/configuration.md", "docs/deployment.md",
 		"docs/failover.md", "docs/fix-items.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
-		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md", "docs/scheduled-jobs.md",
-		"docs/slot.md", "docs/troubleshooting.md",
+		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md",
+		"docs/slot.md", "docs/troubleshooting.md", "internal/app/config/reference.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {

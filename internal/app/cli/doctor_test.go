@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -166,16 +164,8 @@ var ingesting = []string{"--set", "usage.ingest.listen=127.0.0.1:1", "--set", "u
 // The privileges that docs/roles.md names are enough for the relay, and doctor says so.
 func TestDoctorTakesTheDocumentedRoles(t *testing.T) {
 	t.Parallel()
-	documented := repository + "/docs/roles.md"
-	text, err := os.ReadFile(documented)
-	if err != nil {
-		t.Fatal(err)
-	}
 	c, db := onDatabase(t)
-	grants := regexp.MustCompile(`(?m)^GRANT .* TO weir_relay;`).FindAllString(string(text), -1)
-	if len(grants) < 8 {
-		t.Fatalf("found few grants in %s: %q", documented, grants)
-	}
+	grants := documentedGrants(t, repository+"/docs/roles.md")
 	role := db.Name() + "_relay"
 	db.Exec(t, `CREATE ROLE `+role+` LOGIN REPLICATION PASSWORD 'secret'`)
 	t.Cleanup(func() {

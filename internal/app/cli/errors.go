@@ -58,7 +58,7 @@ const (
 	exitFindings = 3
 )
 
-// exitCodes is the one table of exit codes, for the help, the manual and docs/commands.md.
+// exitCodes is the one table of exit codes, for the help and the manual pages.
 var exitCodes = [...]string{
 	exitOK:       "success; also a preview, which changes nothing",
 	exitFailed:   "failure, such as an unreachable database or an expired preview",

@@ -131,6 +131,6 @@ func TestCompletionManualAndExitCodes(t *testing.T) {
 	has(dir+"/weir-reconcile-list.1", "--resolved")
 	for code, meaning := range exitCodes {
 		has(dir+"/weir.1", fmt.Sprintf("\n  %d  %s\n", code, meaning))
-		has(repository+"/docs/commands.md", fmt.Sprintf("| %d | %s |", code, meaning))
+		c.run("--help").wants(exitOK, fmt.Sprintf("%d  %s", code, meaning))
 	}
 }

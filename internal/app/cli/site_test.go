@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -96,9 +97,14 @@ func positive(metrics, series string) bool {
 	return value != nil && value[1] != "0"
 }
 
-// documentedGrants are the privileges that docs/roles.md gives a relay's role.
-func documentedGrants(t *testing.T, file string) []string {
+// documentedGrants are the privileges of a relay's role, from the file that the page about roles links to.
+func documentedGrants(t *testing.T, page string) []string {
 	t.Helper()
+	const link = "../migrations/grants.txt"
+	if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), "("+link+")") {
+		t.Fatalf("%s doesn't link to %s (%v)", page, link, err)
+	}
+	file := filepath.Join(filepath.Dir(page), link)
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func TestSubscriptionSteps(t *testing.T) {
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "labels"}}})
 	listen := "127.0.0.1:" + freePort(t)
 	s := newShell(t, append(c.env, "WEIR_DATABASE_URL="+as("weir_relay"), "WEIR_DATABASE_REPLICATION_URL="+as("weir_stream"), "WEIR_HTTP_LISTEN="+listen)...)
-	roles := blocks(t, repository+"/docs/roles.md", "## Privileges")[0].text
+	roles := blocks(t, repository+"/docs/roles.md", "## Privileges")[0].text + migrations.Roles{Producer: "app"}.SQL()
 	script := "set -e\ntrap 'kill $(jobs -p); wait' EXIT\n" + psql(strings.ReplaceAll(roles, "'…'", "'a-long-secret'"))
 	for _, step := range blocks(t, page, "## From a table to its items") {
 		switch step.language {

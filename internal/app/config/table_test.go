@@ -18,14 +18,28 @@ import (
 // Row describes one setting.
 type Row struct{ Path, Variable, Default, Meaning string }
 
-// Table is the output of weir config reference.
+// group finds the part of a setting's path that is the heading of its table.
+var group = regexp.MustCompile(`^(lanes\.<lane>\.\w+|lanes\.<lane>|usage\.meters\.<meter>|usage\.ingest|http\.console|\w+)(\.|$)`)
+
+// Table is the output of weir config reference, and the manual's list of settings.
 func Table(rows []Row) string {
-	var b strings.Builder
-	b.WriteString("| Key | Environment | Default | Meaning |\n| --- | --- | --- | --- |\n")
+	var headings []string
+	tables := map[string]string{}
 	for _, r := range rows {
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", code(r.Path), code(r.Variable), code(r.Default), r.Meaning)
+		heading := group.FindStringSubmatch(r.Path)[1]
+		if heading == r.Path && strings.HasPrefix(heading, "lanes.") {
+			heading = "lanes.<lane>"
+		}
+		if tables[heading] == "" {
+			headings = append(headings, heading)
+		}
+		tables[heading] += fmt.Sprintf("| %s | %s | %s | %s |\n", code(r.Path), code(r.Variable), code(r.Default), r.Meaning)
 	}
-	return b.String()
+	page := "# Settings\n"
+	for _, heading := range headings {
+		page += "\n## " + code(heading) + "\n\n| Key | Environment | Default | Meaning |\n| --- | --- | --- | --- |\n" + tables[heading]
+	}
+	return page
 }
 
 func code(s string) string {

@@ -26,7 +26,7 @@ import (
 
 //go:generate go test -run TestMetricsReference -update .
 
-var update = flag.Bool("update", false, "write the lists of docs/metrics.md")
+var update = flag.Bool("update", false, "write the table of docs/metrics.md")
 
 // docs/metrics.md lists exactly the metrics that a relay registers.
 func TestMetricsReference(t *testing.T) {
@@ -136,15 +136,5 @@ func metricsPage(t *testing.T, registry *prometheus.Registry) string {
 		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", name, kind, help))
 	}
 	slices.Sort(rows)
-	page := "\n| metric | type | meaning |\n| --- | --- | --- |\n" + strings.Join(slices.Compact(rows), "") + "\n## Deprecated names\n\n"
-	for _, old := range deprecatedMetrics {
-		successor := "`" + old.from + "`"
-		if old.value != "" {
-			successor = fmt.Sprintf("`%s{%s=%q}`", old.from, old.label, old.value)
-		} else if old.label != "" {
-			successor = "the sum of " + successor + " over `" + old.label + "`"
-		}
-		page += fmt.Sprintf("- `%s` is %s\n", old.name, successor)
-	}
-	return page
+	return "\n| metric | type | meaning |\n| --- | --- | --- |\n" + strings.Join(slices.Compact(rows), "")
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The roles are those of docs/roles.md, with the privileges listed there, and the schema's owner. None of them is a
+// The roles are those of docs/roles.md, with the grants that it links to, and the schema's owner. None of them is a
 // superuser; only the harness is.
 const (
 	ownerRole    = "weir_owner"
@@ -24,7 +24,7 @@ const (
 // the current text.
 type pages struct {
 	roles  string // docs/roles.md: creates the roles, once for a server
-	grants string // and gives them their privileges, in each database
+	grants string // migrations/grants.txt: gives them their privileges, in each database
 	insert string // README.md: $1 is the tenant, $2 the subject_ref, $3 the payload
 }
 
@@ -56,6 +56,11 @@ func readPages(sources string) (p pages, err error) {
 		p.insert = value.ReplaceAllLiteralString(p.insert, here)
 	}
 	privileges, err := block(filepath.Join(sources, "docs", "roles.md"), "CREATE ROLE "+relayRole)
+	if err != nil {
+		return p, err
+	}
+	grants, err := os.ReadFile(filepath.Join(sources, "migrations", "grants.txt"))
+	privileges += strings.ReplaceAll(string(grants), "TO weir_producer;", "TO "+producerRole+";")
 	p.roles = "CREATE ROLE " + ownerRole + " LOGIN PASSWORD '" + rolePassword + "';"
 	for statement := range strings.SplitAfterSeq(comment.ReplaceAllString(privileges, ""), ";") {
 		statement = strings.TrimSpace(strings.ReplaceAll(statement, "'…'", "'"+rolePassword+"'"))

@@ -1,0 +1,19 @@
+# With DBI: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+
+use JSON::PP;
+
+sub finish {
+    my ($db, $tenant, $id, $payload) = @_;
+    local $db->{RaiseError} = 1;
+    $db->begin_work;
+    eval {
+        $db->do('UPDATE jobs SET done = true WHERE id = ?', undef, $id);
+        $db->do(q{SELECT weir.enqueue(?, ?, 'live', '1', ?)}, undef,
+            $tenant, "job:$id", JSON::PP->new->encode($payload));
+        $db->commit;
+    } or do {
+        my $error = $@;
+        $db->rollback;
+        die $error;
+    };
+}

@@ -1,0 +1,12 @@
+// With Drizzle: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// The cast through text keeps a driver from encoding the JSON a second time.
+
+import { eq, sql } from "drizzle-orm"
+
+async function finish(db, tenant, id, payload) {
+  await db.transaction(async (tx) => {
+    await tx.update(jobs).set({ done: true }).where(eq(jobs.id, id))
+    await tx.execute(sql`
+      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', '1', ${JSON.stringify(payload)}::text::jsonb)`)
+  })
+}

@@ -1,0 +1,9 @@
+// With Prisma: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+
+async function finish(prisma, tenant, id, payload) {
+  await prisma.$transaction(async (tx) => {
+    await tx.job.update({ where: { id }, data: { done: true } })
+    await tx.$queryRaw`
+      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', '1', ${JSON.stringify(payload)}::text::jsonb)`
+  })
+}
