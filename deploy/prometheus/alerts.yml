@@ -2,6 +2,7 @@
 # Every expression aggregates over the relays of one database. A metric is absent while its value is unknown, so
 # weir_trouble shows that the database doesn't respond. Alerts that wait for a day bridge such gaps, and restarts.
 # Each alert has a test in alerts_test.yml, and a section in docs/runbook.md.
+# A description names only the first step: the runbook has the procedure.
 groups:
   - name: weir-items
     rules:
@@ -12,10 +13,7 @@ groups:
         annotations:
           summary: '{{ $value }} items of {{ $labels.exporter }} may or may not be billed'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiruncertain
-          description: >-
-            weir doesn't resend them, since that could bill them twice. `weir recover` shows what the provider's sums
-            prove. If they prove nothing for an item, look it up at the provider, then run
-            `weir recover ID --as accepted`, rejected or pending.
+          description: '`weir recover` shows what the provider''s sums prove.'
 
       - alert: WeirAttention
         expr: sum by (exporter) (max by (exporter, state) (weir_attention_items)) > 0
@@ -24,10 +22,7 @@ groups:
         annotations:
           summary: '{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed, or nobody knows'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirattention
-          description: >-
-            `weir list --attention` lists them, and `weir show ID` says why and what to do: `weir recover` for
-            uncertain items, `weir requeue ID` for quarantined ones after you have fixed the cause, `weir abandon ID`
-            for items that must never be sent.
+          description: '`weir queue` counts them by reason, with the fix for each.'
 
       - alert: WeirBlocked
         expr: max by (exporter, step) (weir_trouble{step!~"stream|checkpoint|relays|attend|schema|clock"}) > 0
@@ -36,10 +31,7 @@ groups:
         annotations:
           summary: 'items wait because a relay fails at the step {{ $labels.step }} of its work with the database'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirblocked
-          description: >-
-            `weir status` and the relay's log quote the server. `weir doctor` tries every step and says how to fix it.
-            The relay sends the items as soon as the step works again. At the step commit, a synchronous standby is
-            gone, and producers wait too.
+          description: '`weir doctor` tries every step, and says how to fix it.'
 
       - alert: WeirHindered
         expr: max by (step) (weir_trouble{step=~"stream|checkpoint|relays|attend"}) > 0
@@ -48,11 +40,7 @@ groups:
         annotations:
           summary: 'a relay fails at the step {{ $labels.step }} of its work with the database; this alone stops no items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhindered
-          description: >-
-            If WeirBlocked fires too, fix that first: it is the likely cause. stream: the relay can't read the WAL and
-            finds items by polling. checkpoint: the server keeps WAL, and the disk fills. relays, attend: weir
-            can't record which relays are at work, which it needs after a failover or a restore. `weir doctor` says
-            how to fix it.
+          description: '`weir doctor` says how to fix it.'
 
       - alert: WeirSchema
         expr: max(weir_trouble{step="schema"}) > 0
@@ -61,9 +49,7 @@ groups:
         annotations:
           summary: 'weir''s schema lacks an index, a trigger or another object: producers'' inserts may fail'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirschema
-          description: >-
-            `weir doctor` names what somebody has dropped, and `weir migrate up` prints the statements that restore
-            it.
+          description: '`weir doctor` names what is missing.'
 
       - alert: WeirClock
         expr: max(weir_trouble{step="clock"}) > 0
@@ -72,8 +58,7 @@ groups:
         annotations:
           summary: 'the database''s clock differs from the provider''s: usage waits, or is billed in the wrong hour'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirclock
-          description: >-
-            `weir status` says by how much. Set the clock of the database's server, and run a time service there.
+          description: '`weir status` says by how much.'
 
       - alert: WeirAway
         expr: max(weir_sending_disabled) > 0
@@ -82,10 +67,7 @@ groups:
         annotations:
           summary: 'a relay sends nothing: its database is a copy whose original may be alive'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraway
-          description: >-
-            This is expected after a restore or a cutover, and right if somebody has cloned the database. `weir adopt`
-            says what kind of copy it is, and prints the command that makes it weir's home. Run that command only if
-            the copy replaces the original.
+          description: '`weir adopt` says what kind of copy it is. Adopt it only if it replaces the original.'
 
       - alert: WeirHalves
         expr: max by (missing) (weir_incomplete_items) > 0
@@ -94,10 +76,7 @@ groups:
         annotations:
           summary: '{{ $value }} items lack their {{ $labels.missing }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhalves
-          description: >-
-            A subscription, a restore or a replica's session added or deleted rows past the triggers of weir.outbox.
-            weir never sends an item without a delivery. `weir mend` shows how many items are affected, and the
-            command that fixes them.
+          description: '`weir mend` shows how many items are affected, and how to repair them.'
 
       - alert: WeirUnserved
         expr: max(weir_unserved_lanes) > 0
@@ -106,9 +85,7 @@ groups:
         annotations:
           summary: 'nobody sends the items of {{ $value }} lanes: no relay has these lanes'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunserved
-          description: >-
-            `weir status` names the lanes. Either a producer has misspelt the column exporter, or a relay's
-            configuration lacks the lane.
+          description: '`weir status` names the lanes.'
 
       - alert: WeirBehind
         expr: max by (exporter) (weir_oldest_open_age_seconds) > 300
@@ -117,10 +94,7 @@ groups:
         annotations:
           summary: 'the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirbehind
-          description: >-
-            Check whether the lane is paused (weir_lane_paused), the provider is slow
-            (weir_delivery_duration_seconds), or the relay is at its rate limit (weir_rate_limit_wait_seconds_total).
-            `weir status` and the relay's log say more.
+          description: '`weir status` shows what waits.'
 
       - alert: WeirFallingBehind
         expr: >-
@@ -140,9 +114,7 @@ groups:
         annotations:
           summary: 'the lane {{ $labels.exporter }} has been paused for 10 minutes: {{ $labels.reason }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlanepaused
-          description: >-
-            The lane probes with one item at a time and continues by itself; items lose no attempts. Check the
-            provider's status page and the network in between.
+          description: 'The lane continues by itself. Check the provider''s status page and the network in between.'
 
       - alert: WeirLineHalted
         expr: max by (exporter) (weir_lane_paused{reason="halted"}) > 0
@@ -151,9 +123,7 @@ groups:
         annotations:
           summary: 'the lane {{ $labels.exporter }} has stopped behind an item that needs a person'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlinehalted
-          description: >-
-            The lane is ordered by stop_the_line, so nothing is sent until the item is settled. `weir status` names it,
-            and `weir show ID` says what to do.
+          description: '`weir status` names the item, and `weir show ID` says what to do.'
 
       - alert: WeirIsolated
         expr: max by (exporter) (weir_isolated_keys) > 0
@@ -162,9 +132,7 @@ groups:
         annotations:
           summary: 'the provider fails on the items of {{ $value }} customers of {{ $labels.exporter }}; all others go out'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirisolated
-          description: >-
-            Their items wait and keep their attempts, and weir probes with single ones. `weir status` names the
-            customers and the latest failure: ask the provider about them.
+          description: '`weir status` names the customers: ask the provider about them.'
 
       - alert: WeirSentElsewhere
         expr: sum by (exporter) (increase(weir_sent_elsewhere_total[1h])) > 0
@@ -172,9 +140,7 @@ groups:
         annotations:
           summary: 'a copy of the database is alive, and bills the same usage of {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsentelsewhere
-          description: >-
-            The provider had items before any relay of this database sent them, so a relay on a clone or a restored
-            backup uses the same key. Stop it, or give each configuration its own `home`.
+          description: 'A relay on a clone or a restored backup uses the same key. Stop it.'
 
       - alert: WeirLaneUnauthorized
         expr: max by (exporter) (weir_lane_paused{reason="unauthorized"}) > 0
@@ -183,9 +149,7 @@ groups:
         annotations:
           summary: 'the provider refuses the key of the lane {{ $labels.exporter }}: nothing is sent'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlaneunauthorized
-          description: >-
-            Somebody may have rolled the key or restricted it too far. Give the relay another key: it then sends the
-            waiting items. `weir doctor` checks the key.
+          description: '`weir doctor` shows the provider''s answer.'
 
       - alert: WeirWrongMode
         expr: max by (exporter) (weir_stripe_mode_mismatches_total) > 0
@@ -210,9 +174,7 @@ groups:
         annotations:
           summary: 'outcomes of {{ $labels.exporter }} arrived after their lease had ended'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirstalewrites
-          description: >-
-            The fence refused them, so the tables are right, but items were sent again. Either a relay was frozen, or
-            a send takes longer than policy.lease.
+          description: 'Look for a relay that was frozen or short of CPU, or for sends that outlast policy.lease.'
 
   - name: weir-relay
     rules:
@@ -241,9 +203,7 @@ groups:
         annotations:
           summary: 'the gauges of items are off by {{ $value }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircountsdrift
-          description: >-
-            Only the gauges are wrong: the tables decide about items. If nobody changed weir.deliveries by hand,
-            please report it.
+          description: 'No item is affected. Find out who has changed weir.deliveries by hand.'
 
       - alert: WeirCheckpointStuck
         # If there is nothing to count, the relay writes the checkpoint once in 16 MiB of WAL, however long that takes.
@@ -265,9 +225,7 @@ groups:
         annotations:
           summary: 'the slot keeps {{ $value | humanize1024 }}B of WAL on the server''s disk'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotretainslog
-          description: >-
-            The relay reads too slowly or not at all (weir_replication_lag_bytes). `weir slot status` shows the slot.
-            Dropping it loses no item: relays poll until they have created another slot.
+          description: 'Look at the server''s free disk first. `weir slot status` shows the slot.'
 
       - alert: WeirSlotForgotten
         expr: max by (slot) (weir_forgotten_slot_retained_bytes) > 0
@@ -276,9 +234,7 @@ groups:
         annotations:
           summary: 'nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of WAL for it'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotforgotten
-          description: >-
-            A relay seems to have created it under another replication.slot. `weir slot status` shows it, with the
-            command that drops it. Until then, it keeps WAL until the disk is full.
+          description: '`weir slot status` prints the command that drops it.'
 
       - alert: WeirSlotAtRisk
         expr: max by (status) (weir_slot_wal_status{status=~"unreserved|lost"}) > 0
@@ -286,9 +242,7 @@ groups:
         annotations:
           summary: 'the slot is {{ $labels.status }}: the server has removed WAL that the slot needs, or is about to'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotatrisk
-          description: >-
-            The relay creates another slot and sweeps the table, so no item is lost. Raise max_slot_wal_keep_size if
-            it happens again.
+          description: 'The relay creates another slot, and no item is lost.'
 
       - alert: WeirSlotRecreated
         expr: sum by (reason) (increase(weir_slot_recreations_total[1h])) > 0
@@ -296,9 +250,7 @@ groups:
         annotations:
           summary: 'the relay created a new slot: {{ $labels.reason }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotrecreated
-          description: >-
-            This is expected after a failover or a restore. Otherwise, find out who dropped the slot or why it was
-            lost.
+          description: 'This is expected after a failover or a restore.'
 
   - name: weir-reconcile
     rules:

@@ -109,7 +109,7 @@ func TestDocumentedCommands(t *testing.T) {
 		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/configuration.md", "docs/deployment.md",
 		"docs/failover.md", "docs/fix-items.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
 		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md",
-		"docs/slot.md", "docs/troubleshooting.md", "internal/app/config/reference.md",
+		"docs/slot.md", "internal/app/config/reference.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {

@@ -29,7 +29,7 @@ type standstill struct {
 	status string // words of weir status
 }
 
-// Nothing stands still in silence. The table in docs/troubleshooting.md is made of this one.
+// Nothing stands still in silence.
 var standstills = []standstill{
 	{"row security on weir's tables", []string{`ALTER TABLE weir.deliveries ENABLE ROW LEVEL SECURITY`},
 		"rehearsal: row-level security policy", "row-level security policy", "row security would hide items", `weir_trouble{exporter="",step="look"}`, "(step look) has failed"},
@@ -141,44 +141,6 @@ func lowercase(t *testing.T, path string, value any) {
 			}
 			lowercase(t, path+"."+key, one)
 		}
-	}
-}
-
-// The table in docs/troubleshooting.md is the one above.
-func TestStandstillsAreDocumented(t *testing.T) {
-	t.Parallel()
-	text, err := os.ReadFile(repository + "/docs/troubleshooting.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var table strings.Builder
-	table.WriteString("| what is wrong | `weir doctor` says | the relay's log says | `/healthz` | step |\n|---|---|---|---|---|\n")
-	code := func(s string) string {
-		if s == "" {
-			return "–"
-		}
-		return "`" + s + "`"
-	}
-	for _, s := range standstills {
-		health := "ok"
-		if s.health != "" {
-			health = "503"
-		}
-		_, step, _ := strings.Cut(strings.TrimSuffix(s.metric, `"}`), `step="`)
-		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s |\n", s.what, code(s.doctor), code(s.log), health, code(step))
-	}
-	const begin, end = "<!-- standstills -->\n", "<!-- end -->"
-	before, rest, _ := strings.Cut(string(text), begin)
-	was, after, found := strings.Cut(rest, end)
-	if !found {
-		t.Fatal("docs/troubleshooting.md has no place for the table")
-	}
-	if *rewrite {
-		if err := os.WriteFile(repository+"/docs/troubleshooting.md", []byte(before+begin+table.String()+end+after), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if was != table.String() {
-		t.Errorf("docs/troubleshooting.md has another table (go test -rewrite accepts this one):\n%s", table.String())
 	}
 }
 
