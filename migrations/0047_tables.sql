@@ -27,10 +27,10 @@ CREATE TABLE IF NOT EXISTS weir.views (
 CREATE TABLE IF NOT EXISTS weir.escaped_rows (
     view      text COLLATE "C" NOT NULL,
     id        bigint GENERATED ALWAYS AS IDENTITY,
-    what      text NOT NULL CHECK (what IN ('copied', 'changed', 'deleted', 'renewed')),
+    what      text NOT NULL CHECK (what IN ('copied', 'changed', 'deleted', 'renewed', 'lost')),
     relation  regclass NOT NULL,
     mark      xid8 NOT NULL,                                -- of a renewed row: the one that it had
-    data      jsonb NOT NULL,                               -- the row
+    data      jsonb NOT NULL,                               -- the row; of lost rows, their number
     was       jsonb,                                        -- the row before the change
     certain   boolean NOT NULL DEFAULT false,               -- false: the cursor's next move decides whether it was missed
     noted_by  xid8 NOT NULL DEFAULT pg_current_xact_id(),
@@ -38,6 +38,18 @@ CREATE TABLE IF NOT EXISTS weir.escaped_rows (
     PRIMARY KEY (view, id)
 );
 CREATE INDEX IF NOT EXISTS escaped_rows_open_idx ON weir.escaped_rows (view, mark) WHERE NOT certain;
+
+-- What the statements of an application have done to the number of its rows that wait for a cursor. The pass that takes
+-- a mark must find that many rows with it: so weir learns of rows that vanish without a trigger, as in a DROP TABLE.
+CREATE TABLE IF NOT EXISTS weir.receipts (
+    view    text COLLATE "C" NOT NULL,
+    mark    xid8 NOT NULL,
+    id      bigint GENERATED ALWAYS AS IDENTITY,
+    rows    bigint NOT NULL, -- how many more rows have the mark
+    removed bigint[],        -- weir.digest of the counted rows that the mark's transaction has deleted
+    PRIMARY KEY (view, mark, id)
+);
+CREATE INDEX IF NOT EXISTS receipts_removed_idx ON weir.receipts (view) WHERE rows <= 0;
 
 -- Returns the cursor of a view.
 CREATE OR REPLACE FUNCTION weir.counted(view text) RETURNS pg_snapshot
@@ -57,13 +69,14 @@ SELECT format('(%1$I > ''0'' AND (%1$I >= %2$L OR %1$I = ANY (%3$L)))', mark, pg
 $$;
 
 -- Lists the tables whose marks a view reads, with their partitions and children. A top table inherits no row triggers
--- from another one of them. columns are those that the view reads of the table or its parent.
-CREATE OR REPLACE FUNCTION weir.tables_behind(view text, mark name) RETURNS TABLE (id regclass, name text, top boolean, columns name[])
+-- from another one of them. columns are those that the view reads of the table or its parent. secured is the same in all
+-- rows: a table, perhaps a joined one, of which row security may hide rows from the view.
+CREATE OR REPLACE FUNCTION weir.tables_behind(view text, mark name) RETURNS TABLE (id regclass, name text, top boolean, columns name[], secured regclass)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-WITH RECURSIVE reads (id, number) AS (
-    SELECT to_regclass(format('weir.%I', view))::oid, 0
+WITH RECURSIVE reads (id, number, through) AS (
+    SELECT to_regclass(format('weir.%I', view))::oid, 0, 0::oid
      UNION
-    SELECT d.refobjid, d.refobjsubid
+    SELECT d.refobjid, d.refobjsubid, r.id
       FROM reads r
       JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
       JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
@@ -77,7 +90,16 @@ WITH RECURSIVE reads (id, number) AS (
     SELECT i.inhrelid, m.columns FROM marked m JOIN pg_inherits i ON i.inhparent = m.id
 )
 SELECT c.oid::regclass, c.oid::regclass::text,
-       NOT (c.relispartition AND EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid AND inhparent IN (SELECT id FROM marked))), m.columns
+       NOT (c.relispartition AND EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid AND inhparent IN (SELECT id FROM marked))), m.columns,
+       (SELECT min(t.oid)::regclass
+          FROM reads r
+          JOIN pg_class t ON t.oid = r.id AND t.relrowsecurity
+          JOIN pg_class v ON v.oid = r.through
+          JOIN pg_roles u ON u.rolname = CASE WHEN v.reloptions::text ~* 'security_invoker=(t|on|y|1)' THEN session_user ELSE pg_get_userbyid(v.relowner) END
+         WHERE NOT (u.rolsuper OR u.rolbypassrls OR pg_has_role(u.oid, t.relowner, 'USAGE') AND NOT t.relforcerowsecurity)
+           AND (SELECT bool_and(polpermissive) AND bool_or(pg_get_expr(polqual, polrelid) = 'true')
+                  FROM pg_policy, unnest(polroles) grantee
+                 WHERE polrelid = t.oid AND polcmd IN ('r', '*') AND (grantee = 0 OR pg_has_role(u.oid, grantee, 'USAGE'))) IS NOT TRUE)
   FROM marked m
   JOIN pg_class c ON c.oid = m.id AND c.relkind IN ('r', 'p')
 $$;
@@ -120,23 +142,16 @@ SELECT coalesce((SELECT regexp_replace(substring(pg_get_triggerdef(id) FROM 'CAS
  WHERE v.view = final_of.view AND v.final IS NOT NULL
 $$;
 
--- Returns a table of a view that has final rows with the mark 1, or NULL. They became final without weir's trigger.
-CREATE OR REPLACE FUNCTION weir.unmarked(view text, mark name) RETURNS regclass
-LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off AS $$
-DECLARE
-    final text := weir.final_of(view);
-    t     regclass;
-    stuck boolean;
+-- Returns SQL for a hash of the columns that a view reads of a table, without the mark. No time zone changes the hash.
+CREATE OR REPLACE FUNCTION weir.digest(view text, relation regclass) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    FOR t IN SELECT id FROM weir.tables_behind(view, mark) WHERE top AND final IS NOT NULL LOOP
-        EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE %I = ''1'' AND (%s))', t, mark, final) INTO stuck;
-        IF stuck THEN
-            RETURN t;
-        END IF;
-    END LOOP;
-    RETURN NULL;
-EXCEPTION WHEN insufficient_privilege THEN
-    RETURN NULL;
+    RETURN (SELECT format('hash_record_extended(ROW(%s ROW(%s)::text), 0)', string_agg(format('%I,', attname), '' ORDER BY attname) FILTER (WHERE timed),
+                          string_agg(quote_ident(attname), ', ' ORDER BY attname) FILTER (WHERE NOT timed))
+              FROM weir.views v
+              JOIN pg_attribute ON attrelid = relation AND attnum > 0 AND attname = ANY (v.columns) AND attname <> v.mark
+             CROSS JOIN LATERAL (SELECT atttypid = ANY ('{date, timestamp, timestamptz}'::regtype[])) t (timed)
+             WHERE v.view = digest.view);
 END
 $$;
 
@@ -147,18 +162,23 @@ CREATE OR REPLACE FUNCTION weir.hidden_rows(view text, counted pg_snapshot) RETU
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off AS $$
 DECLARE
     known  weir.views := (SELECT v FROM weir.views v WHERE v.view = hidden_rows.view);
-    behind regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark));
+    behind regclass[];
+    joined regclass[];
     other  regclass;
     hidden boolean;
     unlike boolean := false;
     moved  timestamptz;
-    joined regclass[] := ARRAY(SELECT unnest(behind) EXCEPT SELECT unnest(known.tables));
+    movers xid8[];
+    again  text;
     shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
     copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''0'' in %s, '
                             'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
 BEGIN
-    IF behind = '{}' THEN
+    SELECT array_agg(id), array_agg(id) FILTER (WHERE id <> ALL (known.tables)), min(secured) INTO behind, joined, other FROM weir.tables_behind(view, known.mark);
+    IF behind IS NULL THEN
         RETURN NULL; -- the view is gone, which stops the cursor anyway
+    ELSIF other IS NOT NULL AND known.guarded THEN
+        RETURN format('row security may hide rows of %s from the view, so all rows wait: give the view''s owner BYPASSRLS, or a policy FOR SELECT USING (true)', other);
     END IF;
     SELECT c.oid INTO other
       FROM unnest(known.names) name
@@ -214,6 +234,19 @@ BEGIN
             NULL;
         END;
     END IF;
+    movers := ARRAY(SELECT DISTINCT mark FROM weir.receipts r WHERE r.view = hidden_rows.view AND rows <= 0 AND removed IS NOT NULL
+                       AND EXISTS (SELECT FROM weir.receipts i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
+    IF movers <> '{}' THEN
+        FOR other IN SELECT id FROM weir.tables_behind(view, known.mark) WHERE top AND has_table_privilege(id, 'SELECT') AND NOT row_security_active(id) LOOP
+            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.receipts WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
+            EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
+            IF hidden THEN
+                RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''0''), '
+                              'run UPDATE %s SET weir_xact = ''0'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
+                              (SELECT min(m) FROM unnest(movers) m), (SELECT max(m) FROM unnest(movers) m), again);
+            END IF;
+        END LOOP;
+    END IF;
     IF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = hidden_rows.view AND NOT certain AND what = 'renewed' AND pg_visible_in_snapshot(mark, counted)) THEN
         RETURN format('counted rows got a new weir_xact and would count twice, so all rows wait: leave that column out of upserts, and run SELECT weir.bill_escaped(%L, ''renewed'')', view);
     END IF;
@@ -225,49 +258,71 @@ END
 $$;
 
 -- Says which rows of a view's tables aren't billed or may not be (problem), and which writes weir doesn't see (unwatched).
--- Each is '', or ends with a colon and what to do. If all new rows were deleted, no cursor moves to make that certain.
+-- Each is '', or ends with a colon and what to do. It doesn't wait for a pass to be certain of a deleted row.
 CREATE OR REPLACE FUNCTION weir.view_problem(view text) RETURNS TABLE (problem text, unwatched text)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-SELECT coalesce(
-       weir.hidden_rows(v.view, counted),
-       (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
-               || '): weir.escaped_rows has the rows; bill or dismiss them, as docs/tables.md shows'
-          FROM (SELECT what, count(*) AS n
-                  FROM weir.escaped_rows e
-                 WHERE e.view = v.view
-                   AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
-                                             ELSE pg_visible_in_snapshot(mark, counted) END)
-                 GROUP BY what) e),
-       weir.unmarked(v.view, v.mark)::text || ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix,
-       CASE WHEN v.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
-            WHEN v.guarded AND bare.written THEN format('the partition %s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s', bare.name, fix)
-            WHEN v.guarded IS NULL AND (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(v.tables) t) NOT IN (0, v.writes)
-            THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or weir.unguard to accept that', bare.name, fix)
-            ELSE '' END),
-       CASE WHEN bare.top THEN format('without weir''s triggers, rows of %s that are copied, changed or deleted early go unbilled and unnoticed: %s', bare.name, fix)
-            WHEN NOT bare.top THEN format('%s is newer than weir''s triggers, so weir doesn''t check statements that name this partition: %s', bare.name, fix)
-            ELSE coalesce((SELECT format('weir doesn''t check statements that name %s, the parent of its table: point the view at the parent, and %s', inhparent::regclass, fix)
-                             FROM pg_inherits WHERE inhrelid = ANY (v.tables) AND inhparent <> ALL (v.tables) LIMIT 1), '') END
-  FROM (SELECT) one
-  LEFT JOIN weir.views v ON v.view = view_problem.view
- CROSS JOIN weir.counted(v.view) counted
- CROSS JOIN format('run SELECT weir.guard(%L)', v.view) fix
-  LEFT JOIN LATERAL (
-       SELECT b.name, b.top, pg_stat_get_tuples_updated(b.id) + pg_stat_get_tuples_deleted(b.id) > 0 AS written
-         FROM weir.tables_behind(v.view, v.mark) b
-         LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(v.view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
-        WHERE g.n IS DISTINCT FROM 2
-        ORDER BY b.top DESC, written DESC, b.name
-        LIMIT 1) bare ON true
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off AS $$
+DECLARE
+    known   weir.views := (SELECT v FROM weir.views v WHERE v.view = view_problem.view);
+    counted pg_snapshot := weir.counted(view);
+    fix     text := format('run SELECT weir.guard(%L)', view);
+    replica text := (SELECT format('logical replication writes %s, so no trigger sees its changes, and rows may bring the publisher''s marks: '
+                                   'count them at the publisher, or see docs/tables.md', srrelid::regclass)
+                       FROM pg_subscription_rel WHERE srrelid = ANY (known.tables) OR srrelid IN (SELECT pg_partition_root(unnest(known.tables))) LIMIT 1);
+    bare    record; -- a table without triggers
+    stuck   text;
+BEGIN
+    SELECT b.name, b.top, b.secured, pg_stat_get_tuples_updated(b.id) + pg_stat_get_tuples_deleted(b.id) > 0 AS written
+      INTO bare
+      FROM weir.tables_behind(view, known.mark) b
+      LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
+     WHERE g.n IS DISTINCT FROM 2
+     ORDER BY b.top DESC, written DESC, b.name
+     LIMIT 1;
+    BEGIN
+        EXECUTE (SELECT coalesce(string_agg(format('(SELECT %L FROM %s WHERE %I = ''1'' AND (%s) LIMIT 1)', name, id, known.mark, weir.final_of(view)), ' UNION ALL '), 'SELECT NULL')
+                   FROM weir.tables_behind(view, known.mark) WHERE top AND known.final IS NOT NULL) INTO stuck;
+    EXCEPTION WHEN insufficient_privilege THEN
+        NULL;
+    END;
+    problem := coalesce(
+        weir.hidden_rows(view, counted),
+        (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
+                || '): see weir.escaped_rows, and bill or dismiss them as docs/tables.md shows'
+           FROM (SELECT what, sum(CASE what WHEN 'lost' THEN (data ->> 'rows')::bigint ELSE 1 END) AS n
+                   FROM weir.escaped_rows e
+                  WHERE e.view = view_problem.view
+                    AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
+                                              ELSE pg_visible_in_snapshot(mark, counted) END)
+                  GROUP BY what) e),
+        stuck || ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix,
+        CASE WHEN NOT known.guarded THEN ''
+             WHEN replica IS NOT NULL THEN replica
+             WHEN known.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
+             WHEN known.guarded AND bare.written THEN format('the partition %s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s', bare.name, fix)
+             WHEN known.guarded IS NULL AND (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(known.tables) t) NOT IN (0, known.writes)
+             THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or weir.unguard to accept that', bare.name, fix)
+             ELSE '' END);
+    unwatched := CASE
+        WHEN bare.top AND bare.secured IS NOT NULL THEN format('rows of %s that row security hides from the view go unbilled and unnoticed: give the view''s owner BYPASSRLS, and %s', bare.secured, fix)
+        WHEN bare.top THEN coalesce(replica, format('without weir''s triggers, rows of %s that are copied, changed or deleted early go unbilled and unnoticed: %s', bare.name, fix))
+        WHEN NOT bare.top THEN format('%s is newer than weir''s triggers, so weir doesn''t check statements that name this partition: %s', bare.name, fix)
+        ELSE coalesce((SELECT format('weir doesn''t check statements that name %s, the parent of its table: point the view at the parent, and %s', inhparent::regclass, fix)
+                         FROM pg_inherits WHERE inhrelid = ANY (known.tables) AND inhparent <> ALL (known.tables) LIMIT 1), '') END;
+    RETURN NEXT;
+END
 $$;
 
--- Follows each cursor of a view, and keeps its row in weir.views. It refuses a move that would pass hidden rows, and
--- decides which of the noted writes the pass has missed: it has seen the same writes as this function.
+-- Follows each cursor of a view, and keeps its row in weir.views. It refuses a move that would pass hidden rows, notes
+-- the rows that are lost, and decides which of the noted writes the pass has missed: it has seen the same writes.
 CREATE OR REPLACE FUNCTION weir.check_pass() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
     name    text;
     problem text;
+    known   weir.views;
+    behind  regclass[];
+    present text; -- SQL for the rows that have the receipts' marks; NULL if weir may not read them all
+    lost    bigint;
 BEGIN
     IF TG_RELID = 'weir.staged_rows'::regclass THEN -- a subscription reads a staged row once more, for its item
         UPDATE weir.escaped_rows e SET certain = true
@@ -284,6 +339,7 @@ BEGIN
         RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF TG_OP <> 'UPDATE' THEN
+        DELETE FROM weir.receipts WHERE view = name;
         DELETE FROM weir.escaped_rows WHERE view = name;
         DELETE FROM weir.views WHERE view = name;
         INSERT INTO weir.views (view, mark)
@@ -296,6 +352,21 @@ BEGIN
     IF problem IS NOT NULL THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
+    known := (SELECT v FROM weir.views v WHERE v.view = name);
+    SELECT array_agg(id), CASE WHEN bool_and(has_table_privilege(id, 'SELECT') AND NOT row_security_active(id)) FILTER (WHERE top) THEN
+           string_agg(format('UNION ALL SELECT %1$I, -1 FROM %2$s %3$s WHERE %1$I > ''0'' AND %1$I = ANY (ARRAY(SELECT mark FROM taken WHERE rows > 0))',
+                             known.mark, CASE WHEN pg_partition_root(id) IS NULL THEN 'ONLY' END, id), ' ') FILTER (WHERE top) END
+      INTO behind, present FROM weir.tables_behind(known.view, known.mark);
+    -- A receipt for fewer rows may commit after the pass that has taken its mark.
+    EXECUTE format('WITH taken AS (DELETE FROM weir.receipts WHERE view = $1 AND (%s AND mark < pg_snapshot_xmax($2) OR rows <= 0) AND pg_visible_in_snapshot(mark, $2) RETURNING mark, rows)
+                    SELECT coalesce(sum(rows), 0) FROM (SELECT sum(rows) AS rows FROM (TABLE taken %s) w GROUP BY mark) m WHERE rows > 0',
+                   weir.uncounted('mark', OLD.snapshot), coalesce(present, 'LIMIT 0')) INTO lost USING name, NEW.snapshot;
+    IF TG_TABLE_NAME = 'subscriptions' AND NOT behind @> known.tables AND has_table_privilege(format('weir.%I', name), 'SELECT') THEN -- staged rows are read once more
+        EXECUTE format('SELECT $2 + count(*) FROM (SELECT key COLLATE "C", xact FROM weir.staged_rows WHERE subscription = $1 EXCEPT
+                        SELECT key::text COLLATE "C", xact FROM weir.%I WHERE xact > ''0'' AND xact IN (SELECT xact FROM weir.staged_rows)) s', name) INTO lost USING substr(name, 14), lost;
+    END IF;
+    INSERT INTO weir.escaped_rows (view, what, relation, mark, data, certain)
+    SELECT name, 'lost', behind[1], pg_snapshot_xmin(OLD.snapshot), jsonb_build_object('rows', lost), true WHERE lost > 0;
     PERFORM weir.note_tables(name);
     WITH judged AS (
         SELECT e.id, (what = 'deleted') = CASE
@@ -313,19 +384,25 @@ BEGIN
 END
 $$;
 
--- The trigger on an application's table that fills weir.escaped_rows. Its arguments are the view and the mark's column.
--- It runs once for a statement, changes no row and refuses none. It reads no table that another application transaction
--- writes, so it causes no serialization failure. It depends on no column, so migrations can rename, alter and drop them.
+-- The trigger on an application's table that fills weir.receipts and weir.escaped_rows. Its arguments are the view and
+-- the mark's column. It runs once for a statement, changes no row and refuses none. It reads no table that another
+-- application transaction writes, so it causes no serialization failure. It depends on no column, so migrations can
+-- rename, alter and drop them.
 CREATE OR REPLACE FUNCTION weir.note_escape() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off SET extra_float_digits = 1 AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET row_security = off SET extra_float_digits = 1
+SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_variable
 DECLARE
     own     xid8 := pg_current_xact_id_if_assigned();
     counted pg_snapshot;
     oldest  xid8;    -- no row with a lower mark waits for weir
     reused  boolean; -- the server's transaction ids went backwards
-    shown   text;    -- SQL for the columns that the view reads
+    shown   text;    -- SQL for a hash of the columns that the view reads
+    former  text := 'old_rows t'; -- SQL for the rows as they were before the statement
     escaped text;    -- a query of the rows to note
+    added   bigint;
+    passed  bigint;
+    hashes  bigint[];
     suspect boolean;
     moving  text := current_setting('weir.moving', true); -- on, or billing within weir.bill_escaped
     callers text;
@@ -335,7 +412,7 @@ DECLARE
 BEGIN
     IF TG_NARGS <> 2 THEN
         RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR moving = 'billing' OR moving = 'on' AND (TG_OP <> 'INSERT' OR TG_ARGV[1] <> 'weir_xact') THEN
+    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR moving = 'billing' AND TG_OP = 'INSERT' THEN
         RETURN NULL;
     ELSIF TG_ARGV[1] = 'weir_xact' THEN
         SELECT snapshot INTO counted FROM weir.cursors WHERE source = substr(TG_ARGV[0], 8);
@@ -345,30 +422,44 @@ BEGIN
             SELECT xact INTO oldest FROM weir.staged_rows ORDER BY xact LIMIT 1;
         END IF;
     END IF;
-    IF counted IS NULL THEN
-        RETURN NULL;
+    IF counted IS NULL OR NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
+        RETURN NULL; -- no longer a table of the view
     END IF;
     reused := pg_visible_in_snapshot(own, counted);
     oldest := least(oldest, pg_snapshot_xmin(counted));
 
-    -- An ordinary statement ends after one cheap test. Postgres keeps the plan of a test that isn't in EXECUTE.
+    -- An ordinary statement ends after one test and its receipt. Postgres keeps the plan of a test that isn't in EXECUTE.
     IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
-        suspect := EXISTS (SELECT FROM new_rows t WHERE t.weir_xact NOT IN (own, '1'));
-    ELSIF TG_OP = 'DELETE' AND TG_ARGV[1] = 'weir_xact' THEN
-        suspect := EXISTS (SELECT FROM old_rows t WHERE t.weir_xact >= oldest);
+        SELECT count(*) FILTER (WHERE t.weir_xact = own), bool_or(t.weir_xact NOT IN (own, '1')) INTO added, suspect FROM new_rows t;
     ELSIF TG_OP = 'INSERT' THEN
-        EXECUTE format('SELECT true FROM new_rows WHERE %I <> $1', TG_ARGV[1]) INTO suspect USING own;
-    ELSIF TG_OP = 'DELETE' THEN
-        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
+        EXECUTE format('SELECT count(*) FILTER (WHERE %1$I = $1), bool_or(%1$I NOT IN ($1, ''1'')) FROM new_rows', TG_ARGV[1]) INTO added, suspect USING own;
     ELSIF TG_OP = 'UPDATE' THEN
-        SELECT 'ROW(' || array_to_string(ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND attname = ANY (v.columns)), ', ') || ')'
-          INTO shown FROM weir.views v WHERE v.view = TG_ARGV[0];
-        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$s::text, 0)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$s::text, 0)) FROM new_rows)', shown) INTO suspect;
+        shown := weir.digest(TG_ARGV[0], TG_RELID);
+        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM new_rows)', TG_ARGV[1], shown) INTO suspect;
+    ELSIF TG_OP = 'TRUNCATE' THEN -- it also fires the triggers of the partitions that have one
+        suspect := true;
+        former := format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))', TG_RELID::regclass, TG_ARGV[1]);
+    ELSIF TG_ARGV[1] = 'weir_xact' THEN
+        SELECT bool_or(t.weir_xact >= oldest), count(*) FILTER (WHERE pg_visible_in_snapshot(t.weir_xact, counted)) INTO suspect, passed FROM old_rows t;
+        IF passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN -- an array holds a limited number of hashes
+            FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
+                                         weir.digest(TG_ARGV[0], TG_RELID)) USING counted, passed / 1000000 LOOP
+                INSERT INTO weir.receipts (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
+            END LOOP;
+        END IF;
+    ELSE
+        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
     END IF;
-    IF (suspect OR reused OR moving = 'on' OR TG_OP = 'TRUNCATE') IS NOT TRUE THEN
+    IF added > 0 AND NOT reused THEN
+        INSERT INTO weir.receipts (view, mark, rows) VALUES (TG_ARGV[0], own, added);
+    ELSIF suspect AND TG_OP <> 'INSERT' THEN
+        EXECUTE format('INSERT INTO weir.receipts (view, mark, rows) SELECT $5, mark, sum(n) FROM (SELECT %I, -1 FROM %s %s) w (mark, n)
+                         WHERE mark >= $3 AND NOT pg_visible_in_snapshot(mark, $4) GROUP BY mark HAVING sum(n) < 0 OR sum(n) > 0 AND mark = $1', TG_ARGV[1], former,
+                       CASE TG_OP WHEN 'UPDATE' THEN format('UNION ALL SELECT %1$I, 1 FROM new_rows', TG_ARGV[1]) END)
+          USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
+    END IF;
+    IF (CASE moving WHEN 'billing' THEN false WHEN 'on' THEN added > 0 AND TG_ARGV[1] = 'weir_xact' ELSE suspect OR reused END) IS NOT TRUE THEN
         RETURN NULL;
-    ELSIF NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
-        RETURN NULL; -- no longer a table of the view
     END IF;
 
     -- A new mark is meant only if the statement spells it out. Its value is the same as that of an upsert's excluded row.
@@ -383,14 +474,11 @@ BEGIN
         -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
         WHEN TG_OP = 'UPDATE' THEN format('SELECT CASE WHEN %4$s THEN ''renewed'' WHEN mark = $1 THEN ''copied'' ELSE ''changed'' END,
                                           CASE WHEN %4$s THEN earlier ELSE mark END, weir.row_json(n.r), weir.row_json(o.r)
-                                     FROM (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
-                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
-                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND n.shown <> o.shown AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
+                                     FROM (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
+                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
+                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
-                      WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1],
-                    CASE TG_OP WHEN 'DELETE' THEN 'old_rows t' -- TRUNCATE also fires the triggers of the partitions that have one
-                    ELSE format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))',
-                                TG_RELID::regclass, TG_ARGV[1]) END, staged) END;
+                      WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was) SELECT $5, $6, e.* FROM (%s) e', escaped)
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
     RETURN NULL;
@@ -495,6 +583,12 @@ BEGIN
     END LOOP;
     UPDATE weir.views v SET guarded = true, final = guard.final, names = '{}' WHERE v.view = guard.view;
     PERFORM weir.note_tables(view);
+    UPDATE weir.views v SET tables = ARRAY(SELECT unnest(v.tables) UNION SELECT unnest(known.tables)) -- the next pass must know which have left
+     WHERE v.view = guard.view AND EXISTS (SELECT FROM weir.staged_rows s WHERE 'subscription_' || s.subscription = v.view);
+    problem := weir.hidden_rows(view, weir.counted(view)); -- row security stops only a table with triggers
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
 END
 $$;
 
@@ -527,6 +621,9 @@ BEGIN
         RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
     ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
         RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF what = 'deleted' AND EXISTS (SELECT FROM weir.escaped_rows r WHERE r.view = bill_escaped.view AND r.what = 'renewed' AND pg_visible_in_snapshot(r.mark, weir.counted(r.view))) THEN
+        RAISE EXCEPTION 'weir.bill_escaped: a deleted row may be a renewed one, which is billed: run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
@@ -574,6 +671,12 @@ BEGIN
             END IF;
             EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
                INTO latest USING place.part, place.id, e.mark;
+            IF place.id IS NULL THEN -- it was deleted since, so its note gets the mark back
+                EXECUTE format('UPDATE weir.escaped_rows SET mark = $3 WHERE view = $2 AND id = (
+                                SELECT d.id FROM weir.escaped_rows d, LATERAL %s t, %s k WHERE d.view = $2 AND d.what = ''deleted'' AND d.mark = k.weir_xact AND %s ORDER BY %s DESC LIMIT 1)
+                                RETURNING data', replace(kept, '$1', 'd.data'), kept, coalesce(keys, 'true'), same) INTO latest USING e.data, e.view, e.mark;
+                DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.what = 'deleted' AND r.mark = e.mark AND r.data = latest AND pg_visible_in_snapshot(r.mark, weir.counted(r.view));
+            END IF;
             -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
             UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
             billed := billed + (latest IS NOT NULL)::int;
@@ -682,12 +785,12 @@ SELECT 'subscription_' || name, 'weir_' || name FROM weir.subscriptions
 SELECT weir.note_tables(view) FROM weir.views;
 
 REVOKE ALL ON FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
-    weir.final_of, weir.unmarked, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
+    weir.final_of, weir.digest, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
     weir.restore_view, weir.note_view FROM PUBLIC;
 
 -- Whoever may read a cursor may ask what it misses.
 DO $$ BEGIN
-    EXECUTE (SELECT coalesce(string_agg(DISTINCT format('GRANT EXECUTE ON FUNCTION weir.view_problem TO %s', grantee::regrole), ';'), '')
+    EXECUTE (SELECT coalesce(string_agg(DISTINCT format('GRANT EXECUTE ON FUNCTION weir.view_problem TO %1$s; GRANT SELECT ON weir.receipts TO %1$s', grantee::regrole), ';'), '')
                FROM pg_class c, aclexplode(c.relacl)
               WHERE c.oid IN ('weir.cursors'::regclass, 'weir.subscriptions'::regclass) AND privilege_type = 'SELECT' AND grantee NOT IN (0, c.relowner));
 END $$;
@@ -695,7 +798,7 @@ END $$;
 
 -- +goose Down
 DROP FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
-    weir.final_of, weir.unmarked, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
+    weir.final_of, weir.digest, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
     weir.restore_view, weir.note_view CASCADE;
-DROP TABLE weir.views, weir.escaped_rows;
+DROP TABLE weir.views, weir.escaped_rows, weir.receipts;
 DROP INDEX weir.staged_rows_xact_idx;

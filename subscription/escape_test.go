@@ -87,3 +87,28 @@ func TestSubscribeWithoutOwningTheTable(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// weir says how many rows a dropped partition took with it, new or held, and nothing if all of them were items.
+func TestDroppedPartition(t *testing.T) {
+	w := subscribed(t)
+	w.exec(`ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING DEFAULTS) PARTITION BY LIST (labels);
+		CREATE INDEX ON orders (weir_orders); CREATE TABLE one PARTITION OF orders FOR VALUES IN (1); CREATE TABLE two PARTITION OF orders FOR VALUES IN (2);
+		CREATE TABLE three PARTITION OF orders FOR VALUES IN (3);` + mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders')`))
+	w.exec(`INSERT INTO orders (account, labels) VALUES ('a', 1), ('', 2)`) // 3 is held
+	w.yields("2")
+	for _, tt := range []struct{ does, says string }{
+		{`DROP TABLE one`, ""},
+		{`INSERT INTO orders (account, labels) VALUES ('a', 3), ('a', 3); DROP TABLE three`, "(2 lost)"},
+		{`DELETE FROM weir.escaped_rows; DROP TABLE two; SELECT weir.guard('subscription_orders')`, "(1 lost)"},
+		{`DELETE FROM weir.escaped_rows`, ""},
+	} {
+		w.exec(tt.does)
+		if !strings.Contains(tt.does, "INSERT") {
+			w.later()
+		}
+		w.yields("")
+		if got := w.status().Problem; !strings.Contains(got, tt.says) || (got == "") != (tt.says == "") {
+			t.Errorf("after %s: want %q said, got %q", tt.does, tt.says, got)
+		}
+	}
+}

@@ -19,6 +19,7 @@ type position struct {
 	history  string          // the one that the cut runs in
 	failure  string          // why it lists committed transactions as running
 	moved    bool            // it isn't the one of the cut before
+	owed     bool            // an attached table has had writes, whose rows may be gone
 }
 
 // beginSQL comes first in a cut.
@@ -40,12 +41,12 @@ SET LOCAL work_mem = '64MB'`
 var stateSQL = cursor.StateSQL(`'source_' || source`)
 
 // readSQL takes the transaction's snapshot. Through a pooler it was taken before the lock; the files of the tables %s
-// tell whether one was rewritten in between.
+// tell whether one was rewritten in between. The second %s is position.owed.
 var readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
        OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
-       ` + stateSQL + `, written_at < pg_postmaster_start_time()
+       ` + stateSQL + `, written_at < pg_postmaster_start_time(), %s
   FROM weir.cursors
  WHERE source = $1`
 
@@ -54,15 +55,16 @@ const partsSQL = `SELECT c.* FROM weir.usage_partitions p JOIN pg_class c ON c.r
 
 // read returns the cursor of a source, and the snapshot of the transaction.
 func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor.Snapshot, err error) {
-	tables := partsSQL
+	tables, owed := partsSQL, "false"
 	if source != Own {
 		tables = catalog.Behind("'" + relation(source) + "'")
+		owed = "failure IS NULL AND " + cursor.OwedSQL(`'source_' || source`) // the receipts of failing rows stay
 	}
 	c.source = source
 	var was string
 	var rewritten, restarted bool
 	var state cursor.State
-	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables), source).Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted); err != nil {
+	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables, owed), source).Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted, &c.owed); err != nil {
 		return c, now, fmt.Errorf("cursor: %w", err)
 	}
 	if rewritten {

@@ -136,7 +136,7 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		c.placed = c.placed && done.Locked != ""
 	}
 	work.strays = work.strays && (!locks || !c.placed) && len(c.aside.tenants) == 0
-	if !work.any() && !at.moved && (at.failure == "" || len(c.unmapped.ids)+len(c.aside.tenants) > 0) {
+	if !work.any() && !at.moved && !at.owed && (at.failure == "" || len(c.unmapped.ids)+len(c.aside.tenants) > 0) {
 		return Cut{Next: work.next, Running: work.others, Failure: at.failure}, tx.Rollback(ctx)
 	}
 	if err := at.lock(ctx, tx); err != nil {

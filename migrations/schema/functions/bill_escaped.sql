@@ -30,6 +30,9 @@ BEGIN
     ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
         RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
             USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF what = 'deleted' AND EXISTS (SELECT FROM weir.escaped_rows r WHERE r.view = bill_escaped.view AND r.what = 'renewed' AND pg_visible_in_snapshot(r.mark, weir.counted(r.view))) THEN
+        RAISE EXCEPTION 'weir.bill_escaped: a deleted row may be a renewed one, which is billed: run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
     UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
@@ -76,6 +79,12 @@ BEGIN
             END IF;
             EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
                INTO latest USING place.part, place.id, e.mark;
+            IF place.id IS NULL THEN -- it was deleted since, so its note gets the mark back
+                EXECUTE format('UPDATE weir.escaped_rows SET mark = $3 WHERE view = $2 AND id = (
+                                SELECT d.id FROM weir.escaped_rows d, LATERAL %s t, %s k WHERE d.view = $2 AND d.what = ''deleted'' AND d.mark = k.weir_xact AND %s ORDER BY %s DESC LIMIT 1)
+                                RETURNING data', replace(kept, '$1', 'd.data'), kept, coalesce(keys, 'true'), same) INTO latest USING e.data, e.view, e.mark;
+                DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.what = 'deleted' AND r.mark = e.mark AND r.data = latest AND pg_visible_in_snapshot(r.mark, weir.counted(r.view));
+            END IF;
             -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
             UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
             billed := billed + (latest IS NOT NULL)::int;

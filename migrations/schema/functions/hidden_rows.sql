@@ -10,18 +10,23 @@ CREATE OR REPLACE FUNCTION weir.hidden_rows(view text, counted pg_snapshot)
 AS $function$
 DECLARE
     known  weir.views := (SELECT v FROM weir.views v WHERE v.view = hidden_rows.view);
-    behind regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark));
+    behind regclass[];
+    joined regclass[];
     other  regclass;
     hidden boolean;
     unlike boolean := false;
     moved  timestamptz;
-    joined regclass[] := ARRAY(SELECT unnest(behind) EXCEPT SELECT unnest(known.tables));
+    movers xid8[];
+    again  text;
     shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
     copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''0'' in %s, '
                             'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
 BEGIN
-    IF behind = '{}' THEN
+    SELECT array_agg(id), array_agg(id) FILTER (WHERE id <> ALL (known.tables)), min(secured) INTO behind, joined, other FROM weir.tables_behind(view, known.mark);
+    IF behind IS NULL THEN
         RETURN NULL; -- the view is gone, which stops the cursor anyway
+    ELSIF other IS NOT NULL AND known.guarded THEN
+        RETURN format('row security may hide rows of %s from the view, so all rows wait: give the view''s owner BYPASSRLS, or a policy FOR SELECT USING (true)', other);
     END IF;
     SELECT c.oid INTO other
       FROM unnest(known.names) name
@@ -76,6 +81,19 @@ BEGIN
         EXCEPTION WHEN insufficient_privilege THEN
             NULL;
         END;
+    END IF;
+    movers := ARRAY(SELECT DISTINCT mark FROM weir.receipts r WHERE r.view = hidden_rows.view AND rows <= 0 AND removed IS NOT NULL
+                       AND EXISTS (SELECT FROM weir.receipts i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
+    IF movers <> '{}' THEN
+        FOR other IN SELECT id FROM weir.tables_behind(view, known.mark) WHERE top AND has_table_privilege(id, 'SELECT') AND NOT row_security_active(id) LOOP
+            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.receipts WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
+            EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
+            IF hidden THEN
+                RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''0''), '
+                              'run UPDATE %s SET weir_xact = ''0'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
+                              (SELECT min(m) FROM unnest(movers) m), (SELECT max(m) FROM unnest(movers) m), again);
+            END IF;
+        END LOOP;
     END IF;
     IF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = hidden_rows.view AND NOT certain AND what = 'renewed' AND pg_visible_in_snapshot(mark, counted)) THEN
         RETURN format('counted rows got a new weir_xact and would count twice, so all rows wait: leave that column out of upserts, and run SELECT weir.bill_escaped(%L, ''renewed'')', view);

@@ -8,6 +8,7 @@ CREATE OR REPLACE FUNCTION weir.note_escape()
  SET jit TO 'off'
  SET row_security TO 'off'
  SET extra_float_digits TO '1'
+ SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
 #variable_conflict use_variable
 DECLARE
@@ -15,8 +16,12 @@ DECLARE
     counted pg_snapshot;
     oldest  xid8;    -- no row with a lower mark waits for weir
     reused  boolean; -- the server's transaction ids went backwards
-    shown   text;    -- SQL for the columns that the view reads
+    shown   text;    -- SQL for a hash of the columns that the view reads
+    former  text := 'old_rows t'; -- SQL for the rows as they were before the statement
     escaped text;    -- a query of the rows to note
+    added   bigint;
+    passed  bigint;
+    hashes  bigint[];
     suspect boolean;
     moving  text := current_setting('weir.moving', true); -- on, or billing within weir.bill_escaped
     callers text;
@@ -26,7 +31,7 @@ DECLARE
 BEGIN
     IF TG_NARGS <> 2 THEN
         RAISE EXCEPTION 'weir.note_escape() belongs to the triggers of weir.guard alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR moving = 'billing' OR moving = 'on' AND (TG_OP <> 'INSERT' OR TG_ARGV[1] <> 'weir_xact') THEN
+    ELSIF own IS NULL AND TG_OP <> 'TRUNCATE' OR moving = 'billing' AND TG_OP = 'INSERT' THEN
         RETURN NULL;
     ELSIF TG_ARGV[1] = 'weir_xact' THEN
         SELECT snapshot INTO counted FROM weir.cursors WHERE source = substr(TG_ARGV[0], 8);
@@ -36,30 +41,44 @@ BEGIN
             SELECT xact INTO oldest FROM weir.staged_rows ORDER BY xact LIMIT 1;
         END IF;
     END IF;
-    IF counted IS NULL THEN
-        RETURN NULL;
+    IF counted IS NULL OR NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
+        RETURN NULL; -- no longer a table of the view
     END IF;
     reused := pg_visible_in_snapshot(own, counted);
     oldest := least(oldest, pg_snapshot_xmin(counted));
 
-    -- An ordinary statement ends after one cheap test. Postgres keeps the plan of a test that isn't in EXECUTE.
+    -- An ordinary statement ends after one test and its receipt. Postgres keeps the plan of a test that isn't in EXECUTE.
     IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
-        suspect := EXISTS (SELECT FROM new_rows t WHERE t.weir_xact NOT IN (own, '1'));
-    ELSIF TG_OP = 'DELETE' AND TG_ARGV[1] = 'weir_xact' THEN
-        suspect := EXISTS (SELECT FROM old_rows t WHERE t.weir_xact >= oldest);
+        SELECT count(*) FILTER (WHERE t.weir_xact = own), bool_or(t.weir_xact NOT IN (own, '1')) INTO added, suspect FROM new_rows t;
     ELSIF TG_OP = 'INSERT' THEN
-        EXECUTE format('SELECT true FROM new_rows WHERE %I <> $1', TG_ARGV[1]) INTO suspect USING own;
-    ELSIF TG_OP = 'DELETE' THEN
-        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
+        EXECUTE format('SELECT count(*) FILTER (WHERE %1$I = $1), bool_or(%1$I NOT IN ($1, ''1'')) FROM new_rows', TG_ARGV[1]) INTO added, suspect USING own;
     ELSIF TG_OP = 'UPDATE' THEN
-        SELECT 'ROW(' || array_to_string(ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND attname = ANY (v.columns)), ', ') || ')'
-          INTO shown FROM weir.views v WHERE v.view = TG_ARGV[0];
-        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$s::text, 0)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$s::text, 0)) FROM new_rows)', shown) INTO suspect;
+        shown := weir.digest(TG_ARGV[0], TG_RELID);
+        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM new_rows)', TG_ARGV[1], shown) INTO suspect;
+    ELSIF TG_OP = 'TRUNCATE' THEN -- it also fires the triggers of the partitions that have one
+        suspect := true;
+        former := format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))', TG_RELID::regclass, TG_ARGV[1]);
+    ELSIF TG_ARGV[1] = 'weir_xact' THEN
+        SELECT bool_or(t.weir_xact >= oldest), count(*) FILTER (WHERE pg_visible_in_snapshot(t.weir_xact, counted)) INTO suspect, passed FROM old_rows t;
+        IF passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN -- an array holds a limited number of hashes
+            FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
+                                         weir.digest(TG_ARGV[0], TG_RELID)) USING counted, passed / 1000000 LOOP
+                INSERT INTO weir.receipts (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
+            END LOOP;
+        END IF;
+    ELSE
+        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
     END IF;
-    IF (suspect OR reused OR moving = 'on' OR TG_OP = 'TRUNCATE') IS NOT TRUE THEN
+    IF added > 0 AND NOT reused THEN
+        INSERT INTO weir.receipts (view, mark, rows) VALUES (TG_ARGV[0], own, added);
+    ELSIF suspect AND TG_OP <> 'INSERT' THEN
+        EXECUTE format('INSERT INTO weir.receipts (view, mark, rows) SELECT $5, mark, sum(n) FROM (SELECT %I, -1 FROM %s %s) w (mark, n)
+                         WHERE mark >= $3 AND NOT pg_visible_in_snapshot(mark, $4) GROUP BY mark HAVING sum(n) < 0 OR sum(n) > 0 AND mark = $1', TG_ARGV[1], former,
+                       CASE TG_OP WHEN 'UPDATE' THEN format('UNION ALL SELECT %1$I, 1 FROM new_rows', TG_ARGV[1]) END)
+          USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
+    END IF;
+    IF (CASE moving WHEN 'billing' THEN false WHEN 'on' THEN added > 0 AND TG_ARGV[1] = 'weir_xact' ELSE suspect OR reused END) IS NOT TRUE THEN
         RETURN NULL;
-    ELSIF NOT EXISTS (SELECT FROM weir.views v WHERE v.view = TG_ARGV[0] AND (TG_RELID = ANY (v.tables) OR pg_partition_root(TG_RELID) = ANY (v.tables))) THEN
-        RETURN NULL; -- no longer a table of the view
     END IF;
 
     -- A new mark is meant only if the statement spells it out. Its value is the same as that of an upsert's excluded row.
@@ -74,14 +93,11 @@ BEGIN
         -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
         WHEN TG_OP = 'UPDATE' THEN format('SELECT CASE WHEN %4$s THEN ''renewed'' WHEN mark = $1 THEN ''copied'' ELSE ''changed'' END,
                                           CASE WHEN %4$s THEN earlier ELSE mark END, weir.row_json(n.r), weir.row_json(o.r)
-                                     FROM (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
-                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s::text, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
-                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND n.shown <> o.shown AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
+                                     FROM (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
+                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
+                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
-                      WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1],
-                    CASE TG_OP WHEN 'DELETE' THEN 'old_rows t' -- TRUNCATE also fires the triggers of the partitions that have one
-                    ELSE format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))',
-                                TG_RELID::regclass, TG_ARGV[1]) END, staged) END;
+                      WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was) SELECT $5, $6, e.* FROM (%s) e', escaped)
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
     RETURN NULL;

@@ -1,16 +1,16 @@
 -- Lists the tables whose marks a view reads, with their partitions and children. A top table inherits no row triggers
 -- from another one of them. columns are those that the view reads of the table or its parent.
 CREATE OR REPLACE FUNCTION weir.tables_behind(view text, mark name)
- RETURNS TABLE(id regclass, name text, top boolean, columns name[])
+ RETURNS TABLE(id regclass, name text, top boolean, columns name[], secured regclass)
  LANGUAGE sql
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
 AS $function$
-WITH RECURSIVE reads (id, number) AS (
-    SELECT to_regclass(format('weir.%I', view))::oid, 0
+WITH RECURSIVE reads (id, number, through) AS (
+    SELECT to_regclass(format('weir.%I', view))::oid, 0, 0::oid
      UNION
-    SELECT d.refobjid, d.refobjsubid
+    SELECT d.refobjid, d.refobjsubid, r.id
       FROM reads r
       JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
       JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
@@ -24,7 +24,16 @@ WITH RECURSIVE reads (id, number) AS (
     SELECT i.inhrelid, m.columns FROM marked m JOIN pg_inherits i ON i.inhparent = m.id
 )
 SELECT c.oid::regclass, c.oid::regclass::text,
-       NOT (c.relispartition AND EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid AND inhparent IN (SELECT id FROM marked))), m.columns
+       NOT (c.relispartition AND EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid AND inhparent IN (SELECT id FROM marked))), m.columns,
+       (SELECT min(t.oid)::regclass
+          FROM reads r
+          JOIN pg_class t ON t.oid = r.id AND t.relrowsecurity
+          JOIN pg_class v ON v.oid = r.through
+          JOIN pg_roles u ON u.rolname = CASE WHEN v.reloptions::text ~* 'security_invoker=(t|on|y|1)' THEN session_user ELSE pg_get_userbyid(v.relowner) END
+         WHERE NOT (u.rolsuper OR u.rolbypassrls OR pg_has_role(u.oid, t.relowner, 'USAGE') AND NOT t.relforcerowsecurity)
+           AND (SELECT bool_and(polpermissive) AND bool_or(pg_get_expr(polqual, polrelid) = 'true')
+                  FROM pg_policy, unnest(polroles) grantee
+                 WHERE polrelid = t.oid AND polcmd IN ('r', '*') AND (grantee = 0 OR pg_has_role(u.oid, grantee, 'USAGE'))) IS NOT TRUE)
   FROM marked m
   JOIN pg_class c ON c.oid = m.id AND c.relkind IN ('r', 'p')
 $function$;

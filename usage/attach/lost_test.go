@@ -1,0 +1,163 @@
+package attach
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+const dismiss = `DELETE FROM weir.escaped_rows WHERE what = 'lost'`
+
+// weir says how many uncounted rows have vanished without a trigger, and nothing if all of them were counted.
+func TestLostRows(t *testing.T) {
+	const (
+		late  = `INSERT INTO calls (value, note, done) VALUES (5, 'a', true), (5, 'a', true);`
+		other = `INSERT INTO calls (value, done) VALUES (1, true);`
+		add   = `CREATE TABLE calls_b PARTITION OF calls FOR VALUES IN ('b'); INSERT INTO calls (value, note, done) VALUES (5, 'b', true);`
+	)
+	for name, tt := range map[string]struct{ final, does, billed, says string }{
+		"retention":           {"", other + `DROP TABLE calls_a`, "11", ""},
+		"detached, retention": {"", `ALTER TABLE calls DETACH PARTITION calls_a; COMMIT;` + other + `DROP TABLE calls_a`, "11", ""},
+		"rolled back":         {"", `BEGIN;` + late + `ROLLBACK; DROP TABLE calls_a`, "10", ""},
+		"moved away":          {"", late + `UPDATE calls SET note = NULL; DROP TABLE calls_a`, "20", ""},
+		"dropped":             {"", late + `DROP TABLE calls_a`, "10", "(2 lost)"},
+		"among others":        {"", late + other + `COMMIT; DROP TABLE calls_a`, "11", "(2 lost)"},
+		"detached, dropped":   {"", late + `ALTER TABLE calls DETACH PARTITION calls_a; COMMIT; DROP TABLE calls_a`, "10", "(2 lost)"},
+		"never seen":          {"", add + `DROP TABLE calls_b`, "10", "(1 lost)"},
+		"without a trigger":   {"", add + `TRUNCATE calls_b`, "10", "(1 lost)"},
+		"completed":           {"done", `INSERT INTO calls (value, note) VALUES (5, 'a'); COMMIT; UPDATE calls SET done = true; DROP TABLE calls_a`, "10", "(1 lost)"},
+		"never completed":     {"done", `INSERT INTO calls (value, note) VALUES (5, 'a'); DROP TABLE calls_a`, "10", ""},
+		"whole table": {"", late + `SELECT weir.drop_view('source_calls'); ALTER TABLE calls RENAME TO old; CREATE TABLE calls (LIKE old INCLUDING ALL); DROP TABLE old;
+			SELECT weir.restore_view('source_calls'); SELECT weir.guard('source_calls')`, "10", "(2 lost)"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := attached(t, partitioned, Options{Final: tt.final})
+			a.exec(`INSERT INTO calls (value, note, done) VALUES (10, 'a', true)`)
+			a.shows("10", "")
+			a.exec(tt.does)
+			a.shows(tt.billed, tt.says)
+			a.shows(tt.billed, tt.says)
+			a.exec(dismiss)
+			a.shows(tt.billed, "")
+			if n := text(t, a.db, `SELECT count(*)::text FROM weir.receipts`); n != "0" {
+				t.Errorf("%s receipts are left", n)
+			}
+		})
+	}
+}
+
+// A counted row that a transaction deletes and inserts again stops the cursor, until the statement that weir prints is run.
+func TestMovedWithoutMarks(t *testing.T) {
+	const again = `INSERT INTO calls (id, value, note) VALUES (1, 10, 'a'), (2, 5, 'a');`
+	for name, tt := range map[string]struct{ does, mark, then string }{
+		"deleted first":  {`SET LOCAL TimeZone = 'Asia/Tokyo'; DELETE FROM calls;` + again, "'0'", "15"},
+		"inserted first": {again + `DELETE FROM calls_null`, "'0'", "15"},
+		"one statement":  {`WITH d AS (DELETE FROM calls_null RETURNING *) INSERT INTO calls_a (id, value, note) SELECT id, value, 'a' FROM d`, "'0'", "10"},
+		"new usage":      {`DELETE FROM calls;` + again, "DEFAULT", "25"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := attached(t, partitioned, Options{})
+			a.exec(`INSERT INTO calls (value) VALUES (10)`)
+			a.shows("10", "")
+			a.exec(tt.does)
+			a.shows("10", "deleted and inserted again")
+			_, fix, _ := strings.Cut(text(t, a.db, `SELECT problem FROM weir.view_problem('source_calls')`), ", run ")
+			a.exec(strings.Replace(fix, "'0'", tt.mark, 1))
+			a.shows(tt.then, "")
+			a.exec(`DELETE FROM calls; INSERT INTO calls (value, at) VALUES (10, '2026-03-11Z'), (-10, '2026-03-11Z')`)
+			a.shows(tt.then, "")
+		})
+	}
+}
+
+// A renewed row that is deleted can't be billed again, whichever call comes first. Other deleted rows can.
+func TestRenewedAndDeleted(t *testing.T) {
+	const (
+		deleted = `SELECT weir.bill_escaped('source_calls', 'deleted')`
+		renew   = `UPDATE calls SET weir_xact = (SELECT pg_current_xact_id());`
+	)
+	for _, table := range []string{plain, partitioned} {
+		a := attached(t, table, Options{})
+		a.exec(`INSERT INTO calls (value) VALUES (10)`)
+		a.shows("10", "")
+		a.exec(renew)
+		a.exec(renew + `INSERT INTO calls (value) VALUES (5)`)
+		a.exec(`UPDATE calls SET note = 'a'; DELETE FROM calls`)
+		a.refuses(deleted, "'renewed') first")
+		a.exec(`SELECT weir.bill_escaped('source_calls', 'renewed')`)
+		a.exec(deleted)
+		a.shows("15", "")
+	}
+}
+
+// Rows wait while row security may hide some from the view, and count once it doesn't.
+func TestRowSecurity(t *testing.T) {
+	const owner = `GRANT SELECT ON calls TO pg_signal_backend; ALTER VIEW weir.source_calls OWNER TO pg_signal_backend;`
+	for _, fix := range []string{`CREATE POLICY weir ON calls FOR SELECT TO pg_signal_backend USING (true)`, `ALTER TABLE calls OWNER TO pg_signal_backend`} {
+		a := attached(t, plain, Options{})
+		a.exec(owner + `ALTER TABLE calls ENABLE ROW LEVEL SECURITY; CREATE POLICY small ON calls USING (value < 10); INSERT INTO calls (value) VALUES (5), (10)`)
+		a.shows("0", "row security may hide")
+		a.exec(fix)
+		a.shows("15", "")
+		a.exec(`DROP POLICY IF EXISTS weir ON calls; ALTER TABLE calls FORCE ROW LEVEL SECURITY; SELECT weir.unguard('source_calls')`)
+		a.shows("15", "")
+		a.unwatched("row security hides")
+		a.refuses(`SELECT weir.guard('source_calls')`, "row security may hide")
+	}
+}
+
+// session_replication_role = replica skips the triggers for final rows. Those rows are reported, and then billed once.
+func TestFinalAsAReplica(t *testing.T) {
+	const replica = `SET LOCAL session_replication_role = replica;`
+	a := attached(t, plain, Options{Final: "done"})
+	a.exec(`INSERT INTO calls (value) VALUES (0);` + replica + `INSERT INTO calls (value) VALUES (0)`)
+	a.shows("0", "")
+	a.exec(replica + `UPDATE calls SET value = 5, done = true`)
+	a.shows("0", "1 changed")
+	a.exec(`SELECT weir.bill_escaped('source_calls', 'changed')`)
+	a.shows("5", "became final without")
+	a.exec(`SELECT weir.guard('source_calls')`)
+	a.shows("10", "")
+}
+
+// However writes and passes interleave, no row that the triggers have followed is taken for lost.
+func TestNothingIsLostUnderLoad(t *testing.T) {
+	pgtest.Long(t)
+	a := attached(t, partitioned, Options{Final: "done"})
+	var writers sync.WaitGroup
+	var left atomic.Int32
+	for _, tenant := range []string{"a", "b"} {
+		left.Add(1)
+		writers.Go(func() {
+			defer left.Add(-1)
+			for range 100 {
+				for _, write := range []string{
+					`INSERT INTO calls (tenant_key, value, done, at) VALUES ($1, 1, true, clock_timestamp()), ($1, 2, false, clock_timestamp())`,
+					`UPDATE calls SET done = true, note = 'a' WHERE tenant_key = $1`,
+					`UPDATE calls SET weir_xact = DEFAULT WHERE tenant_key = $1 AND value = 1`,
+					`DELETE FROM calls WHERE tenant_key = $1`,
+				} {
+					if _, err := a.db.Pool().Exec(t.Context(), write, tenant); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			}
+		})
+	}
+	for c := (count.Cutter{DB: a.db.Pool(), Source: "calls"}); left.Load() > 0 && !t.Failed(); {
+		if _, err := c.Cut(t.Context()); err != nil && !errors.Is(err, count.ErrBusy) {
+			t.Error(err)
+		}
+	}
+	writers.Wait()
+	cutAll(t, a.db, "calls")
+	if n := text(t, a.db, `SELECT count(*)::text FROM weir.escaped_rows WHERE what = 'lost'`); n != "0" {
+		t.Errorf("%s passes have noted lost rows", n)
+	}
+}

@@ -1,0 +1,27 @@
+package attach
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// weir reports a table that logical replication writes. If the publisher lacks the mark, the inserted rows are billed.
+func TestSubscriber(t *testing.T) {
+	publisher := app{t, pgtest.New(t)}
+	slot := strings.ToLower(publisher.db.Name())
+	publisher.exec(plain + `; CREATE PUBLICATION calls FOR TABLE calls`)
+	publisher.exec(`SELECT pg_create_logical_replication_slot('` + slot + `', 'pgoutput')`) // CREATE SUBSCRIPTION would wait for itself
+	a := attached(t, plain, Options{})
+	url, _, _ := strings.Cut(publisher.db.URL(), "&") // an older libpq lacks the other parameters
+	a.exec(`CREATE SUBSCRIPTION calls CONNECTION '` + url + `' PUBLICATION calls WITH (create_slot = false, copy_data = false, slot_name = '` + slot + `')`)
+	defer a.exec(`DROP SUBSCRIPTION calls`)
+	publisher.exec(`INSERT INTO calls (value) VALUES (5)`)
+	pgtest.Eventually(t, time.Minute, func() bool { return text(t, a.db, `SELECT count(*)::text FROM calls`) == "1" })
+	a.shows("5", "logical replication writes public.calls")
+	a.exec(`SELECT weir.unguard('source_calls')`)
+	a.shows("5", "")
+	a.unwatched("logical replication writes public.calls")
+}
