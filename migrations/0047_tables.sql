@@ -41,7 +41,7 @@ CREATE INDEX IF NOT EXISTS escaped_rows_open_idx ON weir.escaped_rows (view, mar
 
 -- What the statements of an application have done to the number of its rows that wait for a cursor. The pass that takes
 -- a mark must find that many rows with it: so weir learns of rows that vanish without a trigger, as in a DROP TABLE.
-CREATE TABLE IF NOT EXISTS weir.receipts (
+CREATE TABLE IF NOT EXISTS weir.tallies (
     view    text COLLATE "C" NOT NULL,
     mark    xid8 NOT NULL,
     id      bigint GENERATED ALWAYS AS IDENTITY,
@@ -49,7 +49,7 @@ CREATE TABLE IF NOT EXISTS weir.receipts (
     removed bigint[],        -- weir.digest of the counted rows that the mark's transaction has deleted
     PRIMARY KEY (view, mark, id)
 );
-CREATE INDEX IF NOT EXISTS receipts_removed_idx ON weir.receipts (view) WHERE rows <= 0;
+CREATE INDEX IF NOT EXISTS tallies_removed_idx ON weir.tallies (view) WHERE rows <= 0;
 
 -- Returns the cursor of a view.
 CREATE OR REPLACE FUNCTION weir.counted(view text) RETURNS pg_snapshot
@@ -234,11 +234,11 @@ BEGIN
             NULL;
         END;
     END IF;
-    movers := ARRAY(SELECT DISTINCT mark FROM weir.receipts r WHERE r.view = hidden_rows.view AND rows <= 0 AND removed IS NOT NULL
-                       AND EXISTS (SELECT FROM weir.receipts i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
+    movers := ARRAY(SELECT DISTINCT mark FROM weir.tallies r WHERE r.view = hidden_rows.view AND rows <= 0 AND removed IS NOT NULL
+                       AND EXISTS (SELECT FROM weir.tallies i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
     IF movers <> '{}' THEN
         FOR other IN SELECT id FROM weir.tables_behind(view, known.mark) WHERE top AND has_table_privilege(id, 'SELECT') AND NOT row_security_active(id) LOOP
-            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.receipts WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
+            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.tallies WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
             EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
             IF hidden THEN
                 RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''0''), '
@@ -321,7 +321,7 @@ DECLARE
     problem text;
     known   weir.views;
     behind  regclass[];
-    present text; -- SQL for the rows that have the receipts' marks; NULL if weir may not read them all
+    present text; -- SQL for the rows that have the tallies' marks; NULL if weir may not read them all
     lost    bigint;
 BEGIN
     IF TG_RELID = 'weir.staged_rows'::regclass THEN -- a subscription reads a staged row once more, for its item
@@ -339,7 +339,7 @@ BEGIN
         RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF TG_OP <> 'UPDATE' THEN
-        DELETE FROM weir.receipts WHERE view = name;
+        DELETE FROM weir.tallies WHERE view = name;
         DELETE FROM weir.escaped_rows WHERE view = name;
         DELETE FROM weir.views WHERE view = name;
         INSERT INTO weir.views (view, mark)
@@ -357,8 +357,8 @@ BEGIN
            string_agg(format('UNION ALL SELECT %1$I, -1 FROM %2$s %3$s WHERE %1$I > ''0'' AND %1$I = ANY (ARRAY(SELECT mark FROM taken WHERE rows > 0))',
                              known.mark, CASE WHEN pg_partition_root(id) IS NULL THEN 'ONLY' END, id), ' ') FILTER (WHERE top) END
       INTO behind, present FROM weir.tables_behind(known.view, known.mark);
-    -- A receipt for fewer rows may commit after the pass that has taken its mark.
-    EXECUTE format('WITH taken AS (DELETE FROM weir.receipts WHERE view = $1 AND (%s AND mark < pg_snapshot_xmax($2) OR rows <= 0) AND pg_visible_in_snapshot(mark, $2) RETURNING mark, rows)
+    -- A tally for fewer rows may commit after the pass that has taken its mark.
+    EXECUTE format('WITH taken AS (DELETE FROM weir.tallies WHERE view = $1 AND (%s AND mark < pg_snapshot_xmax($2) OR rows <= 0) AND pg_visible_in_snapshot(mark, $2) RETURNING mark, rows)
                     SELECT coalesce(sum(rows), 0) FROM (SELECT sum(rows) AS rows FROM (TABLE taken %s) w GROUP BY mark) m WHERE rows > 0',
                    weir.uncounted('mark', OLD.snapshot), coalesce(present, 'LIMIT 0')) INTO lost USING name, NEW.snapshot;
     IF TG_TABLE_NAME = 'subscriptions' AND NOT behind @> known.tables AND has_table_privilege(format('weir.%I', name), 'SELECT') THEN -- staged rows are read once more
@@ -384,7 +384,7 @@ BEGIN
 END
 $$;
 
--- The trigger on an application's table that fills weir.receipts and weir.escaped_rows. Its arguments are the view and
+-- The trigger on an application's table that fills weir.tallies and weir.escaped_rows. Its arguments are the view and
 -- the mark's column. It runs once for a statement, changes no row and refuses none. It reads no table that another
 -- application transaction writes, so it causes no serialization failure. It depends on no column, so migrations can
 -- rename, alter and drop them.
@@ -428,7 +428,7 @@ BEGIN
     reused := pg_visible_in_snapshot(own, counted);
     oldest := least(oldest, pg_snapshot_xmin(counted));
 
-    -- An ordinary statement ends after one test and its receipt. Postgres keeps the plan of a test that isn't in EXECUTE.
+    -- An ordinary statement ends after one test and its tally. Postgres keeps the plan of a test that isn't in EXECUTE.
     IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
         SELECT count(*) FILTER (WHERE t.weir_xact = own), bool_or(t.weir_xact NOT IN (own, '1')) INTO added, suspect FROM new_rows t;
     ELSIF TG_OP = 'INSERT' THEN
@@ -444,16 +444,16 @@ BEGIN
         IF passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN -- an array holds a limited number of hashes
             FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
                                          weir.digest(TG_ARGV[0], TG_RELID)) USING counted, passed / 1000000 LOOP
-                INSERT INTO weir.receipts (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
+                INSERT INTO weir.tallies (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
             END LOOP;
         END IF;
     ELSE
         EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
     END IF;
     IF added > 0 AND NOT reused THEN
-        INSERT INTO weir.receipts (view, mark, rows) VALUES (TG_ARGV[0], own, added);
+        INSERT INTO weir.tallies (view, mark, rows) VALUES (TG_ARGV[0], own, added);
     ELSIF suspect AND TG_OP <> 'INSERT' THEN
-        EXECUTE format('INSERT INTO weir.receipts (view, mark, rows) SELECT $5, mark, sum(n) FROM (SELECT %I, -1 FROM %s %s) w (mark, n)
+        EXECUTE format('INSERT INTO weir.tallies (view, mark, rows) SELECT $5, mark, sum(n) FROM (SELECT %I, -1 FROM %s %s) w (mark, n)
                          WHERE mark >= $3 AND NOT pg_visible_in_snapshot(mark, $4) GROUP BY mark HAVING sum(n) < 0 OR sum(n) > 0 AND mark = $1', TG_ARGV[1], former,
                        CASE TG_OP WHEN 'UPDATE' THEN format('UNION ALL SELECT %1$I, 1 FROM new_rows', TG_ARGV[1]) END)
           USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
@@ -790,7 +790,7 @@ REVOKE ALL ON FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.no
 
 -- Whoever may read a cursor may ask what it misses.
 DO $$ BEGIN
-    EXECUTE (SELECT coalesce(string_agg(DISTINCT format('GRANT EXECUTE ON FUNCTION weir.view_problem TO %1$s; GRANT SELECT ON weir.receipts TO %1$s', grantee::regrole), ';'), '')
+    EXECUTE (SELECT coalesce(string_agg(DISTINCT format('GRANT EXECUTE ON FUNCTION weir.view_problem TO %1$s; GRANT SELECT ON weir.tallies TO %1$s', grantee::regrole), ';'), '')
                FROM pg_class c, aclexplode(c.relacl)
               WHERE c.oid IN ('weir.cursors'::regclass, 'weir.subscriptions'::regclass) AND privilege_type = 'SELECT' AND grantee NOT IN (0, c.relowner));
 END $$;
@@ -800,5 +800,5 @@ END $$;
 DROP FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
     weir.final_of, weir.digest, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
     weir.restore_view, weir.note_view CASCADE;
-DROP TABLE weir.views, weir.escaped_rows, weir.receipts;
+DROP TABLE weir.views, weir.escaped_rows, weir.tallies;
 DROP INDEX weir.staged_rows_xact_idx;

@@ -59,7 +59,7 @@ var rows = map[string]map[string]string{
 	"subscriptions": {"name": "'orders'", "snapshot": "'3:3:'"},
 	"staged_rows":   {"subscription": "'orders'", "key": "'1'", "xact": "'3'"},
 	"views":         {"view": "'source_calls'", "mark": "'weir_xact'"},
-	"receipts":      {"view": "'source_calls'", "mark": "'3'", "rows": "1"},
+	"tallies":       {"view": "'source_calls'", "mark": "'3'", "rows": "1"},
 	"escaped_rows":  {"view": "'source_calls'", "what": "'copied'", "relation": "'weir.usage'", "mark": "'3'", "data": "'{}'"},
 	"usage_memory":  {"since": "now()"},
 	"reports":       {"started_at": "'2026-11-30Z'", "owner": "'w'", "report": "'{}'"},
@@ -291,7 +291,7 @@ var violations = map[string][]string{
 	"staged_rows_error_check":                {insert("staged_rows", "error = 'e'"), insert("staged_rows", "retry_at = now()")},
 
 	"views_pkey":              {twice(insert("views"))},
-	"receipts_pkey":           {twice(insert("receipts", "id = 7"))},
+	"tallies_pkey":            {twice(insert("tallies", "id = 7"))},
 	"escaped_rows_pkey":       {twice(insert("escaped_rows", "id = 7"))},
 	"escaped_rows_what_check": {insert("escaped_rows", "what = 'mislaid'")},
 

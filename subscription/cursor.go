@@ -16,7 +16,7 @@ import (
 type position struct {
 	name     string
 	snapshot cursor.Snapshot
-	due      bool // there are staged rows to enqueue or receipts to take, or it is time for the heartbeat
+	due      bool // there are staged rows to enqueue or tallies to take, or it is time for the heartbeat
 }
 
 var (
@@ -31,7 +31,7 @@ var readSQL = `
 SELECT snapshot::text,
        cut_at NOT BETWEEN now() - make_interval(secs => $2) AND clock_timestamp()
        OR EXISTS (SELECT FROM weir.staged_rows WHERE subscription = $1 AND retry_at <= now())
-       OR ` + cursor.OwedSQL(`'subscription_' || name`) + `,
+       OR (SELECT max(mark) FROM weir.tallies WHERE view = 'subscription_' || name AND mark >= pg_snapshot_xmin(snapshot)) IS NOT NULL,
        ` + stateSQL + `
   FROM weir.subscriptions
  WHERE name = $1`

@@ -15,7 +15,7 @@ func TestNoRowEscapes(t *testing.T) {
 		"completed": {`UPDATE orders SET labels = 9 WHERE id = 2`, "1 changed", bill("changed"), "2"},
 		"held":      {`DELETE FROM orders WHERE id = 3`, "1 deleted", `UPDATE weir.escaped_rows SET data = data || '{"account": "a"}';` + bill("deleted"), "3"},
 		"replaced": {`ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING ALL);` + order, "was replaced",
-			mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders')`), "4"},
+			`INSERT INTO orders SELECT * FROM old WHERE id = 3;` + mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders')`), "4"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := subscribed(t)

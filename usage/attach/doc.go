@@ -10,7 +10,7 @@
 //   - A row counts if it was committed after the table was attached, and none counts twice.
 //   - weir reads a row once, when the cursor passes its weir_xact. The triggers of weir.guard record each write that this
 //     misses in weir.escaped_rows, and the cursor doesn't move while the view hides a table's rows.
-//   - Each statement that adds or removes uncounted rows leaves a receipt. A pass that finds fewer rows reports them lost.
+//   - Each statement that adds or removes uncounted rows leaves a tally. A pass that finds fewer rows reports them lost.
 //   - No statement makes the application wait for more than lockTimeout.
 //   - The catalogs say how far a table is attached. So after a failure the next call goes on from there.
 package attach

@@ -81,7 +81,7 @@ func TestNoRowEscapes(t *testing.T) {
 		"unmarked":           {plain, "", `ALTER TABLE calls ALTER weir_xact SET DEFAULT '0';` + five, "10", "1 copied", `ALTER TABLE calls ALTER weir_xact SET DEFAULT pg_current_xact_id();` + bill("copied"), "15"},
 		"triggers disabled":  {plain, "", `ALTER TABLE calls DISABLE TRIGGER USER`, "10", "lacks weir's triggers", `SELECT weir.guard('source_calls')`, "10"},
 		"detached early":     {partitioned, "", five + `ALTER TABLE calls DETACH PARTITION calls_null`, "10", "has left the view", `INSERT INTO calls SELECT id, tenant_key, value, at, done, 'a', weir_xact FROM calls_null WHERE value = 5`, "15"},
-		"loaded apart":       {partitioned, load + `INSERT INTO calls (value) VALUES (0)`, `ALTER TABLE calls ATTACH PARTITION calls_b FOR VALUES IN ('b')`, "10", "came with rows", `UPDATE calls_b SET weir_xact = DEFAULT`, "15"},
+		"loaded apart":       {partitioned, load + `INSERT INTO calls (value) VALUES (0)`, `ALTER TABLE calls ATTACH PARTITION calls_b FOR VALUES IN ('b')`, "10", "came with rows", `UPDATE calls_b SET weir_xact = DEFAULT; SELECT weir.guard('source_calls')`, "15"},
 		"harmless":           {plain, "", five + `UPDATE calls SET note = 'x'; UPDATE calls SET value = 6 WHERE value = 5; DELETE FROM calls WHERE value = 10`, "16", "", "SELECT", "16"},
 		"moved":              {partitioned, "", five + `UPDATE calls SET note = 'a'`, "15", "", "SELECT", "15"},
 		"moved and changed":  {partitioned, `INSERT INTO calls (value) VALUES (0)`, `UPDATE calls SET note = 'a', value = 900 WHERE value = 0`, "10", "1 changed", bill("changed"), "910"},

@@ -44,8 +44,8 @@ func TestLostRows(t *testing.T) {
 			a.shows(tt.billed, tt.says)
 			a.exec(dismiss)
 			a.shows(tt.billed, "")
-			if n := text(t, a.db, `SELECT count(*)::text FROM weir.receipts`); n != "0" {
-				t.Errorf("%s receipts are left", n)
+			if n := text(t, a.db, `SELECT count(*)::text FROM weir.tallies`); n != "0" {
+				t.Errorf("%s tallies are left", n)
 			}
 		})
 	}

@@ -50,6 +50,9 @@ SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, 
   FROM weir.cursors
  WHERE source = $1`
 
+// owedSQL makes a cut due also if it finds no rows: only a cut notices that rows are lost. The tallies of failing rows stay.
+const owedSQL = `failure IS NULL AND (SELECT max(mark) FROM weir.tallies WHERE view = 'source_' || source AND mark >= pg_snapshot_xmin(snapshot)) IS NOT NULL`
+
 // partsSQL is the tables that have the rows of weir.usage.
 const partsSQL = `SELECT c.* FROM weir.usage_partitions p JOIN pg_class c ON c.relname = p.name AND c.relnamespace = 'weir'::regnamespace`
 
@@ -58,7 +61,7 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor
 	tables, owed := partsSQL, "false"
 	if source != Own {
 		tables = catalog.Behind("'" + relation(source) + "'")
-		owed = "failure IS NULL AND " + cursor.OwedSQL(`'source_' || source`) // the receipts of failing rows stay
+		owed = owedSQL
 	}
 	c.source = source
 	var was string

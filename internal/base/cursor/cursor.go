@@ -54,11 +54,3 @@ CASE WHEN copied THEN 'copied'
 func ForeignSQL(relation string) string {
 	return `(SELECT xact FROM ` + relation + ` WHERE xact > '0' AND xact >= pg_snapshot_xmax(pg_current_snapshot()) ORDER BY xact LIMIT 1) IS NOT NULL`
 }
-
-// OwedSQL returns the condition that a cursor has receipts to take. A pass is due then, also if it finds no rows: only a
-// pass notices that rows are lost. view is SQL for the name of its view in the schema weir.
-func OwedSQL(view string) string {
-	return `
-((SELECT mark FROM weir.receipts WHERE view = ` + view + ` AND mark >= pg_snapshot_xmax(snapshot) ORDER BY mark LIMIT 1) IS NOT NULL
- OR EXISTS (SELECT FROM weir.receipts WHERE view = ` + view + ` AND mark = ANY (ARRAY(SELECT pg_snapshot_xip(snapshot)))))`
-}

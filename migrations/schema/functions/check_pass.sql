@@ -12,7 +12,7 @@ DECLARE
     problem text;
     known   weir.views;
     behind  regclass[];
-    present text; -- SQL for the rows that have the receipts' marks; NULL if weir may not read them all
+    present text; -- SQL for the rows that have the tallies' marks; NULL if weir may not read them all
     lost    bigint;
 BEGIN
     IF TG_RELID = 'weir.staged_rows'::regclass THEN -- a subscription reads a staged row once more, for its item
@@ -30,7 +30,7 @@ BEGIN
         RAISE EXCEPTION 'weir.check_pass() belongs to weir''s cursors alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF TG_OP <> 'UPDATE' THEN
-        DELETE FROM weir.receipts WHERE view = name;
+        DELETE FROM weir.tallies WHERE view = name;
         DELETE FROM weir.escaped_rows WHERE view = name;
         DELETE FROM weir.views WHERE view = name;
         INSERT INTO weir.views (view, mark)
@@ -48,8 +48,8 @@ BEGIN
            string_agg(format('UNION ALL SELECT %1$I, -1 FROM %2$s %3$s WHERE %1$I > ''0'' AND %1$I = ANY (ARRAY(SELECT mark FROM taken WHERE rows > 0))',
                              known.mark, CASE WHEN pg_partition_root(id) IS NULL THEN 'ONLY' END, id), ' ') FILTER (WHERE top) END
       INTO behind, present FROM weir.tables_behind(known.view, known.mark);
-    -- A receipt for fewer rows may commit after the pass that has taken its mark.
-    EXECUTE format('WITH taken AS (DELETE FROM weir.receipts WHERE view = $1 AND (%s AND mark < pg_snapshot_xmax($2) OR rows <= 0) AND pg_visible_in_snapshot(mark, $2) RETURNING mark, rows)
+    -- A tally for fewer rows may commit after the pass that has taken its mark.
+    EXECUTE format('WITH taken AS (DELETE FROM weir.tallies WHERE view = $1 AND (%s AND mark < pg_snapshot_xmax($2) OR rows <= 0) AND pg_visible_in_snapshot(mark, $2) RETURNING mark, rows)
                     SELECT coalesce(sum(rows), 0) FROM (SELECT sum(rows) AS rows FROM (TABLE taken %s) w GROUP BY mark) m WHERE rows > 0',
                    weir.uncounted('mark', OLD.snapshot), coalesce(present, 'LIMIT 0')) INTO lost USING name, NEW.snapshot;
     IF TG_TABLE_NAME = 'subscriptions' AND NOT behind @> known.tables AND has_table_privilege(format('weir.%I', name), 'SELECT') THEN -- staged rows are read once more

@@ -82,11 +82,11 @@ BEGIN
             NULL;
         END;
     END IF;
-    movers := ARRAY(SELECT DISTINCT mark FROM weir.receipts r WHERE r.view = hidden_rows.view AND rows <= 0 AND removed IS NOT NULL
-                       AND EXISTS (SELECT FROM weir.receipts i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
+    movers := ARRAY(SELECT DISTINCT mark FROM weir.tallies r WHERE r.view = hidden_rows.view AND rows <= 0 AND removed IS NOT NULL
+                       AND EXISTS (SELECT FROM weir.tallies i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
     IF movers <> '{}' THEN
         FOR other IN SELECT id FROM weir.tables_behind(view, known.mark) WHERE top AND has_table_privilege(id, 'SELECT') AND NOT row_security_active(id) LOOP
-            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.receipts WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
+            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.tallies WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
             EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
             IF hidden THEN
                 RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''0''), '

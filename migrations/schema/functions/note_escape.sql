@@ -47,7 +47,7 @@ BEGIN
     reused := pg_visible_in_snapshot(own, counted);
     oldest := least(oldest, pg_snapshot_xmin(counted));
 
-    -- An ordinary statement ends after one test and its receipt. Postgres keeps the plan of a test that isn't in EXECUTE.
+    -- An ordinary statement ends after one test and its tally. Postgres keeps the plan of a test that isn't in EXECUTE.
     IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
         SELECT count(*) FILTER (WHERE t.weir_xact = own), bool_or(t.weir_xact NOT IN (own, '1')) INTO added, suspect FROM new_rows t;
     ELSIF TG_OP = 'INSERT' THEN
@@ -63,16 +63,16 @@ BEGIN
         IF passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN -- an array holds a limited number of hashes
             FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
                                          weir.digest(TG_ARGV[0], TG_RELID)) USING counted, passed / 1000000 LOOP
-                INSERT INTO weir.receipts (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
+                INSERT INTO weir.tallies (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
             END LOOP;
         END IF;
     ELSE
         EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
     END IF;
     IF added > 0 AND NOT reused THEN
-        INSERT INTO weir.receipts (view, mark, rows) VALUES (TG_ARGV[0], own, added);
+        INSERT INTO weir.tallies (view, mark, rows) VALUES (TG_ARGV[0], own, added);
     ELSIF suspect AND TG_OP <> 'INSERT' THEN
-        EXECUTE format('INSERT INTO weir.receipts (view, mark, rows) SELECT $5, mark, sum(n) FROM (SELECT %I, -1 FROM %s %s) w (mark, n)
+        EXECUTE format('INSERT INTO weir.tallies (view, mark, rows) SELECT $5, mark, sum(n) FROM (SELECT %I, -1 FROM %s %s) w (mark, n)
                          WHERE mark >= $3 AND NOT pg_visible_in_snapshot(mark, $4) GROUP BY mark HAVING sum(n) < 0 OR sum(n) > 0 AND mark = $1', TG_ARGV[1], former,
                        CASE TG_OP WHEN 'UPDATE' THEN format('UNION ALL SELECT %1$I, 1 FROM new_rows', TG_ARGV[1]) END)
           USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
