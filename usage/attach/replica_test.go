@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -15,8 +16,9 @@ func TestSubscriber(t *testing.T) {
 	publisher.exec(plain + `; CREATE PUBLICATION calls FOR TABLE calls`)
 	publisher.exec(`SELECT pg_create_logical_replication_slot('` + slot + `', 'pgoutput')`) // CREATE SUBSCRIPTION would wait for itself
 	a := attached(t, plain, Options{})
-	url, _, _ := strings.Cut(publisher.db.URL(), "&") // an older libpq lacks the other parameters
-	a.exec(`CREATE SUBSCRIPTION calls CONNECTION '` + url + `' PUBLICATION calls WITH (create_slot = false, copy_data = false, slot_name = '` + slot + `')`)
+	c := publisher.db.Pool().Config().ConnConfig // in a container, the server has another port than its clients know
+	from := fmt.Sprintf("host=127.0.0.1 port=%s dbname=%s user=%s password=%s", text(t, a.db, `SHOW port`), c.Database, c.User, c.Password)
+	a.exec(`CREATE SUBSCRIPTION calls CONNECTION '` + from + `' PUBLICATION calls WITH (create_slot = false, copy_data = false, slot_name = '` + slot + `')`)
 	defer a.exec(`DROP SUBSCRIPTION calls`)
 	publisher.exec(`INSERT INTO calls (value) VALUES (5)`)
 	pgtest.Eventually(t, time.Minute, func() bool { return text(t, a.db, `SELECT count(*)::text FROM calls`) == "1" })
