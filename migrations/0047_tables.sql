@@ -613,6 +613,7 @@ DECLARE
     unsure boolean;
     billed bigint := 0;
     taken  bigint := 0;
+    gone   bigint := 0;
     moving text := coalesce(current_setting('weir.moving', true), '');
     marks  name[] := ARRAY(SELECT mark FROM weir.views);
     reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
@@ -694,6 +695,12 @@ BEGIN
                 taken := taken + 1;
                 CONTINUE;
             END;
+        ELSIF place.id IS NULL THEN
+            EXECUTE format('SELECT true FROM %s t, %s k WHERE %s LIMIT 1', target, kept, coalesce(keys, same)) INTO unsure USING e.data;
+            IF unsure IS NULL AND NOT EXISTS (SELECT FROM weir.escaped_rows r WHERE r.view = e.view AND r.id > e.id AND r.mark = e.mark AND r.was = e.data) THEN
+                gone := gone + 1;
+                CONTINUE;
+            END IF;
         END IF; -- else a deleted row that is back already, or an earlier version of a changed one
         DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.id = e.id;
     END LOOP;
@@ -701,6 +708,10 @@ BEGIN
     IF taken > 0 THEN
         RAISE WARNING 'weir.bill_escaped: rows whose key is taken stay in weir.escaped_rows, % in all', taken
             USING HINT = 'Give them another key in its column data, or delete the row that has the key once it is counted. Then call weir.bill_escaped again.';
+    END IF;
+    IF gone > 0 THEN
+        RAISE WARNING 'weir.bill_escaped: changed rows that were deleted since stay in weir.escaped_rows, % in all', gone
+            USING HINT = 'Insert rows with the usage that isn''t billed. Then delete these from weir.escaped_rows.';
     END IF;
     RETURN billed;
 END

@@ -95,6 +95,23 @@ func TestRenewedAndDeleted(t *testing.T) {
 	}
 }
 
+// A changed row that is deleted can't get a new mark, so its last version stays reported. The other rows are billed.
+func TestChangedAndDeleted(t *testing.T) {
+	for _, table := range []string{plain, partitioned} {
+		a := attached(t, table, Options{})
+		a.exec(`INSERT INTO calls (id, value) VALUES (1, 0), (2, 0)`)
+		a.shows("0", "")
+		a.exec(`UPDATE calls SET value = id`)
+		a.exec(`UPDATE calls SET value = 10 * id`)
+		a.exec(`DELETE FROM calls WHERE id = 1`)
+		a.exec(`SELECT weir.bill_escaped('source_calls', 'changed')`)
+		a.shows("20", "(1 changed)")
+		if left := text(t, a.db, `SELECT data ->> 'value' FROM weir.escaped_rows`); left != "10" {
+			t.Errorf("want the deleted row's last value, 10, got %s", left)
+		}
+	}
+}
+
 // Rows wait while row security may hide some from the view, and count once it doesn't.
 func TestRowSecurity(t *testing.T) {
 	const owner = `GRANT SELECT ON calls TO pg_signal_backend; ALTER VIEW weir.source_calls OWNER TO pg_signal_backend;`
