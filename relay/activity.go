@@ -16,6 +16,8 @@ type Activity struct {
 	Committed int64
 	// Outcomes is how many attempts have ended, by exporter.Kind.
 	Outcomes [exporter.Quarantined + 1]int64
+	// Stale is how many outcomes were given up, since their items had moved on, or the database was another copy.
+	Stale int64
 	// Probes is how many calls were made while the breaker was open.
 	Probes int64
 	// Latency has the times from an item's commit to its first send; from its insertion, if a sweep has found it.
@@ -49,6 +51,7 @@ const keptCalls = 5
 // activity counts what a lane does.
 type activity struct {
 	committed atomic.Int64
+	stale     atomic.Int64
 	latency   [len(Histogram{})]atomic.Int64
 
 	mu     sync.Mutex
@@ -66,6 +69,10 @@ func (a *activity) on(e event) {
 		}
 	case callJudged:
 		a.called(e)
+	case outcomesLate:
+		a.stale.Add(int64(e))
+	case outcomesLost:
+		a.stale.Add(int64(e))
 	}
 }
 
@@ -120,7 +127,7 @@ func (a *activity) read() Activity {
 	a.mu.Lock()
 	all := a.calls
 	a.mu.Unlock()
-	all.Committed = a.committed.Load()
+	all.Committed, all.Stale = a.committed.Load(), a.stale.Load()
 	for i := range a.latency {
 		all.Latency[i] = a.latency[i].Load()
 	}

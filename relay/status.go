@@ -168,6 +168,13 @@ func (l *lane) progressed() time.Time {
 // stuckAfter is how long a lane with work may make no progress before the relay is unhealthy.
 const stuckAfter = time.Minute
 
+// Stuck reports whether the lane has work, and has got nowhere for long. A call may take until its timeout, after
+// waiting as long for another one.
+func (s *LaneStatus) Stuck(now time.Time) bool {
+	busy := s.Unsettled > 0 || s.Paused == "" && (s.Ready > 0 || s.Sweeping || s.Held > 0)
+	return busy && now.Sub(s.Progress) > stuckAfter+s.Limits.Timeout
+}
+
 // Health returns an error if the relay makes no progress: what keeps it from sending, or the first lane that has work
 // and gets nowhere. A lane that is idle, or paused because of its provider, is healthy.
 func (r *Relay) Health() error {
@@ -178,12 +185,9 @@ func (r *Relay) Health() error {
 		return errors.New(t.String())
 	}
 	for _, l := range r.lanes {
-		s := l.status()
-		busy := s.Unsettled > 0 || s.Paused == "" && (s.Ready > 0 || s.Sweeping || s.Held > 0)
-		// A call may take until its timeout, after waiting as long for another one.
-		if stuck := time.Since(s.Progress); busy && stuck > stuckAfter+l.limits.Timeout {
+		if s := l.status(); s.Stuck(time.Now()) {
 			return fmt.Errorf("lane %s has made no progress for %v, with %d items ready, %d claimed and %d unsettled: see the log; the database may be unreachable",
-				s.Name, stuck.Round(time.Second), s.Ready, s.Held, s.Unsettled)
+				s.Name, time.Since(s.Progress).Round(time.Second), s.Ready, s.Held, s.Unsettled)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
@@ -56,12 +57,25 @@ func reported(f *Flow) []Need {
 	return problems(all)
 }
 
+// mostRetained is how much WAL a slot may keep before that needs a person, as in the alert WeirSlotRetainsLog.
+const mostRetained = 4 << 30
+
+// slotAtRisk asks the server, not the relays: a slot keeps most WAL when none of them runs.
 func slotAtRisk(f *Flow) []Need {
-	if f.Slot == nil || f.Slot.WALStatus != "unreserved" {
+	n := Need{Kind: "slot", Level: monitor.Warn}
+	switch s := deref(f.Slot); {
+	case s.Lost:
+		n.Text, n.More = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name), "A running relay creates a new slot. Raise `max_slot_wal_keep_size` if that was the cause."
+	case s.WALStatus == "unreserved":
+		n.Text = fmt.Sprintf("The server is about to invalidate slot `%s`. That would delay items, and lose none.", s.Name)
+		n.More = "Check that a relay reads the slot, or raise `max_slot_wal_keep_size`."
+	case s.RetainedBytes > mostRetained:
+		n.Text = fmt.Sprintf("The server keeps %s of WAL for slot `%s`, which may fill its disk.", units.Bytes(s.RetainedBytes), s.Name)
+		n.More = "Check that a relay reads the slot, and end transactions that have been open for long. `weir slot status` shows the slot."
+	default:
 		return nil
 	}
-	return []Need{{Kind: "slot", Level: monitor.Warn, Text: fmt.Sprintf("The server is about to invalidate slot `%s`. That would delay items, and lose none.", f.Slot.Name),
-		More: "Check that a relay reads the slot, or raise `max_slot_wal_keep_size`."}}
+	return []Need{n}
 }
 
 // problems returns the results of an inspection.

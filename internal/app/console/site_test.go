@@ -286,7 +286,7 @@ func (s *site) check(tab *browser.Tab, path string) {
 	if folder := os.Getenv("WEIR_TEST_SHOTS"); folder != "" {
 		for _, look := range looks {
 			tab.Look(look.width, look.theme)
-			tab.Screenshot(filepath.Join(folder, s.t.Name()+strings.ReplaceAll(url.QueryEscape(path), "%2F", "-")+"-"+look.name+".png"))
+			tab.Screenshot(filepath.Join(folder, strings.ReplaceAll(url.QueryEscape(s.t.Name()+path), "%2F", "-")+"-"+look.name+".png"))
 		}
 	}
 	tab.Eval(`document.querySelectorAll("main details").forEach(e => e.open = true); true`, nil)

@@ -94,6 +94,12 @@ func (r *remover) round(ctx context.Context) {
 	from("usage_events", func() (int64, error) { return ingest.Forget(ctx, r.pool, r.settings.Usage.DedupeWindow) })
 	from("attempts", func() (int64, error) { return retention.Attempts(ctx, r.store, r.settings.Retention.History) })
 	from("items", func() (int64, error) { return r.items(ctx) })
+	for _, l := range r.lanes {
+		if l.Unconfirmed > 0 {
+			problems = append(problems, monitor.Problem{Kind: "retention", Level: monitor.Warn, Fix: "`weir retention` shows the lane's rule",
+				Text: fmt.Sprintf("old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane)})
+		}
+	}
 }
 
 func (r *remover) items(ctx context.Context) (removed int64, failed error) {

@@ -14,9 +14,10 @@ import (
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// Problem is something wrong that takes too long to find for a page.
+// Problem is something wrong that only a relay knows, or that takes too long to find for a page.
 type Problem struct {
-	// Kind is row, old, combinations, meters, usage, periods, subscription, unverified, slot, account, retention or unchecked.
+	// Kind is row, old, combinations, meters, usage, periods, subscription, unverified, slot, account, retention,
+	// progress, stale or unchecked.
 	Kind  string `json:"kind"`
 	Level Level  `json:"level"`
 	Text  string `json:"text"`

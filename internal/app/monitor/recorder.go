@@ -37,6 +37,7 @@ type Recorder struct {
 	samples   []*sample         // of the last rateOver, and the one before
 	pending   map[string]Rollup // not written yet, by lane
 	journal   *journal
+	episodes  episodes
 	report    Report
 	written   string // the report, as the database has it
 	writtenAt time.Time
@@ -91,7 +92,7 @@ func (r *Recorder) sample() *sample {
 // begin makes s the relay's start, at which it had done nothing: it may be at work already.
 func (r *Recorder) begin(s *sample) {
 	start := &sample{at: s.at, usage: &count.Status{}, Status: relay.Status{Lanes: make([]relay.LaneStatus, len(s.Lanes))}}
-	r.samples, r.pending, r.journal = []*sample{start}, map[string]Rollup{}, newJournal()
+	r.samples, r.pending, r.journal, r.episodes = []*sample{start}, map[string]Rollup{}, newJournal(), episodes{}
 	r.journal.add(s, Event{Kind: "started"}, "`%s` started.", s.Owner)
 }
 
@@ -102,11 +103,16 @@ func (r *Recorder) take(s *sample) {
 		r.samples = r.samples[1:]
 	}
 	r.report = s.report(r.samples[0], r.Redact)
+	problems, fresh := r.episodes.follow(s.at, s.symptoms(before))
 	if r.Problems != nil {
-		for _, p := range r.Problems() {
-			p.Text, p.Fix = sanitize.Line(r.Redact(p.Text)), sanitize.Line(r.Redact(p.Fix))
-			r.report.Problems = append(r.report.Problems, p)
-		}
+		problems = append(problems, r.Problems()...)
+	}
+	for _, p := range problems {
+		p.Text, p.Fix = sanitize.Line(r.Redact(p.Text)), sanitize.Line(r.Redact(p.Fix))
+		r.report.Problems = append(r.report.Problems, p)
+	}
+	for _, p := range fresh { // the event outlasts the relay
+		r.journal.tell(s, Event{Kind: p.Kind, Level: p.Level}, "%s", r.Redact(p.Text))
 	}
 	r.samples = append(r.samples, s)
 	r.journal.follow(before, s, &r.report)

@@ -1,0 +1,95 @@
+package monitor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/replication"
+)
+
+// symptom is a problem that only a relay's status shows, and that isn't a failing step. As with an alert of Prometheus,
+// it is reported when it has lasted for after, and until it has been gone for fades.
+type symptom struct {
+	Problem
+	after, fades time.Duration
+}
+
+// symptoms returns those that s has. What the relay counts is a symptom if it has risen since the sample before.
+func (s *sample) symptoms(before *sample) (all []symptom) {
+	add := func(after, fades time.Duration, kind string, level Level, fix, format string, args ...any) {
+		all = append(all, symptom{Problem{kind, level, "`" + s.Owner + "` " + fmt.Sprintf(format, args...), fix}, after, fades})
+	}
+	// A cause that is reported anyway explains more than its symptom.
+	fails := func(step relay.Step) bool {
+		return slices.ContainsFunc(s.Troubles, func(t relay.Trouble) bool { return t.Step == step })
+	}
+	for i, l := range s.Lanes {
+		blocked := slices.ContainsFunc(s.Troubles, func(t relay.Trouble) bool { return t.Blocks() && (t.Lane == "" || t.Lane == l.Name) })
+		if l.Stuck(s.at) && !blocked && !s.Home.Away {
+			add(10*time.Second, 0, "progress", Bad, "See the relay's log, and restart the relay if the log names no cause.",
+				"makes no progress in lane `%s`. Items wait.", l.Name)
+		}
+		if l.Activity.Stale > before.Lanes[i].Activity.Stale {
+			add(0, 15*time.Minute, "stale", Warn, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after 15 minutes.",
+				"had outcomes in lane `%s` that came too late. Their items are sent again under the same identifiers.", l.Name)
+		}
+	}
+	if s.Stream == nil {
+		return all
+	}
+	for _, reason := range replication.Reasons() {
+		var was int64
+		if before.Stream != nil {
+			was = before.Stream.Recreations[reason]
+		}
+		level, fix := Warn, "That is expected after a failover or a restore. Otherwise the relay's log says what happened to the old slot."
+		if reason == replication.ReasonTimeline || reason == replication.ReasonSystem {
+			level, fix = Info, "The database has moved to another server."
+		}
+		if s.Stream.Recreations[reason] > was {
+			add(0, time.Hour, "slot", level, fix+" This notice disappears after an hour.", "has created a new slot (%s). No item is lost.", reason)
+		}
+	}
+	if s.Stream.Mode == replication.Stopped && !fails(relay.StepStream) {
+		add(10*time.Second, 0, "slot", Warn, "Items are found by polling until the relay has a new slot.", "doesn't read the WAL: %s.", s.Stream.Reason)
+	}
+	// With nothing to count, a relay saves its position once in 16 MiB.
+	if c := s.Checkpoint; s.streams() && c != nil && c.LSN > c.Confirmed+32<<20 && s.at.Sub(c.WrittenAt) > time.Minute && !fails(relay.StepCheckpoint) {
+		add(10*time.Second, 0, "slot", Warn, "The relay's log says why.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
+	}
+	return all
+}
+
+// episode is a time in which a relay has a symptom.
+type episode struct {
+	symptom
+	first, last time.Time
+	reported    bool
+}
+
+// episodes are a relay's, by their texts.
+type episodes map[string]*episode
+
+// follow takes the symptoms of a sample. It returns all problems to report, and those of them that are new.
+func (m episodes) follow(now time.Time, found []symptom) (all, fresh []Problem) {
+	for _, s := range found {
+		if m[s.Text] == nil {
+			m[s.Text] = &episode{symptom: s, first: now}
+		}
+		m[s.Text].last = now
+	}
+	for _, text := range slices.Sorted(maps.Keys(m)) {
+		switch e := m[text]; {
+		case now.Sub(e.last) > e.fades:
+			delete(m, text)
+		case e.last.Sub(e.first) >= e.after:
+			if all = append(all, e.Problem); !e.reported {
+				fresh, e.reported = append(fresh, e.Problem), true
+			}
+		}
+	}
+	return all, fresh
+}
