@@ -2,7 +2,7 @@ package machine
 
 import (
 	"context"
-	"encoding/json"
+	"reflect"
 	"time"
 )
 
@@ -12,91 +12,97 @@ type Incomplete struct {
 	Orphaned int `json:"orphaned"`
 }
 
+// Audited is what a round through all items has found.
+type Audited struct {
+	Incomplete
+	// Counts is nil unless the round has counted. Each item counts once, in the state that it had when its page was read.
+	Counts Counts `json:"counts,omitzero"`
+}
+
 // itemAudit is the result of kind items in weir.audits. All relays continue the same round through all items.
 type itemAudit struct {
-	// Incomplete rises as soon as a round finds more, and falls when a round ends.
-	Incomplete
-	Newest int64      `json:"newest"` // the highest id when the last complete round began
+	// Audited is of the last complete round, but Incomplete rises as soon as the next one finds more.
+	Audited
+	latest            // when the last complete round began
 	Round  auditRound `json:"round,omitzero"`
+}
+
+// latest tells whether items have moved.
+type latest struct {
+	Newest   int64 `json:"newest"`             // the highest id
+	Accepted int64 `json:"accepted,omitempty"` // the latest unconfirmed acceptance, in Unix microseconds
 }
 
 // auditRound is a round that hasn't ended.
 type auditRound struct {
-	Incomplete
-	Began  time.Time `json:"began"`
-	Newest int64     `json:"newest"`
-	After  int64     `json:"after"` // the id after which the next page begins
+	Audited
+	latest
+	Began time.Time `json:"began"`
+	After int64     `json:"after"` // the id after which the next page begins
 }
 
 const (
-	// auditShare: an audit reads for a hundredth of the time.
-	auditShare = 100
 	// auditWithin is the age from which the audit of an idle database hurries. Readers trust a result for 26 hours.
 	auditWithin = 24 * time.Hour
 	// auditSameFor is how long an unchanged result isn't written again.
 	auditSameFor = 10 * time.Minute
 )
 
-// readAuditSQL ignores a next_at beyond the caller's own rest: the clock was set back, or an older relay wrote it.
+// readAuditSQL ignores a next_at beyond the caller's own rest: the clock was set back, or another relay rests longer.
+// Unlike a Scan, it takes no turn, so that an idle relay writes nothing. Two relays at once only read a page twice.
 const readAuditSQL = `
-SELECT now(), (SELECT coalesce(max(id), 0) FROM weir.outbox), coalesce(a.result, '{}'), a.at,
+SELECT now(), (SELECT coalesce(max(id), 0) FROM weir.outbox),
+       (SELECT coalesce(extract(epoch FROM max(accepted_at)) * 1e6, 0)::bigint
+          FROM weir.deliveries
+         WHERE $2 AND accepted_at IS NOT NULL AND confirmed_at IS NULL),
+       coalesce(a.result, '{}'), a.at,
        coalesce(a.next_at > now() AND a.next_at <= now() + $1 * interval '1 second', false)
   FROM (VALUES ('items')) AS k (kind)
   LEFT JOIN weir.audits a ON a.kind = k.kind`
 
-// saveAuditSQL needs no fence: whichever relay writes last, position and counts belong together.
-const saveAuditSQL = `
-INSERT INTO weir.audits (kind, at, next_at, result)
-SELECT 'items', $1, now() + $2 * interval '1 second', $3::text::json
-  FROM set_config('synchronous_commit', 'off', true)
-    ON CONFLICT (kind) DO UPDATE
-   SET at = excluded.at, next_at = excluded.next_at, result = excluded.result`
-
-// Audit continues the comparison of all items, unless a relay has done so within rest, and returns what is known.
+// Audit continues the comparison of all items, unless a relay has done so within rest, and returns what is known. With
+// count, it also counts them by lane and state.
 //
-// It compares one page, so an idle database costs the same at any size. If there are new items, incomplete ones, or no
+// It reads one page, so an idle database costs the same at any size. If there are new items, incomplete ones, or no
 // recent result, it goes on for a hundredth of rest.
-func (s *Store) Audit(ctx context.Context, rest time.Duration) (Incomplete, error) {
-	return s.audit(ctx, rest, ComparePage, rest/auditShare)
+func (s *Store) Audit(ctx context.Context, rest time.Duration, count bool) (Audited, error) {
+	return s.audit(ctx, rest, count, ComparePage, rest/auditShare)
 }
 
-func (s *Store) audit(ctx context.Context, rest time.Duration, page int, most time.Duration) (Incomplete, error) {
+func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page int, most time.Duration) (Audited, error) {
 	const step = "audit the items"
 	var a itemAudit
 	var now time.Time
 	var at *time.Time // when the last complete round began
-	var newest int64
+	var is latest
 	var resting bool
-	rows, err := s.db.Query(ctx, readAuditSQL, toSeconds(rest))
-	if err := One(step, rows, err, &now, &newest, &a, &at, &resting); err != nil || resting {
-		return a.Incomplete, err
+	began := time.Now()
+	rows, err := s.db.Query(ctx, readAuditSQL, toSeconds(rest), count)
+	if err := One(step, rows, err, &now, &is.Newest, &is.Accepted, &a, &at, &resting); err != nil || resting {
+		return a.Audited, err
 	}
-	was, recent := a, at != nil && now.Sub(*at).Abs() < auditSameFor
-	hurry := newest != a.Newest || a.Incomplete != Incomplete{} || at == nil || now.Sub(*at) > auditWithin
-	if a.Round.After == 0 {
-		a.Round = auditRound{Began: now, Newest: newest}
+	was, r := a, &a.Round
+	hurry := is.Newest != a.Newest || count && (is != a.latest || a.Counts == nil) || a.Incomplete != Incomplete{} || at == nil || now.Sub(*at) > auditWithin
+	if r.After == 0 || count && r.Counts == nil {
+		if *r = (auditRound{Began: now, latest: is}); count {
+			r.Counts = Counts{}
+		}
 	}
-	for r, until := &a.Round, time.Now().Add(most); ; {
-		found, next, err := s.Compare(ctx, r.After, page)
+	var took *time.Duration
+	for until, more := time.Now().Add(most), true; more; more = took == nil && hurry && time.Now().Before(until) {
+		found, next, err := s.compare(ctx, r.After, page, r.Counts)
 		if err != nil {
-			return a.Incomplete, err
+			return a.Audited, err
 		}
 		r.After, r.Unstaged, r.Orphaned = next, r.Unstaged+len(found.Unstaged), r.Orphaned+len(found.Orphaned)
 		a.Unstaged, a.Orphaned = max(a.Unstaged, r.Unstaged), max(a.Orphaned, r.Orphaned)
 		if next == 0 {
-			at = new(r.Began)
-			a = itemAudit{Incomplete: r.Incomplete, Newest: r.Newest}
-		}
-		if next == 0 || !hurry || time.Now().After(until) {
-			break
+			took = new(now.Sub(r.Began) + time.Since(began))
+			a = itemAudit{Audited: r.Audited, latest: r.latest}
 		}
 	}
-	if a == was && recent {
-		return a.Incomplete, nil
+	if reflect.DeepEqual(a, was) && at != nil && now.Sub(*at).Abs() < auditSameFor {
+		return a.Audited, nil
 	}
-	text, err := json.Marshal(a)
-	if err == nil {
-		_, err = s.db.Exec(ctx, saveAuditSQL, at, toSeconds(rest), string(text))
-	}
-	return a.Incomplete, Wrap(step, err)
+	return a.Audited, Wrap(step, saveAudit(ctx, s.db, "items", took, rest, a))
 }

@@ -10,7 +10,7 @@ func TestAuditFindsIncompleteItemsAPageAtATime(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	step := func(what string, rest, most time.Duration, want Incomplete) {
 		t.Helper()
-		if got, err := f.audit(t.Context(), rest, 10, most); got != want || err != nil {
+		if got, err := f.audit(t.Context(), rest, false, 10, most); got.Incomplete != want || got.Counts != nil || err != nil {
 			t.Fatalf("%s: want %+v, got %+v, %v", what, want, got, err)
 		}
 	}
@@ -42,4 +42,31 @@ func TestAuditFindsIncompleteItemsAPageAtATime(t *testing.T) {
 
 	f.force(`UPDATE weir.audits SET result = '{"unstaged": 7}', next_at = now() + interval '12 hours'`)
 	step("the result of release df61312", time.Minute, time.Hour, Incomplete{Unstaged: 1})
+}
+
+func TestAuditCountsItemsAPageAtATime(t *testing.T) {
+	f := newFixture(t, DefaultPolicy())
+	step := func(what string, count bool, most time.Duration, pending, accepted int64) {
+		t.Helper()
+		got, err := f.audit(t.Context(), 0, count, 10, most)
+		if got.Counts.Get("stripe", Pending) != pending || got.Counts.Get("stripe", Accepted) != accepted || err != nil {
+			t.Fatalf("%s: want %d pending and %d accepted, got %v, %v", what, pending, accepted, got.Counts.Nested(), err)
+		}
+	}
+	if got, err := f.Audit(t.Context(), 0, true); got.Counts == nil || err != nil {
+		t.Fatalf("an empty table has counts too: got %+v, %v", got, err)
+	}
+	f.backlog(25)
+	step("a round that doesn't count", false, 0, 0, 0)
+	step("begins again", true, 0, 0, 0)
+	step("and goes on counting in a relay that needs no counts", false, time.Hour, 25, 0)
+
+	if _, err := f.Accept(t.Context(), []Acceptance{{Ref: f.claimed(25).Ref()}}); err != nil {
+		t.Fatal(err)
+	}
+	step("an item was sent", true, time.Hour, 24, 1)
+	f.force(`DELETE FROM weir.deliveries WHERE id = 24; DELETE FROM weir.outbox WHERE id = 24`)
+	step("idle, page 1", true, time.Hour, 24, 1)
+	step("idle, page 2", true, time.Hour, 24, 1)
+	step("idle, page 3", true, time.Hour, 23, 1)
 }

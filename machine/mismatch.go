@@ -9,7 +9,8 @@ type Mismatch struct {
 }
 
 // compareSQL reads a page of each table, both after the same id, and compares them up to the end of the shorter one. A
-// transaction writes both rows or none, and one statement sees both tables at the same moment.
+// transaction writes both rows or none, and one statement sees both tables at the same moment. With $3, it also counts
+// the page's items.
 const compareSQL = `
 WITH o AS MATERIALIZED (
     SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT $2
@@ -21,14 +22,32 @@ WITH o AS MATERIALIZED (
 )
 SELECT coalesce(upto, 0),
        ARRAY(SELECT id FROM o WHERE id <= coalesce(upto, id) EXCEPT SELECT id FROM d ORDER BY id),
-       ARRAY(SELECT id FROM d WHERE id <= coalesce(upto, id) EXCEPT SELECT id FROM o ORDER BY id)
+       ARRAY(SELECT id FROM d WHERE id <= coalesce(upto, id) EXCEPT SELECT id FROM o ORDER BY id),
+       (SELECT json_agg(c ORDER BY items DESC)
+          FROM (SELECT exporter, state, count(*) AS items
+                  FROM weir.deliveries
+                 WHERE $3 AND id > $1 AND id <= coalesce(upto, (SELECT max(id) FROM d))
+                 GROUP BY exporter, state) c)
   FROM page`
 
 // Compare finds incomplete items among about limit items with ids above after. It returns the id after which to
 // continue, or 0 at the end. It locks nothing.
 func (s *Store) Compare(ctx context.Context, after int64, limit int) (found Mismatch, next int64, err error) {
-	rows, err := s.db.Query(ctx, compareSQL, after, limit)
-	err = One("compare outbox and deliveries", rows, err, &next, &found.Unstaged, &found.Orphaned)
+	return s.compare(ctx, after, limit, nil)
+}
+
+// compare also adds the items to counts, unless that is nil.
+func (s *Store) compare(ctx context.Context, after int64, limit int, counts Counts) (found Mismatch, next int64, err error) {
+	var groups []struct {
+		Exporter string
+		State    State
+		Items    int64
+	}
+	rows, err := s.db.Query(ctx, compareSQL, after, limit, counts != nil)
+	err = One("compare outbox and deliveries", rows, err, &next, &found.Unstaged, &found.Orphaned, &groups)
+	for _, g := range groups {
+		counts.Add(counts.Name(g.Exporter), g.State, g.Items)
+	}
 	return found, next, err
 }
 

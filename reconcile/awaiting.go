@@ -39,7 +39,9 @@ SELECT CASE WHEN count(*) = $3 THEN max(accepted_at) ELSE $2 END
          LIMIT $3) AS next`
 
 // enterAccepted lists the items that were accepted until limit. It starts over from time to time: items that the lane
-// would not send may have become readable, and a commit may have taken longer than Grace.
+// would not send may have become readable, and a commit may have taken longer than Grace. Starting over
+// can't be spread over rounds or left to the audit of all items: only the lane's exporter knows an item's bucket, and a
+// round that saw half of a bucket would report a false difference.
 func (r *Reconciler) enterAccepted(ctx context.Context, t election, limit time.Time) error {
 	var seen, end time.Time
 	err := r.config.DB.QueryRow(ctx, `SELECT seen_until FROM weir.reconcilers WHERE exporter = $1`, r.config.Exporter).Scan(&seen)

@@ -12,8 +12,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// These are the relay's regular checks of the database: its schema, clock, commits and slots, and whether the counts of
-// items are right.
+// These are the relay's regular checks of the database: its schema, clock, commits and slots.
 
 // compareSchema checks whether somebody has dropped something that the relay or its producers need.
 func (r *Relay) compareSchema(ctx context.Context) {
@@ -108,66 +107,6 @@ func (r *Relay) lookForSlots(ctx context.Context) {
 	for _, s := range found {
 		if !slices.ContainsFunc(known, func(k checkpoint.ForgottenSlot) bool { return k.Name == s.Name }) {
 			r.log.Warn("forgotten slot found, for which the server keeps its log", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
-		}
-	}
-}
-
-// auditItems continues the audit of all items that the relays share, and publishes its result.
-func (r *Relay) auditItems(ctx context.Context, rest time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	found, err := r.store.Audit(ctx, rest)
-	defer r.compared.Store(err == nil)
-	if err != nil {
-		return err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if found != (machine.Incomplete{}) && r.halves == (HalvesStatus{}) {
-		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
-			"hint", "the triggers of weir.outbox didn't run for them: run weir mend")
-	}
-	r.halves = HalvesStatus(found)
-	return nil
-}
-
-// auditWait limits the time of an audit, which waits for the transactions that are running when it begins.
-const auditWait = 10 * time.Minute
-
-// Audit counts the table at one position in the log, compares with the counts that follow the stream, and corrects
-// these. Only the relay that streams can do it.
-func (r *Relay) Audit(ctx context.Context) (checkpoint.AuditResult, error) {
-	if r.stream == nil {
-		return checkpoint.AuditResult{}, errors.New("relay: audit: a relay without a stream has no counts")
-	}
-	ctx, cancel := context.WithTimeout(ctx, auditWait)
-	defer cancel()
-	return r.counter.Audit(ctx, r.config.Replication.URL)
-}
-
-// auditor audits every AuditInterval, and soon after the counts have become inexact.
-func (r *Relay) auditor(ctx context.Context) {
-	const every = time.Minute
-	next := time.Now().Add(r.config.AuditInterval)
-	for {
-		if wait(ctx, every); ctx.Err() != nil {
-			return
-		}
-		view, ok := r.counter.Checkpoint()
-		if !ok || r.streaming() != nil || !view.Inexact && time.Now().Before(next) {
-			continue
-		}
-		next = time.Now().Add(r.config.AuditInterval)
-		f, err := r.Audit(ctx)
-		switch {
-		case errors.Is(err, checkpoint.ErrInterrupted):
-			next = time.Now()
-		case err != nil:
-			r.log.Warn("state counts not audited", "error", err, "retry_in", time.Until(next).Round(time.Second))
-		case f.Drift != 0:
-			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested())
-		default:
-			r.log.Info("state counts are exact", "at", f.LSN)
 		}
 	}
 }

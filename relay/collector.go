@@ -67,7 +67,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	defer crash.End()
-	c.relay.census.scraped.Store(time.Now().Unix())
+	c.relay.scraped.Store(time.Now().Unix())
 	c.collect(c.relay.Status(), out)
 }
 
@@ -119,7 +119,7 @@ func (c *collector) collect(s Status, out chan<- prometheus.Metric) {
 	}
 	gauge(descStreaming, flag(s.Stream != nil && s.Stream.Mode == replication.Streaming))
 	if s.Checkpoint == nil || s.Stream == nil || s.Stream.Mode != replication.Streaming {
-		if counts := c.relay.census.counts.Load(); reads && counts != nil {
+		if counts := c.relay.census.Load(); reads && counts != nil {
 			c.items(&s, *counts, gauge)
 		}
 		return

@@ -1,8 +1,10 @@
 package relay
 
 import (
+	"context"
 	"fmt"
 	"maps"
+	"sync"
 	"testing"
 	"time"
 
@@ -37,9 +39,8 @@ func TestCountsDontDependOnWhoStreams(t *testing.T) {
 		}
 	}
 	start(t, db.URL(), newProvider(), with("leads", leads)).streams(t)
-	standby := build(t, db.URL(), newProvider(), with("stands", stands))
-	standby.census.scanAt = time.Now().Add(time.Hour) // it must not need the table
-	standby.run(t)
+	db.Exec(t, `DROP TABLE weir.audits`) // the standby must not need to count
+	start(t, db.URL(), newProvider(), with("stands", stands))
 	for n := range 3 {
 		enqueue(t, db.Pool(), fmt.Sprint(n), 5*min(n, 1))
 		for _, registry := range []*prometheus.Registry{leads, stands} {
@@ -50,7 +51,7 @@ func TestCountsDontDependOnWhoStreams(t *testing.T) {
 	}
 }
 
-// If nobody streams, the checkpoint is out of date, and the table is counted, with pauses.
+// If nobody streams, the checkpoint is out of date, and the audit counts.
 func TestCountsWithoutAStream(t *testing.T) {
 	db := pgtest.Migrated(t)
 	former := start(t, db.URL(), newProvider(), nil)
@@ -59,26 +60,57 @@ func TestCountsWithoutAStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := build(t, db.URL(), newProvider(), nil)
-	counts := func(scanAt time.Time, want int64) {
+	if r.takeCensus(t.Context()) {
+		t.Error("a relay that nobody scrapes counts")
+	}
+	r.scraped.Store(time.Now().Unix())
+	pgtest.Eventually(t, patience, func() bool { return r.takeCensus(t.Context()) }) // the server frees the slot a moment later
+	counts := func(rest time.Duration, want int64) {
 		t.Helper()
-		pgtest.Eventually(t, patience, func() error { // the server frees the slot a moment later
-			r.census.scanAt = scanAt
-			if err := r.takeCensus(t.Context()); err != nil {
-				return err
-			}
-			if got := r.census.counts.Load().Get("stripe", machine.Pending); got != want {
-				return fmt.Errorf("want %d pending, got %d", want, got)
-			}
-			return nil
-		})
+		if err := r.auditItems(t.Context(), rest, true); err != nil {
+			t.Fatal(err)
+		}
+		if got := r.census.Load().Get("stripe", machine.Pending); got != want {
+			t.Fatalf("want %d pending, got %d", want, got)
+		}
 	}
 	enqueue(t, db.Pool(), "a", 3)
-	if counts(time.Time{}, 3); r.census.scanAt.IsZero() {
-		t.Error("no pause follows the count")
-	}
+	db.Exec(t, `DELETE FROM weir.audits`)
+	counts(time.Hour, 3)
 	enqueue(t, db.Pool(), "b", 4)
-	counts(time.Now().Add(time.Hour), 3)
-	counts(time.Time{}, 7)
+	counts(time.Hour, 3)
+	counts(0, 7)
+}
+
+func TestPollingRelayHasCounts(t *testing.T) {
+	pgtest.Long(t)
+	db, registry := pgtest.Migrated(t), prometheus.NewRegistry()
+	enqueue(t, db.Pool(), "", 3)
+	start(t, db.URL(), newProvider(), func(c *Config) { c.Registerer, c.Replication = registry, nil })
+	pgtest.Eventually(t, patience, func() error {
+		return shows(t, registry, map[string]float64{`items{exporter="stripe",state="accepted"}`: 3})
+	})
+}
+
+// The database has the time of the next recount, so a restart doesn't put it off.
+func TestRecountIsDueAfterARestart(t *testing.T) {
+	db := pgtest.Migrated(t)
+	r := start(t, db.URL(), newProvider(), nil)
+	r.streams(t)
+	runUntil := func(condition string) {
+		t.Helper()
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { r.recount(ctx, 10*time.Millisecond) })
+		defer running.Wait()
+		defer cancel()
+		pgtest.Eventually(t, patience, func() error {
+			return db.Pool().QueryRow(ctx, `SELECT FROM weir.audits WHERE kind LIKE 'counts/%' AND next_at > now() + interval '5 hours' AND `+condition).Scan()
+		})
+	}
+	runUntil(`at IS NULL`)
+	db.Exec(t, `UPDATE weir.audits SET next_at = '2000-01-01'`)
+	runUntil(`result ->> 'drift' = '0'`)
 }
 
 // Gauges whose exact value no situation can fix are those of the status, and absent if that is out of date.
@@ -92,7 +124,7 @@ func TestGaugesOfAStatus(t *testing.T) {
 	}
 	c, registry := &collector{&Relay{}}, prometheus.NewRegistry()
 	c.relay.compared.Store(true)
-	c.relay.census.counts.Store(&machine.Counts{})
+	c.relay.census.Store(&machine.Counts{})
 	s.Forgotten = []checkpoint.ForgottenSlot{{Name: "old", RetainedBytes: 10}}
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) { c.collect(s, out) }))
 	read := map[string]float64{

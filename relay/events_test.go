@@ -83,6 +83,7 @@ func TestObserversAgree(t *testing.T) {
 		agree(fmt.Sprint("log lines of ", kind), settled.notices, log.with(fmt.Sprintf(`"items wait for a person" lane=stripe state=%s code=other`, settled.state)))
 	}
 	metric("weir_stale_writes_total stripe", 1)
+	agree("stale outcomes in the activity", 1, int(status.Activity.Stale))
 	agree("OnUnsettled", 1, hooks.with("accepted lost 10"))
 	agree("log lines of the lost lease", 1, log.with(`"late outcomes discarded" lane=stripe items=1 `))
 	if f := status.LastFailure; status.PerSecond <= 0 || status.PerSecond > 2 || status.LastSuccess == nil || f == nil || f.Item != 9 || f.Outcome != "quarantined" {

@@ -27,8 +27,9 @@ type Relay struct {
 	draining sync.Mutex  // held by Drain
 	stopping atomic.Bool // Run claims no more
 
-	census   census
-	compared atomic.Bool // the latest check of halves has succeeded
+	scraped  atomic.Int64                   // Unix time of the latest scrape
+	census   atomic.Pointer[machine.Counts] // for the metrics while the relay doesn't stream; nil: unknown
+	compared atomic.Bool                    // the latest check of halves has succeeded
 
 	mu        sync.Mutex
 	halves    HalvesStatus

@@ -40,7 +40,7 @@ func (r *Relay) Run(ctx context.Context) error {
 				stopClaims(err)
 			}
 		})
-		lanes.Go(func() { r.auditor(claiming) })
+		lanes.Go(func() { r.recount(claiming, time.Minute) })
 	} else {
 		r.log.Warn("not streaming; polling instead", "every", r.config.PollInterval)
 	}
@@ -51,7 +51,6 @@ func (r *Relay) Run(ctx context.Context) error {
 			lanes.Go(func() { l.watchOld(claiming) })
 		}
 	}
-	lanes.Go(func() { r.keepCensus(claiming) })
 	lanes.Go(func() { r.tick(claiming) })
 	lanes.Go(func() { r.watch(claiming) })
 	lanes.Go(func() { r.home.run(claiming, r.worked()) })

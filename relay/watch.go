@@ -62,12 +62,19 @@ func (r *Relay) watch(ctx context.Context) {
 			r.trouble.works(r.log, "", StepLook)
 			r.trouble.works(r.log, "", StepStage)
 		}
-		if people && (err == nil || errors.Is(err, machine.ErrUnstaged)) {
+		if err == nil || errors.Is(err, machine.ErrUnstaged) {
 			was := unaudited
-			if unaudited = r.auditItems(ctx, peopleEvery*every-every/2); unaudited != nil && was == nil && ctx.Err() == nil {
+			if r.takeCensus(ctx) {
+				unaudited = r.auditItems(ctx, every-every/6, true)
+			} else if people {
+				unaudited = r.auditItems(ctx, peopleEvery*every-every/2, false)
+			}
+			if unaudited != nil && was == nil && ctx.Err() == nil {
 				r.log.Warn("items not audited; delivery doesn't need it", "error", unaudited)
 			}
-			rested = time.Now().Add(min(peopleRest*time.Since(began), peopleRestMost))
+			if people {
+				rested = time.Now().Add(min(peopleRest*time.Since(began), peopleRestMost))
+			}
 		}
 		r.supervise()
 		for _, l := range r.lanes {

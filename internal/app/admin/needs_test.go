@@ -2,6 +2,7 @@ package admin
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,5 +54,21 @@ func TestOnlyLastingTroublesFail(t *testing.T) {
 		if len(found) != 1 || found[0].Fails != fails {
 			t.Errorf("after %v: %+v", age, found)
 		}
+	}
+}
+
+// No item is lost with a slot, so its problems never fail weir doctor. They show although no relay runs.
+func TestSlotAtRisk(t *testing.T) {
+	for want, slot := range map[string]Slot{
+		"keeps 5.0 GiB of WAL": {RetainedBytes: 5 << 30},
+		"about to invalidate":  {WALStatus: "unreserved"},
+		"has invalidated":      {WALStatus: "lost", Lost: true},
+	} {
+		if got := needsOf(&Flow{Slot: &slot}, &monitor.Safety{}, &Waiting{}, nil); len(got) != 2 || !strings.Contains(got[1].Text, want) || got[1].Fails {
+			t.Errorf("want a warning with %q, got %+v", want, got)
+		}
+	}
+	if got := slotAtRisk(&Flow{Slot: &Slot{RetainedBytes: mostRetained}}); got != nil {
+		t.Errorf("got %+v", got)
 	}
 }

@@ -62,6 +62,7 @@ func TestRelayRemovesOldRows(t *testing.T) {
 	s.sql(`GRANT DELETE ON weir.outbox TO ` + s.role)
 	s.exports(`weir_retention_failing{table="items"} 0`, `weir_retention_removed_total{table="items"} 1`, `weir_retention_unconfirmed_items{exporter="stripe"} 1`)
 	warns("lane stripe keeps at least 1 accepted item for more than 9600h")
+	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(s.run("top").stdout, "old items of lane stripe aren't removed") })
 	s.run("show", "3").wants(exitOK, "Attempt 1 has no outcome", "by killed")
 }
 

@@ -210,3 +210,38 @@ func TestOverviewShowsWhatRelaysHaveInspected(t *testing.T) {
 	p.db.Exec(t, `UPDATE weir.audits SET next_at = now() - interval '1 hour' WHERE kind = 'problems'`)
 	p.get("/").lacks("2 rows are there")
 }
+
+// Whoever is woken up sees on the phone's first screen what to do first.
+func TestPhoneShowsWhatToDoFirstByDeadline(t *testing.T) {
+	p := newPlant(t)
+	tab := p.tab()
+	p.reports(monitor.Report{Problems: []monitor.Problem{
+		{Kind: "slot", Level: monitor.Info, Text: "It ends by itself."},
+		{Kind: "stale", Level: monitor.Warn, Text: "It has no deadline."},
+		{Kind: "progress", Level: monitor.Bad, Text: "It can't wait."},
+	}})
+	p.commit(3, "stripe", "late", "meter_inactive")
+	p.commit(1, "strpie", "latest", "")
+	p.db.Exec(t, `
+INSERT INTO weir.edges (tenant_key, at)
+SELECT tenant, date_trunc('second', now()) + days * interval '1 day' FROM unnest('{soon,late,latest}'::text[]) WITH ORDINALITY e (tenant, days);
+INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
+VALUES ('stripe', 'test', 'tokens', 'soon', date_bin('1 hour', now(), '2000-01-01Z'), 'sum', 1, 2, 'provider', '', '[]', now())`)
+	for _, width := range []int64{390, 320} {
+		tab.Look(width, "light")
+		tab.Open(p.url("/"))
+		var seen struct {
+			Headings, Needs []string
+			FirstScreen     bool
+		}
+		tab.Eval(`(shown => ({
+			headings: shown("main h2").map(e => e.innerText),
+			needs: shown("[data-need]").map(e => e.dataset.need),
+			firstScreen: shown("[data-need]")[0].getBoundingClientRect().bottom < 568,
+		}))(selector => [...document.querySelectorAll(selector)].filter(e => e.checkVisibility())
+			.sort((a, b) => a.getBoundingClientRect().top - b.getBoundingClientRect().top))`, &seen)
+		if want := "[progress drift reason unserved stale slot]"; seen.Headings[0] != "What to do" || fmt.Sprint(seen.Needs) != want || !seen.FirstScreen {
+			t.Errorf("at %d pixels, want What to do on the first screen, with %s: got %+v", width, want, seen)
+		}
+	}
+}

@@ -77,7 +77,7 @@ func (p *plant) relay() (stop func()) {
 
 func (p *plant) audit() {
 	p.t.Helper()
-	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Audit(p.t.Context(), 0)
+	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Audit(p.t.Context(), 0, false)
 	p.ok(err)
 	p.ok((&monitor.Auditor{DB: p.pool, Events: map[string]string{"tokens": "tokens"}}).Once(p.t.Context()))
 }

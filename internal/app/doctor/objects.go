@@ -79,7 +79,8 @@ func Numbered(versions []int64) string {
 	return "migrations " + strings.Join(all, ", ")
 }
 
-// halves looks for items that have lost one of their two rows, for at most 5 seconds.
+// halves looks for items that have lost one of their two rows, for at most 5 seconds. It doesn't take the
+// relays' result, which may be hours old, and is missing if none runs.
 func (d *Doctor) halves(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

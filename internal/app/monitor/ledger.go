@@ -184,7 +184,8 @@ SELECT cut, rows,
   FROM weir.cursors
  WHERE source = 'usage'`
 
-// auditUsage reads all windows and their items under the snapshot of tx. It reads no raw usage.
+// auditUsage reads all windows and their items under the snapshot of tx. It reads no raw usage. It can't be paged
+// by item: a Balance adds up only if a meter's windows and their items are read at the same moment.
 func auditUsage(ctx context.Context, tx pgx.Tx, events map[string]string) (UsageAudit, error) {
 	names, err := json.Marshal(events)
 	if err == nil {

@@ -177,26 +177,3 @@ INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('a', '1', to
 		t.Errorf("the ages of what is left add up to %d and %d days", minutes, quarters)
 	}
 }
-
-func TestAuditorsTakeTurns(t *testing.T) {
-	db := pgtest.Migrated(t)
-	var made, changes int64
-	a := &Auditor{DB: db.Pool(), Changes: func() int64 { return changes }}
-	first := audit{kind: "items", busy: 12 * time.Hour, idle: 100 * time.Hour, run: func(context.Context) (any, error) { made++; return nil, nil }}
-	second := first
-	try := func(what string, k *audit, hours time.Duration, want int64) {
-		t.Helper()
-		if err := a.try(t.Context(), k, time.Now().Add(hours*time.Hour)); err != nil || made != want {
-			t.Fatalf("%s: want %d audits, got %d, %v", what, want, made, err)
-		}
-	}
-	try("at the start", &first, 0, 1)
-	try("another relay", &second, 0, 1)
-	db.Exec(t, `UPDATE weir.audits SET next_at = '2000-01-01'`)
-	try("idle", &first, 13, 1)
-	changes++
-	try("busy, while it rests", &first, 1, 1)
-	try("busy", &first, 13, 2)
-	db.Exec(t, `UPDATE weir.audits SET next_at = '2000-01-01'`)
-	try("idle for long", &first, 114, 3)
-}

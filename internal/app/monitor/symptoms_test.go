@@ -1,0 +1,69 @@
+package monitor
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/replication"
+)
+
+// What only a relay knows reaches its report, and leaves it again without a person. What passes in a moment, or has a
+// reported cause, doesn't.
+func TestSymptomsLastAndFade(t *testing.T) {
+	db := pgtest.Migrated(t)
+	stuck := func(s *relay.Status) { s.Lanes[0].Ready = 1 }
+	recreated := func(reason string) func(*relay.Status) {
+		return func(s *relay.Status) { s.Stream.Recreations = map[string]int64{reason: 1} }
+	}
+	for _, c := range []struct {
+		want         string // "": nothing is reported
+		level        Level
+		after, fades time.Duration
+		set          func(*relay.Status)
+	}{
+		{"makes no progress in lane `stripe`", Bad, 10 * time.Second, 0, stuck},
+		{"", Info, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
+		{"", Info, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
+		{"came too late", Warn, 0, 15 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
+		{"new slot (slot_lost)", Warn, 0, time.Hour, recreated(replication.ReasonLost)},
+		{"new slot (other_timeline)", Info, 0, time.Hour, recreated(replication.ReasonTimeline)},
+		{"doesn't read the WAL: too much", Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
+		{"hasn't saved its WAL position", Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
+		{"", Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
+	} {
+		r, began := &Recorder{DB: db.Pool(), Redact: strings.Clone}, time.Unix(1e9, 0)
+		at := func(d time.Duration, set func(*relay.Status)) *sample {
+			s := &sample{at: began.Add(d), Status: relay.Status{Owner: "a", Stream: &replication.Status{Mode: replication.Streaming}, Lanes: []relay.LaneStatus{{Name: "stripe"}}}}
+			set(&s.Status)
+			return s
+		}
+		check := func(s *sample, reported bool) {
+			t.Helper()
+			r.take(s)
+			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || got[0].Level != c.level || !strings.Contains(got[0].Text, c.want)) {
+				t.Errorf("%q after %v: want it reported: %t, got %+v", c.want, s.at.Sub(began), reported, got)
+			}
+		}
+		r.begin(at(0, c.set))
+		check(at(0, c.set), c.want != "" && c.after == 0)
+		check(at(max(c.after, c.fades, time.Minute), c.set), c.want != "")
+		if c.fades > 0 { // the count stays
+			check(at(c.fades+time.Second, c.set), false)
+		} else {
+			check(at(time.Minute+time.Second, func(*relay.Status) {}), false)
+			check(at(time.Hour, c.set), false)
+		}
+		if err := r.write(t.Context(), at(time.Hour, c.set), time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		var events int
+		err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.events WHERE strpos(text, $1) > 0`, c.want).Scan(&events)
+		if c.want != "" && events != 1 || err != nil {
+			t.Errorf("%q: want one event, got %d, %v", c.want, events, err)
+		}
+	}
+}

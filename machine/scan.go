@@ -1,0 +1,99 @@
+package machine
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+)
+
+// Scan is an audit that can't be made a page at a time. Its row of weir.audits says when the next one is due, and the
+// relay that moves that time forward makes it. A Scan is for one goroutine.
+type Scan struct {
+	Kind string
+	// After a scan, all relays rest a hundred times as long as it took: at least for Least, and at most for Most.
+	Least, Most time.Duration
+	// Idle is how long a relay doesn't ask for its turn while nothing changes.
+	Idle time.Duration
+	// First is how long a new database waits for its first scan.
+	First time.Duration
+	// Run returns the result that the row keeps as JSON.
+	Run func(context.Context) (result any, err error)
+
+	made, next time.Time
+	changes    int64
+}
+
+// auditShare: an audit reads for a hundredth of the time.
+const auditShare = 100
+
+// turnSQL returns whether the caller has the next scan, and if not, the seconds until it is due. If the caller dies,
+// another relay has it after as long as the last result is old: at least a minute, at most an hour. A time beyond the
+// longest rest ($3) is from other settings, or from before the clock was set back.
+const turnSQL = `
+WITH taken AS (
+    INSERT INTO weir.audits AS a (kind, next_at)
+    VALUES ($1, now() + greatest($2::float8, 60) * interval '1 second')
+        ON CONFLICT (kind) DO UPDATE
+       SET next_at = now() + least(greatest(now() - a.at, interval '1 minute'), interval '1 hour')
+     WHERE a.next_at NOT BETWEEN now() AND now() + greatest($3::float8, 3600) * interval '1 second' + interval '1 minute'
+ RETURNING 1
+), known AS (
+    SELECT extract(epoch FROM next_at - now())::float8 AS seconds FROM weir.audits WHERE kind = $1
+)
+SELECT EXISTS (SELECT FROM taken) AND ($2 = 0 OR EXISTS (SELECT FROM known)), coalesce((SELECT seconds FROM known), $2)
+  FROM set_config('synchronous_commit', 'off', true)`
+
+// Try makes the scan if it is due, and this relay's turn. changes rises whenever there is something new to find.
+func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (made bool, err error) {
+	if now.Before(s.next) || changes == s.changes && now.Sub(s.made) < s.Idle {
+		return false, nil
+	}
+	s.next = now.Add(min(s.Least, time.Hour))
+	var ours bool
+	var seconds float64
+	rows, err := db.Query(ctx, turnSQL, s.Kind, s.First.Seconds(), s.Most.Seconds())
+	if err := One("audit "+s.Kind, rows, err, &ours, &seconds); err != nil {
+		return false, err
+	}
+	if !ours {
+		s.next = now.Add(min(max(s.Least, s.Idle), time.Duration(seconds*float64(time.Second))))
+		return false, nil
+	}
+	if err = s.Make(ctx, db); err == nil {
+		s.made, s.changes = now, changes
+	}
+	return err == nil, err
+}
+
+// Make makes the scan now, whoever's turn it is.
+func (s *Scan) Make(ctx context.Context, db DB) error {
+	began := time.Now()
+	result, err := s.Run(ctx)
+	took := time.Since(began)
+	rest := min(max(s.Least, auditShare*took), s.Most)
+	if s.next = time.Now().Add(rest); err == nil {
+		err = saveAudit(ctx, db, s.Kind, &took, rest, result)
+	}
+	return Wrap("audit "+s.Kind, err)
+}
+
+// saveAuditSQL needs no fence: whichever relay writes last, the row is complete.
+const saveAuditSQL = `
+INSERT INTO weir.audits (kind, at, next_at, result)
+SELECT $1, now() - $2 * interval '1 second', now() + $3 * interval '1 second', $4::text::json
+  FROM set_config('synchronous_commit', 'off', true)
+    ON CONFLICT (kind) DO UPDATE
+   SET at = coalesce(excluded.at, audits.at), next_at = excluded.next_at, result = excluded.result`
+
+// saveAudit keeps a result, and has all relays rest. took is nil unless an audit has ended.
+func saveAudit(ctx context.Context, db DB, kind string, took *time.Duration, rest time.Duration, result any) error {
+	var seconds *float64
+	if took != nil {
+		seconds = new(took.Seconds())
+	}
+	text, err := json.Marshal(result)
+	if err == nil {
+		_, err = db.Exec(ctx, saveAuditSQL, kind, seconds, rest.Seconds(), string(text))
+	}
+	return err
+}

@@ -1,0 +1,104 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/machine"
+)
+
+// These are the relay's reads of all items. weir.audits says whose turn each is.
+
+// censusFor is how long a relay keeps counts after a scrape. One that nobody scrapes asks the database for none.
+const censusFor = 10 * time.Minute
+
+// takeCensus gives the metrics of a relay that doesn't stream the counts of the one that does. If none does, it reports
+// that the audit has to count.
+func (r *Relay) takeCensus(ctx context.Context) (count bool) {
+	if r.streaming() == nil || time.Since(time.Unix(r.scraped.Load(), 0)) > censusFor {
+		r.census.Store(nil)
+		return false
+	}
+	if r.config.Replication == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	counts, found, _ := checkpoint.Live(ctx, r.config.Pool, r.config.Replication.Slot) // after an error, the audit counts
+	if found {
+		r.census.Store(&counts)
+	}
+	return !found
+}
+
+// auditItems continues the paged audit that the relays share, and publishes its result.
+func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	found, err := r.store.Audit(ctx, rest, count)
+	defer r.compared.Store(err == nil)
+	switch {
+	case count && err != nil:
+		r.census.Store(nil)
+	case count && found.Counts != nil:
+		r.census.Store(&found.Counts)
+	}
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if found.Incomplete != (machine.Incomplete{}) && r.halves == (HalvesStatus{}) {
+		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
+			"hint", "the triggers of weir.outbox didn't run for them: run weir mend")
+	}
+	r.halves = HalvesStatus(found.Incomplete)
+	return nil
+}
+
+// auditWait limits the time of an audit, which waits for the transactions that are running when it begins.
+const auditWait = 10 * time.Minute
+
+// Audit counts the table at one position in the log, compares with the counts that follow the stream, and corrects
+// these. Only the relay that streams can do it.
+func (r *Relay) Audit(ctx context.Context) (checkpoint.AuditResult, error) {
+	if r.stream == nil {
+		return checkpoint.AuditResult{}, errors.New("relay: audit: a relay without a stream has no counts")
+	}
+	ctx, cancel := context.WithTimeout(ctx, auditWait)
+	defer cancel()
+	return r.counter.Audit(ctx, r.config.Replication.URL)
+}
+
+// recount calls Audit every AuditInterval, and soon after the counts have become inexact. It checks every so often. It
+// can't be paged: the stream's counts are those of one position in the log, and only a snapshot has the same.
+func (r *Relay) recount(ctx context.Context, every time.Duration) {
+	rest := r.config.AuditInterval
+	scan := machine.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
+		f, err := r.Audit(ctx)
+		if f.Drift != 0 {
+			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested())
+		} else if err == nil {
+			r.log.Info("state counts are exact", "at", f.LSN)
+		}
+		return map[string]int64{"drift": f.Drift}, err
+	}}
+	var err error
+	for wait(ctx, every); ctx.Err() == nil; wait(ctx, every) {
+		view, ok := r.counter.Checkpoint()
+		if !ok || r.streaming() != nil {
+			continue
+		}
+		bounded, cancel := context.WithTimeout(ctx, auditWait+statementTimeout)
+		if view.Inexact || errors.Is(err, checkpoint.ErrInterrupted) {
+			err = scan.Make(bounded, r.config.Pool)
+		} else {
+			_, err = scan.Try(bounded, r.config.Pool, time.Now(), 0)
+		}
+		if cancel(); err != nil && ctx.Err() == nil && !errors.Is(err, checkpoint.ErrInterrupted) {
+			r.log.Warn("state counts not audited", "error", err)
+		}
+	}
+}
