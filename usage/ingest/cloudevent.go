@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weir-relay/weir/internal/base/times"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -65,8 +66,8 @@ func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
 	}
 	e.TenantKey, e.Meter, e.Source, e.ID = c.Subject, c.Type, c.Source, c.ID
 	if c.Time != nil {
-		if e.At, err = instant(*c.Time); err != nil || e.At.IsZero() { // the zero time would stand for now
-			return usage.Event{}, fmt.Errorf("time is %.40q: write it as in 2026-03-01T14:03:07Z", *c.Time)
+		if e.At, err = (&times.Reader{Strict: true}).Read(*c.Time); err != nil || e.At.IsZero() { // the zero time would stand for now
+			return usage.Event{}, fmt.Errorf("time is %.40q: %w", *c.Time, times.ErrForm)
 		}
 	}
 	var rules *usage.Rules
@@ -74,17 +75,6 @@ func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
 		rules = &m.Rules
 	}
 	return e, reworded(e.Billable(rules, time.Now()))
-}
-
-// instant reads RFC 3339, and the variants of it that databases and languages print. Each has its offset.
-func instant(text string) (at time.Time, err error) {
-	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
-	for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
-		if at, err = time.Parse("2006-01-02T15:04:05"+zone, text); err == nil {
-			break
-		}
-	}
-	return at, err
 }
 
 // misplaced refuses an extension that may be meant as a field of e. Ignoring it would bill a default in its place.

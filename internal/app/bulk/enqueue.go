@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
-	"github.com/weir-relay/weir/internal/app/bulk/ledger"
+	"github.com/weir-relay/weir/internal/app/bulk/resaved"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -35,7 +35,7 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 	for i := range records {
 		items[i] = records[i].Item
 	}
-	others, err := ledger.OtherVersions(ctx, tx, items)
+	others, err := resaved.OtherVersions(ctx, tx, items)
 	if err != nil {
 		return landed{}, err
 	}
@@ -63,7 +63,7 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 		}
 	}
 	if mismatch != nil {
-		same, err := ledger.SameAmounts(ctx, tx, items, mismatch.Items)
+		same, err := resaved.SameAmounts(ctx, tx, items, mismatch.Items)
 		if err != nil {
 			return landed{}, err
 		}

@@ -7,9 +7,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/weir-relay/weir/internal/app/bulk/ledger"
+	"github.com/weir-relay/weir/internal/base/times"
 )
 
 // spelling reads the values of a file. During the survey it notes what each value shows about how the file is written.
@@ -18,7 +18,7 @@ type spelling struct {
 	*Dialect
 	line    int  // of the record that is being read
 	settled bool // until then, what shows no spelling needn't be read
-	zone    *time.Location
+	times   times.Reader
 
 	decimal, dateOrder choice
 	thousands          [2]witness       // the first value that is a thousand times larger in this way than in the other
@@ -28,20 +28,17 @@ type spelling struct {
 
 	span   ledger.Span     // of the events
 	valued map[string]bool // by meter: whether its first line has a value
-
-	layout int                       // of the last time, since the next one probably has the same
-	zones  map[string]*time.Location // that values have named
 }
 
 func newSpelling(d *Dialect) (s *spelling, err error) {
-	s = &spelling{Dialect: d, doubts: map[string]error{}, valued: map[string]bool{}, zones: map[string]*time.Location{},
+	s = &spelling{Dialect: d, doubts: map[string]error{}, valued: map[string]bool{},
 		decimal: choice{flag: "--decimal", ways: [2]string{"point", "comma"}, chosen: &d.Decimal,
 			means: [2]string{"a decimal point", "a decimal comma"}},
 		dateOrder: choice{flag: "--date-order", ways: [2]string{"dmy", "mdy"}, chosen: &d.DateOrder,
 			means: [2]string{"the day first", "the month first"}},
 	}
-	if d.Zone != "" {
-		if s.zone = s.location(d.Zone); s.zone == nil {
+	if s.times.Choose = s.chooseDate; d.Zone != "" {
+		if s.times.Zone = s.times.Location(d.Zone); s.times.Zone == nil {
 			return nil, inputError("--zone %q: need UTC, a name such as Europe/Berlin, or an offset such as +01:00", d.Zone)
 		}
 	}

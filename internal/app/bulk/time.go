@@ -1,42 +1,13 @@
 package bulk
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"regexp"
-	"strconv"
 	"strings"
 	"time"
-)
 
-// layout is a way to write a date and a clock time, for package time.
-type layout struct {
-	dmy, mdy string // mdy is "" unless the order of day and month is open
-}
-
-var layouts = func() (all []layout) {
-	dates := []layout{{"2006-1-2", ""}, {"2006/1/2", ""}, {"2006.1.2", ""}, {"20060102", ""}, {"2.1.2006", ""}, {"2.1.06", ""},
-		{"2/1/2006", "1/2/2006"}, {"2-1-2006", "1-2-2006"}, {"2/1/06", "1/2/06"},
-		{"2 Jan 2006", ""}, {"2 January 2006", ""}, {"2-Jan-2006", ""}, {"2-Jan-06", ""}, {"2/Jan/2006", ""},
-		{"Jan 2 2006", ""}, {"January 2 2006", ""}}
-	clocks := []string{" 15:04:05", "T15:04:05", " 15:04", "T15:04", " 3:04:05 PM", " 3:04 PM", " 3.04.05 PM", ":15:04:05", "T150405", "T1504", ""}
-	for _, date := range dates {
-		for _, clock := range clocks {
-			l := layout{dmy: date.dmy + clock}
-			if date.mdy != "" {
-				l.mdy = date.mdy + clock
-			}
-			all = append(all, l)
-		}
-	}
-	return all
-}()
-
-var (
-	weekday = regexp.MustCompile(`^(?i:Mon|Tue|Wed|Thu|Fri|Sat|Sun)[a-z]*,? +`)
-	// yearLast matches the output of date(1).
-	yearLast = regexp.MustCompile(`^([A-Za-z]+ +[0-9]+) ([0-9:.]+)((?: [^ ]+)*) ([0-9]{4})((?: [^ ]+)?)$`)
-	epoch    = regexp.MustCompile(`^([0-9]{10})(?:[.,]([0-9]{1,9})|([0-9]{3}|[0-9]{6}|[0-9]{9}))?$`)
-	tidy     = strings.NewReplacer(", ", " ", "\u202f", " ", "\u00a0", " ", " am", " AM", " pm", " PM")
+	"github.com/weir-relay/weir/internal/base/times"
 )
 
 // time returns the instant that a cell names, or the zero time if it is empty.
@@ -45,76 +16,42 @@ func (s *spelling) time(c cell) (time.Time, error) {
 	if text == "" || c.form == literal && text == "null" {
 		return time.Time{}, nil
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
+	t, err := s.times.Read(text)
+	if err == nil {
 		return t, nil
 	}
-	if t, ok := unixTime(text); ok {
-		return t, nil
+	zone, unplaced := errors.AsType[*times.ZoneError](err)
+	clock, changed := errors.AsType[*times.ClockError](err)
+	switch {
+	case unplaced && zone.Name == "":
+		return t, s.unsure("--zone", "%s names no time zone: %.40q: add the zone of the file's times, as in --zone UTC or --zone Europe/Berlin", c.name, text)
+	case unplaced:
+		return t, s.unsure("--zone", "%s is %.60q, and %.40s doesn't name one time zone: add the zone that is meant, as in --zone %s",
+			c.name, text, zone.Name, cmp.Or(zone.Meanings, "Europe/Berlin"))
+	case changed && clock.Twice:
+		return t, fmt.Errorf("%s is %.60q, which %w: add its offset, as in +01:00", c.name, text, err)
+	case changed:
+		return t, fmt.Errorf("%s is %.60q, which %w: correct it, or --zone", c.name, text, err)
 	}
-	local := text
-	if local[0] > '9' {
-		local = yearLast.ReplaceAllString(weekday.ReplaceAllString(local, ""), "$1 $4 $2$3$5")
-	}
-	local, zone := cutZone(tidy.Replace(local))
-	if len(local) > 10 && local[10] == 't' && local[4] == '-' {
-		local = local[:10] + "T" + local[11:]
-	}
-	wall, ok := s.wallTime(local, text)
-	if !ok {
-		return wall, fmt.Errorf("%s is %.40q: write it as in 2026-03-01T14:03:07Z", c.name, text)
-	}
-	return s.place(wall, zone, c.name, text)
+	return t, fmt.Errorf("%s is %.40q: %w", c.name, text, err)
 }
 
-// unixTime reads seconds since 1970, or thousandths, millionths or billionths of them. Their lengths tell them apart.
-func unixTime(text string) (time.Time, bool) {
-	parts := epoch.FindStringSubmatch(text)
-	if parts == nil {
-		return time.Time{}, false
+// chooseDate returns the reading of a date that holds in this file, and notes what the date shows about the order.
+func (s *spelling) chooseDate(r times.Readings) time.Time {
+	possible := [2]bool{!r.DMY.IsZero(), !r.MDY.IsZero()}
+	switch {
+	case s.DateOrder == "ymd":
+		return r.YMD
+	case s.DateOrder != "" || !r.Short:
+	case r.YMD.IsZero():
+		s.yearLast = s.yearLast || possible != [2]bool{}
+	case s.yearFirst.line == 0:
+		s.yearFirst = witness{s.line, r.Text}
 	}
-	if _, err := time.Parse("2006010215", parts[1]); err == nil && strings.HasPrefix(text, "20") {
-		return time.Time{}, false // a date and an hour, rather than a time after 2033
+	if way := s.dateOrder.pick(witness{s.line, r.Text}, possible, r.DMY.Equal(r.MDY)); way >= 0 {
+		return [2]time.Time{r.DMY, r.MDY}[way]
 	}
-	seconds, _ := strconv.ParseInt(parts[1], 10, 64)
-	nanos, _ := strconv.ParseInt((parts[2] + parts[3] + "000000000")[:9], 10, 64)
-	return time.Unix(seconds, nanos), true
-}
-
-// wallTime reads a date and a clock time, as if they were in UTC.
-func (s *spelling) wallTime(local, text string) (time.Time, bool) {
-	for i := range layouts {
-		at := (s.layout + i) % len(layouts)
-		l := layouts[at]
-		dmy, notDMY := time.Parse(l.dmy, local)
-		if l.mdy == "" {
-			if notDMY != nil {
-				continue
-			}
-			s.layout = at
-			return dmy, true
-		}
-		mdy, notMDY := time.Parse(l.mdy, local)
-		if clock, short := strings.CutPrefix(l.dmy, "2/1/06"); short && (s.DateOrder == "" || s.DateOrder == "ymd") {
-			ymd, notYMD := time.Parse("06/1/2"+clock, local)
-			switch {
-			case notYMD != nil:
-				s.yearLast = s.yearLast || notDMY == nil || notMDY == nil
-			case s.DateOrder == "ymd":
-				s.layout = at
-				return ymd, true
-			case s.yearFirst.line == 0:
-				s.yearFirst = witness{s.line, text}
-			}
-		}
-		if s.DateOrder == "ymd" {
-			continue
-		}
-		if way := s.dateOrder.pick(witness{s.line, text}, [2]bool{notDMY == nil, notMDY == nil}, dmy.Equal(mdy)); way >= 0 {
-			s.layout = at
-			return [2]time.Time{dmy, mdy}[way], true
-		}
-	}
-	return time.Time{}, false
+	return time.Time{}
 }
 
 // settleDateOrder also asks whether a date such as 26/12/24 begins with its year.

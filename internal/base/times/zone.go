@@ -1,7 +1,6 @@
-package bulk
+package times
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -42,9 +41,14 @@ var meanings = map[string]string{
 
 var offset = regexp.MustCompile(`^(?:UTC|GMT)?([-+])(1[0-5]|0?[0-9])(?::?([0-5][0-9]))?(?::([0-5][0-9]))?$`)
 
-// location returns the zone with a name, or nil.
-func (s *spelling) location(name string) *time.Location {
-	zone, known := s.zones[name]
+// isOffset reports whether a zone is written as a number, or is UTC.
+func isOffset(zone string) bool {
+	return strings.EqualFold(zone, "Z") || strings.EqualFold(zone, "UTC") || zone != "" && (zone[0] == '+' || zone[0] == '-') && offset.MatchString(zone)
+}
+
+// Location returns the zone with a name, an abbreviation that has one meaning, or an offset. Otherwise it returns nil.
+func (r *Reader) Location(name string) *time.Location {
+	zone, known := r.zones[name]
 	if known {
 		return zone
 	}
@@ -60,25 +64,45 @@ func (s *spelling) location(name string) *time.Location {
 	} else if strings.Contains(name, "/") {
 		zone, _ = time.LoadLocation(name)
 	}
-	if len(s.zones) < 1000 {
-		s.zones[strings.Clone(name)] = zone
+	if r.zones == nil {
+		r.zones = map[string]*time.Location{}
+	}
+	if len(r.zones) < 1000 {
+		r.zones[strings.Clone(name)] = zone
 	}
 	return zone
 }
 
-// place returns the instant at which the clocks of a zone showed wall. The zone is that of --zone if name is "", or an
+// ZoneError is returned for a time that doesn't name one zone, if the Reader has none.
+type ZoneError struct {
+	Name     string // what it has in place of one; may be ""
+	Meanings string // the common zones with that abbreviation; may be ""
+}
+
+func (e *ZoneError) Error() string { return "names no time zone" }
+
+// ClockError is returned for a time that the clocks of its zone showed twice, or never.
+type ClockError struct {
+	Zone  *time.Location
+	Twice bool
+}
+
+func (e *ClockError) Error() string {
+	if e.Twice {
+		return fmt.Sprintf("the clocks in %s showed twice", e.Zone)
+	}
+	return fmt.Sprintf("the clocks in %s never showed", e.Zone)
+}
+
+// place returns the instant at which the clocks of a zone showed wall. The zone is r.Zone if name is "", or an
 // abbreviation with several meanings.
-func (s *spelling) place(wall time.Time, name, key, text string) (time.Time, error) {
-	zone, abbreviation := s.zone, name
-	if named := s.location(name); named != nil {
+func (r *Reader) place(wall time.Time, name string) (time.Time, error) {
+	zone, abbreviation := r.Zone, name
+	if named := r.Location(name); named != nil {
 		zone, abbreviation = named, ""
 	}
-	switch {
-	case zone == nil && name == "":
-		return wall, s.unsure("--zone", "%s names no time zone: %.40q: add the zone of the file's times, as in --zone UTC or --zone Europe/Berlin", key, text)
-	case zone == nil:
-		return wall, s.unsure("--zone", "%s is %.60q, and %.40s doesn't name one time zone: add the zone that is meant, as in --zone %s",
-			key, text, name, cmp.Or(meanings[strings.ToUpper(name)], "Europe/Berlin"))
+	if zone == nil {
+		return wall, &ZoneError{name, meanings[strings.ToUpper(name)]}
 	}
 	// Around a change of the clocks there are two offsets, of which none, one or both fit.
 	var found time.Time
@@ -89,12 +113,12 @@ func (s *spelling) place(wall time.Time, name, key, text string) (time.Time, err
 			continue
 		}
 		if !found.IsZero() && !found.Equal(t) {
-			return wall, fmt.Errorf("%s is %.60q, which the clocks in %s showed twice: add its offset, as in +01:00", key, text, zone)
+			return wall, &ClockError{zone, true}
 		}
 		found = t
 	}
 	if found.IsZero() {
-		return wall, fmt.Errorf("%s is %.60q, which the clocks in %s never showed: correct it, or --zone", key, text, zone)
+		return wall, &ClockError{zone, false}
 	}
 	return found, nil
 }

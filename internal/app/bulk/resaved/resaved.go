@@ -1,4 +1,5 @@
-package ledger
+// Package resaved recognises items of the outbox whose numbers a spreadsheet has saved with more or fewer zeros.
+package resaved
 
 import (
 	"context"
@@ -10,8 +11,6 @@ import (
 
 	"github.com/weir-relay/weir/outbox"
 )
-
-// This file recognises items whose numbers a spreadsheet has saved with more or fewer zeros.
 
 var decimal = regexp.MustCompile(`^[0-9]+(\.[0-9]+)?$`)
 
