@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -86,7 +87,7 @@ func (it Item) payload() (json.RawMessage, error) {
 		return nil, &FieldError{"payload", fmt.Sprintf("has %d bytes, at most %d fit", len(payload), maxPayload)}
 	case payload[0] != '{':
 		return nil, &FieldError{"payload", "is not a JSON object"}
-	case nul.Match(payload):
+	case bytes.Contains(payload, []byte(`\u0000`)) && nul.Match(payload): // the expression alone is slow
 		return nil, &FieldError{"payload", `holds \u0000, which jsonb can't store`}
 	}
 	if err := strict.Check(payload); err != nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -49,7 +48,8 @@ const itemDigits, itemDecimals = 15, 12
 
 // checkQuantity checks the part of a valid event that the aggregate reads.
 func (r *Rules) checkQuantity(e Event) error {
-	switch before, after := digits(e.Value); {
+	n, _ := parseNumber(e.Value)
+	switch before, after := n.digits(); {
 	case r.Aggregate == "unique" && e.Key == "":
 		return &FieldError{"key", "is missing: the meter counts unique keys"}
 	case r.Aggregate == "unique", r.Aggregate == "count":
@@ -85,16 +85,4 @@ func (r *Rules) checkTime(at, now time.Time) error {
 			at.Format(time.RFC3339), r.MaxAge/(24*time.Hour))}
 	}
 	return nil
-}
-
-// digits returns how many digits a valid value has before and after its point, without leading and trailing zeros.
-func digits(value string) (before, after int) {
-	parts := number.FindStringSubmatch(value)
-	exponent, _ := strconv.Atoi(parts[4])
-	all := strings.TrimLeft(parts[2]+parts[3], "0")
-	if all == "" {
-		return 0, 0
-	}
-	before = len(all) - len(parts[3]) + exponent
-	return max(before, 0), max(len(strings.TrimRight(all, "0"))-before, 0)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"math/big"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -71,8 +70,7 @@ func (e Event) row(now time.Time) []any {
 
 // numeric converts a valid value for the driver, which can't read exponents.
 func numeric(value string) pgtype.Numeric {
-	parts := number.FindStringSubmatch(value)
-	digits, _ := new(big.Int).SetString(parts[1]+parts[2]+parts[3], 10)
-	exponent, _ := strconv.Atoi(parts[4])
-	return pgtype.Numeric{Int: digits, Exp: int32(exponent - len(parts[3])), Valid: true}
+	n, _ := parseNumber(value)
+	digits, _ := new(big.Int).SetString(n.sign+n.whole+n.decimals, 10)
+	return pgtype.Numeric{Int: digits, Exp: int32(n.exponent - len(n.decimals)), Valid: true}
 }

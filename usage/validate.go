@@ -2,8 +2,6 @@ package usage
 
 import (
 	"fmt"
-	"regexp"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -50,24 +48,19 @@ var (
 // storable reports whether Postgres can store a text.
 func storable(text string) bool { return utf8.ValidString(text) && !strings.Contains(text, "\x00") }
 
-// number is a decimal number: its sign, its digits before and after the point, and its exponent.
-var number = regexp.MustCompile(`^([+-]?)([0-9]*)\.?([0-9]*)(?:[eE]([+-]?[0-9]{1,4}))?$`)
-
 // checkValue returns what is wrong with a value, or "".
 func checkValue(value string) string {
-	parts := number.FindStringSubmatch(value)
+	n, ok := parseNumber(value)
 	switch {
 	case value == "":
 		return ""
-	case parts == nil || parts[2]+parts[3] == "":
+	case !ok:
 		return fmt.Sprintf("is %.40q: need a decimal number such as 12.5", value)
 	}
-	exponent, _ := strconv.Atoi(parts[4])
-	if decimals := len(parts[3]) - exponent; decimals > 20 {
+	if decimals := len(n.decimals) - n.exponent; decimals > 20 {
 		return fmt.Sprintf("has %d decimals, at most 20 fit: round it", decimals)
 	}
-	digits := strings.TrimLeft(parts[2]+parts[3], "0")
-	if before := len(digits) - len(parts[3]) + exponent; digits != "" && before > 30 {
+	if before, _ := n.digits(); before > 30 {
 		return fmt.Sprintf("has %d digits before the point, at most 30 fit", before)
 	}
 	return ""

@@ -19,15 +19,17 @@ func (f Fields) Value() (string, *Problem) {
 	if err := json.Unmarshal(raw, &literal); err != nil || literal == "" {
 		return "", Problemf("invalid_value", "value is not a number: %s", Clip(raw))
 	}
-	tooLong := Problemf("invalid_value", "value has more than %d digits or %d decimals: %s: round it", maxDigits, maxDecimals, Clip(raw))
+	tooLong := func() *Problem {
+		return Problemf("invalid_value", "value has more than %d digits or %d decimals: %s: round it", maxDigits, maxDecimals, Clip(raw))
+	}
 	d, ok := ParseDecimal(string(literal))
 	if !ok {
-		return "", tooLong
+		return "", tooLong()
 	}
 	plain := d.String()
 	whole, fraction, _ := strings.Cut(strings.TrimPrefix(plain, "-"), ".")
 	if len(fraction) > maxDecimals || len(strings.TrimLeft(whole+fraction, "0")) > maxDigits {
-		return "", tooLong
+		return "", tooLong()
 	}
 	return plain, nil
 }

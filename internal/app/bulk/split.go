@@ -12,6 +12,7 @@ type splitter struct {
 	in     *bufio.Reader
 	line   int     // lines read so far
 	quotes *quotes // nil if quotes have no meaning
+	text   []byte  // the memory of the last piece
 }
 
 // maxRecord limits the size of one item in the input.
@@ -20,7 +21,7 @@ const maxRecord = 4 << 20
 // piece is the text of one record.
 type piece struct {
 	from, to int    // its lines, counted from 1
-	text     []byte // nil if it is too long
+	text     []byte // valid until the next piece is read; nil if it is too long
 	long     bool
 	open     bool // the input ended inside quotes
 }
@@ -31,7 +32,7 @@ func split(in io.Reader, q *quotes) *splitter {
 
 // next returns the next record, then io.EOF.
 func (s *splitter) next() (piece, error) {
-	p := piece{from: s.line + 1}
+	p := piece{from: s.line + 1, text: s.text[:0]}
 	for {
 		part, err := s.in.ReadSlice('\n')
 		if len(p.text)+len(part) > maxRecord {
@@ -39,6 +40,7 @@ func (s *splitter) next() (piece, error) {
 		}
 		if !p.long {
 			p.text = append(p.text, part...)
+			s.text = p.text
 		}
 		p.open = s.quotes != nil && s.quotes.scan(part)
 		switch {

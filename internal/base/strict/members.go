@@ -3,6 +3,7 @@ package strict
 import (
 	"bytes"
 	"cmp"
+	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -22,21 +23,32 @@ func (m *Members) Each(text []byte, visit func(name, value string, isString bool
 	if begin, err := d.ReadToken(); err != nil || begin.Kind() != jsontext.KindBeginObject {
 		return wrong()
 	}
-	for d.PeekKind() != jsontext.KindEndObject {
-		token, err := d.ReadToken()
-		if err != nil {
-			return wrong()
-		}
-		name := token.String()
+	copied := string(text) // most names and values are parts of it
+	read := func() (part string, isString bool, err error) {
 		value, err := d.ReadValue()
-		isString := value.Kind() == jsontext.KindString
-		if err == nil && isString {
-			value, err = jsontext.AppendUnquote(nil, value)
+		if err != nil {
+			return "", false, err
 		}
+		end := int(d.InputOffset())
+		switch part = copied[end-len(value) : end]; {
+		case part[0] != '"':
+			return part, false, nil
+		case !strings.Contains(part, `\`):
+			return part[1 : len(part)-1], true, nil
+		}
+		value, err = jsontext.AppendUnquote(nil, value)
+		return string(value), true, err
+	}
+	for d.PeekKind() != jsontext.KindEndObject {
+		name, _, err := read()
 		if err != nil {
 			return wrong()
 		}
-		if err := visit(name, string(value), isString); err != nil {
+		value, isString, err := read()
+		if err != nil {
+			return wrong()
+		}
+		if err := visit(name, value, isString); err != nil {
 			return err
 		}
 	}
