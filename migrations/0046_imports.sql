@@ -10,7 +10,7 @@ WITH RECURSIVE files (source, at) AS (
 )
 INSERT INTO weir.usage_events (source, event_id, content, at)
 SELECT CASE WHEN source ~* extensions THEN 'import/' || regexp_replace(lower(source), '^.*[/\\]|' || extensions, '', 'g') ELSE lower(source) END,
-       'first import', 0, least(at, now()) + interval '9600 hours'
+       'span unknown', 0, least(at, now()) + interval '9600 hours'
   FROM files, (VALUES ('(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$')) v (extensions)
  WHERE at IS NOT NULL
     ON CONFLICT DO NOTHING;
@@ -24,24 +24,37 @@ UPDATE weir.usage_memory SET unnamed_until = now() WHERE since > '-infinity' OR 
 --
 --   line       an event without an id of its own. Its event_id begins with the number of its import, or is 'line N'
 --   marker     an event whose id is one of markers, such as NULL: a line of the file may have been recorded under it
---   span       an import of events with ids. Its event_id is 'ids FROM TO', their times in microseconds since 1970
---   forgotten  weir.usage_memory.since, in such microseconds, as content
+--   forgotten  weir.usage_memory.since, in microseconds since 1970, as content
 --   unnamed    weir.usage_memory.unnamed_until, likewise
-CREATE FUNCTION weir.imported_events(spellings text, markers text[]) RETURNS TABLE (kind text, event_id text, content bigint)
+--
+-- It also returns the imports of all names. Their event_id is 'span ids FROM TO' or 'span lines FROM TO', with the
+-- times of their events with and without ids, in such microseconds. Release df61312 left 'span unknown'.
+--
+--   kept       weir remembers the import's events
+--   lapsed     it may have forgotten them, but their rows are in weir.usage
+--   removed    those may be gone too
+CREATE FUNCTION weir.imported_events(spellings text, markers text[]) RETURNS TABLE (kind text, name text, event_id text, content bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 WITH RECURSIVE files (source) AS ( -- one step in the index for each name
-    SELECT min(source) FROM weir.usage_events WHERE source > 'import/' AND source < 'import0'
+    SELECT min(source) FROM weir.usage_events WHERE source >= 'import/' AND source < 'import0'
      UNION ALL
     SELECT (SELECT min(source) FROM weir.usage_events WHERE source > f.source AND source < 'import0') FROM files f WHERE f.source IS NOT NULL
 )
-SELECT CASE WHEN starts_with(e.event_id, 'ids ') THEN 'span' ELSE 'line' END, e.event_id, e.content
+SELECT 'line', '', e.event_id, e.content
   FROM files f
- CROSS JOIN LATERAL (SELECT event_id, content FROM weir.usage_events WHERE source = f.source AND event_id <> 'first import' OFFSET 0) e
+ CROSS JOIN LATERAL (SELECT event_id, content FROM weir.usage_events WHERE source = f.source AND NOT starts_with(event_id, 'span ') OFFSET 0) e
  WHERE substr(f.source, length('import/') + 1) ~* spellings
  UNION ALL
-SELECT 'marker', event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+SELECT CASE WHEN e.at >= (SELECT since FROM weir.usage_memory) + interval '9600 hours' THEN 'kept'
+            WHEN (SELECT true FROM weir.usage WHERE xact = e.content::text::xid8 LIMIT 1) THEN 'lapsed'
+            ELSE 'removed' END,
+       substr(f.source, length('import/') + 1), e.event_id, 0
+  FROM files f
+ CROSS JOIN LATERAL (SELECT * FROM weir.usage_events WHERE source = f.source AND event_id > 'span ' AND event_id < 'span!' OFFSET 0) e
  UNION ALL
-SELECT t.kind, '', (extract(epoch FROM t.at) * 1e6)::bigint
+SELECT 'marker', '', event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+ UNION ALL
+SELECT t.kind, '', '', (extract(epoch FROM t.at) * 1e6)::bigint
   FROM weir.usage_memory m, LATERAL (VALUES ('forgotten', m.since), ('unnamed', m.unnamed_until)) t (kind, at)
  WHERE isfinite(t.at)
 $$;
@@ -77,16 +90,15 @@ $$;
 
 -- +goose StatementBegin
 -- Records a batch of the file with a name, given as one array for each column. It returns the events that it didn't
--- record, by their place from 1, with the reasons of weir.record_events() or 'imported': the event is too old to be
--- recognised, and an import of this name that weir has forgotten may have recorded it.
+-- record, by their place from 1, with the reasons of weir.record_events().
 --
 -- With backfill, a person says that events which are too old to be recognised are new.
 --
 -- run is the number of this import, or NULL if the batch has only events with ids of their own. seen is the highest
 -- event_id of the name that the caller has compared the file with. It is the fence: of two imports that have seen the
--- same, only the first to write goes on. span is the event_id that notes the times of the file, or NULL if the batch has
--- no event with an id of its own.
-CREATE FUNCTION weir.import_events(name text, run text, seen text, span text, backfill boolean, sources text[], ids text[],
+-- same, only the first to write goes on. spans are the event_ids that note the times of the file. Their content is the
+-- transaction of the first batch, by which its rows are found.
+CREATE FUNCTION weir.import_events(name text, run text, seen text, spans text[], backfill boolean, sources text[], ids text[],
                                    tenants text[], meters text[], amounts numeric[], times timestamptz[], dimension_sets jsonb[], keys text[])
 RETURNS TABLE (n integer, reason text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
@@ -95,7 +107,6 @@ DECLARE
     own      CONSTANT text := 'import/' || name;
     outlasts CONSTANT interval := '9600 hours'; -- how much longer a name is remembered than its events
     complete timestamptz;
-    lapsed   boolean := false;
     stored   boolean := false;
     highest  text COLLATE "C";
     places   integer[]; -- of the events that aren't recorded
@@ -112,17 +123,14 @@ BEGIN
         IF highest > seen AND NOT starts_with(highest, run) THEN
             RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name);
         END IF;
-        lapsed := EXISTS (SELECT FROM weir.usage_events WHERE source = own AND event_id = 'first import' AND at < complete + outlasts);
     END IF;
 
-    IF span IS NOT NULL THEN
-        INSERT INTO weir.usage_events (source, event_id, content, at)
-        VALUES (own, span, 0, now() + outlasts)
-            ON CONFLICT DO NOTHING;
-    END IF;
+    INSERT INTO weir.usage_events (source, event_id, content, at)
+    SELECT own, unnest(spans), pg_current_xact_id()::text::bigint, now() + outlasts
+        ON CONFLICT DO NOTHING;
 
     -- Most batches have only new events, and plain inserts store those in half the time.
-    IF complete <= ALL (times) OR backfill AND NOT lapsed THEN
+    IF complete <= ALL (times) OR backfill THEN
         BEGIN
             WITH given AS MATERIALIZED (
                 SELECT unnest(sources) AS source, unnest(ids) AS event_id, unnest(tenants) AS tenant_key, unnest(meters) AS meter,
@@ -153,7 +161,7 @@ BEGIN
             SELECT source, event_id, content, greatest(at, now())
               FROM given
              WHERE first
-               AND (at >= complete OR backfill AND NOT (lapsed AND source = own))
+               AND (at >= complete OR backfill)
              ORDER BY source, event_id -- so that two calls with the same events don't wait for each other
                 ON CONFLICT DO NOTHING
          RETURNING source, event_id
@@ -173,17 +181,10 @@ BEGIN
          WHERE NOT fresh;
     END IF;
 
-    IF run IS NOT NULL AND coalesce(cardinality(places), 0) < cardinality(ids) THEN
-        INSERT INTO weir.usage_events (source, event_id, content, at)
-        VALUES (own, 'first import', 0, now() + outlasts)
-            ON CONFLICT DO NOTHING;
-    END IF;
-
     -- This statement sees what the first one has waited for.
     IF places IS NOT NULL THEN
         RETURN QUERY
-        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different'
-                         WHEN lapsed AND g.source = own THEN 'imported' ELSE 'forgotten' END
+        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different' ELSE 'forgotten' END
           FROM unnest(places, contents) r (n, content)
           JOIN unnest(sources, ids) WITH ORDINALITY g (source, event_id, n) ON g.n = r.n
           LEFT JOIN weir.usage_events e ON (e.source, e.event_id) = (g.source, g.event_id)

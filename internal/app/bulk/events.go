@@ -42,7 +42,7 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 			}
 		default:
 			var value string
-			if value, err = s.word(c); value != "" {
+			if value, err = s.word(c); value != "" && s.settled {
 				if e.Dimensions == nil {
 					e.Dimensions = map[string]string{}
 				}
@@ -54,7 +54,7 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 	switch {
 	case !s.settled:
 		if !e.At.IsZero() {
-			s.span.Add(e.At)
+			s.spans.Add(&e)
 		}
 		s.noteValue(e.Meter, valued)
 	case first == nil && !valued && slices.Contains(s.Valued, e.Meter):

@@ -123,7 +123,7 @@ func (f *File[T]) survey(ctx context.Context) error {
 	if err := s.settle(); err != nil || s.dateOrder.either.line == 0 {
 		return err
 	}
-	s.settled, s.span, s.dateOrder.either = false, ledger.Span{}, witness{} // it has dates that were read before their order was known
+	s.settled, s.spans, s.dateOrder.either = false, ledger.Spans{}, witness{} // it has dates that were read before their order was known
 	return f.survey(ctx)
 }
 

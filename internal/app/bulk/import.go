@@ -24,7 +24,7 @@ import (
 // are left over are new, unless recorded events are left over too: then a line may be the correction of such an event,
 // and nothing is recorded. A file of refused lines is compared in the same way with what was recorded after them.
 //
-// Nothing is recorded either if a line that isn't recognised has a twin: see package ledger.
+// Nothing is recorded either if a line that isn't recognised has a twin, or may have had one: see package ledger.
 type Import struct {
 	Name     string // "": the name of the file, or of the file whose refused lines it holds
 	Append   bool   // lines that aren't recorded are new, even if recorded lines are missing or equal to them
@@ -33,6 +33,7 @@ type Import struct {
 	Billable func(usage.Event) error // returns why an event isn't valid, or must not be recorded
 
 	ledger *ledger.Ledger
+	batch  ledger.Batch
 	found  []finding // by the index of the record, as far as any is recorded
 }
 
@@ -42,6 +43,7 @@ type finding byte
 const (
 	recorded finding = iota + 1 // as it is
 	changed                     // its id is recorded with other content
+	lapsed                      // a forgotten import of this name may have recorded it
 )
 
 func (im *Import) mark(r *Record[usage.Event], f finding) {
@@ -71,29 +73,37 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 		return nil
 	}
 	im.ledger, err = ledger.Read(ctx, db, ledger.File{Name: im.Name, From: from, Markers: slices.Concat(markers, f.dialect.Null),
-		Nulls: f.dialect.Null, Span: f.spelling.span, Backfill: im.Backfill})
+		Nulls: f.dialect.Null, Spans: f.spelling.spans, Backfill: im.Backfill})
 	if err != nil {
 		return err
 	}
-	var others, twins []int
+	var u unknown
 	if !im.ledger.Empty() {
-		if others, twins, err = im.compare(ctx, f, db); err != nil {
+		if u, err = im.compare(ctx, f, db); err != nil {
 			return fmt.Errorf("compare with earlier imports: %w", err)
 		}
 	}
 	var missing int
 	switch missing, origin.From = im.ledger.Missing(); {
-	case im.Append || others == nil:
+	case im.Append || u.lines == nil:
 	case missing > 0 && f.refused != nil:
 		return doubt("other imports of %q may have recorded a version of these lines: %s. weir can't tell a corrected line from a new one.\n"+
-			"If none of them is recorded in any version, add --append", im.Name, listed(others))
+			"If none of them is recorded in any version, add --append", im.Name, listed(u.lines))
 	case missing > 0:
 		return doubt("the file lacks %s recorded under the name %q, and has other lines: %s. weir can't tell a corrected line from a new one.\n"+
 			"If these lines are new events, add --append. To correct a recorded event, leave its line as it was, and add a line with the difference",
-			units.Plural(missing, "event"), im.Name, listed(others))
-	case twins != nil:
-		return doubt("these lines equal recorded events, whose event_id or source was different or is forgotten: %s. weir can't tell a repeated line from a new one.\n"+
-			"If they are the recorded events, restore their ids or remove the lines. If they are further events, add --append", listed(twins))
+			units.Plural(missing, "event"), im.Name, listed(u.lines))
+	case u.twins != nil:
+		rename := ""
+		if name := im.ledger.Nearest; name != "" {
+			rename = fmt.Sprintf("If the file is a copy or a version of an earlier one, pass its name, as in --name %q.\n", name)
+		}
+		return doubt("these lines equal recorded events, whose file, event_id or source was different or is forgotten: %s. weir can't tell a repeated line from a new one.\n"+
+			"%sIf they are the recorded events, restore their ids or remove the lines. If they are further events, add --append", listed(u.twins), rename)
+	case u.untraceable != nil:
+		return doubt("these lines are from a time that another import has covered, whose ids and rows weir has removed since: %s. "+
+			"weir would count them again if that import had them.\n"+
+			"Compare them with what was billed for that time. If they are missing there, add --append", listed(u.untraceable))
 	}
 	return nil
 }
@@ -112,13 +122,17 @@ func listed(lines []int) string {
 	return strings.Join(texts, ", ")
 }
 
-// compare marks the records that are recorded. It returns the first lines of the other valid ones, and those with twins.
-func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool) (others, twins []int, err error) {
+// unknown holds the first numbers of the valid lines that aren't recognised, and of those among them that may be recorded.
+type unknown struct{ lines, twins, untraceable []int }
+
+// compare marks the records that are recorded.
+func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool) (u unknown, err error) {
 	const size = 2000
 	var records []Record[usage.Event]
 	var noted ledger.Twins
 	flush := func() error {
-		var batch ledger.Batch
+		batch := &im.batch
+		batch.Reset()
 		for _, r := range records {
 			batch.Add(r.Item, r.index)
 		}
@@ -126,7 +140,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		if err != nil {
 			return err
 		}
-		byID, err := im.ledger.Recorded(ctx, db, &batch)
+		byID, err := im.ledger.Recorded(ctx, db, batch)
 		if err != nil {
 			return err
 		}
@@ -142,11 +156,16 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 				continue
 			case im.Billable(r.Item) != nil:
 				continue
-			case len(others) <= shown:
-				others = append(others, r.Line)
+			default:
+				u.lines = append(u.lines[:min(len(u.lines), shown)], r.Line)
+				if im.ledger.Lapsed(&r.Item) {
+					im.mark(&r, lapsed)
+				} else if im.ledger.Untraceable(&r.Item) {
+					u.untraceable = append(u.untraceable[:min(len(u.untraceable), shown)], r.Line)
+				}
 			}
 			if !im.Append {
-				im.ledger.Note(&noted, r.Line, r.Item.At, content, same)
+				im.ledger.Note(&noted, r.Line, &r.Item, content, same)
 			}
 		}
 		records = records[:0]
@@ -165,9 +184,9 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		err = flush()
 	}
 	if err == nil {
-		twins, err = im.ledger.Find(ctx, db, &noted)
+		u.twins, err = im.ledger.Find(ctx, db, &noted)
 	}
-	return others, twins, err
+	return u, err
 }
 
 func (im *Import) check(r *Record[usage.Event]) error {
@@ -184,7 +203,8 @@ func (im *Import) check(r *Record[usage.Event]) error {
 }
 
 func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Event]) (done landed, err error) {
-	var batch ledger.Batch
+	batch := &im.batch
+	batch.Reset()
 	var sent []int
 	for i := range records {
 		switch r := &records[i]; {
@@ -192,6 +212,9 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 			done.existing++
 		case im.is(r, changed):
 			done.refused = append(done.refused, refusal{i, usage.Different.String(), true})
+		case im.is(r, lapsed):
+			done.refused = append(done.refused, refusal{i, "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
+				"import only the lines that you know to be missing, with another --name and --backfill", false})
 		default:
 			batch.Add(r.Item, r.index)
 			sent = append(sent, i)
@@ -200,7 +223,7 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 	if sent == nil {
 		return done, nil
 	}
-	refused, err := im.ledger.Record(ctx, tx, &batch)
+	refused, err := im.ledger.Record(ctx, tx, batch)
 	for _, r := range refused {
 		why := r.Reason.String()
 		switch r.Reason {
@@ -210,9 +233,6 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 		case usage.Forgotten:
 			why = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): " +
 				"if you are sure that it isn't, add --backfill, which may count it again if it is"
-		case ledger.Imported:
-			why = "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
-				"import only the lines that you know to be missing, with another --name and --backfill"
 		}
 		done.refused = append(done.refused, refusal{sent[r.Index], why, r.Reason == usage.Different})
 	}

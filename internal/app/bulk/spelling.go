@@ -26,7 +26,7 @@ type spelling struct {
 	yearLast           bool             // a date of that form can't
 	doubts             map[string]error // the first that each flag would settle
 
-	span   ledger.Span     // of the events
+	spans  ledger.Spans    // of the events
 	valued map[string]bool // by meter: whether its first line has a value
 }
 

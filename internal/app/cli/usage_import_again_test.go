@@ -28,8 +28,52 @@ func TestUsageImportUnderOtherSpellings(t *testing.T) {
 		im.lines("fixed.csv", "value", "1 2", "--name", name).wants(exitOK, "0 recorded")
 	}
 	im.lines("fixed.csv", "value", "3", "--name", "eu/march").wants(exitOK, "1 recorded")
-	im.lines("fixed.csv", "value", "3", "--name", "us/march").wants(exitOK, "1 recorded")
+	im.lines("fixed.csv", "value", "3", "--name", "us/march", "--append").wants(exitOK, "1 recorded")
 	im.has("1 2 3 3")
+}
+
+// A copy of a file is recognised by its lines, whatever its name is.
+func TestUsageImportOfACopy(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.lines("march.csv", "value", "1 2 2").wants(exitOK, "3 recorded")
+	for _, name := range []string{"march (1).csv", "march - Copy.csv", "march copy.csv", "march-v2.csv"} {
+		im.lines(name, "value", "1 2 2").wants(exitFindings, "forgotten: 2, 3, 4.", `--name "march"`, "--append", "Nothing was recorded.")
+	}
+	im.lines("with ids.csv", "value,event_id", "1,a").wants(exitFindings, "forgotten: 2.", `--name "march"`)
+	im.lines("march-v2.csv", "value", "1 2 2 3").wants(exitFindings, "forgotten: 2, 3, 4.")
+	im.lines("march-v2.csv", "value", "1 2 2 3", "--name", "march").wants(exitOK, "1 recorded, 3 already there")
+	im.has("1 2 2 3")
+
+	// Files of several servers may share their times, and with a confirmation, lines.
+	im.lines("east.csv", "value", "4 5").wants(exitOK, "2 recorded")
+	im.lines("west.csv", "value", "5 6").wants(exitFindings, "forgotten: 2.")
+	im.lines("west.csv", "value", "5 6", "--append").wants(exitOK, "2 recorded")
+	im.lines("west.csv", "value", "5 6 7").wants(exitOK, "1 recorded, 2 already there")
+
+	im.lines("ids.csv", "value,event_id", "8,b").wants(exitOK, "1 recorded")
+	im.lines("without ids.csv", "value", "8").wants(exitFindings, "forgotten: 2.")
+	im.has("1 2 2 3 4 5 5 6 7 8")
+}
+
+// Once the ids and the rows of an import are gone, weir still knows which times it has covered.
+func TestUsageBackfillOfRemovedEvents(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.lines("f.csv", "value,event_id", "1,a").wants(exitOK, "1 recorded")
+	im.db.Exec(t, `UPDATE weir.usage_memory SET since = now(); DELETE FROM weir.usage_events WHERE at < now()`)
+	im.lines("g.csv", "value,event_id", "2,b", "--backfill").wants(exitOK, "1 recorded") // the rows show that it is new
+	im.db.Exec(t, `SET LOCAL session_replication_role = replica; DELETE FROM weir.usage WHERE value = 1`)
+	im.lines("f.csv", "value,event_id", "1,a", "--backfill", "--append").wants(exitFindings, "an earlier import of this name", "0 recorded")
+	im.lines("f (1).csv", "value,event_id", "1,a 2,b", "--backfill").wants(exitFindings, "has removed since: 2.", "--append", "Nothing was recorded.")
+	im.has("2")
+	im.lines("rest.csv", "value,event_id", "3,c", "--backfill", "--append").wants(exitOK, "1 recorded")
+	im.file(saved(im.dir, "f.csv", "tenant_key,meter,value,at,event_id\nt,m,4,2026-02-01T12:00:00Z,d"), "--backfill").wants(exitOK, "1 recorded")
+	im.has("2 3 4")
+
+	// Of release df61312's imports, weir knows only the names.
+	im.db.Exec(t, `INSERT INTO weir.usage_events VALUES ('import/old', 'span unknown', 0, now() + interval '300 days')`)
+	im.lines("old.csv", "value", "5", "--backfill", "--append").wants(exitFindings, "an earlier import of this name", "0 recorded")
 }
 
 func TestUsageImportOfChangedIDs(t *testing.T) {

@@ -1,13 +1,13 @@
 -- Records a batch of the file with a name, given as one array for each column. It returns the events that it didn't
--- record, by their place from 1, with the reasons of weir.record_events() or 'imported': the event is too old to be
--- recognised, and an import of this name that weir has forgotten may have recorded it.
+-- record, by their place from 1, with the reasons of weir.record_events().
 --
 -- With backfill, a person says that events which are too old to be recognised are new.
 --
 -- run is the number of this import, or NULL if the batch has only events with ids of their own. seen is the highest
 -- event_id of the name that the caller has compared the file with. It is the fence: of two imports that have seen the
--- same, only the first to write goes on.
-CREATE OR REPLACE FUNCTION weir.import_events(name text, run text, seen text, span text, backfill boolean, sources text[], ids text[], tenants text[], meters text[], amounts numeric[], times timestamp with time zone[], dimension_sets jsonb[], keys text[])
+-- same, only the first to write goes on. spans are the event_ids that note the times of the file. Their content is the
+-- transaction of the first batch, by which its rows are found.
+CREATE OR REPLACE FUNCTION weir.import_events(name text, run text, seen text, spans text[], backfill boolean, sources text[], ids text[], tenants text[], meters text[], amounts numeric[], times timestamp with time zone[], dimension_sets jsonb[], keys text[])
  RETURNS TABLE(n integer, reason text)
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -20,7 +20,6 @@ DECLARE
     own      CONSTANT text := 'import/' || name;
     outlasts CONSTANT interval := '9600 hours'; -- how much longer a name is remembered than its events
     complete timestamptz;
-    lapsed   boolean := false;
     stored   boolean := false;
     highest  text COLLATE "C";
     places   integer[]; -- of the events that aren't recorded
@@ -37,17 +36,14 @@ BEGIN
         IF highest > seen AND NOT starts_with(highest, run) THEN
             RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name);
         END IF;
-        lapsed := EXISTS (SELECT FROM weir.usage_events WHERE source = own AND event_id = 'first import' AND at < complete + outlasts);
     END IF;
 
-    IF span IS NOT NULL THEN
-        INSERT INTO weir.usage_events (source, event_id, content, at)
-        VALUES (own, span, 0, now() + outlasts)
-            ON CONFLICT DO NOTHING;
-    END IF;
+    INSERT INTO weir.usage_events (source, event_id, content, at)
+    SELECT own, unnest(spans), pg_current_xact_id()::text::bigint, now() + outlasts
+        ON CONFLICT DO NOTHING;
 
     -- Most batches have only new events, and plain inserts store those in half the time.
-    IF complete <= ALL (times) OR backfill AND NOT lapsed THEN
+    IF complete <= ALL (times) OR backfill THEN
         BEGIN
             WITH given AS MATERIALIZED (
                 SELECT unnest(sources) AS source, unnest(ids) AS event_id, unnest(tenants) AS tenant_key, unnest(meters) AS meter,
@@ -78,7 +74,7 @@ BEGIN
             SELECT source, event_id, content, greatest(at, now())
               FROM given
              WHERE first
-               AND (at >= complete OR backfill AND NOT (lapsed AND source = own))
+               AND (at >= complete OR backfill)
              ORDER BY source, event_id -- so that two calls with the same events don't wait for each other
                 ON CONFLICT DO NOTHING
          RETURNING source, event_id
@@ -98,17 +94,10 @@ BEGIN
          WHERE NOT fresh;
     END IF;
 
-    IF run IS NOT NULL AND coalesce(cardinality(places), 0) < cardinality(ids) THEN
-        INSERT INTO weir.usage_events (source, event_id, content, at)
-        VALUES (own, 'first import', 0, now() + outlasts)
-            ON CONFLICT DO NOTHING;
-    END IF;
-
     -- This statement sees what the first one has waited for.
     IF places IS NOT NULL THEN
         RETURN QUERY
-        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different'
-                         WHEN lapsed AND g.source = own THEN 'imported' ELSE 'forgotten' END
+        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different' ELSE 'forgotten' END
           FROM unnest(places, contents) r (n, content)
           JOIN unnest(sources, ids) WITH ORDINALITY g (source, event_id, n) ON g.n = r.n
           LEFT JOIN weir.usage_events e ON (e.source, e.event_id) = (g.source, g.event_id)

@@ -23,6 +23,11 @@ type Batch struct {
 	places []int
 }
 
+// Reset empties the batch, and keeps its memory.
+func (b *Batch) Reset() {
+	*b = Batch{b.sources[:0], b.ids[:0], b.tenants[:0], b.meters[:0], b.values[:0], b.dimensions[:0], b.times[:0], b.keys[:0], b.places[:0]}
+}
+
 // Add adds an event with its place in the file.
 func (b *Batch) Add(e usage.Event, place int) {
 	dimensions := "{}"
@@ -66,31 +71,26 @@ func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) (cont
 	return contents, err
 }
 
-// Reasons why an event isn't recorded, besides those of package usage.
-const (
-	Existing usage.Reason = "existing" // it is recorded already
-	Imported usage.Reason = "imported" // it is usage.Forgotten, and so is an earlier import of the name
-)
+// Existing is the reason why an event isn't recorded if it is there already.
+const Existing usage.Reason = "existing"
 
 const recordSQL = `
 SELECT n - 1, '', reason
-  FROM weir.import_events($1, nullif($2, ''), $3, nullif($4, ''), $5, $6::text[], $7::text[], $8::text[], $9::text[],
+  FROM weir.import_events($1, nullif($2, ''), $3, $4::text[], $5, $6::text[], $7::text[], $8::text[], $9::text[],
                           $10::text[]::numeric[], $11::timestamptz[], $12::text[]::jsonb[], $13::text[])`
 
 // Record records a batch as part of tx, and returns the events that it didn't record. An event without an id is new to
 // it: leave out those that Take has found. With Backfill, so is an event that is too old to be recognised.
 func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refusal, error) {
-	var run, span string
-	source := "import/" + l.Name
+	var run string
+	source, prefix := "import/"+l.Name, fmt.Sprintf("%0*d.", runDigits, l.run)
 	for i, id := range b.ids {
 		if id == "" {
-			b.sources[i], b.ids[i] = source, fmt.Sprintf("%0*d.%010d", runDigits, l.run, b.places[i])
-			run = b.ids[i][:runDigits]
-		} else if span == "" && l.Name != "" {
-			span = fmt.Sprintf(spanID, l.Span.From, l.Span.To)
+			b.sources[i], b.ids[i] = source, fmt.Sprintf("%s%010d", prefix, b.places[i])
+			run = prefix[:runDigits]
 		}
 	}
-	rows, err := tx.Query(ctx, recordSQL, l.Name, run, l.seen, span, l.Backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
+	rows, err := tx.Query(ctx, recordSQL, l.Name, run, l.seen, l.spanIDs(), l.Backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,7 @@
 // A line without an id of its own is identified by its content: what counts is how often a content is recorded under
 // the name. Its row in weir.usage_events has the source import/NAME, and an event_id that only has to be unique: the
 // number of the import and the line's place in the file. Rows with the event_id "line N" count in the same way.
-// Of lines with ids, the name keeps only the span of their times: that is where a changed id can have a twin.
+// Each import also notes the span of its times, which outlasts its events: that is where a line can have a twin.
 //
 // Invariant: the event_id of each new row is higher than all that its import has seen. weir.import_events() relies on
 // it to fence imports that run at the same time.
@@ -16,7 +16,6 @@ import (
 	"slices"
 	"sort"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -29,7 +28,7 @@ type File struct {
 	From     int64    // the number of the first import to compare it with
 	Markers  []string // texts that may have been recorded in place of a missing id
 	Nulls    []string // texts that are read as a missing source, and may have been recorded as one
-	Span     Span
+	Spans    Spans
 	Backfill bool // events that are too old to be recognised may be recorded
 }
 
@@ -40,7 +39,7 @@ type Ledger struct {
 	seen    string  // the highest event_id
 	entries []entry // by content; among equal ones, those that are taken come first
 
-	named              Span  // covers the earlier imports of events with ids whose times overlap the file's
+	history
 	forgotten, unnamed int64 // the times of weir.usage_memory, or 0
 }
 
@@ -53,8 +52,7 @@ type entry struct {
 
 const (
 	runDigits = 16
-	spanID    = "ids %d %d"
-	readSQL   = `SELECT kind, event_id, content FROM weir.imported_events($1, $2::text[])`
+	readSQL   = `SELECT kind, name, event_id, content FROM weir.imported_events($1, $2::text[])`
 	clockSQL  = `SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint`
 )
 
@@ -69,20 +67,16 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read earlier imports: %w", err)
 	}
-	var kind, id string
+	var kind, name, id string
 	var content int64
-	_, err = pgx.ForEachRow(rows, []any{&kind, &id, &content}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&kind, &name, &id, &content}, func() error {
 		switch kind {
 		case "forgotten":
 			l.forgotten = content
 		case "unnamed":
 			l.unnamed = content
-		case "span":
-			var s Span
-			if _, err := fmt.Sscanf(id, spanID, &s.From, &s.To); err == nil && s.overlaps(f.Span) {
-				l.named.Add(time.UnixMicro(s.From))
-				l.named.Add(time.UnixMicro(s.To))
-			}
+		case "kept", "lapsed", "removed":
+			l.earlier(kind, name, id)
 		default:
 			e := entry{content: content, own: kind == "line"}
 			if e.own && id < ":" {
@@ -103,7 +97,9 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 }
 
 // Empty reports whether there is nothing to compare a file with.
-func (l *Ledger) Empty() bool { return len(l.entries) == 0 && !l.exposed(l.Span) }
+func (l *Ledger) Empty() bool {
+	return len(l.entries) == 0 && !l.lapsed && !l.exposed(lines, l.Spans[lines]) && !l.exposed(ids, l.Spans[ids])
+}
 
 // Take reports whether an event with this content is recorded that no earlier call has taken.
 func (l *Ledger) Take(content int64) bool {

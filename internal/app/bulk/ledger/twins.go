@@ -9,34 +9,22 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/usage"
 )
 
 // This file finds twins: lines that weir doesn't recognise, but that equal a row of weir.usage which an earlier import
-// of the file may have recorded, under another id or under one that is forgotten.
+// may have recorded: under another name, under another id, or under one that is forgotten.
 
-// Span is the times from the first to the last of some events, in microseconds since 1970. The zero Span is empty.
-type Span struct{ From, To int64 }
-
-// Add widens the span to include a time.
-func (s *Span) Add(at time.Time) {
-	if t := at.UnixMicro(); *s == (Span{}) {
-		*s = Span{t, t}
-	} else {
-		*s = Span{min(s.From, t), max(s.To, t)}
-	}
-}
-
-func (s Span) overlaps(o Span) bool {
-	return s != Span{} && o != Span{} && s.From <= o.To && o.From <= s.To
-}
-
-// exposed reports whether lines with these times can be recorded, and can have twins.
-func (l *Ledger) exposed(s Span) bool {
+// exposed reports whether lines of a class with these times can be recorded, and can have twins.
+func (l *Ledger) exposed(class int, s Span) bool {
 	const ahead = int64(24 * time.Hour / time.Microsecond) // an event may be dated after it was recorded
-	if s.From < l.forgotten && l.Backfill {
+	switch {
+	case s == Span{}:
+		return false
+	case s.From < l.forgotten && l.Backfill:
 		return true
 	}
-	return s.To >= l.forgotten && (l.named.overlaps(s) || l.unnamed != 0 && s.From < l.unnamed+ahead)
+	return s.To >= l.forgotten && (l.covered[class].overlaps(s) || l.unnamed != 0 && s.From < l.unnamed+ahead)
 }
 
 // Twins collects the lines of a file that can have twins. It takes up to 24 bytes for each.
@@ -48,25 +36,25 @@ type Twins struct {
 }
 
 // Note adds a line to t, if it can have a twin.
-func (l *Ledger) Note(t *Twins, line int, at time.Time, content int64, recognised bool) {
-	switch {
-	case !l.exposed(Span{at.UnixMicro(), at.UnixMicro()}):
-	case recognised:
+func (l *Ledger) Note(t *Twins, line int, e *usage.Event, content int64, recognised bool) {
+	switch at := spanOf(e); {
+	case recognised && (l.exposed(lines, at) || l.exposed(ids, at)):
 		t.recognised = append(t.recognised, content)
-	default:
+	case !recognised && l.exposed(classOf(e), at):
 		t.contents, t.lines = append(t.contents, content), append(t.lines, line)
-		t.span.Add(at)
+		t.span = t.span.join(at)
 	}
 }
 
 const equalSQL = `SELECT content, copies FROM weir.equal_usage($1, $2, $3, $4)`
 
 // Find returns the lines that equal more rows than the recognised lines account for. It reads weir.usage once.
-func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (lines []int, err error) {
+func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []int, err error) {
 	if t.lines == nil {
 		return nil, nil
 	}
-	named := pgtype.Range[time.Time]{Lower: time.UnixMicro(l.named.From), Upper: time.UnixMicro(l.named.To),
+	covered := l.covered[lines].join(l.covered[ids])
+	named := pgtype.Range[time.Time]{Lower: time.UnixMicro(covered.From), Upper: time.UnixMicro(covered.To),
 		LowerType: pgtype.Inclusive, UpperType: pgtype.Inclusive, Valid: true}
 	rows, err := db.Query(ctx, equalSQL, t.contents, time.UnixMicro(t.span.From), time.UnixMicro(t.span.To), named)
 	if err != nil {
@@ -85,9 +73,9 @@ func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (lines []
 	})
 	slices.Sort(spare)
 	for i, content := range t.contents {
-		if _, found := slices.BinarySearch(spare, content); found {
-			lines = append(lines, t.lines[i])
+		if _, equal := slices.BinarySearch(spare, content); equal {
+			found = append(found, t.lines[i])
 		}
 	}
-	return lines, err
+	return found, err
 }
