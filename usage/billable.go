@@ -32,7 +32,12 @@ func (e Event) Billable(rules *Rules, now time.Time) error {
 		return err
 	}
 	if rules == nil {
-		rules = &Rules{Aggregate: "sum", Dimensions: slices.Sorted(maps.Keys(e.Dimensions)), Provider: true}
+		rules = &Rules{Aggregate: "sum", Provider: true}
+		for _, value := range e.Dimensions {
+			if !payload.Short(value) { // the error names the first
+				rules.Dimensions = slices.Sorted(maps.Keys(e.Dimensions))
+			}
+		}
 	}
 	if flaw := strict.Flaw(e.TenantKey); flaw != "" {
 		return &FieldError{"tenant_key", flaw}

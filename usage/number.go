@@ -34,8 +34,11 @@ func cutSign(text string) (sign, rest string) {
 }
 
 func cutDigits(text string) (digits, rest string) {
-	rest = strings.TrimLeft(text, "0123456789")
-	return text[:len(text)-len(rest)], rest
+	n := 0
+	for n < len(text) && '0' <= text[n] && text[n] <= '9' {
+		n++
+	}
+	return text[:n], text[n:]
 }
 
 // digits returns how many digits the number has before and after its point, without leading and trailing zeros.

@@ -87,9 +87,10 @@ func quoted(text string) int {
 	size := len(text) + len(`""`)
 	for i := range len(text) {
 		switch c := text[i]; {
+		case c >= ' ' && c != '"' && c != '\\':
 		case strings.IndexByte("\"\\\b\f\n\r\t", c) >= 0:
 			size += len(`\n`) - 1
-		case c < ' ':
+		default:
 			size += len(`\u0001`) - 1
 		}
 	}

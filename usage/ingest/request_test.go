@@ -151,6 +151,8 @@ func TestRequests(t *testing.T) {
 		"plain JSON batch": {"application/json; charset=utf-8", "", " [" + event("a") + "," + event("b") + "]", 204, "t m 1 {}; t m 1 {}"},
 		"psql's time":      {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07.5+01"`), 204, "t m 1 2026-03-01 13:03:07.5 {}"},
 		"Ruby's time":      {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07 -0100"`), 204, "t m 1 2026-03-01 15:03:07 {}"},
+		"Unix time":        {structuredType, "", event("a", `,"time":"1772373787"`), 400, "write it as in"},
+		"zone's name":      {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07 CET"`), 400, "write it as in"},
 		"no zone":          {structuredType, "", event("a", `,"time":"2026-03-01 14:03:07"`), 400, "write it as in"},
 		"not gzip":         {structuredType, "Content-Encoding: gzip", event("a"), 400, "is not gzip"},
 

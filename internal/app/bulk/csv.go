@@ -20,6 +20,8 @@ type csvRows struct {
 	in     *splitter
 	comma  rune
 	buffer *bufio.Reader // encoding/csv would allocate one for each record
+	text   string        // of the last record
+	fields []string      // valid until the next record is read
 
 	columns *columns
 	header  []string // as the file has it
@@ -60,8 +62,8 @@ func (r *csvRows) next() (row, error) {
 				"remove the quotes, or write the record as JSON", p.to)
 		}
 		next := row{line: p.from, err: err}
-		if utf8.Valid(p.text) {
-			next.input = strings.TrimRight(string(p.text), "\r\n")
+		if utf8.ValidString(r.text) {
+			next.input = strings.TrimRight(r.text, "\r\n")
 		}
 		if err == nil {
 			next.cells, next.err = r.fill(fields)
@@ -88,6 +90,7 @@ func (r *csvRows) read() (piece, []string, error) {
 }
 
 func (r *csvRows) parse(p piece) ([]string, error) {
+	r.text = string(p.text)
 	joined := ""
 	if p.to > p.from {
 		joined = fmt.Sprintf(": the quote that it opens takes everything up to line %d", p.to)
@@ -101,14 +104,15 @@ func (r *csvRows) parse(p piece) ([]string, error) {
 		return nil, fmt.Errorf("has more than %d columns", maxColumns)
 	}
 	if r.in.quotes.escaped || !r.hasQuotes(p.text) {
-		text := strings.TrimSuffix(strings.TrimSuffix(string(p.text), "\n"), "\r")
+		text := strings.TrimSuffix(strings.TrimSuffix(r.text, "\n"), "\r")
 		if text == "" {
 			return nil, io.EOF
 		}
 		if r.in.quotes.escaped {
 			return unescaped(text), nil
 		}
-		return strings.Split(text, r.in.quotes.comma), nil
+		r.fields = slices.AppendSeq(r.fields[:0], strings.SplitSeq(text, r.in.quotes.comma))
+		return r.fields, nil
 	}
 	r.buffer.Reset(bytes.NewReader(p.text))
 	one := csv.NewReader(r.buffer)

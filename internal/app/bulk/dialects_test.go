@@ -196,6 +196,21 @@ func TestTimes(t *testing.T) {
 	}
 }
 
+// Events share the maps of equal dimensions, and only those.
+func TestDimensionSets(t *testing.T) {
+	var input, want []string
+	for range 2 {
+		for dimensions, region := range map[string]string{`"dimensions.region":"eu"`: "eu", `"dimensions.regio":"neu"`: "", `"dimensions.region":""`: "",
+			`"dimensions":{"region":"us"}`: "us", `"dimensions":{"region":7,"a":"b"}`: "7", `"dimensions":null`: ""} {
+			input = append(input, `{"tenant_key":"a","at":1798120987,`+dimensions+"}")
+			want = append(want, strings.TrimSpace("a  2026-12-24T14:03:07Z "+region))
+		}
+	}
+	if got, err := events(t, strings.Join(input, "\n"), Dialect{}); err != nil || !slices.Equal(got, want) {
+		t.Errorf("want %q, got %q, %v", want, got, err)
+	}
+}
+
 func TestPaddedColumns(t *testing.T) {
 	got, err := events(t, "tenant_key, value, at, event_id\na, 2, 1798120987, x", Dialect{})
 	if want := "a 2 2026-12-24T14:03:07Z  x"; err != nil || !slices.Equal(got, []string{want}) {

@@ -1,14 +1,12 @@
 package bulk
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -38,18 +36,18 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 			e.At, err = s.time(c)
 		case "dimensions":
 			if s.settled {
-				err = dimensions(&e, c, s)
+				e.Dimensions, err = s.sets.ofObject(c, s)
 			}
 		default:
 			var value string
 			if value, err = s.word(c); value != "" && s.settled {
-				if e.Dimensions == nil {
-					e.Dimensions = map[string]string{}
-				}
-				e.Dimensions[strings.TrimPrefix(c.name, "dimensions.")] = value
+				s.sets.columns = append(s.sets.columns, [2]string{strings.TrimPrefix(c.name, "dimensions."), value})
 			}
 		}
 		first = cmp.Or(first, err)
+	}
+	if set := s.sets.ofColumns(); set != nil {
+		e.Dimensions = set
 	}
 	switch {
 	case !s.settled:
@@ -82,25 +80,6 @@ func identifier(c cell, s *spelling) (string, error) {
 		return "", fmt.Errorf("%s is %.40q, with a space around it: remove the space, unless the event is recorded with it", c.name, c.text)
 	}
 	return word, err
-}
-
-// dimensions reads a cell that holds a JSON object, by the rules of package usage.
-func dimensions(e *usage.Event, c cell, s *spelling) error {
-	text, err := s.object(c)
-	if text == nil {
-		return err
-	}
-	var texts map[string]string // most objects have only these; a null would be read as ""
-	if strict.Unmarshal(text, &texts) == nil && !bytes.Contains(text, []byte("null")) {
-		e.Dimensions = texts
-		return nil
-	}
-	var read usage.Event
-	if err := read.UnmarshalJSON(fmt.Appendf(nil, `{"dimensions":%s}`, text)); err != nil {
-		return err
-	}
-	e.Dimensions = read.Dimensions
-	return nil
 }
 
 // identifiable returns why an event of the file with a name couldn't be recognised in a later import.

@@ -125,12 +125,24 @@ func listed(lines []int) string {
 // unknown holds the first numbers of the valid lines that aren't recognised, and of those among them that may be recorded.
 type unknown struct{ lines, twins, untraceable []int }
 
+// errUnbillable marks a valid event that can't be billed now. It may have been recorded when it could.
+var errUnbillable = errors.New("can't be billed")
+
 // compare marks the records that are recorded.
 func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool) (u unknown, err error) {
 	const size = 2000
-	var records []Record[usage.Event]
 	var noted ledger.Twins
-	flush := func() error {
+	check := func(r *Record[usage.Event]) error {
+		if err := identifiable(r.Item, im.Name); err != nil {
+			return err
+		}
+		if im.Billable(r.Item) == nil {
+			return nil
+		}
+		return cmp.Or(r.Item.Validate(), errUnbillable)
+	}
+	err = f.batches(ctx, io.Discard, size, check, func(records []Record[usage.Event]) error {
+		records = slices.DeleteFunc(records, func(r Record[usage.Event]) bool { return r.Err != nil && !errors.Is(r.Err, errUnbillable) })
 		batch := &im.batch
 		batch.Reset()
 		for _, r := range records {
@@ -145,21 +157,21 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 			return err
 		}
 		for i, content := range contents {
-			r := records[i]
+			r := &records[i]
 			known := r.Item.ID != "" && byID[i] != nil
 			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content)
 			switch {
 			case same:
-				im.mark(&r, recorded)
+				im.mark(r, recorded)
 			case known:
-				im.mark(&r, changed)
+				im.mark(r, changed)
 				continue
-			case im.Billable(r.Item) != nil:
+			case r.Err != nil:
 				continue
 			default:
 				u.lines = append(u.lines[:min(len(u.lines), shown)], r.Line)
 				if im.ledger.Lapsed(&r.Item) {
-					im.mark(&r, lapsed)
+					im.mark(r, lapsed)
 				} else if im.ledger.Untraceable(&r.Item) {
 					u.untraceable = append(u.untraceable[:min(len(u.untraceable), shown)], r.Line)
 				}
@@ -168,21 +180,8 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 				im.ledger.Note(&noted, r.Line, &r.Item, content, same)
 			}
 		}
-		records = records[:0]
 		return nil
-	}
-	err = f.each(ctx, io.Discard, func(r Record[usage.Event]) error {
-		if r.Err != nil || identifiable(r.Item, im.Name) != nil || r.Item.Validate() != nil {
-			return nil
-		}
-		if records = append(records, r); len(records) < size {
-			return nil
-		}
-		return flush()
 	})
-	if err == nil {
-		err = flush()
-	}
 	if err == nil {
 		u.twins, err = im.ledger.Find(ctx, db, &noted)
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/usage"
 )
@@ -90,19 +89,8 @@ type loader[T any] struct {
 	begin  func(context.Context) (pgx.Tx, error) // nil if records are only checked
 }
 
-// load reads the next batch while Postgres stores one.
 func (l *loader[T]) load(ctx context.Context, f *File[T]) error {
-	var reader crash.Group
-	defer reader.Wait()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	batches := make(chan []Record[T])
-	unread := errors.New("the reader has crashed")
-	reader.Go(func() {
-		defer close(batches)
-		unread = l.read(ctx, f, batches)
-	})
-	for batch := range batches {
+	return f.batches(ctx, l.Progress, l.Batch, l.target.check, func(batch []Record[T]) error {
 		l.Read += int64(len(batch))
 		batch = slices.DeleteFunc(batch, func(r Record[T]) bool {
 			if r.Err != nil {
@@ -111,41 +99,10 @@ func (l *loader[T]) load(ctx context.Context, f *File[T]) error {
 			return r.Err != nil
 		})
 		if len(batch) == 0 {
-			continue
-		}
-		if err := l.put(ctx, batch); err != nil {
-			return err
-		}
-	}
-	return unread
-}
-
-func (l *loader[T]) read(ctx context.Context, f *File[T], batches chan<- []Record[T]) error {
-	const bytes = 8 << 20 // of payloads in one batch
-	var batch []Record[T]
-	var held int
-	flush := func() error {
-		select {
-		case batches <- batch:
-			batch, held = make([]Record[T], 0, len(batch)), 0
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	err := f.each(ctx, l.Progress, func(r Record[T]) error {
-		if r.Err == nil {
-			r.Err = l.target.check(&r)
-		}
-		if batch, held = append(batch, r), held+len(r.Input); len(batch) < l.Batch && held < bytes {
 			return nil
 		}
-		return flush()
+		return l.put(ctx, batch)
 	})
-	if err != nil {
-		return err
-	}
-	return flush()
 }
 
 // bad counts and reports a record that isn't loaded.

@@ -62,7 +62,7 @@ func readNumber(text string, way int) string {
 		if text[at] != ".,"[way] {
 			return ""
 		}
-		return text[:at] + "." + text[at+1:]
+		return strings.Replace(text, ",", ".", 1)
 	}
 	parts := numbers[way].FindStringSubmatch(text)
 	switch {

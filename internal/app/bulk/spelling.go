@@ -26,6 +26,7 @@ type spelling struct {
 	yearLast           bool             // a date of that form can't
 	doubts             map[string]error // the first that each flag would settle
 
+	sets   dimensionSets
 	spans  ledger.Spans    // of the events
 	valued map[string]bool // by meter: whether its first line has a value
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"runtime"
 
 	"github.com/spf13/pflag"
 
@@ -113,6 +114,8 @@ func load[T any](ctx context.Context, a *app, o loading, path string, input io.R
 	if o.batch < 1 || o.batch > 10000 {
 		return usagef("--batch %d: must be between 1 and 10000", o.batch)
 	}
+	// A load keeps so little memory that the collector would run all the time. It counts these bytes, which stay untouched.
+	defer runtime.KeepAlive(make([]byte, 16<<20))
 	data, done, err := rereadable(ctx, input)
 	if err != nil {
 		return err

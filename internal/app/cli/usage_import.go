@@ -26,7 +26,8 @@ time, at.
 
 Running the same file again, after a crash or by mistake, changes nothing. An event is recognised
 by its source and event_id, or if it has no event_id, by its content and the file's name. So give
-each file a name of its own, and keep it when you add, remove or correct lines.`,
+each file a name of its own, and keep it when you add, remove or correct lines. A file whose lines
+are recorded under another name is refused.`,
 		Example: `  weir usage import events.ndjson
   weir usage import events.csv --errors bad.ndjson
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,

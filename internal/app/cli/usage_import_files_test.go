@@ -50,10 +50,15 @@ func TestUsageImportOfSavedFiles(t *testing.T) {
 		"header.csv":     {change: with("tenant_key,meter,value", "Tenant Key,Meter,VALUE ")},
 		"title.csv":      {change: with("tenant", "March,,,\n,,,\ntenant")},
 		"nulls.csv":      {change: with(",at", ",at,event_id", "Z", "Z,NULL"), flags: []string{"--null", "NULL"}},
-		"renamed.csv":    {change: with("tenant_key", "customer"), flags: []string{"--column", "customer=tenant_key"}},
-		"more.csv":       {change: with("\n", ",note\n"), flags: []string{"--ignore", "note"}},
-		"latin.csv":      {change: with("bob", "J\xfcrgen"), flags: []string{"--encoding", "windows-1252"}, want: "ann 2048 09:15; Jürgen 7.25 11:45"},
-		"tabs.tsv":       {change: with(",", "\t")},
+		"null-keys.csv":  {change: with(",at", ",at,key", "Z", `Z,\N`), flags: []string{"--null", `\N`}},
+		"no-value.csv":   {change: with(",value", "", ",2048", "", ",7.25", ""), want: "ann 1 09:15; bob 1 11:45"},
+		"numbers.ndjson": {want: "41 2048 09:15; 42 7.25 11:45", change: whole(
+			`{"tenant_key": 41, "meter": "METER", "value": 2048, "at": "2026-03-01T09:15:00+00:00", "event_id": 1001}` + "\n" +
+				`{"tenant_key": 42, "meter": "METER", "value": 7.25, "at": "2026-03-01T11:45:00+00:00", "event_id": 1002}`)},
+		"renamed.csv": {change: with("tenant_key", "customer"), flags: []string{"--column", "customer=tenant_key"}},
+		"more.csv":    {change: with("\n", ",note\n"), flags: []string{"--ignore", "note"}},
+		"latin.csv":   {change: with("bob", "J\xfcrgen"), flags: []string{"--encoding", "windows-1252"}, want: "ann 2048 09:15; Jürgen 7.25 11:45"},
+		"tabs.tsv":    {change: with(",", "\t")},
 		"unicode.txt": {change: with(",", "\t", "\n", "\r\n"), encode: func(text string) string {
 			text, _ = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
 			return text
@@ -86,8 +91,12 @@ func TestUsageImportOfSavedFiles(t *testing.T) {
 		}
 		wantsRecorded(t, db, name, tt.want)
 	}
+	c.stdin = `{"tenant_key": "41", "meter": "numbers.ndjson", "value": 2048, "at": "2026-03-01T09:15:00Z", "event_id": "1001"}`
+	c.run("usage", "import").wants(exitOK, "0 recorded, 1 already there")
+	c.stdin = strings.ReplaceAll(clean, ",", "\t")
+	c.run("usage", "import", "--name", "piped", "--delimiter", `\t`).wants(exitOK, "2 recorded")
 	c.stdin = clean
-	c.run("usage", "import", "-", "--name", "piped").wants(exitOK, "2 recorded")
+	c.run("usage", "import", "-", "--name", "piped").wants(exitOK, "0 recorded, 2 already there")
 	wantsRecorded(t, db, "METER", rows)
 }
 

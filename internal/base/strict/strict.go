@@ -32,6 +32,12 @@ func Check(text []byte) error {
 	return Pick(text, &value)
 }
 
+// AppendQuoted appends a text that is valid UTF-8 as a string of JSON.
+func AppendQuoted(to []byte, text string) []byte {
+	to, _ = jsontext.AppendQuote(to, text) // it fails only for other texts
+	return to
+}
+
 // Error says what is wrong with a text.
 type Error struct {
 	Key     string // the key that is wrong, or whose value is; "" if it is the whole text

@@ -3,14 +3,15 @@ package ledger
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -30,35 +31,37 @@ func (b *Batch) Reset() {
 
 // Add adds an event with its place in the file.
 func (b *Batch) Add(e usage.Event, place int) {
-	dimensions := "{}"
-	if len(e.Dimensions) > 0 {
-		text, _ := json.Marshal(e.Dimensions) // strings can't fail
-		dimensions = string(text)
-	}
 	var key *string
 	if text := e.Key; text != "" {
 		key = &text
 	}
 	b.sources, b.ids, b.places = append(b.sources, e.Source), append(b.ids, e.ID), append(b.places, place)
 	b.tenants, b.meters, b.keys = append(b.tenants, e.TenantKey), append(b.meters, e.Meter), append(b.keys, key)
-	b.values, b.dimensions = append(b.values, cmp.Or(e.Value, "1")), append(b.dimensions, dimensions)
+	b.values, b.dimensions = append(b.values, cmp.Or(e.Value, "1")), append(b.dimensions, object(e.Dimensions))
 	b.times = append(b.times, e.At.UTC().Truncate(time.Microsecond)) // as usage.Record does
+}
+
+// object writes valid dimensions as JSON, in any order. json.Marshal would slow down an import.
+func object(dimensions map[string]string) string {
+	text := append(make([]byte, 0, 128), '{')
+	for name, value := range dimensions {
+		if len(text) > 1 {
+			text = append(text, ',')
+		}
+		text = strict.AppendQuoted(append(strict.AppendQuoted(text, name), ':'), value)
+	}
+	return string(append(text, '}'))
 }
 
 // contentsSQL computes weir.usage_events.content.
 const contentsSQL = `
-SELECT hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0)
-  FROM unnest($1::text[], $2::text[], $3::text[]::numeric[], $4::timestamptz[], $5::text[]::jsonb[], $6::text[])
-       WITH ORDINALITY AS e (tenant_key, meter, value, at, dimensions, key, n)
- ORDER BY n`
+SELECT ARRAY(SELECT hash_record_extended(ROW (unnest($1::text[]), unnest($2::text[]), unnest($3::text[])::numeric,
+                                              unnest($4::timestamptz[]), unnest($5::text[])::jsonb, unnest($6::text[])), 0))`
 
 // Contents returns the content of each event, for Take.
-func (b *Batch) Contents(ctx context.Context, db *connect.Pool) ([]int64, error) {
-	rows, err := db.Query(ctx, contentsSQL, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[int64])
+func (b *Batch) Contents(ctx context.Context, db *connect.Pool) (contents []int64, err error) {
+	err = db.QueryRow(ctx, contentsSQL, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys).Scan(&contents)
+	return contents, err
 }
 
 const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[])`
@@ -86,7 +89,7 @@ func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refus
 	source, prefix := "import/"+l.Name, fmt.Sprintf("%0*d.", runDigits, l.run)
 	for i, id := range b.ids {
 		if id == "" {
-			b.sources[i], b.ids[i] = source, fmt.Sprintf("%s%010d", prefix, b.places[i])
+			b.sources[i], b.ids[i] = source, prefix+strconv.FormatInt(1e10+int64(b.places[i]), 10)[1:] // ten digits
 			run = prefix[:runDigits]
 		}
 	}
