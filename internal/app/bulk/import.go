@@ -73,7 +73,7 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 		return nil
 	}
 	im.ledger, err = ledger.Read(ctx, db, ledger.File{Name: im.Name, From: from, Markers: slices.Concat(markers, f.dialect.Null),
-		Nulls: f.dialect.Null, Spans: f.spelling.spans, Backfill: im.Backfill})
+		Nulls: f.dialect.Null, Spans: f.spelling.spans, Backfill: im.Backfill, Append: im.Append})
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ type File struct {
 	Nulls    []string // texts that are read as a missing source, and may have been recorded as one
 	Spans    Spans
 	Backfill bool // events that are too old to be recognised may be recorded
+	Append   bool // imports of other names don't matter
 }
 
 // Ledger holds what was recorded under a name when it was read. It takes 24 bytes for each event without an id.

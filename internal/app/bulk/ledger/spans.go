@@ -73,7 +73,7 @@ func (l *Ledger) earlier(state, name, id string) {
 	var s Span
 	_, err := fmt.Sscanf(id, spanID, &class, &s.From, &s.To)
 	known := err == nil // release df61312 noted no times
-	if known && !s.overlaps(file) {
+	if known && !s.overlaps(file) || l.Append && !own {
 		return
 	}
 	l.lapsed = l.lapsed || own && state != "kept"
