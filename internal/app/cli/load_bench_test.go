@@ -3,18 +3,22 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/postgres"
 	weirprocess "github.com/weir-relay/weir/internal/lab/process"
 )
 
 // BenchmarkFiles loads a file into an empty database, and then copies the resulting rows into another with a bare COPY.
-// It reports the ratio of their times, and that of their CPU times with Postgres'. Postgres must be a local process.
+// It reports the ratio of their times, and that of their CPU times with Postgres'.
 func BenchmarkFiles(b *testing.B) {
 	const lines = 200_000
 	events := []string{"weir.usage (tenant_key, meter, value, at, dimensions, key)", "weir.usage_events"}
@@ -45,10 +49,10 @@ func BenchmarkFiles(b *testing.B) {
 			path := file(tt.name, 1)
 			var weir, bare stopwatch
 			for b.Loop() {
-				loaded, copied := pgtest.Migrated(b), pgtest.Migrated(b)
+				loaded, copied := quietServer(b), quietServer(b)
 				load := func(path string) {
 					var out bytes.Buffer
-					if run(b.Context(), append(strings.Fields(tt.command), path), nil, &out, &out, []string{"WEIR_DATABASE_URL=" + loaded.URL()}) != exitOK {
+					if run(b.Context(), append(strings.Fields(tt.command), path), nil, &out, &out, []string{"WEIR_DATABASE_URL=" + loaded.Config().ConnString()}) != exitOK {
 						b.Fatalf("%.1000s", &out)
 					}
 				}
@@ -57,18 +61,12 @@ func BenchmarkFiles(b *testing.B) {
 				}
 				weir.time(b, loaded, func() { load(path) })
 				for _, table := range tt.tables {
-					from, err := loaded.Pool().Acquire(b.Context())
-					must(err)
-					to, err := copied.Pool().Acquire(b.Context())
-					must(err)
 					var rows bytes.Buffer
 					name, list, _ := strings.Cut(table, " ")
-					_, err = from.Conn().PgConn().CopyTo(b.Context(), &rows, fmt.Sprintf("COPY (SELECT %s FROM %s) TO STDOUT", cmp.Or(strings.Trim(list, "()"), "*"), name))
+					_, err := loaded.PgConn().CopyTo(b.Context(), &rows, fmt.Sprintf("COPY (SELECT %s FROM %s) TO STDOUT", cmp.Or(strings.Trim(list, "()"), "*"), name))
 					must(err)
-					bare.time(b, loaded, func() { _, err = to.Conn().PgConn().CopyFrom(b.Context(), &rows, "COPY "+table+" FROM STDIN") })
+					bare.time(b, copied, func() { _, err = copied.PgConn().CopyFrom(b.Context(), &rows, "COPY "+table+" FROM STDIN") })
 					must(err)
-					from.Release()
-					to.Release()
 				}
 			}
 			b.ReportMetric(0, "ns/op")
@@ -80,25 +78,33 @@ func BenchmarkFiles(b *testing.B) {
 	}
 }
 
+// quietServer connects to a migrated database on a server of its own, which does nothing unasked.
+func quietServer(b *testing.B) *pgx.Conn {
+	url := pgtest.Cluster(b, postgres.Options{Settings: map[string]string{"autovacuum": "off"}}).URL("postgres")
+	must(pgtest.Migrate(b.Context(), url))
+	conn, err := pgx.Connect(b.Context(), url)
+	must(err)
+	b.Cleanup(func() { conn.Close(context.Background()) })
+	return conn
+}
+
 // stopwatch adds up the time that passes, and the CPU time of this process and of a database's server.
 type stopwatch struct{ wall, own, postgres time.Duration }
 
-func (s *stopwatch) time(b *testing.B, db *pgtest.DB, do func()) {
+func (s *stopwatch) time(b *testing.B, db *pgx.Conn, do func()) {
 	server := func() (most time.Duration) {
-		var pid int
-		must(db.Pool().QueryRow(b.Context(), `SELECT pg_backend_pid()`).Scan(&pid))
 		for range 3 { // a reading misses a backend that ends meanwhile
-			used, err := weirprocess.FamilyCPU(pid)
+			used, err := weirprocess.FamilyCPU(int(db.PgConn().PID()))
 			if err != nil {
-				b.Skipf("needs a local Postgres on Linux: %v", err)
+				b.Skipf("needs Linux: %v", err)
 			}
 			most = max(most, used)
 		}
 		return most
 	}
 	runtime.GC()
-	postgres, own, start := server(), weirprocess.OwnCPU(), time.Now()
+	before, own, start := server(), weirprocess.OwnCPU(), time.Now()
 	do()
 	s.wall, s.own = s.wall+time.Since(start), s.own+weirprocess.OwnCPU()-own
-	s.postgres += server() - postgres
+	s.postgres += server() - before
 }
