@@ -3,14 +3,15 @@ package ledger
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -23,37 +24,44 @@ type Batch struct {
 	places []int
 }
 
+// Reset empties the batch, and keeps its memory.
+func (b *Batch) Reset() {
+	*b = Batch{b.sources[:0], b.ids[:0], b.tenants[:0], b.meters[:0], b.values[:0], b.dimensions[:0], b.times[:0], b.keys[:0], b.places[:0]}
+}
+
 // Add adds an event with its place in the file.
 func (b *Batch) Add(e usage.Event, place int) {
-	dimensions := "{}"
-	if len(e.Dimensions) > 0 {
-		text, _ := json.Marshal(e.Dimensions) // strings can't fail
-		dimensions = string(text)
-	}
 	var key *string
 	if text := e.Key; text != "" {
 		key = &text
 	}
 	b.sources, b.ids, b.places = append(b.sources, e.Source), append(b.ids, e.ID), append(b.places, place)
 	b.tenants, b.meters, b.keys = append(b.tenants, e.TenantKey), append(b.meters, e.Meter), append(b.keys, key)
-	b.values, b.dimensions = append(b.values, cmp.Or(e.Value, "1")), append(b.dimensions, dimensions)
+	b.values, b.dimensions = append(b.values, cmp.Or(e.Value, "1")), append(b.dimensions, object(e.Dimensions))
 	b.times = append(b.times, e.At.UTC().Truncate(time.Microsecond)) // as usage.Record does
+}
+
+// object writes valid dimensions as JSON, in any order. json.Marshal would slow down an import.
+func object(dimensions map[string]string) string {
+	text := append(make([]byte, 0, 128), '{')
+	for name, value := range dimensions {
+		if len(text) > 1 {
+			text = append(text, ',')
+		}
+		text = strict.AppendQuoted(append(strict.AppendQuoted(text, name), ':'), value)
+	}
+	return string(append(text, '}'))
 }
 
 // contentsSQL computes weir.usage_events.content.
 const contentsSQL = `
-SELECT hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0)
-  FROM unnest($1::text[], $2::text[], $3::text[]::numeric[], $4::timestamptz[], $5::text[]::jsonb[], $6::text[])
-       WITH ORDINALITY AS e (tenant_key, meter, value, at, dimensions, key, n)
- ORDER BY n`
+SELECT ARRAY(SELECT hash_record_extended(ROW (unnest($1::text[]), unnest($2::text[]), unnest($3::text[])::numeric,
+                                              unnest($4::timestamptz[]), unnest($5::text[])::jsonb, unnest($6::text[])), 0))`
 
 // Contents returns the content of each event, for Take.
-func (b *Batch) Contents(ctx context.Context, db *connect.Pool) ([]int64, error) {
-	rows, err := db.Query(ctx, contentsSQL, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[int64])
+func (b *Batch) Contents(ctx context.Context, db *connect.Pool) (contents []int64, err error) {
+	err = db.QueryRow(ctx, contentsSQL, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys).Scan(&contents)
+	return contents, err
 }
 
 const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[])`
@@ -66,31 +74,26 @@ func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) (cont
 	return contents, err
 }
 
-// Reasons why an event isn't recorded, besides those of package usage.
-const (
-	Existing usage.Reason = "existing" // it is recorded already
-	Imported usage.Reason = "imported" // it is usage.Forgotten, and so is an earlier import of the name
-)
+// Existing is the reason why an event isn't recorded if it is there already.
+const Existing usage.Reason = "existing"
 
 const recordSQL = `
 SELECT n - 1, '', reason
-  FROM weir.import_events($1, nullif($2, ''), $3, nullif($4, ''), $5, $6::text[], $7::text[], $8::text[], $9::text[],
+  FROM weir.import_events($1, nullif($2, ''), $3, $4::text[], $5, $6::text[], $7::text[], $8::text[], $9::text[],
                           $10::text[]::numeric[], $11::timestamptz[], $12::text[]::jsonb[], $13::text[])`
 
 // Record records a batch as part of tx, and returns the events that it didn't record. An event without an id is new to
 // it: leave out those that Take has found. With Backfill, so is an event that is too old to be recognised.
 func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refusal, error) {
-	var run, span string
-	source := "import/" + l.Name
+	var run string
+	source, prefix := "import/"+l.Name, fmt.Sprintf("%0*d.", runDigits, l.run)
 	for i, id := range b.ids {
 		if id == "" {
-			b.sources[i], b.ids[i] = source, fmt.Sprintf("%0*d.%010d", runDigits, l.run, b.places[i])
-			run = b.ids[i][:runDigits]
-		} else if span == "" && l.Name != "" {
-			span = fmt.Sprintf(spanID, l.Span.From, l.Span.To)
+			b.sources[i], b.ids[i] = source, prefix+strconv.FormatInt(1e10+int64(b.places[i]), 10)[1:] // ten digits
+			run = prefix[:runDigits]
 		}
 	}
-	rows, err := tx.Query(ctx, recordSQL, l.Name, run, l.seen, span, l.Backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
+	rows, err := tx.Query(ctx, recordSQL, l.Name, run, l.seen, l.spanIDs(), l.Backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
 	if err != nil {
 		return nil, err
 	}
