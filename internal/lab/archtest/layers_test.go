@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // mostUp is how many references may lead from a lower file of a package up to a higher one, in the order of its files in which
@@ -22,6 +24,7 @@ const mostUp = 9
 // A package reads from top to bottom: what a file uses stands in files below it, but for a few references. go test -run Layers -v
 // prints each package's order, and the references that lead up.
 func TestLayers(t *testing.T) {
+	pgtest.Long(t) // it compiles everything once more, without the race detector
 	exports := map[string]string{}
 	for _, p := range list(t, nil, "-deps", "-export", "./...") { // as go vet has just compiled them
 		exports[p.ImportPath] = p.Export

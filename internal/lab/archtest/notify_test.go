@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -36,6 +37,9 @@ func TestNobodyNotifies(t *testing.T) {
 			return err
 		}
 		files++
+		if !bytes.Contains(text, []byte("pg_noti")) && !bytes.Contains(text, []byte("NOTI")) && !bytes.Contains(text, []byte("LIST")) {
+			return nil // the expression alone is slow
+		}
 		if found := notify.Find(text); found != nil {
 			t.Errorf("%s: %q: the log wakes, not a notification", strings.TrimPrefix(path, root+"/"), found)
 		}

@@ -30,6 +30,7 @@ var owners = []struct {
 	{"subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},
 	{"internal/app/monitor", "", "it keeps rollups, events and audits, and only reads the other tables"},
 	{"internal/app/bulk/ledger", "", "it compares a file with earlier imports, and records its events"},
+	{"internal/app/bulk/resaved", "", "it looks for the items of a file in other spellings"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},
 	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -14,6 +15,9 @@ import (
 var strange = regexp.MustCompile(strings.Join([]string{
 	`(^|[^\w./-])/wor` + `k\b`, `(^|[^\w./-])/hom` + `e/\w+`, `\.libr` + `ary\b`, `\.\./sha` + `red\b`, `(?i)issue ` + `#\d`, `stand` + `in/`,
 }, "|"))
+
+// hints has a part of everything that strange finds. The expression alone takes a minute under the race detector.
+var hints = []string{"/wor", "/hom", ".libr", "./sha", " #", "din/"}
 
 // Everything that is in the repository means the same to everybody who reads it.
 func TestWords(t *testing.T) {
@@ -37,6 +41,9 @@ func TestWords(t *testing.T) {
 		}
 		files++
 		for i, line := range bytes.Split(text, []byte("\n")) {
+			if !slices.ContainsFunc(hints, func(hint string) bool { return bytes.Contains(line, []byte(hint)) }) {
+				continue
+			}
 			if found := strange.Find(line); found != nil {
 				t.Errorf("%s:%d: %q: it means nothing elsewhere", strings.TrimPrefix(path, root+"/"), i+1, found)
 			}
