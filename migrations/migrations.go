@@ -91,20 +91,6 @@ func seal(ctx context.Context, db *sql.DB, known string) (err error) {
 	return undefault(ctx, db, known)
 }
 
-// Down reverts the newest migration of the database at url. The data of its tables is lost.
-func Down(ctx context.Context, url string) error {
-	return with(ctx, url, Options{}.withDefaults(), func(db *sql.DB, p *goose.Provider) error {
-		if ever, err := migrated(ctx, db); !ever {
-			return err
-		}
-		_, err := p.Down(ctx)
-		if errors.Is(err, goose.ErrNoNextVersion) {
-			return nil
-		}
-		return err
-	})
-}
-
 // Status returns all migrations, the oldest first. It writes nothing.
 func Status(ctx context.Context, url string) ([]Version, error) {
 	var versions []Version

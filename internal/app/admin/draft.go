@@ -59,6 +59,9 @@ func (d *draft) add(r *machine.Record, result Result) {
 	if MayBeBilled(r) {
 		d.Doubtful++
 	}
+	if r.State == machine.Quarantined && deref(r.QuarantineReason) == machine.Held {
+		d.Held++
+	}
 	v, u := r.Version(), UsageOf(r)
 	if result.To == machine.Pending {
 		if d.db.isStripe(r.Exporter) && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {

@@ -81,6 +81,7 @@ type Downgrade struct {
 	Migration *migrations.Version `json:"migration"` // nil if none is applied
 	Token     string              `json:"token"`
 	Undone    bool                `json:"undone"`
+	Deletes   []string            `json:"deletes,omitempty"` // in a preview: the migration's tables that have rows
 }
 
 // Downgrade shows the latest migration. With the preview's token, it undoes that migration.
@@ -96,7 +97,12 @@ func (db *Database) Downgrade(ctx context.Context, token string) (*Downgrade, er
 			d.Migration = &versions[i]
 		}
 	}
-	if yes, err := tokens.Confirms(token, d.Token); !yes || d.Migration == nil {
+	yes, err := tokens.Confirms(token, d.Token)
+	if err != nil || d.Migration == nil {
+		return d, err
+	}
+	if !yes {
+		d.Deletes, err = migrations.Deletes(ctx, url, d.Migration.Number)
 		return d, err
 	}
 	d.Undone = true

@@ -40,6 +40,7 @@ type Preview struct {
 	Ready     int      `json:"ready"`                   // those that would change; 1 for Acknowledge
 	Risky     int      `json:"may_bill_twice"`          // those that need Confirmation.MayBillTwice
 	Doubtful  int      `json:"may_be_billed,omitempty"` // those that the provider may have billed already
+	Held      int      `json:"held,omitempty"`          // those that a person holds
 	Moves     []Move   `json:"moves,omitempty"`
 	Checks    []Answer `json:"checks,omitempty"`
 	Customers int      `json:"customers"`

@@ -24,7 +24,7 @@ type fence struct {
 
 func (f *fence) flags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.yes, "yes", false, "do what the preview showed; without --yes, only show a preview")
-	flags.StringVar(&f.token, "token", "", "`token` that the preview printed; required with --yes")
+	flags.StringVar(&f.token, "token", "", "`token` that the preview printed; pass it with --yes")
 }
 
 func (f *fence) byFlags(flags *pflag.FlagSet) {

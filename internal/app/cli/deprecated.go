@@ -115,9 +115,15 @@ func (a *app) repeatWithToken(c invocation) error {
 	if !c.tokenless() || c.is("list") {
 		return c.run()
 	}
-	var p struct{ Token string }
+	var p struct {
+		Token   string
+		Deletes []string
+	}
 	if err := a.previewQuietly(c, &p); err != nil {
 		return err
+	}
+	if len(p.Deletes) > 0 {
+		return usagef("--yes needs --token to delete the rows of %s: run %s without --yes first, which prints a token", strings.Join(p.Deletes, ", "), c.CommandPath())
 	}
 	return errors.Join(c.Flags().Set("token", p.Token), c.run())
 }
@@ -173,6 +179,9 @@ func (a *app) previewAndConfirm(c invocation, reason string) (leftOut int, err e
 	}
 	if slices.ContainsFunc(p.Moves, func(m admin.Move) bool { return m.From == machine.Pending }) {
 		return 0, usagef("--yes needs --token to abandon pending items: run weir abandon without --yes first, which prints a token")
+	}
+	if p.Held > 0 {
+		return 0, usagef("--yes needs --token for items that weir hold has held: run %s without --yes first, which prints a token", c.CommandPath())
 	}
 	for _, item := range p.LeftOut() {
 		fmt.Fprintf(a.stderr, "item %d: %s\n", item.ID, item.Problem)

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,6 +27,13 @@ func TestYesWithoutAToken(t *testing.T) {
 	yes("requeue", "--tenant", "nobody").wants(exitOK, "0 items moved")
 	yes("abandon", arg(held)).wants(exitUsage, "to abandon pending items")
 	b.state(held, machine.Pending)
+	var hold admin.Preview
+	b.run("hold", arg(held), "--json").json(&hold)
+	yes("hold", "--token", hold.Token).wants(exitOK)
+	for _, command := range []string{"requeue", "abandon"} {
+		yes(command, arg(held)).wants(exitUsage, "weir hold has held")
+	}
+	b.state(held, machine.Quarantined)
 	yes("abandon", "--quarantine-reason", "restored").wants(exitOK, "1 item moved")
 
 	arrived, lost, late := b.uncertain("cus_1", "5", true), b.uncertain("cus_2", "5", false), b.uncertain("cus_3", "5", false)
@@ -40,6 +49,24 @@ UPDATE weir.deliveries SET first_attempt_at = now() - interval '2 days' WHERE id
 	b.state(lost, machine.Pending)
 
 	b.run("gc", "--keep", "0s", "--force", "--accepted", "--yes").wants(exitOK, "Removed 2 items")
+}
+
+// Without a token, migrate down stops at the first migration whose tables have rows.
+func TestDownWithoutAToken(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	b.accepted("cus_1", "5", true)
+	b.run("gc", "--keep", "0s", "--force", "--accepted", "--yes").wants(exitOK, "Removed 1 item")
+	for !t.Failed() {
+		var d admin.Downgrade
+		if b.run("migrate", "down", "--json").json(&d); d.Migration.Name == "removed" {
+			break
+		}
+		b.run("migrate", "down", "--yes").wants(exitOK, "Undid")
+	}
+	b.run("migrate", "down", "--yes").wants(exitUsage, "needs --token to delete the rows of weir.removed_items")
+	b.run("migrate", "down").wants(exitOK, "41 removed", "bill it twice")
 }
 
 func TestAcknowledgeActsOrFails(t *testing.T) {

@@ -137,8 +137,11 @@ The preview shows the migration and prints a token. --yes --token undoes exactly
 							fmt.Fprintln(w, "If there is a replication slot, it still makes the server keep WAL. To drop it: weir slot drop")
 						}
 					default:
-						fmt.Fprintf(w, "Would undo %d %s and delete the data in its tables, in %v.\nNothing was changed. To do exactly this:\n  %s\n",
-							d.Migration.Number, d.Migration.Name, a.loaded.Database.URL, a.again(d.Token, &f))
+						fmt.Fprintf(w, "Would undo %d %s and delete the data in its tables, in %v.\n", d.Migration.Number, d.Migration.Name, a.loaded.Database.URL)
+						if len(d.Deletes) > 0 {
+							fmt.Fprintf(w, "That deletes the rows of %s. Without them, weir may lose usage or bill it twice.\n", strings.Join(d.Deletes, ", "))
+						}
+						fmt.Fprintf(w, "Nothing was changed. To do exactly this:\n  %s\n", a.again(d.Token, &f))
 					}
 				})
 			})
