@@ -217,6 +217,23 @@ func TestUsageWithoutALine(t *testing.T) {
 	}
 }
 
+// A report names the usage that no invoice will bill on purpose, since the verdict counts it as not compared.
+func TestReportNamesExcusedUsage(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.customer = "cus_free"
+	r.send("5", hour, hour)
+	k := r.keeper("sk_test_weir", 0)
+	r.round(k)
+	var report invoice.Report
+	if err := invoice.Recall(t.Context(), invoice.Config{DB: k.DB, Lane: k.Lane}, invoice.Query{}, &report); err != nil {
+		t.Fatal(err)
+	}
+	if len(report.Unlined) != 0 || len(report.Excused) != 1 || !strings.Contains(report.Excused[0].Why, "5 of usage is on no line") {
+		t.Errorf("%+v", report)
+	}
+}
+
 // Of several who carry the same usage, one succeeds, and the next invoice bills it.
 func TestCarryOnce(t *testing.T) {
 	r := newKept(t)

@@ -10,6 +10,8 @@ type Report struct {
 	Unreadable int `json:"unreadable_items"`
 	// Unlined is the usage without a line that waits for a person, as relays have found it. Recall sets it.
 	Unlined []Stored `json:"unlined,omitempty"`
+	// Excused is the usage without a line that isn't compared, as in a trial. Recall sets it.
+	Excused []Stored `json:"excused,omitempty"`
 	// Incomplete is why something that was asked for wasn't read from the provider, or "".
 	Incomplete string `json:"incomplete,omitempty"`
 }

@@ -103,7 +103,9 @@ func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter})
 	settled := map[[2]string]decimal.Decimal{}
 	for _, s := range stored {
-		if !s.Unsettled {
+		if s.Invoice == "" && s.Status == NotCompared && !s.Unsettled {
+			report.Excused = append(report.Excused, s)
+		} else if !s.Unsettled {
 			settled[[2]string{s.Invoice, s.part()}] = s.Lacks
 		} else if s.Invoice == "" {
 			report.Unlined = append(report.Unlined, s)

@@ -55,7 +55,7 @@ func (lanes InvoiceLanes) gap(lane string, now time.Time) string {
 	case s.ComparedAt == nil || now.Sub(*s.ComparedAt) > invoicesFor:
 		return fmt.Sprintf("The invoices of lane `%s`: no relay has compared them in the last 26 hours.", lane)
 	case s.NotCompared > 0:
-		return fmt.Sprintf("The invoices of lane `%s`: %s couldn't be compared.", lane, units.Plural(s.NotCompared, "line"))
+		return fmt.Sprintf("The invoices of lane `%s`: %s couldn't be compared. `weir invoices` says why.", lane, units.Plural(s.NotCompared, "line"))
 	}
 	return ""
 }

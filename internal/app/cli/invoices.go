@@ -108,6 +108,14 @@ func printInvoices(w io.Writer, l admin.LaneInvoices, maxRequests int) {
 		fmt.Fprintln(w, "This usage is on no line:")
 		printLate(w, admin.LateLines(l.Unlined))
 	}
+	if len(l.Excused) > 0 {
+		fmt.Fprintln(w, "This usage is on no line, and isn't compared:")
+		rows = nil
+		for _, s := range l.Excused {
+			rows = append(rows, []string{s.Customer, s.Meter, s.Start.Format(periodBound), s.End.Format(periodBound), s.Why})
+		}
+		table(w, []string{"CUSTOMER", "METER", "FROM", "TO", "WHY"}, rows)
+	}
 	if l.Unreadable > 0 {
 		fmt.Fprintf(w, "Left out %s without a customer that the lane can read.\n", units.Plural(l.Unreadable, "item"))
 	}
