@@ -25,7 +25,7 @@ type Settings struct {
 	// /webhooks/stripe/<lane>. Empty: weir accepts no webhooks for the lane.
 	WebhookSecret exporter.Secret `yaml:"webhook_secret"`
 	// Whether to ask Stripe for error reports, for when its webhooks can't reach weir. This takes one request an hour
-	// for each meter, out of half of reconcile.requests_per_hour. It needs reconcile.enabled.
+	// for each meter, out of half of reconcile.requests_per_hour. It is refused if reconcile.enabled is false.
 	PollErrorReports bool `yaml:"poll_error_reports"`
 }
 

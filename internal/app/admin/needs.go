@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -127,7 +128,7 @@ func troubles(f *Flow) (all []Need) {
 		}
 		for _, t := range r.Report.Troubles {
 			n := Need{Level: monitor.Warn, Lane: t.Lane, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
-				More: t.Error + " → " + cmp.Or(t.Fix, "run `weir doctor`")}
+				More: strings.TrimSuffix(t.Error, ": run weir doctor") + " → " + cmp.Or(t.Fix, "run `weir doctor`")}
 			if t.Blocks() {
 				n.Level, n.Text = monitor.Bad, n.Text+" Items wait."
 			}

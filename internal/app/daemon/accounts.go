@@ -157,7 +157,7 @@ func (s *stripeLanes) problems() (all []monitor.Problem) {
 					detail = "meter " + f.Meter + ": " + detail
 				}
 				all = append(all, monitor.Problem{Kind: "account", Level: monitor.Warn, Fix: f.Hint + "; weir doctor checks again at once",
-					Text: fmt.Sprintf("the hourly check of the Stripe account of lane %s has found an error: %s", l.name, detail)})
+					Text: fmt.Sprintf("The hourly check of the Stripe account of lane `%s` has found an error: %s", l.name, detail)})
 			}
 		}
 	}
