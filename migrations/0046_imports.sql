@@ -9,9 +9,10 @@ WITH RECURSIVE files (source, at) AS (
      CROSS JOIN LATERAL (SELECT source, at FROM weir.usage_events WHERE source > f.source AND source < 'import0' ORDER BY source, event_id LIMIT 1) e
 )
 INSERT INTO weir.usage_events (source, event_id, content, at)
-SELECT CASE WHEN source ~* extensions THEN 'import/' || regexp_replace(lower(source), '^.*[/\\]|' || extensions, '', 'g') ELSE lower(source) END,
+SELECT 'import/' || regexp_replace(lower(substr(source, length('import/') + 1)),
+                                   '(.)(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$', '\1'),
        'span unknown', 0, least(at, now()) + interval '9600 hours'
-  FROM files, (VALUES ('(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$')) v (extensions)
+  FROM files
  WHERE at IS NOT NULL
     ON CONFLICT DO NOTHING;
 
@@ -20,30 +21,33 @@ ALTER TABLE weir.usage_memory ADD COLUMN unnamed_until timestamptz NOT NULL DEFA
 UPDATE weir.usage_memory SET unnamed_until = now() WHERE since > '-infinity' OR EXISTS (SELECT FROM weir.usage_events);
 
 -- +goose StatementBegin
--- Returns what weir remembers of the files whose name matches the regular expression spellings, by kind:
+-- Returns what weir remembers of the files whose name has one of the normal forms in names, by kind:
 --
 --   line       an event without an id of its own. Its event_id begins with the number of its import, or is 'line N'
---   marker     an event whose id is one of markers, such as NULL: a line of the file may have been recorded under it
---   forgotten  weir.usage_memory.since, in microseconds since 1970, as content
+--   marker     an event whose id is one of markers, such as NULL: a line of any file may have been recorded under it.
+--              Its name is a time by which it had happened, in microseconds since 1970
+--   forgotten  weir.usage_memory.since, in such microseconds, as content
 --   unnamed    weir.usage_memory.unnamed_until, likewise
 --
--- It also returns the imports of all names. Their event_id is 'span ids FROM TO' or 'span lines FROM TO', with the
--- times of their events with and without ids, in such microseconds. Release df61312 left 'span unknown'.
+-- It also returns the imports of all names. Their event_id is 'span CLASS FROM TO COUNT SUM': the times, the number
+-- and a checksum of their lines of the class 'ids' or 'lines' (without ids). Release df61312 left 'span unknown'.
 --
 --   kept       weir remembers the import's events
 --   lapsed     it may have forgotten them, but their rows are in weir.usage
 --   removed    those may be gone too
-CREATE FUNCTION weir.imported_events(spellings text, markers text[]) RETURNS TABLE (kind text, name text, event_id text, content bigint)
+CREATE FUNCTION weir.imported_events(names text[], markers text[]) RETURNS TABLE (kind text, name text, event_id text, content bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 WITH RECURSIVE files (source) AS ( -- one step in the index for each name
     SELECT min(source) FROM weir.usage_events WHERE source >= 'import/' AND source < 'import0'
      UNION ALL
     SELECT (SELECT min(source) FROM weir.usage_events WHERE source > f.source AND source < 'import0') FROM files f WHERE f.source IS NOT NULL
 )
-SELECT 'line', '', e.event_id, e.content
-  FROM files f
+SELECT 'line', f.name, e.event_id, e.content
+  FROM (SELECT source, regexp_replace(lower(substr(source, length('import/') + 1)),
+                                      '(.)(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$', '\1') AS name
+          FROM files) f
  CROSS JOIN LATERAL (SELECT event_id, content FROM weir.usage_events WHERE source = f.source AND NOT starts_with(event_id, 'span ') OFFSET 0) e
- WHERE substr(f.source, length('import/') + 1) ~* spellings
+ WHERE f.name = ANY (names)
  UNION ALL
 SELECT CASE WHEN e.at >= (SELECT since FROM weir.usage_memory) + interval '9600 hours' THEN 'kept'
             WHEN (SELECT true FROM weir.usage WHERE xact = e.content::text::xid8 LIMIT 1) THEN 'lapsed'
@@ -52,7 +56,9 @@ SELECT CASE WHEN e.at >= (SELECT since FROM weir.usage_memory) + interval '9600 
   FROM files f
  CROSS JOIN LATERAL (SELECT * FROM weir.usage_events WHERE source = f.source AND event_id > 'span ' AND event_id < 'span!' OFFSET 0) e
  UNION ALL
-SELECT 'marker', '', event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+SELECT 'marker', (extract(epoch FROM at) * 1e6)::bigint::text, event_id, content
+  FROM weir.usage_events
+ WHERE source = ANY (markers || ''::text) AND event_id = ANY (markers)
  UNION ALL
 SELECT t.kind, '', '', (extract(epoch FROM t.at) * 1e6)::bigint
   FROM weir.usage_memory m, LATERAL (VALUES ('forgotten', m.since), ('unnamed', m.unnamed_until)) t (kind, at)
@@ -121,7 +127,8 @@ BEGIN
         PERFORM pg_advisory_xact_lock(hashtextextended('weir.' || own, 0));
         SELECT max(event_id) INTO highest FROM weir.usage_events WHERE source = own AND event_id < ':';
         IF highest > seen AND NOT starts_with(highest, run) THEN
-            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name);
+            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name)
+                USING ERRCODE = 'object_in_use';
         END IF;
     END IF;
 

@@ -68,15 +68,20 @@ func (c *columns) resolve(name, what string) (string, error) {
 		}
 	}
 	object, inner, dotted := strings.Cut(strings.TrimSpace(name), ".")
-	switch lower := strings.ToLower(inner); {
+	if object == c.object && inner != "" {
+		return object + "." + inner, nil
+	}
+	lower := strings.ToLower(inner)
+	known := slices.DeleteFunc(slices.Clone(c.inner), func(key string) bool { return !strings.EqualFold(key, inner) })
+	switch {
 	case !dotted || fold(object) != c.object:
 		return "", c.unknown(name, what)
 	case inner == "":
 		return "", fmt.Errorf("the %s %q is incomplete: write the key behind the dot", what, name)
-	case slices.Contains(c.inner, lower) && object != c.object:
-		return c.object + "." + lower, nil
-	case inner != lower && object != c.object: // a program may have changed the case of all of the name
-		return "", fmt.Errorf("the %s %q may mean the key %q or %q: say which, as in --column %q", what, name, lower, inner, name+"="+c.object+"."+lower)
+	case len(known) == 1:
+		return c.object + "." + known[0], nil
+	case inner != lower: // a program may have changed the case of all of the name
+		return "", doubt("the %s %q may mean the key %q or %q: say which, as in --column %q", what, name, lower, inner, name+"="+c.object+"."+lower)
 	}
 	return c.object + "." + inner, nil
 }

@@ -279,6 +279,9 @@ func TestUnclearInputs(t *testing.T) {
 		"year or day":              {head + "a,1,26/12/24 10:00Z,", Dialect{}, "--date-order ymd"},
 		"PST":                      {head + "a,1,2026-01-02 10:00 PST,", Dialect{}, "--zone America/Los_Angeles"},
 		"list under a key":         {`{"data": [{"meter":"m"}]}`, Dialect{}, `the key "data" holds a list of objects: if these are the events`},
+		"rounded value":            {head + "a,1.23457E+11,1798120987,", Dialect{}, "a spreadsheet has rounded"},
+		"exact values":             {head + "a,1.5E+3,1798120987,\nb,1e6,1798120987,\nc,1.23456789012E+11,1798120987,", Dialect{}, "[a 1.5E+3 2026-12-24T14:03:07Z b 1e6 2026-12-24T14:03:07Z c 1.23456789012E+11 "},
+		"tar":                      {gzipped("a.csv" + strings.Repeat("\x00", 252) + "ustar  \x00"), Dialect{}, "a tar archive"},
 		"workbook":                 {"PK\x03\x04", Dialect{}, "save the sheet as CSV"},
 	} {
 		if got, err := events(t, tt.input, tt.flags); !strings.Contains(fmt.Sprint(got, err), tt.want) {

@@ -13,6 +13,17 @@ import (
 // Events is the kind of input whose records are raw usage.
 var Events = Kind[usage.Event]{schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions"}, buildEvent}
 
+// EventsOf is Events for meters with these rules. In a header whose case a program has changed, such as
+// DIMENSIONS.MODEL, it recognises their dimensions.
+func EventsOf(meters map[string]*usage.Rules) Kind[usage.Event] {
+	kind := Events
+	for _, rules := range meters {
+		kind.inner = append(kind.inner, rules.Dimensions...)
+	}
+	kind.inner = slices.Compact(slices.Sorted(slices.Values(kind.inner)))
+	return kind
+}
+
 // buildEvent reads all cells, also after a mistake, so that the survey sees each of them.
 func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 	valued := false

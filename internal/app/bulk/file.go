@@ -110,6 +110,9 @@ func isJSON(head []byte, path string, h header) bool {
 // survey shows every value to the spelling, which then decides how all of them are read.
 func (f *File[T]) survey(ctx context.Context) error {
 	err := f.each(ctx, io.Discard, func(r Record[T]) error {
+		if _, ok := errors.AsType[Doubt](r.Err); ok {
+			return doubt("line %d: %v", r.Line, r.Err)
+		}
 		if errors.Is(r.Err, errEncoding) && f.dialect.Encoding == "" {
 			return doubt("line %d: %v. Excel's CSV in Western Europe and America needs --encoding windows-1252. "+
 				"To refuse only such lines, add --encoding utf-8", r.Line, r.Err)
@@ -149,7 +152,7 @@ func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Recor
 		if next.err == nil && charset != nil {
 			next.err = misdecoded(next.cells, charset)
 		}
-		r := Record[T]{Line: next.line, Input: next.input, Err: next.err, index: index}
+		r := Record[T]{Line: next.line, Input: next.input, Err: next.err, index: index, refused: next.refused}
 		if r.Err == nil {
 			f.spelling.line = r.Line
 			r.Item, r.Err = f.kind.build(next.cells, f.spelling)

@@ -127,6 +127,8 @@ func (r *csvRows) name(names []string, c *columns) error {
 			r.unnamed = append(r.unnamed, i)
 		case err != nil && len(names) == 1 && len(name) <= maxName:
 			return inputError("the header is the one column %q: name what separates the columns with --delimiter, or the header's line with --header-line", name)
+		case errors.As(err, new(Doubt)):
+			return err
 		case err != nil:
 			return InputError{err}
 		case key == "":

@@ -6,15 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -27,7 +27,7 @@ import (
 // Nothing is recorded either if a line that isn't recognised has a twin, or may have had one: see package ledger.
 type Import struct {
 	Name     string // "": the name of the file, or of the file whose refused lines it holds
-	Append   bool   // lines that aren't recorded are new, even if recorded lines are missing or equal to them
+	Append   bool   // lines that aren't recorded are new, even if recorded lines are either missing or equal to them
 	Backfill bool   // lines that are too old to be recognised are new
 
 	Billable func(usage.Event) error // returns why an event isn't valid, or must not be recorded
@@ -57,13 +57,16 @@ func (im *Import) is(r *Record[usage.Event], f finding) bool {
 // maxImportName leaves room for the prefix of a source.
 const maxImportName = 255 - len("import/")
 
+// nameless matches the paths of standard input and of other open files, such as the shell's <(command).
+var nameless = regexp.MustCompile(`^(-|/dev/stdin|/(dev|proc/[^/]+)/fd/[0-9]+)$`)
+
 func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Pool, origin *Origin) (err error) {
 	var from int64
 	if im.Name = ledger.Name(im.Name); f.refused != nil {
 		if im.Name = cmp.Or(im.Name, f.refused.Name); im.Name == f.refused.Name {
-			from = f.refused.From
+			from, origin.Refuser = f.refused.From, f.refused.Refuser
 		}
-	} else if im.Name == "" && f.path != "-" {
+	} else if im.Name == "" && !nameless.MatchString(f.path) {
 		im.Name = ledger.Name(filepath.Base(f.path))
 	}
 	if len(im.Name) > maxImportName {
@@ -72,66 +75,33 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	if origin.Name, origin.From = im.Name, from; db == nil {
 		return nil
 	}
-	im.ledger, err = ledger.Read(ctx, db, ledger.File{Name: im.Name, From: from, Markers: slices.Concat(markers, f.dialect.Null),
+	im.ledger, err = ledger.Read(ctx, db, ledger.File{Name: im.Name, From: from, Refuser: origin.Refuser, Markers: slices.Concat(markers, f.dialect.Null),
 		Nulls: f.dialect.Null, Spans: f.spelling.spans, Backfill: im.Backfill, Append: im.Append})
 	if err != nil {
 		return err
 	}
-	var u unknown
+	origin.Refuser = cmp.Or(origin.Refuser, im.ledger.Run())
+	u := unknown{earliest: math.MaxInt64}
 	if !im.ledger.Empty() {
-		if u, err = im.compare(ctx, f, db); err != nil {
+		if err := im.compare(ctx, f, db, &u); err != nil {
 			return fmt.Errorf("compare with earlier imports: %w", err)
 		}
 	}
-	var missing int
-	switch missing, origin.From = im.ledger.Missing(); {
-	case im.Append || u.lines == nil:
-	case missing > 0 && f.refused != nil:
-		return doubt("other imports of %q may have recorded a version of these lines: %s. weir can't tell a corrected line from a new one.\n"+
-			"If none of them is recorded in any version, add --append", im.Name, listed(u.lines))
-	case missing > 0:
-		return doubt("the file lacks %s recorded under the name %q, and has other lines: %s. weir can't tell a corrected line from a new one.\n"+
-			"If these lines are new events, add --append. To correct a recorded event, leave its line as it was, and add a line with the difference",
-			units.Plural(missing, "event"), im.Name, listed(u.lines))
-	case u.twins != nil:
-		rename := ""
-		if name := im.ledger.Nearest; name != "" {
-			rename = fmt.Sprintf("If the file is a copy or a version of an earlier one, pass its name, as in --name %q.\n", name)
+	u.missing, u.gap, origin.From = im.ledger.Missing(u.earliest)
+	if !im.Append || u.missing > 0 {
+		if u.twins, u.names, err = im.ledger.Find(ctx, db, &u.noted); err != nil {
+			return fmt.Errorf("compare with recorded usage: %w", err)
 		}
-		return doubt("these lines equal recorded events, whose file, event_id or source was different or is forgotten: %s. weir can't tell a repeated line from a new one.\n"+
-			"%sIf they are the recorded events, restore their ids or remove the lines. If they are further events, add --append", listed(u.twins), rename)
-	case u.untraceable != nil:
-		return doubt("these lines are from a time that another import has covered, whose ids and rows weir has removed since: %s. "+
-			"weir would count them again if that import had them.\n"+
-			"Compare them with what was billed for that time. If they are missing there, add --append", listed(u.untraceable))
 	}
-	return nil
+	return im.verdict(&u, f.refused != nil)
 }
-
-// shown is how many lines a message lists.
-const shown = 10
-
-func listed(lines []int) string {
-	var texts []string
-	for _, line := range lines[:min(len(lines), shown)] {
-		texts = append(texts, fmt.Sprint(line))
-	}
-	if len(lines) > shown {
-		texts = append(texts, "…")
-	}
-	return strings.Join(texts, ", ")
-}
-
-// unknown holds the first numbers of the valid lines that aren't recognised, and of those among them that may be recorded.
-type unknown struct{ lines, twins, untraceable []int }
 
 // errUnbillable marks a valid event that can't be billed now. It may have been recorded when it could.
 var errUnbillable = errors.New("can't be billed")
 
 // compare marks the records that are recorded.
-func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool) (u unknown, err error) {
+func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect.Pool, u *unknown) error {
 	const size = 2000
-	var noted ledger.Twins
 	check := func(r *Record[usage.Event]) error {
 		if err := identifiable(r.Item, im.Name); err != nil {
 			return err
@@ -141,12 +111,17 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		}
 		return cmp.Or(r.Item.Validate(), errUnbillable)
 	}
-	err = f.batches(ctx, io.Discard, size, check, func(records []Record[usage.Event]) error {
+	return f.batches(ctx, io.Discard, size, check, func(records []Record[usage.Event]) error {
+		for i := range records {
+			if r := &records[i]; r.Err != nil && r.Item.ID != "" {
+				u.ids++
+			}
+		}
 		records = slices.DeleteFunc(records, func(r Record[usage.Event]) bool { return r.Err != nil && !errors.Is(r.Err, errUnbillable) })
 		batch := &im.batch
 		batch.Reset()
 		for _, r := range records {
-			batch.Add(r.Item, r.index)
+			batch.Add(r.Item, r.index, r.refused)
 		}
 		contents, err := batch.Contents(ctx, db)
 		if err != nil {
@@ -159,7 +134,10 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		for i, content := range contents {
 			r := &records[i]
 			known := r.Item.ID != "" && byID[i] != nil
-			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content)
+			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content, r.refused)
+			if known && r.Err == nil {
+				u.ids++
+			}
 			switch {
 			case same:
 				im.mark(r, recorded)
@@ -170,22 +148,19 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 				continue
 			default:
 				u.lines = append(u.lines[:min(len(u.lines), shown)], r.Line)
+				if r.Item.ID == "" {
+					u.earliest = min(u.earliest, r.Item.At.UnixMicro())
+				}
 				if im.ledger.Lapsed(&r.Item) {
 					im.mark(r, lapsed)
 				} else if im.ledger.Untraceable(&r.Item) {
 					u.untraceable = append(u.untraceable[:min(len(u.untraceable), shown)], r.Line)
 				}
 			}
-			if !im.Append {
-				im.ledger.Note(&noted, r.Line, &r.Item, content, same)
-			}
+			im.ledger.Note(&u.noted, r.Line, &r.Item, content, same)
 		}
 		return nil
 	})
-	if err == nil {
-		u.twins, err = im.ledger.Find(ctx, db, &noted)
-	}
-	return u, err
 }
 
 func (im *Import) check(r *Record[usage.Event]) error {
@@ -215,7 +190,7 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 			done.refused = append(done.refused, refusal{i, "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
 				"import only the lines that you know to be missing, with another --name and --backfill", false})
 		default:
-			batch.Add(r.Item, r.index)
+			batch.Add(r.Item, r.index, r.refused)
 			sent = append(sent, i)
 		}
 	}

@@ -29,7 +29,7 @@ func (o *objects) row(line int, text []byte) row {
 	}
 	o.cells = o.cells[:0]
 	err := o.members.Each(text, o.add)
-	return row{line, input, o.cells, err}
+	return row{line: line, input: input, cells: o.cells, err: err}
 }
 
 // wrapped matches a list of objects, as an API returns its results under a key.

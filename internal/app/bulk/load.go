@@ -112,7 +112,7 @@ func (l *loader[T]) bad(r Record[T], err error) {
 }
 
 func (l *loader[T]) report(r Record[T], problem string) {
-	l.Report(Refused{r.Line, problem, r.Input, &l.origin})
+	l.Report(Refused{r.Line, problem, r.Input, r.refused, &l.origin})
 }
 
 // put loads a batch in one transaction. One bad record would fail the others, so if a batch fails because of its

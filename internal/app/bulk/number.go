@@ -13,14 +13,19 @@ var numbers = [2]*regexp.Regexp{
 	regexp.MustCompile(`^([-+−]?)([0-9]*|[1-9][0-9]{0,2}(?:[.'’ \x{a0}\x{202f}\x{2009}][0-9]{3})+)(?:,([0-9]+))?([eE][-+]?[0-9]+)?$`),
 }
 
+// shortened matches how a spreadsheet shows a number of twelve digits or more: it keeps only the first six.
+var shortened = regexp.MustCompile(`^-?[1-9][.,][0-9]{1,5}E\+0*(1[1-9]|[2-9][0-9])$`)
+
 // number returns a cell as a number with a decimal point and without groups. It never passes through a float.
 func (s *spelling) number(c cell) (string, error) {
 	text := strings.TrimSpace(c.text)
 	switch {
 	case text == "", c.form == literal && text == "null":
-		return "", fmt.Errorf("%s is empty: write a number, or leave %[1]s out to count 1", c.name)
+		return "", fmt.Errorf("%s is empty: write a number, also if it is 0 or 1", c.name)
 	case c.form == literal, digits(text):
 		return text, nil
+	case c.form == plain && strings.Contains(text, "E+") && shortened.MatchString(text):
+		return "", fmt.Errorf("%s is %.40s, a number that a spreadsheet has rounded: export it with all its digits", c.name, text)
 	}
 	readings := [2]string{readNumber(text, 0), readNumber(text, 1)}
 	way := s.decimal.pick(witness{s.line, text}, [2]bool{readings[0] != "", readings[1] != ""}, readings[0] == readings[1])

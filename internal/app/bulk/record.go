@@ -21,7 +21,8 @@ type Record[T any] struct {
 	Err   error
 	Input string // its text
 
-	index int // its place among the records, counted from 0
+	index   int // its place among the records, counted from 0
+	refused int // in a file of refused lines, its line in the file that first had it
 }
 
 // InputError is a mistake in the input, or in the flags that describe it, that makes all of the input unreadable.
@@ -56,6 +57,8 @@ type row struct {
 	input string
 	cells []cell // valid until the next row is read
 	err   error
+
+	refused int // as in Record
 }
 
 // rows yields the rows of an input, then io.EOF. Any other error ends the input.

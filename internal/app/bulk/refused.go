@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"reflect"
 	"strings"
@@ -14,15 +15,17 @@ type Refused struct {
 	Line   int     `json:"line"`
 	Error  string  `json:"error"`
 	Input  string  `json:"input,omitempty"`
+	First  int     `json:"first_line,omitempty"` // if the line is refused again, its Line at first
 	Origin *Origin `json:"origin,omitempty"`
 }
 
 // Origin says how the file of a refused line was read, and which import read it.
 type Origin struct {
 	Dialect
-	Header []string `json:"header,omitempty"`      // nil for JSON
-	Name   string   `json:"name,omitempty"`        // Import.Name
-	From   int64    `json:"from,omitempty,string"` // the number of the first import that may have recorded the line
+	Header  []string `json:"header,omitempty"`         // nil for JSON
+	Name    string   `json:"name,omitempty"`           // Import.Name
+	From    int64    `json:"from,omitempty,string"`    // the number of the first import that may have recorded the line
+	Refuser int64    `json:"refuser,omitempty,string"` // the number of the import that first refused it
 }
 
 // originOf returns the origin of a file of refused lines, or nil for any other file.
@@ -47,8 +50,9 @@ func corrections(from *Origin, c *columns) (func(int, []byte) row, error) {
 	if err := table.name(from.Header, c); err != nil {
 		return nil, err
 	}
-	return func(line int, text []byte) row {
+	return func(line int, text []byte) (corrected row) {
 		var r Refused
+		defer func() { corrected.refused = cmp.Or(r.First, r.Line) }()
 		err := strict.Unmarshal(text, &r)
 		switch {
 		case err != nil:
@@ -62,7 +66,7 @@ func corrections(from *Origin, c *columns) (func(int, []byte) row, error) {
 		}
 		table.in.in.Reset(strings.NewReader(r.Input + "\n"))
 		table.in.quotes.state = fieldStart
-		corrected, err := table.next()
+		corrected, err = table.next()
 		if _, _, rest := table.read(); err != nil || corrected.err == nil && !isEnd(rest) {
 			corrected.err = errors.New("input must be one record")
 		}

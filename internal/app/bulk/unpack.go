@@ -92,6 +92,9 @@ func decode(raw io.Reader, charset string) (io.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
+	if tar := head[min(len(head), 257):]; bytes.HasPrefix(tar, []byte("ustar\x00")) || bytes.HasPrefix(tar, []byte("ustar  \x00")) {
+		return nil, inputError("the input is a tar archive: unpack it, and load each of its files")
+	}
 	from := unicode.UTF8
 	if charset != "" {
 		if from, err = htmlindex.Get(charset); err != nil {

@@ -43,7 +43,7 @@ are recorded under another name is refused.`,
 			}
 			rules, now := lanes.Rules(settings), time.Now()
 			target.Billable = func(e raw.Event) error { return e.Billable(rules[e.Meter], now) }
-			return loadFile(c.Context(), a, o, path, bulk.Events, &target)
+			return loadFile(c.Context(), a, o, path, bulk.EventsOf(rules), &target)
 		},
 	}
 	flags := c.Flags()

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,15 +22,101 @@ func (im importer) lines(name, columns, lines string, flags ...string) *result {
 func TestUsageImportUnderOtherSpellings(t *testing.T) {
 	t.Parallel()
 	im := newImporter(t)
-	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 1, 'line 2', '2026-03-01T12:00:00Z', source => 'import/out/Dec (1).csv.gz')`)
+	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 1, 'line 2', '2026-03-01T12:00:00Z', source => 'import/Dec (1).csv.gz')`)
 	im.lines("dec (1).csv", "value", "1 2").wants(exitOK, "1 recorded, 1 already there")
 	im.lines("DEC (1).TSV", "value", "1 2").wants(exitOK, "0 recorded")
-	for _, name := range []string{"dec (1)", "dec (1).csv.gz", "exports/dec (1).csv"} {
+	for _, name := range []string{"dec (1)", "dec (1).csv.gz"} {
 		im.lines("fixed.csv", "value", "1 2", "--name", name).wants(exitOK, "0 recorded")
 	}
-	im.lines("fixed.csv", "value", "3", "--name", "eu/march").wants(exitOK, "1 recorded")
-	im.lines("fixed.csv", "value", "3", "--name", "us/march", "--append").wants(exitOK, "1 recorded")
-	im.has("1 2 3 3")
+	im.lines("fixed.csv", "value", "3", "--name", "eu/march.csv").wants(exitOK, "1 recorded")
+	im.lines("fixed.csv", "value", "3 4", "--name", "us/march.csv").wants(exitFindings, `--name "eu/march"`)
+	im.lines("fixed.csv", "value", "3 4", "--name", "us/march.csv", "--append").wants(exitOK, "2 recorded")
+
+	pipe, err := os.Open(filepath.Join(im.dir, "fixed.csv"))
+	must(err)
+	defer pipe.Close()
+	im.run("usage", "import", fmt.Sprint("/dev/fd/", pipe.Fd())).wants(exitFindings, "add --name", "0 recorded")
+	im.has("1 2 3 3 4")
+}
+
+// weir names the import that has the equal events, and no flag records them under the name of a third file.
+func TestUsageImportUnderAWrongName(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.lines("eu.csv", "value", "1").wants(exitOK)
+	im.lines("us.csv", "value", "2").wants(exitOK)
+	im.lines("us (1).csv", "value", "2 3").wants(exitFindings, `--name "us".`)
+	im.lines("us (1).csv", "value", "2 3", "--name", "eu", "--append").wants(exitFindings, `"eu" seems wrong`, `--name "us".`)
+	im.lines("both.csv", "value", "1 2").wants(exitFindings, `--name "eu", "us".`)
+	im.db.Exec(t, `UPDATE weir.usage_memory SET since = now(); DELETE FROM weir.usage_events WHERE at < now()`)
+	if r := im.lines("us.csv", "value", "2", "--backfill"); r.code != exitFindings || strings.Contains(r.stderr, "--name") {
+		t.Errorf("want a refusal that suggests no name, got %d, %s", r.code, r.stderr)
+	}
+	im.has("1 2")
+}
+
+func TestUsageImportOfDroppedIDs(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	im.lines("f.csv", "value,event_id", "1,01 2,02 x,03").wants(exitFindings, "2 recorded")
+	im.lines("f.csv", "value,event_id", "5, 2,02 x,03").wants(exitFindings, "lacks ids", "Nothing was recorded.")
+	im.lines("f.csv", "value,event_id", "5, 2,02 x,03 6,04").wants(exitFindings, "lacks ids")
+	im.lines("f (1).csv", "value,event_id", "1,1 2,2").wants(exitFindings, "forgotten: 2, 3.")
+	im.lines("f.csv", "value,event_id", "1,01 2,02 3,03 4,").wants(exitOK, "2 recorded")
+	im.lines("f.csv", "value,event_id", "1,01 2,02 3,03 4, 5, 6,04").wants(exitOK, "2 recorded")
+	im.has("1 2 3 4 5 6")
+}
+
+// Release df61312 recorded the first line with the id NULL, and took NULL for text in its other columns.
+func TestUsageImportOfAMarkerAsID(t *testing.T) {
+	t.Parallel()
+	for _, source := range []string{"", "NULL"} {
+		im := newImporter(t)
+		im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 5, 'NULL', '2026-03-01T12:00:00Z', key => 'NULL', source => $1)`, source)
+		im.db.Exec(t, `UPDATE weir.usage_memory SET unnamed_until = now()`)
+		for _, line := range []string{"5,NULL,NULL", "6,NULL,NULL", "5,,"} {
+			im.lines("f.csv", "value,event_id,key", line, "--null", "NULL").wants(exitFindings, "df61312 has taken", "Nothing was recorded.")
+		}
+		later := time.Now().Add(time.Hour).Format(time.RFC3339)
+		im.file(saved(im.dir, "g.csv", "tenant_key,meter,value,at\nt,m,7,"+later)).wants(exitOK, "1 recorded")
+		im.has("5 NULL 7")
+	}
+}
+
+// Each refused line is an event of its own, in whichever part and round it is corrected.
+func TestUsageImportOfRefusedLinesInParts(t *testing.T) {
+	t.Parallel()
+	im := newImporter(t)
+	refused, again := filepath.Join(im.dir, "bad.ndjson"), filepath.Join(im.dir, "again.ndjson")
+	im.values("1 oops oops oops", "--errors", refused).wants(exitFindings, "1 recorded")
+	text, err := os.ReadFile(refused)
+	must(err)
+	part := func(n int, value string) string {
+		return saved(im.dir, "part.ndjson", strings.ReplaceAll(strings.Split(string(text), "\n")[n], "oops", value))
+	}
+	im.file(part(2, "huh"), "--errors", again).wants(exitFindings, "0 recorded")
+	im.file(part(1, "7")).wants(exitOK, "1 recorded")
+	im.file(part(1, "8")).wants(exitFindings, "Nothing was recorded.")
+	correct(again, "huh", "7")
+	im.file(again).wants(exitOK, "1 recorded")
+	correct(refused, "oops", "7")
+	im.file(refused).wants(exitOK, "1 recorded, 2 already there")
+	im.file(part(0, "7")).wants(exitOK, "0 recorded")
+	im.values("1 oops oops oops 9").wants(exitFindings, "line 3 as it was corrected in an --errors file")
+	im.values("1 7 7 7 9").wants(exitOK, "1 recorded")
+	im.has("1 7 7 7 9")
+}
+
+func TestUsageImportOfADimensionInCapitals(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	c.stdin = "TENANT_KEY,METER,AT,DIMENSIONS.MODEL\nt,m," + time.Now().Format(time.RFC3339) + ",large"
+	c.run("usage", "import", "--name", "n").wants(exitFindings, "--column", "Nothing was recorded.")
+	configure(t, c, `usage: {meters: {m: {dimensions: [model]}, n: {dimensions: [model]}}}`)
+	c.run("usage", "import", "--name", "n").wants(exitOK, "1 recorded")
+	if got, want := usageRows(t, db), `1 {"model": "large"}`; got != want {
+		t.Errorf("want %s, got %s", want, got)
+	}
 }
 
 // A copy of a file is recognised by its lines, whatever its name is.
@@ -89,8 +176,8 @@ func TestUsageImportOfChangedIDs(t *testing.T) {
 	im.lines("f.csv", "value,event_id", "3,06").wants(exitOK, "1 recorded")
 	im.lines("f.csv", "value,event_id", "3,07", "--append").wants(exitOK, "1 recorded")
 	im.lines("f.csv", "value,event_id", "3,07").wants(exitOK, "0 recorded")
-	im.lines("g.csv", "value,event_id", "3,08").wants(exitOK, "1 recorded")
-	im.has("1 2 2 3 3 3")
+	im.lines("g.csv", "value,event_id", "3,08 4,09").wants(exitOK, "2 recorded")
+	im.has("1 2 2 3 3 3 4")
 
 	// The times of a file are known only once the order of its dates is.
 	const dates = "tenant_key,meter,value,at,event_id\nt,m,8,03/01/2026 10:00Z,ID\nt,m,9,03/13/2026 10:00Z,b"

@@ -189,7 +189,7 @@ func TestUsageImportAfterARelease(t *testing.T) {
 	for id, value := range map[string]string{"line 2": "1", "line 4": "1.734"} {
 		im.db.Exec(t, `SELECT weir.record_usage('t', 'm', $1::text::numeric, $2, '2026-03-01T12:00:00Z', source => 'import/march.csv')`, value, id)
 	}
-	im.values("1 1.734 2,5").wants(exitFindings, "Nothing was recorded.")
+	im.values("1 1.734 2,5").wants(exitFindings, "line 4 as release df61312 read it", "Nothing was recorded.")
 	im.values("2,5 1,734 1").wants(exitOK, "1 recorded, 2 already there")
 	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 5, 'NULL', '2026-03-01T12:00:00Z')`)
 	nulls := saved(im.dir, "nulls.csv", "tenant_key,meter,value,at,event_id\n"+strings.Repeat("t,m,5,2026-03-01T12:00:00Z,NULL\n", 2))

@@ -38,7 +38,7 @@ func TestUsageImport(t *testing.T) {
 
 	// Another file under the same name is told, and another name makes it another file.
 	saved(dir, "march.ndjson", strings.Join([]string{event("5"), event("1")}, "\n"))
-	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitFindings, `lacks 3 events recorded under the name "march", and has other lines: 1.`, "Nothing was recorded.")
+	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitFindings, `lacks 3 events recorded under the name "march", and has other lines: 1.`, "a --name of its own", "Nothing was recorded.")
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson"), "--name", "april").wants(exitFindings, "forgotten: 2.", "Nothing was recorded.")
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson"), "--name", "april", "--append").wants(exitOK, "2 recorded")
 	if got, want := usageRows(t, db), "1 {}; 1 {}; 1 {}; 4 {}; 5 {}; 123456789012345.12345678901234567891 {}"; got != want {

@@ -3,12 +3,14 @@ package ledger
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/strict"
@@ -19,18 +21,19 @@ import (
 type Batch struct {
 	sources, ids, tenants, meters, values, dimensions []string
 
-	times  []time.Time
-	keys   []*string
-	places []int
+	times           []time.Time
+	keys            []*string
+	places, refused []int
 }
 
 // Reset empties the batch, and keeps its memory.
 func (b *Batch) Reset() {
-	*b = Batch{b.sources[:0], b.ids[:0], b.tenants[:0], b.meters[:0], b.values[:0], b.dimensions[:0], b.times[:0], b.keys[:0], b.places[:0]}
+	*b = Batch{b.sources[:0], b.ids[:0], b.tenants[:0], b.meters[:0], b.values[:0], b.dimensions[:0], b.times[:0], b.keys[:0], b.places[:0], b.refused[:0]}
 }
 
-// Add adds an event with its place in the file.
-func (b *Batch) Add(e usage.Event, place int) {
+// Add adds an event with its place in the file. For refused, see Take.
+func (b *Batch) Add(e usage.Event, place, refused int) {
+	b.refused = append(b.refused, refused)
 	var key *string
 	if text := e.Key; text != "" {
 		key = &text
@@ -77,6 +80,9 @@ func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) (cont
 // Existing is the reason why an event isn't recorded if it is there already.
 const Existing usage.Reason = "existing"
 
+// refusedAs ends the event_id of a Correction.
+const refusedAs = " refused by %d in line %d"
+
 const recordSQL = `
 SELECT n - 1, '', reason
   FROM weir.import_events($1, nullif($2, ''), $3, $4::text[], $5, $6::text[], $7::text[], $8::text[], $9::text[],
@@ -90,12 +96,18 @@ func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refus
 	for i, id := range b.ids {
 		if id == "" {
 			b.sources[i], b.ids[i] = source, prefix+strconv.FormatInt(1e10+int64(b.places[i]), 10)[1:] // ten digits
-			run = prefix[:runDigits]
+			if run = prefix[:runDigits]; b.refused[i] != 0 {
+				b.ids[i] += fmt.Sprintf(refusedAs, l.Refuser, b.refused[i])
+			}
 		}
 	}
 	rows, err := tx.Query(ctx, recordSQL, l.Name, run, l.seen, l.spanIDs(), l.Backfill, b.sources, b.ids, b.tenants, b.meters, b.values, b.times, b.dimensions, b.keys)
 	if err != nil {
 		return nil, err
 	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[usage.Refusal])
+	refused, err := pgx.CollectRows(rows, pgx.RowToStructByPos[usage.Refusal])
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "55006" { // the fence: the database is well
+		err = errors.New(pg.Message)
+	}
+	return refused, err
 }

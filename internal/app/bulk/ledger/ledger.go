@@ -2,7 +2,8 @@
 //
 // A line without an id of its own is identified by its content: what counts is how often a content is recorded under
 // the name. Its row in weir.usage_events has the source import/NAME, and an event_id that only has to be unique: the
-// number of the import and the line's place in the file. Rows with the event_id "line N" count in the same way.
+// number of the import and the line's place in the file. For a line of a file of refused lines, the number of the import
+// that first refused it and its line there follow. Rows with the event_id "line N" count in the same way.
 // Each import also notes the span of its times, which outlasts its events: that is where a line can have a twin.
 //
 // Invariant: the event_id of each new row is higher than all that its import has seen. weir.import_events() relies on
@@ -16,6 +17,7 @@ import (
 	"slices"
 	"sort"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -26,11 +28,12 @@ import (
 type File struct {
 	Name     string   // in its normal form
 	From     int64    // the number of the first import to compare it with
+	Refuser  int64    // for a file of refused lines, the number of the import that first refused them
 	Markers  []string // texts that may have been recorded in place of a missing id
 	Nulls    []string // texts that are read as a missing source, and may have been recorded as one
 	Spans    Spans
 	Backfill bool // events that are too old to be recognised may be recorded
-	Append   bool // imports of other names don't matter
+	Append   bool // imports of other names matter only if the name has events
 }
 
 // Ledger holds what was recorded under a name when it was read. It takes 24 bytes for each event without an id.
@@ -40,31 +43,46 @@ type Ledger struct {
 	seen    string  // the highest event_id
 	entries []entry // by content; among equal ones, those that are taken come first
 
+	corrected map[int][]int64 // the contents that are recorded for each line that Refuser has refused
+	revised   []Gap           // such lines that the file has with other content
+
 	history
 	forgotten, unnamed int64 // the times of weir.usage_memory, or 0
+	marked             int64 // the time by which each Marker had happened
 }
 
 type entry struct {
 	content int64
 	run     int64 // 0 for "line N"
-	own     bool  // false: it may be of another file
-	taken   bool  // a line of the file has this content
+	line    int32 // unless it is an Event
+	kind    Kind
+	taken   bool // a line of the file has this content
 }
+
+// Kind says how an event without an id was recorded.
+type Kind byte
+
+const (
+	Event      Kind = iota // from a file of the name
+	Correction             // from a file of its refused lines
+	Legacy                 // from a file of the name, by release df61312
+	Marker                 // from any file, with a text such as NULL as its id
+)
 
 const (
 	runDigits = 16
-	readSQL   = `SELECT kind, name, event_id, content FROM weir.imported_events($1, $2::text[])`
+	readSQL   = `SELECT kind, name, event_id, content FROM weir.imported_events(ARRAY[$1::text], $2::text[])`
 	clockSQL  = `SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint`
 )
 
 // Read returns what weir remembers of a file's name.
 func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
-	l := &Ledger{File: f}
+	l := &Ledger{File: f, corrected: map[int][]int64{}}
 	if err := db.QueryRow(ctx, clockSQL).Scan(&l.run); err != nil {
 		return nil, fmt.Errorf("read earlier imports: %w", err)
 	}
 	l.run = max(l.run, f.From)
-	rows, err := db.Query(ctx, readSQL, spellings(f.Name), f.Markers)
+	rows, err := db.Query(ctx, readSQL, f.Name, f.Markers)
 	if err != nil {
 		return nil, fmt.Errorf("read earlier imports: %w", err)
 	}
@@ -78,15 +96,12 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 			l.unnamed = content
 		case "kept", "lapsed", "removed":
 			l.earlier(kind, name, id)
+		case "marker":
+			until, _ := strconv.ParseInt(name, 10, 64)
+			l.marked = max(l.marked, until)
+			l.add(entry{content: content, kind: Marker})
 		default:
-			e := entry{content: content, own: kind == "line"}
-			if e.own && id < ":" {
-				e.run, _ = strconv.ParseInt(id[:min(len(id), runDigits)], 10, 64)
-				l.seen, l.run = max(l.seen, id), max(l.run, e.run+1)
-			}
-			if e.run >= f.From {
-				l.entries = append(l.entries, e)
-			}
+			l.line(id, content)
 		}
 		return nil
 	})
@@ -97,13 +112,55 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 	return l, nil
 }
 
-// Empty reports whether there is nothing to compare a file with.
-func (l *Ledger) Empty() bool {
-	return len(l.entries) == 0 && !l.lapsed && !l.exposed(lines, l.Spans[lines]) && !l.exposed(ids, l.Spans[ids])
+// line adds an event of the name.
+func (l *Ledger) line(id string, content int64) {
+	e := entry{content: content}
+	var refuser int64
+	if id >= ":" {
+		e.kind = Legacy
+		fmt.Sscanf(id, "line %d", &e.line) //nolint:errcheck // the number only serves a message
+	} else {
+		e.run, _ = strconv.ParseInt(id[:min(len(id), runDigits)], 10, 64)
+		l.seen, l.run = max(l.seen, id), max(l.run, e.run+1)
+		if at := strings.IndexByte(id, ' '); at >= 0 {
+			e.kind = Correction
+			fmt.Sscanf(id[at:], refusedAs, &refuser, &e.line) //nolint:errcheck // without them it is compared by content
+		}
+	}
+	if refuser != 0 && refuser == l.Refuser {
+		l.corrected[int(e.line)] = append(l.corrected[int(e.line)], content)
+		return
+	}
+	l.add(e)
 }
 
-// Take reports whether an event with this content is recorded that no earlier call has taken.
-func (l *Ledger) Take(content int64) bool {
+func (l *Ledger) add(e entry) {
+	if e.run >= l.From {
+		l.entries = append(l.entries, e)
+	}
+}
+
+// Run returns the number of this import.
+func (l *Ledger) Run() int64 { return l.run }
+
+// Empty reports whether there is nothing to compare a file with.
+func (l *Ledger) Empty() bool {
+	return len(l.entries)+len(l.corrected) == 0 && !l.lapsed &&
+		(l.Append || !l.exposed(lines, l.Spans[lines].Span) && !l.exposed(ids, l.Spans[ids].Span) && l.alike == Span{})
+}
+
+// Take reports whether an event with this content is recorded that no earlier call has taken. In a file of refused
+// lines, refused is the line that Refuser has refused: the corrections of its other lines are other events.
+func (l *Ledger) Take(content int64, refused int) bool {
+	if contents, ok := l.corrected[refused]; ok {
+		at := slices.Index(contents, content)
+		if at < 0 {
+			l.revised = append(l.revised, Gap{Kind: Correction, Line: refused})
+			return false
+		}
+		l.corrected[refused] = slices.Delete(contents, at, at+1)
+		return true
+	}
 	at := sort.Search(len(l.entries), func(i int) bool {
 		return l.entries[i].content > content || l.entries[i].content == content && !l.entries[i].taken
 	})
@@ -114,14 +171,28 @@ func (l *Ledger) Take(content int64) bool {
 	return true
 }
 
-// Missing returns how many events of the name were not taken. It also returns the number of the first import that may
-// have recorded, or may yet record, a line that this import refuses.
-func (l *Ledger) Missing() (n int, from int64) {
-	from = l.run + 1
-	for _, e := range l.entries {
-		if e.own && !e.taken {
-			n, from = n+1, min(from, e.run)
-		}
+// Gap is a recorded event that the file lacks.
+type Gap struct {
+	Kind Kind
+	Line int   // of a Correction or a Legacy, in the file as it was
+	Run  int64 // the import of an Event
+}
+
+// Missing returns how many events of the name were not taken, and the one that best explains why. A Marker counts if
+// it may be as old as earliest, the first time of the unknown lines without an id. Missing also returns the number of
+// the first import that may have recorded, or may yet record, a line that this import refuses.
+func (l *Ledger) Missing(earliest int64) (n int, gap Gap, from int64) {
+	if n, from = len(l.revised), l.run+1; n > 0 {
+		gap = l.revised[0]
 	}
-	return n, from
+	for _, e := range l.entries {
+		if e.taken || e.kind == Marker && (l.unnamed == 0 || earliest > min(l.marked, l.unnamed+ahead)) {
+			continue
+		}
+		if n == 0 || e.kind > gap.Kind || e.kind == gap.Kind && int(e.line) < gap.Line {
+			gap = Gap{e.kind, int(e.line), e.run}
+		}
+		n, from = n+1, min(from, e.run)
+	}
+	return n, gap, from
 }

@@ -33,11 +33,11 @@ func TestImportsAtOnce(t *testing.T) {
 		t.Helper()
 		err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			var b Batch
-			b.Add(usage.Event{TenantKey: "t", Meter: "m", At: time.Now()}, place)
+			b.Add(usage.Event{TenantKey: "t", Meter: "m", At: time.Now()}, place, 0)
 			_, err := l.Record(ctx, tx, &b)
 			return err
 		})
-		if fenced != (err != nil) || fenced && !strings.Contains(err.Error(), "another import") {
+		if fenced != (err != nil) || fenced && !strings.HasPrefix(err.Error(), "another import") {
 			t.Errorf("line %d: got %v, want to be fenced: %v", place, err, fenced)
 		}
 	}
@@ -49,13 +49,13 @@ func TestImportsAtOnce(t *testing.T) {
 	record(overtaken, 1, true)
 	record(read(), 2, false)
 	record(first, 2, true)
-	if n, _ := read().Missing(); n != 3 {
+	if n, _, _ := read().Missing(0); n != 3 {
 		t.Errorf("want 3 events, got %d", n)
 	}
 }
 
 func TestName(t *testing.T) {
-	for name, want := range map[string]string{"dec.csv.gz": "dec", "exports/DEC.TSV": "dec", `C:\exports\dec.json`: "dec", "dec": "dec",
+	for name, want := range map[string]string{"dec.csv.gz": "dec", "exports/DEC.TSV": "exports/dec", "dec": "dec",
 		"eu/march": "eu/march", "2026.03.csv": "2026.03", "usage.1": "usage.1", ".csv": ".csv", "": ""} {
 		if got := Name(name); got != want || Name(got) != got {
 			t.Errorf("%s: want %q, got %q", name, want, got)

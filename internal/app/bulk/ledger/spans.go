@@ -28,8 +28,12 @@ func (s Span) overlaps(o Span) bool {
 	return s != Span{} && o != Span{} && s.From <= o.To && o.From <= s.To
 }
 
-// Spans has a Span for each class of lines.
-type Spans [2]Span
+// Spans sums up each class of lines.
+type Spans [2]struct {
+	Span
+	count int
+	sum   uint64 // of the ids, in any order
+}
 
 // The classes of lines: without an id, and with one.
 const lines, ids = 0, 1
@@ -38,10 +42,17 @@ var classNames = [...]string{lines: "lines", ids: "ids"}
 
 func classOf(e *usage.Event) int { return min(len(e.ID), ids) }
 
-// Add widens the spans to include an event.
-func (s *Spans) Add(e *usage.Event) { s[classOf(e)] = s[classOf(e)].join(spanOf(e)) }
+// Add adds an event.
+func (s *Spans) Add(e *usage.Event) {
+	var hash uint64
+	for i := range len(e.ID) {
+		hash = (hash ^ hash>>29 ^ uint64(e.ID[i])) * 0x9e3779b97f4a7c15
+	}
+	c := &s[classOf(e)]
+	c.Span, c.count, c.sum = c.join(spanOf(e)), c.count+1, c.sum+hash
+}
 
-const spanID = "span %s %d %d"
+const spanID = "span %s %d %d %d %d"
 
 // spanIDs returns the event_ids that note the times at which this import can record events.
 func (l *Ledger) spanIDs() (all []string) {
@@ -50,7 +61,7 @@ func (l *Ledger) spanIDs() (all []string) {
 			s.From = max(s.From, l.forgotten)
 		}
 		if s.To != 0 && s.From <= s.To {
-			all = append(all, fmt.Sprintf(spanID, classNames[class], s.From, s.To))
+			all = append(all, fmt.Sprintf(spanID, classNames[class], s.From, s.To, s.count, s.sum))
 		}
 	}
 	return all
@@ -58,22 +69,23 @@ func (l *Ledger) spanIDs() (all []string) {
 
 // history sums up the earlier imports whose times overlap the file's.
 type history struct {
-	covered Spans // where a line of each class may be recorded under another identity
-	lapsed  bool  // weir has forgotten one that has the file's name
-	removed Span  // covers those of other names whose events are forgotten, and whose rows are gone
+	covered [2]Span  // where a line of each class may be recorded under another identity
+	alike   Span     // covers those of other names that had ids like the file, and begin or end when it does
+	lapsed  bool     // weir has forgotten one that has the file's name
+	removed Span     // covers those of other names whose events are forgotten, and whose rows are gone
+	others  []string // the other names that have events without ids
 
-	Nearest  string // the other name whose times are most like the file's, or ""
-	distance int64
+	IDs int // the most lines with ids in one that has the file's name, and other ids than the file
 }
 
 // earlier adds a row of weir.imported_events() that stands for an import.
 func (l *Ledger) earlier(state, name, id string) {
-	own, file := name == l.Name && name != "", l.Spans[lines].join(l.Spans[ids])
+	own, file := name == l.Name && name != "", l.Spans[lines].join(l.Spans[ids].Span)
 	var class string
 	var s Span
-	_, err := fmt.Sscanf(id, spanID, &class, &s.From, &s.To)
-	known := err == nil // release df61312 noted no times
-	if known && !s.overlaps(file) || l.Append && !own {
+	var count int
+	var sum uint64
+	if n, _ := fmt.Sscanf(id, spanID, &class, &s.From, &s.To, &count, &sum); n > 1 && !s.overlaps(file) { // release df61312 noted no times
 		return
 	}
 	l.lapsed = l.lapsed || own && state != "kept"
@@ -88,9 +100,13 @@ func (l *Ledger) earlier(state, name, id string) {
 	if identified == own {
 		l.covered[ids] = l.covered[ids].join(s)
 	}
-	distance := max(s.From-file.From, file.From-s.From) + max(s.To-file.To, file.To-s.To)
-	if known && !own && name != "" && (!identified || l.Spans[lines] != Span{}) && (l.Nearest == "" || distance < l.distance) {
-		l.Nearest, l.distance = name, distance
+	switch mine := l.Spans[ids]; {
+	case !identified && !own:
+		l.others = append(l.others, name)
+	case identified && own && sum != mine.sum:
+		l.IDs = max(l.IDs, count)
+	case identified && !own && (s.From == mine.From || s.To == mine.To):
+		l.alike = l.alike.join(s)
 	}
 }
 

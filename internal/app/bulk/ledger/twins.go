@@ -14,10 +14,14 @@ import (
 
 // This file finds twins: lines that weir doesn't recognise, but that equal a row of weir.usage which an earlier import
 // may have recorded: under another name, under another id, or under one that is forgotten.
+//
+// Between two files that both have ids, those decide, unless every unknown line of the times that they share has a twin.
+
+// ahead is how long after it was recorded an event may be dated.
+const ahead = int64(24 * time.Hour / time.Microsecond)
 
 // exposed reports whether lines of a class with these times can be recorded, and can have twins.
 func (l *Ledger) exposed(class int, s Span) bool {
-	const ahead = int64(24 * time.Hour / time.Microsecond) // an event may be dated after it was recorded
 	switch {
 	case s == Span{}:
 		return false
@@ -32,33 +36,46 @@ type Twins struct {
 	recognised []int64 // contents
 	contents   []int64 // of the other lines
 	lines      []int
-	span       Span // of the other lines
+	weak       []bool // only Ledger.alike covers the line
+	span       Span   // of the other lines
 }
 
 // Note adds a line to t, if it can have a twin.
 func (l *Ledger) Note(t *Twins, line int, e *usage.Event, content int64, recognised bool) {
-	switch at := spanOf(e); {
-	case recognised && (l.exposed(lines, at) || l.exposed(ids, at)):
+	at := spanOf(e)
+	exposed, alike := l.exposed(classOf(e), at), l.alike.overlaps(at)
+	switch {
+	case recognised && (alike || l.exposed(lines, at) || l.exposed(ids, at)):
 		t.recognised = append(t.recognised, content)
-	case !recognised && l.exposed(classOf(e), at):
-		t.contents, t.lines = append(t.contents, content), append(t.lines, line)
+	case !recognised && (alike || exposed):
+		t.contents, t.lines, t.weak = append(t.contents, content), append(t.lines, line), append(t.weak, !exposed)
 		t.span = t.span.join(at)
 	}
 }
 
-const equalSQL = `SELECT content, copies FROM weir.equal_usage($1, $2, $3, $4)`
+const (
+	equalSQL = `SELECT content, copies FROM weir.equal_usage($1, $2, $3, $4)`
+	namesSQL = `
+SELECT ARRAY(SELECT name
+               FROM weir.imported_events($1, '{}')
+              WHERE kind = 'line' AND content IN (SELECT unnest($2::bigint[]))
+              GROUP BY name
+              ORDER BY count(*) DESC, name
+              LIMIT 10)`
+)
 
-// Find returns the lines that equal more rows than the recognised lines account for. It reads weir.usage once.
-func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []int, err error) {
+// Find returns the lines that equal more rows than the recognised lines account for, and the other names that have
+// such events without ids, those with the most first. It reads weir.usage once.
+func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []int, names []string, err error) {
 	if t.lines == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
-	covered := l.covered[lines].join(l.covered[ids])
+	covered := l.covered[lines].join(l.covered[ids]).join(l.alike)
 	named := pgtype.Range[time.Time]{Lower: time.UnixMicro(covered.From), Upper: time.UnixMicro(covered.To),
 		LowerType: pgtype.Inclusive, UpperType: pgtype.Inclusive, Valid: true}
 	rows, err := db.Query(ctx, equalSQL, t.contents, time.UnixMicro(t.span.From), time.UnixMicro(t.span.To), named)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	slices.Sort(t.recognised)
 	var spare []int64
@@ -72,10 +89,18 @@ func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []
 		return nil
 	})
 	slices.Sort(spare)
+	equal, all := make([]bool, len(t.contents)), true
 	for i, content := range t.contents {
-		if _, equal := slices.BinarySearch(spare, content); equal {
-			found = append(found, t.lines[i])
+		_, equal[i] = slices.BinarySearch(spare, content)
+		all = all && (equal[i] || !t.weak[i])
+	}
+	for i, line := range t.lines {
+		if equal[i] && (all || !t.weak[i]) {
+			found = append(found, line)
 		}
 	}
-	return found, err
+	if err == nil && found != nil {
+		err = db.QueryRow(ctx, namesSQL, l.others, spare).Scan(&names)
+	}
+	return found, names, err
 }
