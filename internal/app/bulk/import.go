@@ -112,12 +112,12 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		return cmp.Or(r.Item.Validate(), errUnbillable)
 	}
 	return f.batches(ctx, io.Discard, size, check, func(records []Record[usage.Event]) error {
-		for i := range records {
-			if r := &records[i]; r.Err != nil && r.Item.ID != "" {
+		records = slices.DeleteFunc(records, func(r Record[usage.Event]) bool {
+			if r.Item.ID != "" && r.Err != nil {
 				u.ids++
 			}
-		}
-		records = slices.DeleteFunc(records, func(r Record[usage.Event]) bool { return r.Err != nil && !errors.Is(r.Err, errUnbillable) })
+			return r.Err != nil && !errors.Is(r.Err, errUnbillable)
+		})
 		batch := &im.batch
 		batch.Reset()
 		for _, r := range records {
@@ -135,7 +135,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 			r := &records[i]
 			known := r.Item.ID != "" && byID[i] != nil
 			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content, r.refused)
-			if known && r.Err == nil {
+			if r.Err == nil && (known || r.Item.ID != "" && im.ledger.Lapsed(&r.Item)) {
 				u.ids++
 			}
 			switch {

@@ -18,7 +18,7 @@ type unknown struct {
 	noted              ledger.Twins
 	names              []string // under which twins are recorded
 
-	ids     int        // lines with an id that are recorded or refused
+	ids     int        // lines with an id that are recorded, refused or forgotten
 	missing int        // recorded events that no line has
 	gap     ledger.Gap // one of those
 }

@@ -34,7 +34,8 @@ BEGIN
         PERFORM pg_advisory_xact_lock(hashtextextended('weir.' || own, 0));
         SELECT max(event_id) INTO highest FROM weir.usage_events WHERE source = own AND event_id < ':';
         IF highest > seen AND NOT starts_with(highest, run) THEN
-            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name);
+            RAISE EXCEPTION 'another import of % has recorded events meanwhile: wait until it has ended, and import again', to_json(name)
+                USING ERRCODE = 'object_in_use';
         END IF;
     END IF;
 

@@ -11,7 +11,7 @@
 --   kept       weir remembers the import's events
 --   lapsed     it may have forgotten them, but their rows are in weir.usage
 --   removed    those may be gone too
-CREATE OR REPLACE FUNCTION weir.imported_events(spellings text, markers text[])
+CREATE OR REPLACE FUNCTION weir.imported_events(names text[], markers text[])
  RETURNS TABLE(kind text, name text, event_id text, content bigint)
  LANGUAGE sql
  STABLE SECURITY DEFINER
@@ -24,10 +24,12 @@ WITH RECURSIVE files (source) AS ( -- one step in the index for each name
      UNION ALL
     SELECT (SELECT min(source) FROM weir.usage_events WHERE source > f.source AND source < 'import0') FROM files f WHERE f.source IS NOT NULL
 )
-SELECT 'line', '', e.event_id, e.content
-  FROM files f
+SELECT 'line', f.name, e.event_id, e.content
+  FROM (SELECT source, regexp_replace(lower(substr(source, length('import/') + 1)),
+                                      '(.)(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$', '\1') AS name
+          FROM files) f
  CROSS JOIN LATERAL (SELECT event_id, content FROM weir.usage_events WHERE source = f.source AND NOT starts_with(event_id, 'span ') OFFSET 0) e
- WHERE substr(f.source, length('import/') + 1) ~* spellings
+ WHERE f.name = ANY (names)
  UNION ALL
 SELECT CASE WHEN e.at >= (SELECT since FROM weir.usage_memory) + interval '9600 hours' THEN 'kept'
             WHEN (SELECT true FROM weir.usage WHERE xact = e.content::text::xid8 LIMIT 1) THEN 'lapsed'
@@ -36,7 +38,9 @@ SELECT CASE WHEN e.at >= (SELECT since FROM weir.usage_memory) + interval '9600 
   FROM files f
  CROSS JOIN LATERAL (SELECT * FROM weir.usage_events WHERE source = f.source AND event_id > 'span ' AND event_id < 'span!' OFFSET 0) e
  UNION ALL
-SELECT 'marker', '', event_id, content FROM weir.usage_events WHERE source = '' AND event_id = ANY (markers)
+SELECT 'marker', (extract(epoch FROM at) * 1e6)::bigint::text, event_id, content
+  FROM weir.usage_events
+ WHERE source = ANY (markers || ''::text) AND event_id = ANY (markers)
  UNION ALL
 SELECT t.kind, '', '', (extract(epoch FROM t.at) * 1e6)::bigint
   FROM weir.usage_memory m, LATERAL (VALUES ('forgotten', m.since), ('unnamed', m.unnamed_until)) t (kind, at)
