@@ -18,7 +18,8 @@ import (
 func (a *app) benchCommand() *cobra.Command {
 	var o bench.Options
 	c := group("bench", "Measure latency, throughput and cost against a baseline on this machine",
-		a.benchLatency(&o), a.benchDrain(&o), a.benchCost(&o), a.benchPoison(&o), a.benchHotKey(&o), a.benchIdle(&o), a.benchMemory(&o), a.benchSoak(&o), a.benchUsage(&o))
+		a.benchLatency(&o), a.benchDrain(&o), a.benchCost(&o), a.benchPoison(&o), a.benchHotKey(&o), a.benchIdle(&o), a.benchMemory(&o), a.benchSoak(&o), a.benchUsage(&o),
+		a.benchEnqueue(&o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
@@ -161,6 +162,20 @@ The command fails if the windows' totals differ from the inserted rows.`,
 	c.Flags().DurationVar(&u.Slice, "slice", 2*time.Second, "duration of one measurement")
 	c.Flags().IntVar(&u.Rows, "rows", 1_000_000, "number of `rows` in the backlog")
 	c.Flags().IntVar(&u.Series, "series", 100_000, "number of `series` to bill at once")
+	return c
+}
+
+func (a *app) benchEnqueue(o *bench.Options) *cobra.Command {
+	e := bench.EnqueueOptions{}
+	c := measurement(a, o, &e, &e.Options, bench.MeasureEnqueue, &cobra.Command{
+		Use:   "enqueue",
+		Short: "Measure the server's CPU time for an enqueue against a plain outbox table",
+		Long: `Measure the CPU time that a producer's backend spends on one committed item: with a prepared
+INSERT, with weir.enqueue(), with outbox.Enqueue, and as one row of a bulk. No relay runs.`,
+	})
+	c.Flags().IntVar(&e.Items, "items", 500, "number of `items` in one measurement, each in its own transaction")
+	c.Flags().IntVar(&e.Bulk, "bulk", 5000, "number of `items` in each bulk")
+	c.Flags().IntVar(&e.Rounds, "rounds", 15, "number of rounds; each measures the plain table and weir")
 	return c
 }
 

@@ -28,6 +28,8 @@ func TestBench(t *testing.T) {
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ratio rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"poison --rate 400 --rounds 1 --slice 250ms",
 			"goal kind met producer_late_ms rate rounds shares"},
+		{"enqueue --items 20 --bulk 100 --rounds 1",
+			"bulk items rounds ways"},
 		{"idle --duration 1s",
 			"checkpoint_per_minute expense goal met other_per_minute others seconds status_per_minute"},
 		{"memory --items 2000 --watch 100ms",

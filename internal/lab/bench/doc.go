@@ -3,6 +3,7 @@
 // Figures depend on the machine, so none stands alone. Each measurement has a reference, the least that could do the
 // job, measured in the same run, in turns with weir:
 //
+//	enqueue   plain    the same statement on a plain outbox table, with two unique indexes and a partial one
 //	latency   floor    one goroutine: a bare pgoutput read, one claim, one POST
 //	drain     ceiling  the claim and accept statements, run bare on the same number of connections
 //	poison    none     other customers' items, while the provider fails for none of the customers

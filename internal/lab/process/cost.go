@@ -57,6 +57,16 @@ func CPU(pid int) (time.Duration, error) {
 	return s.own, err
 }
 
+// ThreadCPU returns the CPU time of a process's main thread, which is all of a backend. Unlike CPU, it isn't rounded
+// to ticks.
+func ThreadCPU(pid int) (took time.Duration, err error) {
+	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid))
+	if err == nil {
+		_, err = fmt.Sscan(string(line), &took)
+	}
+	return took, err
+}
+
 // OwnCPU returns the CPU time of the calling process.
 func OwnCPU() time.Duration {
 	var u syscall.Rusage

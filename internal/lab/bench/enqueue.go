@@ -1,0 +1,183 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/outbox"
+)
+
+// EnqueueOptions set what an enqueue is measured with.
+type EnqueueOptions struct {
+	Options
+	Items  int // transactions in a turn
+	Bulk   int // rows of the one statement in a bulk's turn
+	Rounds int
+}
+
+// Enqueue is the CPU time that a producer's backend spends on an item, including the commit.
+type Enqueue struct {
+	Items  int          `json:"items"`
+	Bulk   int          `json:"bulk"`
+	Rounds int          `json:"rounds"`
+	Ways   []EnqueueWay `json:"ways"`
+}
+
+// EnqueueWay is one way to enqueue, beside the same work on a plain outbox table. All figures are medians of the rounds.
+type EnqueueWay struct {
+	Name  string  `json:"name"`
+	Plain float64 `json:"plain_us"`
+	Weir  float64 `json:"weir_us"`
+	Ratio float64 `json:"ratio"`
+}
+
+// plainOutbox is the table that descriptions of the outbox pattern suggest.
+const plainOutbox = `
+DROP TABLE IF EXISTS weir.bench_outbox;
+CREATE TABLE weir.bench_outbox (
+    outbox_id    uuid PRIMARY KEY DEFAULT gen_random_uuid(),
+    event_id     uuid NOT NULL UNIQUE,
+    aggregate_id uuid NOT NULL,
+    event_type   text NOT NULL,
+    payload      jsonb NOT NULL,
+    status       text NOT NULL DEFAULT 'pending',
+    attempts     int NOT NULL DEFAULT 0,
+    created_at   timestamptz NOT NULL DEFAULT now(),
+    sent_at      timestamptz
+);
+CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
+
+// Each statement takes a unique name and a payload. A bulk also takes its number of rows.
+const (
+	plainOne = `
+INSERT INTO weir.bench_outbox (event_id, aggregate_id, event_type, payload)
+VALUES (md5($1)::uuid, '00000000-0000-0000-0000-000000000001', 'usage', $2)`
+	plainBulk = `
+INSERT INTO weir.bench_outbox (event_id, aggregate_id, event_type, payload)
+SELECT md5($1 || ':' || g)::uuid, '00000000-0000-0000-0000-000000000001', 'usage', $2
+  FROM generate_series(1, $3::int) g`
+	weirOne = `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
+    ON CONFLICT DO NOTHING`
+	weirBulk = `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+SELECT 'bench', $1 || ':' || g, '` + weirLane + `', 'test', '1', $2
+  FROM generate_series(1, $3::int) g
+    ON CONFLICT DO NOTHING`
+	weirFunction = `SELECT weir.enqueue('bench', $1, 'test', '1', $2, exporter => '` + weirLane + `')`
+)
+
+// MeasureEnqueue enqueues in each way on one connection, in turns with the plain table. No relay runs.
+func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err error) {
+	r, err := setUp(ctx, o.Options)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.close()) }()
+	if r.backend == 0 {
+		return nil, errors.New("the server isn't on this machine, so its processes can't be measured: leave out the database for a private cluster")
+	}
+	conn, err := r.connect(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close(ctx)
+	if _, err := conn.Exec(ctx, plainOutbox); err != nil {
+		return nil, fmt.Errorf("create the plain outbox table: %w", err)
+	}
+	defer func() {
+		_, dropped := r.pool.Exec(context.WithoutCancel(ctx), `DROP TABLE weir.bench_outbox`)
+		err = errors.Join(err, dropped)
+	}()
+
+	e := &Enqueue{Items: o.Items, Bulk: o.Bulk, Rounds: o.Rounds}
+	for _, w := range enqueuers(ctx, conn, o) {
+		r.step(w.name)
+		var costs [2][]float64
+		var ratios []float64
+		for round := range 1 + o.Rounds { // the first one only fills caches and prepares statements
+			var took [2]float64
+			for turn := range 2 {
+				side := (round + turn) % 2
+				if took[side], err = w.turn(conn, side, fmt.Sprint(r.run, len(e.Ways), "/", round)); err != nil {
+					return nil, fmt.Errorf("%s: %w", w.name, err)
+				}
+			}
+			if round > 0 {
+				costs[0], costs[1], ratios = append(costs[0], took[0]), append(costs[1], took[1]), append(ratios, ratio(took[1], took[0]))
+			}
+		}
+		e.Ways = append(e.Ways, EnqueueWay{w.name, median(costs[0]), median(costs[1]), median(ratios)})
+	}
+	return e, nil
+}
+
+// commit commits one transaction.
+type commit func(name string, payload json.RawMessage) error
+
+// enqueuer is a turn of so many transactions with so many rows each.
+type enqueuer struct {
+	name               string
+	transactions, rows int
+	sides              [2]commit // the plain table, and weir
+}
+
+func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer {
+	statement := func(sql string, more ...any) commit {
+		return func(name string, payload json.RawMessage) error {
+			_, err := conn.Exec(ctx, sql, append([]any{name, payload}, more...)...)
+			return err
+		}
+	}
+	// outbox.Enqueue needs a transaction, so the plain table gets its BEGIN and COMMIT too.
+	plainInTx := func(name string, payload json.RawMessage) error {
+		return pgx.BeginFunc(ctx, conn, func(pgx.Tx) error { return statement(plainOne)(name, payload) })
+	}
+	enqueue := func(name string, payload json.RawMessage) error {
+		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+			_, err := outbox.Enqueue(ctx, tx, outbox.Item{
+				TenantKey: "bench", SubjectRef: name, Exporter: weirLane, Mode: "test", MappingVersion: "1", Payload: payload,
+			})
+			return err
+		})
+	}
+	return []enqueuer{
+		{"INSERT", o.Items, 1, [2]commit{statement(plainOne), statement(weirOne)}},
+		{"weir.enqueue()", o.Items, 1, [2]commit{statement(plainOne), statement(weirFunction)}},
+		{"outbox.Enqueue", o.Items, 1, [2]commit{plainInTx, enqueue}},
+		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
+	}
+}
+
+// turn returns the backend's CPU time for one row, in microseconds.
+func (w enqueuer) turn(conn *pgx.Conn, side int, name string) (float64, error) {
+	pid := int(conn.PgConn().PID())
+	before, err := process.ThreadCPU(pid)
+	if err != nil {
+		return 0, err
+	}
+	for i := range w.transactions {
+		payload := fmt.Appendf(nil, `{"customer": "cus_%03d", "meter": "requests", "value": "1", "timestamp": %d}`, i%customers, time.Now().Unix())
+		if err := w.sides[side](fmt.Sprint(name, "/", i), payload); err != nil {
+			return 0, err
+		}
+	}
+	after, err := process.ThreadCPU(pid)
+	return ratio(float64((after - before).Microseconds()), float64(w.transactions*w.rows)), err
+}
+
+// Rows returns the report as a table.
+func (e *Enqueue) Rows() [][]string {
+	rows := [][]string{{"server CPU for one item", "plain table", "weir", "ratio"}}
+	for _, w := range e.Ways {
+		rows = append(rows, []string{w.Name, fmt.Sprintf("%.1f µs", w.Plain), fmt.Sprintf("%.1f µs", w.Weir), fmt.Sprintf("%.2f", w.Ratio)})
+	}
+	return rows
+}
