@@ -35,6 +35,8 @@ NEWEST    ?= 18
 CORE      ?= ./migrations ./outbox ./machine ./home ./checkpoint ./replication ./relay ./usage/count ./internal/base/connect ./internal/app/doctor
 # Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
 TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)
+# A folder on a real disk, for the second run of make peers.
+PEERSDIR  ?= /var/tmp
 IMAGE     ?= weir
 # How make docker builds, as in DOCKERBUILD='buildx build --push'.
 DOCKERBUILD ?= build
@@ -153,7 +155,7 @@ screenshots: need-tests ## Take the pictures of docs/console.md anew
 	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
 
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
-	cd internal/lab/peers && $(GO) run . && $(GO) run . -counters
+	cd internal/lab/peers && $(GO) run . && $(GO) run . -dir $(PEERSDIR) && $(GO) run . -counters
 
 cover: need-tests need-tools ## Run all tests, and report their coverage
 	@mkdir -p bin

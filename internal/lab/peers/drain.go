@@ -38,12 +38,7 @@ func (b *bench) drain(ctx context.Context, p peer, load backlog) (_ drained, err
 		return drained{}, err
 	}
 	defer func() { err = errors.Join(err, w.Stop()) }()
-	err = t.until(ctx, w, func() (bool, error) {
-		var open bool
-		err := t.pool.QueryRow(ctx, p.open).Scan(&open)
-		return !open, err
-	})
-	if err != nil {
+	if err := t.done(ctx, w); err != nil {
 		return drained{}, err
 	}
 	var read time.Time
@@ -125,9 +120,10 @@ func (t *turn) began(ctx context.Context) (at time.Time, err error) {
 const producers = 4
 
 // produce commits n items with the numbers from first on, rate a second. Each has its own transaction, with a row of
-// the producer's own. The load is an open loop: producers wait neither for the peer nor for earlier items.
-func (t *turn) produce(ctx context.Context, rate float64, first int64, n int) error {
-	var next atomic.Int64
+// the producer's own. The load is an open loop: producers wait neither for the peer nor for earlier items. It
+// returns the CPU time of the producers' backends.
+func (t *turn) produce(ctx context.Context, rate float64, first int64, n int) (time.Duration, error) {
+	var next, took atomic.Int64
 	from := time.Now()
 	group, ctx := errgroup.WithContext(ctx)
 	for range producers {
@@ -137,10 +133,17 @@ func (t *turn) produce(ctx context.Context, rate float64, first int64, n int) er
 				return err
 			}
 			defer conn.Release()
+			backend := int(conn.Conn().PgConn().PID())
+			before, err := process.ThreadCPU(backend)
+			if err != nil {
+				return err
+			}
 			for {
 				i := next.Add(1) - 1
 				if i >= int64(n) {
-					return nil
+					after, err := process.ThreadCPU(backend)
+					took.Add(int64(after - before))
+					return err
 				}
 				if err := wait.For(ctx, time.Until(from.Add(time.Duration(float64(i)/rate*float64(time.Second))))); err != nil {
 					return err
@@ -152,7 +155,8 @@ func (t *turn) produce(ctx context.Context, rate float64, first int64, n int) er
 			}
 		})
 	}
-	return group.Wait()
+	err := group.Wait()
+	return time.Duration(took.Load()), err
 }
 
 func (t *turn) commit(ctx context.Context, tx pgx.Tx, it item) error {
@@ -169,6 +173,8 @@ const warmUp = 100
 type spread struct {
 	p50, p99 float64
 	repeats  int
+	// Microseconds of CPU time for each item: of its producer's backend, and of all of Postgres and the peer.
+	enqueue, cpu float64
 }
 
 // latency measures a peer that delivers what is committed at a steady rate.
@@ -190,8 +196,9 @@ func (b *bench) latency(ctx context.Context, p peer) (_ spread, err error) {
 	}
 	defer func() { err = errors.Join(err, w.Stop()) }()
 	n := int(b.rate * b.slice.Seconds())
+	var enqueue, before, after time.Duration
 	for _, load := range []struct{ first, n int }{{1, warmUp}, {1 + warmUp, n}} {
-		if err := t.produce(ctx, b.rate, int64(load.first), load.n); err != nil {
+		if enqueue, err = t.produce(ctx, b.rate, int64(load.first), load.n); err != nil {
 			return spread{}, err
 		}
 		sent := load.first + load.n - 1
@@ -199,8 +206,17 @@ func (b *bench) latency(ctx context.Context, p peer) (_ spread, err error) {
 		if err != nil {
 			return spread{}, fmt.Errorf("need %d items, %d arrived: %w", sent, b.receiver.count(), err)
 		}
+		if err := t.done(ctx, w); err != nil {
+			return spread{}, err
+		}
+		before = after
+		if after, err = t.cpu(ctx, w); err != nil {
+			return spread{}, err
+		}
 	}
-	return t.spread(ctx, n)
+	s, err := t.spread(ctx, n)
+	s.enqueue, s.cpu = float64(enqueue.Microseconds())/float64(n), float64((after-before).Microseconds())/float64(n)
+	return s, err
 }
 
 // spread returns how long the last n items took from their commit to their arrival. Postgres takes a commit's time
@@ -228,7 +244,7 @@ func (t *turn) spread(ctx context.Context, n int) (spread, error) {
 		return spread{}, fmt.Errorf("need %d items, %d were committed", n, len(took))
 	}
 	slices.Sort(took)
-	return spread{quantile(took, 0.50), quantile(took, 0.99), repeats}, nil
+	return spread{p50: quantile(took, 0.50), p99: quantile(took, 0.99), repeats: repeats}, nil
 }
 
 // quantile returns a quantile of sorted durations, in milliseconds.

@@ -33,9 +33,18 @@ func measure(ctx context.Context, o options) (_ *result, err error) {
 			at := (round + i) % len(chosen)
 			p, figures := chosen[at], r.Peers[at]
 			b.progress(fmt.Sprintf("round %d of %d: %v", round+1, o.rounds, p))
+			before, err := readTicks()
+			if err != nil {
+				return nil, err
+			}
 			if err := b.round(ctx, p, figures); err != nil {
 				return nil, fmt.Errorf("%v: %w", p, err)
 			}
+			after, err := readTicks()
+			if err != nil {
+				return nil, err
+			}
+			r.Stolen[round] = max(r.Stolen[round], after.stolenSince(before))
 		}
 	}
 	r.finish()
@@ -76,6 +85,7 @@ func (b *bench) round(ctx context.Context, p peer, f *figures) error {
 		return fmt.Errorf("latency: %w", err)
 	}
 	f.P50s, f.P99s, f.Repeats = append(f.P50s, s.p50), append(f.P99s, s.p99), f.Repeats+s.repeats
+	f.Enqueues, f.CPUs = append(f.Enqueues, s.enqueue), append(f.CPUs, s.cpu)
 	d, err := b.drain(ctx, p, backlog{items: b.items, idle: true})
 	if err != nil {
 		return fmt.Errorf("drain: %w", err)

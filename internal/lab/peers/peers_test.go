@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -30,7 +31,7 @@ func TestMeasure(t *testing.T) {
 		t.Errorf("got %d peers, want %d", len(r.Peers), len(peers()))
 	}
 	for _, f := range r.Peers {
-		if f.P50 <= 0 || f.P99 < f.P50 || f.Drain <= 0 || f.Call <= 0 || f.Repeats != 0 {
+		if f.P50 <= 0 || f.P99 < f.P50 || f.Drain <= 0 || f.Call <= 0 || f.Enqueue <= 0 || f.Repeats != 0 {
 			t.Errorf("got %+v", f)
 		}
 	}
@@ -63,13 +64,37 @@ func TestQuantile(t *testing.T) {
 }
 
 func TestFinish(t *testing.T) {
-	r := result{Peers: []*figures{
-		{P50s: []float64{1, 2, 4}, P99s: []float64{1, 2, 4}, Drains: []float64{30, 60, 90}, Calls: []float64{5, 5, 5}},
-		{P50s: []float64{10, 10, 10}, P99s: []float64{2, 2, 2}, Drains: []float64{10, 10, 10}, Calls: []float64{10, 5, 1}},
+	ones := []float64{1, 1, 1}
+	r := result{Stolen: []float64{0, 0, 0}, Peers: []*figures{
+		{P50s: []float64{1, 2, 4}, P99s: []float64{1, 2, 4}, Drains: []float64{30, 60, 90}, Calls: []float64{5, 5, 5}, Enqueues: ones, CPUs: ones},
+		{P50s: []float64{10, 10, 10}, P99s: []float64{2, 2, 2}, Drains: []float64{10, 10, 10}, Calls: []float64{10, 5, 1}, Enqueues: []float64{1, 2, 3}, CPUs: []float64{3, 4, 5}},
 	}}
 	r.finish()
-	if got := *r.Peers[1]; got.P50 != 10 || got.P50Ratio != 5 || got.P99Ratio != 1 || got.Slower != 6 || got.Fewer != 1 {
+	if got := *r.Peers[1]; got.P50 != 10 || got.P50Ratio != 5 || got.P99Ratio != 1 || got.Slower != 6 || got.Fewer != 1 || got.EnqueueRatio != 2 || got.CPURatio != 4 {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestStolenRoundsAreLeftOut(t *testing.T) {
+	for _, test := range []struct {
+		stolen []float64
+		want   float64
+		says   string
+	}{
+		{[]float64{0, 0.01, 0.3}, 2, "Round 3 is left out: the host stole up to 30 %"},
+		{[]float64{0.1, 0.2, 0.3}, 3, "unreliable: in every round, the host stole 10 %"},
+	} {
+		v := []float64{1, 3, 50}
+		r := result{Stolen: test.stolen, Peers: []*figures{{P50s: v, P99s: v, Drains: v, Calls: v, Enqueues: v, CPUs: v, ReadAfter: v}}}
+		r.finish()
+		var text strings.Builder
+		if err := r.print(&text); err != nil || r.Peers[0].P50 != test.want || !strings.Contains(text.String(), test.says) {
+			t.Errorf("stolen %v: want a median of %v, got %v:\n%s", test.stolen, test.want, err, text.String())
+		}
+	}
+	now, err := parseTicks("cpu  40 0 10 20 5 0 0 25 7 0\ncpu0 1 2 3 4 5 6 7 8 9 0\n")
+	if got := now.stolenSince(ticks{}); err != nil || got != 0.25 {
+		t.Errorf("got a share of %v, %v", got, err)
 	}
 }
 

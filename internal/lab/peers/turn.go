@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/process"
 )
 
 // turn is one measurement of a peer, in its own database.
@@ -114,6 +115,15 @@ func (t *turn) until(ctx context.Context, w worker, condition func() (bool, erro
 	})
 }
 
+// done waits until the peer has recorded all items as done.
+func (t *turn) done(ctx context.Context, w worker) error {
+	return t.until(ctx, w, func() (bool, error) {
+		var open bool
+		err := t.pool.QueryRow(ctx, t.peer.open).Scan(&open)
+		return !open, err
+	})
+}
+
 // limited limits the time of a turn.
 func limited(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, patience, fmt.Errorf("the turn took longer than %v", patience))
@@ -146,6 +156,8 @@ func (p peer) String() string { return p.name + " (" + p.settings + ")" }
 type worker interface {
 	// Ended returns nil while the process runs.
 	Ended() error
+	// Cost returns what the process has used.
+	Cost() (process.Cost, error)
 	// Stop ends the process in order.
 	Stop() error
 }
@@ -187,6 +199,11 @@ func (p *child) Ended() error {
 	default:
 		return nil
 	}
+}
+
+func (p *child) Cost() (process.Cost, error) {
+	took, err := process.CPU(p.command.Process.Pid)
+	return process.Cost{CPU: took}, err
 }
 
 func (p *child) Stop() error {
