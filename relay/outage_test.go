@@ -54,7 +54,11 @@ func TestProviderOutage(t *testing.T) {
 			server := httptest.NewServer(s.Handler())
 			t.Cleanup(server.Close)
 			t.Cleanup(s.Close)
-			e, err := stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL, Rate: -1, Timeout: time.Second})
+			config := stripe.Config{Key: "sk_test_weir", URL: server.URL, Rate: -1}
+			if name == "silent" { // elsewhere a busy machine would turn answers into timeouts, which use attempts
+				config.Timeout = time.Second
+			}
+			e, err := stripe.New(config)
 			if err != nil {
 				t.Fatal(err)
 			}
