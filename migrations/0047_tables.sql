@@ -9,7 +9,8 @@ CREATE INDEX CONCURRENTLY staged_rows_xact_idx ON weir.staged_rows (xact);
 SET LOCAL lock_timeout = '2s';
 
 -- What weir knows of the tables behind the view of an attached source or a subscription. Each move of the view's cursor
--- updates it.
+-- updates it. No transaction has the ids 0 to 2, so as marks they say why no cursor reads a row: 0, it isn't billed, as
+-- one from before the attachment; 1, it isn't final yet; 2, it was billed under a mark that it has lost.
 CREATE TABLE IF NOT EXISTS weir.views (
     view    text COLLATE "C" PRIMARY KEY,      -- source_NAME or subscription_NAME
     mark    name NOT NULL,                     -- the column for the transaction that wrote a row
@@ -46,7 +47,7 @@ CREATE TABLE IF NOT EXISTS weir.tallies (
     mark    xid8 NOT NULL,
     id      bigint GENERATED ALWAYS AS IDENTITY,
     rows    bigint NOT NULL, -- how many more rows have the mark
-    removed bigint[],        -- weir.digest of the counted rows that the mark's transaction has deleted
+    removed bigint[],        -- the keyed weir.digest of the counted rows that the mark's transaction has deleted
     PRIMARY KEY (view, mark, id)
 );
 CREATE INDEX IF NOT EXISTS tallies_removed_idx ON weir.tallies (view) WHERE rows <= 0;
@@ -71,6 +72,7 @@ $$;
 -- Lists the tables whose marks a view reads, with their partitions and children. A top table inherits no row triggers
 -- from another one of them. columns are those that the view reads of the table or its parent. secured is the same in all
 -- rows: a table, perhaps a joined one, of which row security may hide rows from the view.
+-- A reference to a whole row reads all columns but the marks. pg_depend doesn't list it: only the view's parse tree does.
 CREATE OR REPLACE FUNCTION weir.tables_behind(view text, mark name) RETURNS TABLE (id regclass, name text, top boolean, columns name[], secured regclass)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 WITH RECURSIVE reads (id, number, through) AS (
@@ -80,10 +82,16 @@ WITH RECURSIVE reads (id, number, through) AS (
       FROM reads r
       JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
       JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+), whole (id) AS (
+    SELECT r.id
+      FROM (SELECT DISTINCT id, through FROM reads) r
+     WHERE (SELECT ev_action::text FROM pg_rewrite WHERE ev_class = r.through AND rulename = '_RETURN')
+           LIKE format('%%:varattno 0 :vartype %s %%', (SELECT reltype FROM pg_class WHERE oid = r.id))
 ), marked (id, columns) AS (
-    SELECT r.id, array_agg(a.attname ORDER BY a.attname)
+    SELECT r.id, array_agg(DISTINCT a.attname ORDER BY a.attname)
       FROM reads r
-      JOIN pg_attribute a ON a.attrelid = r.id AND a.attnum = r.number
+      JOIN pg_attribute a ON a.attrelid = r.id AND (a.attnum = r.number
+           OR r.id IN (TABLE whole) AND a.attnum > 0 AND NOT a.attisdropped AND NOT (a.atttypid = 'xid8'::regtype AND starts_with(a.attname, 'weir_')))
      GROUP BY r.id
     HAVING bool_or(a.attname = mark)
      UNION
@@ -104,22 +112,45 @@ SELECT c.oid::regclass, c.oid::regclass::text,
   JOIN pg_class c ON c.oid = m.id AND c.relkind IN ('r', 'p')
 $$;
 
--- Records which tables are behind a view.
+-- Records which tables are behind a view. Rows that have left with a table while they waited to be final are noted as
+-- lost, unless the view has equal ones. They don't stop the cursor, since they may never be final.
 CREATE OR REPLACE FUNCTION weir.note_tables(view text) RETURNS void
-LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-WITH behind AS (
-    SELECT b.* FROM weir.views v, weir.tables_behind(v.view, v.mark) b WHERE v.view = note_tables.view
-), found AS (
-    SELECT ARRAY(SELECT id FROM behind ORDER BY 1) AS tables, ARRAY(SELECT name FROM behind WHERE top) AS names,
-           ARRAY(SELECT DISTINCT unnest(columns) FROM behind ORDER BY 1) AS columns
-)
-UPDATE weir.views v
-   SET tables = f.tables, columns = f.columns,
-       writes = coalesce(v.writes, (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(f.tables) t)),
-       names = ARRAY(SELECT unnest(f.names) UNION SELECT n FROM unnest(v.names) n WHERE n <> ALL (v.tables::text[]))
-  FROM found f
- WHERE v.view = note_tables.view AND f.tables <> '{}'
-   AND NOT (v.tables = f.tables AND v.columns = f.columns AND v.names @> f.names)
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+    known   weir.views := (SELECT v FROM weir.views v WHERE v.view = note_tables.view);
+    behind  record;
+    other   regclass;
+    shared  text; -- the columns that all of these tables have
+    waiting CONSTANT text := 'SELECT ROW(%s)::text FROM ONLY %s WHERE %I = ''1''';
+    lost    bigint;
+BEGIN
+    WITH b AS (SELECT * FROM weir.tables_behind(view, known.mark))
+    SELECT ARRAY(SELECT id FROM b ORDER BY 1) AS tables, ARRAY(SELECT name FROM b WHERE top) AS names,
+           ARRAY(SELECT DISTINCT unnest(columns) FROM b ORDER BY 1) AS columns
+      INTO behind;
+    IF behind.tables = '{}' OR known.tables = behind.tables AND known.columns = behind.columns AND known.names @> behind.names THEN
+        RETURN;
+    END IF;
+    FOR other IN SELECT attrelid FROM pg_attribute
+                  WHERE known.final IS NOT NULL AND attrelid = ANY (known.tables) AND attrelid <> ALL (behind.tables) AND attname = known.mark LOOP
+        shared := array_to_string(ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = ANY (behind.tables || other) AND attnum > 0 AND NOT attisdropped
+                                         GROUP BY attname HAVING count(*) > cardinality(behind.tables)), ', ');
+        BEGIN
+            EXECUTE format('SELECT count(*) FROM (%s EXCEPT ALL (%s)) w', format(waiting, shared, other, known.mark),
+                           (SELECT string_agg(format(waiting, shared, t, known.mark), ' UNION ALL ') FROM unnest(behind.tables) t)) INTO lost;
+            INSERT INTO weir.escaped_rows (view, what, relation, mark, data, certain)
+            SELECT known.view, 'lost', other, '1', jsonb_build_object('rows', lost), true
+             WHERE lost > 0 AND NOT EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = known.view AND e.relation = other AND e.mark = '1');
+        EXCEPTION WHEN insufficient_privilege THEN
+            NULL;
+        END;
+    END LOOP;
+    UPDATE weir.views v
+       SET tables = behind.tables, columns = behind.columns,
+           writes = coalesce(v.writes, (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(behind.tables) t)),
+           names = ARRAY(SELECT unnest(behind.names) UNION SELECT n FROM unnest(v.names) n WHERE n <> ALL (v.tables::text[]))
+     WHERE v.view = known.view;
+END
 $$;
 
 -- Lists the triggers that weir.guard has created for a view, with their clones on partitions.
@@ -143,13 +174,22 @@ SELECT coalesce((SELECT regexp_replace(substring(pg_get_triggerdef(id) FROM 'CAS
 $$;
 
 -- Returns SQL for a hash of the columns that a view reads of a table, without the mark. No time zone changes the hash.
-CREATE OR REPLACE FUNCTION weir.digest(view text, relation regclass) RETURNS text
+-- keyed adds the primary key, which tells a row from another with the same values. A table without one then gives NULL.
+CREATE OR REPLACE FUNCTION weir.digest(view text, relation regclass, keyed boolean) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    key int2[];
 BEGIN
+    IF keyed THEN
+        SELECT conkey INTO key FROM pg_constraint WHERE conrelid = relation AND contype = 'p';
+        IF NOT FOUND THEN
+            RETURN NULL;
+        END IF;
+    END IF;
     RETURN (SELECT format('hash_record_extended(ROW(%s ROW(%s)::text), 0)', string_agg(format('%I,', attname), '' ORDER BY attname) FILTER (WHERE timed),
                           string_agg(quote_ident(attname), ', ' ORDER BY attname) FILTER (WHERE NOT timed))
               FROM weir.views v
-              JOIN pg_attribute ON attrelid = relation AND attnum > 0 AND attname = ANY (v.columns) AND attname <> v.mark
+              JOIN pg_attribute ON attrelid = relation AND attnum > 0 AND (attname = ANY (v.columns) OR attnum = ANY (key)) AND attname <> v.mark
              CROSS JOIN LATERAL (SELECT atttypid = ANY ('{date, timestamp, timestamptz}'::regtype[])) t (timed)
              WHERE v.view = digest.view);
 END
@@ -171,7 +211,7 @@ DECLARE
     movers xid8[];
     again  text;
     shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
-    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''0'' in %s, '
+    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''2'', unless it is ''1'', in %s, '
                             'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
 BEGIN
     SELECT array_agg(id), array_agg(id) FILTER (WHERE id <> ALL (known.tables)), min(secured) INTO behind, joined, other FROM weir.tables_behind(view, known.mark);
@@ -238,11 +278,12 @@ BEGIN
                        AND EXISTS (SELECT FROM weir.tallies i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
     IF movers <> '{}' THEN
         FOR other IN SELECT id FROM weir.tables_behind(view, known.mark) WHERE top AND has_table_privilege(id, 'SELECT') AND NOT row_security_active(id) LOOP
-            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.tallies WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
+            again := '(weir_xact, ' || weir.digest(view, other, true) || format(') IN (SELECT mark, unnest(removed) FROM weir.tallies WHERE view = %L AND rows = 0)', view);
+            CONTINUE WHEN again IS NULL;
             EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
             IF hidden THEN
-                RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''0''), '
-                              'run UPDATE %s SET weir_xact = ''0'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
+                RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''2''), '
+                              'run UPDATE %s SET weir_xact = ''2'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
                               (SELECT min(m) FROM unnest(movers) m), (SELECT max(m) FROM unnest(movers) m), again);
             END IF;
         END LOOP;
@@ -270,6 +311,7 @@ DECLARE
                        FROM pg_subscription_rel WHERE srrelid = ANY (known.tables) OR srrelid IN (SELECT pg_partition_root(unnest(known.tables))) LIMIT 1);
     bare    record; -- a table without triggers
     stuck   text;
+    timeout text := current_setting('lock_timeout');
 BEGIN
     SELECT b.name, b.top, b.secured, pg_stat_get_tuples_updated(b.id) + pg_stat_get_tuples_deleted(b.id) > 0 AS written
       INTO bare
@@ -278,10 +320,12 @@ BEGIN
      WHERE g.n IS DISTINCT FROM 2
      ORDER BY b.top DESC, written DESC, b.name
      LIMIT 1;
-    BEGIN
-        EXECUTE (SELECT coalesce(string_agg(format('(SELECT %L FROM %s WHERE %I = ''1'' AND (%s) LIMIT 1)', name, id, known.mark, weir.final_of(view)), ' UNION ALL '), 'SELECT NULL')
-                   FROM weir.tables_behind(view, known.mark) WHERE top AND known.final IS NOT NULL) INTO stuck;
-    EXCEPTION WHEN insufficient_privilege THEN
+    BEGIN -- a health check doesn't wait for the application's migration
+        PERFORM set_config('lock_timeout', '100ms', true);
+        EXECUTE (SELECT coalesce(string_agg(format('(SELECT %L FROM %s WHERE %I = ''1'' AND (%s) LIMIT 1)', name, id, known.mark, coalesce(weir.final_of(view), 'true')), ' UNION ALL '), 'SELECT NULL')
+                   FROM weir.tables_behind(view, known.mark) WHERE top AND known.guarded) INTO stuck;
+        PERFORM set_config('lock_timeout', timeout, true);
+    EXCEPTION WHEN insufficient_privilege OR lock_not_available THEN
         NULL;
     END;
     problem := coalesce(
@@ -294,7 +338,8 @@ BEGIN
                     AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
                                               ELSE pg_visible_in_snapshot(mark, counted) END)
                   GROUP BY what) e),
-        stuck || ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix,
+        stuck || CASE WHEN known.final IS NOT NULL THEN ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix
+                      ELSE format(' has rows whose %I is 1, but no condition makes them final: set it to DEFAULT to bill them, or else to ''0''', known.mark) END,
         CASE WHEN NOT known.guarded THEN ''
              WHEN replica IS NOT NULL THEN replica
              WHEN known.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
@@ -434,16 +479,17 @@ BEGIN
     ELSIF TG_OP = 'INSERT' THEN
         EXECUTE format('SELECT count(*) FILTER (WHERE %1$I = $1), bool_or(%1$I NOT IN ($1, ''1'')) FROM new_rows', TG_ARGV[1]) INTO added, suspect USING own;
     ELSIF TG_OP = 'UPDATE' THEN
-        shown := weir.digest(TG_ARGV[0], TG_RELID);
+        shown := weir.digest(TG_ARGV[0], TG_RELID, false);
         EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM new_rows)', TG_ARGV[1], shown) INTO suspect;
     ELSIF TG_OP = 'TRUNCATE' THEN -- it also fires the triggers of the partitions that have one
         suspect := true;
         former := format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))', TG_RELID::regclass, TG_ARGV[1]);
     ELSIF TG_ARGV[1] = 'weir_xact' THEN
         SELECT bool_or(t.weir_xact >= oldest), count(*) FILTER (WHERE pg_visible_in_snapshot(t.weir_xact, counted)) INTO suspect, passed FROM old_rows t;
-        IF passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN -- an array holds a limited number of hashes
+        shown := CASE WHEN passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN weir.digest(TG_ARGV[0], TG_RELID, true) END;
+        IF shown IS NOT NULL THEN -- an array holds a limited number of hashes
             FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
-                                         weir.digest(TG_ARGV[0], TG_RELID)) USING counted, passed / 1000000 LOOP
+                                         shown) USING counted, passed / 1000000 LOOP
                 INSERT INTO weir.tallies (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
             END LOOP;
         END IF;
@@ -469,14 +515,15 @@ BEGIN
                           (SELECT CASE WHEN v.final IS NULL THEN '0' ELSE '1' END FROM weir.views v WHERE v.view = TG_ARGV[0]));
     END IF;
     escaped := CASE
-        WHEN moving = 'on' THEN 'SELECT ''renewed'', ''0''::xid8, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.weir_xact = $1'
+        WHEN moving = 'on' THEN 'SELECT ''renewed'', ''2''::xid8, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.weir_xact = $1'
         WHEN TG_OP = 'INSERT' THEN format('SELECT ''copied'', t.%1$I, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.%1$I <> ''1'' AND (t.%1$I <> $1 OR $2)', TG_ARGV[1])
         -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
         WHEN TG_OP = 'UPDATE' THEN format('SELECT CASE WHEN %4$s THEN ''renewed'' WHEN mark = $1 THEN ''copied'' ELSE ''changed'' END,
                                           CASE WHEN %4$s THEN earlier ELSE mark END, weir.row_json(n.r), weir.row_json(o.r)
                                      FROM (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
                                      JOIN (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
-                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1 ELSE mark > ''1'' AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
+                                    WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1
+                                                  ELSE (mark > ''2'' OR mark = ''2'' AND earlier = ''2'') AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was) SELECT $5, $6, e.* FROM (%s) e', escaped)
@@ -594,7 +641,7 @@ $$;
 
 -- Has the escaped rows of one kind counted, and returns their number. A deleted row is inserted again. Any other row gets
 -- a new mark, and so counts with its whole present value. A renewed row gets its earlier mark back, and so counts once.
--- For the other views of its table, a row that is inserted again has the mark 0 until their own call.
+-- For the other views of its table, a row that is inserted again has the mark 2 until their own call, or keeps 0 or 1.
 CREATE OR REPLACE FUNCTION weir.bill_escaped(view text, what text) RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -612,7 +659,8 @@ DECLARE
     latest jsonb;
     unsure boolean;
     billed bigint := 0;
-    taken  bigint := 0;
+    barred bigint := 0;
+    reason text;
     gone   bigint := 0;
     moving text := coalesce(current_setting('weir.moving', true), '');
     marks  name[] := ARRAY(SELECT mark FROM weir.views);
@@ -630,6 +678,7 @@ BEGIN
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
     UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
     PERFORM set_config('weir.moving', 'billing', true);
+    SET CONSTRAINTS ALL IMMEDIATE; -- a deferred one would refuse the commit, and so all rows
     FOR e IN SELECT * FROM weir.escaped_rows r
               WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what
                 AND (r.certain OR r.what = 'renewed' OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
@@ -659,7 +708,7 @@ BEGIN
         EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id, t.%3$I AS mark FROM %1$s t, %2$s k WHERE %4$s LIMIT 1', target, kept, known.mark,
                        format(CASE WHEN what = 'renewed' THEN 't.%1$I = k.%1$I AND %2$s'
                                    WHEN what <> 'deleted' THEN 't.%1$I = $2 AND %2$s'
-                                   WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''0'') AND %2$s AND %3$s'
+                                   WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''2'') AND %2$s AND %3$s'
                                    ELSE 'false' END, known.mark, coalesce(keys, same), same))
            INTO place USING e.data, e.mark;
         IF what = 'renewed' THEN
@@ -667,7 +716,7 @@ BEGIN
                 EXECUTE format('SELECT true FROM %s t, %s k WHERE t.weir_xact = k.weir_xact LIMIT 1', target, kept) INTO unsure USING e.data;
                 IF unsure THEN
                     RAISE EXCEPTION 'weir.bill_escaped: % has no key, and a renewed row has changed since, so it can''t be found', target USING ERRCODE = 'no_data_found',
-                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''0'' if they are billed, or else to DEFAULT. Then try again.';
+                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''2'' if they are billed, or else to DEFAULT. Then try again.';
                 END IF;
             END IF;
             EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
@@ -681,18 +730,19 @@ BEGIN
             -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
             UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
             billed := billed + (latest IS NOT NULL)::int;
-            CONTINUE WHEN e.mark > '0' AND pg_visible_in_snapshot(e.mark, weir.counted(view))
+            CONTINUE WHEN e.mark > '0' AND e.was IS NOT NULL AND pg_visible_in_snapshot(e.mark, weir.counted(view))
                       AND (latest IS NULL OR jsonb_typeof(latest) = 'string' OR EXISTS (SELECT FROM unnest(reads) c WHERE latest -> c::text IS DISTINCT FROM e.was -> c::text));
-        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '0') THEN
+        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '2') THEN
             EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
             billed := billed + 1;
         ELSIF place.id IS NULL AND what <> 'changed' THEN
             BEGIN
                 EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM %s k', target, array_to_string(fields || others, ', '),
-                               fields || repeat(', ''0''', coalesce(cardinality(others), 0)), kept) USING e.data;
+                               array_to_string(fields || ARRAY(SELECT format('least(coalesce(%s, ''0''), ''2'')', unnest(others))), ', '), kept) USING e.data;
                 billed := billed + 1;
-            EXCEPTION WHEN unique_violation THEN
-                taken := taken + 1;
+            EXCEPTION WHEN integrity_constraint_violation THEN
+                barred := barred + 1;
+                reason := SQLERRM;
                 CONTINUE;
             END;
         ELSIF place.id IS NULL THEN
@@ -705,9 +755,10 @@ BEGIN
         DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.id = e.id;
     END LOOP;
     PERFORM set_config('weir.moving', moving, true);
-    IF taken > 0 THEN
-        RAISE WARNING 'weir.bill_escaped: rows whose key is taken stay in weir.escaped_rows, % in all', taken
-            USING HINT = 'Give them another key in its column data, or delete the row that has the key once it is counted. Then call weir.bill_escaped again.';
+    IF barred > 0 THEN
+        RAISE WARNING 'weir.bill_escaped: rows that a constraint refuses stay in weir.escaped_rows, % in all: %', barred, reason
+            USING HINT = format('Correct them in its column data, and call weir.bill_escaped again. Or %s, and delete them from weir.escaped_rows.',
+                                CASE WHEN starts_with(view, 'source_') THEN 'record their usage in weir.usage' ELSE 'enqueue their items yourself' END);
     END IF;
     IF gone > 0 THEN
         RAISE WARNING 'weir.bill_escaped: changed rows that were deleted since stay in weir.escaped_rows, % in all', gone

@@ -10,10 +10,11 @@ import (
 func TestNoRowEscapes(t *testing.T) {
 	bill := func(what string) string { return `SELECT weir.bill_escaped('subscription_orders', '` + what + `')` }
 	for name, tt := range map[string]struct{ does, says, fix, ids string }{
-		"copied":    {`INSERT INTO orders (account, labels, weir_orders) SELECT account, 1, weir_orders FROM orders WHERE id = 2`, "1 copied", bill("copied"), "4"},
-		"deleted":   {order + `DELETE FROM orders WHERE id = 4`, "1 deleted", bill("deleted"), "4"},
-		"completed": {`UPDATE orders SET labels = 9 WHERE id = 2`, "1 changed", bill("changed"), "2"},
-		"held":      {`DELETE FROM orders WHERE id = 3`, "1 deleted", `UPDATE weir.escaped_rows SET data = data || '{"account": "a"}';` + bill("deleted"), "3"},
+		"copied":      {`INSERT INTO orders (account, labels, weir_orders) SELECT account, 1, weir_orders FROM orders WHERE id = 2`, "1 copied", bill("copied"), "4"},
+		"deleted":     {order + `DELETE FROM orders WHERE id = 4`, "1 deleted", bill("deleted"), "4"},
+		"completed":   {`UPDATE orders SET labels = 9 WHERE id = 2`, "1 changed", bill("changed"), "2"},
+		"held":        {`DELETE FROM orders WHERE id = 3`, "1 deleted", `UPDATE weir.escaped_rows SET data = data || '{"account": "a"}';` + bill("deleted"), "3"},
+		"never final": {`INSERT INTO orders (account, labels, weir_orders) VALUES ('a', 1, '1')`, "no condition makes them final", `UPDATE orders SET weir_orders = DEFAULT WHERE id = 4`, "4"},
 		"replaced": {`ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING ALL);` + order, "was replaced",
 			`INSERT INTO orders SELECT * FROM old WHERE id = 3;` + mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders')`), "4"},
 	} {
@@ -55,6 +56,20 @@ func TestFinalRows(t *testing.T) {
 	w.exec(w.documented("Ending a subscription")[0])
 	if n := w.text(`SELECT count(*) FROM pg_trigger WHERE tgrelid = 'orders'::regclass`); n != "0" {
 		t.Errorf("%s triggers are left", n)
+	}
+}
+
+// A waiting row that stays in a replaced table is reported once, also if a held row makes the next pass look again.
+func TestWaitingRowLeaves(t *testing.T) {
+	w := subscribed(t)
+	w.exec(`SELECT weir.guard('subscription_orders', final => 'labels > 0')`)
+	w.exec(`INSERT INTO orders (account, labels) VALUES ('a', 0), ('', 1)`) // 2 waits, and 3 is held
+	w.yields("")
+	w.exec(`ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING ALL); INSERT INTO orders SELECT * FROM old WHERE id = 3;` +
+		mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders');`) + order)
+	w.yields("4")
+	if got := w.status().Problem; !strings.Contains(got, "(1 lost)") {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -25,9 +25,10 @@ END
 `
 
 // backfill returns the step that has the final rows count that are older than the attachment, and not older than since.
-// A row that it has marked is no longer such a row, so the step can be repeated.
+// A row that it has marked is no longer such a row, so the step can be repeated. Rows with the mark 1 aren't final,
+// and those with 2 are billed.
 func backfill(t table, source, at, final string, since time.Time) string {
-	earlier := fmt.Sprintf("weir_xact <> '1' AND pg_visible_in_snapshot(weir_xact, (SELECT c.since FROM weir.cursors c WHERE c.source = %s))\n"+
+	earlier := fmt.Sprintf("weir_xact NOT IN ('1', '2') AND pg_visible_in_snapshot(weir_xact, (SELECT c.since FROM weir.cursors c WHERE c.source = %s))\n"+
 		"           AND (%s) >= %s AND (%s)", quoted(source), at, quoted(since.UTC().Format(time.RFC3339Nano)), final)
 	body := fmt.Sprintf(backfillSQL, t.name, earlier, quoted(t.name))
 	tag := "$weir$"

@@ -79,6 +79,7 @@ func TestNoRowEscapes(t *testing.T) {
 		"truncated":          {partitioned, "", five + `TRUNCATE calls`, "10", "1 deleted", bill("deleted"), "15"},
 		"completed":          {plain, `INSERT INTO calls (value) VALUES (0)`, `UPDATE calls SET value = 900 WHERE value = 0`, "10", "1 changed", bill("changed"), "910"},
 		"unmarked":           {plain, "", `ALTER TABLE calls ALTER weir_xact SET DEFAULT '0';` + five, "10", "1 copied", `ALTER TABLE calls ALTER weir_xact SET DEFAULT pg_current_xact_id();` + bill("copied"), "15"},
+		"never final":        {plain, "", `INSERT INTO calls (value, weir_xact) VALUES (5, '1')`, "10", "no condition makes them final", `UPDATE calls SET weir_xact = DEFAULT WHERE weir_xact = '1'`, "15"},
 		"triggers disabled":  {plain, "", `ALTER TABLE calls DISABLE TRIGGER USER`, "10", "lacks weir's triggers", `SELECT weir.guard('source_calls')`, "10"},
 		"detached early":     {partitioned, "", five + `ALTER TABLE calls DETACH PARTITION calls_null`, "10", "has left the view", `INSERT INTO calls SELECT id, tenant_key, value, at, done, 'a', weir_xact FROM calls_null WHERE value = 5`, "15"},
 		"loaded apart":       {partitioned, load + `INSERT INTO calls (value) VALUES (0)`, `ALTER TABLE calls ATTACH PARTITION calls_b FOR VALUES IN ('b')`, "10", "came with rows", `UPDATE calls_b SET weir_xact = DEFAULT; SELECT weir.guard('source_calls')`, "15"},
@@ -235,6 +236,20 @@ func TestOwnerAddsPartitions(t *testing.T) {
 	a.exec(`SELECT weir.guard('source_calls')`)
 	a.shows("5", "")
 	a.unwatched("")
+}
+
+// A lock on the table doesn't hold up the question of what escapes.
+func TestLockedTable(t *testing.T) {
+	a := attached(t, plain, Options{})
+	tx, err := a.db.Pool().Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(t.Context()) //nolint:errcheck // it only holds the lock
+	if _, err := tx.Exec(t.Context(), `LOCK calls`); err != nil {
+		t.Fatal(err)
+	}
+	a.exec(`SET LOCAL statement_timeout = '1min'; SELECT weir.view_problem('source_calls')`)
 }
 
 // unwatched checks what weir says of the writes that it can't see.

@@ -31,6 +31,9 @@ func TestLostRows(t *testing.T) {
 		"never seen":          {"", add + `DROP TABLE calls_b`, "10", "(1 lost)"},
 		"without a trigger":   {"", add + `TRUNCATE calls_b`, "10", "(1 lost)"},
 		"completed":           {"done", `INSERT INTO calls (value, note) VALUES (5, 'a'); COMMIT; UPDATE calls SET done = true; DROP TABLE calls_a`, "10", "(1 lost)"},
+		"detached, waiting":   {"done", `INSERT INTO calls (value, note) VALUES (5, 'a'), (5, NULL); ALTER TABLE calls DETACH PARTITION calls_a;` + other, "11", "(1 lost)"},
+		"detached, guarded":   {"done", `INSERT INTO calls (value, note) VALUES (5, 'a'); ALTER TABLE calls DETACH PARTITION calls_a; SELECT weir.guard('source_calls')`, "10", "(1 lost)"},
+		"none waiting":        {"done", `INSERT INTO calls (value) VALUES (5); ALTER TABLE calls DETACH PARTITION calls_a;` + other, "11", ""},
 		"never completed":     {"done", `INSERT INTO calls (value, note) VALUES (5, 'a'); DROP TABLE calls_a`, "10", ""},
 		"whole table": {"", late + `SELECT weir.drop_view('source_calls'); ALTER TABLE calls RENAME TO old; CREATE TABLE calls (LIKE old INCLUDING ALL); DROP TABLE old;
 			SELECT weir.restore_view('source_calls'); SELECT weir.guard('source_calls')`, "10", "(2 lost)"},
@@ -54,24 +57,65 @@ func TestLostRows(t *testing.T) {
 // A counted row that a transaction deletes and inserts again stops the cursor, until the statement that weir prints is run.
 func TestMovedWithoutMarks(t *testing.T) {
 	const again = `INSERT INTO calls (id, value, note) VALUES (1, 10, 'a'), (2, 5, 'a');`
+	const keyed = calls + `, PRIMARY KEY (id)) PARTITION BY RANGE (id); CREATE TABLE calls_low PARTITION OF calls FOR VALUES FROM (0) TO (2);
+		CREATE TABLE calls_high PARTITION OF calls DEFAULT`
 	for name, tt := range map[string]struct{ does, mark, then string }{
-		"deleted first":  {`SET LOCAL TimeZone = 'Asia/Tokyo'; DELETE FROM calls;` + again, "'0'", "15"},
-		"inserted first": {again + `DELETE FROM calls_null`, "'0'", "15"},
-		"one statement":  {`WITH d AS (DELETE FROM calls_null RETURNING *) INSERT INTO calls_a (id, value, note) SELECT id, value, 'a' FROM d`, "'0'", "10"},
+		"deleted first":  {`SET LOCAL TimeZone = 'Asia/Tokyo'; DELETE FROM calls;` + again, "'2'", "15"},
+		"inserted first": {`INSERT INTO calls (id, value) VALUES (2, 5); DELETE FROM calls_low; INSERT INTO calls (id, value) VALUES (1, 10)`, "'2'", "15"},
+		"one statement":  {`WITH d AS (DELETE FROM calls RETURNING *) INSERT INTO calls_low (id, value, note) SELECT id, value, 'a' FROM d`, "'2'", "10"},
 		"new usage":      {`DELETE FROM calls;` + again, "DEFAULT", "25"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := attached(t, partitioned, Options{})
+			a := attached(t, keyed, Options{})
 			a.exec(`INSERT INTO calls (value) VALUES (10)`)
 			a.shows("10", "")
 			a.exec(tt.does)
 			a.shows("10", "deleted and inserted again")
 			_, fix, _ := strings.Cut(text(t, a.db, `SELECT problem FROM weir.view_problem('source_calls')`), ", run ")
-			a.exec(strings.Replace(fix, "'0'", tt.mark, 1))
+			a.exec(strings.Replace(fix, "'2'", tt.mark, 1))
 			a.shows(tt.then, "")
-			a.exec(`DELETE FROM calls; INSERT INTO calls (value, at) VALUES (10, '2026-03-11Z'), (-10, '2026-03-11Z')`)
+			a.attach(always)
+			a.shows(tt.then, "")
+			a.exec(`DELETE FROM calls; INSERT INTO calls (id, value, at) VALUES (1, 10, '2026-03-11Z'), (2, -10, '2026-03-11Z')`)
 			a.shows(tt.then, "")
 		})
+	}
+}
+
+// An application that keeps its last rows inserts one with the values of the one that it deletes. That is new usage.
+func TestLastRowsKept(t *testing.T) {
+	for table, hashes := range map[string]string{plain: "1", partitioned: "0"} {
+		a := attached(t, table, Options{})
+		a.exec(`INSERT INTO calls (value) VALUES (10)`)
+		a.shows("10", "")
+		a.exec(`INSERT INTO calls (value) VALUES (10); DELETE FROM calls WHERE id = 1`)
+		if n := text(t, a.db, `SELECT count(removed)::text FROM weir.tallies`); n != hashes {
+			t.Errorf("want %s tallies with hashes, got %s", hashes, n)
+		}
+		a.shows("20", "")
+	}
+}
+
+// Waiting rows that stay in a replaced table are reported, and those that were copied count when they are final.
+func TestReplacedTableWithWaitingRows(t *testing.T) {
+	a := attached(t, plain, Options{Final: "done"})
+	a.exec(`INSERT INTO calls (value) VALUES (0), (0), (0)`)
+	a.exec(replace + `ALTER TABLE calls ADD more int; INSERT INTO calls SELECT * FROM calls_old WHERE id < 3; INSERT INTO calls (id, value) VALUES (4, 0)`)
+	a.attach(Options{})
+	a.exec(`UPDATE calls SET value = 5, done = true`)
+	a.shows("15", "(1 lost)")
+	a.exec(`INSERT INTO calls SELECT * FROM calls_old WHERE id = 3; UPDATE calls SET value = 5, done = true;` + dismiss)
+	a.shows("20", "")
+}
+
+// A deleted row that a constraint keeps out stays reported, and the others are billed.
+func TestRefusedByAConstraint(t *testing.T) {
+	for _, when := range []string{"IMMEDIATE", "DEFERRED"} {
+		a := attached(t, plain+`; CREATE TABLE notes (note text PRIMARY KEY); INSERT INTO notes VALUES ('a'), ('b');
+			ALTER TABLE calls ADD FOREIGN KEY (note) REFERENCES notes ON DELETE CASCADE INITIALLY `+when, Options{})
+		a.exec(`INSERT INTO calls (value, note) VALUES (1, 'a'), (2, 'b'); DELETE FROM notes; INSERT INTO notes VALUES ('b')`)
+		a.exec(`SELECT weir.bill_escaped('source_calls', 'deleted')`)
+		a.shows("2", "(1 deleted)")
 	}
 }
 

@@ -3,9 +3,13 @@ package attach
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
+
+// always has all rows from before the attachment count.
+var always = Options{Since: time.Unix(0, 0)}
 
 // upsert writes the row with the id 1 as an ORM does that sets every column.
 func upsert(value string) string {
@@ -44,10 +48,39 @@ func TestRebuiltTable(t *testing.T) {
 			INSERT INTO calls (value, at) SELECT value, at FROM calls_old; INSERT INTO calls (value, at) VALUES (5, now());` + old)
 		a.refuses(`CREATE OR REPLACE VIEW weir.source_calls AS SELECT tenant_key, 'calls' AS meter, value::numeric, at, '{}'::jsonb AS dimensions,
 			NULL::text AS key, weir_xact AS xact FROM calls; SELECT weir.guard('source_calls')`, "may be copies")
-		a.exec(`UPDATE calls SET weir_xact = '0' WHERE value = 10; UPDATE calls SET at = '2026-03-10Z', weir_xact = '0' WHERE value = 5`)
-		a.attach(Options{})
+		a.exec(`UPDATE calls SET weir_xact = '2' WHERE value = 10; UPDATE calls SET at = '2026-03-10Z', weir_xact = '2' WHERE value = 5`)
+		a.attach(always)
 		a.exec(`UPDATE calls SET weir_xact = DEFAULT WHERE value = 5`)
 		a.shows("15", "")
+	}
+}
+
+// A billed row that was moved without its mark isn't taken for one from before the attachment. Its changes are reported.
+func TestSinceAfterAMove(t *testing.T) {
+	a := attached(t, plain, Options{})
+	a.exec(`INSERT INTO calls (value) VALUES (10)`)
+	a.shows("10", "")
+	a.exec(`SET LOCAL weir.moving = on; DELETE FROM calls; INSERT INTO calls (value) VALUES (10)`)
+	a.exec(`SELECT weir.bill_escaped('source_calls', 'renewed')`)
+	a.attach(always)
+	a.shows("10", "")
+	a.exec(`UPDATE calls SET value = 11`)
+	a.shows("10", "(1 changed)")
+}
+
+// A view that reads the whole row reads every column, but not the mark of another view.
+func TestWholeRow(t *testing.T) {
+	const price = `; ALTER TABLE calls DROP done, ADD weir_s xid8; CREATE FUNCTION price(calls) RETURNS int IMMUTABLE RETURN $1.value`
+	for value, table := range map[string]string{"public.price(calls)": plain, "(to_jsonb(calls) ->> 'value')::int": partitioned} {
+		a := attached(t, table+price, Options{Mapping: map[string]string{"value": value}})
+		a.exec(`INSERT INTO calls (value) VALUES (0)`)
+		a.shows("0", "")
+		a.exec(`UPDATE calls SET weir_s = '7'`)
+		a.shows("0", "")
+		a.exec(`UPDATE calls SET value = 900`)
+		a.shows("0", "(1 changed)")
+		a.exec(`SELECT weir.bill_escaped('source_calls', 'changed')`)
+		a.shows("900", "")
 	}
 }
 
@@ -61,10 +94,11 @@ func TestTwoViews(t *testing.T) {
 	a.shows("5", "")
 	a.exec(`INSERT INTO calls (value) VALUES (7); DELETE FROM calls`)
 	a.exec(`SELECT weir.bill_escaped('subscription_s', 'deleted')`)
+	a.attach(always)
 	a.shows("5", "(1 deleted)")
 	a.exec(`SELECT weir.bill_escaped('source_calls', 'deleted')`)
 	a.shows("12", "")
-	if got := text(t, a.db, `SELECT count(*)::text FROM calls WHERE weir_s > '1'`); got != "2" {
+	if got := text(t, a.db, `SELECT count(*)::text FROM calls WHERE weir_s > '2'`); got != "2" {
 		t.Errorf("%s rows wait for the subscription", got)
 	}
 }

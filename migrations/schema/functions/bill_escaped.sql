@@ -20,7 +20,8 @@ DECLARE
     latest jsonb;
     unsure boolean;
     billed bigint := 0;
-    taken  bigint := 0;
+    barred bigint := 0;
+    reason text;
     gone   bigint := 0;
     moving text := coalesce(current_setting('weir.moving', true), '');
     marks  name[] := ARRAY(SELECT mark FROM weir.views);
@@ -38,6 +39,7 @@ BEGIN
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
     UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
     PERFORM set_config('weir.moving', 'billing', true);
+    SET CONSTRAINTS ALL IMMEDIATE; -- a deferred one would refuse the commit, and so all rows
     FOR e IN SELECT * FROM weir.escaped_rows r
               WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what
                 AND (r.certain OR r.what = 'renewed' OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
@@ -67,7 +69,7 @@ BEGIN
         EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id, t.%3$I AS mark FROM %1$s t, %2$s k WHERE %4$s LIMIT 1', target, kept, known.mark,
                        format(CASE WHEN what = 'renewed' THEN 't.%1$I = k.%1$I AND %2$s'
                                    WHEN what <> 'deleted' THEN 't.%1$I = $2 AND %2$s'
-                                   WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''0'') AND %2$s AND %3$s'
+                                   WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''2'') AND %2$s AND %3$s'
                                    ELSE 'false' END, known.mark, coalesce(keys, same), same))
            INTO place USING e.data, e.mark;
         IF what = 'renewed' THEN
@@ -75,7 +77,7 @@ BEGIN
                 EXECUTE format('SELECT true FROM %s t, %s k WHERE t.weir_xact = k.weir_xact LIMIT 1', target, kept) INTO unsure USING e.data;
                 IF unsure THEN
                     RAISE EXCEPTION 'weir.bill_escaped: % has no key, and a renewed row has changed since, so it can''t be found', target USING ERRCODE = 'no_data_found',
-                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''0'' if they are billed, or else to DEFAULT. Then try again.';
+                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''2'' if they are billed, or else to DEFAULT. Then try again.';
                 END IF;
             END IF;
             EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
@@ -89,18 +91,19 @@ BEGIN
             -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
             UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
             billed := billed + (latest IS NOT NULL)::int;
-            CONTINUE WHEN e.mark > '0' AND pg_visible_in_snapshot(e.mark, weir.counted(view))
+            CONTINUE WHEN e.mark > '0' AND e.was IS NOT NULL AND pg_visible_in_snapshot(e.mark, weir.counted(view))
                       AND (latest IS NULL OR jsonb_typeof(latest) = 'string' OR EXISTS (SELECT FROM unnest(reads) c WHERE latest -> c::text IS DISTINCT FROM e.was -> c::text));
-        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '0') THEN
+        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '2') THEN
             EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
             billed := billed + 1;
         ELSIF place.id IS NULL AND what <> 'changed' THEN
             BEGIN
                 EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM %s k', target, array_to_string(fields || others, ', '),
-                               fields || repeat(', ''0''', coalesce(cardinality(others), 0)), kept) USING e.data;
+                               array_to_string(fields || ARRAY(SELECT format('least(coalesce(%s, ''0''), ''2'')', unnest(others))), ', '), kept) USING e.data;
                 billed := billed + 1;
-            EXCEPTION WHEN unique_violation THEN
-                taken := taken + 1;
+            EXCEPTION WHEN integrity_constraint_violation THEN
+                barred := barred + 1;
+                reason := SQLERRM;
                 CONTINUE;
             END;
         ELSIF place.id IS NULL THEN
@@ -113,9 +116,10 @@ BEGIN
         DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.id = e.id;
     END LOOP;
     PERFORM set_config('weir.moving', moving, true);
-    IF taken > 0 THEN
-        RAISE WARNING 'weir.bill_escaped: rows whose key is taken stay in weir.escaped_rows, % in all', taken
-            USING HINT = 'Give them another key in its column data, or delete the row that has the key once it is counted. Then call weir.bill_escaped again.';
+    IF barred > 0 THEN
+        RAISE WARNING 'weir.bill_escaped: rows that a constraint refuses stay in weir.escaped_rows, % in all: %', barred, reason
+            USING HINT = format('Correct them in its column data, and call weir.bill_escaped again. Or %s, and delete them from weir.escaped_rows.',
+                                CASE WHEN starts_with(view, 'source_') THEN 'record their usage in weir.usage' ELSE 'enqueue their items yourself' END);
     END IF;
     IF gone > 0 THEN
         RAISE WARNING 'weir.bill_escaped: changed rows that were deleted since stay in weir.escaped_rows, % in all', gone

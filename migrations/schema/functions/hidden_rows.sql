@@ -19,7 +19,7 @@ DECLARE
     movers xid8[];
     again  text;
     shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
-    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''0'' in %s, '
+    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''2'', unless it is ''1'', in %s, '
                             'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
 BEGIN
     SELECT array_agg(id), array_agg(id) FILTER (WHERE id <> ALL (known.tables)), min(secured) INTO behind, joined, other FROM weir.tables_behind(view, known.mark);
@@ -86,11 +86,12 @@ BEGIN
                        AND EXISTS (SELECT FROM weir.tallies i WHERE i.view = r.view AND i.mark = r.mark AND i.rows > 0));
     IF movers <> '{}' THEN
         FOR other IN SELECT id FROM weir.tables_behind(view, known.mark) WHERE top AND has_table_privilege(id, 'SELECT') AND NOT row_security_active(id) LOOP
-            again := format('(weir_xact, %s) IN (SELECT mark, unnest(removed) FROM weir.tallies WHERE view = %L AND rows = 0)', weir.digest(view, other), view);
+            again := '(weir_xact, ' || weir.digest(view, other, true) || format(') IN (SELECT mark, unnest(removed) FROM weir.tallies WHERE view = %L AND rows = 0)', view);
+            CONTINUE WHEN again IS NULL;
             EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
             IF hidden THEN
-                RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''0''), '
-                              'run UPDATE %s SET weir_xact = ''0'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
+                RETURN format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''2''), '
+                              'run UPDATE %s SET weir_xact = ''2'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
                               (SELECT min(m) FROM unnest(movers) m), (SELECT max(m) FROM unnest(movers) m), again);
             END IF;
         END LOOP;

@@ -14,10 +14,16 @@ WITH RECURSIVE reads (id, number, through) AS (
       FROM reads r
       JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
       JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+), whole (id) AS (
+    SELECT r.id
+      FROM (SELECT DISTINCT id, through FROM reads) r
+     WHERE (SELECT ev_action::text FROM pg_rewrite WHERE ev_class = r.through AND rulename = '_RETURN')
+           LIKE format('%%:varattno 0 :vartype %s %%', (SELECT reltype FROM pg_class WHERE oid = r.id))
 ), marked (id, columns) AS (
-    SELECT r.id, array_agg(a.attname ORDER BY a.attname)
+    SELECT r.id, array_agg(DISTINCT a.attname ORDER BY a.attname)
       FROM reads r
-      JOIN pg_attribute a ON a.attrelid = r.id AND a.attnum = r.number
+      JOIN pg_attribute a ON a.attrelid = r.id AND (a.attnum = r.number
+           OR r.id IN (TABLE whole) AND a.attnum > 0 AND NOT a.attisdropped AND NOT (a.atttypid = 'xid8'::regtype AND starts_with(a.attname, 'weir_')))
      GROUP BY r.id
     HAVING bool_or(a.attname = mark)
      UNION

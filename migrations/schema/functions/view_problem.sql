@@ -17,6 +17,7 @@ DECLARE
                        FROM pg_subscription_rel WHERE srrelid = ANY (known.tables) OR srrelid IN (SELECT pg_partition_root(unnest(known.tables))) LIMIT 1);
     bare    record; -- a table without triggers
     stuck   text;
+    timeout text := current_setting('lock_timeout');
 BEGIN
     SELECT b.name, b.top, b.secured, pg_stat_get_tuples_updated(b.id) + pg_stat_get_tuples_deleted(b.id) > 0 AS written
       INTO bare
@@ -25,10 +26,12 @@ BEGIN
      WHERE g.n IS DISTINCT FROM 2
      ORDER BY b.top DESC, written DESC, b.name
      LIMIT 1;
-    BEGIN
-        EXECUTE (SELECT coalesce(string_agg(format('(SELECT %L FROM %s WHERE %I = ''1'' AND (%s) LIMIT 1)', name, id, known.mark, weir.final_of(view)), ' UNION ALL '), 'SELECT NULL')
-                   FROM weir.tables_behind(view, known.mark) WHERE top AND known.final IS NOT NULL) INTO stuck;
-    EXCEPTION WHEN insufficient_privilege THEN
+    BEGIN -- a health check doesn't wait for the application's migration
+        PERFORM set_config('lock_timeout', '100ms', true);
+        EXECUTE (SELECT coalesce(string_agg(format('(SELECT %L FROM %s WHERE %I = ''1'' AND (%s) LIMIT 1)', name, id, known.mark, coalesce(weir.final_of(view), 'true')), ' UNION ALL '), 'SELECT NULL')
+                   FROM weir.tables_behind(view, known.mark) WHERE top AND known.guarded) INTO stuck;
+        PERFORM set_config('lock_timeout', timeout, true);
+    EXCEPTION WHEN insufficient_privilege OR lock_not_available THEN
         NULL;
     END;
     problem := coalesce(
@@ -41,7 +44,8 @@ BEGIN
                     AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
                                               ELSE pg_visible_in_snapshot(mark, counted) END)
                   GROUP BY what) e),
-        stuck || ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix,
+        stuck || CASE WHEN known.final IS NOT NULL THEN ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix
+                      ELSE format(' has rows whose %I is 1, but no condition makes them final: set it to DEFAULT to bill them, or else to ''0''', known.mark) END,
         CASE WHEN NOT known.guarded THEN ''
              WHEN replica IS NOT NULL THEN replica
              WHEN known.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
