@@ -40,6 +40,7 @@ func lateStart(t *testing.T, keep string) *subscribed {
 }
 
 func TestLateEdgeSplitsWindows(t *testing.T) {
+	pgtest.Long(t)
 	s := lateStart(t, "168h")
 	s.has("9 6", `SELECT string_agg(trim_scale(total)::text, ' ' ORDER BY from_at) FROM weir.usage_hourly WHERE meter = 'tokens'`)
 	s.invoiced("c[{13} {6}]")

@@ -139,6 +139,7 @@ func (s *subscribed) invoiced(want string) {
 const recently = hoursBack - 10*time.Minute
 
 func TestPeriodsAreLearnt(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		mode, change string
 		edges, lines string
@@ -183,6 +184,7 @@ func TestEdgesFollowTheCustomer(t *testing.T) {
 }
 
 func TestLevelsAreRepeated(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "c", "classic", "disk")
 	gone := s.subscribe(0, "gone", "classic", "disk")
@@ -207,6 +209,7 @@ func TestLevelsAreRepeated(t *testing.T) {
 
 // A level is billed once in each period: also in one that no relay saw, and not again for a new price.
 func TestLevelsAreRepeatedOncePerPeriod(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero)
 	s.use(time.Hour, "c", "disk", 50)

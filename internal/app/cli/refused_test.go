@@ -13,6 +13,7 @@ import (
 
 // A gauge shows an outcome that the database refuses, and weir doctor names the item and the constraint.
 func TestDoctorNamesARefusedOutcome(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
 	s.sql(`ALTER TABLE weir.deliveries ADD CONSTRAINT mine CHECK (id <> 2 OR state <> 'accepted')`)

@@ -40,6 +40,7 @@ func (s *site) exports(lines ...string) {
 }
 
 func TestRelayRemovesOldRows(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	s := aged(t)
 	s.run("retention", "--json").wants(exitOK, `"due": 1`, `"unconfirmed": 1`)

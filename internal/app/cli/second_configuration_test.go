@@ -101,6 +101,7 @@ func TestLaneKeepsItsDestination(t *testing.T) {
 
 // An operator moves a lane in one explicit step. Then the old destination is the one that gets nothing.
 func TestAdoptMovesALane(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	from, to := newAccount(t), newAccount(t)
 	v := from.volume(t)

@@ -32,6 +32,7 @@ func ownServer(t *testing.T, settings map[string]string) (address *url.URL, exec
 
 // A change of the server's configuration that would stop weir is found before the reload or restart that applies it.
 func TestDoctorFindsPendingSettings(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	address, exec := ownServer(t, nil)
 	c := newCLI(t, "WEIR_DATABASE_URL="+address.String())
@@ -113,6 +114,7 @@ SELECT 'Zoë', n::text, 'test', '1', '{"customer": "cus_1", "meter": "m", "value
 
 // What follows an unquoted password may be the rest of it, so no output shows it.
 func TestRestOfAPasswordIsHidden(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	address, exec := ownServer(t, nil)
 	exec(`CREATE ROLE plain LOGIN PASSWORD 'a'`)

@@ -78,6 +78,7 @@ func TestStatusOfNothing(t *testing.T) {
 
 // A schema of another version is told, and a publication that somebody dropped is made anew by the command that is named.
 func TestSchemaIsNotThisPrograms(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	c.env = append(c.env, "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_HTTP_LISTEN=off")

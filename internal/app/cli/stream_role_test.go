@@ -21,6 +21,7 @@ import (
 // The log is read by a role that has REPLICATION and nothing else, and the tables are written by one that
 // hasn't. The lines of pg_hba.conf are those of docs/roles.md.
 func TestStreamRole(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	documented := documentedRules(t, repository+"/docs/roles.md")
 	cluster := pgtest.Cluster(t, postgres.Options{})

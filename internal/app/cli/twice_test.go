@@ -4,11 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
 // No way to close an item that may have arrived takes it for unbilled, even if its attempts were taken back.
 func TestClosingWhatMayBeBilled(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	tried := func(ref string) string {

@@ -19,6 +19,7 @@ func confirmUsage(c *cli, args ...string) *result {
 
 // After a wrong maximum is corrected, Stripe bills a true higher one. Held usage fails weir doctor until it is written off.
 func TestUsageIsCorrectedAndWrittenOff(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "seats"}}})

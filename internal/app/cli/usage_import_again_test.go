@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // lines imports a file whose lines have the given columns, and the same tenant, meter and time.
@@ -164,6 +166,7 @@ func TestUsageBackfillOfRemovedEvents(t *testing.T) {
 }
 
 func TestUsageImportOfChangedIDs(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.lines("f.csv", "value,event_id", "1,01 2,02").wants(exitOK, "2 recorded")

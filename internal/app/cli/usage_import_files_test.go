@@ -235,6 +235,7 @@ func TestUsageImportOfRepeatedIDs(t *testing.T) {
 }
 
 func TestUsageBackfill(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	forget := func() {

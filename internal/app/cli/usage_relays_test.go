@@ -15,6 +15,7 @@ import (
 // A relay with a key of the other mode changes nothing about what the first one bills, and both say so. A person
 // changes the mode.
 func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})

@@ -133,6 +133,7 @@ func TestUsageAdopt(t *testing.T) {
 
 // doctor says what keeps usage from being billed.
 func TestDoctorKnowsUsage(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})

@@ -31,6 +31,7 @@ func basicAuth(name, token string) string {
 }
 
 func TestStrangersSeeNothing(t *testing.T) {
+	pgtest.Long(t)
 	s := newSite(t)
 	for _, page := range append([]route{{pattern: "/events"}, {pattern: "/nothing"}}, routes...) {
 		path := regexp.MustCompile(`{\w+}`).ReplaceAllString(strings.TrimSuffix(page.pattern, "{$}"), "1")

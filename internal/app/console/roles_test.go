@@ -5,11 +5,13 @@ import (
 	"net/url"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // The database roles of the relay and of an operator can serve every page, and act. A reader's can only look.
 func TestDatabaseRoles(t *testing.T) {
+	pgtest.Long(t)
 	s := newStripeSite(t)
 	name := s.db.Name() + "_"
 	roles, err := migrations.Grant(t.Context(), s.db.Pool(), migrations.Roles{Producer: name + "p", Relay: name + "r", Operator: name + "o", Reader: name + "l", Consumer: name + "c"})

@@ -74,6 +74,7 @@ func (p *plant) press(path, button string) {
 }
 
 func TestUsageAddsUpToTheDigit(t *testing.T) {
+	pgtest.Long(t)
 	p := newPlant(t)
 	p.get("/usage").has("no meter is configured")
 	p.get("/reconcile").has("No hour was compared")

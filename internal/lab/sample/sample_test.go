@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -47,6 +48,7 @@ func read(t *testing.T, now time.Time) []record {
 }
 
 func TestRecords(t *testing.T) {
+	pgtest.Long(t)
 	now := time.Date(2031, time.March, 1, 12, 34, 56, 789, time.FixedZone("", 3600))
 	records := read(t, now)
 
@@ -110,6 +112,7 @@ func TestRecords(t *testing.T) {
 
 // A correction takes back a record that came before it.
 func TestCorrections(t *testing.T) {
+	pgtest.Long(t)
 	sent := map[string]record{}
 	for _, r := range read(t, time.Now()) {
 		sent[r.SubjectRef] = r
@@ -124,6 +127,7 @@ func TestCorrections(t *testing.T) {
 }
 
 func TestUsageMovesTime(t *testing.T) {
+	pgtest.Long(t)
 	a, b := time.Now(), time.Now().AddDate(1, 0, 0)
 	early, late := read(t, a), read(t, b)
 	for i := range early {
