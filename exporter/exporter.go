@@ -44,6 +44,23 @@ type Keyed interface {
 	Key(item *machine.Item) string
 }
 
+// Ordered is an Exporter that keeps order within a batch. In a lane with an order, its batches may have an item and,
+// somewhere after it, the one that follows it (machine.Item.Follows). The second must arrive after the first, and never
+// without it. If it isn't sent for that reason, its outcome is Behind().
+//
+// Other exporters, and Keyed ones, get an item only after the one that it follows was accepted.
+type Ordered interface {
+	Exporter
+	// KeepsOrder gets the lane's exporter, and reports whether that is the receiver itself. So a type that embeds an
+	// Ordered exporter, and has a Deliver of its own, doesn't inherit the promise.
+	KeepsOrder(lane Exporter) bool
+}
+
+// Behind returns the outcome of an item that wasn't sent because the one that it follows wasn't accepted.
+func Behind() Outcome {
+	return Outcome{Kind: Retry, Health: NotCalled, Cost: machine.Unsent, Code: "handed_back", Detail: "the item before it wasn't accepted"}
+}
+
 // Scoped is an Exporter that can't send every item of its lane: its credentials are for one mode, or its mapping knows
 // some versions. The relay leaves the others to relays on the same database that can send them.
 type Scoped interface {

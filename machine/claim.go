@@ -25,6 +25,8 @@ type Claimer struct {
 	// Bytes is how many bytes of payloads the claimer has room for; 0 is no limit. The first item always has its
 	// payload. Those that don't fit come without it, with Item.Unread set.
 	Bytes int
+	// Runs lets a claim take the items behind the first of a line too. They come after all first items in the result.
+	Runs Runs
 }
 
 // The claim, T1: two ways to find items, by id or by a scan, and one way to take them.
@@ -60,7 +62,7 @@ UPDATE weir.deliveries d
        lease_owner = $2,
        lease_expires_at = clock_timestamp() + $3 * interval '1 second',
        lease_token = d.lease_token + $5
-  FROM due
+  FROM %s
   JOIN weir.outbox o ON o.id = due.id
  WHERE d.id = due.id
    AND (d.state = 'pending' AND d.next_attempt_at <= clock_timestamp()
@@ -80,14 +82,14 @@ RETURNING d.id, d.lease_token, d.attempts,
 // claimSQL has the claim statements of each ordering policy.
 var claimSQL = ofOrders(func(o Order) pair {
 	return pair{
-		dueByID(o, atHome("$6"), "$9") + claimLock + claimTake,
-		dueByScan(o, atHome("$6"), "$9", "$10") + claimLock + claimTake,
+		dueByID(o, atHome("$6"), "$9") + claimLock + o.take(9),
+		dueByScan(o, atHome("$6"), "$9", "$10") + claimLock + o.take(10),
 	}
 })
 
 // Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
 // lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
-// with lower ids, so a relay always sweeps from 0 again.
+// with lower ids, so a relay always sweeps from 0 again. Items that follow others in a run don't count for limit or after.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
 	return s.claim(ctx, c, claimSQL[c.Order].byScan, after, limit)
 }
@@ -101,6 +103,12 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) 
 	}
 	args := append([]any{c.Exporter, c.Owner, toSeconds(s.policy.Lease), toSeconds(s.policy.Horizon), s.step(),
 		s.home.History, orNone(s.home.Gaps), orNone(s.home.Lost)}, which...)
+	if len(c.Others) > 0 {
+		c.Runs = Runs{} // a run could reach into their items
+	}
+	if c.Order.hasRuns() {
+		args = append(args, c.Runs.Length, c.Runs.Items)
+	}
 	if len(c.Others) > 0 {
 		var err error
 		if sql, args, err = c.leaving(sql, args); err != nil {
@@ -125,11 +133,11 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) 
 		} else {
 			room -= size
 		}
-		err := rows.Scan(&it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
+		columns := [...]any{&it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared, &it.Refusals)
-		if err != nil {
+			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &it.Follows}
+		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs have the last
 			return nil, fmt.Errorf("claim: %w", err)
 		}
 		copy(it.Identity[:], identity)

@@ -22,25 +22,28 @@ const isDue = `(c.state = 'pending' AND c.next_attempt_at <= clock_timestamp()
             OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())`
 
 // isFirst has the condition of each ordering policy that an item is the first in its line. An earlier open item keeps
-// the others back, even if it isn't due yet.
+// the others back, even if it isn't due yet. The search goes backwards, since the index of a busy line begins with the
+// entries of settled items until a vacuum.
 var isFirst = map[Order]string{
 	PerKey: `
-       AND (c.order_key IS NULL OR NOT EXISTS (
-            SELECT FROM weir.deliveries e
+       AND (c.order_key IS NULL OR (
+            SELECT e.id FROM weir.deliveries e
              WHERE e.open
                AND e.exporter = c.exporter
                AND e.source = c.source
                AND e.order_key = c.order_key
-               AND e.id < c.id))`,
+               AND e.id < c.id
+             ORDER BY e.id DESC LIMIT 1) IS NULL)`,
 
 	PerSource: `
-       AND (c.source IS NULL OR c.source = '' OR NOT EXISTS (
-            SELECT FROM weir.deliveries e
+       AND (c.source IS NULL OR c.source = '' OR (
+            SELECT e.id FROM weir.deliveries e
              WHERE e.open
                AND e.exporter = c.exporter
                AND e.source = c.source
                AND e.source <> ''
-               AND e.id < c.id))`,
+               AND e.id < c.id
+             ORDER BY e.id DESC LIMIT 1) IS NULL)`,
 
 	// Items that their producer has quarantined (lease_token 0) were never in the line.
 	StopTheLine: `

@@ -32,6 +32,11 @@ type Item struct {
 	// Took is how long the call for the item took. The relay sets it after the call.
 	Took time.Duration
 
+	// Follows is the id of the item before it in its run, or 0: see Runs.
+	Follows int64
+	// Followed reports that its run goes on after it. The relay sets it.
+	Followed bool
+
 	// History is the Home.History in which it was claimed.
 	History string
 	// Absent is that home's Home.Absent.

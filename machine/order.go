@@ -15,10 +15,10 @@ type Order string
 const (
 	// BestEffort sends in id order. No item waits.
 	BestEffort Order = "best_effort"
-	// PerKey sends an item only if no earlier open item has the same source and order_key. Items without a key don't
+	// PerKey sends an item after all earlier open items with the same source and order_key. Items without a key don't
 	// wait.
 	PerKey Order = "per_key"
-	// PerSource sends an item only if no earlier open item has the same source, whatever its key.
+	// PerSource sends an item after all earlier open items with the same source, whatever their keys.
 	PerSource Order = "per_source"
 	// StopTheLine sends one item at a time, the earliest open one. It sends none while an item that was sent waits for
 	// a person: uncertain, rejected or quarantined, and not abandoned.

@@ -46,9 +46,13 @@ func statements() []planned {
 		if next, ordered := successorSQL[order]; ordered {
 			all = append(all, planned{"next " + string(order), next, `text, text[], text[]`, `'stripe', '{s}', '{k1}'`, true})
 		}
+		var runTypes, runs string
+		if order.hasRuns() {
+			runTypes, runs = `, integer, bigint`, `, 100, 120`
+		}
 		all = append(all,
-			planned{"claim " + string(order), claimSQL[order].byID, laneTypes + `bigint[]`, lane + `'{1,2,200001}'`, false},
-			planned{"sweep " + string(order), claimSQL[order].byScan, laneTypes + `bigint, bigint`, lane + `0, 100`, false},
+			planned{"claim " + string(order), claimSQL[order].byID, laneTypes + `bigint[]` + runTypes, lane + `'{1,2,200001}'` + runs, false},
+			planned{"sweep " + string(order), claimSQL[order].byScan, laneTypes + `bigint, bigint` + runTypes, lane + `0, 100` + runs, false},
 			planned{"due " + string(order), dueSQL[order].byID, `text, text, bigint[]`, `'stripe', '1/00000001/1', '{1,2,200001}'`, false},
 			planned{"due after " + string(order), dueSQL[order].byScan, `text, text, bigint, bigint`, `'stripe', '1/00000001/1', 0, 100`, false})
 	}
@@ -114,6 +118,30 @@ func TestSweepsReadFirstItems(t *testing.T) {
 		// 100 lines take about 10,000: each claim checks, locks and writes its row.
 		if n, _ := strconv.Atoi(hit[1]); n > 20_000 {
 			t.Errorf("%s reads %d pages:\n%s", s.name, n, plan)
+		}
+	}
+}
+
+// A short line doesn't read a long one, even if the statistics know only the long one.
+func TestClaimsReadTheirOwnLines(t *testing.T) {
+	f := newFixture(t, DefaultPolicy())
+	const insert = `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, order_key, source)
+SELECT 'tenant', $1::text || i, 'test', '1', '{}', $1, $1 FROM generate_series(1, $2::int) i`
+	f.db.Exec(t, `ALTER TABLE weir.deliveries SET (autovacuum_enabled = false)`)
+	f.db.Exec(t, insert, "first", 1)
+	f.db.Exec(t, insert, "long", 3000)
+	f.db.Exec(t, `VACUUM ANALYZE weir.outbox, weir.deliveries`)
+	f.db.Exec(t, insert, "last", 1)
+	conn := session(f)
+	prepare(t, conn)
+	for i, s := range statements() {
+		if s.name == "claim per_key" || s.name == "claim per_source" {
+			arguments := strings.NewReplacer("'1/00000001/1'", "''", "{1,2,200001}", "{1,3002}").Replace(s.arguments)
+			plan := explain(t, conn, fmt.Sprintf("EXECUTE s%d (%s)", i, arguments), true)
+			if regexp.MustCompile(`Rows Removed by Filter: \d{3,}`).MatchString(plan) {
+				t.Errorf("%s reads other lines:\n%s", s.name, plan)
+			}
 		}
 	}
 }

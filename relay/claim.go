@@ -55,17 +55,17 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 	c := claimed{lease: l.leased(), more: true}
 	err := l.sweepPage(ctx, n, func(after int64) (found int, last int64, err error) {
 		err = l.promptly(ctx, store, false, func(ctx context.Context, s *machine.Store) (err error) {
-			c.items, err = s.Sweep(ctx, l.claimer(), after, n)
+			c.items, err = s.Sweep(ctx, l.runClaimer(), after, n)
 			return err
 		})
 		if err != nil && l.rowsFault(ctx, store) {
 			l.sweepFailed = time.Now()
 		}
-		if len(c.items) > 0 {
-			last = c.items[len(c.items)-1].ID
+		if found = firsts(c.items); found > 0 {
+			last = c.items[found-1].ID
 		}
 		c.swept = len(c.items)
-		return len(c.items), last, err
+		return found, last, err
 	})
 	if l.sweepFailed.After(now) && ctx.Err() == nil { // the next sweep names its items
 		l.flow.ClaimFailed()
@@ -183,7 +183,7 @@ func (l *lane) claimWoken(ctx context.Context, store *machine.Store, wakes []sch
 	wakes = slices.DeleteFunc(wakes, func(w schedule.Wake) bool { return l.sifted(w.ID) })
 	c, missing, err := l.take(wakes, func(ids []int64) (items []machine.Item, err error) {
 		err = l.promptly(ctx, store, l.unclaimed.wary(time.Now()), func(ctx context.Context, s *machine.Store) (err error) {
-			items, err = s.Claim(ctx, l.claimer(), ids)
+			items, err = s.Claim(ctx, l.runClaimer(), ids)
 			return err
 		})
 		return items, err
@@ -302,6 +302,13 @@ func (l *lane) claimer() machine.Claimer {
 	if l.peers != nil {
 		c.Scope, c.Others = l.peers.scopes(l.name)
 	}
+	return c
+}
+
+// runClaimer is claimer for a claim that may take runs.
+func (l *lane) runClaimer() machine.Claimer {
+	c := l.claimer()
+	c.Runs = l.runsAllowed(time.Now())
 	return c
 }
 

@@ -25,6 +25,7 @@ type lease struct {
 	until time.Time // it holds at least until then
 	probe bool      // the item is a probe of the breaker
 	pass  bool      // Pass has claimed them: all are sent, and the lane learns nothing from it
+	runs            // the items that follow others
 }
 
 // leaseLeft returns how much is left of a lease that ends at until. Of the monotonic clock and the wall clock, it uses

@@ -29,6 +29,8 @@ type lane struct {
 	key     func(*machine.Item) string // nil if items may be in flight together
 	redact  func(string) string        // may be nil
 	limits  exporter.Limits            // with Batch 1 if items have keys
+	depth   int                        // the most items of one run in a call
+	runTime time.Duration              // how long a run may keep its slot
 	store   *machine.Store             // reads, and has the policy
 	home    *homeWatch                 // has the store that claims and settles
 	peers   *presence                  // the other relays; nil in some tests
@@ -60,6 +62,7 @@ type lane struct {
 	combed  time.Time                 // when an overdue item last caused a sweep; only for watch
 
 	streaming atomic.Bool   // the stream sends wakes
+	stopping  atomic.Bool   // it claims no more
 	begun     sync.Once     // closes reached
 	reached   chan struct{} // closed once the database has responded
 	unsettled atomic.Int64  // items that a stop left leased
@@ -74,6 +77,7 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 		name:      c.Name,
 		order:     c.Order,
 		owner:     owner,
+		runTime:   runLongest,
 		mark:      rand.Text(),
 		export:    c.Exporter,
 		limits:    currentLimits(c.Exporter.Limits()),
@@ -88,6 +92,10 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	}
 	if keyed, ok := c.Exporter.(exporter.Keyed); ok {
 		l.key, l.limits.Batch = keyed.Key, 1
+	}
+	l.depth = 1
+	if ordered, ok := c.Exporter.(exporter.Ordered); ok && ordered.KeepsOrder(c.Exporter) {
+		l.depth = l.limits.Batch
 	}
 	l.queue = schedule.NewQueue(schedule.QueueBound)
 	l.flow = schedule.NewFlow(l.limits)

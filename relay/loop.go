@@ -32,7 +32,9 @@ func (l *lane) work(ctx context.Context, grace time.Duration, claims func(ctx, s
 		stopSettling()
 	})
 
+	l.stopping.Store(false)
 	claims(ctx, sending)
+	l.stopping.Store(true)
 	l.handBackWaiting()
 	l.waitIdle(settling)
 	close(idle)

@@ -105,7 +105,7 @@ func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement
 		if err == nil {
 			l.trouble.works(l.log, l.name, StepSettle)
 			l.noteProgress()
-			l.wakeSuccessors(ctx, batch)
+			l.wakeSuccessors(ctx, l.endsOfRuns(batch))
 			return left
 		}
 		if ctx.Err() != nil {
@@ -196,6 +196,19 @@ func (l *lane) ofHome(batch []settlement) (*machine.Store, []settlement) {
 	ours := slices.DeleteFunc(slices.Clone(batch), foreign)
 	l.observers.emit(outcomesLost(len(batch) - len(ours)))
 	return store, ours
+}
+
+// endsOfRuns returns the settlements after which a line may be free. A run's items are settled in their order.
+func (l *lane) endsOfRuns(batch []settlement) (ends []settlement) {
+	if !l.ordered() {
+		return nil
+	}
+	for i := range batch {
+		if !batch[i].item.Followed {
+			ends = append(ends, batch[i])
+		}
+	}
+	return ends
 }
 
 // wakeSuccessors wakes the items that were waiting in line behind those of batch. If it fails, a sweep finds them.

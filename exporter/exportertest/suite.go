@@ -24,6 +24,7 @@
 //   - The exporter repeats nothing by itself, and sends nothing after Deliver has returned or the exporter was closed.
 //   - Deliver returns shortly after its context has ended.
 //   - Once the destination is back, the same exporter delivers again.
+//   - If it is exporter.Ordered, the items of a run arrive in order, and none arrives behind one that is refused.
 //   - No outcome has a secret in it.
 package exportertest
 
@@ -43,6 +44,9 @@ type Destination struct {
 	New func(t *testing.T, address string) exporter.Exporter
 	// Arrived returns how often the item with this identifier took effect at the destination. The suite asks repeatedly.
 	Arrived func(identifier string) int
+	// Position returns where an item that has arrived stands among all others: later is higher. Only exporters that keep
+	// order need it.
+	Position func(identifier string) int64
 	// Payload returns a valid payload, which differs for each n. Defaults to {"n": n}.
 	Payload func(n int) string
 	// Refused is a payload that the destination or the exporter refuses. If it is empty, there is none.
@@ -67,6 +71,8 @@ func Run(t *testing.T, start func(t *testing.T) Destination) {
 	}{
 		{"each item has one outcome", outcomes},
 		{"a bad item harms no other", refused},
+		{"a run keeps its order", inOrder},
+		{"a bad item ends its run", brokenRun},
 		{"odd payloads are decided", odd},
 		{"a repeated item keeps its identifier", repeated},
 		{"many calls at once", concurrent},

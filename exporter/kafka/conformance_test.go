@@ -93,6 +93,9 @@ func (c *contents) read(identifier string) []*kgo.Record {
 
 func (c *contents) count(identifier string) int { return len(c.read(identifier)) }
 
+// offset returns the offset of the first record with an identifier.
+func (c *contents) offset(identifier string) int64 { return c.read(identifier)[0].Offset }
+
 func (c *cluster) settings() *Settings {
 	s := Defaults()
 	s.Brokers, s.Topic = c.ListenAddrs(), topic
@@ -124,9 +127,10 @@ func TestConformance(t *testing.T) {
 				e.dial = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, address) }
 				return e
 			},
-			Arrived: c.count,
-			Refused: `"` + strings.Repeat("x", 1<<20) + `"`,
-			Secret:  secret,
+			Arrived:  c.count,
+			Position: c.offset,
+			Refused:  `"` + strings.Repeat("x", 1<<20) + `"`,
+			Secret:   secret,
 		}
 	})
 }

@@ -18,4 +18,5 @@
 //   - No record leaves after Deliver has returned: the producer's connections refuse it.
 //   - Unsent means that no produce request of the call has begun to leave.
 //   - If the brokers refuse a batch, weir sends its halves, until the record that they refuse stands alone.
+//   - An item that follows another is never written without it. They leave together only for the same partition.
 package kafka

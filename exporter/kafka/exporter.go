@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
 )
@@ -26,6 +24,7 @@ type Exporter struct {
 var (
 	_ exporter.Placed  = (*Exporter)(nil)
 	_ exporter.Coded   = (*Exporter)(nil)
+	_ exporter.Ordered = (*Exporter)(nil)
 	_ exporter.Checked = (*Exporter)(nil)
 )
 
@@ -65,63 +64,16 @@ func (e *Exporter) Close() error {
 func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
-	outcomes := e.send(ctx, items, false)
-	for i := range outcomes {
-		outcomes[i] = outcomes[i].OrUncertain(&items[i], e.settings.Repeat)
-	}
-	return outcomes
-}
-
-// send sends items, which have been sent before in this call or not. The brokers refuse a batch for a single record, or for
-// the size of all: then each half of the refused items is sent by itself.
-func (e *Exporter) send(ctx context.Context, items []machine.Item, before bool) []exporter.Outcome {
-	outcomes := e.call(ctx, items, before)
-	var refused []int
-	for i := range outcomes {
-		if outcomes[i].Kind == exporter.Rejected {
-			refused = append(refused, i)
-		}
-	}
-	if len(items) == 1 || len(refused) == 0 {
-		return outcomes
-	}
-	for half := range slices.Chunk(refused, (len(refused)+1)/2) {
-		part := make([]machine.Item, len(half))
-		for i, place := range half {
-			part[i] = items[place]
-		}
-		for i, o := range e.send(ctx, part, true) {
-			outcomes[half[i]] = o
-		}
-	}
-	return outcomes
-}
-
-// call sends items once, with a producer of their own.
-func (e *Exporter) call(ctx context.Context, items []machine.Item, before bool) []exporter.Outcome {
-	outcomes := make([]exporter.Outcome, len(items))
-	p, err := e.take(ctx)
-	if err != nil {
-		for i := range outcomes {
-			outcomes[i] = classify(err, before)
-		}
-		return outcomes
-	}
-	records := make([]*kgo.Record, len(items))
+	d, all := newDelivery(e, items)
+	d.send(ctx, all, false)
 	for i := range items {
-		records[i] = newRecord(&items[i])
+		d.outcomes[i] = d.outcomes[i].OrUncertain(&items[i], e.settings.Repeat)
 	}
-	errs := p.produce(ctx, records)
-	if slices.ContainsFunc(errs, func(err error) bool { return err != nil }) {
-		before = p.close() || before
-	} else {
-		e.give(p)
-	}
-	for i, err := range errs {
-		outcomes[i] = classify(err, before)
-	}
-	return outcomes
+	return d.outcomes
 }
+
+// KeepsOrder implements exporter.Ordered.
+func (e *Exporter) KeepsOrder(lane exporter.Exporter) bool { return lane == e }
 
 // take returns an idle producer, or a new one.
 func (e *Exporter) take(ctx context.Context) (*producer, error) {
@@ -142,5 +94,6 @@ func (e *Exporter) take(ctx context.Context) (*producer, error) {
 func (e *Exporter) give(p *producer) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	p.proven = true
 	e.idle = append(e.idle, p)
 }

@@ -26,6 +26,13 @@ func (g *gate) pass() error {
 	return nil
 }
 
+// hold makes records wait while do runs.
+func (g *gate) hold(do func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	do()
+}
+
 // reset begins a call.
 func (g *gate) reset() {
 	g.mu.Lock()

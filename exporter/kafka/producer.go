@@ -15,6 +15,7 @@ import (
 type producer struct {
 	client *kgo.Client
 	gate   *gate
+	proven bool // a call has succeeded, so it knows the partitions
 }
 
 const (
@@ -65,7 +66,10 @@ var errOpen = errors.New("kafka: no answer yet")
 
 // produce sends records, and returns an error for each that isn't accepted, in their order. It returns when ctx ends at the
 // latest. If there is an error, close the producer: the library may go on with the records.
-func (p *producer) produce(ctx context.Context, records []*kgo.Record) []error {
+//
+// If the records are ordered, none leaves before the library has all. When the brokers refuse a record, it fails those
+// of the partition that it has by then, and would send any that came later.
+func (p *producer) produce(ctx context.Context, records []*kgo.Record, ordered bool) []error {
 	type answer struct {
 		record int
 		err    error
@@ -73,8 +77,15 @@ func (p *producer) produce(ctx context.Context, records []*kgo.Record) []error {
 	p.gate.reset()
 	answers := make(chan answer, len(records))
 	errs := slices.Repeat([]error{errOpen}, len(records))
-	for i, r := range records {
-		p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { answers <- answer{i, err} })
+	buffer := func() {
+		for i, r := range records {
+			p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { answers <- answer{i, err} })
+		}
+	}
+	if ordered {
+		p.gate.hold(buffer)
+	} else {
+		buffer()
 	}
 	for range records {
 		select {

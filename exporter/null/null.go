@@ -35,6 +35,9 @@ func (Exporter) Deliver(_ context.Context, items []machine.Item) []exporter.Outc
 	return outcomes
 }
 
+// KeepsOrder implements exporter.Ordered: no item fails.
+func (Exporter) KeepsOrder(lane exporter.Exporter) bool { return lane == Exporter{} }
+
 // Limits allows a whole claim in one call, and any lease of more than a second.
 func (Exporter) Limits() exporter.Limits {
 	return exporter.Limits{Concurrency: 4, Batch: 1000, Timeout: time.Second}

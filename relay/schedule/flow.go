@@ -76,6 +76,31 @@ func (f *Flow) Room(now time.Time) Permit {
 	return f.breaker.allow(n, now)
 }
 
+// These limit a run to the calls that usually take runSpan, so that other lines soon get its slot, and a crash affects
+// few items that were never sent.
+const (
+	runSpan       = 250 * time.Millisecond
+	runCallsFirst = 4 // before any call has shown how long it takes
+	runCallsMost  = 128
+)
+
+// Runs returns the limits for the runs of the next claim, if one call takes up to depth items of a run. While calls
+// fail there are none, since most of their items would go back.
+func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
+	if f.Troubled(now) {
+		return machine.Runs{}
+	}
+	calls := runCallsFirst
+	if usual := f.limiter.Usual(); usual > 0 {
+		calls = max(1, int(min(runSpan/usual, runCallsMost)))
+	}
+	r := machine.Runs{Length: min(calls*depth, MaxClaim), Items: min(MaxClaim, f.fit())}
+	if f.rate != nil {
+		r.Items = int(min(float64(r.Items), max(1, f.limits.Rate*runSpan.Seconds())*float64(depth)))
+	}
+	return r
+}
+
 // fit returns how many more payloads fit into PayloadBound.
 func (f *Flow) fit() int {
 	f.mu.Lock()

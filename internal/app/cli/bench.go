@@ -54,6 +54,8 @@ func (a *app) benchDrain(o *bench.Options) *cobra.Command {
 	c.Flags().IntVar(&d.Items, "items", 200_000, "number of `items` in each backlog")
 	c.Flags().IntVar(&d.Rounds, "rounds", 3, "number of rounds; in each, plain SQL and weir drain a backlog")
 	c.Flags().BoolVar(&d.NoSlot, "no-stream", false, "drain without reading the write-ahead log")
+	c.Flags().BoolVar(&d.Ordered, "ordered", false, "compare one key of an ordered lane with an unordered lane, instead of weir with plain SQL")
+	c.Flags().StringVar(&d.Kafka, "kafka", "", "send to the topic weir_bench of the broker at `host:port`, instead of nowhere")
 	return c
 }
 

@@ -26,6 +26,8 @@ func TestBench(t *testing.T) {
 			"items others_us relay_calls relay_us statements_us sum_us wal_bytes walsender_us"},
 		{"drain --items 3000 --rounds 1 --no-stream",
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ratio rounds settled_before stream wal weir weir_expense weir_rates"},
+		{"drain --items 3000 --rounds 1 --ordered",
+			"ceiling ceiling_expense ceiling_rates cpu goal items met ordered ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"poison --rate 400 --rounds 1 --slice 250ms",
 			"goal kind met producer_late_ms rate rounds shares"},
 		{"idle --duration 1s",

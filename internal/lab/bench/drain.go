@@ -13,6 +13,7 @@ import (
 )
 
 // MeasureDrain measures how fast backlogs drain, in turns with weir and with the bare SQL statements (the ceiling).
+// With Ordered, the backlogs have one order_key, weir's lane keeps their order, and the ceiling is a lane that doesn't.
 func MeasureDrain(ctx context.Context, o DrainOptions) (_ *Drain, err error) {
 	r, err := setUp(ctx, o.Options)
 	if err != nil {
@@ -21,10 +22,25 @@ func MeasureDrain(ctx context.Context, o DrainOptions) (_ *Drain, err error) {
 	defer func() { err = errors.Join(err, r.close()) }()
 	d := &Drain{Items: o.Items, Rounds: o.Rounds, Settled: o.Prefill, Stream: !o.NoSlot, Goal: drainGoal}
 	ceiling, weir := tab{server: r.server}, tab{server: r.server}
+	lane := nullLane()
+	if o.Kafka != "" {
+		lane = kafkaLane(o.Kafka)
+	}
+	if o.Ordered {
+		d.Ordered, d.Goal, r.orderKey = true, orderedGoal, "one"
+	}
 	for round := range o.Rounds {
 		turns := []func() error{
 			func() error { return r.ceilingTurn(ctx, d, &ceiling, round) },
-			func() error { return r.weirTurn(ctx, d, &weir, round) },
+			func() error { return r.weirTurn(ctx, d, &weir, round, "weir", lane, &d.WeirRates) },
+		}
+		if o.Ordered {
+			turns = []func() error{
+				func() error { return r.weirTurn(ctx, d, &ceiling, round, "unordered", lane, &d.CeilingRates) },
+				func() error {
+					return r.weirTurn(ctx, d, &weir, round, "ordered", lane+"\norder: per_key", &d.WeirRates)
+				},
+			}
 		}
 		for i := range turns {
 			if err := turns[(round+i)%2](); err != nil {
@@ -39,9 +55,11 @@ func MeasureDrain(ctx context.Context, o DrainOptions) (_ *Drain, err error) {
 // DrainOptions set how much is drained.
 type DrainOptions struct {
 	Options
-	Items  int  // of each backlog
-	Rounds int  // backlogs that the ceiling and weir each drain
-	NoSlot bool // run weir without the stream
+	Items   int    // of each backlog
+	Rounds  int    // backlogs that the ceiling and weir each drain
+	NoSlot  bool   // run weir without the stream
+	Ordered bool   // compare one key of an ordered lane with an unordered lane
+	Kafka   string // host:port of a broker with the topic weir_bench, to send to instead of null
 }
 
 // Drain is how fast a backlog is drained.
@@ -49,7 +67,8 @@ type Drain struct {
 	Items   int  `json:"items"`
 	Rounds  int  `json:"rounds"`
 	Settled int  `json:"settled_before"`
-	Stream  bool `json:"stream"` // the relay streams meanwhile: it reads the backlog and its own changes from the log
+	Stream  bool `json:"stream"`            // the relay streams meanwhile: it reads the backlog and its own changes from the log
+	Ordered bool `json:"ordered,omitempty"` // weir's lane is ordered, and the ceiling is an unordered lane
 	// Ceiling and Weir are items a second, from the first claim to the last acceptance, in the median round.
 	Ceiling float64 `json:"ceiling"`
 	Weir    float64 `json:"weir"`
@@ -85,8 +104,9 @@ type WALRatio struct {
 }
 
 const (
-	drainGoal = 0.8
-	walGoal   = 1.1
+	drainGoal   = 0.8
+	orderedGoal = 0.5
+	walGoal     = 1.1
 )
 
 func (d *Drain) finish(ceiling, weir Expense) {
@@ -147,17 +167,17 @@ func (r *rig) ceilingTurn(ctx context.Context, d *Drain, spent *tab, round int) 
 }
 
 // weirTurn starts a relay on a backlog, as after a downtime.
-func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *tab, round int) (err error) {
-	r.step(fmt.Sprintf("round %d: weir", round))
+func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *tab, round int, name, lane string, rates *[]float64) (err error) {
+	r.step(fmt.Sprintf("round %d: %s", round, name))
 	if d.Stream {
 		if err := r.catchUp(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.backlog(ctx, spent, weirLane, fmt.Sprint("weir", round), d.Items); err != nil {
+	if err := r.backlog(ctx, spent, weirLane, fmt.Sprint(name, round), d.Items); err != nil {
 		return err
 	}
-	relay, err := r.launch(relay{lane: nullLane(), noSlot: !d.Stream})
+	relay, err := r.launch(relay{lane: lane, noSlot: !d.Stream})
 	if err != nil {
 		return err
 	}
@@ -184,7 +204,7 @@ func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *tab, round int) (er
 	if err != nil {
 		return err
 	}
-	d.WeirRates = append(d.WeirRates, rate)
+	*rates = append(*rates, rate)
 	return spent.off(ctx, d.Items)
 }
 

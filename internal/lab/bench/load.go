@@ -68,9 +68,9 @@ const transaction = 10_000
 func (r *rig) enqueue(ctx context.Context, lane, name string, n int) error {
 	for first := 1; first <= n; first += transaction {
 		_, err := r.pool.Exec(ctx, `
-INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 'bench', $2 || ':' || g, $1, 'test', '1', `+fmt.Sprintf(payload, "g")+`
-  FROM generate_series($3::int, $4::int) g`, lane, r.run+name, first, min(first+transaction-1, n))
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, order_key, payload)
+SELECT 'bench', $2 || ':' || g, $1, 'test', '1', nullif($5, ''), `+fmt.Sprintf(payload, "g")+`
+  FROM generate_series($3::int, $4::int) g`, lane, r.run+name, first, min(first+transaction-1, n), r.orderKey)
 		if err != nil {
 			return fmt.Errorf("enqueue %d items: %w", n, err)
 		}

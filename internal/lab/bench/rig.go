@@ -31,6 +31,8 @@ type rig struct {
 	options Options
 	dir     string
 	run     string // begins the names of all items: the database may have those of earlier runs
+
+	orderKey string // of the items of backlogs; "" is none
 }
 
 // Options are common to all measurements.
@@ -196,6 +198,11 @@ const secretKey = "sk_test_weir"
 
 // nullLane accepts everything.
 func nullLane() string { return "type: 'null'" }
+
+// kafkaLane sends to the topic weir_bench of a broker.
+func kafkaLane(broker string) string {
+	return fmt.Sprintf("type: kafka\nkafka: {brokers: [%q], topic: weir_bench}", broker)
+}
 
 // stripeLane sends to the sandbox at address, without a rate limit.
 func stripeLane(address string, calls int) string {

@@ -30,9 +30,13 @@ func (d *Drain) Rows() [][]string {
 	if !d.Stream {
 		stream = "without the stream"
 	}
+	ceiling, weir := "ceiling", "weir"
+	if d.Ordered {
+		ceiling, weir = "unordered", "ordered"
+	}
 	rows := [][]string{
-		{"ceiling", fmt.Sprintf("%.0f items/s", d.Ceiling), rates(d.CeilingRates)},
-		{"weir, " + stream, fmt.Sprintf("%.0f items/s", d.Weir), rates(d.WeirRates)},
+		{ceiling, fmt.Sprintf("%.0f items/s", d.Ceiling), rates(d.CeilingRates)},
+		{weir + ", " + stream, fmt.Sprintf("%.0f items/s", d.Weir), rates(d.WeirRates)},
 		{"ratio", fmt.Sprintf("%.2f", d.Ratio), goal("≥", d.Goal, d.Met)},
 		{"CPU an item, ratio", fmt.Sprintf("%.2f", d.CPU.Ratio)},
 		{"log written, ratio", fmt.Sprintf("%.2f", d.WAL.Ratio), goal("≤", d.WAL.Goal, d.WAL.Met)},
@@ -40,7 +44,7 @@ func (d *Drain) Rows() [][]string {
 	if d.Stream {
 		rows = append(rows, []string{"log read to its end", fmt.Sprintf("%.1f s later", median(d.ReadAfter))})
 	}
-	return append(rows, expenses("ceiling", d.CeilingExpense, "weir", d.WeirExpense)...)
+	return append(rows, expenses(ceiling, d.CeilingExpense, weir, d.WeirExpense)...)
 }
 
 // Rows returns the report as a table.

@@ -1,11 +1,13 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
@@ -181,30 +183,87 @@ func (p *Plan) line(it Item) string {
 	return ""
 }
 
-// checkOrder checks, in lanes that keep an order, that no item was claimed while an earlier one in its line was open
-// and had been visible for long.
+// checkOrder checks, in lanes that keep an order, that no item overtook an earlier one in its line that was open and had
+// been visible for long. An item may be claimed then only in one run with the earlier one, and sent only after the
+// provider has got that one, which the run must then settle as accepted if it settles it at all.
 func (w *world) checkOrder(rows map[string]row) {
-	lines := map[string][]int64{}
+	lines := map[string][]row{}
 	for identifier, r := range rows {
 		if line := w.plan.line(w.truth.committed[identifier]); line != "" {
-			lines[line] = append(lines[line], r.id)
+			lines[line] = append(lines[line], r)
 		}
 	}
-	for line, ids := range lines {
-		slices.Sort(ids)
-		for i, id := range ids {
-			for _, v := range w.history.rows[id] {
-				if v.state != machine.Leased {
+	followers := 0
+	for line, items := range lines {
+		slices.SortFunc(items, func(a, b row) int { return cmp.Compare(a.id, b.id) })
+		for i, r := range items {
+			for _, v := range w.history.rows[r.id] {
+				if v.state != machine.Leased || w.claimIn(r.id, v.lsn) == nil {
 					continue
 				}
-				for _, earlier := range ids[:i] {
-					if w.blocks(earlier, v.commit) {
-						w.fail("item %d was claimed at %s while item %d, which is before it in line %s, was not done", id, clock(v.commit), earlier, line)
+				follows := false
+				for _, earlier := range items[:i] {
+					switch {
+					case w.plan.Order != machine.StopTheLine && w.claimIn(earlier.id, v.lsn) != nil:
+						follows = true
+						if why := w.overtook(r, earlier, v); why != "" {
+							w.fail("item %d was sent in the run of %s although item %d, which is before it in line %s, %s", r.id, clock(v.commit), earlier.id, line, why)
+						}
+					case w.blocks(earlier.id, v.commit):
+						w.fail("item %d was claimed at %s while item %d, which is before it in line %s, was not done", r.id, clock(v.commit), earlier.id, line)
 					}
+				}
+				if follows {
+					followers++
 				}
 			}
 		}
 	}
+	if len(lines) > 0 {
+		w.journal.note("order: %d items were claimed behind others in their runs", followers)
+	}
+}
+
+// claimIn returns the versions of an item from its claim in a transaction up to its next claim. It returns nil if the
+// transaction didn't claim it.
+func (w *world) claimIn(id int64, transaction pglogrepl.LSN) []*version {
+	all := w.history.rows[id]
+	for i := 1; i < len(all); i++ {
+		if all[i].lsn == transaction && all[i].state == machine.Leased && all[i].token != all[i-1].token {
+			end := i + 1
+			for end < len(all) && all[end].token == all[i].token {
+				end++
+			}
+			return all[i:end]
+		}
+	}
+	return nil
+}
+
+// overtook returns why an item of a run must not have been sent when it was, or "". claim is the item's.
+func (w *world) overtook(r, earlier row, claim *version) string {
+	if w.stepped { // the provider's clock and the server's differ
+		return ""
+	}
+	// The run has sent the item if its relay did so before the claim was over.
+	until := claim.expires
+	if own := w.claimIn(r.id, claim.lsn); len(own) > 1 && own[1].commit.Before(until) {
+		until = own[1].commit
+	}
+	for _, c := range w.provider.seen(r.identifier) {
+		if c.relay != ownerIndex(claim.owner) || c.received.Before(claim.commit) || c.received.After(until) {
+			continue
+		}
+		if !slices.ContainsFunc(w.provider.seen(earlier.identifier), func(e call) bool { return e.relay == c.relay && e.received.Before(c.received) }) {
+			return "had not been sent"
+		}
+		for _, v := range w.claimIn(earlier.id, claim.lsn) {
+			if v.from == machine.Leased && v.state != machine.Leased && v.state != machine.Accepted {
+				return "became " + string(v.state)
+			}
+		}
+	}
+	return ""
 }
 
 // blocks reports whether an item held back those behind it at that time, and had been visible for long.

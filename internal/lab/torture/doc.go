@@ -38,7 +38,7 @@
 //     early, and only the holder of the lease settled.
 //   - No old item was sent before the provider's sums or a person had cleared it, and the sums decided only about old ones.
 //   - What only a person may do has a record that says who did it.
-//   - Lanes keep their order, and one customer's failing calls hold back nobody else's items.
+//   - Lanes keep their order, also within the runs that they claim, and one customer's failing calls hold back nobody else's items.
 //   - Each strike hits. If it misses its moment for too long, the seed fails.
 //   - The state gauges and the checkpoint's counts equal a count of the table, and an audit finds no drift.
 //   - The slot was never confirmed past the checkpoint, whenever it was checked.

@@ -43,6 +43,13 @@ var mutants = []mutant{
 		notice:  []string{"the holder of its lease was not given", "counted no stale write"},
 	},
 	{
+		name:    "a run goes on after a failure",
+		edits:   []edit{{"relay/runs.go", "outcomes[i].Kind == exporter.Accepted && (before || !together)", "true"}},
+		strikes: []string{"outage"},
+		seeds:   6,
+		notice:  []string{"was sent in the run of"},
+	},
+	{
 		name: "a lost wake, which only the slow sweep would find",
 		edits: []edit{{"relay/waker.go", "			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})\n",
 			"			if c.Kind != pgoutput.Insert || c.ID%16 != 0 {\n				l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})\n			}\n"}},

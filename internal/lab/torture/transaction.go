@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/torture/judge"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -54,6 +55,9 @@ var meters = []string{"api_requests", "storage_bytes"}
 // customers have usage in each run, besides those of the large transaction and of the strikes.
 const customers = 12
 
+// burst is the number of items that a producer adds to one line at once.
+const burst = 30
+
 func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 	made := 0
 	item := func() Item {
@@ -80,6 +84,16 @@ func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 	for i := range producers {
 		for range 10 + r.IntN(20) {
 			producers[i] = append(producers[i], drawTransaction(r, items, func() Item { return pick(r, shared...) }))
+		}
+	}
+	if p.Order == machine.PerKey || p.Order == machine.PerSource {
+		// Each producer has a burst in one line, which relays claim in runs. Its customers differ, and so their keys.
+		for i, transactions := range producers {
+			tx := &transactions[r.IntN(len(transactions))]
+			for _, it := range items(burst) {
+				it.Source, it.Key = "eu", fmt.Sprint(i)
+				tx.Items = append(tx.Items, it)
+			}
 		}
 	}
 	if p.Bulk > 0 {

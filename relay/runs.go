@@ -1,0 +1,148 @@
+package relay
+
+import (
+	"sort"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file leads a claim's runs (see machine.Runs) through the calls. An item that follows another is sent when that
+// one is accepted, or in one batch with it if the exporter keeps order. In every other case it is handed back.
+
+// runLongest is how long a run may keep its slot. Runs are claimed for a quarter of that, so this ends only those whose
+// calls have become slow. Like every call, those of a run also end before their lease does.
+const runLongest = time.Second
+
+// runs are those of one claim. They don't change once a call has begun.
+type runs struct {
+	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
+	stop time.Time               // no run goes on after this
+}
+
+// runsAllowed returns how far the next claim may reach into its lines. A row that the database refuses would fail the
+// claim of all before it, so there are no runs while there may be one.
+func (l *lane) runsAllowed(now time.Time) machine.Runs {
+	if !l.ordered() || l.sifting(now) || l.unclaimed.wary(now) {
+		return machine.Runs{}
+	}
+	return l.flow.Runs(l.depth, now)
+}
+
+// firsts returns how many items of a claim follow no other. They come before the rest.
+func firsts(items []machine.Item) int {
+	return sort.Search(len(items), func(i int) bool { return items[i].Follows != 0 })
+}
+
+// link returns the items that follow no other, and the runs that they begin. It hands back what follows an item that
+// isn't among ready.
+func (l *lane) link(ready []machine.Item, now time.Time) (_ []machine.Item, r runs) {
+	n := firsts(ready)
+	if n == len(ready) {
+		return ready, runs{}
+	}
+	r = runs{next: make(map[int64]*machine.Item, len(ready)-n), stop: now.Add(l.runTime)}
+	linked := make(map[int64]*machine.Item, len(ready))
+	var loose []machine.Item
+	for i := range ready {
+		it := &ready[i]
+		if before := linked[it.Follows]; before != nil {
+			r.next[before.ID], before.Followed = it, true
+		} else if i >= n {
+			loose = append(loose, *it)
+			continue
+		}
+		linked[it.ID] = it
+	}
+	l.handBackBehind(loose, "an item before it in its line can't be sent now")
+	return ready[:n], r
+}
+
+// deepen returns the batch of a call: items, and as many of those that follow them as the exporter keeps in order.
+func (l *lane) deepen(items []machine.Item, r runs) []machine.Item {
+	if r.next == nil {
+		return items
+	}
+	items = items[:len(items):len(items)]
+	for i := 0; i < len(items) && len(items) < l.depth; i++ {
+		if next := r.next[items[i].ID]; next != nil {
+			items = append(items, *next)
+		}
+	}
+	return items
+}
+
+// conclude passes the outcomes of a call on to settle, and returns the items that are next in their runs.
+func (l *lane) conclude(items []machine.Item, outcomes []exporter.Outcome, r runs) (next []machine.Item) {
+	if r.next == nil {
+		l.finish(items, outcomes)
+		return nil
+	}
+	unbroken := make(map[int64]bool, len(items)) // it is accepted, like all before it
+	for i := range items {
+		before, together := unbroken[items[i].Follows]
+		if together && !before {
+			excuse(&items[i], &outcomes[i])
+		}
+		unbroken[items[i].ID] = outcomes[i].Kind == exporter.Accepted && (before || !together)
+	}
+	now := time.Now()
+	paused, _ := l.flow.Paused(now)
+	yields := paused != "" || l.stopping.Load() || now.After(r.stop)
+	var broken, cut []machine.Item
+	for i := range items {
+		follower := r.next[items[i].ID]
+		if follower == nil {
+			continue
+		}
+		switch _, together := unbroken[follower.ID]; {
+		case together:
+		case !unbroken[items[i].ID]:
+			broken = r.appendBehind(broken, &items[i])
+		case yields:
+			cut = r.appendBehind(cut, &items[i])
+		default:
+			next = append(next, *follower)
+		}
+	}
+	l.finish(items, outcomes)
+	l.handBackBehind(broken, whyBroken)
+	l.handBackBehind(cut, "its run has had its time, or the lane is paused or stopping")
+	return next
+}
+
+const whyBroken = "an item before it in its line wasn't accepted"
+
+// excuse changes the outcome of an item that was in a batch behind one that has failed: its attempt doesn't count, and
+// it is due as soon as it is first in its line. If it may have arrived, its horizon runs.
+func excuse(it *machine.Item, o *exporter.Outcome) {
+	switch {
+	case o.Kind != exporter.Retry:
+	case o.Cost == machine.Unsent:
+		it.FirstAttempt, *o = it.Untried, handedBack(0, whyBroken)
+	default:
+		o.Cost, o.After = machine.Waived, time.Nanosecond
+	}
+}
+
+// appendBehind appends the items that come after it in its run.
+func (r runs) appendBehind(items []machine.Item, it *machine.Item) []machine.Item {
+	for it = r.next[it.ID]; it != nil; it = r.next[it.ID] {
+		items = append(items, *it)
+	}
+	return items
+}
+
+// handBackBehind undoes the claims of items whose turn in their runs hasn't come.
+func (l *lane) handBackBehind(items []machine.Item, why string) {
+	if len(items) == 0 {
+		return
+	}
+	outcomes := make([]exporter.Outcome, len(items))
+	for i := range items {
+		// The next claim finds again what another copy of the database may have attempted.
+		items[i].FirstAttempt, outcomes[i] = items[i].Untried, handedBack(0, why)
+	}
+	l.finish(items, outcomes)
+}
