@@ -10,13 +10,16 @@ import (
 
 // These tests check an exporter that keeps order in a batch.
 
+// keepsOrder reports whether a batch may have a run. Other exporters get one item of a line at a time.
+func (r *rig) keepsOrder() bool {
+	ordered, ok := r.export.(exporter.Ordered)
+	return ok && ordered.KeepsOrder(r.export) && r.limits.Batch > 1
+}
+
 // run returns items of one line that fit into a batch, each following the one before. Their keys are the same, or they
 // differ as in a line of one source.
 func (r *rig) run(t *testing.T, keys int) []machine.Item {
 	t.Helper()
-	if ordered, ok := r.export.(exporter.Ordered); !ok || !ordered.KeepsOrder(r.export) || r.limits.Batch < 3 {
-		t.Skip("the exporter gets one item of a line at a time")
-	}
 	if r.Position == nil {
 		t.Fatal("the exporter keeps order, so the destination needs Position")
 	}
@@ -32,6 +35,9 @@ func (r *rig) run(t *testing.T, keys int) []machine.Item {
 
 // inOrder delivers a run on a new connection, and then on one that was used before.
 func inOrder(t *testing.T, r *rig) {
+	if !r.keepsOrder() {
+		return
+	}
 	for _, keys := range []int{1, 1, 4} {
 		items := r.run(t, keys)
 		r.accept(t, items...)
@@ -45,11 +51,14 @@ func inOrder(t *testing.T, r *rig) {
 }
 
 func brokenRun(t *testing.T, r *rig) {
+	if !r.keepsOrder() {
+		return
+	}
+	if r.Refused == "" {
+		t.Skip("the destination refuses no payload")
+	}
 	for _, keys := range []int{1, 1, 4} {
 		items := r.run(t, keys)
-		if r.Refused == "" {
-			t.Skip("the destination refuses no payload")
-		}
 		bad := len(items) / 3
 		items[bad].Payload = []byte(r.Refused)
 		for i, o := range r.deliver(t.Context(), t, items...) {

@@ -29,10 +29,11 @@ func TestRealBroker(t *testing.T) {
 		name, c := realTopic(t, broker, "1048588")
 		exportertest.Run(t, func(*testing.T) exportertest.Destination {
 			return exportertest.Destination{
-				Address: broker,
-				New:     func(t *testing.T, address string) exporter.Exporter { return connectTo(t, address, name) },
-				Arrived: c.count,
-				Refused: `"` + strings.Repeat("x", 1<<20) + `"`,
+				Address:  broker,
+				New:      func(t *testing.T, address string) exporter.Exporter { return connectTo(t, address, name) },
+				Arrived:  c.count,
+				Position: c.offset,
+				Refused:  `"` + strings.Repeat("x", 1<<20) + `"`,
 			}
 		})
 	})

@@ -82,12 +82,13 @@ const (
 	runSpan       = 250 * time.Millisecond
 	runCallsFirst = 4 // before any call has shown how long it takes
 	runCallsMost  = 128
+	runTroubled   = 8 // items
 )
 
 // Runs returns the limits for the runs of the next claim, if one call takes up to depth items of a run. While calls
-// fail there are none, since most of their items would go back.
+// fail, runs are short, since the rest of each goes back after a failure. A probe has none.
 func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
-	if f.Troubled(now) {
+	if paused, _ := f.Paused(now); paused != "" {
 		return machine.Runs{}
 	}
 	calls := runCallsFirst
@@ -95,6 +96,9 @@ func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
 		calls = max(1, int(min(runSpan/usual, runCallsMost)))
 	}
 	r := machine.Runs{Length: min(calls*depth, MaxClaim), Items: min(MaxClaim, f.fit())}
+	if f.Troubled(now) {
+		r.Length = min(r.Length, runTroubled)
+	}
 	if f.rate != nil {
 		r.Items = int(min(float64(r.Items), max(1, f.limits.Rate*runSpan.Seconds())*float64(depth)))
 	}

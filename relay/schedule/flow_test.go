@@ -2,8 +2,10 @@ package schedule
 
 import (
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
 )
 
 // One lost call of a hundred items is one sign of trouble, not a hundred.
@@ -28,6 +30,39 @@ func TestStrongestOutcome(t *testing.T) {
 		}
 		if got := strongest(outcomes).Health; got != tt.want {
 			t.Errorf("of %v: want %v, got %v", tt.signals, tt.want, got)
+		}
+	}
+}
+
+// A run takes its slot for about runSpan, so other lines don't wait long, and stays within the rate limit.
+func TestRunsAreShort(t *testing.T) {
+	for _, tt := range []struct {
+		took  time.Duration
+		depth int
+		rate  float64
+		want  machine.Runs
+	}{
+		{0, 1, 0, machine.Runs{Length: runCallsFirst, Items: MaxClaim}},
+		{time.Microsecond, 1, 0, machine.Runs{Length: runCallsMost, Items: MaxClaim}},
+		{10 * time.Millisecond, 1, 100, machine.Runs{Length: 25, Items: 25}},
+		{10 * time.Millisecond, 500, 0, machine.Runs{Length: MaxClaim, Items: MaxClaim}},
+		{time.Second, 1, 0, machine.Runs{Length: 1, Items: MaxClaim}},
+	} {
+		f := NewFlow(exporter.Limits{Concurrency: 4, Batch: tt.depth, Rate: tt.rate, Timeout: time.Minute})
+		f.limiter.mean = tt.took
+		if got := f.Runs(tt.depth, time.Now()); got != tt.want {
+			t.Errorf("%+v: got %+v", tt, got)
+		}
+	}
+}
+
+// After a failure runs are short, and in an outage there are none.
+func TestRunsShrinkWithFailures(t *testing.T) {
+	f, now := NewFlow(exporter.Limits{Concurrency: 4, Batch: 500, Timeout: time.Minute}), time.Now()
+	for i, domain := range []string{"a", "b", "c", "d", "e"} {
+		f.Learn(Call{Domain: domain}, []exporter.Outcome{{Kind: exporter.Retry, Health: exporter.Unreachable}}, now)
+		if got := f.Runs(500, now).Length; i == 0 && got != runTroubled || i == 4 && got != 0 {
+			t.Errorf("after %d failures: runs of %d", i+1, got)
 		}
 	}
 }
