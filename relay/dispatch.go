@@ -174,12 +174,6 @@ func (l *lane) notSent(it machine.Item, probe bool, o exporter.Outcome) {
 	l.finish([]machine.Item{it}, []exporter.Outcome{o})
 }
 
-// finish passes outcomes on to settle.
-func (l *lane) finish(items []machine.Item, outcomes []exporter.Outcome) {
-	l.settling.add(items, outcomes)
-	l.flow.Done(items)
-}
-
 // handBackWaiting hands back the items that wait for others with their keys. Calls in flight continue.
 func (l *lane) handBackWaiting() {
 	for _, h := range l.waiting.drain() {

@@ -28,6 +28,12 @@ type lease struct {
 	runs            // the items that follow others
 }
 
+// runs are those of one claim. They don't change once a call has begun.
+type runs struct {
+	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
+	stop time.Time               // no run goes on after this
+}
+
 // leaseLeft returns how much is left of a lease that ends at until. Of the monotonic clock and the wall clock, it uses
 // the one that leaves less: only the wall clock goes on while the machine sleeps.
 func leaseLeft(until time.Time) time.Duration {

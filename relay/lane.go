@@ -72,6 +72,10 @@ type lane struct {
 	passing   sync.Mutex    // held by Pass and Drain
 }
 
+// runLongest is how long a run may keep its slot. Runs are claimed for a quarter of that, so this ends only those whose
+// calls have become slow. Like every call, those of a run also end before their lease does.
+const runLongest = time.Second
+
 func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, log *slog.Logger, o *observers) *lane {
 	l := &lane{
 		name:      c.Name,
@@ -119,6 +123,12 @@ func (l *lane) within(store *machine.Store) *machine.Store {
 func (l *lane) noteProgress() {
 	l.begun.Do(func() { close(l.reached) })
 	l.progress.Store(time.Now().UnixNano())
+}
+
+// finish passes outcomes on to settle.
+func (l *lane) finish(items []machine.Item, outcomes []exporter.Outcome) {
+	l.settling.add(items, outcomes)
+	l.flow.Done(items)
 }
 
 // lastCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until.

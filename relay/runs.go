@@ -11,16 +11,6 @@ import (
 // This file leads a claim's runs (see machine.Runs) through the calls. An item that follows another is sent when that
 // one is accepted, or in one batch with it if the exporter keeps order. In every other case it is handed back.
 
-// runLongest is how long a run may keep its slot. Runs are claimed for a quarter of that, so this ends only those whose
-// calls have become slow. Like every call, those of a run also end before their lease does.
-const runLongest = time.Second
-
-// runs are those of one claim. They don't change once a call has begun.
-type runs struct {
-	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
-	stop time.Time               // no run goes on after this
-}
-
 // runsAllowed returns how far the next claim may reach into its lines. A row that the database refuses would fail the
 // claim of all before it, so there are no runs while there may be one.
 func (l *lane) runsAllowed(now time.Time) machine.Runs {
