@@ -25,6 +25,13 @@ type lease struct {
 	until time.Time // it holds at least until then
 	probe bool      // the item is a probe of the breaker
 	pass  bool      // Pass has claimed them: all are sent, and the lane learns nothing from it
+	runs            // the items that follow others
+}
+
+// runs are those of one claim. They don't change once a call has begun.
+type runs struct {
+	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
+	stop time.Time               // no run goes on after this
 }
 
 // leaseLeft returns how much is left of a lease that ends at until. Of the monotonic clock and the wall clock, it uses
