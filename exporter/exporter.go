@@ -125,6 +125,9 @@ type Limits struct {
 	Rate float64
 	// Timeout bounds one call of Deliver; the relay sets it as the context's deadline. The lease must be longer.
 	Timeout time.Duration
+	// Once says that the receiver would take a repeated item for a new one. An item whose lease has expired then becomes
+	// uncertain without a call, and the lane claims no runs, since a crash would leave all their items uncertain.
+	Once bool
 }
 
 // Kind is the transition that an outcome asks for.

@@ -15,18 +15,18 @@ import (
 func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
-	l.observers.emit(claimEnded{c.items, c.woken, c.swept, l.store.Policy(), Interval{l.claimedAt(c.lease), now}})
+	l.observers.emit(claimEnded{c.items, c.woken, c.swept, l.spent, Interval{l.claimedAt(c.lease), now}})
 	ready := c.items[:0]
 	for _, it := range c.items {
-		if it.Unread {
+		if it.Unread && !l.unrepeatable(&it) { // once it is handed back, nothing says that its lease had expired
 			l.notSent(it, c.probe, handedBack(0, "the payloads before it fill the relay's memory"))
 			continue
 		}
-		if o, held := l.old.holds(&it); held {
+		if o, held := l.old.holds(&it); held && !l.unrepeatable(&it) {
 			l.notSent(it, c.probe, o)
 			continue
 		}
-		if why := it.Exhausted(l.store.Policy()); why != "" {
+		if why := l.spent(&it); why != "" {
 			l.notSent(it, c.probe, exhausted(why))
 			continue
 		}
@@ -43,6 +43,17 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 	for batch := range slices.Chunk(ready, l.limits.Batch) {
 		l.sendAlone(ctx, batch, c.lease)
 	}
+}
+
+// unrepeatable reports whether an item may have arrived at a receiver that doesn't ignore repeats.
+func (l *lane) unrepeatable(it *machine.Item) bool { return l.limits.Once && it.TakenOver }
+
+// spent returns why a claimed item must not be sent, or "".
+func (l *lane) spent(it *machine.Item) string {
+	if l.unrepeatable(it) {
+		return "repeat is false"
+	}
+	return it.Exhausted(l.store.Policy())
 }
 
 // sendAlone sends items in one call, without waiting for others, and then the rest of their runs.

@@ -18,8 +18,8 @@ type (
 	// claimEnded has the items of a claim that has committed, and none if it has failed.
 	claimEnded struct {
 		items        []machine.Item
-		woken, swept int // how many of them wakes and sweeps have found; Pass uses neither
-		policy       machine.Policy
+		woken, swept int                        // how many of them wakes and sweeps have found; Pass uses neither
+		spent        func(*machine.Item) string // why an item must not be sent, or ""
 		during       Interval
 	}
 	// itemsReady has the items of a claim that may be sent.

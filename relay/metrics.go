@@ -116,7 +116,7 @@ func (l *laneMetrics) on(e event) {
 		for i := range e.items {
 			switch it := &e.items[i]; {
 			case !it.TakenOver:
-			case it.Exhausted(e.policy) == "":
+			case e.spent(it) == "":
 				l.requeued.Inc()
 			default:
 				l.givenUp.Inc()

@@ -149,6 +149,25 @@ func TestRetriesComeBackByTheirTimers(t *testing.T) {
 	}
 }
 
+// If the receiver doesn't ignore repeats, what a dead relay may have sent isn't sent again.
+func TestAbandonedLeasesAreNotRepeated(t *testing.T) {
+	db := pgtest.Migrated(t)
+	policy := machine.DefaultPolicy()
+	policy.Lease = time.Millisecond
+	enqueue(t, db.Pool(), "item", 5)
+	left, err := machine.NewStore(db.Pool(), policy).Sweep(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "dead"}, 0, 2)
+	if err != nil || len(left) != 2 {
+		t.Fatalf("want 2 claimed, got %d, %v", len(left), err)
+	}
+	p := newProvider()
+	p.limits.Once = true
+	start(t, db.URL(), p, nil)
+	eventually(t, db.Pool(), map[machine.State]int{machine.Uncertain: 2, machine.Accepted: 3})
+	if times, items := p.most(); times != 1 || items != 3 {
+		t.Errorf("want 3 items sent once, got %d, one of them %d times", items, times)
+	}
+}
+
 // A relay that died has left leases behind; another one takes the items when these have expired, by timer.
 // A dead relay's items must not stay leased for ever.
 func TestAbandonedLeases(t *testing.T) {

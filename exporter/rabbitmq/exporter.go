@@ -38,7 +38,7 @@ func New(s Settings) (*Exporter, error) {
 
 // Limits implements exporter.Exporter.
 func (e *Exporter) Limits() exporter.Limits {
-	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: batch, Timeout: e.settings.Timeout}
+	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: batch, Timeout: e.settings.Timeout, Once: !e.settings.Repeat}
 }
 
 // Place implements exporter.Placed.

@@ -55,7 +55,7 @@ func New(s Settings) (*Exporter, error) {
 
 // Limits implements exporter.Exporter.
 func (e *Exporter) Limits() exporter.Limits {
-	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: 1, Rate: e.settings.Rate, Timeout: e.settings.Timeout}
+	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: 1, Rate: e.settings.Rate, Timeout: e.settings.Timeout, Once: !e.settings.Repeat}
 }
 
 // Key implements exporter.Keyed: items with the same source and order_key arrive one after the other.
