@@ -216,3 +216,14 @@ func TestRunOfADeadRelay(t *testing.T) {
 		t.Errorf("sent %s, attempts %s, %v", sent, attempts, err)
 	}
 }
+
+// If the receiver doesn't ignore repeats, a crash would leave a whole run uncertain.
+func TestNoRunsWithoutRepeats(t *testing.T) {
+	for _, once := range []bool{false, true} {
+		l := loose(t, &scripted{exporter.Limits{Concurrency: 4, Batch: 4, Timeout: time.Minute, Once: once}, nil})
+		l.order = machine.PerKey
+		if runs := l.runsAllowed(time.Now()); (runs == machine.Runs{}) != once {
+			t.Errorf("Once is %v, and the runs are %+v", once, runs)
+		}
+	}
+}

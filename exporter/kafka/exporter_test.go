@@ -129,3 +129,14 @@ func TestLostProducer(t *testing.T) {
 	}
 	c.arrived(t, item, 1)
 }
+
+// Only the relay knows of an expired lease, so it must be told that the receiver doesn't ignore repeats.
+func TestRepeatReachesTheRelay(t *testing.T) {
+	for _, repeat := range []bool{true, false} {
+		s := Defaults()
+		s.Brokers, s.Topic, s.Repeat = []string{"127.0.0.1:1"}, "items", repeat
+		if once := connect(t, s).Limits().Once; once == repeat {
+			t.Errorf("repeat is %v, and Once is %v", repeat, once)
+		}
+	}
+}

@@ -137,3 +137,14 @@ func fullDisk(t *testing.T, n *rabbit.Node) {
 	n.Run(t, clear)
 	until("")
 }
+
+// Only the relay knows of an expired lease, so it must be told that the receiver doesn't ignore repeats.
+func TestRepeatReachesTheRelay(t *testing.T) {
+	for _, repeat := range []bool{true, false} {
+		s := settings("127.0.0.1:1", "items")
+		s.Repeat = repeat
+		if once := connect(t, s).Limits().Once; once == repeat {
+			t.Errorf("repeat is %v, and Once is %v", repeat, once)
+		}
+	}
+}

@@ -138,3 +138,14 @@ func TestLargeItemsAreRejected(t *testing.T) {
 		t.Errorf("got %+v", o)
 	}
 }
+
+// Only the relay knows of an expired lease, so it must be told that the receiver doesn't ignore repeats.
+func TestRepeatReachesTheRelay(t *testing.T) {
+	for _, repeat := range []bool{true, false} {
+		s := local("http://127.0.0.1:1")
+		s.Repeat = repeat
+		if once := connect(t, s).Limits().Once; once == repeat {
+			t.Errorf("repeat is %v, and Once is %v", repeat, once)
+		}
+	}
+}
