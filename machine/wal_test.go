@@ -23,24 +23,38 @@ const owner = "relay-7d9f8c-abcde:12345"
 func TestLogWrittenPerItem(t *testing.T) {
 	pgtest.Long(t)
 	c := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}})
-	if err := migrations.Up(t.Context(), c.URL("postgres")); err != nil {
-		t.Fatal(err)
+	server := newPool(t, c.URL("postgres"))
+	logged := func(database, change string) (total int) {
+		if _, err := server.Exec(t.Context(), `CREATE DATABASE `+database); err != nil {
+			t.Fatal(err)
+		}
+		if err := migrations.Up(t.Context(), c.URL(database)); err != nil {
+			t.Fatal(err)
+		}
+		pool := newPool(t, c.URL(database))
+		if _, err := pool.Exec(t.Context(), change); err != nil {
+			t.Fatal(err)
+		}
+		f := &fixture{t, NewStore(pool, DefaultPolicy()), nil, pool}
+		const n, batch = 2000, 100
+		f.life(0, n, batch) // the first pages and relations are no item's
+		if _, err := pool.Exec(t.Context(), `CHECKPOINT`); err != nil {
+			t.Fatal(err)
+		}
+		for _, phase := range f.life(n, n, batch) {
+			t.Logf("%-8s %-8s %5d B an item", database, phase.name, phase.bytes)
+			total += phase.bytes
+		}
+		t.Logf("%-8s %-8s %5d B an item", database, "life", total)
+		return total
 	}
-	pool := newPool(t, c.URL("postgres"))
-	f := &fixture{t, NewStore(pool, DefaultPolicy()), nil, pool}
-	const n, batch = 2000, 100
-	f.life(n, batch) // the first pages and relations are no item's
-	if _, err := pool.Exec(t.Context(), `CHECKPOINT`); err != nil {
-		t.Fatal(err)
+	// Only items that name a customer have an entry in the index of customers.
+	whole, delivery := logged("whole", `SELECT`), logged("delivery", `DROP INDEX weir.outbox_customer_idx`)
+	if limit := 1533 * 11 / 10; delivery > limit {
+		t.Errorf("want at most %d B an item for its delivery, got %d", limit, delivery)
 	}
-	total := 0
-	for _, phase := range f.life(n, batch) {
-		t.Logf("%-8s %5d B an item", phase.name, phase.bytes)
-		total += phase.bytes
-	}
-	t.Logf("%-8s %5d B an item", "life", total)
-	if limit := 1533 * 11 / 10; total > limit {
-		t.Errorf("want at most %d B an item, got %d", limit, total)
+	if limit := 100; whole-delivery > limit {
+		t.Errorf("want at most %d B an item for the index of customers, got %d", limit, whole-delivery)
 	}
 }
 
@@ -50,8 +64,9 @@ type phase struct {
 	bytes int // of log, an item
 }
 
-// life takes n items from the producer to acceptance.
-func (f *fixture) life(n, batch int) []phase {
+// life takes n items from the producer to acceptance. Their numbers, from first on, decide their identities, so that
+// each run splits the same pages.
+func (f *fixture) life(first, n, batch int) []phase {
 	f.Helper()
 	ctx := f.Context()
 	var phases []phase
@@ -67,7 +82,7 @@ func (f *fixture) life(n, batch int) []phase {
 			var id int64
 			err := f.pool.QueryRow(ctx, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-VALUES ('tenant-1', 'usage:api:' || gen_random_uuid(), 'live', '1', $1) RETURNING id`, payload).Scan(&id)
+VALUES ('tenant-1', 'usage:api:' || md5($2::int::text)::uuid, 'live', '1', $1) RETURNING id`, payload, first+i).Scan(&id)
 			if err != nil {
 				f.Fatalf("stage %d: %v", i, err)
 			}
