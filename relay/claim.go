@@ -37,6 +37,9 @@ const unwokenLongest = 10 * time.Second
 func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed, error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+	if err := l.peek(ctx); err != nil {
+		return claimed{}, err
+	}
 	now := time.Now()
 	sweep := l.queue.SweepDue(now)
 	if l.queue.Waits() || l.flow.Troubled(now) || l.sifting(now) || l.key != nil && (sweep || l.waiting.busy() || l.queue.Crowded(n, now)) {
@@ -72,6 +75,24 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 		return c, nil
 	}
 	return c, err
+}
+
+// peek wakes the newest items in the table, if a bulk holds up their wakes in the stream. What it misses, these wakes
+// bring later.
+func (l *lane) peek(ctx context.Context) error {
+	bulk := l.arriving.Swap(0)
+	if bulk == 0 {
+		return nil
+	}
+	due, highest, err := l.store.Newest(ctx, l.name, l.peeked, bulk, sortPage)
+	if err != nil {
+		return err
+	}
+	l.peeked = highest
+	for _, id := range due {
+		l.queue.Wake(schedule.Wake{ID: id, Swept: true})
+	}
+	return nil
 }
 
 // claimInTurn claims up to n items if more are due than can be sent at once, or if calls fail: each key has its turn.

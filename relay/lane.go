@@ -42,6 +42,8 @@ type lane struct {
 
 	queue         *schedule.Queue       // which items to claim
 	wakesWentLast bool                  // the last claim was by wakes, not by a sweep; only for claimLoop
+	arriving      atomic.Int64          // an item of a bulk that the stream is sending; 0 once the lane has peeked
+	peeked        int64                 // the highest id that a peek has seen; only for claims
 	deferred      time.Duration         // the longest delay of items that went back only to wait their turn; only for claims
 	flow          *schedule.Flow        // how many items to claim
 	waiting       keyQueues             // claimed items that wait for others with their keys

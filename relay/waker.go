@@ -18,6 +18,7 @@ type waker struct {
 	lanes        map[string]*lane
 	commit       time.Time   // of the open transaction, by the server's clock
 	arrived      time.Time   // of the open transaction, by this host's
+	inserts      int         // of the open transaction, so far
 	streamedOnce atomic.Bool // the stream has started at least once
 }
 
@@ -37,11 +38,27 @@ func (d *waker) stopped() {
 	}
 }
 
-func (d *waker) begin(commit time.Time) { d.commit, d.arrived = commit, time.Now() }
+func (d *waker) begin(commit time.Time) { d.commit, d.arrived, d.inserts = commit, time.Now(), 0 }
+
+// peekEvery is how many inserts of one transaction arrive between two peeks.
+const peekEvery = 1000
+
+// inserted makes the lanes peek at the table while a bulk arrives: the stream shows later commits only after it.
+func (d *waker) inserted(id int64) {
+	if d.inserts++; d.inserts%peekEvery != 0 {
+		return
+	}
+	for _, l := range d.lanes {
+		l.arriving.Store(id)
+		l.queue.Notify()
+	}
+}
 
 func (d *waker) change(c *pgoutput.Change) {
 	switch c.Kind {
-	case pgoutput.Insert, pgoutput.Update:
+	case pgoutput.Insert:
+		d.inserted(c.ID)
+	case pgoutput.Update:
 	case pgoutput.Delete:
 		for _, l := range d.lanes {
 			l.queue.Drop(c.ID)

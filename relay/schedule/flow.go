@@ -251,6 +251,9 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 	f.breaker.record(c.Domain, &ofAll, outcomes, c.Probe, now)
 	n.Paused = f.breaker.paused()
 	if n.Was != "" && n.Paused == "" {
+		if n.Was == Unreachable {
+			f.limiter.restart(inFlight)
+		}
 		f.isolation.probeNow(now)
 		f.Free()
 	}

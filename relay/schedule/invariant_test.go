@@ -21,7 +21,7 @@ func TestQueueInvariant(t *testing.T) {
 			check := func(step string) {
 				t.Helper()
 				for id, when := range due {
-					if a.sweepRequested || a.heads.contains(id) || a.ready.contains(id) {
+					if a.sweepRequested || a.heads.contains(id) || a.ready.contains(id) || a.bulk.contains(id) {
 						continue
 					}
 					if known := a.later.at[id]; known != nil && !known.when.After(when) {
@@ -32,7 +32,7 @@ func TestQueueInvariant(t *testing.T) {
 					}
 					t.Fatalf("seed %d, %s: id %d is lost", seed, step, id)
 				}
-				if a.ready.len() > bound || a.heads.len() > bound || a.later.len() > bound ||
+				if a.ready.len()+a.bulk.len() > bound || a.heads.len() > bound || a.later.len() > bound ||
 					len(a.later.at) != a.later.len() || len(a.ready.has) != a.ready.len() {
 					t.Fatalf("seed %d, %s: more than %d are kept", seed, step, bound)
 				}
@@ -47,7 +47,8 @@ func TestQueueInvariant(t *testing.T) {
 				when := now.Add(time.Duration(r.IntN(3000)) * time.Millisecond)
 				switch step := r.IntN(10); step {
 				case 0, 1:
-					a.Wake(Wake{ID: id})
+					a.bulk.commit, a.bulk.count = now, step*bulkFrom // 1 is a bulk's wake
+					a.Wake(Wake{ID: id, Commit: now})
 					due[id] = now
 				case 2:
 					a.WakeHead(id)

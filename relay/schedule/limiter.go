@@ -11,7 +11,7 @@ import (
 
 // The limiter's constants.
 const (
-	limiterStart   = 16  // the first limit, unless Limits.Concurrency is lower
+	limiterRestart = 16  // calls that may begin at once after an outage
 	limiterLeast   = 4   // the lowest limit: a provider that wants even less says so each time
 	limitedFactor  = 0.7 // by which the limit shrinks if the provider asks for fewer calls
 	slowFactor     = 0.9 // by which the limit shrinks if responses have become slow
@@ -20,10 +20,11 @@ const (
 	baselineMemory = 10 * time.Minute // in which the baseline is forgotten
 )
 
-// limiter limits the calls in flight to what the provider can take (additive increase, multiplicative decrease). While
-// the limit is used and all goes well, it grows by one for each round trip; before the first cut, by one for each
-// response. It shrinks by a factor, at most once in a round trip, if the provider asks for fewer calls or becomes slow.
-// Failures say nothing about the provider's capacity; the breaker handles them.
+// limiter limits the calls in flight to what the provider can take (additive increase, multiplicative decrease). It
+// begins with Limits.Concurrency, since a burst is over before anything could be learnt from it. The limit shrinks by a
+// factor, at most once in a round trip, if the provider asks for fewer calls, or becomes slow while the limit is used.
+// While it is used and all goes well, it grows by one for each round trip. Single failures say nothing about the
+// provider's capacity; the breaker handles them.
 //
 // Invariant: min(most, limiterLeast) <= current <= most.
 type limiter struct {
@@ -31,7 +32,7 @@ type limiter struct {
 
 	mu         sync.Mutex
 	current    float64
-	slowStart  bool          // nothing has gone wrong yet
+	slowStart  bool          // nothing has gone wrong since restart
 	cutAt      time.Time     // when it last shrank
 	mean       time.Duration // of about the last 16 responses
 	baseline   time.Duration // the lowest mean, slowly forgotten: the duration of a response without a queue
@@ -39,7 +40,15 @@ type limiter struct {
 }
 
 func newLimiter(most int) *limiter {
-	return &limiter{most: float64(most), current: min(float64(most), limiterStart), slowStart: true}
+	return &limiter{most: float64(most), current: float64(most)}
+}
+
+// restart lowers the limit after an outage, which too many calls may have caused: then all of them time out, and no
+// response shows it. Until the next cut the limit doubles in each round trip. inFlight calls may still hang.
+func (l *limiter) restart(inFlight int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current, l.slowStart = min(l.current, float64(inFlight+limiterRestart)), true
 }
 
 // Usual returns how long a response usually takes, or 0 before the first.
@@ -66,12 +75,12 @@ func (l *limiter) record(health exporter.Health, took time.Duration, inFlight in
 		l.shrink(limitedFactor, now)
 	case exporter.Healthy:
 		l.time(took, now)
+		if 2*inFlight < int(l.current) {
+			return // the limit isn't used, so the response says nothing about it
+		}
 		if l.mean > time.Duration(slowRatio*float64(l.baseline))+slowAllowance {
 			l.shrink(slowFactor, now)
 			return
-		}
-		if 2*inFlight < int(l.current) {
-			return // the limit isn't reached, so nothing shows that the provider can take more
 		}
 		step := 1 / l.current
 		if l.slowStart {

@@ -45,6 +45,7 @@ func TestLimiterFindsTheCapacity(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := taker{newLimiter(256), time.Unix(0, 0)}
+			f.w.record(exporter.Healthy, 100*time.Millisecond, 1, f.now) // slow is slower than an earlier response
 			var used, rounds int
 			for i := range 400 {
 				f.round(tt.capacity, tt.limits, 100*time.Millisecond)
@@ -61,6 +62,7 @@ func TestLimiterFindsTheCapacity(t *testing.T) {
 
 func TestLimiterOpensFast(t *testing.T) {
 	f := taker{newLimiter(256), time.Unix(0, 0)}
+	f.w.restart(0)
 	for range 5 {
 		f.round(1000, true, 100*time.Millisecond)
 	}
@@ -71,16 +73,17 @@ func TestLimiterOpensFast(t *testing.T) {
 
 func TestLimiterStaysWhereItIsNotUsedUp(t *testing.T) {
 	w := newLimiter(256)
-	for i := range 1000 {
-		w.record(exporter.Healthy, 50*time.Millisecond, 3, time.Unix(int64(i), 0))
+	w.restart(0)
+	for i := range 1000 { // fast responses don't raise it, and slow ones don't lower it
+		w.record(exporter.Healthy, time.Duration(1+i/500*20)*50*time.Millisecond, 3, time.Unix(int64(i), 0))
 	}
-	if n := w.Limit(); n != limiterStart {
+	if n := w.Limit(); n != limiterRestart {
 		t.Errorf("3 calls in flight moved the window to %d", n)
 	}
 }
 
 func TestLimiterShrinksOncePerRoundTrip(t *testing.T) {
-	w := newLimiter(100)
+	w := newLimiter(16)
 	now := time.Unix(0, 0)
 	w.record(exporter.Healthy, 100*time.Millisecond, 1, now)
 	for range 50 {

@@ -36,6 +36,13 @@ func (l *list) push(w Wake) {
 	l.wakes = append(l.wakes, w)
 }
 
+// dropLast removes the latest wake.
+func (l *list) dropLast() {
+	last := len(l.wakes) - 1
+	delete(l.has, l.wakes[last].ID)
+	l.wakes = l.wakes[:last]
+}
+
 // removeWhere removes the wakes for which gone returns true.
 func (l *list) removeWhere(gone func(*Wake) bool) {
 	l.wakes = slices.DeleteFunc(l.wakes, func(w Wake) bool {

@@ -43,16 +43,17 @@ type sweep struct {
 // table. The stream fills it, and the lane empties it. It is bounded: if ids don't fit, they become a sweep, so a large
 // backlog needs no more memory.
 //
-// Invariant: an id that was added and not removed is in heads, ready, later or turns, or a sweep will find it: now, at
-// its time, or when turns is short. Items behind others in their lines aren't here: WakeHead adds each when it is
-// first, and SweepAt makes up for a relay that was killed before it could.
+// Invariant: an id that was added and not removed is in heads, ready, bulk, later or turns, or a sweep will find it:
+// now, at its time, or when turns is short. Items behind others in their lines aren't here: WakeHead adds each when it
+// is first, and SweepAt makes up for a relay that was killed before it could.
 type Queue struct {
-	bound int // of each list and of the timers
+	bound int // of heads, of ready and bulk together, and of the timers
 	sweep sweep
 
 	mu               sync.Mutex
 	heads            list // first in their lines; taken before ready
 	ready            list
+	bulk             bulk
 	later            timers
 	turns            *turns             // due, and waiting for the turn of their key
 	sweepRequested   bool               // a sweep of the whole table is pending
@@ -68,6 +69,7 @@ func NewQueue(bound int) *Queue {
 		bound:  bound,
 		heads:  newList(),
 		ready:  newList(),
+		bulk:   bulk{list: newList()},
 		later:  newTimers(),
 		turns:  newTurns(turnsBound),
 		Signal: make(chan struct{}, 1),
@@ -79,7 +81,11 @@ func (q *Queue) Wake(w Wake) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.later.remove(w.ID)
-	q.push(&q.ready, w)
+	if q.bulk.includes(w) {
+		q.push(&q.bulk.list, w)
+	} else {
+		q.push(&q.ready, w)
+	}
 	q.Notify()
 }
 
@@ -92,15 +98,24 @@ func (q *Queue) WakeHead(id int64) {
 	q.Notify()
 }
 
-// push adds w to l, unless l has its id. If l is full, it requests a sweep. mu must be held.
+// push adds w to l, unless l has its id. If there is no room, a sweep takes the place of the bulk's latest wake, or else
+// of w. mu must be held.
 func (q *Queue) push(l *list, w Wake) {
-	switch {
-	case l.contains(w.ID):
-	case l.len() >= q.bound:
-		q.requestSweepLocked()
-	default:
-		l.push(w)
+	if l.contains(w.ID) {
+		return
 	}
+	l.push(w)
+	switch {
+	case q.heads.len() > q.bound:
+		q.heads.dropLast()
+	case q.ready.len()+q.bulk.len() <= q.bound:
+		return
+	case q.bulk.len() > 0:
+		q.bulk.dropLast()
+	default:
+		q.ready.dropLast()
+	}
+	q.requestSweepLocked()
 }
 
 // WakeAt adds an id that will be due at when, by this process's clock. It replaces an earlier timer, since the log is
@@ -157,6 +172,7 @@ func (q *Queue) Reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.heads, q.ready, q.later, q.turns = newList(), newList(), newTimers(), newTurns(turnsBound)
+	q.bulk = bulk{list: newList()}
 }
 
 // RequestSweep requests a sweep of the whole table.
@@ -197,13 +213,17 @@ func (q *Queue) notifyBefore(when time.Time) {
 	}
 }
 
-// Take removes and returns up to n wakes that are due: heads first, then the oldest. An id may come twice.
+// Take removes and returns up to n wakes that are due: heads first, then the oldest, but see bulk. An id may come twice.
 func (q *Queue) Take(n int, now time.Time) []Wake {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.promote(now)
 	wakes := q.heads.pop(n)
-	return append(wakes, q.ready.pop(n-len(wakes))...)
+	if q.bulk.goesFirst(&q.ready) {
+		wakes = append(wakes, q.bulk.pop(n-len(wakes))...)
+	}
+	wakes = append(wakes, q.ready.pop(n-len(wakes))...)
+	return append(wakes, q.bulk.pop(n-len(wakes))...)
 }
 
 // promote moves ids that have become due to ready. mu must be held.
@@ -243,14 +263,14 @@ func (q *Queue) Next(now time.Time) time.Time {
 func (q *Queue) Knows(id int64) (known, sweeping bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.heads.contains(id) || q.ready.contains(id) || q.later.at[id] != nil, q.sweepRequested
+	return q.heads.contains(id) || q.ready.contains(id) || q.bulk.contains(id) || q.later.at[id] != nil, q.sweepRequested
 }
 
 // Depth returns how many ids are ready, how many have timers, and whether a sweep is pending.
 func (q *Queue) Depth() (ready, later int, sweeping bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.heads.len() + q.ready.len() + q.turns.len(), q.later.len(), q.sweepRequested
+	return q.heads.len() + q.ready.len() + q.bulk.len() + q.turns.len(), q.later.len(), q.sweepRequested
 }
 
 // Crowded reports whether more than n ids are due at now.
@@ -258,7 +278,7 @@ func (q *Queue) Crowded(n int, now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.promote(now)
-	return q.turns.len() > 0 || q.heads.len()+q.ready.len() > n
+	return q.turns.len() > 0 || q.heads.len()+q.ready.len()+q.bulk.len() > n
 }
 
 // Turn adds w to those that wait for the turn of their key.

@@ -99,12 +99,19 @@ func (a *app) benchHotKey(o *bench.Options) *cobra.Command {
 		Short: "Measure how customers with a burst of items slow down the others",
 		Long: `Measure the latency of a thousand customers while zero, one or ten other customers each report
 a burst of items. Stripe takes one call at a time for a customer and meter, so the burst is
-compared with a client that makes one call after the other.`,
+compared with a client that makes one call after the other.
+
+Before that, measure two single events:
+
+  - how fast a burst for many customers leaves, compared with what the lane's limits allow
+  - how long one item waits behind another customer's bulk, compared with the bulk's INSERT`,
 	})
 	c.Flags().Float64Var(&h.Rate, "rate", 100, "number of items a `second` from the thousand customers")
 	c.Flags().IntVar(&h.Bulk, "bulk", 10_000, "number of `items` in each burst")
 	c.Flags().IntVar(&h.Rounds, "rounds", 3, "number of rounds; each measures every case")
-	c.Flags().DurationVar(&h.Slice, "slice", 10*time.Second, "duration of one measurement")
+	c.Flags().DurationVar(&h.Slice, "slice", 10*time.Second, "duration of one measurement; 0 measures only the single events")
+	c.Flags().IntVar(&h.Burst, "burst", 500, "number of `items` in the burst for many customers; 0 leaves it out")
+	c.Flags().IntVar(&h.Behind, "behind", 30_000, "number of `items` in the bulk that one item waits behind; 0 leaves it out")
 	return c
 }
 

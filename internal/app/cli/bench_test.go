@@ -30,6 +30,8 @@ func TestBench(t *testing.T) {
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ordered ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"poison --rate 400 --rounds 1 --slice 250ms",
 			"goal kind met producer_late_ms rate rounds shares"},
+		{"hotkey --rounds 1 --slice 0 --burst 70 --behind 1500",
+			"behind bulk bursts cases goal met producer_late_ms rate rounds"},
 		{"enqueue --items 20 --bulk 100 --rounds 1",
 			"bulk items rounds ways"},
 		{"idle --duration 1s",

@@ -7,6 +7,7 @@
 //	latency   floor    one goroutine: a bare pgoutput read, one claim, one POST
 //	drain     ceiling  the claim and accept statements, run bare on the same number of connections
 //	poison    none     other customers' items, while the provider fails for none of the customers
+//	hotkey    limits   a burst at the lane's limits, and from a bare HTTP client; a bulk's INSERT, and a bare WAL reader
 //	idle      nothing  an idle relay should send no statements
 //	memory    nothing  a relay's memory should not depend on the backlog
 //	usage     alone    producers of raw usage while nobody counts it, and a bare GROUP BY over the same rows

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// MeasureHotKey measures how much customers that report a lot at once slow down the others.
+// MeasureHotKey measures how fast a burst leaves, and how much customers that report a lot at once slow down the others.
 func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) {
 	r, err := setUp(ctx, o.Options)
 	if err != nil {
@@ -23,6 +23,22 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 	for i := range m.heats {
 		m.heats[i].all = newHistogram()
 	}
+	k := &HotKey{Rate: o.Rate, Bulk: o.Bulk, Rounds: o.Rounds, Goal: hotGoal, Met: true}
+	if k.Bursts, err = m.bursts(ctx); err != nil {
+		return nil, err
+	}
+	if k.Behind, err = m.behind(ctx); err != nil {
+		return nil, err
+	}
+	for _, b := range k.Bursts {
+		k.Met = k.Met && min(b.Started, b.Idle) >= k.Goal.Burst
+	}
+	for _, b := range k.Behind {
+		k.Met = k.Met && b.Ratio <= k.Goal.Behind
+	}
+	if o.Slice == 0 {
+		return k, r.dropSlot(ctx)
+	}
 	for round := range o.Rounds {
 		for i := range hotCases {
 			if err := m.turn(ctx, round, i); err != nil {
@@ -30,7 +46,8 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 			}
 		}
 	}
-	return m.report(), r.dropSlot(ctx)
+	m.report(k)
+	return k, r.dropSlot(ctx)
 }
 
 // HotKeyOptions set how much a few customers report at once.
@@ -39,7 +56,9 @@ type HotKeyOptions struct {
 	Rate   float64       // items a second of all other customers
 	Bulk   int           // items that each hot customer reports at once
 	Rounds int           // turns of each case
-	Slice  time.Duration // length of a turn
+	Slice  time.Duration // length of a turn; 0 leaves out the cases with a steady load
+	Burst  int           // items of as many customers that commit at once; 0 leaves that out
+	Behind int           // items of the bulk that one item commits behind; 0 leaves that out
 }
 
 // HotKey is how bulk reports affect the customers themselves and others.
@@ -48,6 +67,8 @@ type HotKey struct {
 	Bulk   int       `json:"bulk"`
 	Rounds int       `json:"rounds"`
 	Cases  []HotCase `json:"cases"`
+	Bursts []Burst   `json:"bursts"`
+	Behind []Behind  `json:"behind"`
 	Goal   HotGoal   `json:"goal"`
 	Met    bool      `json:"met"`
 	Late   float64   `json:"producer_late_ms"`
@@ -59,8 +80,7 @@ type HotCase struct {
 	Hot     int     `json:"hot"`
 	// Others is from the commit to that of the acceptance, for the other customers' items, over all turns.
 	Others Distribution `json:"others_accepted"`
-	// First is the longest time for another customer's item that is reported right after the bulk: the relay reads the
-	// bulk first.
+	// First is the longest time for another customer's item that is reported right after the bulk.
 	First float64 `json:"first_ms"`
 	// P99 is the median of the rounds' ratios to the same round's turn without hot customers.
 	P99 float64 `json:"ratio_p99,omitempty"`
@@ -75,11 +95,13 @@ type HotCase struct {
 
 // HotGoal is weir's goal.
 type HotGoal struct {
-	P99   float64 `json:"others_p99"`
-	Share float64 `json:"hot"`
+	P99    float64 `json:"others_p99"`
+	Share  float64 `json:"hot"`
+	Burst  float64 `json:"burst"`
+	Behind float64 `json:"behind"`
 }
 
-var hotGoal = HotGoal{P99: 2, Share: 0.9}
+var hotGoal = HotGoal{P99: 2, Share: 0.9, Burst: 0.95, Behind: 0.2}
 
 // hotCases are measured in this order. The first case of each latency is its reference.
 var hotCases = []struct {
@@ -122,11 +144,10 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	if err := m.deliver(ctx, relay, lane, name+":warm", m.options.Rate, warmUp); err != nil {
 		return err
 	}
-	if err := m.bulks(ctx, lane, name, c.hot); err != nil {
+	if err := m.bulks(ctx, lane, name, c.hot, m.options.Bulk); err != nil {
 		return err
 	}
-	// The first item after the bulk waits until the relay has sorted the bulk by its keys. Later ones show what others
-	// notice.
+	// The first item after the bulk has a figure of its own. Later ones show what others notice.
 	bulked := time.Now()
 	if err := m.deliver(ctx, relay, lane, name+":first", m.options.Rate, 1); err != nil {
 		return err
@@ -165,12 +186,12 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 }
 
 // bulks commits the items of all hot customers at once.
-func (m *heating) bulks(ctx context.Context, lane, name string, hot int) error {
+func (m *heating) bulks(ctx context.Context, lane, name string, hot, each int) error {
 	_, err := m.pool.Exec(ctx, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 SELECT 'bulk', $2::text || ':' || c || ':' || g, $1, 'test', '1',
        jsonb_build_object('customer', 'cus_hot' || c, 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)
-  FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, m.run+name, hot, m.options.Bulk)
+  FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, m.run+name, hot, each)
 	return machine.Wrap("enqueue bulks", err)
 }
 
@@ -210,8 +231,8 @@ func (m *heating) single(p *provider) (stop func() float64) {
 	}
 }
 
-func (m *heating) report() *HotKey {
-	k := &HotKey{Rate: m.options.Rate, Bulk: m.options.Bulk, Rounds: m.options.Rounds, Goal: hotGoal, Met: true, Late: ms(m.late)}
+func (m *heating) report(k *HotKey) {
+	k.Late = ms(m.late)
 	reference := 0
 	for i, c := range hotCases {
 		h := &m.heats[i]
@@ -229,5 +250,4 @@ func (m *heating) report() *HotKey {
 		}
 		k.Cases = append(k.Cases, found)
 	}
-	return k
 }

@@ -63,7 +63,16 @@ func (p *Poison) Rows() [][]string {
 
 // Rows returns the report as a table.
 func (k *HotKey) Rows() [][]string {
-	rows := [][]string{{fmt.Sprintf("the others, %.0f items/s", k.Rate), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"}}
+	var rows [][]string
+	for _, b := range k.Bursts {
+		rows = append(rows, b.rows(k.Goal.Burst)...)
+	}
+	for _, b := range k.Behind {
+		rows = append(rows, b.rows(k.Goal.Behind)...)
+	}
+	if len(k.Cases) > 0 {
+		rows = append(rows, []string{fmt.Sprintf("the others, %.0f items/s", k.Rate), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"})
+	}
 	for _, c := range k.Cases {
 		rows = append(rows, c.Others.row(c.name()))
 	}

@@ -1,0 +1,146 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+)
+
+// Behind is how long an item waits that commits just after a bulk of other customers. All figures are medians of the
+// rounds, and ratios are to the duration of the same turn's INSERT.
+type Behind struct {
+	Bulk   int     `json:"bulk"`
+	Hot    int     `json:"hot"` // customers of the bulk
+	Insert float64 `json:"insert_ms"`
+	Wait   float64 `json:"wait_ms"` // from the item's commit to its request
+	Ratio  float64 `json:"ratio"`
+	// Stream is the ratio for a bare reader of the WAL, which only waits for the item's change.
+	Stream float64 `json:"ratio_stream"`
+}
+
+func (m *heating) behind(ctx context.Context) (all []Behind, err error) {
+	if m.options.Behind == 0 {
+		return nil, nil
+	}
+	for _, hot := range []int{1, 10} {
+		var inserts, waits, ratios, streams []float64
+		for round := range m.options.Rounds {
+			name := fmt.Sprintf("behind_%d_%d", hot, round)
+			m.step(fmt.Sprintf("turn %d: one item behind a bulk of %d customers", round, hot))
+			insert, waited, err := m.behindInRelay(ctx, name, hot)
+			if err != nil {
+				return nil, err
+			}
+			inserts, waits, ratios = append(inserts, ms(insert)), append(waits, ms(waited)), append(ratios, ratio(ms(waited), ms(insert)))
+			if insert, waited, err = m.behindInStream(ctx, name+"_bare", hot); err != nil {
+				return nil, err
+			}
+			streams = append(streams, ratio(ms(waited), ms(insert)))
+			// Or the next relay would read these bulks first.
+			if err := m.dropSlot(ctx); err != nil {
+				return nil, err
+			}
+		}
+		all = append(all, Behind{m.options.Behind / hot * hot, hot, median(inserts), median(waits), median(ratios), median(streams)})
+	}
+	return all, nil
+}
+
+// bulkAndOne commits a bulk and then one item, and returns how long the bulk took.
+func (m *heating) bulkAndOne(ctx context.Context, lane string, hot int) (insert time.Duration, err error) {
+	began := time.Now()
+	if err := m.bulks(ctx, lane, lane, hot, m.options.Behind/hot); err != nil {
+		return 0, err
+	}
+	insert = time.Since(began)
+	return insert, m.enqueue(ctx, lane, lane, 1)
+}
+
+func (m *heating) behindInRelay(ctx context.Context, lane string, hot int) (insert, waited time.Duration, err error) {
+	p, err := serve(burstLatency)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer p.close()
+	relay, err := m.start(ctx, relay{name: lane, lane: stripeLane(p.address, 64)})
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { err = errors.Join(err, relay.Stop()) }()
+	if err := m.deliver(ctx, relay, lane, lane+":warm", 100, 20); err != nil {
+		return 0, 0, err
+	}
+	if insert, err = m.bulkAndOne(ctx, lane, hot); err != nil {
+		return 0, 0, err
+	}
+	var identifier string
+	var commit time.Time
+	err = m.pool.QueryRow(ctx, `
+SELECT 'weir_' || encode(identity, 'hex'), pg_xact_commit_timestamp(xmin)
+  FROM weir.outbox
+ WHERE exporter = $1
+ ORDER BY id DESC
+ LIMIT 1`, lane).Scan(&identifier, &commit)
+	if err != nil {
+		return 0, 0, fmt.Errorf("read the commit time: %w", err)
+	}
+	err = poll(ctx, func() bool {
+		entry, _ := p.Entry(identifier)
+		waited = entry.FirstReceived.Sub(commit)
+		return entry.Billed > 0
+	})
+	return insert, waited, err
+}
+
+// behindInStream reads a temporary slot up to the second commit, and decodes nothing.
+func (m *heating) behindInStream(ctx context.Context, lane string, hot int) (insert, waited time.Duration, err error) {
+	conn, err := connect.Direct(ctx, m.url, nil, func(c *pgx.ConnConfig) { c.RuntimeParams["replication"] = "database" })
+	if err != nil {
+		return 0, 0, err
+	}
+	defer conn.Close(ctx) //nolint:errcheck // its slot is temporary
+	stream, name := conn.PgConn(), slot+"_"+lane
+	_, err = pglogrepl.CreateReplicationSlot(ctx, stream, name, "pgoutput", pglogrepl.CreateReplicationSlotOptions{Temporary: true})
+	if err == nil {
+		err = pglogrepl.StartReplication(ctx, stream, name, 0, pglogrepl.StartReplicationOptions{
+			PluginArgs: []string{"proto_version '1'", "binary 'true'", "publication_names 'weir'"},
+		})
+	}
+	if err != nil {
+		return 0, 0, fmt.Errorf("start the bare reader: %w", err)
+	}
+	if insert, err = m.bulkAndOne(ctx, lane, hot); err != nil {
+		return 0, 0, err
+	}
+	const header = 25 // of XLogData
+	committed := time.Now()
+	for commits := 0; commits < 2; {
+		message, err := stream.ReceiveMessage(ctx)
+		if err != nil {
+			return 0, 0, err
+		}
+		data, ok := message.(*pgproto3.CopyData)
+		if !ok {
+			return 0, 0, fmt.Errorf("the bare reader: unexpected %T", message)
+		}
+		if data.Data[0] == pglogrepl.XLogDataByteID && data.Data[header] == 'C' {
+			commits++
+		}
+	}
+	return insert, time.Since(committed), nil
+}
+
+func (b *Behind) rows(most float64) [][]string {
+	return [][]string{
+		{fmt.Sprintf("one item behind %d of %d hot", b.Bulk, b.Hot), fmt.Sprintf("%.0f ms", b.Wait), fmt.Sprintf("the INSERT took %.0f ms", b.Insert)},
+		{"  over the INSERT", fmt.Sprintf("%.2f", b.Ratio), goal("≤", most, b.Ratio <= most)},
+		{"  a bare reader of the WAL", fmt.Sprintf("%.2f", b.Stream)},
+	}
+}
