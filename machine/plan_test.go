@@ -37,6 +37,7 @@ func statements() []planned {
 		{"requeue", requeueSQL, `bigint[], bigint[], bytea[], text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null`, true},
 		{"abandon", abandonSQL, `bigint[], bigint[], bytea[], text, text, text, text[]`, `'{1}', '{1}', '{null}', 'a', 'r', null, '{rejected}'`, true},
 		{"hold", holdSQL, `bigint[], bigint[], bytea[], text, text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null, 'held: r'`, true},
+		{"newest", newestSQL, `text, bigint, bigint, bigint`, `'stripe', 0, 200001, 100`, false},
 		// The sort is of exporters and states, a handful.
 		{"remove", removeSQL, `bigint, bigint, float8, boolean, timestamptz, text, boolean`, `0, 500, 3600, true, null, 'stripe', false`, true},
 	}

@@ -152,17 +152,31 @@ func TestFailingCustomersStopNobody(t *testing.T) {
 // In an outage each customer is tried once before any is tried again, at a few calls a second and without
 // using attempts, and the lane resumes at once after it.
 func TestOutageProbesEachCustomerInTurn(t *testing.T) {
+	pgtest.Long(t)
 	const customers, each = 30, 3
 	db := pgtest.Migrated(t)
 	p := newPicky()
-	r := start(t, db.URL(), keyedPicky{p}, nil)
-	r.streams(t)
+	// One page of the first sweep has all items. Wakes would show the lane only some of the customers at first.
 	db.Exec(t, forCustomersSQL, "bad", customers, customers*each)
-	pgtest.Eventually(t, patience, func() bool { return r.Status().Lanes[0].Paused != "" && r.Status().Lanes[0].Held == 0 })
+	r := start(t, db.URL(), keyedPicky{p}, nil)
+	var began time.Time
+	rests := func(calls int) bool {
+		failed, _ := p.calls()
+		l := r.Status().Lanes[0]
+		return len(failed) >= calls && l.Paused != "" && l.Held == 0
+	}
+	pgtest.Eventually(t, patience, func() bool { began = time.Now(); return rests(0) })
+	// The next claim may have begun before the pause. All later ones are probes, and begin after began.
 	before, _ := p.calls()
-	began := time.Now()
+	pgtest.Eventually(t, patience, func() bool { return rests(len(before) + 1) })
+	before, _ = p.calls()
 	var failed []string
-	pgtest.Eventually(t, patience, func() bool { failed, _ = p.calls(); return len(failed) > customers })
+	progresses(t, func() (int, error) {
+		if failed, _ = p.calls(); len(failed) <= max(customers, len(before)) {
+			return len(failed), fmt.Errorf("%d calls", len(failed))
+		}
+		return 0, nil
+	})
 	if n, took := len(failed)-len(before), time.Since(began); float64(n) > 1+4*took.Seconds() {
 		t.Errorf("%d calls in %v", n, took)
 	}
@@ -181,5 +195,9 @@ func TestOutageProbesEachCustomerInTurn(t *testing.T) {
 	p.mu.Lock()
 	p.works = true
 	p.mu.Unlock()
-	pgtest.Eventually(t, 5*time.Second, func() bool { _, taken := p.calls(); return taken >= customers })
+	pgtest.Eventually(t, patience, func() bool { _, taken := p.calls(); return taken > 0 && r.Status().Lanes[0].Held == 0 })
+	if paused := r.Status().Lanes[0].Paused; paused != "" {
+		t.Errorf("paused for %q after a call has worked", paused)
+	}
+	pgtest.Eventually(t, patience, func() bool { _, taken := p.calls(); return taken >= customers })
 }

@@ -275,27 +275,23 @@ func TestSweepsAreNotMadeInALoop(t *testing.T) {
 // A lane that is kept busy by wakes completes its sweeps all the same, and the other way round.
 func TestSweepsAndWakesShareTheLane(t *testing.T) {
 	pgtest.Long(t)
-	db := pgtest.Migrated(t)
-	p := newProvider()
-	p.limits.Batch, p.limits.Concurrency = 1, 4
-	enqueue(t, db.Pool(), "backlog", 3000)
-	r := start(t, db.URL(), p, func(c *Config) { c.PollInterval = time.Hour })
-	pgtest.Eventually(t, patience, func() bool { return r.Status().Stream.Mode == "streaming" })
-	enqueue(t, db.Pool(), "fresh", 10)
-	pgtest.Eventually(t, patience, func() error {
-		fresh := 0
-		order := p.sentInOrder()
-		for _, ref := range order {
-			if strings.HasPrefix(ref, "fresh") {
-				fresh++
-			}
+	// Any other transaction on the server, such as an ANALYZE, would leave the sweep owed.
+	_, pool := private(t, map[string]string{"autovacuum": "off"})
+	l := loose(t, newProvider())
+	l.name, l.store = "stripe", machine.NewStore(pool, hasty())
+	enqueue(t, pool, "", 65)
+	l.queue.RequestSweep()
+	for id := int64(26); id <= 65; id++ { // the first 25 are a backlog without wakes
+		l.queue.Wake(schedule.Wake{ID: id})
+	}
+	for i, want := range [][2]int{{10, 0}, {0, 10}, {10, 0}, {0, 10}, {10, 0}} {
+		c, err := l.claim(t.Context(), l.store, 10)
+		if got := [2]int{c.woken, c.swept}; err != nil || got != want {
+			t.Fatalf("claim %d: want %v woken and swept, got %v, %v", i+1, want, got, err)
 		}
-		if fresh < 10 {
-			return fmt.Errorf("%d of 10 fresh items among %d", fresh, len(order))
-		}
-		return nil
-	})
-	t.Logf("fresh items were through after %d of 3010", len(p.sentInOrder()))
-	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 3010})
-	r.streams(t)
+	}
+	claimN(t, l, 20, 15) // the rest of the table
+	if ready, _, owed := l.queue.Depth(); owed || ready == 0 {
+		t.Errorf("want the sweep complete while wakes wait, got %v, %d", owed, ready)
+	}
 }

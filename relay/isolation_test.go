@@ -84,13 +84,14 @@ func TestPoisonedCustomersKeepNobodyBack(t *testing.T) {
 			poisoned := func(it *machine.Item) bool { return it.TenantKey < fmt.Sprintf("c%03d", percent) }
 			p := newProvider()
 			var mu sync.Mutex
-			asked := 0
+			var asked, askedFirst int // askedFirst: before the last of the others' items
 			p.say(func(it *machine.Item) exporter.Outcome {
-				if !poisoned(it) {
-					return exporter.Outcome{Kind: exporter.Accepted}
-				}
 				mu.Lock()
 				defer mu.Unlock()
+				if !poisoned(it) {
+					askedFirst = asked
+					return exporter.Outcome{Kind: exporter.Accepted}
+				}
 				asked++
 				return exporter.Outcome{Kind: exporter.Retry, Health: exporter.Unreachable, Code: "http_500"}
 			})
@@ -100,21 +101,29 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 SELECT 'c' || lpad(c::text, 3, '0'), 'i' || i, 'test', '1', '{}'
   FROM generate_series($1::int, $2::int - 1) c, generate_series(1, $3::int) i`, from, to, each)
 			}
-			insert(0, percent)
 			r := start(t, db.URL(), keyedProvider{p}, nil)
 			pgtest.Eventually(t, patience, func() bool { return r.Status().Stream.Mode == replication.Streaming })
+			insert(0, percent)
+			pgtest.Eventually(t, patience, func() bool { _, items := p.most(); return items > 0 })
 			insert(percent, customers)
-			eventually(t, db.Pool(), map[machine.State]int{
-				machine.Accepted: (customers - percent) * each,
-				machine.Pending:  percent * each,
+			progresses(t, func() (int, error) {
+				got, err := states(t.Context(), db.Pool())
+				// Probes go on, so some item may always be leased.
+				if err == nil && (got[machine.Accepted] != (customers-percent)*each || got[machine.Pending]+got[machine.Leased] != percent*each) {
+					err = fmt.Errorf("the items are %v", got)
+				}
+				return got[machine.Accepted], err
+			})
+			pgtest.Eventually(t, patience, func() error {
+				if lane := r.Status().Lanes[0]; lane.Isolated == 0 || lane.Longest[0].Code != "http_500" {
+					return fmt.Errorf("nothing shows which customers wait: %+v", lane)
+				}
+				return nil
 			})
 			mu.Lock()
 			defer mu.Unlock()
-			if most := percent * each; asked >= most {
-				t.Errorf("the provider was asked %d times for %d items of customers that it fails on", asked, most)
-			}
-			if lane := r.Status().Lanes[0]; lane.Isolated == 0 || lane.Longest[0].Code != "http_500" {
-				t.Errorf("nothing shows which customers wait: %+v", lane)
+			if most := percent * each; askedFirst >= most {
+				t.Errorf("the provider was asked %d times for %d items of customers that it fails on", askedFirst, most)
 			}
 		})
 	}

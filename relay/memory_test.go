@@ -1,11 +1,15 @@
 package relay
 
 import (
+	"context"
 	"fmt"
 	"runtime"
+	runtimemetrics "runtime/metrics"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/null"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -15,9 +19,20 @@ import (
 // inUse is what of the heap is in use after a collection.
 func inUse() int64 {
 	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
+	live := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}} // HeapAlloc would include the garbage made since
+	runtimemetrics.Read(live)
+	return int64(live[0].Value.Uint64())
+}
+
+// countingNull accepts everything, and remembers only how much.
+type countingNull struct {
+	null.Exporter
+	sent atomic.Int64
+}
+
+func (c *countingNull) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
+	c.sent.Add(int64(len(items)))
+	return c.Exporter.Deliver(ctx, items)
 }
 
 // What waits when a relay starts is taken in by the same bounds as what comes while it runs. Each item
@@ -40,11 +55,12 @@ func TestRestartWithABacklog(t *testing.T) {
 	limits := null.Exporter{}.Limits()
 	calls := limits.Concurrency * limits.Batch // what may be with the provider at once
 	before := inUse()
-	r := start(t, db.URL(), null.Exporter{}, func(c *Config) { c.Replication.Slot = first.config.Replication.Slot })
+	e := &countingNull{}
+	r := start(t, db.URL(), e, func(c *Config) { c.Replication.Slot = first.config.Replication.Slot })
 	var grown int64
 	var measured time.Time
-	pgtest.Eventually(t, 5*patience, func() error {
-		s := r.Status()
+	progresses(t, func() (int, error) {
+		s, sent := r.Status(), int(min(e.sent.Load(), n))
 		l := s.Lanes[0]
 		if l.Ready > schedule.QueueBound || l.Later > schedule.QueueBound || l.Held > calls || l.Unsettled > 4*settleBound+calls {
 			t.Fatalf("more is held than the bounds say: %+v", l)
@@ -53,12 +69,12 @@ func TestRestartWithABacklog(t *testing.T) {
 			grown, measured = max(grown, inUse()-before), time.Now()
 		}
 		if s.Checkpoint == nil {
-			return fmt.Errorf("it doesn't lead yet: %+v", l)
+			return sent, fmt.Errorf("it doesn't lead yet: %+v", l)
 		}
 		if got := s.Checkpoint.Counts.Get("stripe", machine.Accepted); got != n {
-			return fmt.Errorf("%d of %d accepted, lane %+v", got, n, l)
+			return sent + int(got), fmt.Errorf("%d of %d accepted, lane %+v", got, n, l)
 		}
-		return nil
+		return 0, nil
 	})
 	if grown > limit {
 		t.Errorf("the heap grew by %d MiB, want at most %d", grown>>20, limit>>20)

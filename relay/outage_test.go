@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -54,18 +55,17 @@ func TestProviderOutage(t *testing.T) {
 			server := httptest.NewServer(s.Handler())
 			t.Cleanup(server.Close)
 			t.Cleanup(s.Close)
-			config := stripe.Config{Key: "sk_test_weir", URL: server.URL, Rate: -1}
-			if name == "silent" { // elsewhere a busy machine would turn answers into timeouts, which use attempts
-				config.Timeout = time.Second
-			}
-			e, err := stripe.New(config)
+			e, err := stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL, Rate: -1})
 			if err != nil {
 				t.Fatal(err)
 			}
 			policy := hasty()
 			policy.MaxAttempts = 3
-			var rounds atomic.Int32
-			r := start(t, db.URL(), &counting{e, &rounds}, func(c *Config) { c.Policy = policy })
+			noticed, notice := context.WithCancel(t.Context())
+			defer notice()
+			o := &outage{Keyed: e, noticed: noticed.Done()}
+			o.silent.Store(name == "silent")
+			r := start(t, db.URL(), o, func(c *Config) { c.Policy = policy })
 			r.streams(t)
 			fault(s, true)
 			const n = 200
@@ -78,9 +78,10 @@ func TestProviderOutage(t *testing.T) {
 				}
 				return nil
 			})
-			broke := rounds.Load()
+			notice()
+			broke := o.calls.Load()
 			pgtest.Eventually(t, patience, func() error {
-				if got := rounds.Load(); got < broke+2 {
+				if got := o.calls.Load(); got < broke+2 {
 					return fmt.Errorf("%d probes", got-broke)
 				}
 				return nil
@@ -96,6 +97,7 @@ func TestProviderOutage(t *testing.T) {
 				t.Errorf("a paused lane: want it healthy, got %v", err)
 			}
 			fault(s, false)
+			o.silent.Store(false)
 			eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: n})
 			if got := s.Totals(); got.Billed != n || got.BilledAgain != 0 {
 				t.Errorf("want %d billed once, got %+v", n, got)
@@ -104,15 +106,28 @@ func TestProviderOutage(t *testing.T) {
 	}
 }
 
-// counting counts the calls of an exporter with keys.
-type counting struct {
+// outage counts the calls of an exporter with keys, and keeps the machine's speed from deciding how they end.
+type outage struct {
 	exporter.Keyed
-	calls *atomic.Int32
+	calls atomic.Int32
+	// A key's second call waits for noticed. If it overtook the first calls of other keys, it would use one more attempt.
+	noticed <-chan struct{}
+	called  sync.Map
+	// Calls time out soon only while silent is set. Otherwise a busy machine would turn responses into timeouts.
+	silent atomic.Bool
 }
 
-func (c *counting) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
-	c.calls.Add(1)
-	return c.Keyed.Deliver(ctx, items)
+func (o *outage) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
+	if _, again := o.called.LoadOrStore(o.Key(&items[0]), true); again {
+		<-o.noticed
+	}
+	o.calls.Add(1)
+	if o.silent.Load() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Second)
+		defer cancel()
+	}
+	return o.Keyed.Deliver(ctx, items)
 }
 
 // Rate limits must not use up the items' attempts.
