@@ -78,6 +78,8 @@ func (d *waker) change(c *pgoutput.Change) {
 	}
 	if c.Kind == pgoutput.Insert {
 		l.observers.emit(itemInserted{})
+	} else {
+		l.queue.Changed(c.ID, c.From == machine.Leased && c.State == machine.Pending)
 	}
 	if c.State == machine.Pending && c.Kind == pgoutput.Update && !c.From.Open() {
 		// A person has requeued it. A wake could come before that commit is visible, find the item still settled, and

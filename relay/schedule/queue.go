@@ -59,6 +59,7 @@ type Queue struct {
 	sweepRequested   bool               // a sweep of the whole table is pending
 	sweepRequests    uint64             // the number of requests so far
 	settledMeanwhile map[int64]struct{} // items that were settled during a lookup; nil if none is under way
+	returned         map[int64]struct{} // items whose latest change in the log took them from leased to pending; at most bound
 	nextTimer        time.Time          // when the lane checks the queue by itself
 	Signal           chan struct{}      // has a token if there is something to do
 }
@@ -66,13 +67,14 @@ type Queue struct {
 // NewQueue returns a queue for up to bound ids that are ready, and as many with timers.
 func NewQueue(bound int) *Queue {
 	return &Queue{
-		bound:  bound,
-		heads:  newList(),
-		ready:  newList(),
-		bulk:   bulk{list: newList()},
-		later:  newTimers(),
-		turns:  newTurns(turnsBound),
-		Signal: make(chan struct{}, 1),
+		bound:    bound,
+		heads:    newList(),
+		ready:    newList(),
+		bulk:     bulk{list: newList()},
+		later:    newTimers(),
+		turns:    newTurns(turnsBound),
+		returned: map[int64]struct{}{},
+		Signal:   make(chan struct{}, 1),
 	}
 }
 
@@ -165,6 +167,29 @@ func (q *Queue) Drop(id int64) {
 	if q.settledMeanwhile != nil && len(q.settledMeanwhile) < q.bound {
 		q.settledMeanwhile[id] = struct{}{}
 	}
+}
+
+// Changed records that the log has shown an update of an item. returned reports that it went from leased to pending. The
+// table may show the lease for a little longer, which Missed must not believe.
+func (q *Queue) Changed(id int64, returned bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !returned {
+		delete(q.returned, id)
+		return
+	}
+	if len(q.returned) >= q.bound {
+		clear(q.returned) // the earlier ones are most likely visible by now
+	}
+	q.returned[id] = struct{}{}
+}
+
+// hasReturned reports whether the item's latest change in the log took it from leased to pending.
+func (q *Queue) hasReturned(id int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	_, ok := q.returned[id]
+	return ok
 }
 
 // Reset removes everything, since the table was emptied.

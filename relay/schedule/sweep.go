@@ -125,6 +125,9 @@ func (q *Queue) Missed(wakes map[int64]Wake, found []machine.ItemStatus, now tim
 		delete(wakes, s.ID)
 		switch {
 		case !s.State.Open() || s.Behind:
+		case s.State == machine.Leased && s.DueIn > 0 && q.hasReturned(s.ID): // its return isn't visible yet
+			hidden++
+			q.requeue(w, now)
 		case s.DueIn > 0:
 			q.wakeBefore(Wake{ID: s.ID}, now.Add(s.DueIn+LeaseSlack))
 		default: // it was locked, or the store works in another history
@@ -136,7 +139,7 @@ func (q *Queue) Missed(wakes map[int64]Wake, found []machine.ItemStatus, now tim
 	for _, w := range wakes {
 		q.requeue(w, now)
 	}
-	return len(wakes), due
+	return hidden + len(wakes), due
 }
 
 // requeue puts back a wake that a claim has missed. The pause doubles each time.

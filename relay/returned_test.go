@@ -1,0 +1,30 @@
+package relay
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/replication/pgoutput"
+)
+
+// The log shows that an item has gone back to pending before the table does. The item must not wait for the end of the
+// lease that the table still shows.
+func TestReturnedBeforeItIsVisible(t *testing.T) {
+	db := pgtest.Migrated(t)
+	l := overDatabase(t, db)
+	d := &waker{lanes: map[string]*lane{"stripe": l}}
+	show := func(kind pgoutput.Kind, from machine.State) {
+		d.begin(time.Now())
+		d.change(&pgoutput.Change{Kind: kind, ID: 1, Exporter: "stripe", From: from, State: machine.Pending})
+	}
+	enqueue(t, db.Pool(), "", 1)
+	show(pgoutput.Insert, "")
+	claimN(t, l, 1, 1)
+	show(pgoutput.Update, machine.Leased)
+	claimN(t, l, 1, 0)
+	if got := l.queue.Take(1, time.Now().Add(hiddenWaits)); len(got) != 1 {
+		t.Fatalf("want another claim within %v, got a timer in %v", hiddenWaits, time.Until(l.queue.Next(time.Now())))
+	}
+}
