@@ -354,9 +354,14 @@ func TestEveryConstraintHasAViolation(t *testing.T) {
 	db := pgtest.Migrated(t)
 	// 'n' are the NOT NULLs, which Postgres lists from 18 on; TestNotNull finds them itself.
 	inSchema := one[[]string](t, db, `
-		SELECT array_agg(conname::text)
+		SELECT ARRAY(
+		SELECT conname::text
 		  FROM pg_constraint
-		 WHERE connamespace = 'weir'::regnamespace AND conrelid <> 'weir.migrations'::regclass AND contype NOT IN ('n', 't')`)
+		 WHERE connamespace = 'weir'::regnamespace AND conrelid <> 'weir.migrations'::regclass AND contype NOT IN ('n', 't')
+		 UNION ALL
+		SELECT (regexp_matches(prosrc, $$THEN '(\w+)'$$, 'g'))[1]
+		  FROM pg_proc
+		 WHERE oid IN ('weir.check_outbox'::regproc, 'weir.check_deliveries'::regproc))`)
 	for _, name := range inSchema {
 		if len(violations[name]) == 0 {
 			t.Errorf("constraint %s is violated by no test: add it to the table violations", name)

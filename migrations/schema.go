@@ -19,9 +19,9 @@ type Part struct {
 }
 
 // Optional reports whether weir works without the part: the relay holds the items that the trigger vet would refuse
-// earlier.
+// earlier. ALWAYS matters only in a session that acts as a replica, and a restore with --disable-triggers loses it.
 func (p Part) Optional() bool {
-	return strings.HasSuffix(p.Name, "TRIGGER vet") || p.Name == "trigger vet of outbox"
+	return strings.HasSuffix(p.Name, "TRIGGER vet") || p.Name == "trigger vet of outbox" || strings.Contains(p.Name, " ENABLE ALWAYS ")
 }
 
 // schema lists the parts that the migrations create. A test writes it.
@@ -59,9 +59,10 @@ SELECT 6, 'index ' || pg_get_indexdef(indexrelid), regexp_replace(pg_get_indexde
 SELECT 7, format('trigger %s of %s', tgname, relname), pg_get_triggerdef(g.oid)
   FROM t JOIN pg_trigger g ON tgrelid = t.oid AND NOT tgisinternal
  UNION ALL
-SELECT 8, e.statement, e.statement
-  FROM t JOIN pg_trigger g ON tgrelid = t.oid AND NOT tgisinternal AND tgenabled IN ('O', 'A')
- CROSS JOIN LATERAL (SELECT alter || CASE tgenabled WHEN 'A' THEN 'ENABLE ALWAYS' ELSE 'ENABLE' END || format(' TRIGGER %I', tgname)) e (statement)
+SELECT 8, alter || format('%s TRIGGER %I', how, tgname),
+       alter || format('%s TRIGGER %I', CASE tgenabled WHEN 'A' THEN 'ENABLE ALWAYS' ELSE how END, tgname)
+  FROM t JOIN pg_trigger g ON tgrelid = t.oid AND NOT tgisinternal
+  JOIN (VALUES ('O', 'ENABLE'), ('A', 'ENABLE'), ('A', 'ENABLE ALWAYS')) e (enabled, how) ON enabled = tgenabled::text
  UNION ALL
 SELECT 9, 'view ' || relname, format('CREATE VIEW weir.%I AS %s', relname, pg_get_viewdef(oid))
   FROM pg_class WHERE relnamespace = to_regnamespace('weir') AND relkind = 'v'

@@ -39,7 +39,6 @@ type EnqueueWay struct {
 
 // plainOutbox is the table that descriptions of the outbox pattern suggest.
 const plainOutbox = `
-DROP TABLE IF EXISTS weir.bench_outbox;
 CREATE TABLE weir.bench_outbox (
     outbox_id    uuid PRIMARY KEY DEFAULT gen_random_uuid(),
     event_id     uuid NOT NULL UNIQUE,
@@ -53,6 +52,24 @@ CREATE TABLE weir.bench_outbox (
 );
 CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
 
+// bareOutbox does less than weir, and so shows the least that an enqueue can cost with weir's tables: it has their columns
+// and indexes, checks nothing, and only copies each row into the second table.
+const bareOutbox = `
+CREATE TABLE weir.bench_items (LIKE weir.outbox INCLUDING ALL);
+CREATE TABLE weir.bench_deliveries (LIKE weir.deliveries INCLUDING ALL) WITH (fillfactor = 40);
+CREATE FUNCTION weir.bench_stage() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO weir.bench_deliveries (id, identity_hash, exporter, state)
+    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending' FROM inserted;
+    RETURN NULL;
+END
+$$;
+CREATE TRIGGER stage AFTER INSERT ON weir.bench_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_stage()`
+
+const dropOutboxes = `
+DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries;
+DROP FUNCTION IF EXISTS weir.bench_stage`
+
 // Each statement takes a unique name and a payload. A bulk also takes its number of rows.
 const (
 	plainOne = `
@@ -64,6 +81,10 @@ SELECT md5($1 || ':' || g)::uuid, '00000000-0000-0000-0000-000000000001', 'usage
   FROM generate_series(1, $3::int) g`
 	weirOne = `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
+    ON CONFLICT DO NOTHING`
+	bareOne = `
+INSERT INTO weir.bench_items (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
     ON CONFLICT DO NOTHING`
 	weirBulk = `
@@ -89,11 +110,11 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 		return nil, err
 	}
 	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, plainOutbox); err != nil {
-		return nil, fmt.Errorf("create the plain outbox table: %w", err)
+	if _, err := conn.Exec(ctx, dropOutboxes+";"+plainOutbox+";"+bareOutbox); err != nil {
+		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
 	defer func() {
-		_, dropped := r.pool.Exec(context.WithoutCancel(ctx), `DROP TABLE weir.bench_outbox`)
+		_, dropped := r.pool.Exec(context.WithoutCancel(ctx), dropOutboxes)
 		err = errors.Join(err, dropped)
 	}()
 
@@ -126,7 +147,7 @@ type commit func(name string, payload json.RawMessage) error
 type enqueuer struct {
 	name               string
 	transactions, rows int
-	sides              [2]commit // the plain table, and weir
+	sides              [2]commit // the plain table, and weir or its bound
 }
 
 func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer {
@@ -153,6 +174,7 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer
 		{"weir.enqueue()", o.Items, 1, [2]commit{statement(plainOne), statement(weirFunction)}},
 		{"outbox.Enqueue", o.Items, 1, [2]commit{plainInTx, enqueue}},
 		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
+		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(bareOne)}},
 	}
 }
 

@@ -18,7 +18,7 @@ BEGIN
     IF NEW.attention THEN
         INSERT INTO weir.attention
         SELECT o.id, o.inserted_at, NEW.exporter, NEW.state,
-               coalesce(NEW.quarantine_reason, replace(split_part(NEW.last_error, ':', 1), ' ', '_')),
+               coalesce(NEW.quarantine_reason, replace(split_part(NEW.last_error, ':', 1), ' ', '_'), ''),
                o.tenant_key, o.subject_ref, o.source, o.order_key,
                o.payload ->> 'customer', coalesce(o.payload ->> 'meter', o.payload ->> 'feature')
           FROM weir.outbox o

@@ -8,11 +8,16 @@ CREATE OR REPLACE FUNCTION weir.follow()
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
 AS $function$
+DECLARE
+    highest bigint;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'BEFORE' THEN
         RAISE EXCEPTION 'weir.follow() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
-    IF (SELECT max(id) FROM weir.outbox) > (SELECT last_value - (NOT is_called)::int FROM weir.outbox_id_seq) THEN
+    SELECT id INTO highest FROM weir.outbox ORDER BY id DESC LIMIT 1;
+    IF highest <= pg_sequence_last_value('weir.outbox_id_seq') THEN -- needs no query, but is NULL before the first draw
+        RETURN NULL;
+    ELSIF highest > (SELECT last_value - (NOT is_called)::int FROM weir.outbox_id_seq) THEN
         LOCK TABLE weir.outbox IN SHARE UPDATE EXCLUSIVE MODE; -- keeps out others who are here, and nobody else
         PERFORM setval('weir.outbox_id_seq', last + 1000000)
            FROM (SELECT max(id) AS last FROM weir.outbox) o

@@ -9,8 +9,11 @@ CREATE OR REPLACE FUNCTION weir.stage()
  SET jit TO 'off'
 AS $function$
 DECLARE
+    drawn  bigint := coalesce(pg_sequence_last_value('weir.outbox_id_seq'), 0);
     staged bigint;
-    given  record;
+    items  bigint;
+    known  boolean;
+    twin   record;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.stage() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
@@ -25,25 +28,44 @@ BEGIN
                            THEN coalesce(quarantine_reason, 'restored') ELSE quarantine_reason END AS reason
               FROM inserted) i
      WHERE CASE WHEN octet_length(i.payload::text) > 1048576
-                  OR (i.tenant_key || i.subject_kind || i.subject_ref || i.destination_account || i.mapping_version ||
-                      coalesce(i.order_key, '') || coalesce(i.source, '')) COLLATE "C" ~ '[^!-~]'
-                  OR i.id > (SELECT last_value FROM weir.outbox_id_seq)
+                  OR concat(i.tenant_key, i.subject_kind, i.subject_ref, i.destination_account, i.mapping_version,
+                            i.order_key, i.source) COLLATE "C" ~ '[^!-~]'
+                  OR i.id > drawn
                   OR i.inserted_at < statement_timestamp() - interval '1 minute'
                   OR i.inserted_at > clock_timestamp() + interval '1 minute'
                 THEN weir.fit(i.id, i.inserted_at) ELSE true END
         ON CONFLICT (identity_hash) WHERE open OR attention DO NOTHING;
     GET DIAGNOSTICS staged = ROW_COUNT;
 
-    -- After the insert, which has waited for others: now their rows can be seen. LIMIT 1 keeps it a look-up by index.
-    SELECT count(*) AS items, min(o.id) AS twin, min(i.subject_ref) FILTER (WHERE o.id IS NOT NULL) AS subject_ref
-      INTO given
-      FROM inserted i
-      LEFT JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id LIMIT 1) o ON true;
-    IF given.twin IS NOT NULL THEN
-        RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload', given.twin, given.subject_ref
-            USING ERRCODE = 'WE001',
-                  HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
-    ELSIF staged < given.items THEN
+    -- After the insert, which has waited for others: now their rows can be seen. Nearly all identities are new, and cost
+    -- no more than this query. OFFSET 0 and LIMIT 1 keep each look-up one by index.
+    SELECT count(*), bool_or(EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)
+                             OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0))
+      INTO items, known
+      FROM inserted i;
+    IF known THEN
+        SELECT o.id, i.subject_ref
+          INTO twin
+          FROM inserted i
+         CROSS JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id LIMIT 1) o
+         ORDER BY o.id
+         LIMIT 1;
+        IF FOUND THEN
+            RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload', twin.id, twin.subject_ref
+                USING ERRCODE = 'WE001',
+                      HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
+        END IF;
+        -- An item that was removed may have been billed.
+        UPDATE weir.deliveries d
+           SET state = 'quarantined',
+               from_state = d.state,
+               quarantine_reason = 'removed'
+         WHERE d.id = ANY (ARRAY(
+               SELECT i.id
+                 FROM inserted i
+                WHERE EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)));
+    END IF;
+    IF staged < items THEN
         RAISE EXCEPTION 'weir.outbox: another transaction has enqueued one of these items, which this one can''t see'
             USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
     END IF;

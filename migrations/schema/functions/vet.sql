@@ -15,9 +15,6 @@ DECLARE
     lanes  text[];
     lane   text;
     unfit  record;
-    second bigint := extract(epoch FROM now());
-    oldest text := to_char((now() - interval '34 days') AT TIME ZONE 'UTC', 'YYYY-MM-DD');
-    newest text := to_char((now() + interval '1 day') AT TIME ZONE 'UTC', 'YYYY-MM-DD');
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.vet() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
@@ -27,21 +24,20 @@ BEGIN
       INTO lanes
       FROM inserted i
      WHERE i.subject_kind = 'adjustment'
-        OR (length(i.payload ->> 'customer') BETWEEN 1 AND 100
-            AND length(i.payload ->> 'meter') BETWEEN 1 AND 100
+        OR (i.payload @? 'strict $ ? (@.customer > "" && @.meter > "")' -- both are strings
+            AND NOT i.payload ?| '{dimensions,cancel,original}'
+            AND length(i.payload ->> 'customer') <= 100
+            AND length(i.payload ->> 'meter') <= 100
             AND length(i.payload ->> 'value') <= 13
             AND (i.payload ->> 'customer') || (i.payload ->> 'meter') COLLATE "C" !~ '[^!-~]'
-            AND jsonb_typeof(i.payload -> 'customer') = 'string'
-            AND jsonb_typeof(i.payload -> 'meter') = 'string'
             AND (i.payload ->> 'value') COLLATE "C" ~ '^(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$'
-            AND CASE jsonb_typeof(i.payload -> 'timestamp')
-                WHEN 'number' THEN length(i.payload ->> 'timestamp') = 10 -- so it is whole
-                 AND (i.payload -> 'timestamp')::numeric BETWEEN second - 34 * 86400 AND second + 86400
-                ELSE (i.payload ->> 'timestamp') COLLATE "C" BETWEEN oldest AND newest
-                 AND (i.payload ->> 'timestamp') COLLATE "C" ~ '^[0-9]{4}-'
-                     '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
-                     'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]+)?(?:Z|\+00:00)$' END
-            AND NOT i.payload ?| '{dimensions,cancel,original}') IS NOT TRUE;
+            AND CASE WHEN jsonb_typeof(i.payload -> 'timestamp') = 'number' AND length(i.payload ->> 'timestamp') = 10 -- so it is whole
+                     THEN to_timestamp((i.payload -> 'timestamp')::float8)
+                     WHEN (i.payload ->> 'timestamp') COLLATE "C" ~ '^2[0-9]{3}-'
+                          '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
+                          'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]+)?(?:Z|\+00:00)$'
+                     THEN (left(i.payload ->> 'timestamp', 19) || 'Z')::timestamptz
+                END <@ tstzrange(now() - interval '34 days', now() + interval '24 hours')) IS NOT TRUE;
     IF lanes IS NULL THEN
         RETURN NULL;
     END IF;
@@ -52,6 +48,9 @@ BEGIN
             lanes := array_remove(lanes, lane);
         END IF;
     END LOOP;
+    IF lanes = '{}' THEN
+        RETURN NULL;
+    END IF;
     SELECT i.subject_ref, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
       INTO unfit
       FROM inserted i

@@ -40,30 +40,7 @@ CREATE TABLE weir.deliveries (
     -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
     cleared_at        timestamptz,
 
-    CONSTRAINT deliveries_pkey PRIMARY KEY (id),
-    CONSTRAINT deliveries_abandoned_check CHECK ((abandoned_at IS NULL) = (abandoned_by IS NULL)
-        AND (abandoned_at IS NULL) = (abandon_reason IS NULL) AND (abandoned_at IS NULL
-        OR (state = ANY (ARRAY['rejected', 'quarantined'])))),
-    CONSTRAINT deliveries_accepted_check CHECK ((state <> ALL (ARRAY['accepted', 'confirmed']))
-        OR accepted_at IS NOT NULL),
-    CONSTRAINT deliveries_attempts_check CHECK (attempts >= 0 AND attempts <= lease_token),
-    CONSTRAINT deliveries_confirmed_check CHECK ((state = 'confirmed') = (confirmed_at IS NOT NULL)),
-    CONSTRAINT deliveries_first_attempt_check CHECK (attempts = 0 OR first_attempt_at IS NOT NULL),
-    CONSTRAINT deliveries_from_state_check
-        CHECK (from_state = ANY (ARRAY['pending', 'leased', 'accepted', 'confirmed', 'uncertain', 'rejected',
-        'quarantined'])),
-    CONSTRAINT deliveries_last_error_check CHECK (length(last_error) <= 300),
-    CONSTRAINT deliveries_lease_check CHECK ((state = 'leased') = (lease_owner IS NOT NULL)
-        AND (lease_owner IS NULL) = (lease_expires_at IS NULL)),
-    CONSTRAINT deliveries_quarantined_check CHECK ((state = 'quarantined') = (quarantine_reason IS NOT NULL)),
-    CONSTRAINT deliveries_reason_check CHECK ((state <> ALL (ARRAY['uncertain', 'rejected']))
-        OR last_error IS NOT NULL),
-    CONSTRAINT deliveries_state_check CHECK (state = ANY (ARRAY['pending', 'leased', 'accepted', 'confirmed',
-        'uncertain', 'rejected', 'quarantined'])),
-    CONSTRAINT deliveries_times_check CHECK (GREATEST(next_attempt_at, first_attempt_at, lease_expires_at, accepted_at,
-        confirmed_at, abandoned_at) <= '2999-12-31 00:00:00+00'::timestamptz
-        AND LEAST(next_attempt_at, first_attempt_at, lease_expires_at, accepted_at, confirmed_at, abandoned_at) >=
-        '2000-01-01 00:00:00+00'::timestamptz)
+    CONSTRAINT deliveries_pkey PRIMARY KEY (id)
 ) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);
 
 -- The queue of the items that wait for a person.
