@@ -67,8 +67,12 @@ $$;
 CREATE TRIGGER stage AFTER INSERT ON weir.bench_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_stage()`
 
 const dropOutboxes = `
-DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries;
-DROP FUNCTION IF EXISTS weir.bench_stage`
+DO $$
+BEGIN
+    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries;
+    DROP FUNCTION IF EXISTS weir.bench_stage;
+END
+$$`
 
 // Each statement takes a unique name and a payload. A bulk also takes its number of rows.
 const (

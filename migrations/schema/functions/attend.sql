@@ -1,4 +1,5 @@
--- Keeps weir.attention in step with weir.deliveries.
+-- Keeps weir.attention in step with weir.deliveries. A row without a reason gets its error from
+-- weir.check_deliveries(), which runs later.
 CREATE OR REPLACE FUNCTION weir.attend()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,4 +1,4 @@
--- Quarantines new items whose identity was removed. LIMIT 1 keeps each look-up one by index.
+-- Deprecated: weir.stage() holds removed items, and no trigger calls this function.
 CREATE OR REPLACE FUNCTION weir.hold_removed()
  RETURNS trigger
  LANGUAGE plpgsql

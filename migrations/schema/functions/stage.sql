@@ -1,5 +1,5 @@
--- T0 and T0q: every row that enters the outbox gets its delivery in the same transaction, or the statement fails. The
--- definer's rights let a producer do with INSERT on weir.outbox alone.
+-- T0 and T0q: every row that enters the outbox gets its delivery in the same transaction, or the statement fails. An item
+-- whose identity was removed is held. The definer's rights let a producer do with INSERT on weir.outbox alone.
 CREATE OR REPLACE FUNCTION weir.stage()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,4 +1,5 @@
 -- Where each item stands. One narrow row an item, rewritten at every transition.
+-- The rules for a row are in weir.check_deliveries(), since Postgres would parse CHECK constraints for every statement.
 --
 -- No index may name a column that a claim changes (state, lease_*, attempts, next_attempt_at), not even
 -- in its predicate: every claim would then be a non-HOT update. Indexes stand on generated columns instead.

@@ -1,4 +1,5 @@
 -- The intent: what should be sent. Written once by the producer, never updated, removed only by retention.
+-- The rules for a row are in weir.check_outbox(), since Postgres would parse CHECK constraints for every statement.
 CREATE TABLE weir.outbox (
     id                  bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
 
