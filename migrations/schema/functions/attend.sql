@@ -1,4 +1,5 @@
--- Keeps weir.attention in step with weir.deliveries.
+-- Keeps weir.attention in step with weir.deliveries. A row without a reason gets its error from
+-- weir.check_deliveries(), which runs later.
 CREATE OR REPLACE FUNCTION weir.attend()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -18,7 +19,7 @@ BEGIN
     IF NEW.attention THEN
         INSERT INTO weir.attention
         SELECT o.id, o.inserted_at, NEW.exporter, NEW.state,
-               coalesce(NEW.quarantine_reason, replace(split_part(NEW.last_error, ':', 1), ' ', '_')),
+               coalesce(NEW.quarantine_reason, replace(split_part(NEW.last_error, ':', 1), ' ', '_'), ''),
                o.tenant_key, o.subject_ref, o.source, o.order_key,
                o.payload ->> 'customer', coalesce(o.payload ->> 'meter', o.payload ->> 'feature')
           FROM weir.outbox o
