@@ -41,6 +41,7 @@ var starting = map[string]string{
 	"internal/lab/postgres":   "the same, for a server",
 	"internal/lab/demo":       "the same, for a person who watches",
 	"internal/lab/bench":      "the same, for figures",
+	"internal/lab/floor":      "it shares nothing with a relay",
 }
 
 // A panic in any goroutine of a running relay is logged.

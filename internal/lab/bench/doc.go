@@ -4,7 +4,7 @@
 // job, measured in the same run, in turns with weir:
 //
 //	enqueue   plain    the same statement on a plain outbox table, with two unique indexes and a partial one
-//	latency   floor    one goroutine: a bare pgoutput read, one claim, one POST
+//	latency   floor    package floor: a bare pgoutput read, one claim on a bare table, one POST
 //	drain     ceiling  the claim and accept statements, run bare on the same number of connections
 //	poison    none     other customers' items, while the provider fails for none of the customers
 //	idle      nothing  an idle relay should send no statements

@@ -36,8 +36,8 @@ type reading struct {
 func (s *server) read(ctx context.Context) (m reading, err error) {
 	err = s.pool.QueryRow(ctx, `
 SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint,
-       pg_stat_get_tuples_hot_updated('weir.deliveries'::regclass),
-       pg_stat_get_tuples_updated('weir.deliveries'::regclass)`).Scan(&m.wal, &m.hot, &m.update)
+       sum(pg_stat_get_tuples_hot_updated(t))::bigint, sum(pg_stat_get_tuples_updated(t))::bigint
+  FROM unnest(ARRAY['weir.deliveries'::regclass, to_regclass('weir_floor.items')]) t`).Scan(&m.wal, &m.hot, &m.update)
 	if err != nil {
 		return m, fmt.Errorf("read the server's statistics: %w", err)
 	}

@@ -2,154 +2,120 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
-	"golang.org/x/sync/errgroup"
-
-	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
+	prototype "github.com/weir-relay/weir/internal/lab/floor"
 	"github.com/weir-relay/weir/machine"
 )
 
-// floor is the least that can bring a committed item to the provider: one goroutine that reads the log, claims each new
-// item alone, and posts it. It has no batches, no order, and settles nothing.
-type floor struct {
-	stream *pgconn.PgConn
-	conn   *pgx.Conn
-	store  *machine.Store
-	client *http.Client
-	target string
-
-	status  time.Time // when the next one is due
-	at      pglogrepl.LSN
-	pending []int64 // of the open transaction
+// floorTurn delivers with package floor, from its own table and without a relay.
+func (m *latencies) floorTurn(ctx context.Context, name string) (err error) {
+	m.step("turn " + name + ": the floor")
+	for _, sql := range []string{prototype.Drop, prototype.Create} { // a run that was killed has left its table
+		if _, err := m.pool.Exec(ctx, sql); err != nil {
+			return fmt.Errorf("create the floor's table: %w", err)
+		}
+	}
+	defer func() {
+		_, dropped := m.pool.Exec(context.WithoutCancel(ctx), prototype.Drop)
+		err = errors.Join(err, dropped)
+	}()
+	f := floor{client: &http.Client{}, target: "http://" + m.provider.address + "/v1/billing/meter_events"}
+	defer f.client.CloseIdleConnections()
+	running, stop := context.WithCancelCause(ctx)
+	var ran sync.WaitGroup
+	ran.Go(func() { stop(prototype.Run(running, m.url, f.deliver)) })
+	err = m.floorLoads(running, name)
+	if running.Err() != nil {
+		err = fmt.Errorf("the floor: %w", context.Cause(running))
+	}
+	stop(nil)
+	ran.Wait()
+	if err != nil {
+		return err
+	}
+	all, err := m.floorArrivals(ctx)
+	if err != nil {
+		return err
+	}
+	return m.add(name, all, &m.floor)
 }
 
-// openFloor connects, with its own temporary slot.
-func (s *server) openFloor(ctx context.Context, address string) (_ *floor, err error) {
-	f := &floor{client: &http.Client{}, target: "http://" + address + "/v1/billing/meter_events"}
-	defer func() {
-		if err != nil {
-			f.close(ctx)
-		}
-	}()
-	if f.conn, err = s.connect(ctx, machine.SessionParameters()); err != nil {
-		return nil, err
+func (m *latencies) floorLoads(ctx context.Context, name string) error {
+	if err := m.floorLoad(ctx, name+":warm", warmUp); err != nil {
+		return err
 	}
-	f.store = machine.NewStore(f.conn, machine.DefaultPolicy())
-	stream, err := connect.Direct(ctx, s.url, nil, func(c *pgx.ConnConfig) { c.RuntimeParams["replication"] = "database" })
+	if err := m.floor.spent.on(ctx); err != nil {
+		return err
+	}
+	if err := m.floorLoad(ctx, name, m.items()); err != nil {
+		return err
+	}
+	return m.floor.spent.off(ctx, m.items())
+}
+
+// floorLoad commits n items, and waits until the floor has settled them. A payload is only the item's identifier.
+func (m *latencies) floorLoad(ctx context.Context, name string, n int) error {
+	p, err := pace(ctx, m.options.Rate, n, 1, func(ctx context.Context, i, _ int64, _ time.Time) error {
+		_, err := m.pool.Exec(ctx, `INSERT INTO weir_floor.items (payload) VALUES (to_jsonb($1::text))`, fmt.Sprint(m.run, name, ":", i))
+		return err
+	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	f.stream = stream.PgConn()
-	made, err := pglogrepl.CreateReplicationSlot(ctx, f.stream, slot+"_floor", "pgoutput",
-		pglogrepl.CreateReplicationSlotOptions{Temporary: true, Mode: pglogrepl.LogicalReplication})
-	if err != nil {
-		return nil, fmt.Errorf("create the floor's slot: %w", err)
-	}
-	if f.at, err = pglogrepl.ParseLSN(made.ConsistentPoint); err != nil {
-		return nil, err
-	}
-	return f, pglogrepl.StartReplication(ctx, f.stream, slot+"_floor", f.at, pglogrepl.StartReplicationOptions{
-		PluginArgs: []string{"proto_version '1'", "publication_names 'weir'"},
+	m.late = max(m.late, p.late)
+	return wait.Until(ctx, 20*time.Millisecond, func() (done bool, err error) {
+		err = m.pool.QueryRow(ctx, `SELECT bool_and(done) FROM weir_floor.items`).Scan(&done)
+		return done, err
 	})
 }
 
-func (f *floor) close(ctx context.Context) {
-	if f.stream != nil {
-		f.stream.Close(ctx) //nolint:errcheck // its slot is temporary
-	}
-	if f.conn != nil {
-		f.conn.Close(ctx) //nolint:errcheck // nothing is running on it
-	}
-	f.client.CloseIdleConnections()
+// floorArrivals is arrivals for the floor's items.
+func (m *latencies) floorArrivals(ctx context.Context) (all []arrival, _ error) {
+	rows, err := m.pool.Query(ctx, `
+SELECT payload #>> '{}', pg_xact_commit_timestamp(inserted_by::xid), claimed_at
+  FROM weir_floor.items
+ WHERE id > $1`, warmUp)
+	var identifier string
+	var commit, claimed time.Time
+	err = machine.Each("read commit times", rows, err, []any{&identifier, &commit, &claimed}, func() error {
+		entry, _ := m.provider.Entry(identifier)
+		all = append(all, arrival{claimed: claimed.Sub(commit), arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed})
+		return nil
+	})
+	return all, err
 }
 
-func (f *floor) run(ctx context.Context, n int) error {
-	for sent := 0; sent < n; {
-		if !time.Now().Before(f.status) {
-			f.status = time.Now().Add(5 * time.Second)
-			if err := pglogrepl.SendStandbyStatusUpdate(ctx, f.stream, pglogrepl.StandbyStatusUpdate{WALWritePosition: f.at}); err != nil {
-				return err
-			}
-		}
-		message, err := f.stream.ReceiveMessage(ctx)
-		if err != nil {
-			return err
-		}
-		data, ok := message.(*pgproto3.CopyData)
-		if !ok {
-			return fmt.Errorf("the floor's stream: unexpected %T", message)
-		}
-		if data.Data[0] != pglogrepl.XLogDataByteID {
-			continue
-		}
-		xlog, err := pglogrepl.ParseXLogData(data.Data[1:])
-		if err != nil {
-			return err
-		}
-		if !f.heard(xlog.WALData) {
-			continue
-		}
-		for _, id := range f.pending {
-			if err := f.deliver(ctx, id); err != nil {
-				return err
-			}
-		}
-		sent += len(f.pending)
-		f.pending = f.pending[:0]
-	}
-	return nil
+// floor posts meter events with a bare HTTP client.
+type floor struct {
+	client *http.Client
+	target string
 }
 
-// heard collects ids from inserts, and reports whether their transaction has committed.
-func (f *floor) heard(b []byte) (committed bool) {
-	switch b[0] {
-	case 'I':
-		// relation, 'N', number of columns, then the first of them: 't', length, the id as text.
-		const length = 1 + 4 + 1 + 2 + 1
-		n := int(binary.BigEndian.Uint32(b[length:]))
-		var id int64
-		for _, digit := range b[length+4 : length+4+n] {
-			id = id*10 + int64(digit-'0')
-		}
-		f.pending = append(f.pending, id)
-	case 'C':
-		f.at = pglogrepl.LSN(binary.BigEndian.Uint64(b[10:]))
-		return true
-	}
-	return false
-}
-
-// deliver claims an item and posts it. The log shows a commit before it is visible to others, so the first claim may
-// come too early.
-func (f *floor) deliver(ctx context.Context, id int64) error {
-	for {
-		items, err := f.store.Claim(ctx, machine.Claimer{Exporter: referenceLane, Owner: "floor"}, []int64{id})
-		if err != nil {
-			return err
-		}
-		if len(items) == 1 {
-			return f.post(ctx, &items[0])
-		}
-	}
+// deliver posts one of the floor's items. Each has its own customer, since the first ones may be sent at once.
+func (f *floor) deliver(ctx context.Context, payload json.RawMessage) error {
+	identifier := strings.Trim(string(payload), `"`)
+	return f.send(ctx, identifier, "cus_"+identifier[strings.LastIndex(identifier, ":")+1:])
 }
 
 func (f *floor) post(ctx context.Context, it *machine.Item) error {
+	return f.send(ctx, it.Identifier(), "cus_floor")
+}
+
+func (f *floor) send(ctx context.Context, identifier, customer string) error {
 	form := url.Values{
 		"event_name":                  {"requests"},
-		"identifier":                  {it.Identifier()},
-		"payload[stripe_customer_id]": {"cus_floor"},
+		"identifier":                  {identifier},
+		"payload[stripe_customer_id]": {customer},
 		"payload[value]":              {"1"},
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, f.target, strings.NewReader(form.Encode()))
@@ -168,64 +134,4 @@ func (f *floor) post(ctx context.Context, it *machine.Item) error {
 		err = errors.New(response.Status + ": " + string(answer))
 	}
 	return err
-}
-
-// ceilingBatch is how many items a claim or an accept has, as in a relay.
-const ceilingBatch = 1000
-
-// ceiling measures the most that package machine's statements can do over as many connections as a lane uses: one
-// claims and passes its items to the other, which accepts them. Nothing is sent, and nobody listens.
-type ceiling struct{ claims, accepts *pgx.Conn }
-
-func (s *server) openCeiling(ctx context.Context) (c ceiling, err error) {
-	if c.claims, err = s.connect(ctx, machine.SessionParameters()); err != nil {
-		return c, err
-	}
-	if c.accepts, err = s.connect(ctx, machine.SessionParameters()); err != nil {
-		c.close(ctx)
-	}
-	return c, err
-}
-
-func (c ceiling) close(ctx context.Context) {
-	for _, conn := range []*pgx.Conn{c.claims, c.accepts} {
-		if conn != nil {
-			conn.Close(ctx) //nolint:errcheck // nothing is running on it
-		}
-	}
-}
-
-func (c ceiling) run(ctx context.Context) error {
-	claimed := make(chan []machine.Item, 1)
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error {
-		defer close(claimed)
-		store := machine.NewStore(c.claims, machine.DefaultPolicy())
-		for last := int64(0); ; {
-			items, err := store.Sweep(ctx, machine.Claimer{Exporter: referenceLane, Owner: "ceiling"}, last, ceilingBatch)
-			if err != nil || len(items) == 0 {
-				return err
-			}
-			last = items[len(items)-1].ID
-			select {
-			case claimed <- items:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-	})
-	group.Go(func() error {
-		store := machine.NewStore(c.accepts, machine.DefaultPolicy())
-		for items := range claimed {
-			accepted := make([]machine.Acceptance, len(items))
-			for i := range items {
-				accepted[i].Ref = items[i].Ref()
-			}
-			if _, err := store.Accept(ctx, accepted); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return group.Wait()
 }

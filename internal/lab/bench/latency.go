@@ -66,7 +66,7 @@ type Latency struct {
 	Met      bool         `json:"met"`
 	// Unseen is the share of weir's items whose first claim came before their commit was visible.
 	Unseen float64 `json:"weir_unseen_ratio"`
-	// FloorExpense doesn't include settling, which the floor doesn't do.
+	// FloorExpense and WeirExpense are from the enqueue to the settle.
 	FloorExpense Expense `json:"floor_expense"`
 	WeirExpense  Expense `json:"weir_expense"`
 	// Late is the most that a producer's commit began after its intended time, in milliseconds.
@@ -139,33 +139,6 @@ func (m *latencies) report() *Latency {
 	return l
 }
 
-// floorTurn delivers with the floor, without a relay.
-func (m *latencies) floorTurn(ctx context.Context, name string) error {
-	m.step("turn " + name + ": the floor")
-	f, err := m.openFloor(ctx, m.provider.address)
-	if err != nil {
-		return err
-	}
-	defer f.close(ctx)
-	deliver := func(n int) func(context.Context) error {
-		return func(ctx context.Context) error { return f.run(ctx, n) }
-	}
-	if err := m.load(ctx, referenceLane, name+":warm", warmUp, deliver(warmUp)); err != nil {
-		return err
-	}
-	if err := m.floor.spent.on(ctx); err != nil {
-		return err
-	}
-	if err := m.load(ctx, referenceLane, name, m.items(), deliver(m.items())); err != nil {
-		return err
-	}
-	f.close(ctx)
-	if err := m.floor.spent.off(ctx, m.items()); err != nil {
-		return err
-	}
-	return m.collect(ctx, name, &m.floor)
-}
-
 // weirTurn delivers with a relay.
 func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 	m.step("turn " + name + ": weir")
@@ -225,6 +198,11 @@ func (m *latencies) collect(ctx context.Context, name string, t *turns) error {
 	if err != nil {
 		return err
 	}
+	return m.add(name, all, t)
+}
+
+// add adds the arrivals of a turn.
+func (m *latencies) add(name string, all []arrival, t *turns) error {
 	if len(all) != m.items() {
 		return fmt.Errorf("turn %s: need %d items, got %d", name, m.items(), len(all))
 	}

@@ -17,6 +17,14 @@ import (
 // produce commits n items at a steady rate, so many in a transaction, each transaction at its intended time. It is an
 // open loop: it doesn't wait for the relay, or for earlier items.
 func (r *rig) produce(ctx context.Context, lane, name string, rate float64, n, together int) (produced, error) {
+	return pace(ctx, rate, n, together, func(ctx context.Context, from, to int64, due time.Time) error {
+		_, err := r.pool.Exec(ctx, insertSome, r.run+name, lane, from, to, due.Unix(), customers)
+		return err
+	})
+}
+
+// pace is produce with any function that commits the items with the numbers in [from, to).
+func pace(ctx context.Context, rate float64, n, together int, commit func(ctx context.Context, from, to int64, due time.Time) error) (produced, error) {
 	var next atomic.Int64
 	var mu sync.Mutex
 	p := produced{from: time.Now()}
@@ -37,7 +45,7 @@ func (r *rig) produce(ctx context.Context, lane, name string, rate float64, n, t
 				mu.Lock()
 				p.late = max(p.late, late)
 				mu.Unlock()
-				if _, err := r.pool.Exec(ctx, insertSome, r.run+name, lane, i, min(to, int64(n)), due.Unix(), customers); err != nil {
+				if err := commit(ctx, i, min(to, int64(n)), due); err != nil {
 					return fmt.Errorf("enqueue: %w", err)
 				}
 			}

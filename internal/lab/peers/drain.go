@@ -178,7 +178,7 @@ type spread struct {
 }
 
 // latency measures a peer that delivers what is committed at a steady rate.
-func (b *bench) latency(ctx context.Context, p peer) (_ spread, err error) {
+func (b *bench) latency(ctx context.Context, p peer, rate float64) (_ spread, err error) {
 	ctx, cancel := limited(ctx)
 	defer cancel()
 	t, err := b.begin(ctx, p)
@@ -195,10 +195,10 @@ func (b *bench) latency(ctx context.Context, p peer) (_ spread, err error) {
 		return spread{}, err
 	}
 	defer func() { err = errors.Join(err, w.Stop()) }()
-	n := int(b.rate * b.slice.Seconds())
+	n := int(rate * b.slice.Seconds())
 	var enqueue, before, after time.Duration
 	for _, load := range []struct{ first, n int }{{1, warmUp}, {1 + warmUp, n}} {
-		if enqueue, err = t.produce(ctx, b.rate, int64(load.first), load.n); err != nil {
+		if enqueue, err = t.produce(ctx, rate, int64(load.first), load.n); err != nil {
 			return spread{}, err
 		}
 		sent := load.first + load.n - 1

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
-// measure measures all peers in turns: in each round, each has one turn for latency, one for drain and one for calls.
+// measure measures all peers in turns: in each round, each has a turn for each rate, one for drain and one for calls.
 // Another peer begins each round, so that a change of the machine's speed affects them all.
 func measure(ctx context.Context, o options) (_ *result, err error) {
 	b := &bench{options: o}
@@ -52,9 +52,9 @@ func measure(ctx context.Context, o options) (_ *result, err error) {
 }
 
 type options struct {
-	weir        string  // weir's executable; "": compile it
-	postgresDir string  // where the cluster has its folder; "": in memory
-	rate        float64 // latency: items a second
+	weir        string    // weir's executable; "": compile it
+	postgresDir string    // where the cluster has its folder; "": in memory
+	rates       []float64 // latency: items a second
 	slice       time.Duration
 	items       int           // drain: of a backlog
 	delay       time.Duration // calls: how long each response takes
@@ -80,22 +80,32 @@ type bench struct {
 
 // round measures one peer in one round.
 func (b *bench) round(ctx context.Context, p peer, f *figures) error {
-	s, err := b.latency(ctx, p)
-	if err != nil {
-		return fmt.Errorf("latency: %w", err)
+	for _, rate := range b.rates {
+		s, err := b.latency(ctx, p, rate)
+		if err != nil {
+			return fmt.Errorf("latency: %w", err)
+		}
+		f.Repeats += s.repeats
+		f.add(atRate("p50 ms", rate), s.p50)
+		f.add(atRate("p99 ms", rate), s.p99)
+		f.add(atRate("enqueue µs", rate), s.enqueue)
+		f.add(atRate("CPU µs", rate), s.cpu)
 	}
-	f.P50s, f.P99s, f.Repeats = append(f.P50s, s.p50), append(f.P99s, s.p99), f.Repeats+s.repeats
-	f.Enqueues, f.CPUs = append(f.Enqueues, s.enqueue), append(f.CPUs, s.cpu)
-	d, err := b.drain(ctx, p, backlog{items: b.items, idle: true})
-	if err != nil {
-		return fmt.Errorf("drain: %w", err)
+	if b.items > 0 {
+		d, err := b.drain(ctx, p, backlog{items: b.items, idle: true})
+		if err != nil {
+			return fmt.Errorf("drain: %w", err)
+		}
+		f.add(column{"drain/s", backlogs, true}, d.rate)
+		f.ReadAfter = append(f.ReadAfter, d.readAfter.Seconds())
 	}
-	f.Drains, f.ReadAfter = append(f.Drains, d.rate), append(f.ReadAfter, d.readAfter.Seconds())
-	d, err = b.drain(ctx, p, backlog{items: b.calls, delay: b.delay})
-	if err != nil {
-		return fmt.Errorf("calls: %w", err)
+	if b.calls > 0 {
+		d, err := b.drain(ctx, p, backlog{items: b.calls, delay: b.delay})
+		if err != nil {
+			return fmt.Errorf("calls: %w", err)
+		}
+		f.add(column{"calls/s", backlogs, true}, d.rate)
 	}
-	f.Calls = append(f.Calls, d.rate)
 	return nil
 }
 

@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 // Every peer delivers every item once, and the figures are there.
 func TestMeasure(t *testing.T) {
 	r, err := measure(t.Context(), options{
-		rate: 100, slice: 200 * time.Millisecond, items: 200, delay: time.Millisecond, calls: 20, rounds: 1,
+		rates: []float64{100}, slice: 200 * time.Millisecond, items: 200, delay: time.Millisecond, calls: 20, rounds: 1,
 		log: t.Output(), progress: func(step string) { t.Log(step) },
 	})
 	if err != nil {
@@ -31,8 +31,13 @@ func TestMeasure(t *testing.T) {
 		t.Errorf("got %d peers, want %d", len(r.Peers), len(peers()))
 	}
 	for _, f := range r.Peers {
-		if f.P50 <= 0 || f.P99 < f.P50 || f.Drain <= 0 || f.Call <= 0 || f.Enqueue <= 0 || f.Repeats != 0 {
+		if len(f.Figures) != 6 || f.Repeats != 0 {
 			t.Errorf("got %+v", f)
+		}
+		for _, g := range f.Figures {
+			if g.Median <= 0 && g.Name != "CPU µs" { // that is counted in ticks of 10 ms
+				t.Errorf("%s: got %+v", f.Name, g)
+			}
 		}
 	}
 	if err := r.print(io.Discard); err != nil {
@@ -63,15 +68,31 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
+// measured returns a peer with these rounds of a time, and of a rate.
+func measured(name, settings string, times, rates []float64) *figures {
+	f := &figures{Name: name, Settings: settings}
+	for i := range times {
+		f.add(atRate("p50 ms", 200), times[i])
+		f.add(column{"drain/s", backlogs, true}, rates[i])
+	}
+	return f
+}
+
+// Ratios are those within a round, and each column has its own best River.
 func TestFinish(t *testing.T) {
-	ones := []float64{1, 1, 1}
 	r := result{Stolen: []float64{0, 0, 0}, Peers: []*figures{
-		{P50s: []float64{1, 2, 4}, P99s: []float64{1, 2, 4}, Drains: []float64{30, 60, 90}, Calls: []float64{5, 5, 5}, Enqueues: ones, CPUs: ones},
-		{P50s: []float64{10, 10, 10}, P99s: []float64{2, 2, 2}, Drains: []float64{10, 10, 10}, Calls: []float64{10, 5, 1}, Enqueues: []float64{1, 2, 3}, CPUs: []float64{3, 4, 5}},
+		measured("weir", "", []float64{1, 2, 4}, []float64{30, 60, 90}),
+		measured("River", "prompt", []float64{4, 4, 1}, []float64{10, 10, 10}),
+		measured("River", "bulk", []float64{10, 10, 10}, []float64{20, 20, 20}),
 	}}
 	r.finish()
-	if got := *r.Peers[1]; got.P50 != 10 || got.P50Ratio != 5 || got.P99Ratio != 1 || got.Slower != 6 || got.Fewer != 1 || got.EnqueueRatio != 2 || got.CPURatio != 4 {
-		t.Errorf("got %+v", got)
+	if got := r.Peers[1].Figures; got[0].Median != 4 || got[0].Ratio != 0.5 || got[1].Median != 10 || got[1].Ratio != 6 {
+		t.Errorf("got %+v and %+v", got[0], got[1])
+	}
+	for i, want := range []string{"prompt", "bulk"} {
+		if got := r.best("River", i); got.Settings != want {
+			t.Errorf("column %d: the best River is %q, want %q", i, got.Settings, want)
+		}
 	}
 }
 
@@ -85,10 +106,10 @@ func TestStolenRoundsAreLeftOut(t *testing.T) {
 		{[]float64{0.1, 0.2, 0.3}, 3, "unreliable: in every round, the host stole 10 %"},
 	} {
 		v := []float64{1, 3, 50}
-		r := result{Stolen: test.stolen, Peers: []*figures{{P50s: v, P99s: v, Drains: v, Calls: v, Enqueues: v, CPUs: v, ReadAfter: v}}}
+		r := result{Stolen: test.stolen, Peers: []*figures{measured("weir", "", v, v)}}
 		r.finish()
 		var text strings.Builder
-		if err := r.print(&text); err != nil || r.Peers[0].P50 != test.want || !strings.Contains(text.String(), test.says) {
+		if err := r.print(&text); err != nil || r.Peers[0].Figures[0].Median != test.want || !strings.Contains(text.String(), test.says) {
 			t.Errorf("stolen %v: want a median of %v, got %v:\n%s", test.stolen, test.want, err, text.String())
 		}
 	}

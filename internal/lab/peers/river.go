@@ -32,12 +32,12 @@ func riverDefaults() river.Config {
 	return river.Config{Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 100}}}
 }
 
-// riverTuned returns the settings of River's own benchmark, `river bench`.
-func riverTuned() river.Config {
+// riverTuned returns settings that fetch at most once in cooldown, and at least once in poll.
+func riverTuned(cooldown, poll time.Duration, workers int) river.Config {
 	return river.Config{
-		FetchCooldown:     2 * time.Millisecond,
-		FetchPollInterval: 20 * time.Millisecond,
-		Queues:            map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 2000}},
+		FetchCooldown:     cooldown,
+		FetchPollInterval: poll,
+		Queues:            map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: workers}},
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/riverqueue/river"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
@@ -132,12 +133,15 @@ func limited(ctx context.Context) (context.Context, context.CancelFunc) {
 // enqueue adds items as part of a transaction, as a producer does that uses the peer.
 type enqueue func(ctx context.Context, tx pgx.Tx, items []item) error
 
-// peers returns weir and then the others, each with its defaults and tuned.
+// peers returns weir, its bound, and then the others, each with its defaults and tuned.
 func peers() []peer {
 	return []peer{
 		weir(),
+		floorPeer(),
 		riverPeer("defaults, 100 workers", riverDefaults()),
-		riverPeer("like its own benchmark: fetch each 2–20 ms, 2,000 workers", riverTuned()),
+		riverPeer("like its own benchmark: fetch each 2–20 ms, 2,000 workers", riverTuned(2*time.Millisecond, 20*time.Millisecond, 2000)),
+		riverPeer("most workers: fetch each 1–20 ms, 10,000 workers", riverTuned(river.FetchCooldownMin, 20*time.Millisecond, river.QueueNumWorkersMax)),
+		riverPeer("most often: fetch each 1 ms, 1,000 workers", riverTuned(river.FetchCooldownMin, river.FetchPollIntervalMin, 1000)),
 		watermillPeer("defaults: poll 1 s, batches of 100", watermillDefaults),
 		watermillPeer("poll 10 ms, batches of 1,000", watermillTuned),
 		pollerPeer("every 200 ms, batches of 100, one call at a time", pollerPlain),

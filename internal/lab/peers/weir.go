@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/outbox"
@@ -76,11 +78,16 @@ func makeSlot(ctx context.Context, o options, database string) error {
 	return relay.Stop()
 }
 
-// dropSlot drops the slots that relays have left behind: a database with a slot can't be dropped.
+// dropSlot drops the slots that relays have left behind: a database with a slot can't be dropped. A slot stays active
+// for a moment after its reader has ended, and a temporary one then goes by itself.
 func dropSlot(ctx context.Context, pool *pgxpool.Pool) error {
-	_, err := pool.Exec(ctx, `
-SELECT pg_drop_replication_slot(slot_name)
+	ctx, cancel := limited(ctx)
+	defer cancel()
+	return wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
+		found, err := pool.Exec(ctx, `
+SELECT CASE WHEN NOT active AND NOT temporary THEN pg_drop_replication_slot(slot_name) END
   FROM pg_replication_slots
  WHERE database = current_database()`)
-	return err
+		return found.RowsAffected() == 0, err
+	})
 }

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/weir-relay/weir/internal/lab/floor"
+)
+
+// floorPeer returns a prototype that has weir's design and does less: the bound of each of weir's figures.
+func floorPeer() peer {
+	return peer{
+		name:     "floor",
+		settings: "WAL, claim, POST, settle; a bare table",
+		prepare: func(ctx context.Context, pool *pgxpool.Pool) error {
+			_, err := pool.Exec(ctx, floor.Create)
+			return err
+		},
+		producer: func(*pgxpool.Pool) (enqueue, error) { return enqueueFloor, nil },
+		work:     floorWork,
+		open:     `SELECT EXISTS (SELECT FROM (SELECT done FROM weir_floor.items ORDER BY id DESC) newest WHERE NOT done)`,
+		finished: `SELECT max(pg_xact_commit_timestamp(xmin)), count(*) FILTER (WHERE done) FROM weir_floor.items`,
+	}
+}
+
+func enqueueFloor(ctx context.Context, tx pgx.Tx, items []item) error {
+	_, err := tx.Exec(ctx, `INSERT INTO weir_floor.items (payload) SELECT jsonb_array_elements($1::jsonb)`, items)
+	return err
+}
+
+func floorWork(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
+	return floor.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
+		var it item
+		if err := json.Unmarshal(payload, &it); err != nil {
+			return err
+		}
+		return do(ctx, it)
+	})
+}
