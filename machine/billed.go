@@ -20,7 +20,7 @@ const lostSQL = `coalesce((SELECT range_agg(g) FROM weir.home, unnest(gaps) g WH
 // billedSQL are the last columns of a Record. The time of an unseen attempt comes from the claim's own expression, so
 // that a preview and a claim agree.
 var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending', 'quarantined')
-            THEN ` + strings.NewReplacer("$7", gapsSQL, "$8", lostSQL).Replace(unseenAttempt) + ` END AS unseen_attempt_at,
+            THEN ` + strings.NewReplacer("$gaps", gapsSQL, "$lost", lostSQL).Replace(unseenAttempt) + ` END AS unseen_attempt_at,
        CASE WHEN d.state = 'rejected'
             THEN (SELECT bool_or(strpos(p.reason, '; evidence: ') = 0)
                     FROM weir.operations p

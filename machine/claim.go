@@ -1,8 +1,10 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
 )
@@ -10,7 +12,7 @@ import (
 // Claim claims those of the items that are due (T1), and returns them in id order. An item that is missing from the
 // result isn't due, is claimed or settled, or isn't visible yet: Lookup tells which.
 func (s *Store) Claim(ctx context.Context, c Claimer, ids []int64) ([]Item, error) {
-	return s.claim(ctx, c, claimSQL[c.Order].byID, ids)
+	return s.claim(ctx, c, s.claims(c.Order).byID, len(ids), ids)
 }
 
 // Claimer is a relay that claims items of one exporter.
@@ -35,14 +37,16 @@ type Claimer struct {
 // horizon counts from first_attempt_at as it was before this claim. An item past it comes back marked, to become
 // uncertain instead of being sent.
 //
-// While another history continued without this one ($7), it may have sent items that are open here. In some of these
-// times ($8) usage may have been enqueued that is missing here, and that producers have reported again since. So an
-// item counts as attempted from the first such moment after its insertion, or after the usage itself, whichever is
-// older.
+// Postgres prepares every expression of a statement each time it runs. So a database without gaps in its history has
+// statements without unseenAttempt.
 var (
-	unseenAttempt = `CASE WHEN $7::tstzmultirange <> '{}' AND (d.cleared_at > o.inserted_at) IS NOT TRUE
-                THEN least(lower($7::tstzmultirange * tstzmultirange(tstzrange(o.inserted_at, NULL))),
-                           lower($8::tstzmultirange * tstzmultirange(tstzrange(coalesce(` + usedAt + `, 'infinity'), NULL)))) END`
+	// While another history continued without this one ($gaps), it may have sent items that are open here. In some of
+	// these times ($lost) usage may have been enqueued that is missing here, and that producers have reported again
+	// since. So an item counts as attempted from the first such moment after its insertion, or after the usage itself,
+	// whichever is older.
+	unseenAttempt = `CASE WHEN $gaps::tstzmultirange <> '{}' AND (d.cleared_at > o.inserted_at) IS NOT TRUE
+                THEN least(lower($gaps::tstzmultirange * tstzmultirange(tstzrange(o.inserted_at, NULL))),
+                           lower($lost::tstzmultirange * tstzmultirange(tstzrange(coalesce(` + usedAt + `, 'infinity'), NULL)))) END`
 
 	// usedAt is the time of the usage in the payload: RFC 3339, to the second, or Unix seconds. It is NULL if it is
 	// neither, since one unreadable item must not fail the claim of others.
@@ -58,18 +62,18 @@ UPDATE weir.deliveries d
    SET state = 'leased',
        from_state = d.state,
        attempts = d.attempts + 1,
-       first_attempt_at = coalesce(d.first_attempt_at, ` + unseenAttempt + `, clock_timestamp()),
+       first_attempt_at = coalesce(d.first_attempt_at, %[2]s, clock_timestamp()),
        lease_owner = $2,
        lease_expires_at = clock_timestamp() + $3 * interval '1 second',
        lease_token = d.lease_token + $5
-  FROM %s
+  FROM %[1]s
   JOIN weir.outbox o ON o.id = due.id
  WHERE d.id = due.id
    AND (d.state = 'pending' AND d.next_attempt_at <= clock_timestamp()
         OR d.state = 'leased' AND d.lease_expires_at < clock_timestamp())
 RETURNING d.id, d.lease_token, d.attempts,
-          coalesce(coalesce(due.first_attempt_at, ` + unseenAttempt + `) + $4 * interval '1 second' <= clock_timestamp(), false),
-          due.first_attempt_at IS NULL AND ` + unseenAttempt + ` IS NULL, clock_timestamp(),
+          coalesce(coalesce(due.first_attempt_at, %[2]s) + $4 * interval '1 second' <= clock_timestamp(), false),
+          due.first_attempt_at IS NULL AND %[2]s IS NULL, clock_timestamp(),
           o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
           o.mapping_version, o.identity, o.payload, coalesce(o.order_key, ''), coalesce(o.source, ''),
           coalesce(o.traceparent, ''), o.inserted_at, d.from_state = 'leased', due.first_attempt_at IS NULL, d.cleared_at,
@@ -79,30 +83,48 @@ RETURNING d.id, d.lease_token, d.attempts,
 )`
 )
 
-// claimSQL has the claim statements of each ordering policy.
-var claimSQL = ofOrders(func(o Order) pair {
-	return pair{
-		dueByID(o, atHome("$6"), "$9") + claimLock + o.take(9),
-		dueByScan(o, atHome("$6"), "$9", "$10") + claimLock + o.take(10),
+// claimSQL has the claim statements of each ordering policy, and claimAfterGapsSQL those for a history with gaps.
+var claimSQL, claimAfterGapsSQL = claimStatements(false), claimStatements(true)
+
+func claimStatements(gaps bool) map[Order]pair {
+	return ofOrders(func(o Order) pair {
+		return pair{
+			dueByID(o, atHome("$6"), "$7") + claimLock + o.take(7, gaps),
+			dueByScan(o, atHome("$6"), "$7", "$8") + claimLock + o.take(8, gaps),
+		}
+	})
+}
+
+// claims returns the statements of a policy for the store's history.
+func (s *Store) claims(o Order) pair {
+	if s.home.hasGaps() {
+		return claimAfterGapsSQL[o]
 	}
-})
+	return claimSQL[o]
+}
 
 // Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
 // lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
 // with lower ids, so a relay always sweeps from 0 again. Items that follow others in a run don't count for limit or after.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
-	return s.claim(ctx, c, claimSQL[c.Order].byScan, after, limit)
+	return s.claim(ctx, c, s.claims(c.Order).byScan, limit, after, limit)
 }
 
 // payloadColumn is the index of the payload in the result of claimTake.
 const payloadColumn = 14
 
-func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) ([]Item, error) {
+// A claim that has found fewItems makes room for all at once, up to manyItems.
+const fewItems, manyItems = 32, 1000
+
+// claim runs a claim that may find most items, and more only in runs.
+func (s *Store) claim(ctx context.Context, c Claimer, sql string, most int, which ...any) ([]Item, error) {
 	if sql == "" {
 		return nil, fmt.Errorf("claim: there is no order %q: use one of %q", c.Order, Orders)
 	}
-	args := append([]any{c.Exporter, c.Owner, toSeconds(s.policy.Lease), toSeconds(s.policy.Horizon), s.step(),
-		s.home.History, orNone(s.home.Gaps), orNone(s.home.Lost)}, which...)
+	args := append([]any{c.Exporter, c.Owner, toSeconds(s.policy.Lease), toSeconds(s.policy.Horizon), s.step(), s.home.History}, which...)
+	if s.home.hasGaps() {
+		args = append(args, s.home.Gaps, cmp.Or(s.home.Lost, "{}"))
+	}
 	if len(c.Others) > 0 {
 		c.Runs = Runs{} // a run could reach into their items
 	}
@@ -125,6 +147,9 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, which ...any) 
 	var cleared pgtype.Timestamptz
 	room := c.Bytes
 	for rows.Next() {
+		if len(items) == fewItems { // then it is likely to be full
+			items = slices.Grow(items, max(0, min(most, manyItems)-fewItems))
+		}
 		items = append(items, Item{}) // read in place, since an Item is large
 		it := &items[len(items)-1]
 		var payload any = (*[]byte)(&it.Payload)

@@ -22,8 +22,9 @@ type planned struct {
 }
 
 func statements() []planned {
-	lane := `'stripe', 'w1', 120.0, 82800.0, 1, '1/00000001/1', '{[2026-01-01,2026-01-02)}', '{}', `
-	laneTypes := `text, text, float8, float8, bigint, text, tstzmultirange, tstzmultirange, `
+	lane := `'stripe', 'w1', 120.0, 82800.0, 1, '1/00000001/1', `
+	laneTypes := `text, text, float8, float8, bigint, text, `
+	gaps, gapTypes := `, '{[2026-01-01,2026-01-02)}', '{}'`, `, tstzmultirange, tstzmultirange`
 	all := []planned{
 		{"accept", acceptSQL, `bigint[], bigint[], text[], text`, `'{1,2}', '{1,1}', '{a,b}', ''`, false},
 		{"retry", retrySQL, `bigint[], bigint[], text[], integer[], boolean[], float8[], integer, float8, text`,
@@ -53,6 +54,8 @@ func statements() []planned {
 		all = append(all,
 			planned{"claim " + string(order), claimSQL[order].byID, laneTypes + `bigint[]` + runTypes, lane + `'{1,2,200001}'` + runs, false},
 			planned{"sweep " + string(order), claimSQL[order].byScan, laneTypes + `bigint, bigint` + runTypes, lane + `0, 100` + runs, false},
+			planned{"claim after gaps " + string(order), claimAfterGapsSQL[order].byID, laneTypes + `bigint[]` + gapTypes + runTypes, lane + `'{1,2,200001}'` + gaps + runs, false},
+			planned{"sweep after gaps " + string(order), claimAfterGapsSQL[order].byScan, laneTypes + `bigint, bigint` + gapTypes + runTypes, lane + `0, 100` + gaps + runs, false},
 			planned{"due " + string(order), dueSQL[order].byID, `text, text, bigint[]`, `'stripe', '1/00000001/1', '{1,2,200001}'`, false},
 			planned{"due after " + string(order), dueSQL[order].byScan, `text, text, bigint, bigint`, `'stripe', '1/00000001/1', 0, 100`, false})
 	}

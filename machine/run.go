@@ -1,6 +1,9 @@
 package machine
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // Runs limits the runs of a claim. A run is the first item of a line and those that follow it without a gap. The
 // claimer must send them in order, and hand back all that come after one that isn't accepted, or that the claim hasn't
@@ -51,10 +54,16 @@ var isBehind = map[Order]string{
 // hasRuns reports whether claims may take more than the first item of a line.
 func (o Order) hasRuns() bool { return isBehind[o] != "" }
 
-// take returns the rest of a claim that has locked its first items. The parameters of Runs come after the given number.
-func (o Order) take(parameters int) string {
-	if !o.hasRuns() {
-		return fmt.Sprintf(claimTake, "due")
+// take returns the rest of a claim that has locked its first items, and has used so many parameters. Those of the gaps
+// come next, if there are any, and then those of Runs.
+func (o Order) take(parameters int, gaps bool) string {
+	unseen := "NULL::timestamptz"
+	if gaps {
+		unseen = strings.NewReplacer("$gaps", fmt.Sprint("$", parameters+1), "$lost", fmt.Sprint("$", parameters+2)).Replace(unseenAttempt)
+		parameters += 2
 	}
-	return fmt.Sprintf(runsSQL, isBehind[o], parameters+1, parameters+2) + fmt.Sprintf(claimTake, "runs due") + `, due.follows`
+	if !o.hasRuns() {
+		return fmt.Sprintf(claimTake, "due", unseen)
+	}
+	return fmt.Sprintf(runsSQL, isBehind[o], parameters+1, parameters+2) + fmt.Sprintf(claimTake, "runs due", unseen) + `, due.follows`
 }

@@ -37,13 +37,7 @@ type Home struct {
 	Absent Span
 }
 
-// orNone returns ranges as a parameter: the empty multirange if it is "".
-func orNone(ranges string) string {
-	if ranges == "" {
-		return "{}"
-	}
-	return ranges
-}
+func (h Home) hasGaps() bool { return h.Gaps != "" && h.Gaps != "{}" }
 
 // At returns a store that only works in home: in any other history its claims find nothing, and its settles change
 // nothing.
@@ -62,10 +56,15 @@ func (s *Store) Home() Home { return s.home }
 const HistorySQL = `(SELECT s.system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' || h.oid
           FROM pg_control_system() s, pg_database h WHERE h.datname = current_database())`
 
+// quickHistorySQL has the value of HistorySQL, without a scan to prepare and to run. The database's oid is the name of
+// the folder that has its catalog, in any tablespace.
+const quickHistorySQL = `(SELECT (pg_control_system()).system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' ||
+                 split_part(pg_relation_filepath('pg_catalog.pg_class'), '/', -2))`
+
 // atHome returns the condition that the statement runs in the history that parameter names, or in any if that is "".
 // Postgres evaluates it once for each statement.
 func atHome(parameter string) string {
-	return "(" + parameter + "::text = '' OR " + parameter + " = " + HistorySQL + ")"
+	return "(" + parameter + "::text = '' OR " + parameter + " = " + quickHistorySQL + ")"
 }
 
 // Equal reports whether both describe the same items.

@@ -1,0 +1,39 @@
+package machine
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// The fence of claims and settles reads the same history as package home.
+func TestQuickHistory(t *testing.T) {
+	f := newFixture(t, DefaultPolicy())
+	var quick, full string
+	err := f.pool.QueryRow(t.Context(), `SELECT `+quickHistorySQL+`, `+HistorySQL).Scan(&quick, &full)
+	if err != nil || quick != full {
+		t.Fatalf("got %q, want %q: %v", quick, full, err)
+	}
+	parts := strings.Split(full, "/")
+	for i := range parts {
+		other := strings.Split(full, "/")
+		other[i] += "1"
+		rows, err := f.pool.Query(t.Context(), `SELECT `+atHome("$1"), strings.Join(other, "/"))
+		if got, err := Collect("fence", rows, err, pgx.RowTo[bool]); err != nil || got[0] {
+			t.Errorf("history %s passes for %q: %v", full, other, err)
+		}
+	}
+}
+
+// Only a history with gaps pays for them.
+func TestClaimsWithoutGaps(t *testing.T) {
+	for gaps, want := range map[string]bool{"": false, "{}": false, "{[2026-01-01,2026-01-02)}": true} {
+		for _, order := range Orders {
+			p := NewStore(nil, DefaultPolicy()).At(Home{Gaps: gaps}).claims(order)
+			if strings.Contains(p.byID, "tstzmultirange") != want || strings.Contains(p.byScan, "tstzmultirange") != want {
+				t.Errorf("%s, gaps %q: want the expression for gaps: %t", order, gaps, want)
+			}
+		}
+	}
+}
