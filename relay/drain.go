@@ -75,7 +75,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 	began := time.Now()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	d.work(ctx, grace, func(ctx, sending context.Context) {
+	d.work(ctx, grace, true, func(ctx, sending context.Context) {
 		d.err = d.rounds(ctx, sending)
 		stop()
 	})

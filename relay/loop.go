@@ -12,10 +12,11 @@ import (
 
 // run is the main loop of a lane: it delivers until ctx ends. Then it hands back unsent items, waits for calls in
 // flight, at most for grace, and writes their outcomes.
-func (l *lane) run(ctx context.Context, grace time.Duration) { l.work(ctx, grace, l.claimLoop) }
+func (l *lane) run(ctx context.Context, grace time.Duration) { l.work(ctx, grace, false, l.claimLoop) }
 
-// work is run with any loop of claims. ctx must have ended when that returns.
-func (l *lane) work(ctx context.Context, grace time.Duration, claims func(ctx, sending context.Context)) {
+// work is run with any loop of claims. ctx must have ended when that returns. awaited says that the loop waits for
+// its settles.
+func (l *lane) work(ctx context.Context, grace time.Duration, awaited bool, claims func(ctx, sending context.Context)) {
 	l.progress.Store(time.Now().UnixNano())
 	// Claims and calls may outlive ctx by grace, and settles by twice that. A claim that is cancelled could have leased
 	// items that no relay knows about.
@@ -23,7 +24,7 @@ func (l *lane) work(ctx context.Context, grace time.Duration, claims func(ctx, s
 	settling, stopSettling := context.WithCancel(context.WithoutCancel(ctx))
 	var done crash.Group
 	idle, settled := make(chan struct{}), make(chan struct{})
-	done.Go(func() { l.settle(settling, idle); close(settled) })
+	done.Go(func() { l.settle(settling, idle, awaited); close(settled) })
 	done.Go(func() {
 		<-ctx.Done()
 		wait(settling, grace)

@@ -221,7 +221,7 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	idle := make(chan struct{})
 	close(idle)
 	clear(l.settled)
-	l.settle(ctx, idle)
+	l.settle(ctx, idle, true)
 	return l.tally(len(c.items))
 }
 

@@ -11,13 +11,18 @@ import (
 
 // This file writes the outcomes of calls to the table.
 
-// settlePause is the least time from one settle to the next, so that the outcomes of calls that end one after the other
-// share a commit. An outcome that comes alone is written at once.
-const settlePause = 5 * time.Millisecond
+// These are the least times from one settle to the next, so that the outcomes of calls that end one after the other
+// share a commit. An outcome that comes after a quiet time is written at once.
+const (
+	settlePause = 5 * time.Millisecond
+	// acceptPause is for a few accepted items, for which nothing waits. A settle costs the server as much as twenty
+	// more items in it.
+	acceptPause = 25 * time.Millisecond
+)
 
 // settle writes outcomes to the table, in as few statements as possible, until done is closed and all are written. If
-// ctx ends first, the other items stay leased until their leases expire.
-func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
+// ctx ends first, the other items stay leased until their leases expire. awaited says that the claims wait for settles.
+func (l *lane) settle(ctx context.Context, done <-chan struct{}, awaited bool) {
 	var began time.Time
 	for last := false; ; {
 		select {
@@ -27,7 +32,7 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 			}
 			last = true
 		default:
-			l.gather(ctx, done, began)
+			l.gather(ctx, done, began, awaited)
 		}
 		batch := l.settling.take()
 		if len(batch) > 0 {
@@ -68,18 +73,37 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}) {
 
 // gather waits for further outcomes if the last settle has just begun. Where items wait for others in their line, it
 // doesn't: the next one is due when this one is settled.
-func (l *lane) gather(ctx context.Context, done <-chan struct{}, began time.Time) {
-	pause := settlePause - time.Since(began)
-	if pause <= 0 || l.ordered() {
+func (l *lane) gather(ctx context.Context, done <-chan struct{}, began time.Time, awaited bool) {
+	if l.ordered() {
 		return
 	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-done:
-	case <-timer.C:
+	// woken waits until a time, and reports whether signal came first.
+	woken := func(until time.Time, signal <-chan struct{}) bool {
+		pause := time.Until(until)
+		if pause <= 0 {
+			return false
+		}
+		timer := time.NewTimer(pause)
+		defer timer.Stop()
+		select {
+		case <-signal:
+			return true
+		case <-ctx.Done():
+		case <-done:
+		case <-timer.C:
+		}
+		return false
 	}
+	for l.lingers(awaited) && woken(began.Add(acceptPause), l.settling.added) {
+	}
+	woken(began.Add(settlePause), nil)
+}
+
+// lingers reports whether the outcomes that wait may do so for acceptPause. They may not if a crash would make their
+// items uncertain, or if the sieve waits for its turn.
+func (l *lane) lingers(awaited bool) bool {
+	_, sifting := l.unwritten.size()
+	return !awaited && !l.limits.Once && !sifting && l.settling.linger()
 }
 
 // write settles a batch, with one statement for each kind of outcome, and returns the outcomes that are left because the
