@@ -109,8 +109,10 @@ type rotated struct {
 
 func (r *rotated) RoundTrip(req *http.Request) (*http.Response, error) {
 	if r.now != nil && req.Header.Get("Authorization") == r.old {
-		req = req.Clone(req.Context())
-		req.Header.Set("Authorization", "Bearer "+string(r.now()))
+		if current := "Bearer " + string(r.now()); current != r.old {
+			req = req.Clone(req.Context())
+			req.Header.Set("Authorization", current)
+		}
 	}
 	return r.next.RoundTrip(req)
 }
