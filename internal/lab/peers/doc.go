@@ -10,6 +10,8 @@
 // the libraries in a second process of this program. The times of commits, including the one that records the last item
 // as done, are those of Postgres; the times of requests are those of the receiver.
 //
+// Package floor takes part too, as the bound of weir's design.
+//
 // With -counters it compares ways to add up raw usage instead.
 //
 // Peers differ in what they do for an item, so the figures show what a choice costs, not which peer is better. README.md
