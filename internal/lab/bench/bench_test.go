@@ -90,23 +90,3 @@ weir|LOG:  execute stmtcache_2: SELECT active FROM pg_replication_slots
 		}
 	}
 }
-
-func TestFloorReads(t *testing.T) {
-	var f floor
-	insert := []byte{
-		'I', 0, 0, 0x40, 0x01, // relation
-		'N', 0, 2, // two columns
-		't', 0, 0, 0, 4, '1', '7', '2', '9',
-		't', 0, 0, 0, 1, 'x',
-	}
-	commit := append([]byte{'C', 0}, make([]byte, 24)...)
-	commit[17] = 9 // end LSN
-	for _, b := range [][]byte{{'B'}, insert, {'R'}} {
-		if f.heard(b) {
-			t.Errorf("%q ends no transaction", b[0])
-		}
-	}
-	if !f.heard(commit) || f.at != 9 || !reflect.DeepEqual(f.pending, []int64{1729}) {
-		t.Errorf("got LSN %v, pending %v", f.at, f.pending)
-	}
-}

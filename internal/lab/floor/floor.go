@@ -8,6 +8,7 @@ package floor
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -84,16 +85,17 @@ func (f *floor) follow(ctx context.Context, s *stream) error {
 			ids, err = s.next(ctx)
 			continue
 		}
-		// The WAL shows a commit before others can see it, so a claim may find nothing, and is repeated.
-		var n int
-		n, err = f.deliver(ctx, ids[:min(len(ids), batch)])
-		ids = ids[n:]
+		// The WAL shows a commit before others can see it, so a claim may miss items, and is repeated.
+		n := min(len(ids), batch)
+		var missed []int64
+		missed, err = f.deliver(ctx, ids[:n])
+		ids = append(ids[n:], missed...)
 	}
 	return err
 }
 
-// deliver claims items and sends them, and returns how many. A lone item needs no goroutine.
-func (f *floor) deliver(ctx context.Context, ids []int64) (int, error) {
+// deliver claims items and sends them, and returns those that it has missed. A lone item needs no goroutine.
+func (f *floor) deliver(ctx context.Context, ids []int64) (missed []int64, _ error) {
 	type item struct {
 		ID      int64
 		Payload []byte
@@ -101,15 +103,18 @@ func (f *floor) deliver(ctx context.Context, ids []int64) (int, error) {
 	rows, _ := f.claims.Query(ctx, claimSQL, ids)
 	items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[item])
 	if err != nil {
-		return 0, err
+		return nil, err
+	}
+	if len(items) < len(ids) {
+		missed = slices.DeleteFunc(ids, func(id int64) bool { return slices.ContainsFunc(items, func(it item) bool { return it.ID == id }) })
 	}
 	if len(items) == 1 {
-		return 1, f.call(ctx, items[0].ID, items[0].Payload)
+		return missed, f.call(ctx, items[0].ID, items[0].Payload)
 	}
 	for _, it := range items {
 		f.group.Go(func() error { return f.call(ctx, it.ID, it.Payload) })
 	}
-	return len(items), nil
+	return missed, nil
 }
 
 func (f *floor) call(ctx context.Context, id int64, payload []byte) error {

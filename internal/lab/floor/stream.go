@@ -48,9 +48,9 @@ func (s *stream) ignore(ids []int64) {
 	}
 }
 
-// next returns the ids of the next transaction.
+// next returns the ids of the next transaction, and of those that have arrived with it.
 func (s *stream) next(ctx context.Context) (ids []int64, err error) {
-	for {
+	for open := false; open || len(ids) == 0 || s.conn.Frontend().ReadBufferLen() > 0 && len(ids) < batch; {
 		message, err := s.conn.ReceiveMessage(ctx)
 		if err != nil {
 			return nil, err
@@ -80,10 +80,11 @@ func (s *stream) next(ctx context.Context) (ids []int64, err error) {
 			if !s.ignored[id] {
 				ids = append(ids, id)
 			}
-		case 'C':
-			return ids, nil
+		case 'B', 'C':
+			open = b[0] == 'B'
 		}
 	}
+	return ids, nil
 }
 
 func (s *stream) keepalive(ctx context.Context, b []byte) error {
