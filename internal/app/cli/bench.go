@@ -153,17 +153,20 @@ func (a *app) benchUsage(o *bench.Options) *cobra.Command {
 		Long: `Measure what counting raw usage costs:
 
   - how fast a relay counts a backlog, compared with a plain GROUP BY
-  - how much it slows down producers that insert as fast as they can
-  - how long it takes until a row is counted in its window
-  - how much it delays the delivery of items
+  - how long other tenants' usage waits behind one large COPY
+  - how much counting slows down producers, compared with a relay that only streams, and
+    how long it takes until a row is counted in its window
   - how much memory it needs for many series
+  - how much 50,000 rows a second delay the delivery of items
 
 The command fails if the windows' totals differ from the inserted rows.`,
 	})
-	c.Flags().IntVar(&u.Rounds, "rounds", 2, "number of rounds; each inserts usage alone, and while a relay counts, streams, or does both")
+	c.Flags().IntVar(&u.Rounds, "rounds", 2, "number of rounds; each inserts usage alone, and beside a relay that streams, and beside one that also counts")
 	c.Flags().DurationVar(&u.Slice, "slice", 2*time.Second, "duration of one measurement")
 	c.Flags().IntVar(&u.Rows, "rows", 1_000_000, "number of `rows` in the backlog")
 	c.Flags().IntVar(&u.Series, "series", 100_000, "number of `series` to bill at once")
+	c.Flags().IntVar(&u.Copy, "copy", 3_000_000, "number of `rows` in the large COPY")
+	c.Flags().StringSliceVar(&u.Parts, "only", nil, "measure only these `parts`: "+strings.Join(bench.UsageParts(), ", "))
 	return c
 }
 

@@ -26,7 +26,7 @@ func (r *usageRig) catchUpUsage(ctx context.Context, rows int) (c CatchUp, err e
 	var bare []float64
 	group := func() error {
 		r.step("adding them up with a bare GROUP BY")
-		rate, err := r.groupBy(ctx)
+		rate, err := r.groupBy(ctx, "true")
 		bare = append(bare, rate)
 		return err
 	}
@@ -72,8 +72,8 @@ END $$`, rows-1, customers))
 	return nil
 }
 
-// groupBy returns how many rows a second one process adds up.
-func (r *usageRig) groupBy(ctx context.Context) (float64, error) {
+// groupBy returns how many rows a second one process adds up, of those that meet a condition.
+func (r *usageRig) groupBy(ctx context.Context, condition string) (float64, error) {
 	conn, err := r.connect(ctx, map[string]string{"max_parallel_workers_per_gather": "0", "work_mem": "64MB"})
 	if err != nil {
 		return 0, err
@@ -85,6 +85,7 @@ func (r *usageRig) groupBy(ctx context.Context) (float64, error) {
 SELECT sum(n)::float8, sum(total) -- the planner drops a sum that nobody reads
   FROM (SELECT tenant_key, meter, date_bin('1 hour', at, '2000-01-01Z'), count(*) AS n, sum(value) AS total
           FROM weir.usage
+         WHERE `+condition+`
          GROUP BY 1, 2, 3) g`).Scan(&rows, nil)
 	if err != nil {
 		return 0, fmt.Errorf("add up the usage: %w", err)

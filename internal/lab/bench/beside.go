@@ -20,11 +20,12 @@ type Beside struct {
 }
 
 // The load of that measurement, a second.
-const besideItems = 500
+const (
+	besideItems = 500
+	besideRows  = 50_000.0
+)
 
-var besideRows = []float64{25_000, 50_000, 100_000}
-
-// beside delivers items at each rate of usage.
+// beside delivers items while producers insert usage.
 func (r *usageRig) beside(ctx context.Context, o UsageOptions) (all []Beside, err error) {
 	m := &latencies{rig: r.rig, options: LatencyOptions{Rate: besideItems, Slice: o.Slice, Rounds: o.Rounds}}
 	if m.provider, err = serve(0); err != nil {
@@ -39,14 +40,9 @@ func (r *usageRig) beside(ctx context.Context, o UsageOptions) (all []Beside, er
 		if err := errors.Join(r.tidy(ctx), r.vacuum(ctx), m.load(ctx, weirLane, "warm-up", m.items(), nil)); err != nil {
 			return err
 		}
-		for _, rate := range besideRows {
-			b, err := r.besideRate(ctx, m, relay, rate)
-			if err != nil {
-				return err
-			}
-			all = append(all, b)
-		}
-		return nil
+		b, err := r.besideRate(ctx, m, relay, besideRows)
+		all = []Beside{b}
+		return err
 	})
 	return all, err
 }

@@ -75,15 +75,15 @@ func (r *usageRig) whileCounting(ctx context.Context, settings relay, f func(*pr
 }
 
 // probing runs f, and meanwhile commits a row for a tenant of its own every 20 ms: the commit time of that tenant's
-// window says when the row was counted.
-func (r *usageRig) probing(ctx context.Context, f func() error) error {
+// window says when the row was counted. The tenants' names begin with name.
+func (r *usageRig) probing(ctx context.Context, name string, f func() error) error {
 	probing, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
 	go func() {
 		for wait.For(probing, 20*time.Millisecond) == nil {
 			n := r.inserted.Add(1)
-			if _, err := r.pool.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) VALUES ($1, 'probe')`, fmt.Sprint("probe ", n)); err != nil {
+			if _, err := r.pool.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) VALUES ($1, 'probe')`, fmt.Sprint(r.run, name, n)); err != nil {
 				ended <- fmt.Errorf("insert usage: %w", err)
 				return
 			}
@@ -95,13 +95,13 @@ func (r *usageRig) probing(ctx context.Context, f func() error) error {
 	return errors.Join(err, <-ended)
 }
 
-// lag returns how long the probes took from their commit to that of the cut that counted them.
-func (r *usageRig) lag(ctx context.Context) (Distribution, error) {
+// lag returns how long the probes of a name took from their commit to that of the cut that counted them.
+func (r *usageRig) lag(ctx context.Context, name string) (Distribution, error) {
 	rows, err := r.pool.Query(ctx, `
 SELECT extract(epoch FROM pg_xact_commit_timestamp(w.xmin) - pg_xact_commit_timestamp(u.xmin))::float8
   FROM weir.usage u
   JOIN weir.windows w USING (tenant_key, meter)
- WHERE u.meter = 'probe'`)
+ WHERE u.meter = 'probe' AND starts_with(tenant_key, $1)`, r.run+name)
 	if err != nil {
 		return Distribution{}, fmt.Errorf("read commit times: %w", err)
 	}

@@ -10,14 +10,17 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
-// Ingest is how fast producers insert raw usage in one way. A relay costs them twice: it counts the rows, and the server
-// reads their log for its stream.
+// Ingest is how fast producers insert raw usage in one way. A relay costs them twice: Postgres reads their WAL for its
+// stream, as for any logical slot, and weir counts the rows.
 type Ingest struct {
 	Way      string `json:"way"`
 	Alone    Pace   `json:"alone"`    // without a relay
-	Counted  Pace   `json:"counted"`  // beside one without a stream
 	Streamed Pace   `json:"streamed"` // beside one without meters
 	Both     Pace   `json:"both"`     // beside one that counts and streams, as by default
+	// Counting is the rate of Both over that of Streamed: the median of the rounds' ratios.
+	Counting float64 `json:"counting_ratio"`
+	// Deprecated: a relay without a stream is no longer measured, so Counted is empty. Use Counting.
+	Counted Pace `json:"counted"`
 }
 
 // Pace is rows a second.
@@ -35,12 +38,8 @@ type company struct {
 }
 
 func (r *usageRig) companies(ctx context.Context) []company {
-	counts := func(noSlot bool) func(func() error) error {
-		settings := usageRelay
-		settings.noSlot = noSlot
-		return func(turn func() error) error {
-			return r.whileCounting(ctx, settings, func(*process.Relay) error { return r.probing(ctx, turn) })
-		}
+	both := func(turn func() error) error {
+		return r.whileCounting(ctx, usageRelay, func(*process.Relay) error { return r.probing(ctx, "ingest", turn) })
 	}
 	streams := func(turn func() error) error {
 		relay, err := r.start(ctx, relay{lane: nullLane()})
@@ -51,9 +50,8 @@ func (r *usageRig) companies(ctx context.Context) []company {
 	}
 	return []company{
 		{"alone", func(i *Ingest) *Pace { return &i.Alone }, func(turn func() error) error { return turn() }},
-		{"while a relay counts", func(i *Ingest) *Pace { return &i.Counted }, counts(true)},
 		{"while a relay streams", func(i *Ingest) *Pace { return &i.Streamed }, streams},
-		{"while a relay counts and streams", func(i *Ingest) *Pace { return &i.Both }, counts(false)},
+		{"while a relay counts and streams", func(i *Ingest) *Pace { return &i.Both }, both},
 	}
 }
 
@@ -73,6 +71,10 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 			}
 		}
 	}
+	// The last turn may have left rows that nobody has counted.
+	if err := r.whileCounting(ctx, usageRelay, func(*process.Relay) error { return nil }); err != nil {
+		return nil, err
+	}
 	for i := range found {
 		found[i].Way = ways[i].name
 		for _, c := range companies {
@@ -80,6 +82,11 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 			p.Rate = median(p.Rates)
 			p.Ratio = ratio(p.Rate, found[i].Alone.Rate)
 		}
+		var ratios []float64
+		for round, rate := range found[i].Both.Rates {
+			ratios = append(ratios, ratio(rate, found[i].Streamed.Rates[round]))
+		}
+		found[i].Counting = median(ratios)
 	}
 	return found, nil
 }

@@ -167,14 +167,17 @@ func (m *Memory) Rows() [][]string {
 func (u *Usage) Rows() [][]string {
 	perSecond := func(v float64) string { return fmt.Sprintf("%.0f/s", v) }
 	var rows [][]string
-	for _, i := range u.Ingest {
-		row := func(name string, p Pace) []string {
-			return []string{name, perSecond(i.Alone.Rate), perSecond(p.Rate), fmt.Sprintf("%.2f", p.Ratio)}
+	ms := func(v float64) string { return fmt.Sprintf("%.0f ms", v) }
+	if u.has("ingest") {
+		rows = append(rows, []string{"producers beside a relay that", "only streams", "also counts", "ratio"})
+		stream := []string{"Postgres' stream, over no relay"}
+		for _, i := range u.Ingest {
+			rows = append(rows, []string{"  " + i.Way, perSecond(i.Streamed.Rate), perSecond(i.Both.Rate), fmt.Sprintf("%.2f", i.Counting), goal("≥", u.Goal.Ingest, i.Counting >= u.Goal.Ingest)})
+			stream = append(stream, fmt.Sprintf("%.2f", i.Streamed.Ratio))
 		}
-		rows = append(rows, []string{i.Way, "alone", "beside a relay", "ratio"},
-			append(row("  it only counts", i.Counted), goal("≥", u.Goal.Ingest, i.Counted.Ratio >= u.Goal.Ingest)),
-			row("  it only streams", i.Streamed),
-			append(row("  it does both", i.Both), goal("≥", u.Goal.Ingest, i.Both.Ratio >= u.Goal.Ingest)))
+		rows = append(rows, append(stream, "in the same order; no goal"),
+			[]string{"", "p50", "p99", "max"},
+			[]string{"commit → window", ms(u.Lag.P50), ms(u.Lag.P99), ms(u.Lag.Max), goal("≤", u.Goal.LagP99, u.Lag.P99 <= u.Goal.LagP99) + " (p99)"})
 	}
 	for _, b := range u.Beside {
 		row := func(name string, d Distribution) []string {
@@ -188,11 +191,20 @@ func (u *Usage) Rows() [][]string {
 	if err := u.Err(); err != nil {
 		verdict = err.Error()
 	}
-	return append(rows,
-		[]string{fmt.Sprintf("backlog of %d rows", u.CatchUp.Rows), "GROUP BY", "weir", "ratio"},
-		[]string{"counted", perSecond(u.CatchUp.GroupBy), perSecond(u.CatchUp.Weir), fmt.Sprintf("%.2f", u.CatchUp.Ratio), goal("≥", u.Goal.CatchUp, u.CatchUp.Ratio >= u.Goal.CatchUp), goal("≥", u.Goal.Rate, u.CatchUp.Weir >= u.Goal.Rate) + " (rows/s)"},
-		[]string{"", "p50", "p99", "max"},
-		[]string{"commit → window", fmt.Sprintf("%.0f ms", u.Lag.P50), fmt.Sprintf("%.0f ms", u.Lag.P99), fmt.Sprintf("%.0f ms", u.Lag.Max), goal("≤", u.Goal.LagP99, u.Lag.P99 <= u.Goal.LagP99) + " (p99)"},
-		[]string{fmt.Sprintf("memory of the relay, %d series", u.Series), "", mebibytes(u.Memory), "", goal("≤", float64(u.Goal.Memory>>20), u.Memory <= u.Goal.Memory) + " (MiB)"},
-		[]string{"rows in windows", "", fmt.Sprint(u.Counted), "", verdict})
+	if u.has("backlog") {
+		rows = append(rows, []string{fmt.Sprintf("backlog of %d rows", u.CatchUp.Rows), "GROUP BY", "weir", "ratio"},
+			[]string{"counted", perSecond(u.CatchUp.GroupBy), perSecond(u.CatchUp.Weir), fmt.Sprintf("%.2f", u.CatchUp.Ratio), goal("≥", u.Goal.CatchUp, u.CatchUp.Ratio >= u.Goal.CatchUp), goal("≥", u.Goal.Rate, u.CatchUp.Weir >= u.Goal.Rate) + " (rows/s)"})
+	}
+	if c := u.Copy; u.has("copy") {
+		row := func(name string, v float64) []string {
+			return []string{name, ms(c.GroupBy), ms(v), fmt.Sprintf("%.2f", ratio(v, c.GroupBy))}
+		}
+		rows = append(rows, []string{fmt.Sprintf("one COPY of %d rows", c.Rows), "GROUP BY", "commit → window", "ratio"},
+			row("  its own rows", c.Counted),
+			append(row("  other tenants' rows, at most", c.Others.Max), goal("≤", u.Goal.Copy, c.Others.Max <= u.Goal.Copy)+" (ms)"))
+	}
+	if u.has("memory") {
+		rows = append(rows, []string{fmt.Sprintf("memory of the relay, %d series", u.Series), "", mebibytes(u.Memory), "", goal("≤", float64(u.Goal.Memory>>20), u.Memory <= u.Goal.Memory) + " (MiB)"})
+	}
+	return append(rows, []string{"rows in windows", "", fmt.Sprint(u.Counted), "", verdict})
 }

@@ -4,11 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 )
 
-// MeasureUsage measures how a relay counts a backlog, how much it slows down producers, and how much memory it needs.
+// MeasureUsage measures how a relay counts a backlog, how much it delays other usage, producers and items, and how much
+// memory it needs.
 func MeasureUsage(ctx context.Context, o UsageOptions) (_ *Usage, err error) {
+	for _, part := range o.Parts {
+		if !slices.Contains(UsageParts(), part) {
+			return nil, fmt.Errorf("there is no part %q: choose from %s", part, strings.Join(UsageParts(), ", "))
+		}
+	}
 	base, err := setUp(ctx, o.Options)
 	if err != nil {
 		return nil, err
@@ -20,20 +28,27 @@ func MeasureUsage(ctx context.Context, o UsageOptions) (_ *Usage, err error) {
 		return nil, fmt.Errorf("count the usage: %w", err)
 	}
 	u := &Usage{Rounds: o.Rounds, Series: o.Series, Goal: usageGoal}
-	if u.CatchUp, err = r.catchUpUsage(ctx, o.Rows); err != nil {
-		return nil, err
-	}
-	if u.Ingest, err = r.ingestRounds(ctx, o); err != nil {
-		return nil, err
-	}
-	if u.Memory, err = r.billSeries(ctx, o.Series); err != nil {
-		return nil, err
-	}
-	if u.Beside, err = r.beside(ctx, o); err != nil {
-		return nil, err
-	}
-	if u.Lag, err = r.lag(ctx); err != nil {
-		return nil, err
+	for _, part := range UsageParts() {
+		if len(o.Parts) > 0 && !slices.Contains(o.Parts, part) {
+			continue
+		}
+		switch u.Parts = append(u.Parts, part); part {
+		case "backlog":
+			u.CatchUp, err = r.catchUpUsage(ctx, o.Rows)
+		case "copy":
+			u.Copy, err = r.behindCopy(ctx, o.Copy)
+		case "ingest":
+			if u.Ingest, err = r.ingestRounds(ctx, o); err == nil {
+				u.Lag, err = r.lag(ctx, "ingest")
+			}
+		case "memory":
+			u.Memory, err = r.billSeries(ctx, o.Series)
+		case "delivery":
+			u.Beside, err = r.beside(ctx, o)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	u.Inserted = before + r.inserted.Load()
 	if u.Counted, u.Drifts, err = r.audit(ctx); err != nil {
@@ -50,13 +65,20 @@ type UsageOptions struct {
 	Slice  time.Duration // how long each way to insert is measured
 	Rows   int           // of the backlog
 	Series int           // that the relay has to bill at once while its memory is measured
+	Copy   int           // rows of the large COPY
+	Parts  []string      // which of UsageParts to measure; none: all
 }
+
+// UsageParts returns the names of the parts of MeasureUsage, in the order in which they run.
+func UsageParts() []string { return []string{"backlog", "copy", "ingest", "memory", "delivery"} }
 
 // Usage is how fast raw usage is inserted and counted.
 type Usage struct {
+	Parts   []string `json:"parts"` // that were measured; the fields of the others are empty
 	Rounds  int      `json:"rounds"`
 	Ingest  []Ingest `json:"ingest"`
 	CatchUp CatchUp  `json:"catch_up"`
+	Copy    Copy     `json:"copy"`
 	Beside  []Beside `json:"delivery"`
 	// Lag is from a row's commit to that of the cut that has counted it, during the ingest.
 	Lag Distribution `json:"commit_to_window"`
@@ -73,15 +95,16 @@ type Usage struct {
 
 // UsageGoal holds weir's goals.
 type UsageGoal struct {
-	Ingest  float64 `json:"ingest_ratio"`
+	Ingest  float64 `json:"ingest_ratio"` // for Ingest.Counting
 	CatchUp float64 `json:"catch_up_ratio"`
 	Beside  float64 `json:"delivery_ratio"`
 	Rate    float64 `json:"catch_up_rate"`
 	LagP99  float64 `json:"commit_to_window_p99_ms"` // two cuts
+	Copy    float64 `json:"behind_copy_max_ms"`
 	Memory  int64   `json:"memory_bytes"`
 }
 
-var usageGoal = UsageGoal{Ingest: 0.85, CatchUp: 0.5, Beside: 2, Rate: 500_000, LagP99: 2000, Memory: memoryGoal}
+var usageGoal = UsageGoal{Ingest: 0.9, CatchUp: 0.5, Beside: 2, Rate: 500_000, LagP99: 2000, Copy: 2000, Memory: memoryGoal}
 
 // Err returns an error if usage was lost or counted twice.
 func (u *Usage) Err() error {
@@ -93,7 +116,7 @@ func (u *Usage) Err() error {
 
 func (u *Usage) met() bool {
 	for _, i := range u.Ingest {
-		if min(i.Counted.Ratio, i.Both.Ratio) < u.Goal.Ingest {
+		if i.Counting < u.Goal.Ingest {
 			return false
 		}
 	}
@@ -102,6 +125,10 @@ func (u *Usage) met() bool {
 			return false
 		}
 	}
-	return u.CatchUp.Ratio >= u.Goal.CatchUp && u.CatchUp.Weir >= u.Goal.Rate && u.Lag.P99 <= u.Goal.LagP99 &&
-		u.Memory <= u.Goal.Memory && u.Err() == nil
+	if u.has("backlog") && (u.CatchUp.Ratio < u.Goal.CatchUp || u.CatchUp.Weir < u.Goal.Rate) {
+		return false
+	}
+	return u.Lag.P99 <= u.Goal.LagP99 && u.Copy.Others.Max <= u.Goal.Copy && u.Memory <= u.Goal.Memory && u.Err() == nil
 }
+
+func (u *Usage) has(part string) bool { return slices.Contains(u.Parts, part) }
