@@ -49,6 +49,8 @@ type Counter struct {
 	extended time.Time     // when it looked last whether partitions run out
 	short    bool          // they did, and none could be made
 	cuts     chan struct{} // tells retain that a cut has succeeded
+	summed   chan struct{} // tells Run that a sum has ended
+	beside   crash.Group   // retain, and sums
 	locker   string        // who had locked windows at the latest cut
 	rival    time.Time     // since when somebody else has been at the usage
 	timeouts int           // how many cuts in a row have waited for a lock in vain
@@ -97,8 +99,9 @@ func (c *Counter) change(f func(*Status)) {
 // Run counts until ctx ends.
 func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
-	var retention crash.Group
-	retention.Go(func() { c.retain(ctx, c.cuts) })
+	c.summed = make(chan struct{}, 1)
+	c.large.rows = cmp.Or(c.large.rows, largeRows)
+	c.beside.Go(func() { c.retain(ctx, c.cuts) })
 
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
 	defer tick.Stop()
@@ -113,8 +116,10 @@ func (c *Counter) Run(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
-			retention.Wait() // not deferred: a panic would wait here for ever
+			c.beside.Wait() // not deferred: a panic would wait here for ever
+			c.large = large{}
 			return
+		case <-c.summed:
 		case <-tick.C:
 		}
 	}
@@ -147,6 +152,7 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		}
 		if errors.Is(err, ErrBusy) && c.rivalled(began) {
 			c.add(done, time.Since(began))
+			c.startSum(ctx)
 			c.waited(ctx, err, time.Since(began))
 			return // whoever is at it may die: the next tick tries again
 		}
@@ -155,6 +161,7 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		if done.Rows > 0 || err == nil && c.extended.IsZero() {
 			c.extend(ctx)
 		}
+		c.startSum(ctx)
 		if done.Rows > 0 || err == nil {
 			select {
 			case c.cuts <- struct{}{}:
@@ -168,7 +175,9 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 			c.surveyed = time.Now()
 			c.survey(ctx)
 		}
-		if err != nil {
+		// The stream's position stands still while the server decodes a large transaction, so a cut that has found rows is
+		// followed by another one.
+		if err != nil || done.Large || done.Rows > 0 {
 			c.seen = 0
 			return // the next tick tries again
 		}
@@ -177,11 +186,35 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		}
 		c.seen, c.next, c.again = position, done.Next, time.Time{}
 		if done.Running {
-			c.patience = min(max(2*c.patience, cmp.Or(c.Interval, time.Second)), maxPatience)
-			c.again = time.Now().Add(c.patience)
+			interval := cmp.Or(c.Interval, time.Second)
+			c.patience = min(max(2*c.patience, interval), maxPatience)
+			c.again = began.Add(c.patience - min(interval, c.patience)/2) // before a tick, not just after it
 		}
 		return
 	}
+}
+
+// startSum adds up the large transactions that a cut has left out, unless that is under way.
+func (c *Counter) startSum(ctx context.Context) {
+	s := c.large.next()
+	if s == nil {
+		return
+	}
+	c.beside.Go(func() {
+		err := s.run(ctx, c.DB)
+		if errors.Is(err, errSumming) || ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			c.log().Info("large transactions are counted with all other usage, which waits meanwhile", "transactions", s.ids, "reason", err)
+		} else {
+			c.log().Info("large transactions were added up beside the other usage", "transactions", s.ids)
+		}
+		select {
+		case c.summed <- struct{}{}:
+		default:
+		}
+	})
 }
 
 // rivalled reports whether somebody else has been at the usage for no longer than a cut may take.
@@ -227,7 +260,7 @@ func (c *Counter) note(done Cut, err error, took time.Duration) {
 		c.log().Warn("somebody has locked windows, whose usage waits; all other usage is counted", "by", done.Locked, "hint", "end that transaction")
 	}
 	c.locker = done.Locked
-	if !done.More {
+	if !done.More && !done.Large {
 		c.status.CountedAt = time.Now().Add(-took)
 	}
 }

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,6 +33,7 @@ type Cutter struct {
 
 	unmapped unmapped
 	aside    aside
+	large    large
 	wrote    bool      // the latest cut has got as far as its windows
 	refused  int       // how many such cuts in a row the database has refused
 	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
@@ -56,6 +59,9 @@ type Cut struct {
 	// Running reports that transactions were running. One whose commit is in the log already may become visible only
 	// now.
 	Running bool
+	// Large reports that large transactions were left for a later cut, and that therefore no window has emitted. Only the
+	// cuts of Counter.Run leave any.
+	Large bool
 }
 
 const firstSpan = 1 << 12
@@ -98,7 +104,10 @@ func (c *Cutter) try(ctx context.Context, search bool) (Cut, error) {
 	cut, err := c.cut(ctx, tx, search)
 	if err != nil {
 		_ = tx.Rollback(context.WithoutCancel(ctx)) // the connection may be gone
-		return Cut{}, fmt.Errorf("cut: %w", busy(c.latch(ctx, err)))
+		if err = busy(c.latch(ctx, err)); !errors.Is(err, ErrBusy) {
+			c.large.fail(err)
+		}
+		return Cut{}, fmt.Errorf("cut: %w", err)
 	}
 	return cut, nil
 }
@@ -137,6 +146,7 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 	}
 	work.strays = work.strays && (!locks || !c.placed) && len(c.aside.tenants) == 0
 	if !work.any() && !at.moved && !at.owed && (at.failure == "" || len(c.unmapped.ids)+len(c.aside.tenants) > 0) {
+		c.large.forget()
 		return Cut{Next: work.next, Running: work.others, Failure: at.failure}, tx.Rollback(ctx)
 	}
 	if err := at.lock(ctx, tx); err != nil {
@@ -146,28 +156,48 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 	if work.first != 0 {
 		to = now.Before(work.first + cmp.Or(c.span, firstSpan))
 	}
-	done.Running = work.others
+	large, err := c.large.plan(ctx, tx, at.history, from, work)
+	if err != nil {
+		return done, err
+	}
+	if slices.Contains(large.waiting, work.first) {
+		from.Xmax = work.first + 1 // no rows are visible before it
+	}
+	from = from.Ending(large.waiting)
+	done.Running, done.Large = work.others, len(large.waiting) > 0
 	c.wrote = true
+	count := func(a aside, from cursor.Snapshot, strays bool) error {
+		var rows int64
+		err := c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
+			rows, err = fold(ctx, tx, a, source, from, to, except, large.summed, strays, locks)
+			return err
+		})
+		if done.Rows += rows; machine.IsLocked(err) {
+			c.locks, c.placed = time.Now().Add(locksLast), false
+		}
+		return err
+	}
 	write := func(a aside) error {
+		if done.Rows = 0; len(large.early) > 0 {
+			if err := count(a, cursor.Snapshot{Xmax: to.Xmax, Running: large.early}, false); err != nil {
+				return err
+			}
+		}
 		if work.flush { // BEFORE THE FOLD: rows for a new destination must find the old one's windows ended
 			if _, err := tx.Exec(ctx, a.in(moveWindowsSQL)); err != nil {
 				return fmt.Errorf("end the windows of changed destinations: %w", err)
 			}
 		}
-		err := c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
-			done.Rows, err = fold(ctx, tx, a, source, from, to, except, work.strays, locks)
-			return err
-		})
-		if machine.IsLocked(err) {
-			c.locks, c.placed = time.Now().Add(locksLast), false
-		}
-		if err != nil || source != Own {
+		if err := count(a, from.Ending(large.early), work.strays); err != nil || source != Own {
 			return err
 		}
 		if work.flush {
 			if _, err := tx.Exec(ctx, a.in(reopenSQL)); err != nil {
 				return fmt.Errorf("find the windows that a change affects: %w", err)
 			}
+		}
+		if done.Large { // its rows may belong in any window
+			return nil
 		}
 		// Else usage from before the request may be left.
 		return c.emit(ctx, tx, a, work.flush && to.Xmax == now.Xmax, &done)
@@ -195,12 +225,13 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		c.placed = c.placed || work.strays
 	}
 	done.Failure = cmp.Or(c.unmapped.failure(), c.aside.failure())
-	if err := at.move(ctx, tx, to.Keeping(c.unmapped.ids), done.Rows, done.Failure); err != nil {
+	if err := at.move(ctx, tx, to.Keeping(c.unmapped.ids).Keeping(large.waiting), done.Rows, done.Failure); err != nil {
 		return done, err
 	}
 	if err := tx.Commit(ctx); err != nil {
 		return done, fmt.Errorf("commit: %w", err)
 	}
+	c.large.committed(large)
 	if to.Xmax < now.Xmax {
 		done.More = true
 	}

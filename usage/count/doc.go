@@ -13,6 +13,9 @@
 // snapshot shows it and the cursor's didn't. So a transaction may take as long as it likes: its rows are in the first
 // cut after its commit. A time or an id as cursor would skip them.
 //
+// A large transaction stays out of the cursor while its rows are added up beside the cuts, so that it doesn't delay the
+// others. One later cut counts it whole.
+//
 // The package needs no slot. The log only tells when to look.
 //
 // # Invariants
@@ -21,6 +24,7 @@
 //     all.
 //   - Of several relays, one cuts: the cursor's row is locked, and its number fences the update.
 //   - The rows of all windows and strays are those that the cursor's snapshot shows.
+//   - No window emits, and no flush is fulfilled, in a cut that leaves out a large transaction.
 //   - An item has the difference between its window's total and what earlier items had, and the window's next revision
 //     in its identity.
 //   - The SQL function weir.period alone says where a billing period begins and ends, and by when its usage is sent.

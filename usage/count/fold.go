@@ -13,13 +13,21 @@ import (
 // This file adds the rows that became visible since the last cut to their windows.
 
 // fold counts the rows of a source that became visible between two snapshots, except those of some transactions, and
-// returns their number. With locks, the usage of windows that somebody else has locked becomes strays.
-func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to cursor.Snapshot, except []uint64, strays, locks bool) (rows int64, err error) {
+// returns their number. With locks, the usage of windows that somebody else has locked becomes strays. A sum that isn't nil
+// stands for its rows, if it fits the meters and from lists its transactions.
+func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to cursor.Snapshot, except []uint64, s *sum, strays, locks bool) (rows int64, err error) {
 	g, err := readGrouping(ctx, tx)
 	if err != nil {
 		return 0, fmt.Errorf("meters: %w", err)
 	}
 	values := g.variables()
+	if s != nil && s.grouping == g && len(without(s.ids, from.Running)) == 0 {
+		if _, err := tx.Exec(ctx, `SELECT set_config('weir.summed', $1, true) IS NULL`, s.groups); err != nil {
+			return 0, fmt.Errorf("count: %w", err)
+		}
+		from = from.Ending(s.ids)
+		values["any_summed"], values["summed_rows"] = "true", rowsSQL(source, among(s.ids))
+	}
 	values["rows"], values["source"] = newRows(source, from, to, except), "'"+source+"'" // weir.cursors takes only names that need no escapes
 	values["strays"], values["locks"] = strconv.FormatBool(strays), strconv.FormatBool(locks)
 	values["aside"] = a.in(":aside")

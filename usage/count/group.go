@@ -41,13 +41,14 @@ func readGrouping(ctx context.Context, tx pgx.Tx) (g grouping, err error) {
 // never is the condition for what no meter needs.
 const never = "false"
 
-// variables returns the grouping as variables of fold.sql.
+// variables returns the grouping as variables of fold.sql, for a fold without a sum.
 func (g grouping) variables() variables {
 	return variables{
 		"width": g.width, "dimensions": when(g.dimensions, "r.dimensions"), "keys": when(g.keys, "r.key"), "grouped_by": g.by(),
 		"counts": g.counts, "any_counts": strconv.FormatBool(g.counts != never),
 		"maxima": g.maxima, "any_maxima": strconv.FormatBool(g.maxima != never),
 		"lasts": g.lasts, "any_lasts": strconv.FormatBool(g.lasts != never),
+		"any_summed": "false", "summed_rows": "TABLE rows",
 	}
 }
 

@@ -125,6 +125,9 @@ func (s *stage) run(t *testing.T, seed uint64, producers, transactions int, cutt
 		cutting.Go(func() {
 			for ctx.Err() == nil {
 				_, _ = c.Cut(ctx) // what failed is done again
+				if sum := c.large.next(); sum != nil {
+					cutting.Go(func() { _ = sum.run(ctx, c.DB) }) // if it fails, a cut reads the rows
+				}
 				cuts.beat()
 			}
 		})
@@ -148,6 +151,9 @@ func (s *stage) run(t *testing.T, seed uint64, producers, transactions int, cutt
 // finish cuts until everything is counted and emitted.
 func (s *stage) finish(ctx context.Context, c *Cutter) error {
 	for range 1000 {
+		if sum := c.large.next(); sum != nil {
+			_ = sum.run(ctx, c.DB) // if it fails, a cut reads the rows
+		}
 		if _, err := s.db.Exec(ctx, `UPDATE weir.windows SET next_at = now() WHERE next_at > now()`); err != nil {
 			return err
 		}
@@ -155,7 +161,7 @@ func (s *stage) finish(ctx context.Context, c *Cutter) error {
 		if err != nil && !errors.Is(err, ErrBusy) {
 			return err
 		}
-		if err == nil && !done.More && done.Rows == 0 && done.Items == 0 && done.Next.IsZero() {
+		if err == nil && !done.More && !done.Large && done.Rows == 0 && done.Items == 0 && done.Next.IsZero() {
 			return nil
 		}
 	}
@@ -168,6 +174,7 @@ func TestEveryRowOnce(t *testing.T) {
 	s := newStage(t)
 	good, clumsy, slow := cutter(t, s.url), cutter(t, s.url), cutter(t, s.url)
 	slow.span, slow.Pace, slow.Items = 1, 1, 3
+	good.large.rows, clumsy.large.rows = 5, 5
 	clumsy.DB = &broken{DB: clumsy.DB, kill: func(int, bool) bool { return rand.IntN(20) == 0 }}
 	ctx, stop := context.WithCancel(t.Context())
 	var trimming sync.WaitGroup

@@ -30,6 +30,7 @@ func (c *Counter) cut(ctx context.Context) (Cut, error) {
 		all.Held += done.Held
 		all.More = all.More || done.More
 		all.Running = all.Running || done.Running
+		all.Large = all.Large || done.Large
 		all.Locked = cmp.Or(all.Locked, done.Locked)
 		if !done.Next.IsZero() {
 			all.Next = done.Next // that of weir.usage, which comes last, knows of the windows of all

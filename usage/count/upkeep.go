@@ -26,9 +26,10 @@ const extendSQL = `
 SELECT weir.extend_usage()
  WHERE (SELECT count(*) FROM weir.usage_partitions WHERE lo > pg_snapshot_xmax(pg_current_snapshot())) < 12`
 
-// extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock.
+// extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock. So
+// would a sum.
 func (c *Counter) extend(ctx context.Context) {
-	if time.Since(c.extended) < extendEvery {
+	if time.Since(c.extended) < extendEvery || c.large.busy() {
 		return
 	}
 	err := c.run(ctx, extendSQL)

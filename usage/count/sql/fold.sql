@@ -3,7 +3,8 @@
 --
 -- The variables from width to grouped_by follow from the meters (group.go). strays is whether to place the strays whose
 -- meter is configured. With locks, usage of a window that somebody else has locked becomes a stray, and nothing waits.
--- So does all usage for which aside holds (aside.go).
+-- So does all usage for which aside holds (aside.go). With any_summed, the setting weir.summed has the groups of further
+-- rows, summed_rows: sum.go has made them with this statement's beginning, up to again.
 \set source '''usage'''
 \set rows 'SELECT tableoid AS part, * FROM weir.usage'
 \set width '''1 hour'''
@@ -19,10 +20,18 @@
 \set strays true
 \set locks true
 \set aside false
+\set any_summed false
+\set summed_rows 'TABLE rows'
 WITH rows AS NOT MATERIALIZED (
     :rows
 ), settings AS MATERIALIZED (
     SELECT *, lead(valid_from, 1, 'infinity') OVER (PARTITION BY meter ORDER BY valid_from) AS valid_to FROM weir.meters
+), summed AS NOT MATERIALIZED (
+    SELECT *
+      FROM json_to_recordset(CASE WHEN :any_summed THEN current_setting('weir.summed')::json END)
+        AS s (part oid, tenant_key text, meter text, from_at timestamptz, dimensions jsonb, key text, rows bigint, value numeric,
+              count bigint, max numeric, last numeric[], first_at timestamptz, last_at timestamptz)
+     WHERE :any_summed
 ), grouped AS MATERIALIZED ( -- computes only what the meters need
     SELECT r.part, r.tenant_key, r.meter, date_bin(:width, r.at, '2000-01-01Z') AS from_at,
            :dimensions ::jsonb AS dimensions,
@@ -36,6 +45,8 @@ WITH rows AS NOT MATERIALIZED (
            max(r.at) AS last_at
       FROM rows r
      GROUP BY :grouped_by
+     UNION ALL
+    TABLE summed
 ), again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown meters, and those that an edge tears apart
     SELECT tenant_key, meter, from_at, bool_or(torn) AS torn
       FROM (SELECT g.tenant_key, g.meter, g.from_at, s.meter IS NULL AS unknown,
@@ -66,7 +77,10 @@ WITH rows AS NOT MATERIALIZED (
       FROM (SELECT r.tenant_key, r.meter, t.from_at, r.dimensions, r.key, count(*) AS rows, sum(r.value) AS value,
                    sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) AS count, max(r.value) AS max,
                    max(ARRAY[extract(epoch FROM r.at), r.value]) AS last, min(r.at) AS first_at, max(r.at) AS last_at
-              FROM rows r
+              FROM (TABLE rows
+                     UNION ALL
+                    SELECT * FROM (:summed_rows) r
+                     WHERE :any_summed AND EXISTS (SELECT FROM summed JOIN again USING (tenant_key, meter, from_at))) r
               JOIN again t ON t.tenant_key = r.tenant_key AND t.meter = r.meter AND t.from_at = date_bin(:width, r.at, '2000-01-01Z')
              WHERE EXISTS (SELECT FROM again)
              GROUP BY 1, 2, 3, 4, 5, CASE WHEN t.torn THEN r.at END) apart
