@@ -131,7 +131,6 @@ func TestLargeTransactionsBillTheSame(t *testing.T) {
 		"a later level":    `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('t', 'last', 4, '2026-03-10T12:30:00Z')`,
 		"an earlier level": `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('t', 'last', 40, '2026-03-10T12:10:05Z')`,
 		"the same keys":    rowsOf("t", "unique", 3),
-		"another customer": `INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ('t', 'stripe', 'cus_2')`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			bill := func(rows int, summed bool) string {
@@ -167,6 +166,25 @@ func TestLargeTransactionsBillTheSame(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A maximum moves to a new customer after its counted usage. What was committed before the change stays with the old one.
+func TestLargeTransactionsKeepTheirDestination(t *testing.T) {
+	for _, summed := range []bool{false, true} {
+		b := newBulk(t)
+		c := b.cutter()
+		b.db.Exec(t, `INSERT INTO weir.edges SELECT 't', date_trunc('hour', now()) + days * interval '1 day' FROM unnest('{-9,9}'::int[]) days`)
+		b.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at) VALUES ('t', 'max', now() - interval '1 hour')`)
+		emitted(t, b.db, c, "")
+		b.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value) SELECT 't', 'max', generate_series(1, 10)`)
+		b.cut(c, 0, true)
+		if summed {
+			b.sum(c, nil)
+		}
+		b.db.Exec(t, `INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ('t', 'stripe', 'cus_2')`)
+		b.cut(c, 10, false)
+		b.wants(`SELECT string_agg(concat_ws(' ', payload ->> 'customer', payload ->> 'value'), ', ' ORDER BY id) FROM weir.outbox`, "t 1, t 9")
 	}
 }
 

@@ -38,8 +38,8 @@ func TestBench(t *testing.T) {
 			"empty_bytes goal items live_max_bytes met restarted_max_bytes"},
 		{"soak --rate 200 --duration 1s --latency 20ms",
 			"accepted arrived billed_twice expense goal items lost met producer_late_ms provider_latency_ms rate relay_cores seconds settled_before stale_writes stream"},
-		{"usage --rounds 1 --slice 100ms --rows 3000 --series 500",
-			"catch_up commit_to_window counted delivery drifts goal ingest inserted memory_max_bytes met rounds series"},
+		{"usage --rounds 1 --slice 100ms --rows 3000 --series 500 --copy 3000",
+			"catch_up commit_to_window copy counted delivery drifts goal ingest inserted memory_max_bytes met parts rounds series"},
 	} {
 		t.Run(test.args, func(t *testing.T) {
 			c := newCLI(t)
