@@ -38,6 +38,8 @@ type company struct {
 }
 
 func (r *usageRig) companies(ctx context.Context) []company {
+	// The probes cost something, so they run in each company.
+	alone := func(turn func() error) error { return r.probing(ctx, "uncounted", turn) }
 	both := func(turn func() error) error {
 		return r.whileCounting(ctx, usageRelay, func(*process.Relay) error { return r.probing(ctx, "ingest", turn) })
 	}
@@ -46,10 +48,10 @@ func (r *usageRig) companies(ctx context.Context) []company {
 		if err != nil {
 			return err
 		}
-		return errors.Join(turn(), relay.Stop())
+		return errors.Join(alone(turn), relay.Stop())
 	}
 	return []company{
-		{"alone", func(i *Ingest) *Pace { return &i.Alone }, func(turn func() error) error { return turn() }},
+		{"alone", func(i *Ingest) *Pace { return &i.Alone }, alone},
 		{"while a relay streams", func(i *Ingest) *Pace { return &i.Streamed }, streams},
 		{"while a relay counts and streams", func(i *Ingest) *Pace { return &i.Both }, both},
 	}
