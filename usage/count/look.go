@@ -24,7 +24,7 @@ type work struct {
 
 const lookSQL = `
 SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AND xact < '%[2]d' ORDER BY u.xact LIMIT 1), 0), -- xact alone is the bigint, which has no index
-       (SELECT xact FROM %[6]s WHERE %[3]s ORDER BY xact LIMIT 1) IS NOT NULL, -- EXISTS would make a bitmap of all their rows
+       EXISTS (SELECT FROM %[6]s WHERE %[3]s),
        EXISTS (SELECT FROM weir.meters m
                 CROSS JOIN LATERAL (SELECT FROM weir.strays t
                                      WHERE t.source = '%[7]s' AND t.meter = m.meter AND t.from_at >= m.valid_from LIMIT 1) t),
