@@ -3,6 +3,7 @@ package count
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
@@ -12,10 +13,17 @@ import (
 
 // This file adds the rows that became visible since the last cut to their windows.
 
+// grouped is the rows of some transactions, as the beginning of fold.sql groups them.
+type grouped struct {
+	ids      []uint64
+	grouping grouping
+	groups   string // JSON
+}
+
 // fold counts the rows of a source that became visible between two snapshots, except those of some transactions, and
-// returns their number. With locks, the usage of windows that somebody else has locked becomes strays. A sum that isn't nil
+// returns their number. With locks, the usage of windows that somebody else has locked becomes strays. Unless s is nil, it
 // stands for its rows, if it fits the meters and from lists its transactions.
-func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to cursor.Snapshot, except []uint64, s *sum, strays, locks bool) (rows int64, err error) {
+func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to cursor.Snapshot, except []uint64, s *grouped, strays, locks bool) (rows int64, err error) {
 	g, err := readGrouping(ctx, tx)
 	if err != nil {
 		return 0, fmt.Errorf("meters: %w", err)
@@ -65,4 +73,10 @@ func among(ids []uint64) string {
 		return "false" // for an empty array, the planner keeps all partitions
 	}
 	return "xact = ANY ('{" + cursor.List(ids) + "}'::xid8[])"
+}
+
+func both(ids, others []uint64) []uint64 { return without(ids, without(ids, others)) }
+
+func without(ids, others []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(others, id) })
 }

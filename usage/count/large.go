@@ -25,10 +25,13 @@ type large struct {
 // largeRows take a cut about a fifth of a second.
 const largeRows = 250_000
 
+// sumPatience is how long cuts wait for another relay's sum, before they count the rows themselves.
+const sumPatience = time.Minute
+
 // division is what a cut does with the large transactions that it has found.
 type division struct {
 	waiting []uint64 // it leaves these out
-	summed  *sum     // it folds this instead of its transactions' rows; nil: there is none
+	summed  *grouped // it folds this instead of its transactions' rows; nil: there is none
 	early   []uint64 // it counts these before it ends the windows of changed destinations
 	summing bool     // a sum was still running, and stays for a later cut
 }
@@ -67,7 +70,7 @@ func (l *large) divide(found []uint64, history string, wanted bool) (d division)
 	if s != nil && s.running() {
 		return division{waiting: found, summing: true}
 	}
-	if s == nil || errors.Is(s.err, errSumming) && time.Since(l.since) < maxPatience {
+	if s == nil || errors.Is(s.err, errSumming) && time.Since(l.since) < sumPatience {
 		return division{waiting: found}
 	}
 	if s.err != nil {
@@ -75,7 +78,7 @@ func (l *large) divide(found []uint64, history string, wanted bool) (d division)
 	}
 	// ONLY IF THIS CUT WOULD COUNT THEM ALL: another relay may have done so, and a failover gives their ids to others.
 	if s.history == history && len(without(s.ids, found)) == 0 {
-		d.summed, found = s, without(found, s.ids)
+		d.summed, found = &s.grouped, without(found, s.ids)
 	}
 	if !wanted {
 		d.waiting = found
@@ -123,7 +126,7 @@ func (l *large) committed(d division) {
 		return
 	}
 	if l.sum = nil; len(d.waiting) > 0 {
-		l.sum = &sum{ids: d.waiting, done: make(chan struct{})}
+		l.sum = &sum{grouped: grouped{ids: d.waiting}, done: make(chan struct{})}
 	}
 }
 
@@ -152,10 +155,4 @@ func (l *large) next() *sum {
 	}
 	l.sum.taken = true
 	return l.sum
-}
-
-func both(ids, others []uint64) []uint64 { return without(ids, without(ids, others)) }
-
-func without(ids, others []uint64) []uint64 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(others, id) })
 }

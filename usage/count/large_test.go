@@ -239,7 +239,7 @@ func TestOneSumAtATime(t *testing.T) {
 			b.cut(c, 0, true)
 			b.sum(c, errSumming)
 		}
-		c.large.since = time.Now().Add(-maxPatience)
+		c.large.since = time.Now().Add(-sumPatience)
 		b.cut(c, 10, false)
 		return err
 	})

@@ -13,14 +13,12 @@ import (
 // sum is the rows of some committed transactions of weir.usage, grouped as a fold would. Those rows never change. So it
 // needs neither a cut's snapshot nor its lock, and it writes nothing.
 type sum struct {
-	ids   []uint64
+	grouped
 	taken bool          // somebody runs it
-	done  chan struct{} // closed when the fields below are set
+	done  chan struct{} // closed when all but the ids is set
 
-	history  string
-	grouping grouping
-	groups   string // JSON
-	err      error
+	history string
+	err     error
 }
 
 var (
