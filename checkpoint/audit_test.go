@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
@@ -204,13 +205,20 @@ func TestAuditWhenNothingStreams(t *testing.T) {
 	}
 	r.start().streaming()
 	r.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if _, err := r.counter.Audit(ctx, r.url); !errors.Is(err, ErrNotStreaming) || !errors.Is(err, context.DeadlineExceeded) {
+	done := make(chan error, 1)
+	go func() { _, err := r.counter.Audit(ctx, r.url); done <- err }()
+	// The audit asks for the counts while it has its slot, and drops the slot before it waits for them.
+	pgtest.Eventually(t, patience, func() bool {
+		r.counter.mu.Lock()
+		defer r.counter.mu.Unlock()
+		return len(r.counter.undo.waiting) == 1
+	})
+	r.eventually(func() error { return r.temporary(0) })
+	cancel()
+	if err := <-done; !errors.Is(err, ErrNotStreaming) || !errors.Is(err, context.Canceled) {
 		t.Errorf("a counter whose stream has ended: %v", err)
-	}
-	if err := r.temporary(0); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -37,6 +38,7 @@ $$BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60); RE
 			r.start().streaming()
 			r.insert("stripe", "before", 3)
 			r.durable()
+			began := time.Now()
 			fix := fault(r)
 			row := r.row()
 			r.insert("stripe", "meanwhile", 5)
@@ -48,7 +50,7 @@ $$BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60); RE
 			if got := r.confirmed(); got > row.LSN { // only a durable position may be confirmed
 				t.Errorf("the server was told %v, the row is at %v", got, row.LSN)
 			}
-			if n := r.logs.count("checkpoint not written"); n > 2*int(300*time.Millisecond/r.every) {
+			if n := r.logs.count("checkpoint not written"); n > 2*int(time.Since(began)/r.every) {
 				t.Errorf("%d attempts: that is a busy loop", n)
 			}
 			fix()
@@ -93,10 +95,10 @@ func TestWritesAreRare(t *testing.T) {
 	r.durable()
 	began, before := time.Now(), r.updates()
 	stop := traffic(t, r.pool, 3, 2, false)
-	wait(t, 3500*time.Millisecond)
+	pgtest.Eventually(t, patience, func() bool { return r.updates() >= before+3 })
 	stop()
 	busy, took := r.updates()-before, time.Since(began)
-	if limit := int64(took/interval) + 1; busy > limit || busy < 2 {
+	if limit := int64(took/interval) + 1; busy > limit {
 		t.Errorf("%d writes in %v", busy, took)
 	}
 	// Equal counts don't show that the last transaction is written: it may have changed none.
