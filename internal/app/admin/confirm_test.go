@@ -129,7 +129,7 @@ func TestPreviewSaysWhatWouldHappen(t *testing.T) {
 	d := newDesk(t)
 	d.stage(4, "meter_unknown", `{"meter": "seats"}`)
 	d.stage(1, "mapping_changed", `{"feature": "chat"}`)
-	d.pg.Exec(t, `INSERT INTO weir.edges VALUES ('t', date_trunc('second', now()) + interval '3 days')`)
+	d.pg.Exec(t, `INSERT INTO weir.edges SELECT 't', date_trunc('second', now()) + days * interval '1 day' FROM unnest('{-3,3}'::int[]) days`) // no month's end counts
 	p, err := Previewed(t.Context(), d, d.look(Requeue).Token)
 	d.must(err)
 	d.is([]any{p.Matched, p.Ready, p.Customers, p.LeftOut()[0].ID, p.Moves}, "[5 4 2 5 [{stripe quarantined pending seats 4 1}]]")

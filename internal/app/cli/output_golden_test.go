@@ -124,6 +124,9 @@ var masks = []struct{ pattern, by string }{
 func TestOutput(t *testing.T) {
 	withinOneHour(t)
 	b := newBilling(t, sandbox.Config{})
+	// Problems are sorted by their deadlines. Without edges, the end of the month is one.
+	b.db.Exec(t, `INSERT INTO weir.edges SELECT tenant, date_trunc('hour', now()) + days * interval '1 day'
+		FROM unnest('{t,t1,cus_1,cus_2,cus_3,cus_4,cus_5,cus_6}'::text[]) tenant, unnest('{-9,9}'::int[]) days`)
 	ids := []string{"TOKEN", "none"}
 	for _, state := range []machine.State{machine.Pending, machine.Accepted, machine.Confirmed, machine.Uncertain, machine.Rejected, machine.Quarantined} {
 		ids = append(ids, "ID-"+string(state), arg(stage(t, b.db, string(state), state)))

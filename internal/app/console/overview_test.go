@@ -224,7 +224,8 @@ func TestPhoneShowsWhatToDoFirstByDeadline(t *testing.T) {
 	p.commit(1, "strpie", "latest", "")
 	p.db.Exec(t, `
 INSERT INTO weir.edges (tenant_key, at)
-SELECT tenant, date_trunc('second', now()) + days * interval '1 day' FROM unnest('{soon,late,latest}'::text[]) WITH ORDINALITY e (tenant, days);
+SELECT tenant, date_trunc('second', now()) + side * days * interval '1 day' -- without the earlier edge, the month's end would be a deadline
+  FROM unnest('{soon,late,latest}'::text[]) WITH ORDINALITY e (tenant, days), unnest('{-1,1}'::int[]) side;
 INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
 VALUES ('stripe', 'test', 'tokens', 'soon', date_bin('1 hour', now(), '2000-01-01Z'), 'sum', 1, 2, 'provider', '', '[]', now())`)
 	for _, width := range []int64{390, 320} {
