@@ -176,7 +176,7 @@ func TestBucketsInFlightWait(t *testing.T) {
 // Hours that aren't over aren't compared.
 func TestCurrentHourWaits(t *testing.T) {
 	r := newRig(t, sandbox.Config{})
-	r.hour = time.Now().UTC().Truncate(time.Hour)
+	r.hour = time.Now().Add(2 * time.Minute).UTC().Truncate(time.Hour) // it doesn't end during the test
 	lost := r.lose(usage{"cus_1", "tokens", "9", 0})
 	r.round()
 	r.states(machine.Accepted, lost)

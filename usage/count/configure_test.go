@@ -1,15 +1,28 @@
 package count
 
 import (
+	"context"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+// within is a DB whose transactions are savepoints of tx.
+type within struct{ tx pgx.Tx }
+
+func (w within) BeginTx(ctx context.Context, _ pgx.TxOptions) (pgx.Tx, error) { return w.tx.Begin(ctx) }
+
 // A change of how a meter counts holds from the next hour on, any other one at once.
 func TestConfigure(t *testing.T) {
 	db := pgtest.Migrated(t)
+	tx, err := db.Pool().Begin(t.Context()) // now() stands still in it, so the next hour stays the next
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(t.Context())
 	m := DefaultMeter()
 	const versions = `
 SELECT string_agg(concat_ws(' ', CASE WHEN valid_from < now() THEN 'always' WHEN valid_from = date_trunc('hour', now()) + interval '1 hour' THEN 'next hour' ELSE valid_from::text END,
@@ -34,12 +47,13 @@ SELECT string_agg(concat_ws(' ', CASE WHEN valid_from < now() THEN 'always' WHEN
 		if err := ValidateMeters(map[string]Meter{"api": m}); err != nil {
 			t.Fatal(err)
 		}
-		changed, err := Configure(t.Context(), db.Pool(), Describe(map[string]Meter{"api": m}, map[string]Address{"stripe": {"acct_1", "test", "7"}}), nil)
+		changed, err := Configure(t.Context(), within{tx}, Describe(map[string]Meter{"api": m}, map[string]Address{"stripe": {"acct_1", "test", "7"}}), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := text(t, db.Pool(), versions); changed != step.changed || got != step.want {
-			t.Errorf("%s: want %d changed and\n%s\ngot %d and\n%s", step.what, step.changed, step.want, changed, got)
+		var got string
+		if err := tx.QueryRow(t.Context(), versions).Scan(&got); err != nil || changed != step.changed || got != step.want {
+			t.Errorf("%s: want %d changed and\n%s\ngot %d and\n%s, %v", step.what, step.changed, step.want, changed, got, err)
 		}
 	}
 }
