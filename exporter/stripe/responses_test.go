@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -288,8 +289,11 @@ func TestNoResponse(t *testing.T) {
 	dials := func(dial func(context.Context, string, string) (net.Conn, error)) func(*Config) {
 		return func(c *Config) { c.Transport = &http.Transport{DialContext: dial} }
 	}
-	closed := httptest.NewServer(http.NotFoundHandler())
-	closed.Close()
+	port, err := postgres.FreePort() // the port of a closed server could go to the next one
+	if err != nil {
+		t.Fatal(err)
+	}
+	closed := fmt.Sprint("http://127.0.0.1:", port)
 	untrusted := httptest.NewUnstartedServer(http.NotFoundHandler())
 	untrusted.Config.ErrorLog = log.New(io.Discard, "", 0)
 	untrusted.StartTLS()
@@ -301,7 +305,7 @@ func TestNoResponse(t *testing.T) {
 		url    string
 		config func(*Config)
 	}{
-		{"connection refused", closed.URL, nil},
+		{"connection refused", closed, nil},
 		{"untrusted certificate", untrusted.URL, nil},
 		{"no TLS", "https" + strings.TrimPrefix(plaintext.URL, "http"), nil},
 		{"no such host", "http://stripe.invalid", dials(func(context.Context, string, string) (net.Conn, error) {
@@ -312,7 +316,7 @@ func TestNoResponse(t *testing.T) {
 			dials(func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() })(c)
 		}},
 		{"proxy refused", "https://stripe.invalid", func(c *Config) {
-			c.Transport = &http.Transport{Proxy: func(*http.Request) (*url.URL, error) { return url.Parse(closed.URL) }}
+			c.Transport = &http.Transport{Proxy: func(*http.Request) (*url.URL, error) { return url.Parse(closed) }}
 		}},
 		{"proxy refuses CONNECT", "https://stripe.invalid", func(c *Config) {
 			c.Transport = &http.Transport{Proxy: func(*http.Request) (*url.URL, error) { return url.Parse(plaintext.URL) }}

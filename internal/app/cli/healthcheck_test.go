@@ -39,14 +39,12 @@ func TestHealthcheck(t *testing.T) {
 // Without somebody to ask, the answer is no, and says what to do.
 func TestHealthcheckOfNobody(t *testing.T) {
 	t.Parallel()
-	gone := httptest.NewServer(nil)
-	gone.Close()
 	for listen, want := range map[string]struct {
 		code int
 		says string
 	}{
-		strings.TrimPrefix(gone.URL, "http://"): {exitFailed, "check that the relay is running"},
-		"off":                                   {exitUsage, "http.listen is off"},
+		freeAddress(t): {exitFailed, "check that the relay is running"},
+		"off":          {exitUsage, "http.listen is off"},
 	} {
 		var said strings.Builder
 		code := run(t.Context(), []string{"healthcheck"}, nil, &said, &said, []string{"WEIR_HTTP_LISTEN=" + listen})
