@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // due is a sight without what a test's own duration adds.
@@ -118,14 +120,17 @@ func TestRunningKnowsWhoHidesRows(t *testing.T) {
 		t.Errorf("transactions %v hide rows: want them in [xmin, next), got [%d, %d), %v", hidden, xmin, next, err)
 	}
 	for i := range writers {
+		if now, _, err := f.SnapshotBounds(ctx); err != nil || now >= next {
+			t.Errorf("%d of %d have ended: want xmin below %d, got %d, %v", i, len(writers), next, now, err)
+		}
 		if err := writers[i].Commit(ctx); err != nil {
 			t.Fatal(err)
 		}
-		now, _, err := f.SnapshotBounds(ctx)
-		if last := i == len(writers)-1; err != nil || (now >= next) != last {
-			t.Errorf("%d of %d have ended: xmin %d, to reach %d, %v", i+1, len(writers), now, next, err)
-		}
 	}
+	pgtest.Eventually(t, time.Minute, func() bool { // the server's other transactions count too, such as autovacuum's
+		now, _, err := f.SnapshotBounds(ctx)
+		return err == nil && now >= next
+	})
 }
 
 func TestSuccessors(t *testing.T) {

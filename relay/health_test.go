@@ -258,9 +258,9 @@ func TestSweepsAreNotMadeInALoop(t *testing.T) {
 	p := newProvider()
 	r, count := traced(t, db.URL(), p, func(c *Config) { c.Replication, c.PollInterval = nil, time.Hour })
 	pgtest.Eventually(t, patience, func() bool { return count.sweeps.Load() > 0 })
-	before, begin := count.sweeps.Load(), time.Now()
-	pgtest.Eventually(t, patience, func() bool { return time.Since(begin) > 5*time.Second })
-	if n := count.sweeps.Load() - before; n < 2 || n > 10 {
+	begin, before := time.Now(), count.sweeps.Load()
+	pgtest.Eventually(t, patience, func() bool { return count.sweeps.Load() >= before+5 })
+	if n := count.sweeps.Load() - before; float64(n) > 2*time.Since(begin).Seconds() {
 		t.Errorf("want a sweep a second, got %d in %v", n, time.Since(begin))
 	}
 	if l := r.Status().Lanes[0]; !l.Sweeping {

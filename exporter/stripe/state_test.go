@@ -194,11 +194,12 @@ func TestNextState(t *testing.T) {
 			if tt.kind == "" {
 				tt.kind = "usage"
 			}
+			began := time.Now().Truncate(time.Second) // as a payload's timestamp is
 			if tt.payload == "" {
-				tt.payload = usageAt(time.Now().Add(tt.ahead))
+				tt.payload = usageAt(began.Add(tt.ahead))
 			}
 			got := o.attempt(e.Sender(), o.enqueue(tt.kind, tt.payload))
-			if tt.want.state == machine.Pending && (got.wait < tt.want.wait-2*time.Second || got.wait > tt.want.wait+tt.want.wait/4) {
+			if tt.want.state == machine.Pending && (got.wait < tt.want.wait-time.Since(began) || got.wait > tt.want.wait+tt.want.wait/4) {
 				t.Errorf("due in %v, want %v and up to a quarter", got.wait, tt.want.wait)
 			}
 			got.wait = tt.want.wait
