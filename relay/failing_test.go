@@ -93,6 +93,9 @@ func TestFailingCustomersStopNobody(t *testing.T) {
 			if p.hangs = tt.hangs; tt.unkeyed {
 				e, p.limits.Batch, p.limits.Rate = p, 10, 20
 			}
+			if tt.hangs && tt.restarts { // before its first response, a lane waits an eighth of the timeout for a call
+				p.limits.Timeout = 8 * time.Second
+			}
 			r := build(t, db.URL(), e, func(c *Config) {
 				c.Lanes[0].Order, c.Grace, c.PollInterval = tt.order, time.Second, time.Second
 				if tt.polls {
