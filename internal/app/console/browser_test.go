@@ -173,7 +173,7 @@ func TestSlowPreviewShowsProgress(t *testing.T) {
 	tab.Wait("1,000 so far.")
 	release()
 	tab.Fill("Why", "test account")
-	release = s.block(`SELECT FROM weir.deliveries WHERE id = 1001 FOR UPDATE`)
+	release = s.pauseAfter(1000)
 	tab.Click("Abandon 1,001 items")
 	tab.Wait("1,000 of 1,001 items abandoned so far.")
 	release()

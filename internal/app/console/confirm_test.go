@@ -86,6 +86,20 @@ func (s *stripeSite) block(sql string) (release func()) {
 	return release
 }
 
+// pauseAfter keeps an action from committing more than n items, until release is called. Locking an item would only pause
+// it for 2 seconds: then it leaves that item out.
+func (s *stripeSite) pauseAfter(n int) (release func()) {
+	s.t.Helper()
+	s.db.Exec(s.t, fmt.Sprintf(`
+CREATE FUNCTION public.pause_%[1]d() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(%[1]d) FROM jsonb_each_text(NEW.moved) HAVING sum(value::int) > %[1]d;
+    RETURN NEW;
+END $$;
+CREATE TRIGGER pause_%[1]d BEFORE UPDATE ON weir.acts FOR EACH ROW EXECUTE FUNCTION public.pause_%[1]d()`, n))
+	return s.block(fmt.Sprintf(`SELECT pg_advisory_xact_lock(%d)`, n))
+}
+
 func (s *site) awaitText(path, text string) {
 	s.t.Helper()
 	pgtest.Eventually(s.t, 10*time.Minute, func() error {
@@ -101,7 +115,7 @@ func TestLongActIsStoppedAndTakenUp(t *testing.T) {
 	s := newStripeSite(t)
 	s.stage(n, "a", "meter_inactive")
 	preview := s.post("/previews", "of", "act=requeue")
-	second, third := s.block(`SELECT FROM weir.deliveries WHERE id = 1500 FOR UPDATE`), s.block(`SELECT FROM weir.deliveries WHERE id = 2050 FOR UPDATE`)
+	second, third := s.pauseAfter(1000), s.pauseAfter(2000)
 	operation := s.post(preview.Path, "reason", "meter reactivated").has("1,000 of "+number(n)+" items requeued so far.", "It continues if you close the page").Path
 	s.post(preview.Path+"/stop").has("1,000 of", "It was stopped", "Take it up again")
 	second()
