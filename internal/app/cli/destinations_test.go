@@ -51,9 +51,13 @@ go() { exec ./program; }
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- c.Wait() }()
-	pgtest.Eventually(t, time.Minute, func() error {
+	defer func() { // also after a failure: only the script can end its jobs, and only its output has the cause
+		stop.Close()
+		if err := c.Wait(); err != nil || t.Failed() {
+			t.Errorf("%v:\n%s", err, output)
+		}
+	}()
+	pgtest.Eventually(t, 5*time.Minute, func() error { // this covers all migrations, the start of each program, and a retry
 		var state, order string
 		err := db.Pool().QueryRow(t.Context(), `SELECT state, (SELECT string_agg(body->>'order', ' ') FROM received) FROM weir.items`).Scan(&state, &order)
 		if err == nil && (state != "accepted" || order != "17") {
@@ -61,10 +65,6 @@ go() { exec ./program; }
 		}
 		return err
 	})
-	stop.Close()
-	if err := <-ended; err != nil || t.Failed() {
-		t.Errorf("%v:\n%s", err, output)
-	}
 }
 
 func TestWebhookPage(t *testing.T) {

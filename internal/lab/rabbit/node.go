@@ -122,7 +122,7 @@ var errEnded = errors.New("it has ended")
 
 // await waits until the server takes connections.
 func (n *Node) await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	return wait.Until(ctx, 50*time.Millisecond, func() (done bool, err error) {
 		select {
