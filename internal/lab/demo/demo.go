@@ -26,7 +26,7 @@ func Start(ctx context.Context, o Options) (_ *Demo, err error) {
 		o.Rate = 500
 	}
 	if o.Deadline == 0 {
-		o.Deadline = 2 * time.Minute
+		o.Deadline = 10 * time.Minute
 	}
 	if o.Progress == nil {
 		o.Progress = func(Progress) {}
@@ -86,7 +86,7 @@ type Options struct {
 	Progress func(Progress)
 	// Rate is how many records are enqueued a second. Defaults to 500.
 	Rate int
-	// Deadline limits the wait for the last record. Defaults to 2 minutes.
+	// Deadline limits Run, in case it hangs. Defaults to 10 minutes.
 	Deadline time.Duration
 }
 
