@@ -35,6 +35,7 @@ func TestLargePayloadsTakeLittleMemory(t *testing.T) {
 					c.Replication = nil
 				}
 			})
+			pgtest.Eventually(t, 10*patience, func() bool { _, items := p.most(); return items == n }) // each call measures the heap
 			eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: n})
 			if grown := most.Load() - before; grown > schedule.PayloadBound+schedule.PayloadBound/2 {
 				t.Errorf("the heap grew by %d MiB, want about %d at most", grown>>20, schedule.PayloadBound>>20)
