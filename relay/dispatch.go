@@ -15,6 +15,7 @@ import (
 func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
+	l.swept.add(&c)
 	l.observers.emit(claimEnded{c.items, c.woken, c.swept, l.spent, Interval{l.claimedAt(c.lease), now}})
 	ready := c.items[:0]
 	for _, it := range c.items {

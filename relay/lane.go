@@ -59,6 +59,8 @@ type lane struct {
 	newestClaimed int64                // the highest id so far
 	claimsRefused bool                 // the claim of a newer item is refused
 
+	swept sweptPages // what sweeps have claimed ahead of the stream
+
 	history history
 	seen    atomic.Pointer[lastCheck] // the last check; nil if it failed
 	combed  time.Time                 // when an overdue item last caused a sweep; only for watch

@@ -91,6 +91,9 @@ func (d *waker) change(c *pgoutput.Change) {
 		delay := c.NextAttemptAt.Sub(d.commit)
 		if c.Kind == pgoutput.Insert || delay <= 0 {
 			l.observers.emit(itemWoken(wakeSource(c.Kind)))
+			if c.Kind == pgoutput.Insert && l.swept.has(c.ID, d.commit) {
+				return
+			}
 			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})
 		} else {
 			l.queue.WakeAt(c.ID, d.arrived.Add(delay))
