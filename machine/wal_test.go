@@ -13,7 +13,8 @@ import (
 )
 
 // payload is what a Stripe meter event needs.
-const payload = `{"customer": "cus_QXg1o8vcGmoR32", "meter": "api_requests", "value": "25", "timestamp": "2026-11-30T12:00:00Z", "feature": "api", "period": "2026-11"}`
+var payload = `{"customer": "cus_QXg1o8vcGmoR32", "meter": "api_requests", "value": "25", "timestamp": "` +
+	time.Now().UTC().Format(time.RFC3339) + `", "feature": "api", "period": "2026-11"}`
 
 // owner is as long as those of relays, host:pid.
 const owner = "relay-7d9f8c-abcde:12345"
