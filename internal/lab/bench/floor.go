@@ -20,7 +20,7 @@ import (
 // floorTurn delivers with package floor, from its own table and without a relay.
 func (m *latencies) floorTurn(ctx context.Context, name string) (err error) {
 	m.step("turn " + name + ": the floor")
-	for _, sql := range []string{prototype.Drop, prototype.Create} { // a run that was killed has left its table
+	for _, sql := range []string{prototype.Drop, prototype.Bare.Create} { // a run that was killed has left its table
 		if _, err := m.pool.Exec(ctx, sql); err != nil {
 			return fmt.Errorf("create the floor's table: %w", err)
 		}
@@ -33,7 +33,7 @@ func (m *latencies) floorTurn(ctx context.Context, name string) (err error) {
 	defer f.client.CloseIdleConnections()
 	running, stop := context.WithCancelCause(ctx)
 	var ran sync.WaitGroup
-	ran.Go(func() { stop(prototype.Run(running, m.url, f.deliver)) })
+	ran.Go(func() { stop(prototype.Bare.Run(running, m.url, f.deliver)) })
 	err = m.floorLoads(running, name)
 	if running.Err() != nil {
 		err = fmt.Errorf("the floor: %w", context.Cause(running))

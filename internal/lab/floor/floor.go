@@ -1,7 +1,7 @@
 // Package floor is the least that can deliver a committed row as weir does: it reads the WAL, commits a fenced claim,
 // sends, and records the outcomes in batches. Benchmarks run it beside weir, as the bound of that design.
 //
-// Its table is bare: one index, no constraint, no trigger. It has no retries, leases, order, counts or limits, doesn't
+// It works on a bare table, or on weir's. It has no retries, order, counts or limits, takes over no lease, doesn't
 // notice a failover, and ends at its first error.
 package floor
 
@@ -17,28 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
-// Create and Drop are the SQL of the floor's table. Producers insert the payload alone.
 const (
-	Create = `DO $$ BEGIN
-CREATE SCHEMA weir_floor;
-CREATE TABLE weir_floor.items (
-    id          bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-    token       bigint NOT NULL DEFAULT 0,
-    claimed_at  timestamptz,
-    inserted_by xid8 NOT NULL DEFAULT pg_current_xact_id(), -- for the time of the commit
-    done        boolean NOT NULL DEFAULT false,
-    payload     jsonb NOT NULL
-) WITH (fillfactor = 40);
-CREATE PUBLICATION weir_floor FOR TABLE weir_floor.items (id) WITH (publish = 'insert');
-END $$`
-
-	Drop = `DO $$ BEGIN DROP PUBLICATION IF EXISTS weir_floor; DROP SCHEMA IF EXISTS weir_floor CASCADE; END $$`
-)
-
-const (
-	claimSQL  = `UPDATE weir_floor.items SET token = 1, claimed_at = clock_timestamp() WHERE id = ANY ($1) AND token = 0 RETURNING id, payload`
-	settleSQL = `UPDATE weir_floor.items SET done = true WHERE id = ANY ($1) AND token = 1`
-
 	batch       = 1000                  // the most items in a statement
 	settleEvery = 50 * time.Millisecond // unless a batch is full
 )
@@ -47,6 +26,7 @@ const (
 type Send func(context.Context, json.RawMessage) error
 
 type floor struct {
+	Tables
 	claims, settles *pgx.Conn
 	send            Send
 	group           *errgroup.Group
@@ -54,9 +34,9 @@ type floor struct {
 	full            chan struct{} // has a token if those are a batch
 }
 
-// Run delivers the rows that are in the table, and then each new one, until ctx ends or something fails.
-func Run(ctx context.Context, url string, send Send) (err error) {
-	f := &floor{send: send, sent: make(chan int64, 4*batch), full: make(chan struct{}, 1)}
+// Run delivers the rows that are in the tables, and then each new one, until ctx ends or something fails.
+func (t Tables) Run(ctx context.Context, url string, send Send) (err error) {
+	f := &floor{Tables: t, send: send, sent: make(chan int64, 4*batch), full: make(chan struct{}, 1)}
 	for _, conn := range []**pgx.Conn{&f.claims, &f.settles} {
 		plans := map[string]string{"plan_cache_mode": "force_generic_plan", "enable_seqscan": "off", "enable_bitmapscan": "off", "jit": "off"}
 		if *conn, err = connect.Direct(ctx, url, plans, func(*pgx.ConnConfig) {}); err != nil {
@@ -77,7 +57,7 @@ func Run(ctx context.Context, url string, send Send) (err error) {
 
 // follow delivers the backlog, and then what the stream names. The rows of the backlog may be in the stream too.
 func (f *floor) follow(ctx context.Context, s *stream) error {
-	rows, _ := f.claims.Query(ctx, `SELECT id FROM weir_floor.items WHERE token = 0 ORDER BY id`)
+	rows, _ := f.claims.Query(ctx, f.backlogSQL)
 	ids, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	s.ignore(ids)
 	for err == nil {
@@ -100,7 +80,7 @@ func (f *floor) deliver(ctx context.Context, ids []int64) (missed []int64, _ err
 		ID      int64
 		Payload []byte
 	}
-	rows, _ := f.claims.Query(ctx, claimSQL, ids)
+	rows, _ := f.claims.Query(ctx, f.claimSQL, ids)
 	items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[item])
 	if err != nil {
 		return nil, err
@@ -149,7 +129,7 @@ func (f *floor) settle(ctx context.Context) error {
 			for i := range ids {
 				ids[i] = <-f.sent
 			}
-			if _, err := f.settles.Exec(ctx, settleSQL, ids); err != nil {
+			if _, err := f.settles.Exec(ctx, f.settleSQL, ids); err != nil {
 				return err
 			}
 		}

@@ -16,7 +16,7 @@ func floorPeer() peer {
 		name:     "floor",
 		settings: "WAL, claim, POST, settle; a bare table",
 		prepare: func(ctx context.Context, pool *pgxpool.Pool) error {
-			_, err := pool.Exec(ctx, floor.Create)
+			_, err := pool.Exec(ctx, floor.Bare.Create)
 			return err
 		},
 		producer: func(*pgxpool.Pool) (enqueue, error) { return enqueueFloor, nil },
@@ -26,13 +26,39 @@ func floorPeer() peer {
 	}
 }
 
+// floorOnWeirsTables returns the same prototype behind weir's enqueue: what the schema costs, without weir's relay.
+func floorOnWeirsTables() peer {
+	p := weir()
+	migrate := p.prepare
+	p.name, p.settings = "floor", "the same on weir's tables"
+	p.prepare = func(ctx context.Context, pool *pgxpool.Pool) error {
+		if err := migrate(ctx, pool); err != nil {
+			return err
+		}
+		_, err := pool.Exec(ctx, floor.Weirs.Create)
+		return err
+	}
+	p.work = func(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
+		return floor.Weirs.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
+			var event struct {
+				Value int64 `json:"value,string"`
+			}
+			if err := json.Unmarshal(payload, &event); err != nil {
+				return err
+			}
+			return do(ctx, newItem(event.Value))
+		})
+	}
+	return p
+}
+
 func enqueueFloor(ctx context.Context, tx pgx.Tx, items []item) error {
 	_, err := tx.Exec(ctx, `INSERT INTO weir_floor.items (payload) SELECT jsonb_array_elements($1::jsonb)`, items)
 	return err
 }
 
 func floorWork(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
-	return floor.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
+	return floor.Bare.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
 		var it item
 		if err := json.Unmarshal(payload, &it); err != nil {
 			return err

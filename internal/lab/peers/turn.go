@@ -133,11 +133,12 @@ func limited(ctx context.Context) (context.Context, context.CancelFunc) {
 // enqueue adds items as part of a transaction, as a producer does that uses the peer.
 type enqueue func(ctx context.Context, tx pgx.Tx, items []item) error
 
-// peers returns weir, its bound, and then the others, each with its defaults and tuned.
+// peers returns weir, its bounds, and then the others, each with its defaults and tuned.
 func peers() []peer {
 	return []peer{
 		weir(),
 		floorPeer(),
+		floorOnWeirsTables(),
 		riverPeer("defaults, 100 workers", riverDefaults()),
 		riverPeer("like its own benchmark: fetch each 2–20 ms, 2,000 workers", riverTuned(2*time.Millisecond, 20*time.Millisecond, 2000)),
 		riverPeer("most workers: fetch each 1–20 ms, 10,000 workers", riverTuned(river.FetchCooldownMin, 20*time.Millisecond, river.QueueNumWorkersMax)),
