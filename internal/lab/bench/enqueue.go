@@ -52,25 +52,11 @@ CREATE TABLE weir.bench_outbox (
 );
 CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
 
-// bareOutbox does less than weir, and so shows the least that an enqueue can cost with weir's tables: it has their columns
-// and indexes, checks nothing, and only copies each row into the second table.
-const bareOutbox = `
-CREATE TABLE weir.bench_items (LIKE weir.outbox INCLUDING ALL);
-CREATE TABLE weir.bench_deliveries (LIKE weir.deliveries INCLUDING ALL) WITH (fillfactor = 40);
-CREATE FUNCTION weir.bench_stage() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-    INSERT INTO weir.bench_deliveries (id, identity_hash, exporter, state)
-    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending' FROM inserted;
-    RETURN NULL;
-END
-$$;
-CREATE TRIGGER stage AFTER INSERT ON weir.bench_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_stage()`
-
 const dropOutboxes = `
 DO $$
 BEGIN
-    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries;
-    DROP FUNCTION IF EXISTS weir.bench_stage;
+    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries;
+    DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage;
 END
 $$`
 
@@ -83,14 +69,6 @@ VALUES (md5($1)::uuid, '00000000-0000-0000-0000-000000000001', 'usage', $2)`
 INSERT INTO weir.bench_outbox (event_id, aggregate_id, event_type, payload)
 SELECT md5($1 || ':' || g)::uuid, '00000000-0000-0000-0000-000000000001', 'usage', $2
   FROM generate_series(1, $3::int) g`
-	weirOne = `
-INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
-    ON CONFLICT DO NOTHING`
-	bareOne = `
-INSERT INTO weir.bench_items (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
-    ON CONFLICT DO NOTHING`
 	weirBulk = `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 SELECT 'bench', $1 || ':' || g, '` + weirLane + `', 'test', '1', $2
@@ -98,6 +76,14 @@ SELECT 'bench', $1 || ':' || g, '` + weirLane + `', 'test', '1', $2
     ON CONFLICT DO NOTHING`
 	weirFunction = `SELECT weir.enqueue('bench', $1, 'test', '1', $2, exporter => '` + weirLane + `')`
 )
+
+// insertOne inserts an item into weir.outbox or a table like it.
+func insertOne(table string) string {
+	return `
+INSERT INTO ` + table + ` (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
+    ON CONFLICT DO NOTHING`
+}
 
 // MeasureEnqueue enqueues in each way on one connection, in turns with the plain table. No relay runs.
 func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err error) {
@@ -114,7 +100,7 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 		return nil, err
 	}
 	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, dropOutboxes+";"+plainOutbox+";"+bareOutbox); err != nil {
+	if _, err := conn.Exec(ctx, dropOutboxes+";"+plainOutbox+";"+bareOutbox+";"+leanOutbox); err != nil {
 		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
 	defer func() {
@@ -174,11 +160,12 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer
 		})
 	}
 	return []enqueuer{
-		{"INSERT", o.Items, 1, [2]commit{statement(plainOne), statement(weirOne)}},
+		{"INSERT", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.outbox"))}},
 		{"weir.enqueue()", o.Items, 1, [2]commit{statement(plainOne), statement(weirFunction)}},
 		{"outbox.Enqueue", o.Items, 1, [2]commit{plainInTx, enqueue}},
 		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
-		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(bareOne)}},
+		{"bound: INSERT, essential checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_lean_items"))}},
+		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_items"))}},
 	}
 }
 

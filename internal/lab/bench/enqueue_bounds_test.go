@@ -1,0 +1,44 @@
+package bench
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// The lean bound does what its row in the report claims.
+func TestLeanOutboxKeepsTheEssentialChecks(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, leanOutbox)
+	db.Exec(t, `INSERT INTO weir.removed_items (identity, exporter)
+		VALUES (weir.identity('bench', 'usage', 'removed', '`+weirLane+`', '', 'test', '1'), '`+weirLane+`')`)
+	for _, tt := range []struct{ ref, payload, want string }{
+		{"a", `{"n": 1}`, ""},
+		{"a", `{"n": 1}`, ""},
+		{"removed", `{}`, ""},
+		{"a", `{"n": 2}`, "WE001 "},
+		{"", `{}`, "23514 outbox_subject_ref_has_1_to_1024_characters"},
+		{"a\x1fb", `{}`, "23514 outbox_separator_check"},
+		{"b", `[]`, "23514 outbox_payload_is_an_object"},
+	} {
+		var got string
+		_, err := db.Pool().Exec(t.Context(), insertOne("weir.bench_lean_items"), tt.ref, tt.payload)
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+			got = fmt.Sprint(pg.Code, " ", pg.ConstraintName)
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		if got != tt.want {
+			t.Errorf("%q with %s: got %q, want %q", tt.ref, tt.payload, got, tt.want)
+		}
+	}
+	var states string
+	err := db.Pool().QueryRow(t.Context(), `SELECT string_agg(state, ' ' ORDER BY id) FROM weir.bench_lean_deliveries`).Scan(&states)
+	if err != nil || states != "pending quarantined" {
+		t.Errorf("the deliveries are %q, %v", states, err)
+	}
+}
