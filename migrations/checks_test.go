@@ -35,6 +35,7 @@ func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
 	for _, set := range []string{
 		`state = 'leased'`, `state = 'uncertain'`, `state = 'quarantined'`, `attempts = 1`, `confirmed_at = now()`,
 		`next_attempt_at = 'infinity'`, `abandoned_by = 'a'`, `last_error = repeat('e', 301)`,
+		`state = 'paid'`, `state = ''`,
 	} {
 		statements = append(statements, outbox()+`; UPDATE weir.deliveries SET from_state = state, `+set)
 	}
