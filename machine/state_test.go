@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -95,11 +94,18 @@ func TestTriggerHasTheTablesEdges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := regexp.MustCompile(`[a-z]+>[a-z]+`).FindAllString(definition, -1)
+	_, edges, _ := strings.Cut(definition, "'")
+	edges, _, _ = strings.Cut(edges, "'")
+	got := strings.Fields(edges)
+	for i, s := range States {
+		if slices.ContainsFunc(States[:i], func(o State) bool { return o[0] == s[0] }) {
+			t.Errorf("the trigger knows states by their initials, and that of %s is taken", s)
+		}
+	}
 	var want []string
 	for _, tr := range Table {
 		if tr.From != None {
-			want = append(want, string(tr.From)+">"+string(tr.To))
+			want = append(want, string(tr.From[:1]+tr.To[:1]))
 		}
 	}
 	slices.Sort(got)
