@@ -6,11 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgproto3"
-
-	"github.com/weir-relay/weir/internal/base/connect"
+	prototype "github.com/weir-relay/weir/internal/lab/floor"
 )
 
 // Behind is how long an item waits that commits just after a bulk of other customers. All figures are medians of the
@@ -99,42 +95,13 @@ SELECT 'weir_' || encode(identity, 'hex'), pg_xact_commit_timestamp(xmin)
 	return insert, waited, err
 }
 
-// behindInStream reads a temporary slot up to the second commit, and decodes nothing.
+// behindInStream only waits for the second commit in the stream.
 func (m *heating) behindInStream(ctx context.Context, lane string, hot int) (insert, waited time.Duration, err error) {
-	conn, err := connect.Direct(ctx, m.url, nil, func(c *pgx.ConnConfig) { c.RuntimeParams["replication"] = "database" })
-	if err != nil {
-		return 0, 0, err
-	}
-	defer conn.Close(ctx) //nolint:errcheck // its slot is temporary
-	stream, name := conn.PgConn(), slot+"_"+lane
-	_, err = pglogrepl.CreateReplicationSlot(ctx, stream, name, "pgoutput", pglogrepl.CreateReplicationSlotOptions{Temporary: true})
-	if err == nil {
-		err = pglogrepl.StartReplication(ctx, stream, name, 0, pglogrepl.StartReplicationOptions{
-			PluginArgs: []string{"proto_version '1'", "binary 'true'", "publication_names 'weir'"},
-		})
-	}
-	if err != nil {
-		return 0, 0, fmt.Errorf("start the bare reader: %w", err)
-	}
-	if insert, err = m.bulkAndOne(ctx, lane, hot); err != nil {
-		return 0, 0, err
-	}
-	const header = 25 // of XLogData
-	committed := time.Now()
-	for commits := 0; commits < 2; {
-		message, err := stream.ReceiveMessage(ctx)
-		if err != nil {
-			return 0, 0, err
-		}
-		data, ok := message.(*pgproto3.CopyData)
-		if !ok {
-			return 0, 0, fmt.Errorf("the bare reader: unexpected %T", message)
-		}
-		if data.Data[0] == pglogrepl.XLogDataByteID && data.Data[header] == 'C' {
-			commits++
-		}
-	}
-	return insert, time.Since(committed), nil
+	waited, err = prototype.AwaitCommits(ctx, m.url, "weir", 2, func() (err error) {
+		insert, err = m.bulkAndOne(ctx, lane, hot)
+		return err
+	})
+	return insert, waited, err
 }
 
 func (b *Behind) rows(most float64) [][]string {

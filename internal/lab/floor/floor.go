@@ -44,7 +44,7 @@ func (t Tables) Run(ctx context.Context, url string, send Send) (err error) {
 		}
 		defer (*conn).Close(context.WithoutCancel(ctx))
 	}
-	s, err := openStream(ctx, url)
+	s, err := openStream(ctx, url, "weir_floor")
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -20,7 +21,7 @@ type stream struct {
 	ignored map[int64]bool
 }
 
-func openStream(ctx context.Context, url string) (*stream, error) {
+func openStream(ctx context.Context, url, publication string, more ...string) (*stream, error) {
 	conn, err := connect.Direct(ctx, url, nil, func(c *pgx.ConnConfig) { c.RuntimeParams["replication"] = "database" })
 	if err != nil {
 		return nil, err
@@ -31,7 +32,7 @@ func openStream(ctx context.Context, url string) (*stream, error) {
 		pglogrepl.CreateReplicationSlotOptions{Temporary: true, Mode: pglogrepl.LogicalReplication})
 	if err == nil {
 		err = pglogrepl.StartReplication(ctx, s.conn, slot, 0, pglogrepl.StartReplicationOptions{
-			PluginArgs: []string{"proto_version '1'", "publication_names 'weir_floor'"},
+			PluginArgs: append([]string{"proto_version '1'", "publication_names '" + publication + "'"}, more...),
 		})
 	}
 	if err != nil {
@@ -39,6 +40,44 @@ func openStream(ctx context.Context, url string) (*stream, error) {
 		return nil, fmt.Errorf("open the floor's stream: %w", err)
 	}
 	return s, nil
+}
+
+// AwaitCommits calls write, and returns how long after that a publication's stream has shown n commits. It decodes
+// nothing, so no reader of that stream can be quicker.
+func AwaitCommits(ctx context.Context, url, publication string, n int, write func() error) (time.Duration, error) {
+	s, err := openStream(ctx, url, publication, "binary 'true'")
+	if err != nil {
+		return 0, err
+	}
+	defer s.conn.Close(context.WithoutCancel(ctx))
+	if err := write(); err != nil {
+		return 0, err
+	}
+	const header = 25 // of XLogData
+	written := time.Now()
+	for n > 0 {
+		data, err := s.receive(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if data[0] == pglogrepl.XLogDataByteID && data[header] == 'C' {
+			n--
+		}
+	}
+	return time.Since(written), nil
+}
+
+// receive returns the next message of the stream, which is valid until the one after it.
+func (s *stream) receive(ctx context.Context) ([]byte, error) {
+	message, err := s.conn.ReceiveMessage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	data, ok := message.(*pgproto3.CopyData)
+	if !ok {
+		return nil, fmt.Errorf("the floor's stream: unexpected %T", message)
+	}
+	return data.Data, nil
 }
 
 // ignore keeps next from returning the ids.
@@ -51,21 +90,17 @@ func (s *stream) ignore(ids []int64) {
 // next returns the ids of the next transaction, and of those that have arrived with it.
 func (s *stream) next(ctx context.Context) (ids []int64, err error) {
 	for open := false; open || len(ids) == 0 || s.conn.Frontend().ReadBufferLen() > 0 && len(ids) < batch; {
-		message, err := s.conn.ReceiveMessage(ctx)
+		data, err := s.receive(ctx)
 		if err != nil {
 			return nil, err
 		}
-		data, ok := message.(*pgproto3.CopyData)
-		if !ok {
-			return nil, fmt.Errorf("the floor's stream: unexpected %T", message)
-		}
-		if data.Data[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
-			if err := s.keepalive(ctx, data.Data[1:]); err != nil {
+		if data[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
+			if err := s.keepalive(ctx, data[1:]); err != nil {
 				return nil, err
 			}
 			continue
 		}
-		xlog, err := pglogrepl.ParseXLogData(data.Data[1:])
+		xlog, err := pglogrepl.ParseXLogData(data[1:])
 		if err != nil {
 			return nil, err
 		}
