@@ -103,11 +103,3 @@ func (m *heating) behindInStream(ctx context.Context, lane string, hot int) (ins
 	})
 	return insert, waited, err
 }
-
-func (b *Behind) rows(most float64) [][]string {
-	return [][]string{
-		{fmt.Sprintf("one item behind %d of %d hot", b.Bulk, b.Hot), fmt.Sprintf("%.0f ms", b.Wait), fmt.Sprintf("the INSERT took %.0f ms", b.Insert)},
-		{"  over the INSERT", fmt.Sprintf("%.2f", b.Ratio), goal("≤", most, b.Ratio <= most)},
-		{"  a bare reader of the WAL", fmt.Sprintf("%.2f", b.Stream)},
-	}
-}

@@ -181,16 +181,3 @@ func bareBurst(ctx context.Context, limits laneLimits, n int) (took time.Duratio
 	}
 	return took, err
 }
-
-func (b *Burst) rows(least float64) [][]string {
-	limits := fmt.Sprintf("%d at once", b.Concurrency)
-	if b.Rate > 0 {
-		limits += fmt.Sprintf(", %.0f/s", b.Rate)
-	}
-	return [][]string{
-		{fmt.Sprintf("%d calls of %.0f ms, %s", b.Items, b.Latency, limits), fmt.Sprintf("%.0f ms", b.Allowed), "at the limits"},
-		{"  after the start, over the limits' rate", fmt.Sprintf("%.2f", b.Started), goal("≥", least, b.Started >= least)},
-		{"  after an idle time", fmt.Sprintf("%.2f", b.Idle), goal("≥", least, b.Idle >= least)},
-		{"  a bare HTTP client", fmt.Sprintf("%.2f", b.Bare)},
-	}
-}

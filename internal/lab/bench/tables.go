@@ -99,6 +99,27 @@ func (d Distribution) row(name string) []string {
 	return append(row, fmt.Sprintf("%d items", d.Count))
 }
 
+func (b *Burst) rows(least float64) [][]string {
+	limits := fmt.Sprintf("%d at once", b.Concurrency)
+	if b.Rate > 0 {
+		limits += fmt.Sprintf(", %.0f/s", b.Rate)
+	}
+	return [][]string{
+		{fmt.Sprintf("%d calls of %.0f ms, %s", b.Items, b.Latency, limits), fmt.Sprintf("%.0f ms", b.Allowed), "at the limits"},
+		{"  after the start, over the limits' rate", fmt.Sprintf("%.2f", b.Started), goal("≥", least, b.Started >= least)},
+		{"  after an idle time", fmt.Sprintf("%.2f", b.Idle), goal("≥", least, b.Idle >= least)},
+		{"  a bare HTTP client", fmt.Sprintf("%.2f", b.Bare)},
+	}
+}
+
+func (b *Behind) rows(most float64) [][]string {
+	return [][]string{
+		{fmt.Sprintf("one item behind %d of %d hot", b.Bulk, b.Hot), fmt.Sprintf("%.0f ms", b.Wait), fmt.Sprintf("the INSERT took %.0f ms", b.Insert)},
+		{"  over the INSERT", fmt.Sprintf("%.2f", b.Ratio), goal("≤", most, b.Ratio <= most)},
+		{"  a bare reader of the WAL", fmt.Sprintf("%.2f", b.Stream)},
+	}
+}
+
 func goal(sign string, value float64, met bool) string {
 	if met {
 		return fmt.Sprintf("goal %s %g: met", sign, value)
