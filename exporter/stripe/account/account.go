@@ -17,6 +17,7 @@ type Account struct {
 	api        *api.Client
 	config     Config
 	own        atomic.Pointer[string] // the id of the key's own account, once Stripe has told it
+	ownerDue   atomic.Bool            // a failure may have left it unknown
 	refreshing chan struct{}          // holds a token during a refresh
 	refreshed  chan []Issue           // the result of the latest refresh, for Watch
 	spare      *rate.Limiter          // the reserve of reads: see Admit

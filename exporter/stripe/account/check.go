@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"time"
 
 	sdk "github.com/stripe/stripe-go/v82"
 
@@ -206,73 +205,4 @@ func (a *Account) checkMeter(m Meter) []Issue {
 			"have the lane keep the order of each key, or use a meter that sums")
 	}
 	return issues
-}
-
-// Inspect is Check, and remembers what it finds for Admit. From then on, items whose meter would lose their usage or
-// bill it wrongly are quarantined before they are sent (meter_unknown, meter_inactive, meter_preaggregated,
-// meter_keys, meter_formula), and a lane with the wrong account waits. If Stripe can't be reached, Inspect keeps what
-// it knew; if the key may not read meters, it forgets it.
-func (a *Account) Inspect(ctx context.Context) ([]Issue, error) {
-	observed, call := api.Observe(ctx)
-	meters, issues, err := a.inspect(observed)
-	defer a.noteTry(err, call.Status) // after Learn: in between, events would pass unchecked
-	if err != nil {
-		return nil, err
-	}
-	if meters == nil {
-		a.Learn(nil, nil, time.Time{})
-		return issues, nil
-	}
-	if !a.config.Connect && a.config.Account == "" && a.own.Load() == nil {
-		if own, err := a.ownerOfKey(ctx); err == nil { // some keys may not read it
-			a.own.Store(&own)
-		}
-	}
-	a.Learn(meters, issues, a.config.Now())
-	return issues, nil
-}
-
-// noteTry records the end of an inspection. A status that refuses the request for good, as from a proxy that only lets
-// events through, is no failure to wait for.
-func (a *Account) noteTry(err error, status int) {
-	if status >= 300 && status < 500 && status != http.StatusTooManyRequests {
-		err = nil
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.tried, a.failed = a.config.Now(), err
-}
-
-const (
-	inspectEvery = time.Hour   // Stripe limits reads
-	inspectAgain = time.Minute // after a failure
-)
-
-// Watch inspects the account an hour after the latest inspection, and a minute after a failure, until ctx ends. It calls
-// report with each result, also with those of Admit. It begins with a wait: the caller makes the first inspection.
-func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
-	pause := inspectEvery
-	if a.lastRead().IsZero() {
-		pause = inspectAgain
-	}
-	for {
-		var issues []Issue
-		var err error
-		select {
-		case <-ctx.Done():
-		case issues = <-a.refreshed:
-		case <-time.After(pause):
-			asking, cancel := a.api.Bound(ctx)
-			issues, err = a.Inspect(asking)
-			cancel()
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		report(issues, err)
-		pause = inspectEvery
-		if err != nil {
-			pause = inspectAgain
-		}
-	}
 }

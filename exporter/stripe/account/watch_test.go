@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,4 +40,46 @@ func TestWatch(t *testing.T) {
 			t.Errorf("inspections after %v", at)
 		}
 	})
+}
+
+// If a failure has left the key's account unknown, Watch asks again within seconds. It doesn't after a refusal.
+func TestWatchLearnsTheOwner(t *testing.T) {
+	for name, test := range map[string]struct {
+		meters, account int // the status of the first read of the meters, and of the first two of the account
+		want            string
+		reads           int
+	}{
+		"the account's read fails": {200, 500, "acct_1", 3},
+		"it is limited":            {200, 429, "acct_1", 3},
+		"the meters' read fails":   {500, 200, "acct_1", 1},
+		"the key may not ask":      {200, 403, "", 1},
+		"nothing fails":            {200, 200, "acct_1", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var reads atomic.Int32
+				a := accountAt(api.Config{Timeout: 30 * time.Second, Transport: roundTrip(func(r *http.Request) (*http.Response, error) {
+					status, body := test.meters, `{"object":"list","has_more":false,"data":[]}`
+					if r.URL.Path == "/v1/account" {
+						if status, body = 200, `{"id":"acct_1"}`; reads.Add(1) <= 2 {
+							status = test.account
+						}
+					}
+					if status != 200 {
+						body = `{"error":{"type":"api_error","message":"no"}}`
+					}
+					return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
+				})})
+				a.config.Account = ""
+				if _, err := a.Inspect(t.Context()); (err != nil) != (test.meters != 200) {
+					t.Fatalf("the first inspection: %v", err)
+				}
+				go a.Watch(t.Context(), func([]Issue, error) {})
+				<-time.After(10 * time.Second)
+				if got := a.Owner(); got != test.want || int(reads.Load()) != test.reads {
+					t.Errorf("got %q after %d reads, want %q after %d", got, reads.Load(), test.want, test.reads)
+				}
+			})
+		})
+	}
 }
