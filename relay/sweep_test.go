@@ -97,11 +97,11 @@ func TestFailedClaimLosesNothing(t *testing.T) {
 	r := start(t, db.URL(), p, func(c *Config) { c.PollInterval = time.Hour })
 	r.streams(t)
 	// Claims fail from now on.
-	db.Exec(t, `ALTER TABLE weir.outbox RENAME COLUMN traceparent TO hidden`)
+	db.Exec(t, `ALTER TABLE weir.deliveries RENAME COLUMN cleared_at TO hidden`)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 		SELECT 't', g::text, 'test', '1', '{}' FROM generate_series(1, 100) g`)
 	pgtest.Eventually(t, patience, func() bool { return r.Status().Lanes[0].Sweeping })
-	db.Exec(t, `ALTER TABLE weir.outbox RENAME COLUMN hidden TO traceparent`)
+	db.Exec(t, `ALTER TABLE weir.deliveries RENAME COLUMN hidden TO cleared_at`)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 100})
 }
 
