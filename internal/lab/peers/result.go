@@ -12,6 +12,7 @@ import (
 type result struct {
 	Postgres int        `json:"postgres"`
 	CPUs     int        `json:"cpus"`
+	Rate     float64    `json:"rate"` // the first one
 	Items    int        `json:"drain_items"`
 	Calls    int        `json:"call_items"`
 	Delay    float64    `json:"call_delay_ms"`
@@ -32,6 +33,8 @@ type figures struct {
 	Repeats  int       `json:"repeated_requests"`
 	// ReadAfter is when weir had read the WAL of each drain, in seconds after its last item.
 	ReadAfter []float64 `json:"read_after_seconds"`
+
+	firstFigures
 }
 
 // column is something that is measured of each peer.
@@ -71,6 +74,9 @@ func newResult(o options, major int, chosen []peer) *result {
 		Calls: o.calls, Delay: o.delay.Seconds() * 1000, Rounds: o.rounds, Memory: o.postgresDir == "",
 		Stolen: make([]float64, o.rounds),
 	}
+	if len(o.rates) > 0 {
+		r.Rate = o.rates[0]
+	}
 	for _, p := range chosen {
 		r.Peers = append(r.Peers, &figures{Name: p.name, Settings: p.settings})
 	}
@@ -90,6 +96,7 @@ func (r *result) finish() {
 		for i, g := range f.Figures {
 			g.Median, g.Ratio = r.median(g.Rounds), r.median(ratios(r.Peers[0].Figures[i].Rounds, g.Rounds))
 		}
+		f.firstFigures = r.first(f)
 	}
 }
 
