@@ -15,12 +15,11 @@ import (
 type Ingest struct {
 	Way      string `json:"way"`
 	Alone    Pace   `json:"alone"`    // without a relay
+	Counted  Pace   `json:"counted"`  // beside one without a stream
 	Streamed Pace   `json:"streamed"` // beside one without meters
 	Both     Pace   `json:"both"`     // beside one that counts and streams, as by default
 	// Counting is the rate of Both over that of Streamed: the median of the rounds' ratios.
 	Counting float64 `json:"counting_ratio"`
-	// Deprecated: a relay without a stream is no longer measured, so Counted is empty. Use Counting.
-	Counted Pace `json:"counted"`
 }
 
 // Pace is rows a second.
@@ -40,8 +39,12 @@ type company struct {
 func (r *usageRig) companies(ctx context.Context) []company {
 	// The probes cost something, so they run in each company.
 	alone := func(turn func() error) error { return r.probing(ctx, "uncounted", turn) }
-	both := func(turn func() error) error {
-		return r.whileCounting(ctx, usageRelay, func(*process.Relay) error { return r.probing(ctx, "ingest", turn) })
+	counts := func(noSlot bool) func(func() error) error {
+		settings := usageRelay
+		settings.noSlot = noSlot
+		return func(turn func() error) error {
+			return r.whileCounting(ctx, settings, func(*process.Relay) error { return r.probing(ctx, "ingest", turn) })
+		}
 	}
 	streams := func(turn func() error) error {
 		relay, err := r.start(ctx, relay{lane: nullLane()})
@@ -52,8 +55,9 @@ func (r *usageRig) companies(ctx context.Context) []company {
 	}
 	return []company{
 		{"alone", func(i *Ingest) *Pace { return &i.Alone }, alone},
+		{"while a relay counts", func(i *Ingest) *Pace { return &i.Counted }, counts(true)},
 		{"while a relay streams", func(i *Ingest) *Pace { return &i.Streamed }, streams},
-		{"while a relay counts and streams", func(i *Ingest) *Pace { return &i.Both }, both},
+		{"while a relay counts and streams", func(i *Ingest) *Pace { return &i.Both }, counts(false)},
 	}
 }
 

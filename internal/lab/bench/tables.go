@@ -200,12 +200,13 @@ func (u *Usage) Rows() [][]string {
 	ms := func(v float64) string { return fmt.Sprintf("%.0f ms", v) }
 	if u.has("ingest") {
 		rows = append(rows, []string{"producers beside a relay that", "only streams", "also counts", "ratio"})
-		stream := []string{"Postgres' stream, over no relay"}
+		stream, polling := []string{"Postgres' stream, over no relay"}, []string{"counting without it, over no relay"}
 		for _, i := range u.Ingest {
 			rows = append(rows, []string{"  " + i.Way, perSecond(i.Streamed.Rate), perSecond(i.Both.Rate), fmt.Sprintf("%.2f", i.Counting), goal("≥", u.Goal.Ingest, i.Counting >= u.Goal.Ingest)})
 			stream = append(stream, fmt.Sprintf("%.2f", i.Streamed.Ratio))
+			polling = append(polling, fmt.Sprintf("%.2f", i.Counted.Ratio))
 		}
-		rows = append(rows, append(stream, "in the same order; no goal"),
+		rows = append(rows, append(stream, "in the same order; no goal"), polling,
 			[]string{"", "p50", "p99", "max"},
 			[]string{"commit → window", ms(u.Lag.P50), ms(u.Lag.P99), ms(u.Lag.Max), goal("≤", u.Goal.LagP99, u.Lag.P99 <= u.Goal.LagP99) + " (p99)"})
 	}
