@@ -20,6 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/relay"
@@ -41,6 +42,7 @@ type app struct {
 	logs    atomic.Pointer[slog.Logger]
 
 	file        string   // --config
+	database    string   // --database
 	databaseURL string   // --database-url
 	logLevel    string   // --log-level
 	sets        []string // --set
@@ -66,6 +68,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer, env []string) *app {
 
 func (a *app) globalFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&a.file, "config", "", "configuration `file` (default: $WEIR_CONFIG, or weir.yaml if it exists)")
+	flags.StringVar(&a.database, "database", "", "`label` of one of the configuration's databases")
 	flags.StringVar(&a.databaseURL, "database-url", "", "`URL` of the database (default: database.url)")
 	flags.StringVar(&a.logLevel, "log-level", "", "lowest `level` to log: debug, info, warn or error (default: log.level)")
 	flags.StringArrayVar(&a.sets, "set", nil, "override a setting with `key=value`, such as policy.lease=3m; repeatable")
@@ -88,7 +91,11 @@ func (a *app) config() (*config.Config, error) {
 		sources.Flags = append(sources.Flags, config.Flag{Name: "--set", Path: path, Value: value})
 	}
 	if a.databaseURL != "" {
-		sources.Flags = append(sources.Flags, config.Flag{Name: "--database-url", Path: "database.url", Value: a.databaseURL})
+		path := "database.url"
+		if a.database != "" {
+			path = "databases." + a.database + ".url"
+		}
+		sources.Flags = append(sources.Flags, config.Flag{Name: "--database-url", Path: path, Value: a.databaseURL})
 	}
 	if a.logLevel != "" {
 		sources.Flags = append(sources.Flags, config.Flag{Name: "--log-level", Path: "log.level", Value: a.logLevel})
@@ -102,6 +109,13 @@ func (a *app) config() (*config.Config, error) {
 	if err := cmp.Or(bad, err); err != nil {
 		return nil, err
 	}
+	if labels := c.Labels(); a.database != "" {
+		if c, err = c.Pick(a.database); err != nil {
+			return nil, usagef("--database: %v", err)
+		}
+	} else if len(labels) == 1 {
+		c = c.For(labels[0])
+	}
 	a.loaded = c
 	return c, nil
 }
@@ -110,6 +124,9 @@ func (a *app) url() (config.DSN, error) {
 	c, err := a.config()
 	if err != nil {
 		return "", err
+	}
+	if c.Label() == "" && c.Several() {
+		return "", usagef("this command works on one database: choose it with --database LABEL; %s", c.Choices())
 	}
 	if c.Database.URL == "" {
 		return "", usagef("no database is configured: set WEIR_DATABASE_URL, database.url in weir.yaml, or --database-url")
@@ -137,13 +154,34 @@ func (a *app) pool(ctx context.Context) (*connect.Pool, error) {
 	return pool, nil
 }
 
-// relayPool returns the pool of a relay: for weir run, and for doctor, which must connect in the same way.
-func (a *app) relayPool(ctx context.Context) (*connect.Pool, error) {
-	url, err := a.url()
+// databases returns all databases of the configuration, even if --database picks one, without connecting. The caller closes them.
+func (a *app) databases(ctx context.Context) (shards.Set, error) {
+	return a.openAll(func(c *config.Config) (*connect.Pool, error) {
+		return connect.Open(ctx, c.Database.URL.Reveal(), 2, map[string]string{"lock_timeout": lockWait.String()})
+	})
+}
+
+func (a *app) openAll(pool func(*config.Config) (*connect.Pool, error)) (shards.Set, error) {
+	c, err := a.config()
+	if err == nil && c.Labels() == nil {
+		_, err = a.url()
+	}
 	if err != nil {
 		return nil, err
 	}
-	return relay.NewPool(ctx, url.Reveal(), len(a.loaded.Lanes)+lanes.Connections(a.loaded), a.loaded.Database.PoolSize)
+	return shards.Open(c, pool)
+}
+
+// relayPool returns the pool of a relay, for doctor, which must connect as weir run does.
+func (a *app) relayPool(ctx context.Context) (*connect.Pool, error) {
+	if _, err := a.url(); err != nil {
+		return nil, err
+	}
+	return newRelayPool(ctx, a.loaded)
+}
+
+func newRelayPool(ctx context.Context, c *config.Config) (*connect.Pool, error) {
+	return relay.NewPool(ctx, c.Database.URL.Reveal(), len(c.Lanes)+lanes.Connections(c), c.Database.PoolSize)
 }
 
 // reach makes the first connection.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // runCommand returns weir run, which runs the relay.
@@ -46,14 +48,14 @@ func (a *app) deliver(ctx context.Context, once bool) error {
 			slog.Warn("lines of the log dropped", "lines", lost, "hint", "nobody read the relay's standard error: check its log collector")
 		})
 	})
-	pool, err := a.relayPool(ctx)
+	all, err := a.openAll(func(c *config.Config) (*connect.Pool, error) { return newRelayPool(ctx, c) })
 	if err != nil {
 		return err
 	}
-	defer pool.Close()
+	defer all.Close()
 	return daemon.Run(ctx, daemon.Config{
 		Settings: a.loaded,
-		Pool:     pool,
+		All:      all,
 		Version:  readBuild().Version,
 		Revision: readBuild().Revision,
 		Logger:   a.logger(a.loaded),

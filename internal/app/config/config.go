@@ -20,6 +20,7 @@ type Config struct {
 	// that staging uses can't bill production's customers. Empty: any database.
 	Home          string                         `yaml:"home"`
 	Database      Database                       `yaml:"database"`
+	Databases     map[string]Listed              `yaml:"databases"`
 	Replication   Replication                    `yaml:"replication"`
 	Policy        machine.Policy                 `yaml:"policy"`
 	Relay         Relay                          `yaml:"relay"`
@@ -32,6 +33,10 @@ type Config struct {
 	HTTP          HTTP                           `yaml:"http"`
 	Tracing       Tracing                        `yaml:"tracing"`
 	Log           Log                            `yaml:"log"`
+
+	labels      []string    // of Databases, in the order of the file
+	label       string      // set by For
+	replication Replication // as it was before For
 
 	types    []exporter.Type
 	settings []leaf            // in the order of the fields
@@ -64,6 +69,8 @@ type Replication struct {
 type Relay struct {
 	// Name of the relay in lease_owner. Empty: host name and process id.
 	Owner string `yaml:"owner"`
+	// Which of the databases the relay serves: those with this group. Empty: all.
+	Group string `yaml:"group"`
 	// How often the relay sweeps the table while it isn't streaming.
 	PollInterval time.Duration `yaml:"poll_interval"`
 	// How often the relay sweeps the table while it is streaming, in case it missed an item.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"maps"
 	"reflect"
 	"regexp"
@@ -94,9 +95,15 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 	if path == "lanes" && len(given) == 0 {
 		given = map[string]*yaml.Node{"stripe": nil}
 	}
+	if path == "databases" {
+		o.labels = slices.SortedFunc(maps.Keys(given), func(a, b string) int {
+			return cmp.Or(given[a].Line-given[b].Line, given[a].Column-given[b].Column, strings.Compare(a, b))
+		})
+	}
+	what := map[string]string{"lanes": "lane name", "databases": "label"}[path]
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if path == "lanes" && !laneName.MatchString(name) {
-			o.refuse(o.place(given[name]), path, redact.Quote(name)+" is not a valid lane name: use up to 63 characters from a to z, 0 to 9 and _, and begin with a letter")
+		if what != "" && !laneName.MatchString(name) {
+			o.refuse(o.place(given[name]), path, redact.Quote(name)+" is not a valid "+what+": use up to 63 characters from a to z, 0 to 9 and _, and begin with a letter")
 			continue
 		}
 		if m.IsNil() {

@@ -51,7 +51,7 @@ func code(s string) string {
 
 // Rows lists all settings, as they are if nobody sets them.
 func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
-	text := "inbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
+	text := "databases: {label0: {}}\ninbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
 	for i, lane := range types {
 		text += fmt.Sprintf("  lane%d: {type: %q, %q: %s}\n", i, lane.Name, lane.Name, example(reflect.TypeOf(lane.Settings()).Elem()))
 	}
@@ -62,7 +62,9 @@ func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
 		t.Fatal(o.errs)
 	}
 	key, variable := regexp.MustCompile(`\.lane\d+\.`), regexp.MustCompile(`_LANE\d+_`)
+	anyLabel := strings.NewReplacer(".label0.", ".<label>.", "_LABEL0_", "_<LABEL>_")
 	anyLane := func(s string) string {
+		s = anyLabel.Replace(s)
 		return variable.ReplaceAllString(key.ReplaceAllString(s, ".<lane>."), "_<LANE>_")
 	}
 	comments, seen := map[string]string{}, map[string]bool{}

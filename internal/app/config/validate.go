@@ -28,6 +28,7 @@ func (c *Config) validate() (errs []error) {
 	}
 	if len(wrong) == 0 {
 		c.validateDatabase(&wrong)
+		c.validateDatabases(&wrong)
 		c.validateReplication(&wrong)
 		wrong.Add("policy", c.Policy.Validate())
 		wrong.Check(c.Reconcile.Allowance >= 0, "reconcile.read_allowance", "%d: must be at least 1, or 0 for the default", c.Reconcile.Allowance)

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -27,8 +28,9 @@ import (
 // stripeLanes are the Stripe lanes of a running relay. They check their accounts at the start, every hour, and when an
 // item needs it.
 type stripeLanes struct {
-	config *config.Config
+	config *config.Config // for the database of these lanes
 	db     machine.DB
+	all    shards.Set // that database, and the others that bill to the same accounts
 	log    *slog.Logger
 
 	lanes      []*stripeLane
@@ -46,10 +48,11 @@ type stripeLane struct {
 	issues   atomic.Pointer[[]account.Issue] // of the latest check; nil before the first
 }
 
-func newStripeLanes(c *config.Config, db machine.DB, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
+func newStripeLanes(c *config.Config, all shards.Set, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
 	s := &stripeLanes{
 		config: c,
-		db:     db,
+		db:     all.Get(c.Label()).Pool,
+		all:    all,
 		log:    log,
 		mismatches: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "weir", Subsystem: "stripe", Name: "mode_mismatches_total",

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/machine"
 )
@@ -35,7 +36,7 @@ func TestStripeLaneReports(t *testing.T) {
 	}
 	var said strings.Builder
 	registry := prometheus.NewRegistry()
-	accounts := newStripeLanes(loaded, nil, slog.New(slog.NewTextHandler(&said, nil)), registry)
+	accounts := newStripeLanes(loaded, shards.Set{{Settings: loaded}}, slog.New(slog.NewTextHandler(&said, nil)), registry)
 	if _, err := accounts.add("stripe", loaded.Lanes["stripe"].Settings.(*stripe.Settings)); err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/relay"
@@ -29,9 +30,9 @@ import (
 // Config holds what Run needs.
 type Config struct {
 	Settings *config.Config
-	Pool     *connect.Pool // from relay.NewPool
-	Version  string        // of this program
-	Revision string        // of its sources, or ""
+	All      shards.Set // all databases of the settings, with pools from relay.NewPool
+	Version  string     // of this program
+	Revision string     // of its sources, or ""
 	Logger   *slog.Logger
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
 	Once     bool                            // send what is due and return, without reconcilers and listeners
@@ -41,14 +42,14 @@ type Config struct {
 
 // Run runs a relay, its reconcilers and its listeners until ctx ends.
 func Run(ctx context.Context, with Config) error {
-	c, pool, log := with.Settings, with.Pool, with.Logger
+	c, pool, log := with.Settings, with.All.Get(with.Settings.Label()).Pool, with.Logger
 	for _, warning := range c.Warnings() {
 		log.Warn(warning)
 	}
 	registry := cmp.Or(with.registry, prometheus.NewRegistry())
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(buildInfo(with.Version, with.Revision))
-	accounts := newStripeLanes(c, pool, log, registry)
+	accounts := newStripeLanes(c, with.All, log, registry)
 	sending, err := exporters(c, accounts, pool, log)
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/relay"
@@ -80,7 +81,7 @@ func registered(t *testing.T) *prometheus.Registry {
 	}}))
 	registry := prometheus.NewRegistry()
 	unguarded := func(h http.Handler) http.Handler { return h }
-	if err := Run(ctx, Config{Settings: settings, Pool: pool, Logger: log, Guard: unguarded, registry: registry}); err != nil {
+	if err := Run(ctx, Config{Settings: settings, All: shards.Set{{Settings: settings, Pool: pool}}, Logger: log, Guard: unguarded, registry: registry}); err != nil {
 		t.Fatal(err)
 	}
 	return registry

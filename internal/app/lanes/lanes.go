@@ -19,7 +19,9 @@ func Replication(c *config.Config, log *slog.Logger) replication.Config {
 	r := c.Replication.Config
 	r.URL, r.Logger = c.Database.ReplicationURL.Reveal(), log
 	if c.Database.ReplicationURL == c.Database.URL {
-		r.URLSetting = "database.url"
+		r.URLSetting = c.Path("url")
+	} else if c.Label() != "" {
+		r.URLSetting = c.Path("replication_url")
 	}
 	return r
 }
