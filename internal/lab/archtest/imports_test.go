@@ -118,9 +118,12 @@ var siblings = []struct {
 	{"internal/lab/torture", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/process", "internal/lab/postgres", "internal/lab/proxy", "internal/lab/torture/judge", "machine", "migrations", "outbox", "internal/base/wait"},
 		"faults reach weir only from outside: what is tested is the program that users run"},
 	{"internal/lab/night", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/pgtest", "internal/lab/process"}, "its troubles reach weir only from outside, and it repairs none"},
-	{"internal/lab/torture/invoices", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/invoicing", "internal/lab/process", "internal/lab/postgres", "internal/base/wait"},
+	{"internal/lab/torture/invoices", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/invoicing", "internal/lab/process", "internal/lab/postgres", "internal/lab/torture/stage", "internal/base/wait"},
 		"a model that shared code with weir would share its mistakes"},
-	{"internal/lab/torture/cmd", []string{"internal/lab/torture", "internal/lab/torture/invoices"}, "it reads the command line, nothing else"},
+	{"internal/lab/torture/shards", []string{"exporter/stripe/sandbox", "internal/lab/process", "internal/lab/postgres", "internal/lab/proxy", "internal/lab/torture/stage", "internal/base/wait"},
+		"a model that shared code with weir would share its mistakes"},
+	{"internal/lab/torture/stage", []string{"exporter/stripe/sandbox"}, "the simulations share it, and so it shares no code with weir either"},
+	{"internal/lab/torture/cmd", []string{"internal/lab/torture", "internal/lab/torture/invoices", "internal/lab/torture/shards"}, "it reads the command line, nothing else"},
 	{"internal/lab/torture/judge", nil, "it judges weir by its documents, and shares nothing with it"},
 	{"internal/lab/proxy", []string{"internal/base/wait"}, "it passes bytes on, and knows no protocol"},
 	{"internal/lab/suite", nil, "it reads what go test prints"},
@@ -155,7 +158,7 @@ var homes = []struct {
 	{"github.com/jackc/pglogrepl", []string{"replication", "replication/pgoutput", "checkpoint", "internal/lab/floor", "internal/lab/torture"},
 		"the replication protocol is spoken in one place; the others take its LSN, and what measures and checks weir speaks it bare"},
 	{"database/sql", []string{"internal/base/connect", "migrations", "outbox", "outbox/gormoutbox", "inbox", "usage"}, "goose wants it, and so do some producers; all else is pgx"},
-	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/torture/invoices"},
+	{"math/rand", []string{"machine", "reconcile", "relay", "replication", "exporter/stripe/sandbox/fault", "internal/lab/sample/generate", "internal/lab/postgres", "internal/lab/bench", "internal/lab/demo", "internal/lab/torture", "internal/lab/torture/invoices", "internal/lab/torture/shards"},
 		"it is for jitter and made-up data: nothing that identifies an item is random"},
 }
 

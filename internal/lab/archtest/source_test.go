@@ -24,6 +24,8 @@ var reads = []string{"Getenv", "LookupEnv", "Environ", "ExpandEnv", "Setenv", "U
 // connecting lists the packages that may connect to Postgres by themselves.
 var connecting = map[string]string{
 	"internal/lab/torture/invoices": "it plays the application, and shares no code with weir",
+	"internal/lab/torture/shards":   "it plays the application, and shares no code with weir",
+	"internal/lab/torture/stage":    "it prepares the simulations' databases, and shares no code with weir",
 	"internal/base/connect":         "the other packages connect through this one: to the primary, with weir's settings, and without functions that others may have planted",
 	"internal/lab/postgres":         "it starts the server, and checks whether that responds",
 	"internal/lab/pgtest":           "tests connect like any other program",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/torture/invoices"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // A few seeds of the invoice simulation; make invoices runs more.
@@ -82,7 +83,7 @@ func simulate(t *testing.T, o invoices.Options) *invoices.Arena {
 	t.Helper()
 	o.Dir = t.TempDir()
 	arena, err := invoices.Open(t.Context(), o)
-	if errors.Is(err, invoices.ErrNoFaketime) {
+	if errors.Is(err, stage.ErrNoFaketime) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)

@@ -1,11 +1,13 @@
-// Command torture runs seeds of package torture or of its invoice simulation, and says which failed.
+// Command torture runs seeds of package torture or of its simulations, and says which failed.
 //
 //	go run ./internal/lab/torture/cmd -start 1 -seeds 20
 //	go run ./internal/lab/torture/cmd -chaos -start 2 -step 10 -seeds 3
 //	go run ./internal/lab/torture/cmd -invoices -seeds 300
+//	go run ./internal/lab/torture/cmd -shards -databases 20 -servers 4 -seeds 5
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -22,6 +24,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/torture"
 	"github.com/weir-relay/weir/internal/lab/torture/invoices"
+	"github.com/weir-relay/weir/internal/lab/torture/shards"
 )
 
 func main() {
@@ -35,13 +38,20 @@ func main() {
 	strikes := flag.String("strikes", "", "the only kinds of strikes and trials, separated by commas; empty: all")
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
+	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
+	databases := flag.Int("databases", 3, "with -shards, how many databases")
+	servers := flag.Int("servers", 2, "with -shards, how many servers they lie on")
+	atOnce := flag.Int("at-once", 0, "how many seeds run at the same time; 0: as suits their kind")
 	flag.Parse()
 	k := faults
 	if *simulate {
 		k = simulation
 	} else if *chaos {
 		k = blows
+	} else if *sharded {
+		k = sharding(*databases, *servers)
 	}
+	k.atOnce = cmp.Or(*atOnce, k.atOnce)
 	var kinds []string
 	if *strikes != "" {
 		kinds = strings.Split(*strikes, ",")
@@ -91,6 +101,18 @@ var (
 		}, a.Close}, err
 	}}
 )
+
+// sharding returns the kind with several databases. Its seeds mostly wait, unless they have many databases.
+func sharding(databases, servers int) kind {
+	flags := fmt.Sprintf(" -shards -databases %d -servers %d", databases, servers)
+	return kind{flags: flags, atOnce: max(1, 6*runtime.NumCPU()/max(databases, 3)), open: func(ctx context.Context, o torture.Options) (arena, error) {
+		a, err := shards.Open(ctx, shards.Options{Program: o.Program, Databases: databases, Servers: servers, Dir: o.Dir, Keep: o.Keep})
+		return arena{func(ctx context.Context, seed uint64) (string, error) {
+			result, err := a.Run(ctx, seed)
+			return "ok, " + result.String(), err
+		}, a.Close}, err
+	}}
+}
 
 func run(ctx context.Context, k kind, start, seeds, step uint64, o torture.Options) (failed int, err error) {
 	if o.Program != "" {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // meter is a meter of weir and of Stripe. Both name it after its aggregate.
@@ -86,7 +88,7 @@ lanes:
     stripe: {key: %s, url: %q, stream: %t, concurrency: 4, rate: 100000}
 usage:
   meters:
-`, database, p.learnEvery, key, stripe, p.stream)
+`, database, p.learnEvery, stage.Key, stripe, p.stream)
 	for _, m := range p.meters {
 		s, dimensions := m.before, ""
 		if !m.changed.IsZero() && !at.Before(m.changed) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 func newGate(s *stripe) *gate {
@@ -49,7 +50,7 @@ func (w *world) once(ctx context.Context, r run) error {
 	if w.note("run: %s", r.fault); r.fault == absent {
 		return nil
 	}
-	config, err := w.configure(relayRole)
+	config, err := w.configure(stage.RelayRole)
 	if err != nil {
 		return err
 	}
@@ -82,7 +83,7 @@ func (w *world) once(ctx context.Context, r run) error {
 	}
 	// A killed relay's statement may still run, and would see the clock jump.
 	return wait.Until(ctx, time.Millisecond, func() (idle bool, err error) {
-		return idle, w.db.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE usename = $1)`, relayRole).Scan(&idle)
+		return idle, w.db.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE usename = $1)`, stage.RelayRole).Scan(&idle)
 	})
 }
 

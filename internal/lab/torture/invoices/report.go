@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // UnmarshalJSON reads a number of cents, which is a quantity in hundredths, or a decimal in quotes.
@@ -57,7 +59,7 @@ func (w *world) statements(ctx context.Context) (s statements, err error) {
 
 // ask runs a command that reports, with the relay's role.
 func (w *world) ask(ctx context.Context, result any, args ...string) error {
-	out, code, err := w.command(ctx, relayRole, append(args, "--json")...)
+	out, code, err := w.command(ctx, stage.RelayRole, append(args, "--json")...)
 	if err = errors.Join(err, json.Unmarshal(out, result)); err != nil || code != 0 && code != 3 {
 		return errors.Join(err, fmt.Errorf("weir %v ends with %d: %.500s", args, code, out))
 	}

@@ -26,7 +26,7 @@ func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
 
 func (w *world) play(ctx context.Context) (result Result, err error) {
 	a := w.arena
-	if err := a.clock.jump(w.moments[0]); err != nil {
+	if err := a.clock.Jump(w.moments[0]); err != nil {
 		return result, err
 	}
 	if err := a.execute(ctx, "postgres", "DROP DATABASE IF EXISTS seed WITH (FORCE)", "CREATE DATABASE seed TEMPLATE template"); err != nil {
@@ -36,12 +36,12 @@ func (w *world) play(ctx context.Context) (result Result, err error) {
 		return result, err
 	}
 	defer w.db.Close(ctx)
-	w.stripe = newStripe(w.plan, a.clock.now)
+	w.stripe = newStripe(w.plan, a.clock.Now)
 	w.gate = newGate(w.stripe)
 	defer w.gate.Close()
 	w.note("periods of a %s, %s, learnt every %v, a lag of %v, %+v\n%s", w.interval, w.edges, w.learnEvery, w.lag, w.rules, w.config(w.moments[0], "", ""))
 	for _, s := range w.story() {
-		if err := a.clock.jump(s.at); err != nil {
+		if err := a.clock.Jump(s.at); err != nil {
 			return result, err
 		}
 		if err := s.do(ctx); err != nil {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // step is something that happens at a time.
@@ -96,7 +98,7 @@ func (w *world) stripeSteps(customer string, s *subscription) (steps []step) {
 	c := &contract{}
 	add := func(at time.Time, what string, do func() error) {
 		steps = append(steps, step{at, func(context.Context) error {
-			w.arena.clock.stop(at)
+			w.arena.clock.Stop(at)
 			w.note("%s: %s", customer, what)
 			return do()
 		}})
@@ -117,7 +119,7 @@ func (w *world) stripeSteps(customer string, s *subscription) (steps []step) {
 			add(p.end.Add(-time.Hour), string(p.ending), func() error { return w.stripe.update(c, url.Values{"cancel_at_period_end": {"true"}}) })
 		case cancelNow:
 			add(p.end, string(p.ending), func() error {
-				return w.stripe.call(http.MethodDelete, "/v1/subscriptions/"+c.ID, url.Values{"invoice_now": {"true"}}, c)
+				return w.stripe.Call(http.MethodDelete, "/v1/subscriptions/"+c.ID, url.Values{"invoice_now": {"true"}}, c)
 			})
 		}
 	}
@@ -189,12 +191,12 @@ func (w *world) lower(ctx context.Context, t *tenant, m *meter, fix *row) error 
 
 // act previews an operator's action, and confirms it.
 func (w *world) act(ctx context.Context, args ...string) error {
-	out, _, err := w.command(ctx, operatorRole, args...)
+	out, _, err := w.command(ctx, stage.OperatorRole, args...)
 	var preview struct{ Token string }
 	if err != nil || json.Unmarshal(out, &preview) != nil || preview.Token == "" {
 		return errors.Join(err, fmt.Errorf("weir %v gives no token: %s", args, out))
 	}
-	out, code, err := w.command(ctx, operatorRole, append(args, "--yes", "--token", preview.Token, "--actor", "operator", "--reason", "simulation")...)
+	out, code, err := w.command(ctx, stage.OperatorRole, append(args, "--yes", "--token", preview.Token, "--actor", "operator", "--reason", "simulation")...)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("weir %v ends with %d: %s", args, code, out)
 	}

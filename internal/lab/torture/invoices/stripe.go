@@ -1,22 +1,18 @@
 package invoices
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
-
-const key = "sk_live_weir"
 
 // stripe is the sandbox, as the application that sells subscriptions uses it.
 type stripe struct {
-	*sandbox.Sandbox
+	stage.Stripe
 	interval string
 	prices   map[offer]string
 	meters   map[string]string // by price
@@ -37,22 +33,7 @@ func newStripe(p *plan, now func() time.Time) *stripe {
 		}
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: m.name, Formula: formula})
 	}
-	return &stripe{sandbox.New(config), p.interval, map[offer]string{}, map[string]string{}}
-}
-
-// call makes a request, and reads its response into result.
-func (s *stripe) call(method, path string, form url.Values, result any) error {
-	r := httptest.NewRequest(method, path+"?"+form.Encode(), nil)
-	if method == http.MethodPost {
-		r = httptest.NewRequest(method, path, strings.NewReader(form.Encode()))
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	}
-	r.Header.Set("Authorization", "Bearer "+key)
-	w := httptest.NewRecorder()
-	if s.Handler().ServeHTTP(w, r); w.Code != http.StatusOK {
-		return fmt.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
-	}
-	return json.Unmarshal(w.Body.Bytes(), result)
+	return &stripe{stage.Stripe{Sandbox: sandbox.New(config)}, p.interval, map[offer]string{}, map[string]string{}}
 }
 
 // price returns the price of an offer. A unit costs 100 cents, also in each tier, so a line's amount is its exact quantity.
@@ -75,7 +56,7 @@ func (s *stripe) price(o offer) (string, error) {
 		form.Set(name, value)
 	}
 	var price struct{ ID string }
-	err := s.call(http.MethodPost, "/v1/prices", form, &price)
+	err := s.Call(http.MethodPost, "/v1/prices", form, &price)
 	s.prices[o], s.meters[price.ID] = price.ID, o.meter
 	return price.ID, err
 }
@@ -101,11 +82,11 @@ func (s *stripe) subscribe(customer string, sub *subscription, c *contract) erro
 		}
 		form.Set(fmt.Sprintf("items[%d][price]", i), price)
 	}
-	return s.call(http.MethodPost, "/v1/subscriptions", form, c)
+	return s.Call(http.MethodPost, "/v1/subscriptions", form, c)
 }
 
 func (s *stripe) update(c *contract, form url.Values) error {
-	return s.call(http.MethodPost, "/v1/subscriptions/"+c.ID, form, c)
+	return s.Call(http.MethodPost, "/v1/subscriptions/"+c.ID, form, c)
 }
 
 // billed is what a finalized invoice charges for a price and a period.
@@ -116,47 +97,11 @@ type billed struct {
 	quantity          quantity
 }
 
-// page is a page of a list.
-type page[T any] struct {
-	Data    []T
-	HasMore bool `json:"has_more"`
-}
-
-// finalized returns the lines of all finalized invoices for past usage, with the tiers of a price added up.
+// finalized returns the lines of all finalized invoices for past usage.
 func (s *stripe) finalized() (all []*billed, err error) {
-	query := url.Values{"limit": {"100"}}
-	type invoice struct {
-		ID, Customer, Status string
-		Reason               string `json:"billing_reason"`
+	lines, err := s.Finalized()
+	for _, l := range lines {
+		all = append(all, &billed{l.Invoice, l.Customer, s.meters[l.Price], l.Start, l.End, quantity(l.Cents)})
 	}
-	for invoices := (page[invoice]{HasMore: true}); invoices.HasMore; {
-		if err := s.call(http.MethodGet, "/v1/invoices", query, &invoices); err != nil {
-			return nil, err
-		}
-		for _, in := range invoices.Data {
-			if query.Set("starting_after", in.ID); in.Status == "draft" || in.Reason == "subscription_create" {
-				continue
-			}
-			var lines page[struct {
-				Amount  quantity
-				Period  struct{ Start, End int64 }
-				Pricing struct {
-					Details struct{ Price string } `json:"price_details"`
-				}
-			}]
-			if err := s.call(http.MethodGet, "/v1/invoices/"+in.ID+"/lines", url.Values{"limit": {"100"}}, &lines); err != nil {
-				return nil, err
-			}
-			byPrice := map[string]*billed{}
-			for _, l := range lines.Data {
-				price := l.Pricing.Details.Price
-				if byPrice[price] == nil {
-					byPrice[price] = &billed{in.ID, in.Customer, s.meters[price], time.Unix(l.Period.Start, 0).UTC(), time.Unix(l.Period.End, 0).UTC(), 0}
-					all = append(all, byPrice[price])
-				}
-				byPrice[price].quantity += l.Amount
-			}
-		}
-	}
-	return all, nil
+	return all, err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // world is a seed while it runs.
@@ -28,7 +29,7 @@ type world struct {
 }
 
 func (w *world) note(format string, args ...any) {
-	fmt.Fprintf(&w.journal, "== %s %s\n", stamp(w.arena.clock.now()), fmt.Sprintf(format, args...))
+	fmt.Fprintf(&w.journal, "== %s %s\n", stamp(w.arena.clock.Now()), fmt.Sprintf(format, args...))
 }
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999999Z") }
@@ -47,7 +48,7 @@ const noCollector = "GOGC=off"
 // configure writes the configuration of a time for a role, and returns its path.
 func (w *world) configure(role string) (string, error) {
 	path := filepath.Join(w.arena.folder, "weir.yaml")
-	return path, os.WriteFile(path, []byte(w.config(w.arena.clock.now(), w.arena.url(role), w.gate.URL)), 0o600)
+	return path, os.WriteFile(path, []byte(w.config(w.arena.clock.Now(), stage.As(role, w.arena.cluster.URL("seed")), w.gate.URL)), 0o600)
 }
 
 // command runs a command of weir, and returns its standard output and its exit code.

@@ -1,0 +1,30 @@
+// Package shards bills from several databases while tenants move, relays are killed and a server fails over, and checks
+// that each line of the finalized invoices equals the producers' ledger.
+//
+// A run is identified by its seed and its numbers of databases and servers. The seed decides the groups, which databases
+// poll, each write of the producers, each move and each fault, and the moment at which each begins. How they interleave
+// is up to the machine. The ledger is authoritative for what a customer owes, and the sandbox for what was billed. The
+// model shares no code with weir, and doesn't know of databases.
+//
+//	plan ─▶ producers ─▶ databases ◀─ a proxy each ─▶ two relays a group ─▶ sandbox ─▶ finalized lines ─┐
+//	            └─────────────────────────────▶ model ──────────────────────────────────────────────────┴─▶ judge
+//
+// Postgres, under libfaketime, and the sandbox share a clock. It jumps through two billing periods while the relays run.
+//
+// # What is checked
+//
+//   - Each line equals the model. There is no exception.
+//   - While a database is down or hangs, the others count and send.
+//   - 30 seconds after the new primary is up, all usage is counted, all that is due is sent, and relays stream again.
+//   - Relays confirm every item and compare every line by themselves. Unless commits were lost, no hour has ever differed.
+//   - weir invoices, weir reconcile and weir doctor find no difference. With a database down, they name it and compare nothing.
+//
+// # What is left out
+//
+// A failover loses only what weir repairs without a person: producers' own items, which they enqueue again; rows of open
+// windows; and windows of sums and counts with one series, whose rows producers write again. No tenant moves meanwhile.
+//
+// # Failure
+//
+// A seed that fails leaves a file with its story, weir's output, the ledger, and each database's windows and items.
+package shards

@@ -1,0 +1,71 @@
+package shards
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+)
+
+// What can be wrong with a seed.
+const (
+	wrongBill   = "wrong bill"
+	wrongReport = "wrong report"
+	stuck       = "stuck"
+)
+
+// Result counts what has happened in a seed.
+type Result struct {
+	Lines    int           // with usage, that equal the ledger
+	Moves    int           // of tenants
+	Killed   int           // runs of weir usage move
+	Lost     int           // commits of producers
+	Chores   int           // what weir has told a person to do
+	Recovery time.Duration // from the promotion until nothing was stuck
+}
+
+func (r Result) String() string {
+	return fmt.Sprintf("%d lines with usage, %d moves, %d killed, %d commits lost, %d times a person, at rest %.1f s after the failover",
+		r.Lines, r.Moves, r.Killed, r.Lost, r.Chores, r.Recovery.Seconds())
+}
+
+// lines returns how many lines the invoices have.
+func (p *plan) lines() int { return 2 * len(p.tenants) * len(meters) }
+
+// judgeBills compares each finalized line with the ledger.
+func (w *world) judgeBills(context.Context) error {
+	finalized, err := w.stripe.Finalized()
+	if err != nil {
+		return err
+	}
+	type key struct {
+		customer, meter string
+		end             int64 // a line shows minutes
+	}
+	billed := map[key]*stage.Line{}
+	for _, l := range finalized {
+		billed[key{l.Customer, w.prices[l.Price], l.End.Unix()}] = l
+	}
+	if len(finalized) != w.lines() {
+		return fmt.Errorf("the sandbox has finalized %d lines instead of %d", len(finalized), w.lines())
+	}
+	var wrong []error
+	for _, t := range w.tenants {
+		for _, end := range []time.Time{t.renews, t.renews.Add(period)} {
+			for _, meter := range meters {
+				l, owed := billed[key{t.customer, meter, end.Truncate(time.Minute).Unix()}], w.owed(t, meter, end)
+				switch {
+				case l == nil:
+					return fmt.Errorf("the sandbox has finalized no line for %s of %s until %s", meter, t.key, stamp(end))
+				case l.Cents != owed*cents:
+					wrong = append(wrong, fmt.Errorf("%s: %s of %s until %s: the ledger has %d, the invoice %v", wrongBill, meter, t.key, stamp(end), owed, float64(l.Cents)/cents))
+				case owed != 0:
+					w.result.Lines++
+				}
+			}
+		}
+	}
+	return errors.Join(wrong...)
+}

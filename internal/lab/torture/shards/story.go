@@ -1,0 +1,161 @@
+package shards
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-relay/weir/internal/base/wait"
+)
+
+// Run plays a seed, and judges its invoices.
+func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
+	w := &world{plan: draw(seed, a.options.Databases, a.options.Servers), arena: a}
+	err := w.play(ctx)
+	if err != nil || a.options.Keep {
+		w.explain(ctx, err)
+	}
+	w.close()
+	if err != nil || a.options.Keep {
+		path := filepath.Join(a.options.Dir, fmt.Sprintf("shards-%d-%d.txt", a.options.Databases, seed))
+		kept := errors.Join(os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
+		if err = errors.Join(err, kept); err != nil {
+			return w.result, fmt.Errorf("seed %d: %w\nsee %s", seed, err, path)
+		}
+	}
+	return w.result, nil
+}
+
+func (w *world) play(ctx context.Context) error {
+	steps := []func(context.Context) error{w.begin}
+	for act := range acts {
+		steps = append(steps, func(ctx context.Context) error { return w.act(ctx, act) })
+	}
+	for _, step := range append(steps, w.endPeriods, w.judgeBills, w.judgeReports, w.judgeBlindReports) {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin starts everything, and waits until relays know the billing periods: package invoices has those that are learnt late.
+func (w *world) begin(ctx context.Context) error {
+	if err := errors.Join(w.startStripe(), w.arena.clock.Jump(w.begins(0).Add(-time.Minute)), w.startServers(ctx)); err != nil {
+		return err
+	}
+	for _, t := range w.tenants {
+		if err := w.enrol(ctx, t); err != nil {
+			return err
+		}
+	}
+	if err := w.startRelays(); err != nil {
+		return err
+	}
+	return w.everywhere(ctx, time.Now(), "the start", func(i int) error {
+		return w.lacks(ctx, i, `SELECT 'no relay has stored the meters' WHERE NOT EXISTS (SELECT FROM weir.meters)`)
+	})
+}
+
+// jump sets the clock. It writes to each server's WAL, since a relay that streams waits by the machine's clock until that moves.
+func (w *world) jump(ctx context.Context, to time.Time) error {
+	if err := w.arena.clock.Jump(to); err != nil {
+		return err
+	}
+	w.note("the clock has jumped")
+	for i := range w.servers {
+		if err := w.exec(ctx, i, `SELECT pg_logical_emit_message(true, 'clock', '')`); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// act has producers, moves and faults run side by side, each at its moment.
+func (w *world) act(ctx context.Context, act int) error {
+	if err := w.jump(ctx, w.begins(act)); err != nil {
+		return err
+	}
+	if w.lossy(act) { // what is due because of the jump isn't lost
+		if err := errors.Join(w.rest(ctx, act-1, time.Now(), "a jump"), w.catchUp(ctx)); err != nil {
+			return err
+		}
+	}
+	began := time.Now()
+	running, within := errgroup.WithContext(ctx)
+	reach := func(m moment) error { return wait.For(within, time.Until(began.Add(m.after))) }
+	at := func(m moment, do func() error) {
+		if m.act == act {
+			running.Go(func() error {
+				if err := reach(m); err != nil {
+					return err
+				}
+				return do()
+			})
+		}
+	}
+	for _, t := range w.tenants {
+		for _, r := range t.writes {
+			at(r.moment, func() error { return w.produce(within, t, r) })
+		}
+		for _, m := range t.moves {
+			at(m.moment, func() error { return w.move(within, t, m, m.kills) })
+		}
+	}
+	for _, k := range w.kills {
+		at(k.moment, func() error { return w.killRelay(within, k) })
+	}
+	at(w.outage.moment, func() error { return w.takeDown(within, w.outage) })
+	f := w.failover
+	if f.loses != nothing {
+		f.after -= f.lag
+	}
+	at(f.moment, func() error { return w.failOver(within) })
+	if err := running.Wait(); err != nil {
+		return err
+	}
+	if err := w.finishMoves(ctx, act); err != nil || act != f.act {
+		return err
+	}
+	return w.recovered(ctx)
+}
+
+// endPeriods lets the hours after the acts pass, and then the second period, until its invoices are final.
+func (w *world) endPeriods(ctx context.Context) error {
+	pass := func(to time.Time, what string) error {
+		if err := w.jump(ctx, to); err != nil {
+			return err
+		}
+		return w.rest(ctx, acts, time.Now(), what)
+	}
+	if err := pass(w.renewal.Add(4*time.Hour), "the last act"); err != nil {
+		return err
+	}
+	if w.failover.loses == sentWindows { // weir corrects them as it compares their hours, and the first invoice is still a draft
+		if err := w.confirmed(ctx, w.renewal.Add(draftFor-time.Hour)); err != nil {
+			return err
+		}
+	}
+	end := w.renewal.Add(period)
+	if err := pass(end.Add(-90*time.Second), "the period's last two minutes began"); err != nil {
+		return err
+	}
+	return w.jump(ctx, end.Add(draftFor+time.Hour))
+}
+
+// confirmed waits until relays have confirmed all items. Meanwhile the clock runs fast, up to a limit: relays pause before they
+// compare an hour again.
+func (w *world) confirmed(ctx context.Context, limit time.Time) error {
+	return w.everywhere(ctx, time.Now(), "all was sent", func(i int) error {
+		err := w.lacks(ctx, i, unconfirmedSQL)
+		if next := w.arena.clock.Now().Add(2 * time.Second); err != nil && next.Before(limit) {
+			return errors.Join(err, w.arena.clock.Jump(next))
+		}
+		return err
+	})
+}

@@ -1,0 +1,59 @@
+package shards
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+)
+
+// draftFor is how long an invoice takes more usage. The acts after the renewal lie within it.
+const draftFor = 8 * time.Hour
+
+// cents is the price of a unit of each meter.
+const cents = 100
+
+// startStripe starts the sandbox, and subscribes each tenant one period before its renewal.
+func (w *world) startStripe() error {
+	config := sandbox.Config{Clock: w.arena.clock.Now, Invoicing: sandbox.Invoicing{Grace: draftFor}}
+	for _, meter := range meters {
+		formula := sum
+		if meter == last {
+			formula = last
+		}
+		config.Meters = append(config.Meters, sandbox.Meter{EventName: meter, Formula: formula})
+	}
+	w.arena.clock.Stop(w.renewal.Add(-period))
+	w.stripe, w.prices = stage.Stripe{Sandbox: sandbox.New(config)}, map[string]string{}
+	w.api = httptest.NewServer(http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
+		response.Header().Set("Date", w.stripe.Now().UTC().Format(http.TimeFormat))
+		w.stripe.Handler().ServeHTTP(response, r)
+	}))
+	w.undo = append(w.undo, w.api.Close)
+	var made struct{ ID string }
+	subscription := url.Values{}
+	for i, meter := range meters {
+		err := w.stripe.Call(http.MethodPost, "/v1/prices", url.Values{
+			"currency": {"usd"}, "unit_amount": {fmt.Sprint(cents)}, "product_data[name]": {meter},
+			"recurring[usage_type]": {"metered"}, "recurring[meter]": {"mtr_" + meter}, "recurring[interval]": {"day"},
+		}, &made)
+		if err != nil {
+			return err
+		}
+		w.prices[made.ID] = meter
+		subscription.Set(fmt.Sprintf("items[%d][price]", i), made.ID)
+	}
+	for _, t := range slices.SortedStableFunc(slices.Values(w.tenants), func(a, b *tenant) int { return a.renews.Compare(b.renews) }) {
+		w.arena.clock.Stop(t.renews.Add(-period))
+		subscription.Set("customer", t.customer)
+		if err := w.stripe.Call(http.MethodPost, "/v1/subscriptions", subscription, &made); err != nil {
+			return err
+		}
+	}
+	return nil
+}
