@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -84,6 +85,8 @@ type LaneConfig struct {
 	Horizon time.Duration
 	// History says which attempts the lane records. Defaults to machine.Setbacks.
 	History machine.History
+	// Rate, if set, limits the calls instead of the exporter's own rate. The lanes of several relays in a process may share it.
+	Rate *schedule.Rate
 	// Reconcile says how the provider's sums are read for old items, if Exporter is an exporter.Billing and a
 	// reconcile.Source. The relay sets DB, Exporter, Records, Owner and Logger. Defaults to reconcile.Defaults.
 	Reconcile *reconcile.Config

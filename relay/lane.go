@@ -106,7 +106,7 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 		l.depth = l.limits.Batch
 	}
 	l.queue = schedule.NewQueue(schedule.QueueBound)
-	l.flow = schedule.NewFlow(l.limits)
+	l.flow = schedule.NewSharedFlow(l.limits, cmp.Or(c.Rate, schedule.NewRate(l.limits.Rate)))
 	l.unclaimed.id = func(w schedule.Wake) int64 { return w.ID }
 	l.unwritten.id = func(s settlement) int64 { return s.item.ID }
 	l.history.keeps = c.History

@@ -68,6 +68,8 @@ type Config struct {
 	Windows Windows
 	// Combinations counts the combinations of dimensions. If it is nil, MaxCombinations has no effect.
 	Combinations Combinations
+	// Sparing makes the routine checks of the account so many times rarer, if many relays share its allowance of reads.
+	Sparing int
 	// Transport makes the calls. It must send each request only once, since a refusal counts as the response to
 	// everything that was sent. If it isn't an *http.Transport, it can't prove that a request was never sent, so its
 	// failures are ambiguous. Defaults to a clone of http.DefaultTransport that keeps up to Concurrency idle

@@ -30,7 +30,7 @@ type Exporter struct {
 	cancels     *rate.Limiter
 	reading     chan struct{}    // holds a token while an original is read
 	now         func() time.Time // only for durations: decisions about an item use its ClaimedAt
-	wrongMode   atomic.Bool      // set by the first response from the other mode, and never cleared
+	wrongMode   *atomic.Bool     // set by the first response from the other mode, and never cleared
 }
 
 var (
@@ -65,15 +65,24 @@ func New(cfg Config) (*Exporter, error) {
 		api:    api.New(calls),
 		cfg:    cfg, mode: mode,
 		generations: newGenerations(), cancels: rate.NewLimiter(cancelRate, cancelRate),
-		reading: make(chan struct{}, 1), now: time.Now,
+		reading: make(chan struct{}, 1), now: time.Now, wrongMode: new(atomic.Bool),
 	}
 	e.account = account.New(e.api, account.Config{
 		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(), Usage: cfg.Usage,
-		Stream: e.checkStream, Now: func() time.Time { return e.now() },
+		Sparing: cfg.Sparing, Stream: e.checkStream, Now: func() time.Time { return e.now() },
 	})
 	e.rotation = &rotation{exporter: e, client: calls}
 	e.records = evidence.New(e.api, e.account, e.read)
 	return e, nil
+}
+
+// On returns an Exporter for the items of one database, in which it looks up what Config's fields of these names would. It
+// shares e's connections, key and knowledge of the account.
+func (e *Exporter) On(originals Originals, windows Windows, combinations Combinations) *Exporter {
+	on := *e
+	on.cfg.Originals, on.cfg.Windows, on.cfg.Combinations = originals, windows, combinations
+	on.generations, on.reading = newGenerations(), make(chan struct{}, 1)
+	return &on
 }
 
 // Ahead implements exporter.Clocked.

@@ -42,12 +42,13 @@ type Flow struct {
 }
 
 // NewFlow returns the flow of a lane whose exporter has these limits.
-func NewFlow(limits exporter.Limits) *Flow {
+func NewFlow(limits exporter.Limits) *Flow { return NewSharedFlow(limits, NewRate(limits.Rate)) }
+
+// NewSharedFlow is NewFlow with a rate that other flows use too. It takes the place of limits.Rate.
+func NewSharedFlow(limits exporter.Limits, shared *Rate) *Flow {
 	f := &Flow{limits: limits, limiter: newLimiter(limits.Concurrency), Freed: make(chan struct{}, 1)}
-	if limits.Rate > 0 {
-		// The calls of a twentieth of a second may begin at once: enough for a batch, and too few for the provider to
-		// mind.
-		f.rate = rate.NewLimiter(rate.Limit(limits.Rate), max(1, int(limits.Rate/20)))
+	if shared != nil {
+		f.rate = shared.tokens
 	}
 	return f
 }
@@ -64,7 +65,7 @@ func (f *Flow) Room(now time.Time) Permit {
 	if f.rate != nil {
 		tokens := f.rate.TokensAt(now)
 		if tokens < 1 {
-			wait := time.Duration((1 - tokens) / f.limits.Rate * float64(time.Second))
+			wait := time.Duration((1 - tokens) / float64(f.rate.Limit()) * float64(time.Second))
 			return Permit{Again: now.Add(wait), Rated: true}
 		}
 		calls = min(calls, int(tokens))
@@ -100,7 +101,7 @@ func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
 		r.Length = min(r.Length, runTroubled)
 	}
 	if f.rate != nil {
-		r.Items = int(min(float64(r.Items), max(1, f.limits.Rate*runSpan.Seconds())*float64(depth)))
+		r.Items = int(min(float64(r.Items), max(1, float64(f.rate.Limit())*runSpan.Seconds())*float64(depth)))
 	}
 	return r
 }

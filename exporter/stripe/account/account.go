@@ -40,6 +40,7 @@ type Config struct {
 	Used    map[string]payload.MeterConfig // the configured meters, and the payload keys that they get
 	Usage   []Use                          // the meters of raw usage; Used has their events too
 	Stream  func(context.Context) string   // returns why Stripe refuses the meter event stream, or ""
+	Sparing int                            // routine inspections are so many times rarer; 0 is 1
 	Now     func() time.Time
 }
 
@@ -48,9 +49,10 @@ func New(client *api.Client, config Config) *Account {
 	if config.Now == nil {
 		config.Now = time.Now
 	}
+	config.Sparing = max(config.Sparing, 1)
 	return &Account{
 		api: client, config: config, refreshing: make(chan struct{}, 1), refreshed: make(chan []Issue, 1),
-		spare: rate.NewLimiter(rate.Every(spareEvery), spareReads),
+		spare: rate.NewLimiter(rate.Every(spareEvery*time.Duration(config.Sparing)), spareReads),
 	}
 }
 

@@ -72,7 +72,8 @@ const (
 // A lane with a new key sends nothing until it knows the key's account. So if a failure has left that unknown, Watch
 // asks for it alone: after a second, and then at growing intervals.
 func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
-	pause, ownerPause := inspectEvery, time.Second
+	every := inspectEvery * time.Duration(a.config.Sparing)
+	pause, ownerPause := every, time.Second
 	if a.lastRead().IsZero() {
 		pause = inspectAgain
 	}
@@ -99,7 +100,7 @@ func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
 			return
 		}
 		report(issues, err)
-		pause = inspectEvery
+		pause = every
 		if err != nil {
 			pause = inspectAgain
 		}

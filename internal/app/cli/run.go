@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,8 @@ func (a *app) runCommand() *cobra.Command {
 		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
 
 Several relays may run on one database. They share the work; one of them reads the write-ahead
-log, and another takes over when that relay stops.
+log, and another takes over when that relay stops. If the configuration lists databases, the
+relay serves all of them, or those of relay.group, or the one of --database.
 
 On a signal, the relay finishes the calls in flight, saves their outcomes, and hands back
 unsent items. A second signal stops it at once; no item is lost either way.
@@ -48,7 +50,13 @@ func (a *app) deliver(ctx context.Context, once bool) error {
 			slog.Warn("lines of the log dropped", "lines", lost, "hint", "nobody read the relay's standard error: check its log collector")
 		})
 	})
-	all, err := a.openAll(func(c *config.Config) (*connect.Pool, error) { return newRelayPool(ctx, c) })
+	all, err := a.openAll(func(c *config.Config) (*connect.Pool, error) {
+		pool, err := newRelayPool(ctx, c)
+		if err != nil || !c.Several() {
+			return pool, err
+		}
+		return pool.Thrifty(ctx, slices.Contains(a.loaded.Served(), c.Label()))
+	})
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -26,11 +27,10 @@ import (
 )
 
 // stripeLanes are the Stripe lanes of a running relay. They check their accounts at the start, every hour, and when an
-// item needs it.
+// item needs it. All databases of a process share them: see on.
 type stripeLanes struct {
-	config *config.Config // for the database of these lanes
-	db     machine.DB
-	all    shards.Set // that database, and the others that bill to the same accounts
+	config *config.Config // after on, for that database
+	all    shards.Set     // all databases that bill to the accounts
 	log    *slog.Logger
 
 	lanes      []*stripeLane
@@ -51,7 +51,6 @@ type stripeLane struct {
 func newStripeLanes(c *config.Config, all shards.Set, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
 	s := &stripeLanes{
 		config: c,
-		db:     all.Get(c.Label()).Pool,
 		all:    all,
 		log:    log,
 		mismatches: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -67,21 +66,44 @@ func newStripeLanes(c *config.Config, all shards.Set, log *slog.Logger, registry
 	return s
 }
 
-// add returns the exporter of a lane.
-func (s *stripeLanes) add(name string, settings *stripe.Settings) (exporter.Exporter, error) {
-	made, err := lanes.Stripe(s.config, name, s.log, func(c *stripe.Config) {
-		mismatches := s.mismatches.WithLabelValues(name)
-		c.OnModeMismatch = func(string) { mismatches.Inc() }
-		c.Originals = machine.NewStore(s.db, s.config.Policy)
-		c.Windows, c.Combinations = &count.Aggregates{DB: s.db}, &combinations.Table{DB: s.db}
-	})
-	if err != nil {
-		return nil, err
+// on returns the lanes for the work in one database.
+func (s *stripeLanes) on(d *shards.Database) *stripeLanes {
+	one := *s
+	if one.config = d.Settings; d.Label != "" {
+		one.log = s.log.With("database", d.Label)
 	}
-	s.lanes = append(s.lanes, &stripeLane{
-		name: name, settings: settings, exporter: made, log: s.log.With("lane", name), findings: s.findings,
-	})
-	return made.Sender(), nil
+	return &one
+}
+
+// open makes the exporters of the Stripe lanes.
+func (s *stripeLanes) open() error {
+	for _, name := range slices.Sorted(maps.Keys(s.config.Lanes)) {
+		settings, ok := s.config.Lanes[name].Settings.(*stripe.Settings)
+		if !ok {
+			continue
+		}
+		made, err := lanes.Stripe(s.config, name, s.log, func(c *stripe.Config) {
+			mismatches := s.mismatches.WithLabelValues(name)
+			c.OnModeMismatch, c.Sparing = func(string) { mismatches.Inc() }, sparing(s.config)
+		})
+		if err != nil {
+			return err
+		}
+		s.lanes = append(s.lanes, &stripeLane{
+			name: name, settings: settings, exporter: made, log: s.log.With("lane", name), findings: s.findings,
+		})
+	}
+	return nil
+}
+
+// sender returns a lane's exporter for the items of a database.
+func (s *stripeLanes) sender(name string, db machine.DB) (exporter.Exporter, error) {
+	for _, l := range s.lanes {
+		if l.name == name {
+			return l.exporter.On(machine.NewStore(db, s.config.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db}).Sender(), nil
+		}
+	}
+	return lanes.New(s.config, name, s.log)
 }
 
 // firstLook limits the check of one account before the start: the relay has to start even if Stripe is unreachable.

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -37,7 +36,7 @@ func TestStripeLaneReports(t *testing.T) {
 	var said strings.Builder
 	registry := prometheus.NewRegistry()
 	accounts := newStripeLanes(loaded, shards.Set{{Settings: loaded}}, slog.New(slog.NewTextHandler(&said, nil)), registry)
-	if _, err := accounts.add("stripe", loaded.Lanes["stripe"].Settings.(*stripe.Settings)); err != nil {
+	if err := accounts.open(); err != nil {
 		t.Fatal(err)
 	}
 	found := []account.Issue{{Severity: account.Error, Code: "no_meters", Detail: "there are none", Hint: "create one"}}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -26,7 +25,7 @@ type intake struct {
 // maxProducers limits the connections of an intake: each client keeps some.
 const maxProducers = 1000
 
-func listenForEvents(c *config.Config, pool *connect.Pool, registry prometheus.Registerer, log *slog.Logger, guard func(http.Handler) http.Handler) (*intake, error) {
+func listenForEvents(c *config.Config, served sites, registry prometheus.Registerer, log *slog.Logger, guard func(http.Handler) http.Handler) (*intake, error) {
 	settings := c.Usage.Ingest
 	if settings.Listen == "" {
 		return &intake{end: func() {}}, nil
@@ -40,17 +39,38 @@ func listenForEvents(c *config.Config, pool *connect.Pool, registry prometheus.R
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with usage.ingest.listen, or off", settings.Listen, err)
 	}
-	server := ingest.New(settings.Config, pool, func() []string { return tokens.Current().Lines() }, log)
-	server.Meters = map[string]*ingest.Meter{}
+	meters := map[string]*ingest.Meter{}
 	for name, rules := range lanes.Rules(c) {
-		server.Meters[name] = &ingest.Meter{Rules: *rules, ValueField: c.Usage.Meters[name].ValueField}
+		meters[name] = &ingest.Meter{Rules: *rules, ValueField: c.Usage.Meters[name].ValueField}
 	}
-	registry.MustRegister(intakeMetrics(server.Status)...)
-	log.Info("taking usage", "address", socket.Addr().String(), "path", "/v1/events")
 	ctx, end := context.WithCancel(context.Background())
-	in := &intake{listener: listener{socket: socket, server: harden(guard(server), log), most: maxProducers}, end: end}
-	in.recording.Go(func() { server.Run(ctx) })
+	in := &intake{end: end}
+	mux, path := http.NewServeMux(), "/databases/LABEL/v1/events"
+	mux.Handle("/", served.unrouted(path))
+	var handler http.Handler = mux
+	for _, s := range served {
+		server := ingest.New(settings.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.accounts.log)
+		server.Meters = meters
+		s.labelled(registry).MustRegister(intakeMetrics(server.Status)...)
+		in.recording.Go(func() { server.Run(ctx) })
+		if !c.Several() {
+			handler, path = server, "/v1/events"
+		} else {
+			mux.Handle("/databases/"+s.Label+"/", http.StripPrefix("/databases/"+s.Label, server))
+		}
+	}
+	log.Info("taking usage", "address", socket.Addr().String(), "path", path)
+	in.listener = listener{socket: socket, server: harden(guard(handler), log), most: maxProducers}
 	return in, nil
+}
+
+// unrouted answers a request that names no database of this relay. weir can't know where a tenant lives.
+func (served sites) unrouted(path string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusNotFound)
+		writeJSON(w, map[string]string{"error": "name the tenant's database in the path, as in " + path + ", and ask a relay that serves it"})
+	}
 }
 
 // close lets open requests finish first.

@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/relay"
 )
 
 // listener serves a running relay's /metrics, /healthz, /readyz, /status, and POST /audit.
@@ -25,7 +24,7 @@ type listener struct {
 	most   int // connections; 0: maxConnections
 }
 
-func listen(address string, r *relay.Relay, registry *prometheus.Registry, log *slog.Logger) (*listener, error) {
+func listen(address string, served sites, registry prometheus.Gatherer, log *slog.Logger) (*listener, error) {
 	if address == "off" || address == "" {
 		return &listener{}, nil
 	}
@@ -34,11 +33,11 @@ func listen(address string, r *relay.Relay, registry *prometheus.Registry, log *
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.listen, or off", address, err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(withDeprecatedMetrics(registry), promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
-	mux.HandleFunc("GET /healthz", answer(r.Health))
-	mux.HandleFunc("GET /readyz", answer(r.Ready))
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, servedStatus(r.Status())) })
-	mux.Handle("POST /audit", audit(r.Audit))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(withDeprecatedMetrics(served.gatherer(registry)), promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
+	mux.Handle("GET /healthz", served.route(anyOf(served, (*site).health), func(s *site) http.Handler { return answer(s.health) }))
+	mux.Handle("GET /readyz", served.route(anyOf(served, (*site).ready), func(s *site) http.Handler { return answer(s.ready) }))
+	mux.Handle("GET /status", served.route(served.serveStatus, func(s *site) http.Handler { return http.HandlerFunc(s.serveStatus) }))
+	mux.Handle("POST /audit", served.route(served.askWhich, func(s *site) http.Handler { return audit(s.audit) }))
 	log.Info("listening", "address", socket.Addr().String(), "paths", "/metrics /healthz /readyz /status")
 	return &listener{socket: socket, server: harden(guard(mux, names(address)...), log)}, nil
 }

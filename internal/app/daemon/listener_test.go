@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter/null"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -32,7 +33,9 @@ func listening(t *testing.T) *listener {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := listen("127.0.0.1:0", r, registry, slog.New(slog.DiscardHandler))
+	only := &site{Database: &shards.Database{}, alone: true}
+	only.now.Store(&state{relay: r})
+	l, err := listen("127.0.0.1:0", sites{only}, registry, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

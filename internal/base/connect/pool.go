@@ -47,6 +47,23 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 	return &Pool{pool, s}, nil
 }
 
+// Thrifty replaces a pool that wasn't used yet by one that closes connections after a few idle seconds, for a process
+// with many pools. With keepOne, the last one stays open.
+func (p *Pool) Thrifty(ctx context.Context, keepOne bool) (*Pool, error) {
+	config := p.pool.Config()
+	p.Close()
+	config.MaxConnIdleTime, config.HealthCheckPeriod = 3*time.Second, 2*time.Second
+	if keepOne {
+		config.MinConns = 1
+	}
+	pool, err := pgxpool.NewWithConfig(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	p.server.stale = pool.Reset
+	return &Pool{pool, p.server}, nil
+}
+
 // Close closes all connections, and waits for those in use.
 func (p *Pool) Close() { p.pool.Close() }
 

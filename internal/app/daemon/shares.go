@@ -1,0 +1,84 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// shares divides each lane's rate among the processes of several databases, which have no database in common to agree in.
+// Each database brings an equal part, and the relays on it divide that. Within a process, any database may use the whole share.
+type shares struct {
+	served sites
+	part   float64 // of all databases, those that this process serves
+	lanes  []share
+}
+
+type share struct {
+	*schedule.Rate
+	whole float64
+}
+
+// shareRates gives the lanes of all sites one rate for each name. It leaves those of a single database as they are.
+func shareRates(served sites, databases int) *shares {
+	s := &shares{served: served, part: float64(len(served)) / float64(databases)}
+	for i, lane := range served[0].sending {
+		whole := lane.Exporter.Limits().Rate
+		if databases == 1 || whole <= 0 {
+			continue
+		}
+		shared := schedule.NewRate(whole * s.part / 2) // until the others are counted, a standby is assumed
+		s.lanes = append(s.lanes, share{shared, whole})
+		for _, one := range served {
+			one.sending[i].Rate = shared
+		}
+	}
+	return s
+}
+
+// keep adjusts the rates to the number of relays, until ctx ends. A relay reads the list of relays only twice a minute. So
+// while a rate is used up, keep reads it too, in one database after the other.
+func (s *shares) keep(ctx context.Context) {
+	read := 0 // how many relays that showed
+	for turn := 0; len(s.lanes) > 0 && wait.For(ctx, 500*time.Millisecond) == nil; turn++ {
+		if slices.ContainsFunc(s.lanes, share.Spent) {
+			reading, cancel := context.WithTimeout(ctx, time.Second)
+			if relays, err := home.Relays(reading, s.served[turn%len(s.served)].Pool); err == nil {
+				read = max(read, len(relays))
+			}
+			cancel()
+		}
+		relays := read
+		for _, one := range s.served {
+			if r := one.now.Load().relay; r != nil {
+				relays = max(relays, len(r.Relays()))
+			}
+		}
+		if turn%readLasts == readLasts-1 {
+			read = 0
+		}
+		for _, l := range s.lanes {
+			if relays > 0 {
+				l.Set(l.whole * s.part / float64(relays))
+			}
+		}
+	}
+}
+
+// readLasts is for how many turns a number of relays counts that keep has read itself.
+const readLasts = 60
+
+// sparing returns how many times rarer a process checks a provider's account. The relays of the first database do it at the
+// usual pace, and all other groups together as often as one would.
+func sparing(c *config.Config) int {
+	served := c.Served()
+	if len(served) == 0 || served[0] == c.Labels()[0] {
+		return 1
+	}
+	return len(c.Labels()) / len(served)
+}

@@ -1,0 +1,26 @@
+package schedule
+
+import "golang.org/x/time/rate"
+
+// Rate limits how many calls begin in a second. It is safe for concurrent use.
+type Rate struct{ tokens *rate.Limiter }
+
+// NewRate returns a limit of so many calls a second, or nil for 0, which is no limit.
+func NewRate(calls float64) *Rate {
+	if calls <= 0 {
+		return nil
+	}
+	return &Rate{rate.NewLimiter(rate.Limit(calls), burst(calls))}
+}
+
+// burst lets the calls of a twentieth of a second begin at once: enough for a batch, and too few for the provider to mind.
+func burst(calls float64) int { return max(1, int(calls/20)) }
+
+// Set changes the limit to so many calls a second, which must be above 0.
+func (r *Rate) Set(calls float64) {
+	r.tokens.SetLimit(rate.Limit(calls))
+	r.tokens.SetBurst(burst(calls))
+}
+
+// Spent reports whether a call would have to wait now.
+func (r *Rate) Spent() bool { return r.tokens.Tokens() < 1 }
