@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -19,6 +20,14 @@ type Database struct {
 	*connect.Pool
 	Settings *config.Config
 	Logger   *slog.Logger
+	// All holds every database that bills to the same accounts, in the order of the settings. This one is among them, with the
+	// same pool; without a list, it is the only one. The others connect when they are first used.
+	All shards.Set
+}
+
+// Of returns one of all databases.
+func Of(all shards.Set, d *shards.Database, log *slog.Logger) *Database {
+	return &Database{Pool: d.Pool, Settings: d.Settings, Logger: log, All: all}
 }
 
 // InputError is returned if the operator's input is invalid. Nothing was done.

@@ -194,10 +194,18 @@ func reach(ctx context.Context, url config.DSN, pool *connect.Pool) error {
 
 // on calls do with a connection to the database.
 func (a *app) on(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
-	pool, err := a.pool(c.Context())
+	url, err := a.url()
 	if err != nil {
 		return err
 	}
-	defer pool.Close()
-	return do(c.Context(), &admin.Database{Pool: pool, Settings: a.loaded, Logger: a.logger(a.loaded)})
+	all, err := a.databases(c.Context())
+	if err != nil {
+		return fmt.Errorf("connect to %v: %w", url, err)
+	}
+	defer all.Close()
+	db := admin.Of(all, all.Get(a.loaded.Label()), a.logger(a.loaded))
+	if err := reach(c.Context(), url, db.Pool); err != nil {
+		return err
+	}
+	return do(c.Context(), db)
 }

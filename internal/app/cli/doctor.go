@@ -38,12 +38,17 @@ tests whether commits complete. The exit code is 3 if a check fails.`,
 			if _, err := a.url(); err != nil {
 				return err
 			}
+			all, err := a.databases(c.Context())
+			if err != nil {
+				return err
+			}
+			defer all.Close()
 			d := &doctor.Doctor{
 				Config:  settings,
 				Connect: a.relayReached,
 				Look:    func(db machine.DB) home.Looker { return admin.Looker(settings, a.logger(settings), db) },
 				Health: func(ctx context.Context, pool *connect.Pool) []doctor.Finding {
-					return (&admin.Database{Pool: pool, Settings: settings, Logger: a.logger(settings)}).Findings(ctx)
+					return admin.Of(all, all.Get(settings.Label()), a.logger(settings)).Findings(ctx)
 				},
 				Stream:     lanes.Replication(settings, a.logger(settings)),
 				Afterwards: lanes.Afterwards(settings),

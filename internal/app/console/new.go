@@ -7,8 +7,11 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
@@ -31,21 +34,30 @@ func New(ctx context.Context, with Config) (*Console, error) {
 	if c.templates, err = c.parse(); err != nil {
 		return nil, err
 	}
-	url := cmp.Or(c.settings.DatabaseURL, with.Settings.Database.URL)
-	read, err := connect.OpenTraced(ctx, url.Reveal(), readConnections, map[string]string{
+	open := func(size int, more map[string]string, tracer pgx.QueryTracer) (shards.Set, error) {
+		return shards.Open(with.Settings, func(one *config.Config) (*connect.Pool, error) {
+			url := cmp.Or(one.HTTP.Console.DatabaseURL, one.Database.URL)
+			pool, err := connect.OpenTraced(ctx, url.Reveal(), size, more, tracer)
+			if err != nil {
+				return nil, fmt.Errorf("connect to %v: %w", url, err)
+			}
+			return pool, nil
+		})
+	}
+	read, err := open(readConnections, map[string]string{
 		"statement_timeout":             fmt.Sprint(max(1, c.settings.QueryTimeout.Milliseconds())),
 		"default_transaction_read_only": "on",
 	}, costTracer{})
 	if err != nil {
-		return nil, fmt.Errorf("connect to %v: %w", url, err)
+		return nil, err
 	}
-	act, err := connect.Open(ctx, url.Reveal(), maxJobs+1, map[string]string{"lock_timeout": fmt.Sprint(c.patience().Milliseconds())})
+	act, err := open(maxJobs+1, map[string]string{"lock_timeout": fmt.Sprint(c.patience().Milliseconds())}, nil)
 	if err != nil {
 		read.Close()
-		return nil, fmt.Errorf("connect to %v: %w", url, err)
+		return nil, err
 	}
-	c.read = &admin.Database{Pool: read, Settings: with.Settings, Logger: c.log}
-	c.act = &admin.Database{Pool: act, Settings: with.Settings, Logger: c.log}
+	label := cmp.Or(with.Settings.Label(), read[0].Label)
+	c.read, c.act = admin.Of(read, read.Get(label), c.log), admin.Of(act, act.Get(label), c.log)
 	c.life, c.end = context.WithCancel(ctx)
 	c.handler = c.router()
 	return c, nil
@@ -55,6 +67,6 @@ func New(ctx context.Context, with Config) (*Console, error) {
 func (c *Console) Close() {
 	c.end()
 	c.jobs.wait()
-	c.read.Close()
-	c.act.Close()
+	c.read.All.Close()
+	c.act.All.Close()
 }
