@@ -59,7 +59,7 @@ func text(t *testing.T, db *pgtest.DB, sql string) (found string) {
 	return found
 }
 
-const itemsSQL = `SELECT coalesce(string_agg(concat_ws(' ', tenant_key, subject_ref, payload ->> 'value', payload ->> 'dimensions'), E'\n' ORDER BY id), '') FROM weir.outbox`
+const itemsSQL = `SELECT coalesce(string_agg(concat_ws(' ', tenant_key, regexp_replace(subject_ref, '/@[0-9a-f]{16}', ''), payload ->> 'value', payload ->> 'dimensions'), E'\n' ORDER BY id), '') FROM weir.outbox`
 
 // Rows count from the moment on in which their table is attached, whenever their transaction began, and each of them
 // once. They are billed as those of weir.usage are, and go on to be after the table is detached.

@@ -73,7 +73,7 @@ func TestHeld(t *testing.T) {
 			`DELETE FROM weir.edges`, "api/2026-03-10T12:00:00Z/2026-03-10T13:00:00Z/1 2 2026-03-10T12:20:00Z",
 		},
 		{
-			"item_exists", `INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+			"item_exists", `UPDATE weir.cursors SET database_name = ''; INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
 				VALUES ('t', 'window', 'usage/api/2026-03-10T12:00:00Z/2026-03-10T13:00:00Z/1', 'test', '1', '{}')`, "t api 1 2026-03-10T12:10:00Z", ``, "",
 		},
 		{

@@ -18,7 +18,7 @@ import (
 // Somebody has written a window's item and left the transaction open: that window waits, and all others are billed.
 func TestLockedItemHoldsOneWindow(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Exec(t, api)
+	db.Exec(t, api+`; UPDATE weir.cursors SET database_name = ''`)
 	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 )
 
 const itemListSQL = `
-SELECT coalesce(string_agg(concat_ws(' ', regexp_replace(subject_ref, '^usage/|/[0-9a-f]{64}', '', 'g'), payload ->> 'value', payload ->> 'dimensions', payload ->> 'timestamp'), E'\n' ORDER BY id), '')
+SELECT coalesce(string_agg(concat_ws(' ', regexp_replace(subject_ref, '^usage/|/[0-9a-f]{64}|/@[0-9a-f]{16}', '', 'g'), payload ->> 'value', payload ->> 'dimensions', payload ->> 'timestamp'), E'\n' ORDER BY id), '')
   FROM weir.outbox
  WHERE id > $1`
 

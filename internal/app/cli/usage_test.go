@@ -44,8 +44,9 @@ usage:
 	happens(t, db, hour, "api", "1.25", "2", "-0.25")
 	happens(t, db, hour, "level", "7", "7")
 	happens(t, db, hour, "unknown", "1")
+	db.Exec(t, `UPDATE weir.cursors SET database_name = 'a'`)
 	window := hour.Format(time.RFC3339) + "/" + hour.Add(time.Hour).Format(time.RFC3339)
-	runUntil(t, c, db, fmt.Sprintf("usage/api/%[1]s/1 accepted, usage/level/%[1]s/1 accepted", window)).wants(exitOK, "counting usage")
+	runUntil(t, c, db, fmt.Sprintf("usage/api/%[1]s/@a/1 accepted, usage/level/%[1]s/@a/1 accepted", window)).wants(exitOK, "counting usage")
 	var billed []string
 	for _, u := range s.Usage() {
 		billed = append(billed, fmt.Sprintf("%s %v in %d", u.Meter, u.Value, u.Events))

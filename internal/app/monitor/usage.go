@@ -129,7 +129,7 @@ WITH meters AS MATERIALIZED (
     SELECT DISTINCT sha256(convert_to(concat_ws(E'\x1f', w.tenant_key, 'window',
            concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),
                      CASE WHEN isfinite(w.to_at) THEN to_char(w.to_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') END,
-                     CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END, leap + n),
+                     CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END, '@' || nullif(w.origin, ''), leap + n),
            m.exporter, m.account, m.mode, m.mapping_version), 'UTF8')) AS identity
       FROM windows w
       JOIN meters m USING (meter), generate_series(0, w.revision, 1000000) leap, generate_series(1, w.revision % 1000000) n

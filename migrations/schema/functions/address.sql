@@ -22,7 +22,8 @@ SELECT ref, mapping_version, configured, coalesce(
        w.destination, configured)
   FROM (SELECT concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),
                          CASE WHEN isfinite(w.to_at) THEN to_char(w.to_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') END,
-                         CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END) AS ref,
+                         CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END,
+                         '@' || nullif(w.origin, '')) AS ref,
                s.exporter, s.account, s.mapping_version,
                CASE WHEN NOT s.needs_customer OR s.customer IS NOT NULL THEN
                jsonb_build_object('lane', s.exporter, 'account', s.account, 'mode', s.mode, 'customer', coalesce(s.customer, w.tenant_key))

@@ -14,6 +14,11 @@ CREATE TABLE weir.cursors (
     -- Why the cursor lists committed transactions as running: the view of an attached table fails for one of their rows.
     failure    text,
 
+    -- In the row of the source usage: the database's name, which is part of its windows' identities. NULL: it has no window yet.
+    name       text COLLATE "C",
+    label      text COLLATE "C",                                             -- the label under which no other listed database had that name
+    twin       text COLLATE "C",                                             -- the label of another database that has it
+
     CONSTRAINT cursors_pkey PRIMARY KEY (source),
     CONSTRAINT cursors_cut_check CHECK (cut >= 0),
     CONSTRAINT cursors_rows_check CHECK (rows >= 0),

@@ -30,6 +30,9 @@ CREATE TABLE weir.windows (
     moved_at    timestamptz,                                                 -- the tenant's usage of the meter has another destination from then on
     owed        numeric,                                                     -- what it would have sent when it was held
     written_off numeric,                                                     -- what a person has decided not to bill; NULL: no such decision
+    origin      text COLLATE "C",                                            -- the database's name in its identity; NULL: the empty one
+    carried     bigint,                                                      -- its rows when weir usage move last took it to another database
+    brought     jsonb,                                                       -- what other databases have billed for it, by their names; included in emitted
 
     CONSTRAINT windows_pkey PRIMARY KEY (source, tenant_key, meter, from_at, dimensions),
     CONSTRAINT windows_held_check CHECK (held IS NULL OR next_at IS NOT NULL),

@@ -148,7 +148,7 @@ WITH rows AS NOT MATERIALIZED (
         ON CONFLICT DO NOTHING
  RETURNING tenant_key, meter, from_at, dimensions
 ), windows AS (
-    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, destination, next_at)
+    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, destination, next_at, origin)
     SELECT :source, tenant_key, meter, from_at, dimensions, max(to_at), aggregate, sum(rows), sum(value),
            CASE aggregate
            WHEN 'sum' THEN sum(value)
@@ -163,7 +163,8 @@ WITH rows AS NOT MATERIALIZED (
              WHERE (o.source, o.tenant_key, o.meter, o.dimensions) = (:source, free.tenant_key, free.meter, free.dimensions)
                AND o.from_at > free.from_at - interval '1 hour' AND o.from_at < free.from_at AND o.last_at >= free.from_at
              LIMIT 1) END,
-           least(now() + every, greatest(max(to_at), now()) + grace, min(send_by))
+           least(now() + every, greatest(max(to_at), now()) + grace, min(send_by)),
+           (SELECT database_name FROM weir.cursors WHERE source = 'usage') -- saves the trigger's work
       FROM free
       LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k
      USING (tenant_key, meter, from_at, dimensions)
