@@ -13,7 +13,7 @@ DECLARE
     seed     text;
     its      record;
 BEGIN
-    NEW.origin := (SELECT name FROM weir.cursors WHERE source = 'usage');
+    NEW.origin := (SELECT database_name FROM weir.cursors WHERE source = 'usage');
     IF NEW.origin IS NOT NULL THEN
         RETURN NEW;
     END IF;
@@ -37,7 +37,7 @@ BEGIN
     END IF;
     IF seed IS NOT NULL THEN
         NEW.origin := left(encode(sha256(convert_to(seed, 'UTF8')), 'hex'), 16);
-        UPDATE weir.cursors SET name = NEW.origin, label = nullif(current_setting('weir.label', true), '') WHERE source = 'usage';
+        UPDATE weir.cursors SET database_name = NEW.origin, checked_as = nullif(current_setting('weir.label', true), '') WHERE source = 'usage';
     END IF;
     RETURN NEW;
 END
