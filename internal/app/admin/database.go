@@ -75,6 +75,14 @@ func (db *Database) Home(ctx context.Context, history string, by machine.Operato
 	return h, looker.Adopt(ctx, f, by)
 }
 
+// here returns an action's name for its token, which then confirms nothing in another database.
+func (db *Database) here(action string) string {
+	if label := db.Settings.Label(); label != "" {
+		return action + " in " + label
+	}
+	return action
+}
+
 func (db *Database) isStripe(lane string) bool {
 	l := db.Settings.Lanes[lane]
 	return l != nil && l.Type == "stripe"

@@ -43,7 +43,7 @@ func (db *Database) MoveLane(ctx context.Context, name, token string, by machine
 		m.From = append(m.From, l.Where())
 	}
 	if known.Forbids(name, here) != "" || len(known.Beyond(name, here)) > 0 {
-		m.Token = tokens.Of("move", name, m.From, m.To)
+		m.Token = tokens.Of(db.here("move"), name, m.From, m.To)
 	}
 	if yes, err := tokens.Confirms(token, m.Token); !yes {
 		return m, err

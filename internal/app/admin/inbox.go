@@ -57,7 +57,7 @@ func (db *Database) Prune(ctx context.Context, consumers []string, keep time.Dur
 		return nil, err
 	}
 	// The token leaves out the counts: a relay may have removed some of these records since.
-	p := &Pruning{Token: tokens.At(at, "inbox prune", keeps)}
+	p := &Pruning{Token: tokens.At(at, db.here("inbox prune"), keeps)}
 	if p.Performed, err = tokens.Confirms(token, p.Token); err != nil {
 		return nil, err
 	}

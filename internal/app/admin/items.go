@@ -85,7 +85,7 @@ func (db *Database) Mend(ctx context.Context, token string) (*Mending, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.Token = tokens.Of("mend", torn)
+	m.Token = tokens.Of(db.here("mend"), torn)
 	if yes, err := tokens.Confirms(token, m.Token); !yes {
 		return m, err
 	}

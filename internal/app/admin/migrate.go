@@ -91,7 +91,7 @@ func (db *Database) Downgrade(ctx context.Context, token string) (*Downgrade, er
 	if err != nil {
 		return nil, err
 	}
-	d := &Downgrade{Token: tokens.Of("migrate down", versions, url)}
+	d := &Downgrade{Token: tokens.Of(db.here("migrate down"), versions, url)}
 	for i := range versions {
 		if versions[i].Applied {
 			d.Migration = &versions[i]

@@ -76,7 +76,7 @@ func (db *Database) Undo(ctx context.Context, acknowledgement int64, token strin
 	if err != nil {
 		return nil, err
 	}
-	now := tokens.Of("undo", acknowledgement, k)
+	now := tokens.Of(db.here("undo"), acknowledgement, k)
 	if yes, err := tokens.Confirms(token, now); !yes {
 		return &Undone{Acknowledgement: acknowledgement, Hour: &k, Token: now}, err
 	}

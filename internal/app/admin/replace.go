@@ -47,7 +47,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	for _, id := range missing {
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
 	}
-	out.Ready, out.Token = len(ready), tokens.Of("replace", ready)
+	out.Ready, out.Token = len(ready), tokens.Of(db.here("replace"), ready)
 	if confirmed, err := tokens.Confirms(yes.Token, out.Token); !confirmed {
 		return out, err
 	}

@@ -34,7 +34,7 @@ func (db *Database) Remove(ctx context.Context, r machine.Retention, token strin
 	if out.Consumers, err = db.handled(ctx, before); err != nil {
 		return nil, err
 	}
-	out.Token = tokens.At(r.At, "gc", r.Keep, r.Accepted, out.Detail, out.Consumers)
+	out.Token = tokens.At(r.At, db.here("gc"), r.Keep, r.Accepted, out.Detail, out.Consumers)
 	if yes, err := tokens.Confirms(token, out.Token); err != nil {
 		return nil, err
 	} else if yes {

@@ -73,7 +73,7 @@ func (db *Database) DropSlot(ctx context.Context, token string) (*DroppedSlot, e
 	if err != nil {
 		return nil, err
 	}
-	d := &DroppedSlot{Slot: s, Token: tokens.Of("slot drop", s.Name, s.Exists, s.Confirmed)}
+	d := &DroppedSlot{Slot: s, Token: tokens.Of(db.here("slot drop"), s.Name, s.Exists, s.Confirmed)}
 	if yes, err := tokens.Confirms(token, d.Token); !yes || !s.Exists {
 		return d, err
 	}

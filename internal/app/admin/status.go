@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
@@ -50,7 +51,7 @@ func (db *Database) Status(ctx context.Context, recount bool) (*Status, error) {
 	if err != nil {
 		return nil, fmt.Errorf("status: %w", err)
 	}
-	s.Relay = AskRelay(ctx, db.Settings.HTTP.Listen)
+	s.Relay = AskRelay(ctx, db.Settings)
 	return s, nil
 }
 
@@ -143,14 +144,18 @@ type RelayReport struct {
 	Troubles []relay.Trouble    `json:"troubles"`
 }
 
-// AskRelay returns the status of the relay that listens on address, or nil if none responds.
-func AskRelay(ctx context.Context, address string) *RelayReport {
-	if address == "" {
+// AskRelay returns what the relay on http.listen says about the database of the settings, or nil if none responds that serves it.
+func AskRelay(ctx context.Context, c *config.Config) *RelayReport {
+	if c.HTTP.Listen == "" {
 		return nil
+	}
+	address := "http://" + c.HTTP.Listen + "/status"
+	if c.Label() != "" {
+		address += "?database=" + c.Label()
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/status", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil
 	}

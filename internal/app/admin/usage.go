@@ -39,7 +39,7 @@ func (db *Database) AdoptUsage(ctx context.Context, copiedAt time.Time, token st
 	a := &AdoptedUsage{}
 	var changed error
 	adoption, err := count.Adopt(ctx, db, copiedAt, func(now count.Adoption) bool {
-		a.Token = tokens.Of("usage adopt", copiedAt.UTC(), now.Counted, now.Uncounted)
+		a.Token = tokens.Of(db.here("usage adopt"), copiedAt.UTC(), now.Counted, now.Uncounted)
 		a.Done, changed = tokens.Confirms(token, a.Token)
 		return a.Done
 	})
@@ -53,7 +53,7 @@ func (db *Database) SetMeterMode(ctx context.Context, mode string, meters []stri
 	m := &MeterModes{}
 	var changed error
 	moved, err := count.SetMode(ctx, db, mode, meters, func(now []count.Moved) bool {
-		m.Token = tokens.Of("usage mode", mode, now)
+		m.Token = tokens.Of(db.here("usage mode"), mode, now)
 		m.Done, changed = tokens.Confirms(token, m.Token)
 		return m.Done
 	})

@@ -60,7 +60,7 @@ func fixUsage[T any](ctx context.Context, db *Database, action, selection string
 	fix := &UsageFix[T]{}
 	try := func(tx pgx.Tx) (err error) {
 		fix.Changes, err = change(tx)
-		fix.Token = tokens.Of(action, selection, fix.Changes)
+		fix.Token = tokens.Of(db.here(action), selection, fix.Changes)
 		return err
 	}
 	if yes.Token == "" {

@@ -120,6 +120,14 @@ func (a *app) config() (*config.Config, error) {
 	return c, nil
 }
 
+// labels returns those of all databases, if the settings are valid and have a list.
+func (a *app) labels() []string {
+	if c, err := a.config(); err == nil {
+		return c.Labels()
+	}
+	return nil
+}
+
 func (a *app) url() (config.DSN, error) {
 	c, err := a.config()
 	if err != nil {
@@ -172,14 +180,7 @@ func (a *app) openAll(pool func(*config.Config) (*connect.Pool, error)) (shards.
 	return shards.Open(c, pool)
 }
 
-// relayPool returns the pool of a relay, for doctor, which must connect as weir run does.
-func (a *app) relayPool(ctx context.Context) (*connect.Pool, error) {
-	if _, err := a.url(); err != nil {
-		return nil, err
-	}
-	return newRelayPool(ctx, a.loaded)
-}
-
+// newRelayPool returns the pool of a relay: for weir run, and for doctor, which must connect in the same way.
 func newRelayPool(ctx context.Context, c *config.Config) (*connect.Pool, error) {
 	return relay.NewPool(ctx, c.Database.URL.Reveal(), len(c.Lanes)+lanes.Connections(c), c.Database.PoolSize)
 }

@@ -28,7 +28,7 @@ func (a *app) configCheckCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err := a.url(); err != nil {
+			if _, err := a.url(); err != nil && !a.coversAll() {
 				return err
 			}
 			for name := range c.Lanes {
@@ -66,13 +66,15 @@ func (a *app) configShowCommand() *cobra.Command {
 				return err
 			}
 			settings := c.Settings()
-			return a.emit(settings, func(w io.Writer) {
-				var rows [][]string
-				for _, s := range settings {
-					rows = append(rows, []string{s.Path, s.Value, s.Origin})
-				}
-				table(w, []string{"KEY", "VALUE", "FROM"}, rows)
-			})
+			if a.json {
+				return a.emit(settings, nil)
+			}
+			var rows [][]string
+			for _, s := range settings {
+				rows = append(rows, []string{s.Path, s.Value, s.Origin})
+			}
+			table(a.stdout, []string{"KEY", "VALUE", "FROM"}, rows) // not by emit: these keys are no advice
+			return nil
 		},
 	}
 }

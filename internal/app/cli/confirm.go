@@ -87,6 +87,7 @@ func (a *app) kept(command, token, reason string) string {
 		}
 	}
 	add("--config", a.file)
+	add("--database", a.database)
 	add("--database-url", a.databaseURL)
 	for _, set := range a.sets {
 		add("--set", set)

@@ -76,10 +76,14 @@ func (a *app) logger(c *config.Config) *slog.Logger {
 		level = slog.LevelInfo // config has checked it
 	}
 	options := &slog.HandlerOptions{Level: level}
+	var h slog.Handler = slog.NewTextHandler(a.console.lines, options)
 	if c.Log.Format == "json" {
-		return slog.New(slog.NewJSONHandler(a.console.lines, options))
+		h = slog.NewJSONHandler(a.console.lines, options)
 	}
-	return slog.New(slog.NewTextHandler(a.console.lines, options))
+	if c.Labels() != nil {
+		h = adviser{h, c}
+	}
+	return slog.New(h)
 }
 
 // log returns the logger for the settings in effect. Before they are loaded, it returns one that writes text.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,8 +29,9 @@ func (a *app) complain(root *cobra.Command, args []string, err error) {
 	}
 	text, hint := err.Error(), cmp.Or(a.holders(err), doctor.Explain(err))
 	if !a.began || misused(err) {
-		text = withoutArguments(root, args, text)
+		text = withoutArguments(root, args, a.labels(), text)
 	}
+	text, hint = a.loaded.Advise(text), a.loaded.Advise(hint)
 	if !a.began {
 		hint = fmt.Sprintf("Run %s --help for usage.", a.called(root, args))
 	}
@@ -111,8 +113,8 @@ func (a *app) called(root *cobra.Command, args []string) string {
 
 // withoutArguments removes from an error about the command line the arguments that may be secrets: a misplaced argument
 // often is one.
-func withoutArguments(root *cobra.Command, args []string, text string) string {
-	known := append(words(root), stateNames()...)
+func withoutArguments(root *cobra.Command, args, labels []string, text string) string {
+	known := slices.Concat(words(root), stateNames(), labels)
 	for _, arg := range args {
 		whole := strings.TrimLeft(arg, "-")
 		name, value, _ := strings.Cut(whole, "=")

@@ -20,7 +20,8 @@ func (a *app) healthcheckCommand() *cobra.Command {
 		Use:   "healthcheck [URL]",
 		Short: "Check that the relay on this machine is ready and making progress",
 		Long: `Ask the relay on http.listen whether it is ready and making progress, or check URL instead.
-Use it in container images, which have neither a shell nor curl.`,
+Use it in container images, which have neither a shell nor curl. A relay with several
+databases passes as long as one of them works; --database asks about one.`,
 		Example: `  HEALTHCHECK CMD ["/weir", "healthcheck"]`,
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, urls []string) error {
@@ -33,7 +34,11 @@ Use it in container images, which have neither a shell nor curl.`,
 				if err != nil {
 					return err
 				}
-				urls = []string{"http://" + host + "/readyz", "http://" + host + "/healthz"}
+				query := ""
+				if a.database != "" {
+					query = "?database=" + a.database
+				}
+				urls = []string{"http://" + host + "/readyz" + query, "http://" + host + "/healthz" + query}
 			}
 			for _, url := range urls {
 				if err := ask(c.Context(), url); err != nil {

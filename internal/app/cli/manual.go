@@ -50,6 +50,10 @@ func (a *app) completeFlags(root *cobra.Command) {
 		"reason-code": fixed(admin.Codes()...),
 		"as":          fixed("accepted", "pending", "rejected"),
 		"format":      fixed("csv", "ndjson"),
+		"database": func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+			a.loaded, a.database = nil, "" // --config is known only now
+			return a.labels(), cobra.ShellCompDirectiveNoFileComp
+		},
 		"lane": func(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
 			a.loaded = nil // --config is known only now
 			if c, err := a.config(); err == nil {

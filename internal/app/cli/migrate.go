@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -20,18 +22,7 @@ func (a *app) migrateCommand() *cobra.Command {
 }
 
 func (a *app) migrateUpCommand() *cobra.Command {
-	told := ""
-	o := migrations.Options{
-		Waiting: func(holder string) {
-			fmt.Fprintf(a.stderr, "Waiting for another session that is migrating: %s\n", holder)
-		},
-		Blocked: func(holder string) {
-			if holder != told {
-				fmt.Fprintf(a.stderr, "A table is in use; letting others pass, and trying again. The oldest transaction: %s\n", sanitize.Line(holder))
-			}
-			told = holder
-		},
-	}
+	var lockTimeout time.Duration
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
@@ -39,23 +30,43 @@ func (a *app) migrateUpCommand() *cobra.Command {
 dropped it. Several processes may run this at once: one works, and the others wait.
 
 Producers and relays keep running. If a migration can't get a lock within --lock-timeout, it
-stops waiting so that it doesn't block them. It then retries for up to ten minutes.`,
+stops waiting so that it doesn't block them. It then retries for up to ten minutes.
+
+With several databases it migrates all, unless --database picks one. If it fails in some, the
+others are migrated all the same: run it again.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				u, err := db.Upgrade(ctx, o)
-				if err != nil {
-					return err
-				}
-				if err := a.emit(u, func(w io.Writer) { printUpgrade(w, u) }); err != nil {
-					return err
-				}
-				return findings(len(u.Lacks))
+			return onEach(a, c, job[*admin.Upgrade]{
+				do: func(ctx context.Context, db *admin.Database) (*admin.Upgrade, error) {
+					return db.Upgrade(ctx, a.migrating(db.Settings.Label(), lockTimeout))
+				},
+				print:    printUpgrade,
+				findings: func(u *admin.Upgrade) int { return len(u.Lacks) },
 			})
 		},
 	}
-	c.Flags().DurationVar(&o.LockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
+	c.Flags().DurationVar(&lockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
 	return c
+}
+
+// migrating returns options that say what the migration of a database waits for.
+func (a *app) migrating(label string, lockTimeout time.Duration) migrations.Options {
+	told, where := "", ""
+	if a.coversAll() {
+		where = label + ": "
+	}
+	return migrations.Options{
+		LockTimeout: lockTimeout,
+		Waiting: func(holder string) {
+			fmt.Fprintf(a.stderr, "%sWaiting for another session that is migrating: %s\n", where, holder)
+		},
+		Blocked: func(holder string) {
+			if holder != told {
+				fmt.Fprintf(a.stderr, "%sA table is in use; letting others pass, and trying again. The oldest transaction: %s\n", where, sanitize.Line(holder))
+			}
+			told = holder
+		},
+	}
 }
 
 func printUpgrade(w io.Writer, u *admin.Upgrade) {
@@ -87,25 +98,39 @@ func (a *app) migrateStatusCommand() *cobra.Command {
 		Short: "List the migrations, and whether they are applied",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				versions, err := db.Migrations(ctx)
-				if err != nil {
-					return err
-				}
-				return a.emit(versions, func(w io.Writer) {
-					var rows [][]string
-					for _, v := range versions {
-						state := "missing"
-						if v.Applied {
-							state = "applied"
-						}
-						rows = append(rows, []string{fmt.Sprint(v.Number), v.Name, state})
-					}
-					table(w, []string{"VERSION", "NAME", "STATE"}, rows)
-				})
+			return onEach(a, c, job[[]migrations.Version]{
+				do:    func(ctx context.Context, db *admin.Database) ([]migrations.Version, error) { return db.Migrations(ctx) },
+				print: printVersions, patience: time.Minute,
+				printAll: func(w io.Writer, all []outcome[[]migrations.Version]) { printAlike(w, all, printMissing) },
 			})
 		},
 	}
+}
+
+func printVersions(w io.Writer, versions []migrations.Version) {
+	var rows [][]string
+	for _, v := range versions {
+		state := "missing"
+		if v.Applied {
+			state = "applied"
+		}
+		rows = append(rows, []string{fmt.Sprint(v.Number), v.Name, state})
+	}
+	table(w, []string{"VERSION", "NAME", "STATE"}, rows)
+}
+
+// printMissing sums the migrations of a database up in a line.
+func printMissing(w io.Writer, versions []migrations.Version) {
+	var latest int64
+	missing := 0
+	for _, v := range versions {
+		if v.Applied {
+			latest = v.Number
+		} else {
+			missing++
+		}
+	}
+	fmt.Fprintf(w, "The schema is at version %d, and lacks %s.\n", latest, units.Plural(missing, "migration"))
 }
 
 func (a *app) migrateDownCommand() *cobra.Command {

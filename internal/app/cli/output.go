@@ -9,20 +9,22 @@ import (
 	"text/tabwriter"
 	"unicode/utf8"
 
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // emit prints the result of a command: as one JSON value with --json, and by calling text without it.
 func (a *app) emit(v any, text func(io.Writer)) error {
 	if !a.json {
-		text(a.stdout)
+		var said strings.Builder
+		text(&said)
+		io.WriteString(a.stdout, a.loaded.Advise(said.String())) //nolint:errcheck // there is nowhere to report it
 		return nil
 	}
-	out, err := sanitize.JSON(v)
+	out, err := a.marshal(a.loaded, v)
 	if err != nil {
 		return err
 	}
-	out = withDeprecatedFields(a.command, v, out)
 	var indented bytes.Buffer
 	if !deep(out) && json.Indent(&indented, out, "", "  ") == nil {
 		out = indented.Bytes()
@@ -31,10 +33,19 @@ func (a *app) emit(v any, text func(io.Writer)) error {
 	return err
 }
 
+// marshal returns the JSON of a command's result in the database of the settings.
+func (a *app) marshal(settings *config.Config, v any) ([]byte, error) {
+	out, err := sanitize.JSON(v)
+	if err != nil {
+		return nil, err
+	}
+	return adviseJSON(settings, withDeprecatedFields(a.command, v, out)), nil
+}
+
 func (a *app) line(v any) error {
 	out, err := sanitize.JSON(v)
 	if err == nil {
-		_, err = a.stdout.Write(out)
+		_, err = a.stdout.Write(adviseJSON(a.loaded, out))
 	}
 	return err
 }

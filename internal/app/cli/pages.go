@@ -27,7 +27,7 @@ http.console.listen and http.console.users: then weir run serves the same pages.
 			if err != nil {
 				return err
 			}
-			if _, err := a.url(); err != nil && settings.HTTP.Console.DatabaseURL == "" {
+			if _, err := a.url(); err != nil && !a.coversAll() && settings.HTTP.Console.DatabaseURL == "" {
 				return err
 			}
 			if u, err := user.Current(); actor == "" && err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,12 +30,11 @@ the role for database.replication_url yourself. It needs REPLICATION and no othe
 			if show {
 				return a.emit(map[string]string{"sql": names.SQL()}, func(w io.Writer) { fmt.Fprint(w, names.SQL()) })
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				roles, err := migrations.Grant(ctx, db, names)
-				if err != nil {
-					return err
-				}
-				return a.emit(roles, func(w io.Writer) { printRoles(w, roles) })
+			return onEach(a, c, job[[]migrations.Role]{
+				do: func(ctx context.Context, db *admin.Database) ([]migrations.Role, error) {
+					return migrations.Grant(ctx, db, names)
+				},
+				print: printRoles, patience: time.Minute,
 			})
 		},
 	}

@@ -30,21 +30,24 @@ func (a *app) statusCommand() *cobra.Command {
 and what needs a person.
 
 The numbers come from the relay's last checkpoint. With --count, they come from the table, which
-takes long if that is big. If a relay responds on http.listen, status also shows its lanes.`,
+takes long if that is big. If a relay responds on http.listen, status also shows its lanes.
+
+With several databases, it shows a row for each. --database shows one in full.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			err := a.on(c, func(ctx context.Context, db *admin.Database) error {
-				s, err := db.Status(ctx, count)
-				if err != nil {
-					return err
-				}
-				return a.emit(s, func(w io.Writer) { printStatus(w, s) })
-			})
-			if err == nil || a.loaded == nil {
+			j := job[*admin.Status]{
+				do:    func(ctx context.Context, db *admin.Database) (*admin.Status, error) { return db.Status(ctx, count) },
+				print: printStatus, printAll: printStatuses,
+			}
+			if !count {
+				j.patience = 30 * time.Second
+			}
+			err := onEach(a, c, j)
+			if err == nil || a.loaded == nil || a.coversAll() {
 				return err
 			}
 			// The relay may know more about the problem.
-			if r := admin.AskRelay(c.Context(), a.loaded.HTTP.Listen); r != nil {
+			if r := admin.AskRelay(c.Context(), a.loaded); r != nil {
 				err = errors.Join(err, a.emit(map[string]any{"relay": r}, func(w io.Writer) { printRelay(w, r) }))
 			}
 			return err

@@ -80,9 +80,9 @@ func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Durat
 			err = a.line(value)
 		case a.terminal:
 			width, height, _ := term.GetSize(int(os.Stdout.Fd()))
-			_, err = fmt.Fprint(a.stdout, "\x1b[H\x1b[J", fitScreen(picture.String(), width, height))
+			_, err = fmt.Fprint(a.stdout, "\x1b[H\x1b[J", fitScreen(a.loaded.Advise(picture.String()), width, height))
 		default:
-			_, err = fmt.Fprintln(a.stdout, picture.String())
+			_, err = fmt.Fprintln(a.stdout, a.loaded.Advise(picture.String()))
 		}
 		if err != nil || wait.For(ctx, every) != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
@@ -16,6 +15,8 @@ type Listed struct {
 	URL DSN `yaml:"url"`
 	// Connection string for its replication stream, as in database.replication_url. Defaults to url.
 	ReplicationURL DSN `yaml:"replication_url"`
+	// Connection string for the console, as in http.console.database_url. Defaults to url.
+	ConsoleURL DSN `yaml:"console_url"`
 	// Name of its replication slot. Empty: replication.slot, an underscore and the label, so that databases on one server differ.
 	Slot string `yaml:"slot"`
 	// Whether relays poll this database instead of holding a slot. Each slot reads the whole server's log, so poll where many
@@ -53,6 +54,7 @@ func (c *Config) For(label string) *Config {
 	one, d := *c, c.Databases[label]
 	one.label = label
 	one.Database.URL, one.Database.ReplicationURL = d.URL, cmp.Or(d.ReplicationURL, d.URL)
+	one.HTTP.Console.DatabaseURL = d.ConsoleURL
 	one.Replication = c.replication
 	one.Replication.Enabled = c.replication.Enabled && !d.Poll
 	one.Replication.Slot = cmp.Or(d.Slot, c.replication.Slot+"_"+label)
@@ -71,14 +73,7 @@ func (c *Config) Pick(label string) (*Config, error) {
 }
 
 // Choices names the first labels, for a message.
-func (c *Config) Choices() string {
-	const most = 10
-	text := "the configuration lists " + strings.Join(c.labels[:min(most, len(c.labels))], ", ")
-	if len(c.labels) > most {
-		text += fmt.Sprintf(" and %d more", len(c.labels)-most)
-	}
-	return text
-}
+func (c *Config) Choices() string { return "the configuration lists " + Some(c.labels) }
 
 // Path returns the setting that gives this database its url or replication_url.
 func (c *Config) Path(key string) string {
@@ -95,6 +90,7 @@ func (c *Config) validateDatabases(wrong *setting.Problems) {
 	}
 	wrong.Check(c.Database.URL == "" && c.Database.ReplicationURL == "", "database.url",
 		"can't be used together with databases: move it into that list, or use --database LABEL with --database-url")
+	wrong.Check(c.HTTP.Console.DatabaseURL == "", "http.console.database_url", "can't be used together with databases: set console_url in each entry of that list")
 	wrong.Check(len(c.Served()) > 0, "relay.group", "no database has the group %s: set it in databases, or remove relay.group", c.Relay.Group)
 	first := map[DSN]string{}
 	for _, label := range c.labels {
@@ -107,6 +103,8 @@ func (c *Config) validateDatabases(wrong *setting.Problems) {
 		first[d.URL] = label
 		err := c.connection(d.URL)
 		wrong.Check(err == nil, at+".url", "%v", err)
+		err = c.connection(one.HTTP.Console.DatabaseURL)
+		wrong.Check(err == nil, at+".console_url", "%v", err)
 		if d.ReplicationURL != d.URL {
 			err = c.connection(d.ReplicationURL)
 			wrong.Check(err == nil, at+".replication_url", "%v", err)

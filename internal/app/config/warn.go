@@ -22,10 +22,7 @@ func (c *Config) Warnings() []string {
 	warn := func(path, format string, args ...any) {
 		out = append(out, path+": "+fmt.Sprintf(format, args...))
 	}
-	if pooled := poolerSign(c.Database.ReplicationURL); c.Replication.Enabled && pooled != "" {
-		warn("database.replication_url", "%s looks like a pooler, which doesn't pass on replication: use the server's own address", pooled)
-	}
-	c.warnConnections(warn)
+	c.warnDatabases(warn)
 	c.warnTracing(warn)
 	c.warnConsole(warn)
 	if c.Replication.MaxRetainedWAL == 0 {
@@ -82,9 +79,43 @@ func (c *Config) warnLane(name string, l *Lane, warn func(path, format string, a
 	}
 }
 
-// warnConnections checks the encryption and the roles of the database connections.
+// warnDatabases checks the connections to all databases that the settings are for, and says each kind of warning once.
+func (c *Config) warnDatabases(warn func(path, format string, args ...any)) {
+	all := []*Config{c}
+	if c.label == "" {
+		for _, label := range c.labels {
+			all = append(all, c.For(label))
+		}
+	}
+	type kind struct{ path, format string }
+	var kinds []kind
+	first, labels := map[kind]string{}, map[kind][]string{}
+	for _, one := range all {
+		one.warnConnections(func(path, format string, args ...any) {
+			k := kind{path, format}
+			if labels[k] = append(labels[k], one.label); first[k] == "" {
+				kinds, first[k] = append(kinds, k), one.Advise(path+": "+fmt.Sprintf(format, args...))
+			}
+		})
+	}
+	for _, k := range kinds {
+		path, text, _ := strings.Cut(first[k], ": ")
+		if others := labels[k][1:]; len(others) > 0 {
+			text += " (likewise for " + Some(others) + ")"
+		}
+		warn(path, "%s", text)
+	}
+}
+
+// warnConnections checks the encryption and the roles of the connections to one database.
 func (c *Config) warnConnections(warn func(path, format string, args ...any)) {
 	d := &c.Database
+	if pooled := poolerSign(d.ReplicationURL); c.Replication.Enabled && pooled != "" {
+		warn("database.replication_url", "%s looks like a pooler, which doesn't pass on replication: use the server's own address", pooled)
+	}
+	if hosts := unverified(c.HTTP.Console.DatabaseURL); len(hosts) > 0 {
+		warn("http.console.database_url", unprotected, strings.Join(hosts, ", "))
+	}
 	if hosts := unverified(d.URL); len(hosts) > 0 {
 		warn("database.url", unprotected, strings.Join(hosts, ", "))
 	}
@@ -158,7 +189,4 @@ func (c *Config) warnConsole(warn func(path, format string, args ...any)) {
 	}
 	warnFile("http.console.users_file", s.UsersFile, warn)
 	warnFile("http.console.key_file", s.KeyFile, warn)
-	if hosts := unverified(s.DatabaseURL); len(hosts) > 0 {
-		warn("http.console.database_url", unprotected, strings.Join(hosts, ", "))
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -19,17 +18,19 @@ import (
 // Doctor runs the checks and collects their findings.
 type Doctor struct {
 	Config     *config.Config
-	Connect    func(context.Context) (*connect.Pool, error)   // as the relay does
-	Look       func(machine.DB) home.Looker                   // as the relay does
-	Health     func(context.Context, *connect.Pool) []Finding // what weir knows to be wrong
+	Pool       *connect.Pool                   // like the relay's
+	Look       func(machine.DB) home.Looker    // as the relay does
+	Health     func(context.Context) []Finding // what weir knows to be wrong
 	Stream     replication.Config
-	Exporter   func(lane string) (exporter.Exporter, error)     // nil: the lanes' providers aren't asked
-	Sums       func(ctx context.Context, lane string) []Finding // tries to read a lane's sums; set if Exporter is
-	Afterwards bool                                             // a setting needs the tables of reconcilers and webhooks
-	Version    string                                           // of this program
+	Providers  *Providers // nil: they aren't asked
+	Among      bool       // other databases are examined too: findings have the label, and lack those of Common
+	Turns      *Turns     // shared with their Doctors
+	Afterwards bool       // a setting needs the tables of reconcilers and webhooks
+	Version    string     // of this program
 
-	db       relay.DB       // nil if the database can't be reached
-	pool     *connect.Pool  // the same
+	db       relay.DB      // nil if the database can't be reached
+	pool     *connect.Pool // the same
+	place    place
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding
@@ -48,14 +49,15 @@ const (
 
 // Finding is a result of a check.
 type Finding struct {
-	Check string `json:"check"`
-	Level Level  `json:"level"`
-	What  string `json:"what"`
-	Fix   string `json:"fix,omitempty"`
+	Database string `json:"database,omitempty"` // its label, if several were examined
+	Check    string `json:"check"`
+	Level    Level  `json:"level"`
+	What     string `json:"what"`
+	Fix      string `json:"fix,omitempty"`
 }
 
 func (d *Doctor) add(check string, l Level, fix, format string, args ...any) {
-	d.findings = append(d.findings, Finding{check, l, fmt.Sprintf(format, args...), fix})
+	d.findings = append(d.findings, Finding{Check: check, Level: l, What: fmt.Sprintf(format, args...), Fix: fix})
 }
 
 // trouble reports that a check itself has failed.

@@ -26,24 +26,25 @@ var inSchema = []func(*Doctor, context.Context){
 
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.
 func (d *Doctor) health(ctx context.Context) {
-	d.findings = append(d.findings, d.Health(ctx, d.pool)...)
+	d.findings = append(d.findings, d.Health(ctx)...)
 }
 
-// Examine runs all checks that are possible, and returns their findings.
-func (d *Doctor) Examine(ctx context.Context) []Finding {
-	for _, warning := range d.Config.Warnings() {
-		d.add("config", Warn, "", "%s", warning)
+// Examine runs all checks that are possible, and returns their findings. unreachable is the error of the first connection.
+func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
+	if !d.Among {
+		d.findings = Common(d.Config, nil)
 	}
-	pool, err := d.Connect(ctx)
-	if err != nil {
-		d.add("database", Fail, Explain(err), "%s", pgerr.Text(err))
+	if unreachable != nil {
+		d.add("database", Fail, Explain(unreachable), "%s", pgerr.Text(unreachable))
 		if d.Config.Replication.Enabled && d.Config.Database.ReplicationURL != d.Config.Database.URL {
 			d.reachLog(ctx)
 		}
 	} else {
-		defer pool.Close()
-		d.db, d.pool = pool, pool
+		d.db, d.pool = d.Pool, d.Pool
 		d.server(ctx)
+		if d.Config.Label() != "" {
+			d.locate(ctx)
+		}
 		d.pending(ctx)
 		d.wraparound(ctx)
 		d.collation(ctx)
@@ -58,8 +59,14 @@ func (d *Doctor) Examine(ctx context.Context) []Finding {
 			d.add("replication", Note, "", "is off: the relay polls the table every %v", d.Config.Relay.PollInterval)
 		}
 	}
-	if d.Exporter != nil {
+	if d.Providers != nil {
 		d.providers(ctx)
+	}
+	for i := range d.findings {
+		f := &d.findings[i]
+		if f.What, f.Fix = d.Config.Advise(f.What), d.Config.Advise(f.Fix); d.Among {
+			f.Database = d.Config.Label()
+		}
 	}
 	return d.findings
 }

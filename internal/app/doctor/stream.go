@@ -18,6 +18,7 @@ import (
 
 // stream checks what the relay needs to read the write-ahead log.
 func (d *Doctor) stream(ctx context.Context) {
+	defer d.Turns.take(d.place.server)()
 	slot, err := replication.Inspect(ctx, d.db, d.Config.Replication.Slot)
 	if err != nil {
 		d.trouble("slot", err)

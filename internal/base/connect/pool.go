@@ -50,6 +50,9 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 // Close closes all connections, and waits for those in use.
 func (p *Pool) Close() { p.pool.Close() }
 
+// Rest closes the connections, and leaves the pool usable. Those in use are closed when they are returned.
+func (p *Pool) Rest() { p.pool.Reset() }
+
 // Ping reports whether the server responds.
 func (p *Pool) Ping(ctx context.Context) error {
 	conn, err := p.acquire(ctx)
