@@ -19,8 +19,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// listing returns a cli whose configuration lists databases: a label, then the rest of its entry. Slots are named after the test.
-func listing(t *testing.T, entries ...string) *cli {
+// withList returns a cli whose configuration lists databases: a label, then the rest of its entry. Slots are named after the test.
+func withList(t *testing.T, entries ...string) *cli {
 	text := "databases:\n"
 	for entry := range slices.Chunk(entries, 2) {
 		text += fmt.Sprintf("  %s: {%s}\n", entry[0], entry[1])
@@ -44,7 +44,7 @@ const stopped = `url: "postgres://weir@127.0.0.1:1/app"`
 func TestFailedDatabasesKeepNoOtherFromBeingMigrated(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	c := listing(t, "down", stopped, "mute", silent(t), "eu", polled(pgtest.New(t)), "us", polled(pgtest.New(t)))
+	c := withList(t, "down", stopped, "mute", silent(t), "eu", polled(pgtest.New(t)), "us", polled(pgtest.New(t)))
 	r := c.run("migrate", "up").wants(exitFailed, "eu, us:\n  Applied 1 ", "FAILED in down", "databases.down.url", "FAILED in mute", "failed in 2 of 4 databases: down, mute")
 	if n := strings.Count(r.stdout, "Applied 1 "); n != 1 {
 		t.Errorf("said %d times what was applied", n)
@@ -75,7 +75,7 @@ func TestRolesOfOneServerAreCreatedOnce(t *testing.T) {
 	must(err)
 	_, err = tx.Exec(t.Context(), `CREATE ROLE weir_producer`)
 	must(err)
-	c, done := listing(t, "eu", fmt.Sprintf("url: %q", e.cluster.URL("app")), "down", stopped), make(chan *result)
+	c, done := withList(t, "eu", fmt.Sprintf("url: %q", e.cluster.URL("app")), "down", stopped), make(chan *result)
 	go func() { done <- c.run("migrate", "roles") }()
 	var r *result
 	for waits := false; !waits && r == nil; {
@@ -97,8 +97,8 @@ func TestDoctorComparesDatabases(t *testing.T) {
 	t.Parallel()
 	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
 	slot := func(db *pgtest.DB) string { return fmt.Sprintf("url: %q, slot: %s", db.URL(), eu.Name()) }
-	eu.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes, meters) VALUES ('r', 'v', now(), now() + interval '1 day', '{}', '{}')`)
-	c := listing(t, "eu", slot(eu), "us", slot(us)+", group: west", "again", fmt.Sprintf("url: %q, poll: true", eu.URL()+"&application_name=again"))
+	eu.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes, meters) VALUES ('r', 'v', now(), now() + interval '1 day', '{}', '[]')`)
+	c := withList(t, "eu", slot(eu), "us", slot(us)+", group: west", "again", fmt.Sprintf("url: %q, poll: true", eu.URL()+"&application_name=again"))
 	t.Log(c.run("doctor", "--offline").wants(exitFindings,
 		"fail  databases [again]: is the same database as eu",
 		"fail  slot [us]: "+eu.Name()+" is also the slot of eu",
@@ -116,7 +116,7 @@ func TestSlotFromBeforeTheListIsDroppedAsAdvised(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
-	c := listing(t, "eu", fmt.Sprintf("url: %q", eu.URL()), "us", fmt.Sprintf("url: %q", us.URL()))
+	c := withList(t, "eu", fmt.Sprintf("url: %q", eu.URL()), "us", fmt.Sprintf("url: %q", us.URL()))
 	base := "weir_" + eu.Name()[:min(40, len(eu.Name()))]
 	c.env = override(c.env, []string{"WEIR_REPLICATION_SLOT=" + base})
 	eu.Exec(t, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, base)
@@ -143,7 +143,7 @@ func TestDoctorAsksTheProviderOnceAndStaysShort(t *testing.T) {
 	stripe := sandbox.New(sandbox.Config{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests.Add(1)
-		stripe.ServeHTTP(w, r)
+		stripe.Handler().ServeHTTP(w, r)
 	}))
 	defer server.Close()
 	examine := func(n int) (asked int64, lines int) {
@@ -151,7 +151,7 @@ func TestDoctorAsksTheProviderOnceAndStaysShort(t *testing.T) {
 		for i := range n {
 			entries = append(entries, fmt.Sprint("shard", i), fmt.Sprintf(`url: "postgres://weir@127.0.0.1:1/app%d"`, i))
 		}
-		c := listing(t, entries...)
+		c := withList(t, entries...)
 		c.env = override(c.env, []string{"WEIR_LANES_STRIPE_TYPE=stripe", "WEIR_STRIPE_KEY=sk_test_a", "WEIR_STRIPE_URL=" + server.URL})
 		r := c.run("doctor").wants(exitFindings, "Likewise in shard1")
 		return requests.Swap(0), strings.Count(r.stdout, "\n")
@@ -165,7 +165,7 @@ func TestDoctorAsksTheProviderOnceAndStaysShort(t *testing.T) {
 func TestCommandsWorkAsPrintedAndTokensOnlyInTheirDatabase(t *testing.T) {
 	t.Parallel()
 	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
-	c := listing(t, "eu", polled(eu), "us", polled(us))
+	c := withList(t, "eu", polled(eu), "us", polled(us))
 	id := stage(t, us, "a", machine.Quarantined)
 	c.run("list").wants(exitUsage, "--database LABEL", "eu, us")
 	c.run("status", "--database", "us").wants(exitOK, "weir --database us list --attention")
@@ -181,13 +181,13 @@ func TestCommandsWorkAsPrintedAndTokensOnlyInTheirDatabase(t *testing.T) {
 	c.run("gc", "--keep", "90d", "--database", "eu", "--yes", "--token", preview.Token).wants(exitOK)
 	c.run("abandon", arg(id), "--json", "--database", "us").json(&preview)
 	c.run("abandon", "--database", "eu", "--yes", "--token", preview.Token, "--reason", "a test").wants(exitFailed)
-	c.run("abandon", arg(id), "--database", "us").wants(exitOK, "--reason … --database us")
+	c.run("abandon", arg(id), "--database", "us").wants(exitOK, "weir abandon --yes --token ", " --database us\n")
 }
 
 func TestAdviceInJSONAndLogsLeavesPayloadsAlone(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	a := newApp(nil, nil, &log, listing(t, "eu", stopped, "us", `url: "postgres://weir@127.0.0.1:1/us"`).env)
+	a := newApp(nil, nil, &log, withList(t, "eu", stopped, "us", `url: "postgres://weir@127.0.0.1:1/us"`).env)
 	all, err := a.config()
 	must(err)
 	const text = `{"payload":{"fix":"weir mend"},"needs":[{"more":"run weir mend","n":1e999,"text":null}],"reason":"fix"}`
