@@ -22,11 +22,15 @@ import (
 func (f *Comparison) Fingerprint(decision string) string {
 	h := sha256.New()
 	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.bucket.confirmed.events, f.bucket.confirmed.sum)
-	var claims []machine.Ref // they were read in the order of the server's plan, which may change
+	claims := map[string][]machine.Ref{} // they were read in the order of the server's plan, which may change
 	for _, p := range f.bucket.portions {
-		claims = append(claims, p.claims...)
+		for _, s := range p.shares {
+			claims[p.in.Label] = append(claims[p.in.Label], s.Ref)
+		}
 	}
-	slices.SortFunc(claims, func(a, b machine.Ref) int { return cmp.Compare(a.ID, b.ID) })
+	for _, list := range claims {
+		slices.SortFunc(list, func(a, b machine.Ref) int { return cmp.Compare(a.ID, b.ID) })
+	}
 	fmt.Fprintln(h, claims)
 	for _, d := range f.Doubts {
 		fmt.Fprintln(h, d.ID, d.Token, d.State)
@@ -75,16 +79,16 @@ func (r *Reconciler) Acknowledge(ctx context.Context, f *Comparison, by machine.
 		return 0, err
 	}
 	err = pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		id, err = r.explained(ctx, tx, f, by)
+		id, err = r.own().explained(ctx, tx, f, by)
 		return err
 	})
 	return id, machine.Wrap("acknowledge", err)
 }
 
-// explained adds the provider's surplus, which may be negative, to the bucket.
-func (r *Reconciler) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machine.Operator) (id int64, err error) {
+// explained adds the provider's surplus, which may be negative, to this database's part of the bucket.
+func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machine.Operator) (id int64, err error) {
 	difference := f.Found.Sub(f.Expected)
-	known := f.bucket.confirmed
+	known := f.bucket.parts[f.bucket.concerned().get(r.Label)]
 	var events int64
 	value := decimal.Zero
 	wasAt, wasValue := known.latest(f.Found)
@@ -190,6 +194,7 @@ type missingItems struct {
 	refusals []machine.Refusal
 	to       machine.Destination
 	cause    machine.Cause
+	rest     decimal.Decimal // what items of other databases must make up
 }
 
 // ProveMissing returns why the items can't be what the provider lacks, or nil if they can.
@@ -208,9 +213,10 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 	if f.refused {
 		m.cause.Detail = fmt.Sprintf("the provider gives no sum where weir sent %s", f.Expected)
 	}
-	err = r.each(ctx, func(v *row) error {
+	own := f.bucket.ids(r.config.Label)
+	err = r.own().each(ctx, func(v *row) error {
 		u, ok := r.config.Records.Usage(&v.item)
-		if !ok || u.Cancels != nil || !f.bucket.contains(v.item.ID) {
+		if !ok || u.Cancels != nil || !slices.Contains(own, v.item.ID) {
 			return fmt.Errorf("item %d is %s: it is not an accepted item of this hour", v.item.ID, v.state)
 		}
 		total = total.Add(weight(&UncertainItem{Value: u.Value}, f.Formula))
@@ -226,23 +232,27 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 	if len(m.refusals) != len(ids) {
 		return m, fmt.Errorf("missing: found %d of the %d items: name each once", len(m.refusals), len(ids))
 	}
-	if difference := f.Expected.Sub(f.Found); !same(f.Expected.Sub(total), f.Found) {
+	if !same(f.Expected.Sub(total), f.Found) {
+		m.rest = f.Expected.Sub(f.Found).Sub(total)
+	}
+	if difference := f.Expected.Sub(f.Found); m.rest.IsNegative() || m.rest.GreaterThan(f.elsewhere(r.config.Label)) {
 		return m, fmt.Errorf("missing: the items make %s, but %s is missing: name items that make exactly that", total, difference)
 	}
 	return m, nil
 }
 
-// evenSQL notes that weir expects no more than the provider has. The next round compares the hour, and resolves it.
+// evenSQL notes what weir expects without the rejected items. The next round compares the hour, and resolves it.
 const evenSQL = `
 UPDATE weir.drifts
    SET expected = $6::text::numeric,
-       found = $6::text::numeric,
+       found = $7::text::numeric,
        side = 'weir',
        next_check_at = clock_timestamp()
  WHERE (exporter, mode, meter, customer, hour) = ($1, $2, $3, $4, $5)
    AND resolved_at IS NULL`
 
-// RejectMissing rejects accepted items that the provider has dropped. Together they must make up exactly what it lacks.
+// RejectMissing rejects accepted items that the provider has dropped. Together they must make up exactly what it lacks,
+// or leave a rest that accepted items of other databases can make up.
 // Whatever should still be billed has to be enqueued again.
 func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int64, by machine.Operator) error {
 	if err := by.Validate(); err != nil {
@@ -264,7 +274,7 @@ func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[]) AS i (id)`, rejected, by.Actor, by.Reason+"; evidence: "+m.cause.Detail)
 		if err == nil {
-			_, err = tx.Exec(ctx, evenSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, f.Found.String())
+			_, err = tx.Exec(ctx, evenSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, f.Found.Add(m.rest).String(), f.Found.String())
 		}
 		return err
 	})
@@ -274,7 +284,14 @@ SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[])
 	return machine.Wrap("missing", err)
 }
 
-// contains reports whether the item is one of the bucket's accepted items.
-func (b *bucket) contains(id int64) bool {
-	return slices.ContainsFunc(b.portions, func(p portion) bool { return slices.Contains(idsOf(p.claims), id) })
+// elsewhere returns the most that the accepted items of the other databases can make up.
+func (f *Comparison) elsewhere(label string) (most decimal.Decimal) {
+	for _, p := range f.bucket.portions {
+		for _, s := range p.shares {
+			if w := weight(&UncertainItem{Value: s.value}, f.Formula); p.in.Label != label && !s.back && !s.repeats && w.IsPositive() {
+				most = most.Add(w)
+			}
+		}
+	}
+	return most
 }

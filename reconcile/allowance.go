@@ -39,7 +39,7 @@ func (r *Reconciler) deduct(ctx context.Context, requests, paced int) error {
 	if requests == 0 {
 		return nil
 	}
-	_, err := r.config.DB.Exec(context.WithoutCancel(ctx), spendSQL, r.config.Exporter, requests, paced)
+	_, err := r.keeper().Exec(context.WithoutCancel(ctx), spendSQL, r.config.Exporter, requests, paced)
 	return machine.Wrap("deduct requests", err)
 }
 
@@ -55,7 +55,7 @@ RETURNING ` + spentSQL
 // beginBurst returns how many requests a burst may make. It leaves a tenth of the allowance, so that rounds go on. mine
 // is false if another relay has the turn. The turn only saves requests: two bursts at once would both be right.
 func (r *Reconciler) beginBurst(ctx context.Context, lasts time.Duration) (left int, mine bool, err error) {
-	rows, err := r.config.DB.Query(ctx, beginBurstSQL, r.config.Exporter, r.config.Owner, lasts.Seconds(),
+	rows, err := r.keeper().Query(ctx, beginBurstSQL, r.config.Exporter, r.config.Owner, lasts.Seconds(),
 		max(1, float64(r.config.RequestsPerHour)*r.config.Interval.Hours()))
 	var spent int
 	err = machine.Each("read the allowance", rows, err, []any{&spent}, func() error { mine = true; return nil })
@@ -65,6 +65,6 @@ func (r *Reconciler) beginBurst(ctx context.Context, lasts time.Duration) (left 
 func (r *Reconciler) endBurst(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_, err := r.config.DB.Exec(ctx, `UPDATE weir.reconcilers SET clearing_until = NULL WHERE exporter = $1`, r.config.Exporter)
+	_, err := r.keeper().Exec(ctx, `UPDATE weir.reconcilers SET clearing_until = NULL WHERE exporter = $1`, r.config.Exporter)
 	return machine.Wrap("end the turn", err)
 }

@@ -3,17 +3,19 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
-// weir.awaiting lists the accepted items by bucket. Each item is read once to be listed, and again when its bucket is
-// compared. So a round reads what is new and what its budget allows to compare, however much waits.
+// weir.awaiting lists the accepted items of a database by bucket. Each item is read once to be listed, and again when its
+// bucket is compared. So a round reads what is new and what its budget allows to compare, however much waits.
+//
+// Invariant: every item that was accepted up to weir.reconcilers.seen_until is listed, or has left accepted.
 
 const acceptedBetweenSQL = `
 SELECT ` + columns + `
@@ -38,201 +40,171 @@ SELECT CASE WHEN count(*) = $3 THEN max(accepted_at) ELSE $2 END
          ORDER BY d.accepted_at
          LIMIT $3) AS next`
 
-// enterAccepted lists the items that were accepted until limit. It starts over from time to time: items that the lane
-// would not send may have become readable, and a commit may have taken longer than Grace. Starting over
-// can't be spread over rounds or left to the audit of all items: only the lane's exporter knows an item's bucket, and a
-// round that saw half of a bucket would report a false difference.
-func (r *Reconciler) enterAccepted(ctx context.Context, t election, limit time.Time) error {
+// enterAccepted lists the items that were accepted until r.limit. While such an acceptance may still commit, it lists
+// nothing and takes r.limit back instead: the buckets of the later items then count as in flight.
+func (r *site) enterAccepted(ctx context.Context) error {
 	var seen, end time.Time
-	err := r.config.DB.QueryRow(ctx, `SELECT seen_until FROM weir.reconcilers WHERE exporter = $1`, r.config.Exporter).Scan(&seen)
+	err := r.DB.QueryRow(ctx, `SELECT seen_until FROM weir.reconcilers WHERE exporter = $1`, r.config.Exporter).Scan(&seen)
 	if err != nil {
-		return fmt.Errorf("list accepted items: %w", err)
+		return machine.Wrap("list accepted items", err)
 	}
-	if !r.checked || t.number%cleanupInterval == 0 {
-		unreadable, err := r.countUnreadable(ctx)
+	if err := r.relistUnreadable(ctx); err != nil {
+		return err
+	}
+	if seen.After(r.now) { // the clock was set back, so new items may be dated before seen
+		if err := r.writeEntries(ctx, nil, nil, seen, r.startOver(ctx, seen)); err != nil {
+			return err
+		}
+		seen = time.Time{}
+	}
+	if open, err := r.awaitWriters(ctx); err != nil {
+		return err
+	} else if len(open) > 0 {
+		r.config.Logger.Warn("reconcile: newly accepted items wait for a transaction that changes weir.deliveries", "database", r.Label, "transactions", open)
+		if seen.Before(r.limit) {
+			r.limit = seen
+		}
+		return nil
+	}
+	for ; seen.Before(r.limit); seen = end {
+		if err := r.DB.QueryRow(ctx, portionEndSQL, seen, r.limit, r.config.MaxItems).Scan(&end); err != nil {
+			return machine.Wrap("list accepted items", err)
+		}
+		buckets := map[Key]*bucket{}
+		unreadable, err := r.group(ctx, scope{}, buckets, acceptedBetweenSQL, r.config.Exporter, seen, end)
 		if err != nil {
 			return err
 		}
-		if unreadable > 0 || t.number%cleanupInterval == 0 {
-			if err := r.writeEntries(ctx, seen, time.Time{}, nil, nil); err != nil {
-				return err
-			}
-			seen = time.Time{}
-		}
-		r.checked = true
-	}
-	for ; seen.Before(limit); seen = end {
-		if err := r.config.DB.QueryRow(ctx, portionEndSQL, seen, limit, r.config.MaxItems).Scan(&end); err != nil {
-			return fmt.Errorf("list accepted items: %w", err)
-		}
-		buckets, unreadable, err := r.group(ctx, scope{}, acceptedBetweenSQL, r.config.Exporter, seen, end)
-		if err != nil {
-			return err
-		}
-		if err := r.writeEntries(ctx, seen, end, buckets, unreadable); err != nil {
+		if err := r.writeEntries(ctx, buckets, unreadable, end, func(tx pgx.Tx) error { return r.moveSeen(ctx, tx, seen, end) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *Reconciler) countUnreadable(ctx context.Context) (n int64, err error) {
-	err = r.config.DB.QueryRow(ctx, `
-SELECT coalesce(sum(cardinality(items)), 0)::bigint FROM weir.awaiting WHERE exporter = $1 AND meter = ''`, r.config.Exporter).Scan(&n)
+// writersSQL returns the transactions that may be accepting items, of all or of $1. Every role sees all locks. A
+// transaction that writes to weir.outbox is a producer's: it may last long, and accepts nothing.
+const writersSQL = `
+SELECT ARRAY(SELECT virtualtransaction
+               FROM pg_locks
+              WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
+                AND relation IN ('weir.deliveries'::regclass, 'weir.outbox'::regclass)
+                AND mode = 'RowExclusiveLock'
+                AND ($1::text[] IS NULL OR virtualtransaction = ANY ($1))
+              GROUP BY virtualtransaction
+             HAVING bool_and(relation = 'weir.deliveries'::regclass))`
+
+// awaitWriters waits about a second for the transactions that may be accepting items now. It returns those that remain.
+func (r *site) awaitWriters(ctx context.Context) (open []string, err error) {
+	for pause := 5 * time.Millisecond; ; pause *= 2 {
+		if err := r.DB.QueryRow(ctx, writersSQL, open).Scan(&open); err != nil || len(open) == 0 || pause > time.Second {
+			return open, machine.Wrap("look for open transactions", err)
+		}
+		if err := wait.For(ctx, pause); err != nil {
+			return nil, err
+		}
+	}
+}
+
+var errListing = errors.New("another round is doing the same")
+
+func (r *site) moveSeen(ctx context.Context, tx pgx.Tx, from, to time.Time) error {
+	tag, err := tx.Exec(ctx, `UPDATE weir.reconcilers SET seen_until = $3 WHERE exporter = $1 AND seen_until = $2`, r.config.Exporter, from, to)
+	if err == nil && tag.RowsAffected() != 1 {
+		return errListing
+	}
+	return err
+}
+
+func (r *site) startOver(ctx context.Context, seen time.Time) func(pgx.Tx) error {
+	return func(tx pgx.Tx) error {
+		if err := r.moveSeen(ctx, tx, seen, time.Time{}); err != nil {
+			return err
+		}
+		_, err := tx.Exec(ctx, `DELETE FROM weir.awaiting WHERE exporter = $1`, r.config.Exporter)
+		return err
+	}
+}
+
+// writeEntries writes entries, in one transaction with first. The unreadable items were accepted until a time.
+func (r *site) writeEntries(ctx context.Context, buckets map[Key]*bucket, unreadable []int64, until time.Time, first func(pgx.Tx) error) error {
+	var rows [][]any
+	for k, b := range buckets {
+		for _, p := range b.portions {
+			rows = append(rows, []any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour, b.oldest, p.ids()})
+		}
+	}
+	for part := range slices.Chunk(unreadable, portionSize) {
+		rows = append(rows, []any{r.config.Exporter, r.config.Records.Mode(), "", "", time.Unix(0, 0).UTC(), until, part})
+	}
+	slices.SortFunc(rows, func(a, b []any) int { return a[5].(time.Time).Compare(b[5].(time.Time)) }) // rounds take them by id
+	return machine.Wrap("list accepted items", pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
+		if err := first(tx); err != nil || len(rows) == 0 {
+			return err
+		}
+		_, err := tx.CopyFrom(ctx, pgx.Identifier{"weir", "awaiting"},
+			[]string{"exporter", "mode", "meter", "customer", "hour", "oldest", "items"}, pgx.CopyFromRows(rows))
+		return err
+	}))
+}
+
+// relist lists the items of an entry as the lane reads them now, unless all of them are unreadable and listed as such.
+func (r *site) relist(ctx context.Context, entry int64) error {
+	var items []int64
+	var oldest time.Time
+	var meter string
+	err := r.DB.QueryRow(ctx, `SELECT items, oldest, meter FROM weir.awaiting WHERE id = $1`, entry).Scan(&items, &oldest, &meter)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	} else if err != nil {
+		return machine.Wrap("read waiting items", err)
+	}
+	buckets := map[Key]*bucket{}
+	unreadable, err := r.group(ctx, scope{}, buckets, acceptedSQL, items)
+	if err != nil || meter == "" && len(unreadable) == len(items) {
+		return err
+	}
+	return r.writeEntries(ctx, buckets, unreadable, oldest, func(tx pgx.Tx) error {
+		tag, err := tx.Exec(ctx, `DELETE FROM weir.awaiting WHERE id = $1`, entry)
+		if err == nil && tag.RowsAffected() != 1 {
+			return errListing
+		}
+		return err
+	})
+}
+
+// unreadableSQL has the entries of unreadable items. The modes let it use the index.
+const unreadableSQL = `weir.awaiting WHERE exporter = $1 AND mode IN ('live', 'test', $2) AND meter = ''`
+
+// relistUnreadable reads each entry of unreadable items once in a process: the configuration changes only with a restart.
+func (r *site) relistUnreadable(ctx context.Context) error {
+	rows, err := r.DB.Query(ctx, `SELECT id FROM `+unreadableSQL+` AND id > $3 ORDER BY id`, r.config.Exporter, r.config.Records.Mode(), r.reread[r.Label])
+	entries, err := machine.Collect("find unreadable items", rows, err, pgx.RowTo[int64])
+	for _, id := range entries {
+		if err := r.relist(ctx, id); err != nil {
+			return err
+		}
+		r.reread[r.Label] = id
+	}
+	return err
+}
+
+func (r *site) countUnreadable(ctx context.Context) (n int64, err error) {
+	err = r.DB.QueryRow(ctx, `SELECT coalesce(sum(cardinality(items)), 0)::bigint FROM `+unreadableSQL, r.config.Exporter, r.config.Records.Mode()).Scan(&n)
 	return n, machine.Wrap("count unreadable items", err)
 }
 
-// writeEntries moves seen_until from one time to the next, and writes the entries in between. With a zero to, it
-// removes all entries.
-func (r *Reconciler) writeEntries(ctx context.Context, from, to time.Time, buckets map[Key]*bucket, unreadable []int64) error {
-	err := pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		tag, err := tx.Exec(ctx, `UPDATE weir.reconcilers SET seen_until = $3 WHERE exporter = $1 AND seen_until = $2`, r.config.Exporter, from, to)
-		if err != nil {
-			return err
-		}
-		if tag.RowsAffected() != 1 {
-			return errors.New("another round is doing the same")
-		}
-		if to.IsZero() {
-			_, err := tx.Exec(ctx, `DELETE FROM weir.awaiting WHERE exporter = $1`, r.config.Exporter)
-			return err
-		}
-		var rows [][]any
-		for k, b := range buckets {
-			for _, p := range b.portions {
-				rows = append(rows, []any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour, b.oldest, idsOf(p.claims)})
-			}
-		}
-		for part := range slices.Chunk(unreadable, portionSize) {
-			rows = append(rows, []any{r.config.Exporter, r.config.Records.Mode(), "", "", time.Unix(0, 0).UTC(), to, part})
-		}
-		if len(rows) == 0 {
-			return nil
-		}
-		_, err = tx.CopyFrom(ctx, pgx.Identifier{"weir", "awaiting"},
-			[]string{"exporter", "mode", "meter", "customer", "hour", "oldest", "items"}, pgx.CopyFromRows(rows))
-		return err
-	})
-	return machine.Wrap("list accepted items", err)
-}
-
-// Buckets that can't be compared, and drifts that aren't due, would otherwise fill the list for ever.
-const waitingSQL = `
-SELECT mode, meter, customer, hour, min(oldest), sum(cardinality(items))::bigint
-  FROM weir.awaiting a
- WHERE exporter = $1
-   AND meter <> ''
-   AND meter <> ALL ($2::text[])
-   AND hour < $3
-   AND hour > greatest($5, now() - $6 * interval '1 second') -- or forgotten hours would fill the limit
-   AND NOT EXISTS (
-       SELECT FROM weir.drifts d
-        WHERE (d.exporter, d.mode, d.meter, d.customer, d.hour) = (a.exporter, a.mode, a.meter, a.customer, a.hour)
-          AND d.resolved_at IS NULL
-          AND d.next_check_at > clock_timestamp())
- GROUP BY mode, meter, customer, hour
- ORDER BY min(oldest)
- LIMIT $4`
-
-// waiting returns the buckets that have waited longest, without their items, and the number of items of each.
-func (r *Reconciler) waiting(ctx context.Context, s scope) (map[Key]*bucket, map[Key]int64, error) {
-	if len(r.warnedMeters()) > 0 { // they may have been created since
-		if _, err := r.meters(ctx); err != nil {
-			return nil, nil, err
-		}
-	}
-	removed, err := machine.RemovedUntil(ctx, r.config.DB, r.config.Exporter)
-	if err != nil {
-		return nil, nil, err
-	}
-	rows, err := r.config.DB.Query(ctx, waitingSQL, r.config.Exporter, r.warnedMeters(), s.to, r.config.MaxItems, removed, r.config.Keep.Seconds())
-	buckets, items := map[Key]*bucket{}, map[Key]int64{}
-	var k Key
-	var oldest time.Time
-	var n int64
-	err = machine.Each("read waiting buckets", rows, err, []any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &oldest, &n}, func() error {
-		k.Hour = k.Hour.UTC()
-		at(buckets, k).oldest = oldest
-		items[k] = n
-		return nil
-	})
-	return buckets, items, err
-}
-
-// afford returns the first of the requests: as many as the budget and MaxItems allow, but at least one.
-func (r *Reconciler) afford(ctx context.Context, requests []request, items map[Key]int64, budget int) ([]request, error) {
-	if len(requests) == 0 {
-		return nil, nil
-	}
-	meters, err := r.meters(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var out []request
-	held := int64(0)
-	for _, q := range requests {
-		if m, ok := meters[q.meter]; !ok || m.Formula == "" {
-			r.warnIncomparable(q.meter, ok)
-			continue
-		}
-		for hour := q.from; hour < q.to; hour += 3600 {
-			held += items[q.at(hour)]
-		}
-		if len(out) == budget || len(out) > 0 && held > int64(r.config.MaxItems) {
-			break
-		}
-		out = append(out, q)
-	}
-	return out, nil
-}
-
-const entriesSQL = `
-SELECT id, items
-  FROM weir.awaiting
- WHERE exporter = $1
-   AND mode = $2
-   AND meter = $3
-   AND customer = $4
-   AND hour >= $5
-   AND hour < $6`
-
-// load reads the items of the buckets that the requests cover. It also returns the ids of their entries.
-func (r *Reconciler) load(ctx context.Context, requests []request) (buckets map[Key]*bucket, entries []int64, err error) {
-	buckets = map[Key]*bucket{}
-	for _, q := range requests {
-		rows, err := r.config.DB.Query(ctx, entriesSQL, r.config.Exporter, q.mode, q.meter, q.customer, time.Unix(q.from, 0), time.Unix(q.to, 0))
-		var all, some []int64
-		var id int64
-		err = machine.Each("read waiting items", rows, err, []any{&id, &some}, func() error {
-			entries, all = append(entries, id), append(all, some...)
-			return nil
-		})
-		if err != nil {
-			return nil, nil, err
-		}
-		slices.Sort(all)
-		s := scope{meter: q.meter, customer: q.customer, from: time.Unix(q.from, 0), to: time.Unix(q.to, 0)}
-		found, _, err := r.group(ctx, s, acceptedSQL, slices.Compact(all))
-		if err != nil {
-			return nil, nil, err
-		}
-		for k, b := range found {
-			if k.Mode == q.mode {
-				buckets[k] = b
-			}
-		}
-	}
-	return buckets, entries, nil
-}
-
-// removeFinished removes the entries whose items have all left accepted.
-func (r *Reconciler) removeFinished(ctx context.Context, entries []int64) error {
-	_, err := r.config.DB.Exec(ctx, `
-DELETE FROM weir.awaiting a
- WHERE a.id = ANY ($1::bigint[])
-   AND NOT EXISTS (
-       SELECT FROM unnest(a.items) AS i (id)
+// finishedSQL is the condition that all items of o, an entry, have left accepted.
+const finishedSQL = `NOT EXISTS (
+       SELECT FROM unnest(o.items) AS i (id)
          JOIN weir.deliveries d ON d.id = i.id
-        WHERE d.state = $2)`, entries, string(machine.Accepted))
+        WHERE d.state = 'accepted')`
+
+// removeFinished removes those of the entries whose items have all left accepted.
+func (r *site) removeFinished(ctx context.Context, entries []int64) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	_, err := r.DB.Exec(ctx, `DELETE FROM weir.awaiting o WHERE o.id = ANY ($1::bigint[]) AND `+finishedSQL, entries)
 	return machine.Wrap("remove finished entries", err)
 }

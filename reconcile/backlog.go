@@ -25,6 +25,7 @@ type oldBucket struct {
 	counted total  // what the provider's sum surely contains
 	open    values // what else it may contain, of weir's items
 	moving  bool   // some of that is on its way, or has only just arrived
+	twin    string // the label of a database that has sent one of the old items too
 }
 
 const openSQL = `
@@ -35,7 +36,7 @@ SELECT ` + columns + `
    AND d.exporter = $1`
 
 // eachOpen calls do for each open item that the lane could send. exposed is zero unless the item is old at now.
-func (r *Reconciler) eachOpen(ctx context.Context, age machine.Age, now time.Time, do func(v *row, u Usage, exposed time.Time)) error {
+func (r *site) eachOpen(ctx context.Context, age machine.Age, now time.Time, do func(v *row, u Usage, exposed time.Time)) error {
 	return machine.Wrap("read open items", r.each(ctx, func(v *row) error {
 		if u, ok := r.config.Records.Usage(&v.item); ok {
 			exposed := age.Exposed(&v.item, func() time.Time { return u.At })
@@ -49,7 +50,7 @@ func (r *Reconciler) eachOpen(ctx context.Context, age machine.Age, now time.Tim
 }
 
 // findOld returns the items that are old at now, by bucket.
-func (r *Reconciler) findOld(ctx context.Context, age machine.Age, now time.Time) (backlog, error) {
+func (r *site) findOld(ctx context.Context, age machine.Age, now time.Time) (backlog, error) {
 	found := backlog{}
 	return found, r.eachOpen(ctx, age, now, func(v *row, u Usage, exposed time.Time) {
 		if exposed.IsZero() {
@@ -115,92 +116,124 @@ func (old backlog) of(q request) (keys []Key) {
 	return keys
 }
 
-// account reads all that weir has for the buckets, in one snapshot. Call it after the provider was asked at asked: then
-// whatever may have reached the provider has left a trace.
-func (r *Reconciler) account(ctx context.Context, age machine.Age, asked time.Time, responses []response, old backlog) (backlog, error) {
-	out, since := backlog{}, asked
+// account reads all that the databases have for the buckets, each in one snapshot. Call it after the provider was asked: then
+// whatever may have reached the provider has left a trace. Only the items of r count as old.
+func (r *site) account(ctx context.Context, age machine.Age, responses []response, old backlog) (backlog, error) {
+	out, since := backlog{}, r.now
 	for _, a := range responses {
 		for _, k := range old.of(a.request) {
 			out[k] = &oldBucket{}
 		}
 		since = slices.MinFunc([]time.Time{since, time.Unix(a.from, 0)}, time.Time.Compare)
 	}
-	pool, ok := r.config.DB.(interface {
-		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
-	})
-	if !ok {
-		return nil, errors.New("read the hours of old items: Config.DB must be a pool or a connection, not a transaction")
-	}
-	err := pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		snapshot := &Reconciler{config: r.config}
-		snapshot.config.DB = tx
-		for _, a := range responses {
-			confirmed, err := snapshot.confirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0))
-			if err != nil {
-				return err
-			}
-			for _, k := range out.of(a.request) {
-				out[k].counted = confirmed[k.Hour.Unix()]
-			}
+	var siblings []sibling
+	confirmed := map[*site]map[Key]bool{}
+	err := r.all.each(func(d *site) error {
+		pool, ok := d.DB.(interface {
+			BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
+		})
+		if !ok {
+			return errors.New("Config.DB must be a pool or a connection, not a transaction")
 		}
-		// Events are accepted after their hour has begun, but for the few minutes that clocks may differ.
-		return snapshot.accountItems(ctx, age, asked, since.Add(-time.Hour), out)
+		return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+			defer func(db DB) { d.DB = db }(d.DB)
+			d.DB, confirmed[d] = tx, map[Key]bool{}
+			for _, a := range responses {
+				known, err := d.confirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0))
+				if err != nil {
+					return err
+				}
+				for _, k := range out.of(a.request) {
+					out[k].counted.plus(known[k.Hour.Unix()])
+					confirmed[d][k] = !known[k.Hour.Unix()].empty()
+				}
+			}
+			// Events are accepted after their hour has begun, but for the few minutes that clocks may differ.
+			more, err := d.accountItems(ctx, age, since.Add(-time.Hour), out)
+			siblings = append(siblings, more...)
+			return err
+		})
 	})
+	if err == nil {
+		err = r.all.findTwins(ctx, siblings, func(d *site, k Key) bool { return confirmed[d][k] })
+	}
 	return out, machine.Wrap("read the hours of old items", err)
 }
 
-// accountItems adds the open and uncertain items to their buckets, and those that were accepted since a time.
-func (r *Reconciler) accountItems(ctx context.Context, age machine.Age, asked, since time.Time, buckets backlog) error {
-	type share struct{ counted, moving bool }
+// accountItems adds the open and uncertain items to their buckets, and those that were accepted since a time. It returns
+// the old and the accepted ones, if they may have twins.
+func (r *site) accountItems(ctx context.Context, age machine.Age, since time.Time, buckets backlog) (siblings []sibling, err error) {
+	type share struct {
+		counted, moving bool
+		accepted        time.Time
+		like            *likeness
+	}
 	cancellations := map[[32]byte]share{}
 	add := func(v *row, u Usage, s share, cancelled bool) {
+		if !cancelled {
+			s.accepted, s.like = v.accepted, r.likenessOf(&v.item, u)
+		}
 		if u.Cancels != nil {
 			cancellations[*u.Cancels] = s
 			return
 		}
-		b := buckets[keyOf(v.item.Mode, u)]
+		k := keyOf(v.item.Mode, u)
+		b, undo := buckets[k], func(Usage) {}
 		switch {
 		case b == nil:
+			return
 		case s.counted && cancelled:
 			b.counted.subtract(u)
+			undo = b.counted.add
 		case s.counted:
 			b.counted.add(u)
+			undo = func(u Usage) { b.counted.events, b.counted.sum = b.counted.events-1, b.counted.sum.Sub(u.Value) }
 		default:
 			b.open.add(u.Value)
 			b.open.cancels, b.moving = b.open.cancels || cancelled, b.moving || s.moving
 		}
+		if s.like != nil && !s.accepted.IsZero() {
+			siblings = append(siblings, sibling{r, k, s.like, s.accepted, func(*site, bool) { undo(u) }})
+		}
 	}
-	each := func(of func(*row) (s share, cancelled bool), sql string, args ...any) error {
+	each := func(of func(*row) share, sql string, args ...any) error {
 		return r.each(ctx, func(v *row) error {
 			if u, ok := r.config.Records.Usage(&v.item); ok && v.state != machine.Rejected {
-				s, cancelled := of(v)
-				add(v, u, s, cancelled)
+				add(v, u, of(v), false)
 			}
 			return nil
 		}, sql, args...)
 	}
-	err := r.eachOpen(ctx, age, asked, func(v *row, u Usage, exposed time.Time) {
-		if exposed.IsZero() { // another copy may have sent it, even if this one hasn't
+	err = r.eachOpen(ctx, age, r.now, func(v *row, u Usage, exposed time.Time) {
+		k := keyOf(v.item.Mode, u)
+		if exposed.IsZero() || r.Label != r.config.Label { // another copy may have sent it, even if this one hasn't
 			add(v, u, share{moving: !v.item.Untried}, false)
-		} else if b := buckets[keyOf(v.item.Mode, u)]; b != nil {
+		} else if b := buckets[k]; b != nil {
 			b.add(&v.item, u, exposed)
+			if like := r.likenessOf(&v.item, u); like != nil {
+				siblings = append(siblings, sibling{in: r, key: k, like: like, found: func(of *site, _ bool) { b.twin = of.Label }})
+			}
 		}
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	limit := asked.Add(-r.config.Grace)
 	err = cmp.Or(
-		each(func(v *row) (share, bool) { return share{v.accepted.Before(limit), true}, false }, awaitingSQL, r.config.Exporter, since),
-		each(func(*row) (share, bool) { return share{}, false }, uncertainSQL, r.config.Exporter))
-	if err != nil || len(cancellations) == 0 {
-		return err
+		each(func(v *row) share { return share{counted: v.accepted.Before(r.limit), moving: true} }, awaitingSQL, r.config.Exporter, since),
+		each(func(*row) share { return share{} }, uncertainSQL, r.config.Exporter))
+	if err != nil {
+		return nil, err
 	}
 	var targets [][]byte
 	for identity := range cancellations {
 		targets = append(targets, identity[:])
 	}
-	return each(func(v *row) (share, bool) { return cancellations[v.item.Identity], true }, byIdentitySQL, targets)
+	err = r.targets(ctx, targets, func(v *row, u Usage) {
+		if v.state != machine.Rejected {
+			add(v, u, cancellations[v.item.Identity], true)
+		}
+	})
+	return siblings, err
 }
 
 // values sums up the values of any number of items, in constant memory.

@@ -1,7 +1,10 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -33,26 +36,51 @@ func keyOf(mode string, u Usage) Key {
 	return series{mode, u.Meter, u.Customer}.at(hourOf(u.At))
 }
 
-// portion is at most portionSize accepted items, confirmed in one transaction.
+// portion is at most portionSize accepted items of one database, confirmed in one transaction.
 type portion struct {
-	claims []machine.Ref // under which they were accepted
-	shares []share       // of each claim
-	tally  total
+	in     *site
+	shares []share
+}
+
+func (p portion) ids() []int64 {
+	ids := make([]int64, len(p.shares))
+	for i, s := range p.shares {
+		ids[i] = s.ID
+	}
+	return ids
 }
 
 // share is what one accepted item adds to its bucket.
 type share struct {
-	machine.Ref
+	machine.Ref // the claim under which it was accepted
 	moment
-	back bool
+	accepted time.Time
+	like     *likeness
+	back     bool // it cancels this usage
+	repeats  bool // a twin counts in its place
+}
+
+// tally adds up shares.
+func tally(shares []share) (t total) {
+	for _, s := range shares {
+		switch u := (Usage{At: time.Unix(s.at, 0), Value: s.value}); {
+		case s.repeats:
+		case s.back:
+			t.subtract(u)
+		default:
+			t.add(u)
+		}
+	}
+	return t
 }
 
 const portionSize = 1000
 
-// bucket is what weir knows about a bucket.
+// bucket is what all databases know about a bucket.
 type bucket struct {
 	Key
-	confirmed total // by earlier rounds
+	confirmed total           // by earlier rounds
+	parts     map[*site]total // the databases that have anything of it, and what each has confirmed
 	portions  []portion
 	items     int             // in them
 	oldest    time.Time       // when the first of them was accepted
@@ -60,27 +88,51 @@ type bucket struct {
 	inFlight  bool            // an item may be on its way to the provider, or may have arrived only just now
 	until     time.Time       // when it can be compared, as far as that is known
 	doubts    []UncertainItem // uncertain items
-	reported  []UncertainItem // uncertain items that the provider's error report names
+	reported  []UncertainItem // uncertain items that the sum needn't decide: an error report names them, or they have a twin
 	refused   []UncertainItem // rejected items, for an explanation
 }
 
 // add adds an accepted item: usage, or the cancellation of usage.
-func (b *bucket) add(claim machine.Ref, accepted time.Time, u Usage, back bool) {
-	if n := len(b.portions); n == 0 || len(b.portions[n-1].claims) == portionSize {
-		b.portions = append(b.portions, portion{})
+func (b *bucket) add(in *site, s share) {
+	if n := len(b.portions); n == 0 || b.portions[n-1].in != in || len(b.portions[n-1].shares) == portionSize {
+		b.portions = append(b.portions, portion{in: in})
 	}
 	p := &b.portions[len(b.portions)-1]
-	p.claims = append(p.claims, claim)
-	p.shares = append(p.shares, share{claim, moment{u.At.Unix(), u.Value}, back})
-	if back {
-		p.tally.subtract(u)
-	} else {
-		p.tally.add(u)
-	}
+	p.shares = append(p.shares, s)
 	b.items++
-	if b.oldest.IsZero() || accepted.Before(b.oldest) {
-		b.oldest = accepted
+	b.concerns(in)
+	b.waitsSince(s.accepted)
+}
+
+func (b *bucket) waitsSince(t time.Time) {
+	if b.oldest.IsZero() || t.Before(b.oldest) {
+		b.oldest = t
 	}
+}
+
+// concerns notes that a database has something of the bucket.
+func (b *bucket) concerns(d *site) {
+	if b.parts == nil {
+		b.parts = map[*site]total{}
+	}
+	if _, known := b.parts[d]; !known {
+		b.parts[d] = total{}
+	}
+}
+
+// concerned returns the databases that have something of the bucket, by label.
+func (b *bucket) concerned() sites {
+	return slices.SortedFunc(maps.Keys(b.parts), func(x, y *site) int { return cmp.Compare(x.Label, y.Label) })
+}
+
+// ids returns the accepted items of one database.
+func (b *bucket) ids(label string) (ids []int64) {
+	for _, p := range b.portions {
+		if p.in.Label == label {
+			ids = append(ids, p.ids()...)
+		}
+	}
+	return ids
 }
 
 // expected returns what weir has sent into the bucket.
@@ -88,7 +140,7 @@ func (b *bucket) expected() total {
 	var t total
 	t.plus(b.confirmed)
 	for _, p := range b.portions {
-		t.plus(p.tally)
+		t.plus(tally(p.shares))
 	}
 	return t
 }
@@ -103,6 +155,10 @@ type UncertainItem struct {
 	At       time.Time       `json:"timestamp"`
 	Verdict  Verdict         `json:"verdict"`
 	Why      string          `json:"why"`
+	Database string          `json:"database,omitempty"` // the label of the one that has it
+
+	like    *likeness
+	repeats bool // a twin has decided its verdict
 }
 
 // Verdict is what the provider's sum proves about an uncertain item.
@@ -141,7 +197,9 @@ type Comparison struct {
 	Why        string          `json:"why,omitempty"` // it is unclear, or can't be compared yet
 	Doubts     []UncertainItem `json:"doubts,omitempty"`
 	Candidates []Candidate     `json:"candidates,omitempty"`
+	Databases  []string        `json:"databases,omitempty"` // the labels of those that have something of the hour
 
+	label   string // of the database that it was made for
 	bucket  *bucket
 	refused bool // weir has sent something, and the provider gives no sum
 
@@ -173,10 +231,11 @@ func (f *Comparison) Side() string {
 
 // Candidate is an item that would explain a difference.
 type Candidate struct {
-	ID    int64           `json:"id"`
-	State machine.State   `json:"state"`
-	Value decimal.Decimal `json:"value"`
-	Why   string          `json:"why"`
+	ID       int64           `json:"id"`
+	State    machine.State   `json:"state"`
+	Value    decimal.Decimal `json:"value"`
+	Why      string          `json:"why"`
+	Database string          `json:"database,omitempty"` // the label of the one that has it
 }
 
 // describe names a bucket, for people.

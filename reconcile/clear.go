@@ -25,7 +25,7 @@ type Cleared struct {
 	Again time.Duration
 }
 
-// Clear asks the provider about the old items of the lane (see machine.Age). Those that its sums lack become due. Those
+// Clear asks the provider about the old items of the lane in Config.DB (see machine.Age). Those that its sums lack become due. Those
 // that the sums contain or can't decide, and those for which the allowance is too small, become uncertain. If the
 // provider doesn't respond, the items stay pending, and Clear returns the error beside its result.
 //
@@ -37,17 +37,21 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 	if time.Now().Before(r.clearing.resumes) {
 		return done, r.clearing.why
 	}
+	ctx, cancel := r.bound(ctx)
+	defer cancel()
+	began := time.Now()
+	all, err := r.reach(ctx)
+	if err != nil {
+		return done, err
+	}
 	left, mine, err := r.beginBurst(ctx, min(20*time.Second, age.Memory))
 	if err != nil || !mine {
 		return done, err
 	}
 	defer func() { err = errors.Join(err, r.endBurst(ctx)) }()
-	began := time.Now()
-	now, err := r.now(ctx)
-	if err != nil {
-		return done, err
-	}
-	old, err := r.findOld(ctx, age, now)
+	own := all.get(r.config.Label)
+	now := own.now
+	old, err := own.findOld(ctx, age, now)
 	if err != nil {
 		return done, err
 	}
@@ -55,7 +59,7 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 		r.clearing = clearing{rests: map[Key]rest{}, failing: map[series]time.Time{}}
 	}
 	maps.DeleteFunc(r.clearing.rests, func(k Key, _ rest) bool { return old[k] == nil })
-	c := &clearance{Reconciler: r, age: age, found: old, old: maps.Clone(old), now: now}
+	c := &clearance{site: own, age: age, found: old, old: maps.Clone(old)}
 	requests := r.requests(ctx, old, now)
 	if len(requests) > left {
 		c.giveUp(requests[left:], "asking the provider would exceed reconcile.read_allowance")

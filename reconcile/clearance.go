@@ -14,11 +14,10 @@ const mostRests = 3
 
 // clearance is one call of Clear.
 type clearance struct {
-	*Reconciler
+	*site
 	age   machine.Age
-	now   time.Time // by the database's clock, before the provider was asked
-	found backlog   // all buckets with old items
-	old   backlog   // the buckets that aren't decided yet
+	found backlog // all buckets with old items
+	old   backlog // the buckets that aren't decided yet
 
 	clear, distrust []machine.Finding
 }
@@ -49,7 +48,7 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 	if len(responses) == 0 {
 		return nil
 	}
-	buckets, err := c.account(ctx, c.age, c.now, responses, c.old)
+	buckets, err := c.account(ctx, c.age, responses, c.old)
 	if err != nil {
 		return err
 	}
@@ -60,6 +59,8 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 			switch verdict, why, later := b.judge(a.meter.Formula, a.sums[k.Hour.Unix()]); {
 			case a.err != nil:
 				c.leave(k, b, machine.CodeUnverified, a.err.Error())
+			case b.twin != "":
+				c.leave(k, b, machine.CodeAlreadyCounted, fmt.Sprintf("%s: database %s has sent an item with the same identity", describe(k), b.twin))
 			case verdict == NotCounted:
 				cleared.IDs = append(cleared.IDs, b.ids...)
 				delete(c.old, k)

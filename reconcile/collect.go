@@ -8,14 +8,18 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// collect returns the buckets of all accepted items that wait for confirmation.
-func (r *Reconciler) collect(ctx context.Context, s scope) (map[Key]*bucket, error) {
-	buckets, _, err := r.group(ctx, s, awaitingSQL, r.config.Exporter, time.Time{})
-	return buckets, err
+// collect returns the buckets of the items that were accepted since a time, and wait for confirmation.
+func (all sites) collect(ctx context.Context, s scope, since time.Time) (map[Key]*bucket, error) {
+	buckets := map[Key]*bucket{}
+	return buckets, all.each(func(d *site) error {
+		_, err := d.group(ctx, s, buckets, awaitingSQL, d.config.Exporter, since)
+		return err
+	})
 }
 
 // scope selects buckets. The zero value selects all.
 type scope struct {
+	mode     string // "" for any
 	meter    string // event name; "" for any
 	customer string // "" for any
 	from, to time.Time
@@ -24,7 +28,7 @@ type scope struct {
 
 func (s scope) contains(k Key) bool {
 	switch {
-	case s.meter != "" && k.Meter != s.meter, s.customer != "" && k.Customer != s.customer:
+	case s.mode != "" && k.Mode != s.mode, s.meter != "" && k.Meter != s.meter, s.customer != "" && k.Customer != s.customer:
 		return false
 	case !s.from.IsZero() && k.Hour.Before(s.from), !s.to.IsZero() && !k.Hour.Before(s.to):
 		return false
@@ -32,73 +36,40 @@ func (s scope) contains(k Key) bool {
 	return s.among == nil || s.among[k] != nil
 }
 
-// group groups the accepted items that a statement returns by bucket. It holds ids and sums, never payloads. unreadable
-// are the items that the lane would not send with its current configuration.
-func (r *Reconciler) group(ctx context.Context, s scope, sql string, args ...any) (buckets map[Key]*bucket, unreadable []int64, err error) {
-	buckets = map[Key]*bucket{}
-	var cancellations []cancellation
+// group adds the accepted items that a statement returns to their buckets. It holds ids and values, never payloads.
+// unreadable are the items that the lane would not send with its current configuration.
+func (r *site) group(ctx context.Context, s scope, buckets map[Key]*bucket, sql string, args ...any) (unreadable []int64, err error) {
+	add := func(mode string, u Usage, item share) {
+		if k := keyOf(mode, u); s.contains(k) {
+			item.moment = moment{u.At.Unix(), u.Value}
+			at(buckets, k).add(r, item)
+		}
+	}
+	cancellations := map[[32]byte][]share{}
+	var targets [][]byte
 	err = r.each(ctx, func(v *row) error {
 		u, ok := r.config.Records.Usage(&v.item)
-		if !ok {
+		item := share{Ref: v.item.Ref(), accepted: v.accepted, like: r.likenessOf(&v.item, u), back: u.Cancels != nil}
+		switch {
+		case !ok:
 			unreadable = append(unreadable, v.item.ID)
-			return nil
-		}
-		if u.Cancels != nil {
-			cancellations = append(cancellations, cancellation{v.item.Ref(), v.accepted, *u.Cancels})
-			return nil
-		}
-		if k := keyOf(v.item.Mode, u); s.contains(k) {
-			at(buckets, k).add(v.item.Ref(), v.accepted, u, false)
+		case item.back:
+			cancellations[*u.Cancels], targets = append(cancellations[*u.Cancels], item), append(targets, u.Cancels[:])
+		default:
+			add(v.item.Mode, u, item)
 		}
 		return nil
 	}, sql, args...)
 	if err != nil {
-		return nil, nil, fmt.Errorf("collect accepted items: %w", err)
+		return nil, fmt.Errorf("collect accepted items: %w", err)
 	}
-	if err := r.subtract(ctx, s, buckets, cancellations); err != nil {
-		return nil, nil, fmt.Errorf("collect cancellations: %w", err)
-	}
-	return buckets, unreadable, nil
-}
-
-// cancellation is an accepted item that cancels the usage of another one.
-type cancellation struct {
-	claim    machine.Ref
-	accepted time.Time
-	target   [32]byte
-}
-
-// subtract adds the cancellations to the buckets of the usage that they cancel. It ignores those whose usage isn't in
-// the outbox, or no longer is: weir doesn't know which bucket they change.
-func (r *Reconciler) subtract(ctx context.Context, s scope, buckets map[Key]*bucket, cancellations []cancellation) error {
-	if len(cancellations) == 0 {
-		return nil
-	}
-	targets := make([][]byte, len(cancellations))
-	for i := range cancellations {
-		targets[i] = cancellations[i].target[:]
-	}
-	known := map[[32]byte]Usage{}
-	modes := map[[32]byte]string{}
-	err := r.each(ctx, func(v *row) error {
-		if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil {
-			known[v.item.Identity], modes[v.item.Identity] = u, v.item.Mode
+	// A cancellation whose usage no database has is left out: weir doesn't know which bucket it changes.
+	err = r.targets(ctx, targets, func(v *row, u Usage) {
+		for _, item := range cancellations[v.item.Identity] {
+			add(v.item.Mode, u, item)
 		}
-		return nil
-	}, byIdentitySQL, targets)
-	if err != nil {
-		return err
-	}
-	for _, b := range cancellations {
-		u, ok := known[b.target]
-		if !ok {
-			continue
-		}
-		if k := keyOf(modes[b.target], u); s.contains(k) {
-			at(buckets, k).add(b.claim, b.accepted, u, true)
-		}
-	}
-	return nil
+	})
+	return unreadable, machine.Wrap("collect cancellations", err)
 }
 
 func at(buckets map[Key]*bucket, k Key) *bucket {
@@ -111,8 +82,8 @@ func at(buckets map[Key]*bucket, k Key) *bucket {
 }
 
 // markInFlight marks the buckets that can't be compared yet, and adds the uncertain items. It runs after the provider
-// was asked: an item that is on its way now, or was accepted after limit, may or may not be in the provider's sum.
-func (r *Reconciler) markInFlight(ctx context.Context, buckets map[Key]*bucket, limit time.Time) error {
+// was asked: an item that is on its way now, or was accepted after r.limit, may or may not be in the provider's sum.
+func (r *site) markInFlight(ctx context.Context, buckets map[Key]*bucket) error {
 	named, err := r.reportedCodes(ctx)
 	if err != nil {
 		return err
@@ -143,13 +114,17 @@ func (r *Reconciler) markInFlight(ctx context.Context, buckets map[Key]*bucket, 
 	}
 	err = r.each(ctx, func(v *row) error {
 		return visit(v, func(b *bucket, _ Usage) { recent(b, v.accepted) })
-	}, awaitingSQL, r.config.Exporter, limit)
+	}, awaitingSQL, r.config.Exporter, r.limit)
 	if err != nil {
 		return fmt.Errorf("read recently accepted items: %w", err)
 	}
 	err = r.each(ctx, func(v *row) error {
 		return visit(v, func(b *bucket, u Usage) {
-			d := UncertainItem{ID: v.item.ID, Token: v.item.Token, Identity: v.item.Identity, State: v.state, Value: u.Value, At: u.At}
+			d := UncertainItem{ID: v.item.ID, Token: v.item.Token, Identity: v.item.Identity, State: v.state, Value: u.Value, At: u.At,
+				Database: r.Label, like: r.likenessOf(&v.item, u)}
+			if !v.refused {
+				b.concerns(r)
+			}
 			code, isNamed := named[v.item.Identity]
 			switch {
 			case v.refused:
@@ -160,7 +135,7 @@ func (r *Reconciler) markInFlight(ctx context.Context, buckets map[Key]*bucket, 
 				b.reported = append(b.reported, d)
 			default:
 				b.doubts = append(b.doubts, d)
-				if !v.since.Before(limit) {
+				if !v.since.Before(r.limit) {
 					recent(b, v.since)
 				}
 			}
@@ -169,12 +144,19 @@ func (r *Reconciler) markInFlight(ctx context.Context, buckets map[Key]*bucket, 
 	if err != nil {
 		return fmt.Errorf("read uncertain items: %w", err)
 	}
-	err = r.each(ctx, func(v *row) error { return visit(v, inFlight) }, byIdentitySQL, cancelled)
+	err = r.targets(ctx, cancelled, func(v *row, u Usage) {
+		if b := buckets[keyOf(v.item.Mode, u)]; b != nil {
+			b.inFlight = true
+		}
+	})
 	return machine.Wrap("read cancelled items", err)
 }
 
 // skipInFlight adds to skip the buckets that have an item in flight: a request for them would be wasted now.
-func (r *Reconciler) skipInFlight(ctx context.Context, buckets map[Key]*bucket, skip map[Key]bool) error {
+func (r *site) skipInFlight(ctx context.Context, buckets map[Key]*bucket, skip map[Key]bool) error {
+	if len(buckets) == 0 {
+		return nil
+	}
 	err := r.each(ctx, func(v *row) error {
 		if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil {
 			if k := keyOf(v.item.Mode, u); buckets[k] != nil {

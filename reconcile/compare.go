@@ -23,40 +23,47 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 }
 
 func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, error) {
-	now, err := r.now(ctx)
+	ctx, cancel := r.bound(ctx)
+	defer cancel()
+	all, err := r.reach(ctx)
 	if err != nil {
 		return nil, err
 	}
-	limit := now.Add(-r.config.Grace)
+	own := all.get(r.config.Label)
 	s := scope{meter: q.Meter, customer: q.Customer, from: q.From, to: q.To}
-	if end := time.Unix(hourOf(limit), 0).UTC(); s.to.IsZero() || s.to.After(end) {
+	if end := all.over(); s.to.IsZero() || s.to.After(end) {
 		s.to = end
 	}
-	buckets, err := r.collect(ctx, s)
+	buckets, err := all.collect(ctx, s, time.Time{})
 	if err != nil {
 		return nil, err
 	}
 	report := &Examination{Early: map[int64]time.Time{}}
 	uncertain := map[Key]bool{}
-	err = r.each(ctx, func(v *row) error {
-		u, ok := r.config.Records.Usage(&v.item)
-		if !ok || u.Cancels != nil || v.state != machine.Uncertain || q.Items != nil && !q.Items[v.item.ID] {
+	err = all.each(func(d *site) error {
+		if d != own && q.Items != nil {
 			return nil
 		}
-		k := keyOf(v.item.Mode, u)
-		if over := k.Hour.Add(time.Hour + r.config.Grace); over.After(now) {
-			report.Early[v.item.ID] = over
-		}
-		if s.contains(k) {
-			uncertain[k] = true
-			at(buckets, k)
-		}
-		return nil
-	}, uncertainSQL, r.config.Exporter)
+		return d.each(ctx, func(v *row) error {
+			u, ok := r.config.Records.Usage(&v.item)
+			if !ok || u.Cancels != nil || v.state != machine.Uncertain || q.Items != nil && !q.Items[v.item.ID] {
+				return nil
+			}
+			k := keyOf(v.item.Mode, u)
+			if over := k.Hour.Add(time.Hour + r.config.Grace); d == own && over.After(d.now) {
+				report.Early[v.item.ID] = over
+			}
+			if s.contains(k) {
+				uncertain[k] = true
+				at(buckets, k)
+			}
+			return nil
+		}, uncertainSQL, r.config.Exporter)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("read uncertain items: %w", err)
 	}
-	if err := r.drifted(ctx, s, func(k Key, _ time.Time, _ bool) { at(buckets, k).drifted = true }); err != nil {
+	if err := all.each(func(d *site) error { return d.drifted(ctx, s, func(k Key, _ time.Time, _ bool) { at(buckets, k) }) }); err != nil {
 		return nil, err
 	}
 	whole := q.Meter != "" && q.Customer != "" && !q.From.IsZero()
@@ -74,7 +81,7 @@ func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, e
 	requests := plan(buckets, skip)
 	responses, made, asking := r.ask(ctx, requests, q.MaxRequests)
 	report.Requests, report.Skipped = made, len(requests)-made
-	if report.Comparisons, err = r.examine(ctx, buckets, responses, limit, whole); err != nil {
+	if report.Comparisons, err = r.examine(ctx, all, buckets, responses, whole); err != nil {
 		return nil, err
 	}
 	if q.Uncertain {
@@ -159,9 +166,9 @@ func (r *Reconciler) ask(ctx context.Context, requests []request, budget int) (r
 	return responses, made, nil
 }
 
-// examine compares the buckets that the responses cover. limit is when the collected items had to be accepted. With
-// foreign, it includes hours in which only others have reported usage.
-func (r *Reconciler) examine(ctx context.Context, buckets map[Key]*bucket, responses []response, limit time.Time, foreign bool) ([]Comparison, error) {
+// examine compares the buckets that the responses cover with the total of all databases. With foreign, it includes hours in
+// which only others have reported usage.
+func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bucket, responses []response, foreign bool) ([]Comparison, error) {
 	if len(responses) == 0 {
 		return nil, nil
 	}
@@ -173,27 +180,42 @@ func (r *Reconciler) examine(ctx context.Context, buckets map[Key]*bucket, respo
 	}
 	numbers := map[Key]number{}
 	for _, a := range responses {
-		confirmed, err := r.confirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0))
+		err := all.each(func(d *site) error {
+			confirmed, err := d.confirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0))
+			for hour, known := range confirmed {
+				b := at(buckets, a.at(hour))
+				b.concerns(d)
+				b.parts[d] = known
+				b.confirmed.plus(known)
+			}
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
 		for hour := a.from; hour < a.to; hour += 3600 {
-			k := a.series.at(hour)
-			known, before := confirmed[hour]
-			_, there := a.sums[hour]
-			if buckets[k] == nil && !before && !(foreign && there) {
-				continue
+			k := a.at(hour)
+			if _, there := a.sums[hour]; buckets[k] != nil || foreign && there {
+				covered[k], numbers[k] = at(buckets, k), number{a.meter.Formula, a.sums[hour], a.err}
 			}
-			b := at(buckets, k)
-			b.confirmed = known
-			covered[k] = b
-			numbers[k] = number{a.meter.Formula, a.sums[hour], a.err}
 		}
 	}
-	if err := r.markInFlight(ctx, covered, limit); err != nil {
+	err := all.each(func(d *site) error {
+		if err := d.markInFlight(ctx, covered); err != nil {
+			return err
+		}
+		return d.drifted(ctx, scope{among: covered}, func(k Key, _ time.Time, _ bool) {
+			covered[k].drifted = true
+			covered[k].concerns(d)
+		})
+	})
+	if err != nil {
 		return nil, err
 	}
-	forgotten, err := r.forgotten(ctx)
+	if err := all.countOnce(ctx, covered); err != nil {
+		return nil, err
+	}
+	past, err := all.forgotten(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +228,14 @@ func (r *Reconciler) examine(ctx context.Context, buckets map[Key]*bucket, respo
 		if f.empty() {
 			continue
 		}
-		if forgotten(b) {
+		if f.label = r.config.Label; len(b.parts) == 0 {
+			b.concerns(all.get(f.label))
+		} else if len(all) > 1 {
+			for _, d := range b.concerned() {
+				f.Databases = append(f.Databases, d.Label)
+			}
+		}
+		if past.covers(b) {
 			f.forget()
 		}
 		if f.Status == Differs || f.Status == Unclear {
@@ -230,7 +259,7 @@ type Query struct {
 	From, To time.Time
 	// Uncertain selects only buckets with uncertain items.
 	Uncertain bool
-	// Items, with Uncertain, selects only the buckets of these items; nil selects all.
+	// Items, with Uncertain, selects only the buckets of these items of Config.DB; nil selects all.
 	Items map[int64]bool
 	// MaxRequests limits the requests to the provider.
 	MaxRequests int
@@ -266,11 +295,11 @@ func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed 
 	if confirmed, err = r.record(ctx, report.Comparisons); err != nil {
 		return confirmed, err
 	}
-	now, err := r.now(ctx)
+	all, err := r.reach(ctx)
 	if err != nil {
 		return confirmed, err
 	}
-	return confirmed, r.resolveReported(ctx, now.Add(-r.config.Grace))
+	return confirmed, all.each(func(d *site) error { return d.resolveReported(ctx) })
 }
 
 // record confirms the buckets that agree, and records the drifts of those that differ. It returns how many items it
@@ -298,7 +327,7 @@ func (r *Reconciler) recordOne(ctx context.Context, f *Comparison) (confirmed in
 	case agrees:
 		return r.confirm(ctx, f)
 	case f.Status == Differs, f.Status == Unclear:
-		return 0, r.reportDrift(ctx, f)
+		return 0, f.bucket.concerned().each(func(d *site) error { return d.reportDrift(ctx, f) })
 	}
 	return 0, nil
 }

@@ -2,10 +2,15 @@ package reconcile
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/machine"
 )
@@ -19,26 +24,37 @@ func (r *Reconciler) correct(ctx context.Context, f *Comparison) (agrees bool, e
 	if r.config.Correct == nil || f.Formula == Count || len(f.Doubts) > 0 {
 		return false, nil
 	}
+	if f.Formula == Last && len(f.bucket.parts) > 1 {
+		return false, nil
+	}
 	lost, others, err := r.fromLost(ctx, f.bucket)
 	if err != nil || len(lost) == 0 {
+		return false, err
+	}
+	if alike, err := billedAlike(ctx, lost); err != nil || !alike {
 		return false, err
 	}
 	if sent := f.bucket.expected(); f.Formula == Sum && !decide(others, Sum, &sent, f.Expected, f.Found) {
 		return false, nil
 	}
 	var stable bool
-	err = r.config.DB.QueryRow(ctx, stableSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, f.Expected.String(), f.Found.String()).Scan(&stable)
+	err = f.bucket.concerned().each(func(d *site) error {
+		if stable {
+			return nil
+		}
+		return d.DB.QueryRow(ctx, stableSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, f.Expected.String(), f.Found.String()).Scan(&stable)
+	})
 	if err != nil || !stable {
 		return false, machine.Wrap("read drift", err)
 	}
 	surplus := f.Found.Sub(f.Expected)
-	corrected := false
-	err = pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		if corrected, err = r.config.Correct(ctx, tx, lost, surplus); err != nil || !corrected || f.Formula == Last {
+	in, ids, corrected := lost[0].in, lost.ids(lost[0].in), false
+	err = pgx.BeginFunc(ctx, in.DB, func(tx pgx.Tx) error {
+		if corrected, err = r.config.Correct(ctx, tx, ids, surplus); err != nil || !corrected || f.Formula == Last {
 			return err // the next value replaces the last one
 		}
-		_, err := r.explained(ctx, tx, f, machine.Operator{
-			Actor: "weir", Reason: fmt.Sprintf("the provider had item %d from a history of the database that is lost, and the difference is billed", lost[0]),
+		_, err := in.explained(ctx, tx, f, machine.Operator{
+			Actor: "weir", Reason: fmt.Sprintf("the provider had item %d from a history of the database that is lost, and the difference is billed", ids[0]),
 		})
 		return err
 	})
@@ -46,15 +62,71 @@ func (r *Reconciler) correct(ctx context.Context, f *Comparison) (agrees bool, e
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("correct the usage of %s on meter %s: %w", f.Customer, f.Meter, err)
+		return false, fmt.Errorf("correct the usage of %s on meter %s: %w", f.Customer, f.Meter, in.Wrap(err))
 	}
 	if !corrected {
 		return false, nil
 	}
 	r.config.Logger.Warn("reconcile: the provider had other values from before a failover; the difference is billed now",
 		"customer", f.Customer, "meter", f.Meter, "hour", f.Hour, "difference", surplus.Neg().String(), "items", len(lost))
-	f.bucket.confirmed.sum = f.bucket.confirmed.sum.Add(surplus)
-	return f.Formula == Sum, nil
+	part := f.bucket.parts[in]
+	part.sum = part.sum.Add(surplus)
+	f.bucket.parts[in] = part
+	// The difference is billed. The other databases only move on to identifiers that their lost histories can't have used.
+	err = f.bucket.concerned().each(func(d *site) error {
+		if d == in || lost.ids(d) == nil {
+			return nil
+		}
+		return pgx.BeginFunc(ctx, d.DB, func(tx pgx.Tx) error {
+			_, err := r.config.Correct(ctx, tx, lost.ids(d), decimal.Zero)
+			return err
+		})
+	})
+	return f.Formula == Sum, err
+}
+
+// lostItem is an accepted item that the provider has from a lost history.
+type lostItem struct {
+	in   *site
+	item machine.Item
+	at   time.Time
+}
+
+type lostItems []lostItem
+
+func (all lostItems) ids(in *site) (ids []int64) {
+	for _, l := range all {
+		if l.in == in {
+			ids = append(ids, l.item.ID)
+		}
+	}
+	return ids
+}
+
+// billedAlike reports whether it makes no difference which database bills the difference: the items are of one database, or
+// differ in nothing but value and time, within one billing period.
+func billedAlike(ctx context.Context, lost lostItems) (bool, error) {
+	first := lost[0].in
+	if len(lost.ids(first)) == len(lost) {
+		return true, nil
+	}
+	var tenants, kinds []string
+	var times []time.Time
+	for _, l := range lost {
+		var fields map[string]any
+		if err := json.Unmarshal(l.item.Payload, &fields); err != nil {
+			return false, fmt.Errorf("read item %d: %w", l.item.ID, err)
+		}
+		delete(fields, "value")
+		delete(fields, "timestamp")
+		kinds = append(kinds, fmt.Sprintln(l.item.TenantKey, l.item.SubjectKind, l.item.Account, fields))
+		tenants, times = append(tenants, l.item.TenantKey), append(times, l.at)
+	}
+	if first.PeriodEnds == nil || len(slices.Compact(kinds)) > 1 {
+		return false, nil
+	}
+	ends, err := first.PeriodEnds(ctx, tenants, times)
+	return len(slices.CompactFunc(ends, time.Time.Equal)) == 1, machine.Wrap("read billing periods", first.Wrap(err))
 }
 
 // fromLostSQL selects the items that the provider already had when they were sent from here, and that a lost history may
@@ -83,33 +155,27 @@ SELECT EXISTS (
           AND found = $7::text::numeric)`
 
 // fromLost returns the accepted items of a bucket that the provider has from a lost history, and the others, as what the
-// sum would lack without them.
-func (r *Reconciler) fromLost(ctx context.Context, b *bucket) (lost []int64, others []UncertainItem, err error) {
-	known := map[int64]bool{}
+// sum would lack without them. It returns none if an item has a twin: then a person decides.
+func (r *Reconciler) fromLost(ctx context.Context, b *bucket) (lost lostItems, others []UncertainItem, err error) {
 	for _, p := range b.portions {
-		ids := idsOf(p.claims)
-		err := r.each(ctx, func(v *row) error {
-			known[v.item.ID] = true
-			lost = append(lost, v.item.ID)
+		known := map[int64]bool{}
+		err := p.in.each(ctx, func(v *row) error {
+			u, _ := r.config.Records.Usage(&v.item)
+			known[v.item.ID], lost = true, append(lost, lostItem{p.in, v.item, u.At})
 			return nil
-		}, fromLostSQL+` AND d.id = ANY ($2::bigint[])`, r.config.Exporter, ids)
+		}, fromLostSQL+` AND d.id = ANY ($2::bigint[])`, r.config.Exporter, p.ids())
 		if err != nil {
-			return nil, nil, fmt.Errorf("read items of a lost history: %w", err)
+			return nil, nil, fmt.Errorf("read items of a lost history: %w", p.in.Wrap(err))
 		}
-	}
-	if len(lost) == 0 {
-		return nil, nil, nil
-	}
-	for _, p := range b.portions {
-		err := r.each(ctx, func(v *row) error {
-			if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil && !known[v.item.ID] {
-				others = append(others, UncertainItem{ID: v.item.ID, Value: u.Value.Neg()})
+		for _, s := range p.shares {
+			if s.repeats {
+				return nil, nil, nil
 			}
-			return nil
-		}, acceptedSQL, idsOf(p.claims))
-		if err != nil {
-			return nil, nil, fmt.Errorf("read accepted items: %w", err)
+			if !s.back && !known[s.ID] {
+				others = append(others, UncertainItem{ID: s.ID, Value: s.value.Neg()})
+			}
 		}
 	}
+	slices.SortStableFunc(lost, func(a, b lostItem) int { return strings.Compare(a.in.Label, b.in.Label) }) // in any order of the list
 	return lost, others, nil
 }

@@ -10,29 +10,28 @@ import (
 
 // duplicated returns the buckets with items of the kind config.Duplicates that a lost history may have sent with other
 // values, and the requests that cover them. There are none but for a while after a failover that has lost commits.
-func (r *Reconciler) duplicated(ctx context.Context, limit time.Time) (buckets map[Key]*bucket, requests []request, err error) {
-	s := scope{to: time.Unix(hourOf(limit), 0).UTC()}
-	candidates, since := map[Key]*bucket{}, limit
-	err = r.each(ctx, func(v *row) error {
-		u, ok := r.config.Records.Usage(&v.item)
-		if k := keyOf(v.item.Mode, u); ok && u.Cancels == nil && s.contains(k) {
-			if b := at(candidates, k); b.oldest.IsZero() || v.accepted.Before(b.oldest) {
-				b.oldest = v.accepted
+func (r *Reconciler) duplicated(ctx context.Context, all sites) (buckets map[Key]*bucket, requests []request, err error) {
+	s := scope{to: all.over()}
+	candidates, since := map[Key]*bucket{}, s.to
+	err = all.each(func(d *site) error {
+		return d.each(ctx, func(v *row) error {
+			u, ok := r.config.Records.Usage(&v.item)
+			if k := keyOf(v.item.Mode, u); ok && u.Cancels == nil && s.contains(k) {
+				if at(candidates, k).waitsSince(v.accepted); k.Hour.Before(since) {
+					since = k.Hour
+				}
 			}
-			if k.Hour.Before(since) {
-				since = k.Hour
-			}
-		}
-		return nil
-	}, fromLostSQL+` AND o.subject_kind = $2`, r.config.Exporter, r.config.Duplicates)
+			return nil
+		}, fromLostSQL+` AND o.subject_kind = $2`, r.config.Exporter, r.config.Duplicates)
+	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read items of a lost history: %w", err)
 	}
-	skip := map[Key]bool{}
-	if err := r.drifted(ctx, s, func(k Key, _ time.Time, rests bool) { skip[k] = rests }); err != nil {
+	skip, err := all.addDueDrifts(ctx, s, map[Key]*bucket{})
+	if err != nil {
 		return nil, nil, err
 	}
-	if err := r.skipInFlight(ctx, candidates, skip); err != nil {
+	if err := all.each(func(d *site) error { return d.skipInFlight(ctx, candidates, skip) }); err != nil {
 		return nil, nil, err
 	}
 	if requests = plan(candidates, skip); len(requests) == 0 {
@@ -40,21 +39,20 @@ func (r *Reconciler) duplicated(ctx context.Context, limit time.Time) (buckets m
 	}
 	// Events are accepted after their hour has begun, but for the few minutes that clocks may differ.
 	s.among = candidates
-	buckets, _, err = r.group(ctx, s, awaitingSQL, r.config.Exporter, since.Add(-time.Hour))
+	buckets, err = all.collect(ctx, s, since.Add(-time.Hour))
 	return buckets, requests, err
 }
 
-// hurryDuplicates puts first the candidates with items that a lost history may have sent with other values: their bill
-// stays wrong until they are compared, so they don't wait behind a backlog.
-func (r *Reconciler) hurryDuplicates(ctx context.Context, candidates map[Key]*bucket) error {
+// hurryDuplicates makes the first candidates of the buckets with items that a lost history may have sent with other values:
+// their bill stays wrong until they are compared, so they don't wait behind a backlog.
+func (r *site) hurryDuplicates(ctx context.Context, s scope, candidates map[Key]*bucket) error {
 	if r.config.Correct == nil || len(candidates) == 0 {
 		return nil
 	}
 	err := r.each(ctx, func(v *row) error {
-		if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil {
-			if b := candidates[keyOf(v.item.Mode, u)]; b != nil {
-				b.oldest = time.Unix(0, 0)
-			}
+		u, ok := r.config.Records.Usage(&v.item)
+		if k := keyOf(v.item.Mode, u); ok && u.Cancels == nil && s.contains(k) && (candidates[k] != nil || v.accepted.Before(r.limit)) {
+			at(candidates, k).oldest = time.Unix(0, 0)
 		}
 		return nil
 	}, fromLostSQL+` ORDER BY d.id DESC LIMIT $2`, r.config.Exporter, mostHurried)
@@ -64,8 +62,17 @@ func (r *Reconciler) hurryDuplicates(ctx context.Context, candidates map[Key]*bu
 // mostHurried is how many items hurryDuplicates reads, the latest first.
 const mostHurried = 10_000
 
-// hasDuplicates reports whether there are such items.
+// hasDuplicates reports whether a database has such items.
 func (r *Reconciler) hasDuplicates(ctx context.Context) (any bool, err error) {
-	err = r.config.DB.QueryRow(ctx, `SELECT EXISTS (`+fromLostSQL+` AND o.subject_kind = $2)`, r.config.Exporter, r.config.Duplicates).Scan(&any)
+	all, err := r.reach(ctx)
+	if err != nil {
+		return false, err
+	}
+	err = all.each(func(d *site) error {
+		if any {
+			return nil
+		}
+		return d.DB.QueryRow(ctx, `SELECT EXISTS (`+fromLostSQL+` AND o.subject_kind = $2)`, r.config.Exporter, r.config.Duplicates).Scan(&any)
+	})
 	return any, machine.Wrap("look for items of a lost history", err)
 }

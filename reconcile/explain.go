@@ -18,36 +18,36 @@ func (r *Reconciler) explain(ctx context.Context, f *Comparison) error {
 	if f.Status == Unclear {
 		for _, d := range f.Doubts {
 			if d.Verdict != Reported && len(f.Candidates) < maxCandidates {
-				f.Candidates = append(f.Candidates, Candidate{d.ID, d.State, d.Value, string(d.Verdict) + ": " + d.Why})
+				f.Candidates = append(f.Candidates, Candidate{d.ID, d.State, d.Value, string(d.Verdict) + ": " + d.Why, d.Database})
 			}
 		}
 		return nil
 	}
 	difference := f.Found.Sub(f.Expected)
-	add := func(id int64, state machine.State, value decimal.Decimal, why string) error {
+	add := func(database string, id int64, state machine.State, value decimal.Decimal, why string) error {
 		if len(f.Candidates) == maxCandidates {
 			return errFull
 		}
-		f.Candidates = append(f.Candidates, Candidate{id, state, value, why})
+		f.Candidates = append(f.Candidates, Candidate{id, state, value, why, database})
 		return nil
 	}
 	err := func() error {
 		for _, d := range f.Doubts {
-			if d.Verdict == Counted || d.Verdict == CannotTell && f.adds(&d, difference) {
-				if err := add(d.ID, d.State, d.Value, "uncertain, and the provider may have counted it"); err != nil {
+			if !d.repeats && (d.Verdict == Counted || d.Verdict == CannotTell && f.adds(&d, difference)) {
+				if err := add(d.Database, d.ID, d.State, d.Value, "uncertain, and the provider may have counted it"); err != nil {
 					return err
 				}
 			}
 		}
 		for _, d := range f.bucket.refused {
 			if f.adds(&d, difference) {
-				if err := add(d.ID, d.State, d.Value, "rejected, but the provider may have counted it"); err != nil {
+				if err := add(d.Database, d.ID, d.State, d.Value, "rejected, but the provider may have counted it"); err != nil {
 					return err
 				}
 			}
 		}
 		for _, p := range f.bucket.portions {
-			err := r.each(ctx, func(v *row) error {
+			err := p.in.each(ctx, func(v *row) error {
 				u, ok := r.config.Records.Usage(&v.item)
 				if !ok || u.Cancels != nil || v.state != machine.Accepted {
 					return nil
@@ -55,12 +55,12 @@ func (r *Reconciler) explain(ctx context.Context, f *Comparison) error {
 				d := UncertainItem{Value: u.Value, At: u.At}
 				switch {
 				case v.repeated && f.Formula != Last && f.adds(&d, difference):
-					return add(v.item.ID, v.state, u.Value, "sent again after a day, and the provider may have counted it twice")
+					return add(p.in.Label, v.item.ID, v.state, u.Value, "sent again after a day, and the provider may have counted it twice")
 				case f.lacks(&d, difference):
-					return add(v.item.ID, v.state, u.Value, "accepted, but the provider may not have counted it")
+					return add(p.in.Label, v.item.ID, v.state, u.Value, "accepted, but the provider may not have counted it")
 				}
 				return nil
-			}, byIDSQL, idsOf(p.claims))
+			}, byIDSQL, p.ids())
 			if err != nil {
 				return err
 			}
@@ -109,7 +109,7 @@ func (f *Comparison) lacks(d *UncertainItem, difference decimal.Decimal) bool {
 func (f *Comparison) proven() bool {
 	counted := 0
 	for _, d := range f.Doubts {
-		if d.Verdict == Counted {
+		if d.Verdict == Counted && !d.repeats {
 			counted++
 		}
 	}

@@ -2,39 +2,39 @@ package reconcile
 
 import (
 	"context"
+	"time"
 
 	"github.com/weir-relay/weir/machine"
 )
 
-// forgotten returns a function that reports whether weir's sum of a bucket may lack something: accepted items that were
-// removed, or what was confirmed, which goes after Keep unless the hour differs. Call it after reading the buckets, so
-// that it covers a removal at the same time.
-func (r *Reconciler) forgotten(ctx context.Context) (func(*bucket) bool, error) {
-	now, err := r.now(ctx)
-	if err != nil {
-		return nil, err
-	}
-	removed, err := machine.RemovedUntil(ctx, r.config.DB, r.config.Exporter)
-	return func(b *bucket) bool {
-		return !b.Hour.After(removed) || !b.drifted && b.Hour.Before(now.Add(-r.config.Keep))
-	}, err
+// oblivion says of which hours weir's sums may lack something.
+type oblivion struct {
+	removed time.Time // up to then, a database may have removed accepted items
+	kept    time.Time // before then, it may have removed what was confirmed, unless the hour differs
 }
 
-// skipForgotten keeps forgotten buckets from taking a round's requests: as the oldest, they would always come first.
-func (r *Reconciler) skipForgotten(ctx context.Context, buckets map[Key]*bucket, skip map[Key]bool) error {
-	if len(buckets) == 0 {
-		return nil
-	}
-	forgotten, err := r.forgotten(ctx)
-	if err != nil {
-		return err
-	}
-	for k, b := range buckets {
-		if forgotten(b) {
-			skip[k] = true
+func (o oblivion) covers(b *bucket) bool {
+	return !b.Hour.After(o.removed) || !b.drifted && b.Hour.Before(o.kept)
+}
+
+// forgotten returns the latest bounds of all databases: the total lacks what any of them has removed. Call it after reading
+// the buckets, so that it covers a removal at the same time.
+func (all sites) forgotten(ctx context.Context) (o oblivion, err error) {
+	err = all.each(func(d *site) error {
+		clock := *d
+		if err := clock.readClock(ctx); err != nil {
+			return err
 		}
-	}
-	return nil
+		if kept := clock.now.Add(-d.config.Keep); kept.After(o.kept) {
+			o.kept = kept
+		}
+		removed, err := machine.RemovedUntil(ctx, d.DB, d.config.Exporter)
+		if removed.After(o.removed) {
+			o.removed = removed
+		}
+		return err
+	})
+	return o, err
 }
 
 // forget takes back all that the comparison has concluded from the sums.

@@ -185,24 +185,31 @@ type Proven struct {
 	Verdict          Verdict
 }
 
-// Verdicts returns the recoveries of the bucket's uncertain items. It decides them together: either all are in the sum,
-// or none is. If the sum has only some of them, they stay uncertain: the sum can't tell two items of the same value
+// Verdicts returns the recoveries of the bucket's uncertain items in Config.DB. It decides those of all databases together:
+// either all are in the sum, or none is.
+// If the sum has only some of them, they stay uncertain: the sum can't tell two items of the same value
 // apart, and if weir sent the wrong one again, the other would stand for both.
 func (f *Comparison) Verdicts() []Proven {
 	of := map[Verdict]int{}
 	for _, d := range f.Doubts {
+		if d.repeats {
+			d.Verdict = Reported // the sum needn't decide it either
+		}
 		of[d.Verdict]++
 	}
 	mixed := of[Counted] > 0 && of[Counted]+of[Reported] < len(f.Doubts) || of[NotCounted] > 0 && of[NotCounted]+of[Reported] < len(f.Doubts)
 	out := make([]Proven, 0, len(f.Doubts))
 	for _, d := range f.Doubts {
+		if d.Database != f.label {
+			continue
+		}
 		p := Proven{Verdict: d.Verdict}
 		p.Ref, p.Identity = machine.Ref{ID: d.ID, Token: d.Token}, d.Identity
 		p.Why = fmt.Sprintf("%s on %s, %s: %s", f.Customer, f.Meter, f.Hour.Format(time.RFC3339), d.Why)
 		switch {
 		case d.Verdict == Reported:
 			p.To = machine.Rejected
-		case mixed:
+		case mixed && !d.repeats:
 			p.Verdict = CannotTell
 			p.Why = fmt.Sprintf("%s on %s, %s: the provider has %s, weir sent %s, and %d items are uncertain, of which it has some: look for their identifiers in its log of requests",
 				f.Customer, f.Meter, f.Hour.Format(time.RFC3339), f.Found, f.Expected, len(f.Doubts)-of[Reported])

@@ -25,7 +25,7 @@ func TestVerdictsAreNeverWrong(t *testing.T) {
 		for id := range random.Int64N(4) {
 			second += random.Int64N(2)
 			u := Usage{Value: decimal.New(random.Int64N(9)-3, -int32(random.IntN(2))), At: unix(second)}
-			b.add(machine.Ref{ID: id}, u.At, u, false)
+			b.add(&site{}, share{Ref: machine.Ref{ID: id}, moment: moment{u.At.Unix(), u.Value}})
 			truth.add(u)
 		}
 		counted := map[int64]bool{}
@@ -66,7 +66,7 @@ func TestFingerprintIgnoresTheOrderOfItems(t *testing.T) {
 	of := func(ids ...int64) string {
 		f := Comparison{bucket: &bucket{}}
 		for _, id := range ids {
-			f.bucket.add(machine.Ref{ID: id}, time.Time{}, Usage{}, false)
+			f.bucket.add(&site{}, share{Ref: machine.Ref{ID: id}})
 		}
 		return f.Fingerprint("acknowledge")
 	}

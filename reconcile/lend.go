@@ -19,14 +19,19 @@ SELECT $1::text, $2, 0, clock_timestamp(), $3
  WHERE NOT EXISTS (SELECT FROM weir.reconcilers WHERE exporter = $1::text)
     ON CONFLICT (exporter) DO NOTHING`
 
+func (r *Reconciler) enrol(ctx context.Context, db DB) error {
+	_, err := db.Exec(ctx, enrolSQL, r.config.Exporter, r.config.Owner, max(1, float64(r.config.RequestsPerHour)*r.config.Interval.Hours()))
+	return err
+}
+
 // Left returns how many requests others may make. It leaves a fifth of the allowance, rounded up, so that old items are
 // still sent and rounds go on. Afterwards the lane has a row in weir.reconcilers.
 func (l Lender) Left(ctx context.Context) (int, error) {
 	c := &l.r.config
 	var spent int
-	_, err := c.DB.Exec(ctx, enrolSQL, c.Exporter, c.Owner, max(1, float64(c.RequestsPerHour)*c.Interval.Hours()))
+	err := l.r.enrol(ctx, l.r.keeper())
 	if err == nil {
-		err = c.DB.QueryRow(ctx, `SELECT `+spentSQL+` FROM weir.reconcilers r WHERE r.exporter = $1`, c.Exporter).Scan(&spent)
+		err = l.r.keeper().QueryRow(ctx, `SELECT `+spentSQL+` FROM weir.reconcilers r WHERE r.exporter = $1`, c.Exporter).Scan(&spent)
 	}
 	return max(0, c.Allowance-(c.Allowance+4)/5-spent), machine.Wrap("read the allowance", err)
 }

@@ -101,7 +101,7 @@ func (r *Reconciler) updateGauges(ctx context.Context) error {
 	var unreadable int64
 	all, err := CountUnresolved(ctx, r.config.DB)
 	if err == nil {
-		unreadable, err = r.countUnreadable(ctx)
+		unreadable, err = r.own().countUnreadable(ctx)
 	}
 	if err != nil {
 		for _, gauge := range []*prometheus.GaugeVec{m.drift, m.reportedFailures, m.unreadable} {

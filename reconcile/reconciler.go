@@ -23,7 +23,8 @@ type Reconciler struct {
 	config   Config
 	metrics  laneMetrics
 	clearing clearing
-	checked  bool // a round of this process has checked weir.awaiting for unreadable items
+	made     time.Time
+	reread   map[string]int64 // by database: the last entry of unreadable items that a round of this process has read
 
 	mu      sync.Mutex      // guards the fields below
 	warned  map[string]bool // meters that were logged as incomparable
@@ -97,6 +98,14 @@ type Correct func(ctx context.Context, tx pgx.Tx, items []int64, surplus decimal
 type Config struct {
 	// DB reaches the database: a *pgxpool.Pool. Required.
 	DB DB
+	// Databases are all that bill to the lane's account, in the same order for every reconciler. The provider's sums are
+	// compared with their total. The first one keeps the turns and the allowance, and only its reconcilers run rounds.
+	// Defaults to DB alone.
+	Databases []Database
+	// Label says which of Databases DB is. Clear, a person's decisions, and the gauges are about that one.
+	Label string
+	// Local is a subject_kind whose items stand for the usage of one database, even if another has the same identity.
+	Local string
 	// Exporter is the lane whose items are reconciled. Required.
 	Exporter string
 	// Records are the provider's records of usage. Required.
@@ -163,6 +172,12 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Grace < 0 || c.Interval < 0 || c.RequestsPerHour < 0 || c.Allowance < 0 || c.Keep < 0 || c.MaxItems < 0 {
 		return c, errors.New("reconcile: Grace, Interval, RequestsPerHour, Allowance, Keep and MaxItems must not be negative")
 	}
+	if len(c.Databases) == 0 {
+		c.Databases = []Database{{Label: c.Label, DB: c.DB}}
+	}
+	if !slices.ContainsFunc(c.Databases, func(d Database) bool { return d.Label == c.Label }) {
+		return c, fmt.Errorf("reconcile: Databases lacks the Label %q", c.Label)
+	}
 	d := Defaults()
 	c.Grace, c.Interval, c.Keep = cmp.Or(c.Grace, d.Grace), cmp.Or(c.Interval, d.Interval), cmp.Or(c.Keep, d.Keep)
 	c.RequestsPerHour, c.MaxItems = cmp.Or(c.RequestsPerHour, d.RequestsPerHour), cmp.Or(c.MaxItems, d.MaxItems)
@@ -184,7 +199,7 @@ func New(c Config) (*Reconciler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reconciler{config: c, metrics: c.Metrics.lane(c.Exporter), warned: map[string]bool{}}, nil
+	return &Reconciler{config: c, metrics: c.Metrics.lane(c.Exporter), warned: map[string]bool{}, made: time.Now(), reread: map[string]int64{}}, nil
 }
 
 // meters returns the provider's meters. Those that have become comparable are no longer left out.

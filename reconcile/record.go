@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/machine"
@@ -38,21 +39,47 @@ UPDATE weir.drifts
 // errChanged rolls a confirmation back: the bucket no longer holds what was compared. The next round compares it again.
 var errChanged = errors.New("the bucket has changed since it was compared")
 
-// confirm confirms the items of a bucket that agrees, one portion a transaction. After a crash between two portions,
-// the bucket holds exactly what is confirmed, and the remaining items are compared again.
+// confirm confirms the items of a bucket that agrees, one portion a transaction. Each database's weir.buckets has only what
+// is confirmed in that database. So after a crash between two portions or databases the total is the same, and the
+// remaining items are compared again.
+//
+// ORDER: an item that a twin stands for is confirmed after all others. A confirmed twin then proves that a bucket has the value.
 func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int, err error) {
-	known := f.bucket.confirmed
 	var refused machine.RowErrors
+	for _, repeats := range []bool{false, true} {
+		if repeats && len(refused) > 0 {
+			break
+		}
+		for _, p := range f.bucket.portions {
+			shares := slices.DeleteFunc(slices.Clone(p.shares), func(s share) bool { return s.repeats != repeats })
+			if len(shares) == 0 {
+				continue
+			}
+			n, err := p.in.confirmShares(ctx, f, shares)
+			confirmed += n
+			r.metrics.confirmed.Add(float64(n))
+			if errors.Is(err, errChanged) {
+				return confirmed, nil
+			}
+			if refused.Keep(err) != nil {
+				return confirmed, fmt.Errorf("confirm the usage of %s on meter %s at %s: %w", f.Customer, f.Meter, f.Hour.Format(time.RFC3339), p.in.Wrap(err))
+			}
+		}
+	}
+	return confirmed, refused.Or(f.bucket.concerned().each(func(d *site) error {
+		_, err := d.DB.Exec(ctx, resolveSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour)
+		return machine.Wrap("resolve drift", err)
+	}))
+}
+
+// confirmShares confirms items, and adds them to the database's part of the bucket.
+func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share) (confirmed int, err error) {
+	known := f.bucket.parts[r]
 	var changed error
 	confirm := func(tx machine.DB, shares []share) (int, error) {
-		var claims []machine.Ref
-		var tally total
-		for _, s := range shares {
-			if claims = append(claims, s.Ref); s.back {
-				tally.subtract(Usage{At: time.Unix(s.at, 0), Value: s.value})
-			} else {
-				tally.add(Usage{At: time.Unix(s.at, 0), Value: s.value})
-			}
+		claims, tally := make([]machine.Ref, len(shares)), tally(shares)
+		for i, s := range shares {
+			claims[i] = s.Ref
 		}
 		ids, err := machine.NewStore(tx, machine.DefaultPolicy()).ConfirmEach(ctx, claims)
 		if err != nil || len(claims) == 0 {
@@ -79,23 +106,12 @@ func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int,
 		known = next
 		return len(ids), nil
 	}
-	for _, p := range f.bucket.portions {
-		parts, err := machine.Apart(ctx, r.config.DB, p.shares, func(s share) int64 { return s.ID }, confirm)
-		for _, n := range parts {
-			confirmed += n
-			r.metrics.confirmed.Add(float64(n))
-		}
-		if errors.Is(err, errChanged) {
-			return confirmed, nil
-		}
-		if refused.Keep(err) != nil {
-			return confirmed, fmt.Errorf("confirm the usage of %s on meter %s at %s: %w", f.Customer, f.Meter, f.Hour.Format(time.RFC3339), err)
-		}
+	parts, err := machine.Apart(ctx, r.DB, shares, func(s share) int64 { return s.ID }, confirm)
+	for _, n := range parts {
+		confirmed += n
 	}
-	if _, err := r.config.DB.Exec(ctx, resolveSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour); err != nil {
-		return confirmed, fmt.Errorf("resolve drift: %w", err)
-	}
-	return confirmed, refused.Or(nil)
+	f.bucket.parts[r] = known
+	return confirmed, err
 }
 
 // A bucket that differs is compared again after a delay that doubles, up to a day.
@@ -118,12 +134,13 @@ VALUES ($1, $2, $3, $4, $5, $6, $7::text::numeric, $8::text::numeric, $9, $10, $
        resolved_at = NULL`
 
 // reportDrift records a drift. If the database refuses its row, weir doctor names the bucket's first item instead.
-func (r *Reconciler) reportDrift(ctx context.Context, f *Comparison) error {
-	if f.bucket == nil || len(f.bucket.portions) == 0 || len(f.bucket.portions[0].shares) == 0 {
-		return r.recordDrift(ctx, r.config.DB, f)
+func (r *site) reportDrift(ctx context.Context, f *Comparison) error {
+	ids := f.bucket.ids(r.Label)
+	if len(ids) == 0 {
+		return r.recordDrift(ctx, r.DB, f)
 	}
-	_, err := machine.Apart(ctx, r.config.DB, f.bucket.portions[0].shares[:1], func(s share) int64 { return s.ID },
-		func(db machine.DB, first []share) (none struct{}, err error) {
+	_, err := machine.Apart(ctx, r.DB, ids[:1], func(id int64) int64 { return id },
+		func(db machine.DB, first []int64) (none struct{}, err error) {
 			if len(first) > 0 {
 				err = machine.Wrap(describe(f.Key), r.recordDrift(ctx, db, f))
 			}
@@ -132,16 +149,21 @@ func (r *Reconciler) reportDrift(ctx context.Context, f *Comparison) error {
 	return err
 }
 
-func (r *Reconciler) recordDrift(ctx context.Context, db machine.DB, f *Comparison) error {
-	candidates := f.Candidates
-	if candidates == nil {
-		candidates = []Candidate{}
+// recordDrift records the totals, and the candidates of this database: an id means another item in each.
+func (r *site) recordDrift(ctx context.Context, db machine.DB, f *Comparison) error {
+	candidates, why := []Candidate{}, f.Why
+	for _, c := range f.Candidates {
+		if c.Database == r.Label {
+			candidates = append(candidates, c)
+		} else if why == "" {
+			why = fmt.Sprintf("item %d of database %s is %s", c.ID, c.Database, c.Why)
+		}
 	}
 	text, err := json.Marshal(candidates)
 	if err != nil {
 		return fmt.Errorf("record drift: %w", err)
 	}
 	_, err = db.Exec(ctx, recordDriftSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, string(f.Formula),
-		f.Expected.String(), f.Found.String(), f.Side(), f.Why, string(text), r.config.Interval.Seconds())
+		f.Expected.String(), f.Found.String(), f.Side(), why, string(text), r.config.Interval.Seconds())
 	return machine.Wrap("record drift", err)
 }

@@ -28,6 +28,9 @@ func (r *Reconciler) Run(ctx context.Context) {
 		case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
 			r.config.Logger.Error("reconcile: the database refuses to change some items", "error", err)
 			pause = 1
+		case errors.Is(err, ErrNotCompared): // trying again costs no request
+			r.config.Logger.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true)
+			pause = 1
 		case err != nil:
 			level := slog.LevelError
 			if errors.Is(err, ErrDenied) { // may be intended
@@ -55,9 +58,15 @@ func (r *Reconciler) Failure() error {
 // maxPause limits the pause after failures, in intervals.
 const maxPause = 8
 
-// RunIfDue runs a round if one is due and no other process runs it. It returns the time until the next one.
+// RunIfDue runs a round if one is due and no other process runs it. It returns the time until the next one. For a database
+// other than the first it only keeps the gauges, and checks that rounds are run.
 func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err error) {
-	defer func() { err = errors.Join(err, r.updateGauges(ctx)) }()
+	defer func(ctx context.Context) { err = errors.Join(err, r.updateGauges(ctx)) }(ctx)
+	if !r.first() {
+		return r.config.Interval, r.overdue(ctx)
+	}
+	ctx, cancel := r.bound(ctx)
+	defer cancel()
 	if r.config.Duplicates != "" {
 		if any, err := r.hasDuplicates(ctx); err != nil || !any {
 			return r.config.Interval, err
@@ -83,75 +92,98 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 // ORDER: weir's accepted items are collected, then the provider is asked, then weir's own rows are read again. An item
 // that may have reached the provider in between has left a trace by then, and its bucket is postponed.
 func (r *Reconciler) round(ctx context.Context, t election) error {
-	now, err := r.now(ctx)
+	all, err := r.reach(ctx)
 	if err != nil {
 		return err
 	}
-	limit := now.Add(-r.config.Grace)
 	if r.config.Duplicates != "" {
-		buckets, requests, err := r.duplicated(ctx, limit)
+		buckets, requests, err := r.duplicated(ctx, all)
 		if err != nil || len(requests) == 0 {
 			return err
 		}
-		return r.compare(ctx, t, limit, buckets, requests)
+		return r.compare(ctx, t, all, buckets, requests)
 	}
 	if r.config.Poll == nil {
-		return r.compareWaiting(ctx, t, limit)
+		return r.compareWaiting(ctx, t, all)
 	}
 	// Half of the budget is for the sums; an odd request goes to each in turn.
 	made, polling := r.config.Poll(ctx, (t.budget+int(t.number%2))/2)
 	t.budget -= made
-	return errors.Join(polling, r.spend(ctx, made), r.compareWaiting(ctx, t, limit))
+	return errors.Join(polling, r.spend(ctx, made), r.compareWaiting(ctx, t, all))
 }
 
-func (r *Reconciler) compareWaiting(ctx context.Context, t election, limit time.Time) error {
-	if err := r.resolveReported(ctx, limit); err != nil {
+// mostChoices is how often a round chooses its buckets, while it finds entries whose items have left them.
+const mostChoices = 100
+
+func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) error {
+	if err := all[1:].each(func(d *site) error { return r.enrol(ctx, d.DB) }); err != nil {
 		return err
 	}
-	if err := r.enterAccepted(ctx, t, limit); err != nil {
+	if err := all.each(func(d *site) error { return d.resolveReported(ctx) }); err != nil {
 		return err
 	}
-	s := scope{to: time.Unix(hourOf(limit), 0).UTC()}
-	candidates, items, err := r.waiting(ctx, s)
-	if err != nil {
+	if err := all.each(func(d *site) error { return d.enterAccepted(ctx) }); err != nil {
 		return err
 	}
-	skip, err := r.addDueDrifts(ctx, s, candidates)
-	if err != nil {
-		return err
+	var buckets map[Key]*bucket
+	var requests []request
+	entries := map[*site][]int64{}
+	for again, n := t.budget > 0, 0; again && n < mostChoices; n++ {
+		chosen, candidates, skip, err := r.choose(ctx, all, t.budget)
+		if err != nil {
+			return err
+		}
+		buckets, again = map[Key]*bucket{}, false
+		err = all.each(func(d *site) (err error) {
+			var stale bool
+			entries[d], stale, err = d.load(ctx, chosen, buckets)
+			again = again || stale
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for k, b := range candidates {
+			if b.drifted { // even if none of its items waits any more
+				at(buckets, k).oldest, buckets[k].drifted = b.oldest, true
+			}
+		}
+		requests = covering(chosen, plan(buckets, skip))
 	}
-	if err := r.skipInFlight(ctx, candidates, skip); err != nil {
-		return err
+	compared := r.compare(ctx, t, all, buckets, requests)
+	tidied := all.each(func(d *site) error { return errors.Join(d.removeFinished(ctx, entries[d]), d.removeOld(ctx, t)) })
+	if compared != nil && !errors.As(compared, new(machine.RowErrors)) {
+		return errors.Join(compared, tidied)
 	}
-	if err := r.skipForgotten(ctx, candidates, skip); err != nil {
-		return err
+	return errors.Join(compared, tidied, all[1:].each(func(d *site) error {
+		_, err := d.DB.Exec(ctx, noteRoundSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(max(t.budget, 0)))
+		return machine.Wrap("record the round", err)
+	}))
+}
+
+// covering cuts the requests down to the hours whose items were loaded for chosen. Any other hour would seem to lack them.
+func covering(chosen, requests []request) (out []request) {
+	loaded := map[series][]request{}
+	for _, c := range chosen {
+		loaded[c.series] = append(loaded[c.series], c)
 	}
-	if err := r.hurryDuplicates(ctx, candidates); err != nil {
-		return err
-	}
-	requests, err := r.afford(ctx, plan(candidates, skip), items, t.budget)
-	if err != nil {
-		return err
-	}
-	buckets, entries, err := r.load(ctx, requests)
-	if err != nil {
-		return err
-	}
-	for k, b := range candidates {
-		if b.drifted { // even if none of its items waits any more
-			at(buckets, k).oldest, buckets[k].drifted = b.oldest, true
+	for _, q := range requests {
+		for _, c := range loaded[q.series] {
+			if from, to := max(q.from, c.from), min(q.to, c.to); from < to {
+				out = append(out, request{q.series, from, to, q.oldest})
+			}
 		}
 	}
-	return errors.Join(r.compare(ctx, t, limit, buckets, plan(buckets, skip)), r.removeFinished(ctx, entries), r.removeOld(ctx, t))
+	return out
 }
 
 // compare asks the provider, and confirms or records what it finds.
-func (r *Reconciler) compare(ctx context.Context, t election, limit time.Time, buckets map[Key]*bucket, requests []request) error {
+func (r *Reconciler) compare(ctx context.Context, t election, all sites, buckets map[Key]*bucket, requests []request) error {
 	responses, made, asking := r.ask(ctx, requests, t.budget)
 	if err := r.spend(ctx, made); err != nil {
 		return errors.Join(asking, err)
 	}
-	findings, err := r.examine(ctx, buckets, responses, limit, false)
+	findings, err := r.examine(ctx, all, buckets, responses, false)
 	if err != nil {
 		return errors.Join(asking, err)
 	}
@@ -182,20 +214,22 @@ func (r *Reconciler) logRound(findings []Comparison, confirmed, requests int) {
 const cleanupInterval = 96
 
 // removeOld removes what is too old to be compared again. An hour that differs waits for a person, and stays.
-func (r *Reconciler) removeOld(ctx context.Context, t election) error {
+func (r *site) removeOld(ctx context.Context, t election) error {
 	if t.number%cleanupInterval != 0 {
 		return nil
 	}
-	for _, old := range []struct{ table, where string }{
-		{"buckets", `hour < now() - $2 * interval '1 second'
+	const agreed = `hour < now() - $2 * interval '1 second'
           AND NOT EXISTS (SELECT FROM weir.drifts d
                            WHERE (d.exporter, d.mode, d.meter, d.customer, d.hour) = (o.exporter, o.mode, o.meter, o.customer, o.hour)
-                             AND d.resolved_at IS NULL)`},
+                             AND d.resolved_at IS NULL)`
+	for _, old := range []struct{ table, where string }{
+		{"buckets", agreed},
+		{"awaiting", `CASE meter WHEN '' THEN ` + finishedSQL + ` ELSE ` + agreed + ` END`},
 		{"drifts", `resolved_at < now() - $2 * interval '1 second'`},
 		{"suspects", `settled_at < now() - $2 * interval '1 second'`},
 	} {
 		for removed := int64(cleanupPage); removed == cleanupPage; {
-			tag, err := r.config.DB.Exec(ctx, fmt.Sprintf(removeOldSQL, old.table, old.where), r.config.Exporter, r.config.Keep.Seconds(), cleanupPage)
+			tag, err := r.DB.Exec(ctx, fmt.Sprintf(removeOldSQL, old.table, old.where), r.config.Exporter, r.config.Keep.Seconds(), cleanupPage)
 			if err != nil {
 				return fmt.Errorf("remove old %s: %w", old.table, err)
 			}

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -92,17 +91,9 @@ SELECT ` + columns + `
   JOIN weir.deliveries d ON d.id = o.id
  WHERE o.identity = ANY ($1::bytea[])`
 
-func idsOf(claims []machine.Ref) []int64 {
-	ids := make([]int64, len(claims))
-	for i, c := range claims {
-		ids[i] = c.ID
-	}
-	return ids
-}
-
 // each calls do for each item that the statement returns.
-func (r *Reconciler) each(ctx context.Context, do func(*row) error, sql string, args ...any) error {
-	rows, err := r.config.DB.Query(ctx, sql, args...)
+func (r *site) each(ctx context.Context, do func(*row) error, sql string, args ...any) error {
+	rows, err := r.DB.Query(ctx, sql, args...)
 	if err != nil {
 		return err
 	}
@@ -127,14 +118,6 @@ func (r *Reconciler) each(ctx context.Context, do func(*row) error, sql string, 
 	return rows.Err()
 }
 
-// now returns the database's time: Grace is compared with timestamps that the database wrote.
-func (r *Reconciler) now(ctx context.Context) (now time.Time, err error) {
-	if err := r.config.DB.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&now); err != nil {
-		return now, fmt.Errorf("read the database's time: %w", err)
-	}
-	return now.UTC(), nil
-}
-
 const confirmedSQL = `
 SELECT hour, events, value::text, last_at, last_value::text
   FROM weir.buckets
@@ -146,8 +129,8 @@ SELECT hour, events, value::text, last_at, last_value::text
    AND hour < $6`
 
 // confirmed returns the totals that earlier rounds have confirmed of a series, by hour.
-func (r *Reconciler) confirmed(ctx context.Context, s series, from, to time.Time) (map[int64]total, error) {
-	rows, err := r.config.DB.Query(ctx, confirmedSQL, r.config.Exporter, s.mode, s.meter, s.customer, from, to)
+func (r *site) confirmed(ctx context.Context, s series, from, to time.Time) (map[int64]total, error) {
+	rows, err := r.DB.Query(ctx, confirmedSQL, r.config.Exporter, s.mode, s.meter, s.customer, from, to)
 	out := map[int64]total{}
 	var hour time.Time
 	var events int64

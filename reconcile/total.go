@@ -33,6 +33,9 @@ func (t *total) subtract(u Usage) {
 	t.cancelled = append(t.cancelled, moment{u.At.Unix(), u.Value})
 }
 
+// empty reports whether nothing was ever added.
+func (t total) empty() bool { return t.events == 0 && t.sum.IsZero() && len(t.last) == 0 }
+
 func (t *total) plus(o total) {
 	t.events += o.events
 	t.sum = t.sum.Add(o.sum)

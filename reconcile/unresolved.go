@@ -74,23 +74,25 @@ SELECT exporter, mode, meter, customer, hour, formula, expected::text, found::te
 }
 
 // addDueDrifts adds the buckets of unresolved drifts that are due, even if none of their items waits any more. It
-// returns those that aren't due.
-func (r *Reconciler) addDueDrifts(ctx context.Context, s scope, buckets map[Key]*bucket) (skip map[Key]bool, err error) {
+// returns those that aren't due in any database.
+func (all sites) addDueDrifts(ctx context.Context, s scope, buckets map[Key]*bucket) (skip map[Key]bool, err error) {
 	skip = map[Key]bool{}
-	return skip, r.drifted(ctx, s, func(k Key, checked time.Time, rests bool) {
-		if rests {
-			skip[k] = true
-			return
-		}
-		// Buckets that were never compared come first.
-		b := at(buckets, k)
-		b.oldest, b.drifted = checked, true
+	return skip, all.each(func(d *site) error {
+		return d.drifted(ctx, s, func(k Key, checked time.Time, rests bool) {
+			if rests {
+				skip[k] = buckets[k] == nil || !buckets[k].drifted
+				return
+			}
+			// Buckets that were never compared come first.
+			b := at(buckets, k)
+			b.oldest, b.drifted, skip[k] = checked, true, false
+		})
 	})
 }
 
 // drifted calls do for each bucket with an unresolved drift: when it was last compared, and whether it isn't due yet.
-func (r *Reconciler) drifted(ctx context.Context, s scope, do func(k Key, checked time.Time, rests bool)) error {
-	rows, err := r.config.DB.Query(ctx, `
+func (r *site) drifted(ctx context.Context, s scope, do func(k Key, checked time.Time, rests bool)) error {
+	rows, err := r.DB.Query(ctx, `
 SELECT mode, meter, customer, hour, checked_at, next_check_at > clock_timestamp()
   FROM weir.drifts
  WHERE resolved_at IS NULL
@@ -170,10 +172,10 @@ UPDATE weir.suspects s
                     AND d.accepted_at <= s.reported_at)
        END`
 
-// resolveReported resolves the failures that need nothing more. limit is Grace ago. If an item is accepted only after
+// resolveReported resolves the failures that need nothing more. If an item is accepted only after
 // its report, the transaction that accepts it rejects it (weir.apply_reports).
-func (r *Reconciler) resolveReported(ctx context.Context, limit time.Time) error {
-	_, err := r.config.DB.Exec(ctx, resolveReportedSQL, r.config.Exporter, limit)
+func (r *site) resolveReported(ctx context.Context) error {
+	_, err := r.DB.Exec(ctx, resolveReportedSQL, r.config.Exporter, r.limit)
 	return machine.Wrap("resolve reported failures", err)
 }
 
@@ -205,8 +207,8 @@ SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.rep
 }
 
 // reportedCodes returns the codes of unresolved reported failures, by the identity of the item that the report names.
-func (r *Reconciler) reportedCodes(ctx context.Context) (map[[32]byte]string, error) {
-	rows, err := r.config.DB.Query(ctx, `
+func (r *site) reportedCodes(ctx context.Context) (map[[32]byte]string, error) {
+	rows, err := r.DB.Query(ctx, `
 SELECT identity, code FROM weir.suspects WHERE exporter = $1 AND settled_at IS NULL AND identity IS NOT NULL`, r.config.Exporter)
 	out := map[[32]byte]string{}
 	var identity []byte

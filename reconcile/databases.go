@@ -1,0 +1,207 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Database is one of the databases that bill to an account. The provider has one sum for all of them.
+type Database struct {
+	Label string // "" if it is the only one
+	DB    DB
+	// PeriodEnds is as in Config, by the billing periods that this database knows. It may be nil.
+	PeriodEnds func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error)
+}
+
+// Wrap puts the label before an error, if there is one of each.
+func (d Database) Wrap(err error) error {
+	if d.Label == "" {
+		return err
+	}
+	return machine.Wrap("database "+d.Label, err)
+}
+
+// ErrNotCompared is returned, wrapped, if the total of all databases isn't known. The provider wasn't asked, and nothing
+// was changed. Test with errors.Is.
+var ErrNotCompared = errors.New("not compared")
+
+// site is one database during one round, examination or burst.
+type site struct {
+	*Reconciler
+	Database
+	all   sites
+	now   time.Time // by its own clock, before the provider was asked
+	limit time.Time // an item that was accepted later may be missing in the provider's sum
+}
+
+// sites are all databases, in the order of Config.Databases. A single database is a list of one.
+type sites []*site
+
+// own returns the database of Config.DB, without asking it anything.
+func (r *Reconciler) own() *site {
+	return &site{Reconciler: r, Database: Database{r.config.Label, r.config.DB, r.config.PeriodEnds}}
+}
+
+// keeper returns the database that has the turns and the allowance.
+func (r *Reconciler) keeper() DB {
+	if r.first() {
+		return r.config.DB
+	}
+	return r.config.Databases[0].DB
+}
+
+func (r *Reconciler) first() bool { return r.config.Databases[0].Label == r.config.Label }
+
+const (
+	reachTimeout = 10 * time.Second
+	reachAtOnce  = 32
+	// workTimeout ends work on several databases if one of them has begun to hang.
+	workTimeout = 10 * time.Minute
+)
+
+// bound limits how long one database can keep the others waiting.
+func (r *Reconciler) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if len(r.config.Databases) == 1 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, max(workTimeout, r.config.Interval))
+}
+
+// reach returns all databases, once each has told its time.
+//
+// Errors: ErrNotCompared, if there are several.
+func (r *Reconciler) reach(ctx context.Context) (sites, error) {
+	all := make(sites, len(r.config.Databases))
+	for i, d := range r.config.Databases {
+		if all[i] = (&site{Reconciler: r, Database: d}); d.Label == r.config.Label {
+			all[i] = r.own()
+		}
+		all[i].all = all
+	}
+	if len(all) == 1 {
+		return all, all[0].readClock(ctx)
+	}
+	errs, places := make([]error, len(all)), make(chan struct{}, reachAtOnce)
+	var asking crash.Group
+	for i, d := range all {
+		places <- struct{}{}
+		asking.Go(func() {
+			defer func() { <-places }()
+			ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+			defer cancel()
+			if errs[i] = d.Wrap(d.checkHome(ctx)); errs[i] == nil {
+				errs[i] = d.Wrap(d.readClock(ctx))
+			}
+		})
+	}
+	asking.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return nil, fmt.Errorf("%w, since the provider's sums cover all databases: %w", ErrNotCompared, err)
+	}
+	return all, nil
+}
+
+// readClock reads the database's time: Grace is compared with timestamps that the database wrote.
+func (r *site) readClock(ctx context.Context) error {
+	err := r.DB.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&r.now)
+	r.now = r.now.UTC()
+	r.limit = r.now.Add(-r.config.Grace)
+	return machine.Wrap("read the database's time", err)
+}
+
+// checkHome refuses a standby, and a copy that no relay has adopted. What they lack would look like the provider's surplus.
+func (r *site) checkHome(ctx context.Context) error {
+	var away bool
+	err := r.DB.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.home WHERE copied OR history <> `+machine.HistorySQL+`)`).Scan(&away)
+	if away {
+		return errors.New("it is a copy that no relay works in yet: start its relay, or run weir adopt")
+	}
+	return err
+}
+
+// each calls do for one database after the other, until it fails.
+func (all sites) each(do func(*site) error) error {
+	for _, d := range all {
+		if err := do(d); err != nil {
+			return d.Wrap(err)
+		}
+	}
+	return nil
+}
+
+// get returns the database with a label.
+func (all sites) get(label string) *site {
+	for _, d := range all {
+		if d.Label == label {
+			return d
+		}
+	}
+	return nil
+}
+
+// over returns the end of the last hour that can be compared.
+func (all sites) over() time.Time {
+	end := hourOf(all[0].limit)
+	for _, d := range all {
+		end = min(end, hourOf(d.limit))
+	}
+	return time.Unix(end, 0).UTC()
+}
+
+// targets calls do once for each of the items that cancellations name, in whichever database it is.
+func (r *site) targets(ctx context.Context, identities [][]byte, do func(*row, Usage)) error {
+	if len(identities) == 0 {
+		return nil
+	}
+	seen := map[[32]byte]bool{}
+	look := func(d *site) error {
+		return d.each(ctx, func(v *row) error {
+			if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil && !seen[v.item.Identity] {
+				seen[v.item.Identity] = true
+				do(v, u)
+			}
+			return nil
+		}, byIdentitySQL, identities)
+	}
+	if err := look(r); err != nil {
+		return err
+	}
+	return r.all.each(func(d *site) error {
+		if d.Label == r.Label || len(seen) == len(identities) {
+			return nil
+		}
+		return look(d)
+	})
+}
+
+// noteRoundSQL tells a database other than the first that a round has covered it.
+const noteRoundSQL = `
+UPDATE weir.reconcilers
+   SET owner = $2,
+       next_pass_at = clock_timestamp() + $3 * interval '1 second',
+       reads = $4,
+       reads_at = clock_timestamp()
+ WHERE exporter = $1`
+
+// overdue returns an error if the relays of the first database have stopped comparing this one.
+func (r *Reconciler) overdue(ctx context.Context) error {
+	patience := 2*r.config.Interval + time.Minute
+	if r.config.Duplicates != "" || time.Since(r.made) < patience {
+		return nil
+	}
+	var recent bool
+	err := r.config.DB.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM weir.reconcilers WHERE exporter = $1 AND next_pass_at > clock_timestamp() - $2 * interval '1 second')`,
+		r.config.Exporter, patience.Seconds()).Scan(&recent)
+	if recent {
+		return nil
+	}
+	return cmp.Or(err, fmt.Errorf("%w lately by the relays of database %s, which compare the total of all databases: run weir doctor for all of them",
+		ErrNotCompared, r.config.Databases[0].Label))
+}

@@ -1,0 +1,172 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file chooses the buckets of a round from weir.awaiting, and reads their items.
+
+// comparableSQL is a condition for a, an entry. Buckets that can't be compared, and drifts that aren't due, would otherwise
+// stay at the head of the list for ever.
+const comparableSQL = `a.exporter = $1
+       AND a.meter <> ''
+       AND a.meter <> ALL ($2::text[])
+       AND a.hour < $3
+       AND a.hour > greatest($4, now() - $5 * interval '1 second')
+       AND NOT EXISTS (
+           SELECT FROM weir.drifts d
+            WHERE (d.exporter, d.mode, d.meter, d.customer, d.hour) = (a.exporter, a.mode, a.meter, a.customer, a.hour)
+              AND d.resolved_at IS NULL
+              AND d.next_check_at > clock_timestamp())`
+
+// waitingSQL reads the first $6 entries, and all others of the first $7 series: a request covers those at no cost.
+const waitingSQL = `
+WITH head AS MATERIALIZED (
+    SELECT id, mode, meter, customer, hour, oldest, cardinality(items) AS items
+      FROM weir.awaiting a
+     WHERE ` + comparableSQL + `
+     ORDER BY id
+     LIMIT $6
+)
+TABLE head
+UNION
+SELECT e.*
+  FROM (SELECT mode, meter, customer FROM head GROUP BY 1, 2, 3 ORDER BY min(oldest) LIMIT $7) s,
+       LATERAL (SELECT id, mode, meter, customer, hour, oldest, cardinality(items)
+                  FROM weir.awaiting a
+                 WHERE (a.mode, a.meter, a.customer) = (s.mode, s.meter, s.customer)
+                   AND ` + comparableSQL + `
+                OFFSET 0) e`
+
+// spareEntries is how many entries waiting reads beyond the budget, since some belong to one series or are in flight.
+const spareEntries = 1000
+
+// waiting adds the buckets that have waited longest, without their items, and the number of items of each.
+func (r *site) waiting(ctx context.Context, s scope, removed time.Time, budget int, buckets map[Key]*bucket, items map[Key]int64) error {
+	rows, err := r.DB.Query(ctx, waitingSQL, r.config.Exporter, r.warnedMeters(), s.to, removed, r.config.Keep.Seconds(),
+		min(budget+spareEntries, r.config.MaxItems), budget)
+	var k Key
+	var oldest time.Time
+	var n int64
+	return machine.Each("read waiting buckets", rows, err, []any{new(int64), &k.Mode, &k.Meter, &k.Customer, &k.Hour, &oldest, &n}, func() error {
+		k.Hour = k.Hour.UTC()
+		at(buckets, k).waitsSince(oldest)
+		items[k] += n
+		return nil
+	})
+}
+
+// choose returns the requests that the budget allows, the buckets that they are made for, and those that get no request.
+func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (requests []request, candidates map[Key]*bucket, skip map[Key]bool, err error) {
+	if len(r.warnedMeters()) > 0 { // they may have been created since
+		if _, err := r.meters(ctx); err != nil {
+			return nil, nil, nil, err
+		}
+	}
+	past, err := all.forgotten(ctx)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	s, items := scope{to: all.over()}, map[Key]int64{}
+	candidates = map[Key]*bucket{}
+	if err := all.each(func(d *site) error { return d.waiting(ctx, s, past.removed, budget, candidates, items) }); err != nil {
+		return nil, nil, nil, err
+	}
+	if skip, err = all.addDueDrifts(ctx, s, candidates); err != nil {
+		return nil, nil, nil, err
+	}
+	if err := all.each(func(d *site) error { return d.hurryDuplicates(ctx, s, candidates) }); err != nil {
+		return nil, nil, nil, err
+	}
+	if err := all.each(func(d *site) error { return d.skipInFlight(ctx, candidates, skip) }); err != nil {
+		return nil, nil, nil, err
+	}
+	for k, b := range candidates { // as the oldest, forgotten buckets would always come first
+		skip[k] = skip[k] || past.covers(b)
+	}
+	requests, err = r.afford(ctx, plan(candidates, skip), items, budget)
+	return requests, candidates, skip, err
+}
+
+// afford returns the first of the requests: as many as the budget and MaxItems allow, but at least one.
+func (r *Reconciler) afford(ctx context.Context, requests []request, items map[Key]int64, budget int) ([]request, error) {
+	if len(requests) == 0 {
+		return nil, nil
+	}
+	meters, err := r.meters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var out []request
+	held := int64(0)
+	for _, q := range requests {
+		if m, ok := meters[q.meter]; !ok || m.Formula == "" {
+			r.warnIncomparable(q.meter, ok)
+			continue
+		}
+		for hour := q.from; hour < q.to; hour += 3600 {
+			held += items[q.at(hour)]
+		}
+		if len(out) == budget || len(out) > 0 && held > int64(r.config.MaxItems) {
+			break
+		}
+		out = append(out, q)
+	}
+	return out, nil
+}
+
+const entriesSQL = `
+SELECT id, items
+  FROM weir.awaiting
+ WHERE exporter = $1
+   AND mode = $2
+   AND meter = $3
+   AND customer = $4
+   AND hour >= $5
+   AND hour < $6`
+
+// load adds the items of the buckets that the requests cover. It returns the ids of their entries. Entries without such
+// an item would take a request's place in every round: it lists them anew, and reports that as stale.
+func (r *site) load(ctx context.Context, requests []request, buckets map[Key]*bucket) (entries []int64, stale bool, err error) {
+	for _, q := range requests {
+		rows, err := r.DB.Query(ctx, entriesSQL, r.config.Exporter, q.mode, q.meter, q.customer, time.Unix(q.from, 0), time.Unix(q.to, 0))
+		listed := map[int64][]int64{}
+		var all, some []int64
+		var id int64
+		err = machine.Each("read waiting items", rows, err, []any{&id, &some}, func() error {
+			listed[id], all = slices.Clone(some), append(all, some...)
+			return nil
+		})
+		if err != nil {
+			return nil, false, err
+		}
+		if len(listed) == 0 {
+			continue
+		}
+		slices.Sort(all)
+		s := scope{mode: q.mode, meter: q.meter, customer: q.customer, from: time.Unix(q.from, 0), to: time.Unix(q.to, 0)}
+		if _, err := r.group(ctx, s, buckets, acceptedSQL, slices.Compact(all)); err != nil {
+			return nil, false, err
+		}
+		found := map[int64]bool{}
+		for hour := q.from; hour < q.to; hour += 3600 {
+			if b := buckets[q.at(hour)]; b != nil {
+				for _, id := range b.ids(r.Label) {
+					found[id] = true
+				}
+			}
+		}
+		for entry, items := range listed {
+			if slices.ContainsFunc(items, func(id int64) bool { return found[id] }) {
+				entries = append(entries, entry)
+			} else if stale, err = true, r.relist(ctx, entry); err != nil {
+				return nil, false, err
+			}
+		}
+	}
+	return entries, stale, nil
+}
