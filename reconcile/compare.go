@@ -97,6 +97,16 @@ type request struct {
 	oldest   time.Time
 }
 
+// covers reports whether one of the buckets is among its hours.
+func (q request) covers(buckets map[Key]*bucket) bool {
+	for hour := q.from; hour < q.to; hour += 3600 {
+		if buckets[q.at(hour)] != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get
 // no request of their own.
 func plan(buckets map[Key]*bucket, skip map[Key]bool) []request {

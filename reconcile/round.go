@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -129,7 +130,7 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) 
 	var requests []request
 	entries := map[*site][]int64{}
 	for again, n := t.budget > 0, 0; again && n < mostChoices; n++ {
-		chosen, candidates, skip, err := r.choose(ctx, all, t.budget)
+		chosen, candidates, err := r.choose(ctx, all, t.budget)
 		if err != nil {
 			return err
 		}
@@ -145,10 +146,10 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) 
 		}
 		for k, b := range candidates {
 			if b.drifted { // even if none of its items waits any more
-				at(buckets, k).oldest, buckets[k].drifted = b.oldest, true
+				at(buckets, k)
 			}
 		}
-		requests = covering(chosen, plan(buckets, skip))
+		requests = slices.DeleteFunc(chosen, func(q request) bool { return !q.covers(buckets) })
 	}
 	compared := r.compare(ctx, t, all, buckets, requests)
 	tidied := all.each(func(d *site) error { return errors.Join(d.removeFinished(ctx, entries[d]), d.removeOld(ctx, t)) })
@@ -159,22 +160,6 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) 
 		_, err := d.DB.Exec(ctx, noteRoundSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(max(t.budget, 0)))
 		return machine.Wrap("record the round", err)
 	}))
-}
-
-// covering cuts the requests down to the hours whose items were loaded for chosen. Any other hour would seem to lack them.
-func covering(chosen, requests []request) (out []request) {
-	loaded := map[series][]request{}
-	for _, c := range chosen {
-		loaded[c.series] = append(loaded[c.series], c)
-	}
-	for _, q := range requests {
-		for _, c := range loaded[q.series] {
-			if from, to := max(q.from, c.from), min(q.to, c.to); from < to {
-				out = append(out, request{q.series, from, to, q.oldest})
-			}
-		}
-	}
-	return out
 }
 
 // compare asks the provider, and confirms or records what it finds.

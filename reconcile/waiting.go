@@ -60,36 +60,37 @@ func (r *site) waiting(ctx context.Context, s scope, removed time.Time, budget i
 	})
 }
 
-// choose returns the requests that the budget allows, the buckets that they are made for, and those that get no request.
-func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (requests []request, candidates map[Key]*bucket, skip map[Key]bool, err error) {
+// choose returns the requests that the budget allows, and the buckets that they were chosen from.
+func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (requests []request, candidates map[Key]*bucket, err error) {
 	if len(r.warnedMeters()) > 0 { // they may have been created since
 		if _, err := r.meters(ctx); err != nil {
-			return nil, nil, nil, err
+			return nil, nil, err
 		}
 	}
 	past, err := all.forgotten(ctx)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	s, items := scope{to: all.over()}, map[Key]int64{}
 	candidates = map[Key]*bucket{}
 	if err := all.each(func(d *site) error { return d.waiting(ctx, s, past.removed, budget, candidates, items) }); err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
-	if skip, err = all.addDueDrifts(ctx, s, candidates); err != nil {
-		return nil, nil, nil, err
+	skip, err := all.addDueDrifts(ctx, s, candidates)
+	if err != nil {
+		return nil, nil, err
 	}
 	if err := all.each(func(d *site) error { return d.hurryDuplicates(ctx, s, candidates) }); err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	if err := all.each(func(d *site) error { return d.skipInFlight(ctx, candidates, skip) }); err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	for k, b := range candidates { // as the oldest, forgotten buckets would always come first
 		skip[k] = skip[k] || past.covers(b)
 	}
 	requests, err = r.afford(ctx, plan(candidates, skip), items, budget)
-	return requests, candidates, skip, err
+	return requests, candidates, err
 }
 
 // afford returns the first of the requests: as many as the budget and MaxItems allow, but at least one.

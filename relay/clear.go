@@ -3,9 +3,12 @@ package relay
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -13,10 +16,15 @@ import (
 // This file has a lane ask its provider about old items.
 
 // clearsOld reports whether the lane asks the provider about old items.
-func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil }
+func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil && !l.old.leaves }
 
 // watchOld clears old items whenever the lane finds some, until ctx ends.
 func (l *lane) watchOld(ctx context.Context) {
+	if l.old.others != nil {
+		var beside crash.Group
+		defer beside.Wait()
+		beside.Go(func() { l.watchOthers(ctx) })
+	}
 	for again := l.awaitsSums(ctx); ; {
 		var due <-chan time.Time
 		if again > 0 {
@@ -40,11 +48,16 @@ func (l *lane) watchOld(ctx context.Context) {
 
 // awaitsSums returns a short time if an earlier process may have handed back old items, and otherwise zero.
 func (l *lane) awaitsSums(ctx context.Context) time.Duration {
-	all, err := l.store.OldItems(ctx)
-	if err != nil || slices.ContainsFunc(all, func(o machine.OldItems) bool { return o.Lane == l.name && o.Code == machine.CodeAwaitingSums }) {
+	if awaits, err := l.handedBack(ctx, l.store); awaits || err != nil {
 		return time.Millisecond
 	}
 	return 0
+}
+
+// handedBack reports whether the lane has items in a store that wait for the provider's sums.
+func (l *lane) handedBack(ctx context.Context, store *machine.Store) (bool, error) {
+	all, err := store.OldItems(ctx)
+	return slices.ContainsFunc(all, func(o machine.OldItems) bool { return o.Lane == l.name && o.Code == machine.CodeAwaitingSums }), err
 }
 
 // clearOld asks the provider about old items, for a few seconds.
@@ -57,25 +70,34 @@ func (l *lane) clearOld(ctx context.Context) (reconcile.Cleared, error) {
 	if done.Cleared+done.Uncertain > 0 {
 		l.queue.RequestSweep()
 	}
+	logCleared(l.log, done)
+	l.noteClearing(ctx, &l.old.failure, err)
+	return done, err
+}
+
+func logCleared(log *slog.Logger, done reconcile.Cleared) {
 	if done.Cleared > 0 {
-		l.log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
+		log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
 	}
 	if done.Uncertain > 0 {
-		l.log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor")
+		log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor")
 	}
+}
+
+// noteClearing keeps in failure why old items wait.
+func (l *lane) noteClearing(ctx context.Context, failure *atomic.Pointer[string], err error) {
 	switch {
 	case err == nil:
-		if l.old.failure.Swap(nil) != nil {
+		if failure.Swap(nil) != nil {
 			l.peers.hurry()
 		}
 	case ctx.Err() == nil:
 		why := "has old items that wait for the provider's sums, which can't be read: " + l.redacted(err)
-		if l.old.failure.Swap(&why) == nil {
+		if failure.Swap(&why) == nil {
 			l.peers.hurry()
 			l.log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true)
 		}
 	}
-	return done, err
 }
 
 func (l *lane) redacted(err error) string {
@@ -92,6 +114,11 @@ const oldPatience = 5 * time.Second
 func (l *lane) clearOldNow(ctx context.Context) (changed int, err error) {
 	if !l.clearsOld() {
 		return 0, nil
+	}
+	if o := l.old.others; o != nil && time.Since(o.looked) >= o.config.Interval {
+		for again := l.clearOthers(ctx); again <= oldPatience && o.waiting() && ctx.Err() == nil; again = l.clearOthers(ctx) {
+			wait(ctx, again)
+		}
 	}
 	select {
 	case <-l.old.found:

@@ -90,6 +90,9 @@ type LaneConfig struct {
 	// Reconcile says how the provider's sums are read for old items, if Exporter is an exporter.Billing and a
 	// reconcile.Source. The relay sets DB, Exporter, Records, Owner and Logger. Defaults to reconcile.Defaults.
 	Reconcile *reconcile.Config
+	// LeavesOld has the lane ask nothing about its old items. The relay of the first of Reconcile.Databases looks for them
+	// every Reconcile.Interval, and clears them.
+	LeavesOld bool
 }
 
 // DB is a pool of connections to the database.

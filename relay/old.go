@@ -17,13 +17,16 @@ type oldItems struct {
 	sums    *reconcile.Reconciler  // likewise
 	found   chan struct{}          // has a token if the lane has handed back an old item
 	failure atomic.Pointer[string] // why the provider can't be asked; nil if it can
+	leaves  bool                   // another relay clears them
+	others  *otherDatabases        // nil unless this is the first of several databases
 }
 
 // oldDelay is how long an old item that was handed back isn't claimed again, at most. Clearing makes it due at once.
 const oldDelay = 10 * time.Minute
 
 // newOldItems returns nil unless the lane sends to a billing provider.
-func newOldItems(e exporter.Exporter, horizon time.Duration, rc reconcile.Config) (*oldItems, error) {
+func newOldItems(lc LaneConfig, horizon time.Duration, rc reconcile.Config) (*oldItems, error) {
+	e := lc.Exporter
 	billing, ok := e.(exporter.Billing)
 	if !ok {
 		return nil, nil
@@ -39,6 +42,7 @@ func newOldItems(e exporter.Exporter, horizon time.Duration, rc reconcile.Config
 	var err error
 	o.records, rc.Records = source.Sums(), source.Sums()
 	o.sums, err = reconcile.New(rc)
+	o.leaves, o.others = lc.LeavesOld, newOtherDatabases(rc)
 	return o, err
 }
 
@@ -80,6 +84,11 @@ func (o *oldItems) waits() string {
 	if o != nil {
 		if why := o.failure.Load(); why != nil {
 			return *why
+		}
+		if o.others != nil {
+			if why := o.others.failure.Load(); why != nil {
+				return *why
+			}
 		}
 	}
 	return ""

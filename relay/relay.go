@@ -60,7 +60,7 @@ func New(c Config) (*Relay, error) {
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, newObservers(lc, m, c.Hooks, c.Logger))
 		l.peers, l.trouble, l.redact = r.peers, r.trouble, c.Redact
-		if l.old, err = newOldItems(lc.Exporter, l.store.Policy().Horizon, c.reconciling(lc)); err != nil {
+		if l.old, err = newOldItems(lc, l.store.Policy().Horizon, c.reconciling(lc)); err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
 		}
 		r.lanes = append(r.lanes, l)

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // Poller asks Stripe for the reports of each meter, for installations that webhooks can't reach. Reports of events
@@ -25,9 +26,11 @@ import (
 //
 // weir.polls keeps the order, across restarts and for all relays: the meter that has waited longest comes first.
 type Poller struct {
-	DB       DB
-	Lane     string
-	Exporter *stripe.Exporter
+	DB DB
+	// Databases are all that bill to the account; a report may name items of any. Defaults to DB alone.
+	Databases []reconcile.Database
+	Lane      string
+	Exporter  *stripe.Exporter
 	// Every is the time between two requests for a meter. Each counts towards the request budget. Defaults to an hour.
 	Every  time.Duration
 	Logger *slog.Logger
@@ -168,23 +171,29 @@ func (p *Poller) handle(ctx context.Context, fresh []*evidence.ErrorReport, budg
 				return made, false, err
 			}
 		}
-		if _, err := Apply(ctx, p.DB, p.Exporter.Destination(p.Lane), r, p.Logger); refused.Keep(err) != nil {
+		if err := applyEverywhere(ctx, orOnly(p.Databases, p.DB), p.Exporter.Destination(p.Lane), r, p.Logger); refused.Keep(err) != nil {
 			return made, false, err
 		}
 	}
 	return made, true, refused.Or(nil)
 }
 
-// unknown returns the reports that are of the key's mode and have not been handled.
+// unknown returns the reports that are of the key's mode and that a database has not handled.
 func (p *Poller) unknown(ctx context.Context, page []*evidence.ErrorReport) ([]*evidence.ErrorReport, error) {
 	page = slices.DeleteFunc(page, func(r *evidence.ErrorReport) bool { return r.Live != (p.Exporter.Mode() == payload.Live) })
 	ids := make([]string, len(page))
 	for i, r := range page {
 		ids[i] = r.ID
 	}
-	known, err := inbox.Known(ctx, p.DB, Consumer(p.Lane), ids)
-	if err != nil {
-		return nil, fmt.Errorf("read handled reports: %w", err)
+	handled, all := map[string]int{}, orOnly(p.Databases, p.DB)
+	for _, d := range all {
+		known, err := inbox.Known(ctx, d.DB, Consumer(p.Lane), ids)
+		if err != nil {
+			return nil, fmt.Errorf("read handled reports: %w", d.Wrap(err))
+		}
+		for _, id := range known {
+			handled[id]++
+		}
 	}
-	return slices.DeleteFunc(page, func(r *evidence.ErrorReport) bool { return slices.Contains(known, r.ID) }), nil
+	return slices.DeleteFunc(page, func(r *evidence.ErrorReport) bool { return handled[r.ID] == len(all) }), nil
 }

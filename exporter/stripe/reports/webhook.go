@@ -14,11 +14,18 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/evidence"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // Handler handles Stripe's webhooks: POST /webhooks/stripe/<lane> for each of the lanes.
 func Handler(db DB, lanes []Lane, log *slog.Logger) http.Handler {
-	h := &handler{db: db, lanes: map[string]Lane{}, log: log, slots: make(chan struct{}, atOnce)}
+	return HandlerOf(orOnly(nil, db), lanes, log)
+}
+
+// HandlerOf is Handler for several databases that bill to the same accounts. It asks Stripe to send a report again until each
+// database has handled it.
+func HandlerOf(all []reconcile.Database, lanes []Lane, log *slog.Logger) http.Handler {
+	h := &handler{all: all, lanes: map[string]Lane{}, log: log, slots: make(chan struct{}, atOnce)}
 	for _, l := range lanes {
 		h.lanes[l.Name] = l
 	}
@@ -47,7 +54,7 @@ const (
 
 // handler handles thin events from Stripe.
 type handler struct {
-	db     DB
+	all    []reconcile.Database
 	lanes  map[string]Lane
 	log    *slog.Logger
 	slots  chan struct{}
@@ -106,7 +113,7 @@ func (h *handler) handle(w http.ResponseWriter, r *http.Request) (status int, er
 	if err != nil {
 		return http.StatusBadGateway, err
 	}
-	if _, err := Apply(ctx, h.db, lane.Exporter.Destination(lane.Name), report, h.log); err != nil {
+	if err := applyEverywhere(ctx, h.all, lane.Exporter.Destination(lane.Name), report, h.log); err != nil {
 		return http.StatusServiceUnavailable, err
 	}
 	return 0, nil

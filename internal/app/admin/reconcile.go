@@ -54,7 +54,9 @@ func (db *Database) reconciler(on reconcile.DB, lane string) (*reconcile.Reconci
 	if err != nil {
 		return nil, err
 	}
-	made, err := reconcile.New(lanes.ReconcileConfig(db.Settings, on, lane, e, db.Logger))
+	settings := lanes.ReconcileConfig(db.Settings, on, lane, e, db.Logger)
+	settings.Databases = lanes.Databases(db.All)
+	made, err := reconcile.New(settings)
 	if err != nil {
 		return nil, fmt.Errorf("lane %s: %w", lane, err)
 	}

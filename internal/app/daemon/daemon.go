@@ -86,7 +86,7 @@ func Run(ctx context.Context, with Config) error {
 		listener.server.Handler = with.Guard(listener.server.Handler)
 	}
 	first := with.All[0]
-	webhooks, err := accounts.on(first).webhooks(first.Settings, first.Pool)
+	webhooks, err := accounts.on(first).webhooks(first.Settings)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -29,7 +30,7 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 	out := map[string]*reconcile.Reconciler{}
 	for _, l := range s.lanes {
 		settings := lanes.ReconcileConfig(c, pool, l.name, l.exporter, s.log)
-		settings.Metrics = metrics
+		settings.Databases, settings.Metrics = lanes.Databases(s.all), metrics
 		if !c.Confirms(l.name) {
 			if !lanes.Afterwards(c) {
 				continue
@@ -37,7 +38,7 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 			settings.Duplicates = count.Kind
 		}
 		if l.settings.PollErrorReports {
-			poller := &reports.Poller{DB: pool, Lane: l.name, Exporter: l.exporter, Logger: l.log}
+			poller := &reports.Poller{DB: pool, Databases: settings.Databases, Lane: l.name, Exporter: l.exporter, Logger: l.log}
 			settings.Poll = poller.Poll
 		}
 		made, err := reconcile.New(settings)
@@ -47,6 +48,11 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 		out[l.name] = made
 	}
 	return out, nil
+}
+
+// servesFirst reports whether a process with these settings is the comparing relay. No other reads the provider's sums.
+func servesFirst(c *config.Config) bool {
+	return !c.Several() || slices.Contains(c.Served(), c.Labels()[0])
 }
 
 // reconcileAll runs the reconcilers until ctx ends.
@@ -59,7 +65,7 @@ func reconcileAll(ctx context.Context, all map[string]*reconcile.Reconciler) {
 }
 
 // webhooks listens for Stripe's webhooks, if http.webhooks is set.
-func (s *stripeLanes) webhooks(c *config.Config, pool *connect.Pool) (*listener, error) {
+func (s *stripeLanes) webhooks(c *config.Config) (*listener, error) {
 	if c.HTTP.Webhooks == "" {
 		return &listener{}, nil
 	}
@@ -74,5 +80,5 @@ func (s *stripeLanes) webhooks(c *config.Config, pool *connect.Pool) (*listener,
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.webhooks, or off", c.HTTP.Webhooks, err)
 	}
 	s.log.Info("listening for webhooks", "address", socket.Addr().String(), "lanes", len(hearing))
-	return &listener{socket: socket, server: harden(reports.Handler(pool, hearing, s.log), s.log)}, nil
+	return &listener{socket: socket, server: harden(reports.HandlerOf(lanes.Databases(s.all), hearing, s.log), s.log)}, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
@@ -46,19 +47,32 @@ func Connections(c *config.Config) int {
 	return n
 }
 
-// OldItems returns the settings with which a lane asks its provider about old items.
-func OldItems(c *config.Config, db machine.DB) *reconcile.Config {
-	r := c.Reconcile.Config
-	r.PeriodEnds = func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error) {
+// Databases returns all databases, as reconcilers take them.
+func Databases(all shards.Set) []reconcile.Database {
+	out := make([]reconcile.Database, len(all))
+	for i, d := range all {
+		out[i] = reconcile.Database{Label: d.Label, DB: d.Pool, PeriodEnds: periodEnds(d.Pool)}
+	}
+	return out
+}
+
+func periodEnds(db machine.DB) func(context.Context, []string, []time.Time) ([]time.Time, error) {
+	return func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error) {
 		return count.PeriodEnds(ctx, db, tenants, times)
 	}
+}
+
+// OldItems returns the settings with which a lane of db, one of all, asks its provider about old items.
+func OldItems(c *config.Config, db machine.DB, all shards.Set) *reconcile.Config {
+	r := c.Reconcile.Config
+	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), count.Kind, periodEnds(db)
 	return &r
 }
 
-// ReconcileConfig returns the settings of a lane's reconciler.
+// ReconcileConfig returns the settings of a lane's reconciler. One that compares sums also needs Databases.
 func ReconcileConfig(c *config.Config, db reconcile.DB, lane string, e *stripe.Exporter, log *slog.Logger) reconcile.Config {
 	r := c.Reconcile.Config
 	r.DB, r.Exporter, r.Records, r.Owner, r.Logger = db, lane, e.Records(), c.Relay.Owner, log
-	r.Correct = count.Correct
+	r.Label, r.Local, r.PeriodEnds, r.Correct = c.Label(), count.Kind, periodEnds(db), count.Correct
 	return r
 }

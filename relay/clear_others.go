@@ -1,0 +1,101 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// otherDatabases has a lane of the first database clear the old items of the others. Their own relays may not read the
+// provider's sums, since those mean nothing without the total of all databases.
+type otherDatabases struct {
+	config   reconcile.Config
+	looked   time.Time                        // when all were last searched for old items
+	clearing map[string]*reconcile.Reconciler // by label, while a database has some
+	failure  atomic.Pointer[string]           // as in oldItems
+}
+
+// newOtherDatabases returns nil unless rc is for the first of several databases.
+func newOtherDatabases(rc reconcile.Config) *otherDatabases {
+	if len(rc.Databases) < 2 || rc.Databases[0].Label != rc.Label {
+		return nil
+	}
+	rc.Interval = cmp.Or(rc.Interval, reconcile.Defaults().Interval)
+	return &otherDatabases{config: rc, clearing: map[string]*reconcile.Reconciler{}}
+}
+
+// waiting reports whether old items remain that the provider can be asked about.
+func (o *otherDatabases) waiting() bool { return len(o.clearing) > 0 && o.failure.Load() == nil }
+
+// watchOthers clears the old items of the other databases until ctx ends.
+func (l *lane) watchOthers(ctx context.Context) {
+	for l.home.wait(ctx) != nil && l.turn(ctx) {
+		wait(ctx, l.clearOthers(ctx))
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// othersRetry is the pause after old items of another database couldn't be cleared.
+const othersRetry = 5 * time.Second
+
+// clearOthers searches the other databases if that is due, and asks about the old items that it knows of. It returns when to
+// call it again.
+func (l *lane) clearOthers(ctx context.Context) (again time.Duration) {
+	o := l.old.others
+	search := time.Since(o.looked) >= o.config.Interval
+	if search {
+		o.looked = time.Now()
+	}
+	again = o.config.Interval - time.Since(o.looked)
+	var failure error
+	for _, d := range o.config.Databases[1:] {
+		if o.clearing[d.Label] == nil && !search {
+			continue
+		}
+		done, err := l.clearIn(ctx, d)
+		logCleared(l.log.With("concerns", d.Label), done)
+		switch {
+		case err != nil:
+			failure, again = cmp.Or(failure, d.Wrap(err)), min(again, othersRetry)
+		case done.Again == 0:
+			delete(o.clearing, d.Label)
+		case done.Cleared+done.Uncertain == 0:
+			again = min(again, max(done.Again, time.Second))
+		default:
+			again = min(again, done.Again)
+		}
+	}
+	l.noteClearing(ctx, &o.failure, failure)
+	return again
+}
+
+// clearIn asks about the old items of one database, for a few seconds. A database that can't be searched, or in which no
+// relay may send, has none for now: its own relay reports that.
+func (l *lane) clearIn(ctx context.Context, d reconcile.Database) (none reconcile.Cleared, err error) {
+	o, store := l.old.others, machine.NewStore(d.DB, l.store.Policy())
+	looking, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	if awaits, _ := l.handedBack(looking, store); !awaits {
+		return none, nil
+	}
+	found, err := home.Looker{DB: d.DB, Name: l.home.looker.Name, Horizon: l.home.looker.Horizon}.Look(looking)
+	if err != nil || found.Kind != home.Same {
+		return none, err
+	}
+	if o.clearing[d.Label] == nil {
+		rc := o.config
+		rc.Label, rc.DB, rc.PeriodEnds = d.Label, d.DB, d.PeriodEnds
+		if o.clearing[d.Label], err = reconcile.New(rc); err != nil {
+			return none, err
+		}
+	}
+	at := found.Record.Home()
+	return o.clearing[d.Label].Clear(ctx, store.At(at), machine.Age{Memory: l.old.memory, Absent: at.Absent})
+}
