@@ -49,6 +49,17 @@ var ErrInterrupted = errors.New("checkpoint: audit: the counter started over mea
 //
 // Errors: ErrNotStreaming, if ctx ends first; ErrInterrupted; errors of the database.
 func (c *Counter) Audit(ctx context.Context, url string) (AuditResult, error) {
+	return c.audit(ctx, url, false)
+}
+
+// AuditOpen is Audit for the pending and leased items, and reads no others. Every item passes through these states, so
+// a change that the stream misses or misreads usually shows in them. Counted has the counter's own counts of the other
+// states. It corrects nothing: if it finds drift, call Audit.
+func (c *Counter) AuditOpen(ctx context.Context, url string) (AuditResult, error) {
+	return c.audit(ctx, url, true)
+}
+
+func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditResult, error) {
 	if err := c.auditing.Acquire(ctx, 1); err != nil {
 		return AuditResult{}, fmt.Errorf("checkpoint: audit: wait for the previous audit: %w", err)
 	}
@@ -58,7 +69,11 @@ func (c *Counter) Audit(ctx context.Context, url string) (AuditResult, error) {
 		return AuditResult{}, ErrNotStreaming
 	}
 	defer stop()
-	r, err := c.recount(ctx, url)
+	count := Count
+	if onlyOpen {
+		count = countOpen
+	}
+	r, err := c.recount(ctx, url, count)
 	if err != nil {
 		return AuditResult{}, fmt.Errorf("checkpoint: audit: %w", err)
 	}
@@ -69,8 +84,19 @@ func (c *Counter) Audit(ctx context.Context, url string) (AuditResult, error) {
 		if !ok {
 			return AuditResult{}, ErrInterrupted
 		}
+		for exporter := range kept {
+			for _, state := range machine.States {
+				if onlyOpen && !state.Open() {
+					r.real.Add(exporter, state, kept.Get(exporter, state))
+				}
+			}
+		}
 		f := AuditResult{LSN: r.at, Counted: r.real, Tracked: kept, Drift: drift(r.real, kept)}
-		if !c.correct(f, r.generation) {
+		if onlyOpen {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.drift = f.Drift
+		} else if !c.correct(f, r.generation) {
 			return AuditResult{}, ErrInterrupted
 		}
 		return f.withDeprecated(), nil
@@ -88,7 +114,7 @@ type recount struct {
 // recount counts the table.
 //
 // THE ORDER: slot, undo log, table. The stream goes on while the table is counted, and the undo log is limited.
-func (c *Counter) recount(ctx context.Context, url string) (r recount, err error) {
+func (c *Counter) recount(ctx context.Context, url string, count counting) (r recount, err error) {
 	conn, err := open(ctx, url)
 	if err != nil {
 		return r, fmt.Errorf("connect: %w", err)
@@ -104,7 +130,7 @@ func (c *Counter) recount(ctx context.Context, url string) (r recount, err error
 		return r, fmt.Errorf("create temporary slot: %w", err)
 	}
 	r.kept, r.generation = c.await(r.at)
-	if r.real, err = c.count(ctx, slot.SnapshotName); err != nil {
+	if r.real, err = c.count(ctx, slot.SnapshotName, count); err != nil {
 		return r, fmt.Errorf("count: %w", err)
 	}
 	return r, nil
@@ -206,8 +232,11 @@ func release(conn *pgconn.PgConn, slot string) {
 	_ = conn.Close(ctx)
 }
 
-// count counts all items in the exported snapshot, however long that takes.
-func (c *Counter) count(ctx context.Context, snapshot string) (machine.Counts, error) {
+// counting is Count or countOpen.
+type counting func(context.Context, pgx.Tx, machine.Counts) error
+
+// count counts items in the exported snapshot, however long that takes.
+func (c *Counter) count(ctx context.Context, snapshot string, count counting) (machine.Counts, error) {
 	counts := c.names()
 	// The snapshot has to be set before the first query, and a pool may send one at the start of a transaction.
 	options := pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; " +
@@ -220,7 +249,7 @@ SELECT set_config(name, '0', true) FROM pg_catalog.pg_settings WHERE name IN ('s
 		if err := waitUntilVisible(ctx, tx); err != nil {
 			return err
 		}
-		return Count(ctx, tx, counts)
+		return count(ctx, tx, counts)
 	})
 	return counts, err
 }
@@ -257,7 +286,16 @@ func Count(ctx context.Context, tx pgx.Tx, counts machine.Counts) error {
 	if _, err := tx.Exec(ctx, "SET LOCAL enable_seqscan = on"); err != nil {
 		return err
 	}
-	rows, _ := tx.Query(ctx, `SELECT exporter, state, count(*) FROM weir.deliveries GROUP BY exporter, state ORDER BY count(*) DESC`)
+	return addCounts(ctx, tx, counts, `SELECT exporter, state, count(*) FROM weir.deliveries GROUP BY exporter, state ORDER BY count(*) DESC`)
+}
+
+// countOpen adds the pending and leased items.
+func countOpen(ctx context.Context, tx pgx.Tx, counts machine.Counts) error {
+	return addCounts(ctx, tx, counts, `SELECT exporter, state, count(*) FROM weir.deliveries WHERE open GROUP BY exporter, state ORDER BY count(*) DESC`)
+}
+
+func addCounts(ctx context.Context, tx pgx.Tx, counts machine.Counts, sql string) error {
+	rows, _ := tx.Query(ctx, sql)
 	var exporter string
 	var state machine.State
 	var n int64

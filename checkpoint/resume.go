@@ -99,7 +99,7 @@ UPDATE weir.checkpoints SET timeline = $4 WHERE slot = $1 AND system_identifier 
 
 // Reset implements replication.PositionStore. It counts the table at the snapshot of a new slot.
 func (c *Counter) Reset(ctx context.Context, source replication.Source, at replication.LSN, snapshot string) error {
-	counts, err := c.count(ctx, snapshot)
+	counts, err := c.count(ctx, snapshot, Count)
 	if err != nil {
 		return fmt.Errorf("checkpoint: count: %w", err)
 	}

@@ -37,7 +37,7 @@ func TestSnapshotOfACommitOnItsWay(t *testing.T) {
 	first := r.running()
 	done := make(chan recount, 1)
 	go func() {
-		got, err := b.recount(t.Context(), url)
+		got, err := b.recount(t.Context(), url, Count)
 		if err != nil {
 			t.Error(err)
 		}

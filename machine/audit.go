@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"time"
@@ -25,6 +26,8 @@ type itemAudit struct {
 	Audited
 	latest            // when the last complete round began
 	Round  auditRound `json:"round,omitzero"`
+	// Fresh is the id up to which new items were compared, ahead of the round.
+	Fresh int64 `json:"fresh,omitempty"`
 }
 
 // latest tells whether items have moved.
@@ -41,12 +44,8 @@ type auditRound struct {
 	After int64     `json:"after"` // the id after which the next page begins
 }
 
-const (
-	// auditWithin is the age from which the audit of an idle database hurries. Readers trust a result for 26 hours.
-	auditWithin = 24 * time.Hour
-	// auditSameFor is how long an unchanged result isn't written again.
-	auditSameFor = 10 * time.Minute
-)
+// auditSameFor is how long an unchanged result isn't written again.
+const auditSameFor = 10 * time.Minute
 
 // readAuditSQL ignores a next_at beyond the caller's own rest: the clock was set back, or another relay rests longer.
 // Unlike a Scan, it takes no turn, so that an idle relay writes nothing. Two relays at once only read a page twice.
@@ -63,8 +62,8 @@ SELECT now(), (SELECT coalesce(max(id), 0) FROM weir.outbox),
 // Audit continues the comparison of all items, unless a relay has done so within rest, and returns what is known. With
 // count, it also counts them by lane and state.
 //
-// It reads one page, so an idle database costs the same at any size. If there are new items, incomplete ones, or no
-// recent result, it goes on for a hundredth of rest.
+// It reads the new items and one page of the others, so it costs the same at any size. While there are incomplete items,
+// no round has ended, or the counts are out of date, it goes on for a hundredth of rest.
 func (s *Store) Audit(ctx context.Context, rest time.Duration, count bool) (Audited, error) {
 	return s.audit(ctx, rest, count, ComparePage, rest/auditShare)
 }
@@ -82,14 +81,20 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 		return a.Audited, err
 	}
 	was, r := a, &a.Round
-	hurry := is.Newest != a.Newest || count && (is != a.latest || a.Counts == nil) || a.Incomplete != Incomplete{} || at == nil || now.Sub(*at) > auditWithin
+	until := time.Now().Add(most)
+	if a.Fresh = min(max(a.Fresh, a.Newest), is.Newest); at != nil {
+		if err := s.auditNew(ctx, &a, is.Newest, page, until); err != nil {
+			return a.Audited, err
+		}
+	}
+	hurry := count && is != a.latest || (count || r.Counts != nil) && a.Counts == nil || a.Incomplete != Incomplete{} || at == nil
 	if r.After == 0 || count && r.Counts == nil {
 		if *r = (auditRound{Began: now, latest: is}); count {
 			r.Counts = Counts{}
 		}
 	}
 	var took *time.Duration
-	for until, more := time.Now().Add(most), true; more; more = took == nil && hurry && time.Now().Before(until) {
+	for more := true; more; more = took == nil && hurry && time.Now().Before(until) {
 		found, next, err := s.compare(ctx, r.After, page, r.Counts)
 		if err != nil {
 			return a.Audited, err
@@ -98,11 +103,24 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 		a.Unstaged, a.Orphaned = max(a.Unstaged, r.Unstaged), max(a.Orphaned, r.Orphaned)
 		if next == 0 {
 			took = new(now.Sub(r.Began) + time.Since(began))
-			a = itemAudit{Audited: r.Audited, latest: r.latest}
+			a = itemAudit{Audited: r.Audited, latest: r.latest, Fresh: is.Newest}
 		}
 	}
 	if reflect.DeepEqual(a, was) && at != nil && now.Sub(*at).Abs() < auditSameFor {
 		return a.Audited, nil
 	}
 	return a.Audited, Wrap(step, saveAudit(ctx, s.db, "items", took, rest, a))
+}
+
+// auditNew compares the items up to newest that no audit has seen, until a time. The round finds those that commit after
+// items with higher ids.
+func (s *Store) auditNew(ctx context.Context, a *itemAudit, newest int64, page int, until time.Time) error {
+	for more := a.Fresh < newest; more; more = a.Fresh < newest && time.Now().Before(until) {
+		found, next, err := s.Compare(ctx, a.Fresh, page)
+		if err != nil {
+			return err
+		}
+		a.Fresh, a.Unstaged, a.Orphaned = cmp.Or(next, newest), max(a.Unstaged, len(found.Unstaged)), max(a.Orphaned, len(found.Orphaned))
+	}
+	return nil
 }

@@ -37,8 +37,14 @@ func TestAuditFindsIncompleteItemsAPageAtATime(t *testing.T) {
 	f.force(`DELETE FROM weir.outbox WHERE subject_ref = 'applied'`)
 	step("removed", 0, time.Hour, Incomplete{})
 	f.force(`DELETE FROM weir.deliveries WHERE id = 35`)
-	f.force(`UPDATE weir.audits SET at = now() - interval '25 hours'`)
-	step("an old result", 0, time.Hour, Incomplete{Unstaged: 1})
+	if _, err := f.db.Exec(t.Context(), `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) SELECT 't', i, 'test', '1', '{}' FROM generate_series(1, 25) i`); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		step("sound new items don't hurry the round", 0, time.Hour, Incomplete{})
+	}
+	step("page 4", 0, time.Hour, Incomplete{Unstaged: 1})
 
 	f.force(`UPDATE weir.audits SET result = '{"unstaged": 7}', next_at = now() + interval '12 hours'`)
 	step("the result of release df61312", time.Minute, time.Hour, Incomplete{Unstaged: 1})

@@ -67,7 +67,7 @@ func (f *Filter) narrowing() []condition {
 		list(f.Sources, `o.source = ANY ($)`, `a.source = ANY ($)`),
 		list(f.OrderKeys, `o.order_key = ANY ($)`, `a.order_key = ANY ($)`),
 		list(f.Mappings, `o.mapping_version = ANY ($)`, ``),
-		list(f.Customers, `o.payload ->> 'customer' = ANY ($)`, `a.customer = ANY ($)`),
+		list(f.Customers, f.customersSQL(), `a.customer = ANY ($)`),
 		list(f.Meters, `coalesce(o.payload ->> 'meter', o.payload ->> 'feature') = ANY ($)`, `a.meter = ANY ($)`),
 		list(f.Reasons, `coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')) = ANY ($)`, `a.reason = ANY ($)`),
 		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``),
@@ -78,6 +78,26 @@ func (f *Filter) narrowing() []condition {
 		{f.Act != 0, f.Act, `d.id IN (SELECT item_id FROM weir.operations WHERE act_id = $)`, ``},
 		{f.Preview != "", f.Preview, `d.id IN (SELECT item_id FROM weir.proofs WHERE preview = $)`, ``},
 	}
+}
+
+// ofCustomersSQL finds the ids by outbox_customer_idx, in which cancellations have the customer "". The planner has no
+// statistics for that index: left to itself, it would walk through all items in the order of their ids.
+const ofCustomersSQL = `o.id = ANY (ARRAY(
+       SELECT id
+         FROM weir.outbox
+        WHERE (subject_kind = 'adjustment' OR payload ? 'customer')
+          AND hashtext(CASE WHEN subject_kind = 'adjustment' THEN '' ELSE payload ->> 'customer' END)
+              = ANY (ARRAY(SELECT hashtext(c) FROM unnest($::text[] || ''::text) c))
+          AND payload ->> 'customer' = ANY ($)))`
+
+// customersSQL returns the condition for Customers. The index gives all items that a customer ever had, so it is for
+// filters that nothing else keeps short.
+func (f *Filter) customersSQL() string {
+	index := f.indexed()
+	if index == `d.open` || index == `d.attention` || f.IDs != nil || f.Act != 0 || f.Preview != "" || f.After != 0 && !f.OldestFirst {
+		return `o.payload ->> 'customer' = ANY ($)`
+	}
+	return ofCustomersSQL
 }
 
 // patterns returns patterns for LIKE that have each text after before, and anything behind it.

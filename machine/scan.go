@@ -97,3 +97,14 @@ func saveAudit(ctx context.Context, db DB, kind string, took *time.Duration, res
 	}
 	return err
 }
+
+// Remember keeps in weir.audits how far a job has come that all relays share, as JSON.
+func (s *Store) Remember(ctx context.Context, kind string, place any) error {
+	return Wrap("record the progress of "+kind, saveAudit(ctx, s.db, kind, new(time.Duration), 0, place))
+}
+
+// Recall reads what Remember has kept. If there is nothing, place stays as it is.
+func (s *Store) Recall(ctx context.Context, kind string, place any) error {
+	rows, err := s.db.Query(ctx, `SELECT coalesce((SELECT result FROM weir.audits WHERE kind = $1), '{}')`, kind)
+	return One("read the progress of "+kind, rows, err, place)
+}

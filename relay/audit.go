@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// These are the relay's reads of all items. weir.audits says whose turn each is.
+// These are the relay's audits of the items. weir.audits says whose turn each is.
 
 // censusFor is how long a relay keeps counts after a scrape. One that nobody scrapes asks the database for none.
 const censusFor = 10 * time.Minute
@@ -72,16 +72,28 @@ func (r *Relay) Audit(ctx context.Context) (checkpoint.AuditResult, error) {
 	return r.counter.Audit(ctx, r.config.Replication.URL)
 }
 
-// recount calls Audit every AuditInterval, and soon after the counts have become inexact. It checks every so often. It
+// auditCounts audits the counts of the open items, and all counts only if there is a sign that they are wrong. That
 // can't be paged: the stream's counts are those of one position in the log, and only a snapshot has the same.
+func (r *Relay) auditCounts(ctx context.Context) (checkpoint.AuditResult, error) {
+	if view, _ := r.counter.Checkpoint(); !view.Inexact {
+		bounded, cancel := context.WithTimeout(ctx, auditWait)
+		defer cancel()
+		if f, err := r.counter.AuditOpen(bounded, r.config.Replication.URL); err != nil || f.Drift == 0 {
+			return f, err
+		}
+	}
+	return r.Audit(ctx)
+}
+
+// recount calls auditCounts every AuditInterval, and soon after the counts have become inexact. It checks every so often.
 func (r *Relay) recount(ctx context.Context, every time.Duration) {
 	rest := r.config.AuditInterval
 	scan := machine.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
-		f, err := r.Audit(ctx)
+		f, err := r.auditCounts(ctx)
 		if f.Drift != 0 {
 			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested())
 		} else if err == nil {
-			r.log.Info("state counts are exact", "at", f.LSN)
+			r.log.Info("state counts audited", "at", f.LSN)
 		}
 		return map[string]int64{"drift": f.Drift}, err
 	}}

@@ -49,8 +49,8 @@ type Config struct {
 	// SweepInterval is the time between sweeps with a stream, in case a wake is lost all the same. Defaults to 10
 	// minutes.
 	SweepInterval time.Duration
-	// AuditInterval is the time between audits of the state counts, each of which reads the whole table once. Defaults
-	// to 6 hours.
+	// AuditInterval is the time between audits of the state counts, each of which reads the open items. Defaults to
+	// 6 hours.
 	AuditInterval time.Duration
 	// Grace limits the wait for calls in flight at shutdown. Defaults to 30 seconds.
 	Grace time.Duration

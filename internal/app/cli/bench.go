@@ -19,7 +19,7 @@ func (a *app) benchCommand() *cobra.Command {
 	var o bench.Options
 	c := group("bench", "Measure latency, throughput and cost against a baseline on this machine",
 		a.benchLatency(&o), a.benchDrain(&o), a.benchCost(&o), a.benchPoison(&o), a.benchHotKey(&o), a.benchIdle(&o), a.benchMemory(&o), a.benchSoak(&o), a.benchUsage(&o),
-		a.benchEnqueue(&o))
+		a.benchEnqueue(&o), a.benchYears(&o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
@@ -122,6 +122,24 @@ func (a *app) benchIdle(o *bench.Options) *cobra.Command {
 		Short: "Measure how much work an idle relay causes in the database",
 	})
 	c.Flags().DurationVar(&i.Duration, "duration", time.Minute, "how long to watch an idle relay")
+	return c
+}
+
+func (a *app) benchYears(o *bench.Options) *cobra.Command {
+	y := bench.YearsOptions{}
+	c := measurement(a, o, &y, &y.Options, bench.MeasureYears, &cobra.Command{
+		Use:   "years",
+		Short: "Measure the pages that an idle relay reads, with one year of data and with ten",
+		Long: `Fill one database with a year of hourly windows and their items, and another one with ten
+years. Count the pages that a relay reads in each while it counts usage, reconciles and
+compares invoices, and nothing new arrives.
+
+Nobody waits for an hour. The relay is started several times, each time with other timers due,
+and their pages count as often as they fire in an hour. With the default size, use --dir.`,
+	})
+	c.Flags().IntVar(&y.Items, "items", 1_000_000, "number of `items` in a year, and of windows")
+	c.Flags().BoolVar(&y.Unconfirmed, "unconfirmed", false, "leave most items accepted: a broker's, and Stripe's that are older than 61 days")
+	c.Flags().BoolVar(&y.Quick, "quick", false, "leave out the timers that take a minute to measure")
 	return c
 }
 

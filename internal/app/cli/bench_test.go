@@ -54,6 +54,17 @@ func TestBench(t *testing.T) {
 	}
 }
 
+// Pages are counted, not timed. A timer that read all items or windows once would more than double its run.
+func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	var found bench.Years
+	newCLI(t).run("bench", "years", "--json", "--quick", "--unconfirmed", "--items", "20000").wants(exitOK).json(&found)
+	if !found.Met {
+		t.Errorf("ten times the history has %.2f times the pages in an hour, and up to %.2f times in a run:\n%+v", found.Ratio, found.Worst, found.Sizes)
+	}
+}
+
 // A bench fills the database that it is given, so that must be empty, or somebody must have said so.
 func TestBenchRefuses(t *testing.T) {
 	t.Parallel()

@@ -66,10 +66,9 @@ func TestSearchSaysHowFarItLooked(t *testing.T) {
 	s.accept(1)
 	s.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), $1)`, searchRange+1-listLength)
 	s.stage(listLength+1, "b", "")
-	for _, who := range []string{"cus_a", "t_a"} {
-		p := s.get("/items?q="+who).lists(3).has("At least 1 item matches.", "Looked back as far as item 3")
-		s.linked(p, "Look further back").lists(2, 1).lacks("further back")
-	}
+	s.get("/items?q=cus_a").lists(3, 2, 1).has("3 items match.").lacks("further back")
+	tenant := s.get("/items?q=t_a").lists(3).has("At least 1 item matches.", "Looked back as far as item 3")
+	s.linked(tenant, "Look further back").lists(2, 1).lacks("further back")
 	s.linked(s.get("/items?q=t_b"), "Older").lists(searchRange + 2 - listLength)
 	s.get("/items?q=nobody").has("No item matches so far.", "Show all items")
 	s.get("/items?state=accepted&before=4").lists(1)

@@ -94,15 +94,32 @@ func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter)
 		filters = append(filters, f)
 		filters[0].Tenants, filters[1].Customers = []string{p.Who}, []string{p.Who}
 	}
-	if p.Hour.IsZero() {
-		return p.list(ctx, db, listLength, filters...)
+	most := listLength
+	if !p.Hour.IsZero() { // a payload may write its time in several ways, which only weir reads
+		most *= 20
 	}
-	// A payload may write its time in several ways, which only weir reads.
-	err := p.list(ctx, db, 20*listLength, filters...)
+	err := p.list(ctx, db, most, filters...)
+	if err == nil && p.Partial && p.Who != "" {
+		err = p.older(ctx, db, most, filters[1])
+	}
+	if p.Hour.IsZero() {
+		return err
+	}
 	p.Rows = slices.DeleteFunc(p.Rows, func(row itemRow) bool { return !row.Usage.At.Truncate(time.Hour).Equal(p.Hour) })
 	p.Partial = p.Next != 0
 	p.cut(listLength)
 	return err
+}
+
+// older adds a customer's items from before the range that f has searched, by index. If the name is only a tenant's, the
+// search stays partial.
+func (p *itemsPage) older(ctx context.Context, db machine.DB, most int, f machine.Filter) error {
+	known, err := machine.CountItems(ctx, db, machine.Filter{Customers: f.Customers, Abandoned: true, Limit: 1})
+	if known == 0 {
+		return err
+	}
+	f.After, f.Before, p.Next, p.Partial = 0, f.After+1, 0, false
+	return p.list(ctx, db, most, f)
 }
 
 // list reads the newest items that fit any of the filters.

@@ -47,7 +47,7 @@ func newRemover(c *config.Config, pool *connect.Pool, atHome func() bool, log *s
 		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "failing",
 			Help: "1 if this relay's last try to remove old rows failed."}, []string{"table"}),
 		unconfirmed: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "unconfirmed_items",
-			Help: "Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted once a day."}, []string{"exporter"}),
+			Help: "Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted 10,000 items at a time."}, []string{"exporter"}),
 	}
 	r.problems.Store(new([]monitor.Problem))
 	registry.MustRegister(r.removed, r.failing, r.unconfirmed)

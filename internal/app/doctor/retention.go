@@ -27,7 +27,7 @@ func (d *Doctor) retention(ctx context.Context) {
 		if d.Config.Confirms(lane) {
 			choose = "run weir reconcile list, and settle the hours that differ"
 		}
-		rule.Keep += retention.WholeEvery + 2*d.Config.Retention.Interval // by then a relay has come by
+		rule.Keep += retention.SettledWithin + 2*d.Config.Retention.Interval // by then a relay has come by
 		old, err := retention.Count(ctx, machine.NewStore(d.db, d.Config.Policy), rule, oldestChecked)
 		switch {
 		case err != nil:

@@ -72,7 +72,7 @@ func (a *Auditor) Run(ctx context.Context) {
 	}
 }
 
-// Once makes all audits now, whoever's turn it is.
+// Once makes the next audits now, whoever's turn it is.
 func (a *Auditor) Once(ctx context.Context) error {
 	for _, s := range a.scans() {
 		if err := s.Make(ctx, a.DB); err != nil {

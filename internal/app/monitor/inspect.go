@@ -129,7 +129,12 @@ func (in *Inspection) combinations(ctx context.Context) error {
 func (in *Inspection) unconfirmable(ctx context.Context) error {
 	var lane string
 	var n int
-	rows, err := in.DB.Query(ctx, `SELECT exporter, sum(cardinality(items)) FROM weir.awaiting WHERE meter = '' GROUP BY 1 ORDER BY 1`)
+	rows, err := in.DB.Query(ctx, `
+SELECT exporter, sum(cardinality(a.items))
+  FROM weir.reconcilers r, unnest('{live,test}'::text[]) m (mode),
+       LATERAL (SELECT items FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
+ GROUP BY 1
+ ORDER BY 1`)
 	err = machine.Each("count unreadable items", rows, err, []any{&lane, &n}, func() error {
 		in.add("unverified", Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which Stripe's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))

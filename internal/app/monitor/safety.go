@@ -11,7 +11,8 @@ import (
 
 // Safety is what tells whether the money is safe. Its counts end at Most.
 type Safety struct {
-	// Audited is when the last audit of the items began, or nil if none has in 26 hours.
+	// Audited is when the last complete round through the items began. It is nil if there was none, or if no relay has
+	// audited items for 26 hours.
 	Audited  *time.Time `json:"audited"`
 	Unstaged int64      `json:"unstaged"`           // rows of the outbox without a state
 	Orphaned int64      `json:"orphaned,omitempty"` // rows of weir.deliveries without an item
@@ -82,13 +83,13 @@ SELECT json_agg(h ORDER BY since, meter)
 
 const safetySQL = `
 WITH audits AS (
-    SELECT * FROM weir.audits WHERE kind IN ('items', 'usage', 'problems') AND at > now() - interval '26 hours'
+    SELECT * FROM weir.audits WHERE kind IN ('usage', 'problems') AND at > now() - interval '26 hours'
 ), latest AS ( -- what a round has found counts before the round ends
-    SELECT result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
+    SELECT at, result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + machine.DiffersSQL + ` LIMIT $1::integer
 )
-SELECT (SELECT at FROM audits WHERE kind = 'items') AS audited,
+SELECT (SELECT at FROM latest) AS audited,
        (SELECT result -> 'unstaged' FROM latest) AS unstaged,
        (SELECT result -> 'orphaned' FROM latest) AS orphaned,
        (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,

@@ -45,13 +45,14 @@ type Old struct {
 	Unconfirmed int64 `json:"unconfirmed"` // accepted ones that stay, since the rule asks for a confirmation
 }
 
-// walk counts the old items behind the id after, and calls visit for each page until that returns false.
-func walk(ctx context.Context, store *machine.Store, rule machine.Retention, after int64,
+// walk counts the old items behind the id after, and calls visit for each page until that returns false. It ends at the
+// items that were enqueued less than age ago.
+func walk(ctx context.Context, store *machine.Store, rule machine.Retention, age time.Duration, after int64,
 	visit func(ctx context.Context, after, upTo, due int64) (bool, error)) (old Old, err error) {
 	wide := rule
 	wide.Accepted = true
 	err = paced(ctx, func(ctx context.Context) (bool, error) {
-		upTo, err := store.Aged(ctx, rule.Keep, after, page)
+		upTo, err := store.Aged(ctx, age, after, page)
 		if upTo == 0 {
 			return false, err
 		}
@@ -78,50 +79,10 @@ func walk(ctx context.Context, store *machine.Store, rule machine.Retention, aft
 // Count counts the old items among the first most items, or among all if that is 0. It changes nothing.
 func Count(ctx context.Context, store *machine.Store, rule machine.Retention, most int) (Old, error) {
 	seen := 0
-	return walk(ctx, store, rule, 0, func(context.Context, int64, int64, int64) (bool, error) {
+	return walk(ctx, store, rule, rule.Keep, 0, func(context.Context, int64, int64, int64) (bool, error) {
 		seen += page
 		return most == 0 || seen < most, nil
 	})
-}
-
-// Lane removes the items of one lane. It is for one goroutine.
-type Lane struct {
-	Store *machine.Store
-	Rule  machine.Retention
-	// Unconfirmed is Old.Unconfirmed as of the last walk from the lowest id.
-	Unconfirmed int64
-
-	after int64     // where the last page began
-	whole time.Time // when the last walk from the lowest id ended
-}
-
-// WholeEvery is how often a lane begins at the lowest id, for items that were settled late. In between it goes on where
-// it has stopped, since other lanes may keep millions of old items.
-const WholeEvery = 24 * time.Hour
-
-// Remove removes the items that are due, and returns how many, also if it fails. Items that the database refuses to
-// remove stay, and the error names them.
-func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
-	if time.Since(l.whole) >= WholeEvery {
-		l.after = 0
-	}
-	whole := l.after == 0
-	var refused machine.RowErrors
-	old, err := walk(ctx, l.Store, l.Rule, l.after, func(ctx context.Context, after, upTo, due int64) (bool, error) {
-		if l.after = after; due == 0 {
-			return true, nil
-		}
-		n, err := l.Store.Remove(ctx, l.Rule, after, upTo)
-		removed += n
-		return true, refused.Keep(err)
-	})
-	if whole && err == nil {
-		l.whole, l.Unconfirmed = time.Now(), old.Unconfirmed
-	}
-	if len(refused) > 0 { // the next walk tries them again
-		l.after = refused[0].ID - 1
-	}
-	return removed, refused.Or(err)
 }
 
 // Attempts removes the attempts of all lanes that are older than keep, and returns how many, also if it fails.

@@ -79,32 +79,25 @@ func TestRemovesByTheRule(t *testing.T) {
 	}
 }
 
-// A walk ends at young items. One that it has passed, here because it was locked, goes with the next whole walk.
-func TestWalkGoesOnAndBeginsAgain(t *testing.T) {
+// Each call stands for another relay. Behind more items that stay than one call reads, those that become due go at
+// once, and one that was settled long after it was enqueued goes when the round comes by.
+func TestRemovesBehindItemsThatStay(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Exec(t, items(1, "a", "confirmed", 50, 50)+items(1500, "b", "accepted", 50, 50)+items(2000, "a", "confirmed", 1, 1))
-	tx, err := db.Pool().Begin(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tx.Rollback(t.Context())
-	if _, err := tx.Exec(t.Context(), `SELECT FROM weir.deliveries WHERE id = 1 FOR UPDATE`); err != nil {
-		t.Fatal(err)
-	}
-	l := Lane{Store: storeOn(t, db.URL()), Rule: machine.Retention{Lane: "a", Keep: keep}}
-	removes := func(want int64) {
+	store := storeOn(t, db.URL())
+	const stay = (2*roundPages + 2) * page
+	db.Exec(t, items(stay, "a", "accepted", 50, 50))
+	removes := func(what string, want Old) {
 		t.Helper()
-		if n, err := l.Remove(t.Context()); err != nil || n != want || l.after != page {
-			t.Fatalf("want %d removed and the second page last, got %d, behind id %d, %v", want, n, l.after, err)
+		l := Lane{Store: store, Rule: machine.Retention{Lane: "a", Keep: keep}}
+		if n, err := l.Remove(t.Context()); err != nil || (Old{n, l.Unconfirmed}) != want {
+			t.Fatalf("%s: want %+v, got %d, %d, %v", what, want, n, l.Unconfirmed, err)
 		}
 	}
-	removes(0)
-	if err := tx.Rollback(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	removes(0)
-	l.whole = l.whole.Add(-WholeEvery)
-	removes(1)
+	removes("the first call", Old{0, roundPages * page})
+	db.Exec(t, items(1, "a", "confirmed", 50, 50)+`UPDATE weir.deliveries SET state = 'confirmed', confirmed_at = accepted_at WHERE id = 1`)
+	removes("an item has become due", Old{1, 2 * roundPages * page})
+	removes("the round ends", Old{0, stay})
+	removes("the next round", Old{1, stay})
 }
 
 func TestAttemptsStayWhileTheyMatter(t *testing.T) {

@@ -188,6 +188,9 @@ type relay struct {
 	lane   string // settings of the lane, as YAML below its name
 	usage  string // settings of raw usage, likewise; "" to count none
 	noSlot bool   // without the stream
+	// reconciles lets it confirm items. Most measurements count accepted ones.
+	reconciles bool
+	others     string // further lanes, as YAML below lanes
 }
 
 // slot is the bench's own slot: the database may have a relay with another one.
@@ -242,11 +245,14 @@ replication:
 http:
   listen: %s
 reconcile:
-  enabled: false # the measurements count accepted items
+  enabled: %t
 lanes:
   %s:
     %s
-`, r.url, !c.noSlot, slot, listen, cmp.Or(c.name, weirLane), strings.ReplaceAll(c.lane, "\n", "\n    "))
+`, r.url, !c.noSlot, slot, listen, c.reconciles, cmp.Or(c.name, weirLane), strings.ReplaceAll(c.lane, "\n", "\n    "))
+	if c.others != "" {
+		text += "  " + c.others + "\n"
+	}
 	if c.usage != "" {
 		text += "usage: " + c.usage + "\n"
 	}
@@ -275,9 +281,12 @@ type provider struct {
 	served  sync.WaitGroup
 }
 
-// serve starts a sandbox that takes latency for each response.
-func serve(latency time.Duration) (*provider, error) {
+// serve starts a sandbox that takes latency for each response. It has the meter requests, and those named.
+func serve(latency time.Duration, meters ...string) (*provider, error) {
 	config := sandbox.Config{Keys: []sandbox.Key{{Secret: secretKey}}, Meters: []sandbox.Meter{{EventName: "requests"}}}
+	for _, name := range meters {
+		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
+	}
 	if latency > 0 {
 		config.Faults = []fault.Rule{{Name: "latency", Action: fault.Action{Kind: fault.Delay, Delay: latency}}}
 	}

@@ -18,3 +18,5 @@ CREATE TABLE weir.buckets (
 );
 
 CREATE INDEX buckets_hour_idx ON weir.buckets (hour);                        -- for their removal
+
+CREATE INDEX buckets_updated_idx ON weir.buckets (updated_at);

@@ -7,3 +7,5 @@ CREATE TABLE weir.ledger (
 
     CONSTRAINT ledger_pkey PRIMARY KEY (hour, meter, entry)
 );
+
+CREATE INDEX ledger_changed_idx ON weir.ledger (hour) WHERE amount = 0::numeric;

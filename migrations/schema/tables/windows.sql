@@ -41,6 +41,9 @@ CREATE TABLE weir.windows (
 
 CREATE INDEX windows_held_idx ON weir.windows (from_at) WHERE held IS NOT NULL;
 
+CREATE INDEX windows_hour_idx ON weir.windows (date_bin('01:00:00'::interval, from_at,
+        '2000-01-01 00:00:00+00'::timestamptz));
+
 CREATE INDEX windows_moved_idx ON weir.windows (tenant_key, meter, moved_at) WHERE moved_at IS NOT NULL;
 
 CREATE INDEX windows_next_idx ON weir.windows (next_at) WHERE next_at IS NOT NULL;

@@ -1,0 +1,2 @@
+CREATE TRIGGER note_changed AFTER UPDATE ON weir.windows REFERENCING NEW TABLE AS changed FOR EACH STATEMENT
+        EXECUTE FUNCTION weir.note_hours();

@@ -1,0 +1,2 @@
+CREATE TRIGGER note_removed AFTER DELETE ON weir.windows REFERENCING OLD TABLE AS changed FOR EACH STATEMENT
+        EXECUTE FUNCTION weir.note_hours();
