@@ -41,6 +41,30 @@ func (r *rig) audit(drift int64) AuditResult {
 	return f
 }
 
+// The audit that a timer makes finds what is wrong with the open items, and reads no others.
+func TestAuditOfOpenItems(t *testing.T) {
+	r := setUp(t)
+	if _, err := r.pool.Exec(t.Context(), `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)
+VALUES ('t', 'open', 'test', '1', '{}', NULL), ('t', 'held', 'test', '1', '{}', 'review')`); err != nil {
+		t.Fatal(err)
+	}
+	r.start().streaming()
+	r.audit(0)
+	for _, step := range []struct {
+		miscounted machine.State
+		drift      int64
+	}{{machine.Quarantined, 0}, {machine.Pending, 1}} {
+		r.counter.mu.Lock()
+		r.counter.counts.Add("stripe", step.miscounted, 1)
+		r.counter.mu.Unlock()
+		if f, err := r.counter.AuditOpen(t.Context(), r.url); err != nil || f.Drift != step.drift {
+			t.Errorf("one %s item too many: want a drift of %d, got %+v, %v", step.miscounted, step.drift, f, err)
+		}
+	}
+	r.audit(2)
+}
+
 // With items moving all the while, every audit finds nothing.
 func TestAuditUnderLoad(t *testing.T) {
 	if testing.Short() {

@@ -37,10 +37,8 @@ func TestAuditFindsIncompleteItemsAPageAtATime(t *testing.T) {
 	f.force(`DELETE FROM weir.outbox WHERE subject_ref = 'applied'`)
 	step("removed", 0, time.Hour, Incomplete{})
 	f.force(`DELETE FROM weir.deliveries WHERE id = 35`)
-	if _, err := f.db.Exec(t.Context(), `
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) SELECT 't', i, 'test', '1', '{}' FROM generate_series(1, 25) i`); err != nil {
-		t.Fatal(err)
-	}
+	f.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) SELECT 't', i, 'test', '1', '{}' FROM generate_series(1, 25) i`)
 	for range 3 {
 		step("sound new items don't hurry the round", 0, time.Hour, Incomplete{})
 	}

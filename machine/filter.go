@@ -160,6 +160,8 @@ func (f *Filter) indexed() string {
 		return `d.attention`
 	case f.Expired, only(Pending, Leased):
 		return `d.open`
+	case only(Accepted):
+		return `d.accepted_at IS NOT NULL AND d.confirmed_at IS NULL`
 	case abandoned:
 		return `true`
 	}

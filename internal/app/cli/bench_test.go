@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/bench"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
