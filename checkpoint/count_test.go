@@ -69,7 +69,7 @@ func TestCountOutlivesStatementTimeout(t *testing.T) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		counts, err := NewCounter(pool, r.logger()).count(t.Context(), snapshot)
+		counts, err := NewCounter(pool, r.logger()).count(t.Context(), snapshot, Count)
 		done <- result{counts, err}
 	}()
 	r.eventually(func() error { return r.blocked(1) })

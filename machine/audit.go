@@ -87,7 +87,8 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 			return a.Audited, err
 		}
 	}
-	hurry := count && is != a.latest || (count || r.Counts != nil) && a.Counts == nil || a.Incomplete != Incomplete{} || at == nil
+	stale := (count || r.Counts != nil) && (is.Newest != a.Newest || a.Counts == nil) || count && is != a.latest
+	hurry := stale || a.Incomplete != Incomplete{} || at == nil
 	if r.After == 0 || count && r.Counts == nil {
 		if *r = (auditRound{Began: now, latest: is}); count {
 			r.Counts = Counts{}

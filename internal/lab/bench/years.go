@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -182,8 +183,10 @@ const quietFor = 2500 * time.Millisecond
 // A backend reports them at the latest when it ends, so the relay is stopped.
 func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, error) {
 	var began time.Time
-	if _, err := r.pool.Exec(ctx, restSQL+";"+t.due); err != nil {
-		return nil, err
+	for sql := range strings.SplitSeq(strings.TrimSuffix(restSQL+";"+t.due, ";"), ";") {
+		if _, err := r.pool.Exec(ctx, sql); err != nil {
+			return nil, err
+		}
 	}
 	before, err := r.pages(ctx)
 	if err == nil {
