@@ -42,12 +42,12 @@ const crossingSQL = linesSQL + `, found AS (
                        AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND w.total <> 0) w
      WHERE w.begins > w.first
 )
-SELECT f.n, f.at, f.crosses, abs((f.w).total)::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
+SELECT f.n, '', f.at, f.crosses, abs((f.w).total)::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
        a.address - '{lane,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM f.at))::bigint)
   FROM found f, weir.address(f.w) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
  AND (f.w).total <> 0
- ORDER BY f.n, f.at, 4`
+ ORDER BY f.n, f.at, 5`
 
 // doubt takes back the verdict of a line that equals the items, since it may still be wrong by up to an amount. It then
 // waits for a person, as one that differs does.
@@ -62,21 +62,24 @@ func (c *Config) doubtBounds(ctx context.Context, results []Result, tenants cust
 	for i := range results {
 		lines[i] = &results[i]
 	}
-	noted := -1
-	return c.eachLine(ctx, crossingSQL, lines, tenants, func(i int, at time.Time, crosses bool, total decimal.Decimal) {
-		if i == noted {
-			return
+	found, err := c.find(ctx, crossingSQL, lines, tenants)
+	noted := map[int]bool{}
+	for _, f := range found {
+		if noted[f.line] {
+			continue
 		}
-		noted = i
+		noted[f.line] = true
+		at, total := f.at, f.amount
 		why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
-		if crosses {
+		if f.flag {
 			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s may have usage of both sides", at.UTC().Format(time.RFC3339), total)
 		}
-		switch l := lines[i]; l.Status {
+		switch l := lines[f.line]; l.Status {
 		case Equal:
 			l.doubt(AcrossBound, total, why)
 		case Differs:
 			l.Notes, l.facts.Crossed = append(l.Notes, why), true
 		}
-	})
+	}
+	return err
 }

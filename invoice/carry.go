@@ -67,16 +67,6 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	return c.planCarry(ctx, feed, s, false, b)
 }
 
-// rivalSQL finds another line for some of the same usage that is in force, or whose usage was carried. It also
-// tells whether another copy of the database may have been at work since the line's period.
-const rivalSQL = `
-SELECT now(), EXISTS (
-       SELECT FROM weir.invoice_lines l
-         JOIN weir.invoice_lines o USING (exporter, mode, customer, meter)
-        WHERE l.id = $1 AND o.id <> l.id AND o.period_start < l.period_end AND l.period_start < o.period_end
-          AND (o.carries > 0 OR o.invoice <> '' AND NOT o.facts ? 'Why')),
-       EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($2, NULL))`
-
 func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate bool, b *Budget) (*Settlement, error) {
 	plan := PlanWriteOff(s)
 	refuse := func(why string) (*Settlement, error) {
@@ -98,10 +88,13 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 	} else if s == nil {
 		return refuse("the usage has got its line")
 	}
-	var now time.Time
-	var rival, copied bool
-	if err := c.DB.QueryRow(ctx, rivalSQL, s.ID, s.End).Scan(&now, &rival, &copied); err != nil {
-		return nil, machine.Wrap("read invoice lines", err)
+	rival, copied, err := c.rivals(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	now, err := Ago(ctx, c.DB, 0)
+	if err != nil {
+		return nil, err
 	}
 	amount := s.Missed()
 	if onlyLate {
@@ -188,7 +181,7 @@ func unbillable(subscriptions []Subscription, meterID string, at time.Time) stri
 }
 
 const modelSQL = `
-SELECT destination_account, mapping_version,
+SELECT tenant_key, destination_account, mapping_version,
        payload - '{original,original_state}'::text[] || jsonb_build_object('value', $2::text, 'timestamp', $3::bigint)
   FROM weir.outbox
  WHERE id = $1`
@@ -199,17 +192,19 @@ func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error
 	if plan.items = 1; plan.line.facts.Formula == reconcile.Count {
 		plan.items, value = plan.Amount.IntPart(), decimal.NewFromInt(1)
 	}
-	it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: CarryKind}
-	err := c.DB.QueryRow(ctx, modelSQL, plan.line.facts.Model, value.String(), at.Unix()).Scan(&it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
+	it := &machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: CarryKind}
+	all, f := c.all(), &plan.line.facts
+	holder := all[max(0, slices.IndexFunc(all, func(d Database) bool { return d.Label == f.ModelIn }))]
+	err := holder.DB.QueryRow(ctx, modelSQL, f.Model, value.String(), at.Unix()).Scan(&it.TenantKey, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
 	if errors.Is(err, pgx.ErrNoRows) {
 		plan.Refused = "the line's items were removed"
 		return nil
 	} else if err != nil {
 		return machine.Wrap("read an item", err)
 	}
-	if u, readable := c.Records.Usage(&it); !readable || u.Customer != plan.Customer || u.Meter != plan.Meter || !u.Value.Equal(value) {
+	if u, readable := c.Records.Usage(it); !readable || u.Customer != plan.Customer || u.Meter != plan.Meter || !u.Value.Equal(value) {
 		plan.Refused = "the lane couldn't send an item with this amount"
 	}
-	plan.payload = it.Payload
+	plan.model = it
 	return nil
 }

@@ -24,11 +24,21 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 	incomplete = cmp.Or(incomplete, noMeters)
 
 	report := &Report{Lines: results(lines, meters, noMeters, q.Meter)}
-	var customers []string // nil: all items are read, so that those without a customer are counted
+	items := ofAll // so that those without a customer are counted
 	if q.Customer != "" || q.Invoice != "" {
-		customers = customersOf(report.Lines)
+		items = ofCustomers(customersOf(report.Lines))
 	}
-	unread, err := c.judgeAll(ctx, report, customers, budget)
+	var unread error
+	err := c.Check(ctx)
+	if err == nil {
+		unread, err = c.judgeAll(ctx, report, items, budget)
+	}
+	if isAbsent(err) {
+		report, incomplete, err = &Report{Lines: results(lines, meters, noMeters, q.Meter)}, err, nil
+		for i := range report.Lines {
+			report.Lines[i].Why = cmp.Or(report.Lines[i].Why, incomplete.Error())
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("compare invoices: %w", err)
 	}
@@ -48,9 +58,9 @@ func customersOf(lines []Result) []string {
 }
 
 // judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
-func (c *Config) judgeAll(ctx context.Context, report *Report, customers []string, budget *Budget) (unread, err error) {
+func (c *Config) judgeAll(ctx context.Context, report *Report, items selection, budget *Budget) (unread, err error) {
 	open, tenants := tallies(report.Lines), customerTenants{}
-	forgotten, err := c.count(ctx, open, customers, tenants, report)
+	forgotten, err := c.count(ctx, open, items, tenants, report)
 	if err == nil {
 		err = c.addLevels(ctx, open, tenants)
 	}
@@ -134,7 +144,7 @@ func tallies(results []Result) map[string][]*tally {
 }
 
 // count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
-func (c *Config) count(ctx context.Context, open map[string][]*tally, customers []string, tenants customerTenants, report *Report) (forgotten time.Time, err error) {
+func (c *Config) count(ctx context.Context, open map[string][]*tally, items selection, tenants customerTenants, report *Report) (forgotten time.Time, err error) {
 	var starts []time.Time
 	for _, series := range open {
 		for _, t := range series {
@@ -147,7 +157,7 @@ func (c *Config) count(ctx context.Context, open map[string][]*tally, customers 
 		return forgotten, nil
 	}
 	since := slices.MinFunc(starts, time.Time.Compare)
-	return c.eachUsage(ctx, since, customers, func(it, cancel *item, u reconcile.Usage) {
+	return c.eachUsage(ctx, since, items, func(it, cancel *item, u reconcile.Usage) {
 		if it.SubjectKind == "window" && open[u.Customer] != nil {
 			tenants.note(u.Customer, it.TenantKey)
 		}
@@ -188,7 +198,7 @@ func markUnreadable(it *item, open map[string][]*tally) bool {
 	for _, t := range open[customer] {
 		inside := t.Start.Unix() <= second && second < t.End.Unix()
 		if (noMeter != nil || meter == t.Meter) && (noTime == nil && inside || noTime != nil && it.InsertedAt.After(t.Start)) {
-			t.unreadable = it.ID
+			t.unreadable = it.name()
 		}
 	}
 	return true

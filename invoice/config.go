@@ -14,10 +14,12 @@ type DB interface {
 	BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
 }
 
-// Config says whose invoices are compared with which items. All fields are required.
+// Config says whose invoices are compared with which items. All fields but Databases are required.
 type Config struct {
-	// DB is only read by Compare.
+	// DB keeps the results. Compare only reads it.
 	DB DB
+	// Databases are all that bill to the account, if there are several. DB is the first.
+	Databases []Database
 	// Lane is the exporter of the items.
 	Lane string
 	// Records tell what an item counts for, and which meters there are.

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"time"
 
@@ -19,10 +20,17 @@ type item struct {
 	abandoned           bool
 	lacking             Code       // why the usage of a window has no item; "" for an item
 	attempted, accepted *time.Time // the first attempt; nil if there was none
+	database            string     // its label; "" unless there are several
+	copied              bool       // another database has an item with its identity
+	pass                int        // which of the database's queries has found it
 }
 
 // ahead is more than usage may lie in the future when a provider accepts it.
 const ahead = time.Hour
+
+// earlySQL leaves out the items that were enqueued long before $3. A lane quarantines usage that is more than a day ahead.
+const earlySQL = `
+   AND o.inserted_at >= $3::timestamptz - interval '35 days'`
 
 // itemsSQL selects the items that may concern usage from a time on. One that was accepted before $3 has none, and
 // cancels none.
@@ -39,24 +47,52 @@ const sinceSQL = `
    AND o.mode = $2
    AND (d.accepted_at IS NULL OR d.accepted_at >= $3)`
 
-// ofCustomersSQL uses outbox_customer_idx, in which cancellations have the customer "". The planner has no statistics
+// indexedSQL uses outbox_customer_idx, in which cancellations have the customer "". The planner has no statistics
 // for that index, so LIMIT 1 keeps each look-up of a delivery one by index.
-const ofCustomersSQL = columnsSQL + `
+const indexedSQL = columnsSQL + `
   FROM weir.outbox o
- CROSS JOIN LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d` + sinceSQL + `
+ CROSS JOIN LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d` + sinceSQL + earlySQL + `
    AND o.exporter = $1
-   AND (o.subject_kind = 'adjustment' OR o.payload ? 'customer')
-   AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)
-       = ANY (ARRAY(SELECT hashtext(c) FROM unnest($4::text[]) c))`
+   AND ` + hasCustomerSQL
 
-const ofAllSQL = itemsSQL + `
-   AND o.subject_kind <> $4`
+const (
+	hasCustomerSQL = `(o.subject_kind = 'adjustment' OR o.payload ? 'customer')`
+	customerSQL    = `hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)`
+)
 
-// eachItem calls do for the items that a query selects by since and one more argument.
-func (c *Config) eachItem(ctx context.Context, db machine.DB, sql string, since time.Time, which any, do func(*item)) error {
+// selection is a query for items, and its argument $4.
+type selection struct {
+	sql   string
+	which any
+}
+
+// ofCustomers selects the items of some customers, and of a few others.
+func ofCustomers(customers []string) selection {
+	return selection{indexedSQL + `
+   AND ` + customerSQL + ` = ANY (ARRAY(SELECT hashtext(c) FROM unnest($4::text[]) c))`, customers}
+}
+
+// ofAnyCustomer selects the usage of all customers. It steps through the index from one to the next.
+var ofAnyCustomer = selection{indexedSQL + `
+   AND o.subject_kind <> $4
+   AND ` + customerSQL + ` = ANY (ARRAY(
+       WITH RECURSIVE customers (hash) AS (
+           (SELECT ` + customerSQL + ` FROM weir.outbox o WHERE ` + hasCustomerSQL + ` ORDER BY 1 LIMIT 1)
+            UNION ALL
+           SELECT (SELECT ` + customerSQL + ` FROM weir.outbox o WHERE ` + hasCustomerSQL + ` AND ` + customerSQL + ` > c.hash ORDER BY 1 LIMIT 1)
+             FROM customers c
+            WHERE c.hash IS NOT NULL)
+       SELECT hash FROM customers))`, payload.Adjustment}
+
+// ofAll also selects the usage that names no customer. It reads all items, so no timer may use it.
+var ofAll = selection{itemsSQL + earlySQL + `
+   AND o.subject_kind <> $4`, payload.Adjustment}
+
+// eachItem calls do for the selected items that may concern usage from since on.
+func (c *Config) eachItem(ctx context.Context, db machine.DB, q selection, since time.Time, do func(*item)) error {
 	it := item{Item: machine.Item{Exporter: c.Lane, Mode: c.Records.Mode()}}
 	var identity []byte
-	rows, err := db.Query(ctx, sql, it.Exporter, it.Mode, since.Add(-ahead), which)
+	rows, err := db.Query(ctx, q.sql, it.Exporter, it.Mode, since.Add(-ahead), q.which)
 	return machine.Each("read items", rows, err, []any{
 		&it.ID, &it.state, &it.abandoned, &it.attempted, &it.accepted,
 		&it.InsertedAt, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.MappingVersion, &identity, (*[]byte)(&it.Payload),
@@ -65,41 +101,6 @@ func (c *Config) eachItem(ctx context.Context, db machine.DB, sql string, since 
 		do(&it)
 		return nil
 	})
-}
-
-// eachUsage calls do for the usage of the customers' items and held windows, in one snapshot; nil stands for all
-// customers. cancel is the item that cancels the usage, or nil. It returns the time up to which items may have been removed.
-func (c *Config) eachUsage(ctx context.Context, since time.Time, customers []string, do func(it, cancel *item, u reconcile.Usage), unreadable func(*item)) (forgotten time.Time, err error) {
-	cancels := map[[32]byte]*item{}
-	visit := func(it *item) {
-		switch u, readable := c.Records.Usage(&it.Item); {
-		case !readable:
-			unreadable(it)
-		case u.Cancels == nil:
-			do(it, cancels[it.Identity], u)
-		case cancels[*u.Cancels] == nil || prevails(it, cancels[*u.Cancels]):
-			cancels[*u.Cancels] = new(*it)
-		}
-	}
-	sql, which := ofAllSQL, any(payload.Adjustment)
-	if customers != nil {
-		sql, which = ofCustomersSQL, customers
-	}
-	err = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		// Cancellations come first, so that no usage has to be kept.
-		if err := c.eachItem(ctx, tx, ofCustomersSQL, since, []string{""}, visit); err != nil {
-			return err
-		}
-		if err := c.eachItem(ctx, tx, sql, since, which, visit); err != nil {
-			return err
-		}
-		if err := c.eachHeld(ctx, tx, since, func(u reconcile.Usage) { do(&item{lacking: Held}, nil, u) }); err != nil {
-			return err
-		}
-		forgotten, err = c.forgottenUntil(ctx, tx)
-		return err
-	})
-	return forgotten, err
 }
 
 // removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
@@ -133,10 +134,21 @@ func (c *Config) forgottenUntil(ctx context.Context, tx pgx.Tx) (time.Time, erro
 	return until, err
 }
 
-// rank orders the levels of one second. A held window would get the latest item.
+// rank orders items as they were enqueued. A held window would get the latest item.
 func (it *item) rank() int64 {
-	if it.lacking != "" {
+	switch {
+	case it.lacking != "":
 		return math.MaxInt64
+	case it.database != "": // each database has ids of its own
+		return it.InsertedAt.UnixMicro()
 	}
 	return it.ID
+}
+
+// name returns how a person finds the item.
+func (it *item) name() string {
+	if it.database == "" {
+		return fmt.Sprint("item ", it.ID)
+	}
+	return fmt.Sprintf("item %d of database %s", it.ID, it.database)
 }

@@ -22,8 +22,8 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	lacks := !equal && t.Quantity.LessThan(expected)
 	switch {
 	case explained:
-	case t.unreadable != 0:
-		t.Why = fmt.Sprintf("item %d may belong to this line, but the lane can't read it", t.unreadable)
+	case t.unreadable != "":
+		t.Why = fmt.Sprintf("%s may belong to this line, but the lane can't read it", t.unreadable)
 	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
 	case !equal && t.Doubt != "":
 		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)

@@ -13,12 +13,14 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but CarryForward
-// are required.
+// Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but Databases and
+// CarryForward are required.
 type Keeper struct {
-	DB      DB
-	Lane    string
-	Records reconcile.Records
+	DB DB
+	// Databases are as in Config.
+	Databases []Database
+	Lane      string
+	Records   reconcile.Records
 	// Feed returns a new reader of the account's invoices.
 	Feed func() Feed
 	// Reads is the lane's allowance of requests.
@@ -47,13 +49,14 @@ type progress struct {
 	Position Position  `json:"position"`
 	// Seen has the highest item id at the last two rounds. Each item is looked at twice, since ids commit in any order.
 	// The sweep finds what commits later still.
-	Seen     [2]int64         `json:"seen"`
-	ActiveAt time.Time        `json:"active_at"` // when a round last saw a new item
-	ReadAt   time.Time        `json:"read_at"`   // when one last read all new invoices
-	SweptAt  time.Time        `json:"swept_at"`
-	Unswept  string           `json:"unswept,omitempty"`  // why that sweep was incomplete
-	Watched  []string         `json:"watched,omitempty"`  // customers who may have usage without a line
-	Declined map[int64]string `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
+	Seen     [2]int64            `json:"seen"`
+	SeenIn   map[string][2]int64 `json:"seen_in,omitempty"` // the same by label, for several databases
+	ActiveAt time.Time           `json:"active_at"`         // when a round last saw a new item
+	ReadAt   time.Time           `json:"read_at"`           // when one last read all new invoices
+	SweptAt  time.Time           `json:"swept_at"`
+	Unswept  string              `json:"unswept,omitempty"`  // why that sweep was incomplete
+	Watched  []string            `json:"watched,omitempty"`  // customers who may have usage without a line
+	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
 }
 
 const takeTurnSQL = `
@@ -88,7 +91,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		return Outcome{}, err
 	}
 	feed := k.Feed()
-	r := &round{Keeper: k, config: Config{DB: k.DB, Lane: k.Lane, Records: k.Records, Provider: feed}, feed: feed, budget: &Budget{Max: left}}
+	r := &round{Keeper: k, config: Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: feed}, feed: feed, budget: &Budget{Max: left}}
 	var turn time.Time
 	err = k.DB.QueryRow(ctx, takeTurnSQL, k.Lane, lease.Seconds()).Scan(&r.now, &turn, &r.progress)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -120,6 +123,9 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if errors.Is(r.unread, ErrPermission) && !r.ReadAt.Equal(r.now) {
 		next = r.now.Add(roundsIfDenied * k.Interval)
 	}
+	if r.unchecked { // that has cost no request
+		next = r.now.Add(min(k.Interval, time.Minute))
+	}
 	_, ended := k.DB.Exec(last, endTurnSQL, k.Lane, turn, next, saved, out.Problem)
 	return out, cmp.Or(err, spent, machine.Wrap("end the turn to compare invoices", ended))
 }
@@ -138,6 +144,8 @@ func words(err error) string {
 		return ""
 	case errors.Is(err, ErrBudget):
 		return "reconcile.read_allowance leaves too few requests"
+	case isAbsent(err):
+		return "not compared: " + err.Error()
 	}
 	return err.Error()
 }

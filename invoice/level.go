@@ -1,7 +1,9 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -15,7 +17,7 @@ import (
 // levelsSQL returns the level that each tenant's windows give a line: the sum of the series' latest levels, as of the line's
 // latest usage, or as of its start if it has none and the meter repeats its level.
 const levelsSQL = linesSQL + `
-SELECT l.n, moment.at, true, v.level::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
+SELECT l.n, l.tenant_key || E'\x1f' || l.meter, (v.newest).last_at, true, v.level::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
        a.address - '{lane,account,mode}'::text[]
        || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM moment.at))::bigint, 'customer', coalesce(own.customer, next.customer, a.configured ->> 'customer'))
   FROM lines l
@@ -68,8 +70,7 @@ SELECT l.n, moment.at, true, v.level::text, a.address ->> 'account', coalesce(a.
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
             ELSE EXISTS (SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins)
-                 AND coalesce(opens.kind = 'period', l.whole) END
- ORDER BY l.n`
+                 AND coalesce(opens.kind = 'period', l.whole) END`
 
 // addLevels adds a line's level to its tally if no item has it.
 func (c *Config) addLevels(ctx context.Context, open map[string][]*tally, tenants customerTenants) error {
@@ -82,10 +83,15 @@ func (c *Config) addLevels(ctx context.Context, open map[string][]*tally, tenant
 			}
 		}
 	}
-	levels := map[*tally][]decimal.Decimal{} // one for each tenant
-	err := c.eachLine(ctx, levelsSQL, lines, tenants, func(i int, _ time.Time, _ bool, level decimal.Decimal) {
-		levels[tallies[i]] = append(levels[tallies[i]], level)
+	found, err := c.find(ctx, levelsSQL, lines, tenants)
+	// A tenant who has moved has a level in several databases. The one with the latest usage holds.
+	slices.SortStableFunc(found, func(a, b finding) int {
+		return cmp.Or(cmp.Compare(a.line, b.line), cmp.Compare(a.tenant, b.tenant), b.at.Compare(a.at))
 	})
+	levels := map[*tally][]decimal.Decimal{} // one for each tenant
+	for _, f := range slices.CompactFunc(found, func(a, b finding) bool { return a.line == b.line && a.tenant == b.tenant }) {
+		levels[tallies[f.line]] = append(levels[tallies[f.line]], f.amount)
+	}
 	for t, all := range levels {
 		level, cause := decimal.Sum(decimal.Zero, all...), MissedLevel
 		if len(all) > 1 {

@@ -1,6 +1,11 @@
 package invoice
 
-import "github.com/shopspring/decimal"
+import (
+	"cmp"
+	"slices"
+
+	"github.com/shopspring/decimal"
+)
 
 // Report is the result of a comparison.
 type Report struct {
@@ -63,6 +68,12 @@ type Result struct {
 	before    int  // items of the invoice's period that are earlier than the line's
 	forgotten bool // retention may have removed its items
 	foreign   bool // the lane has no usage for it
+
+	model      *item           // see facts.Model
+	source     string          // the label of a database that has usage for it
+	spread     bool            // others have some too
+	carried    decimal.Decimal // by the items of all databases
+	carryCount int             // the number of the latest carry among them
 }
 
 // flawed reports whether the line differs, or is in doubt.
@@ -75,9 +86,35 @@ type Cause struct {
 	Possible bool            `json:"possible,omitempty"` // it may account for any part of Quantity, or for none
 	Items    int             `json:"items,omitempty"`
 	Examples []int64         `json:"examples,omitempty"` // the ids of a few of them
-	Why      string          `json:"why"`
+	// Databases has the label of each example's database, if there are several.
+	Databases []string `json:"databases,omitempty"`
+	Why       string   `json:"why"`
 
 	sure bool // its items can't be on the line
+}
+
+// maxExamples is how many items a cause names.
+const maxExamples = 5
+
+// add counts an item, and names it if it is among those with the lowest ids.
+func (c *Cause) add(it *item) {
+	c.Items++
+	i := 0
+	for i < len(c.Examples) && cmp.Or(cmp.Compare(c.Examples[i], it.ID), cmp.Compare(c.DatabaseOf(i), it.database)) < 0 {
+		i++
+	}
+	c.Examples = slices.Insert(c.Examples, i, it.ID)[:min(c.Items, maxExamples)]
+	if it.database != "" {
+		c.Databases = slices.Insert(c.Databases, i, it.database)[:len(c.Examples)]
+	}
+}
+
+// DatabaseOf returns the label of the database that has an example, or "" if there is only one.
+func (c Cause) DatabaseOf(example int) string {
+	if example >= len(c.Databases) {
+		return ""
+	}
+	return c.Databases[example]
 }
 
 // Code names a cause.

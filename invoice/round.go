@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // round is one turn of a Keeper. It stores results before its progress, so after a crash it is only repeated.
@@ -24,14 +22,23 @@ type round struct {
 	now     time.Time // the database's
 	unread  error     // the first thing that the provider didn't tell
 	carried []Decision
+
+	unchecked bool // a database was missing from the start
 }
 
 func (r *round) run(ctx context.Context) error {
-	sweep := r.now.Sub(r.SweptAt) >= roundsPerSweep*r.Interval
+	if err := r.config.Check(ctx); err != nil {
+		r.unchecked = true
+		return err
+	}
+	if err := r.config.takeOver(ctx); err != nil {
+		return err
+	}
 	touched, all, err := r.touched(ctx)
 	if err != nil {
 		return err
 	}
+	sweep := r.now.Sub(r.SweptAt) >= roundsPerSweep*r.Interval
 	// The invoices of a lane without recent items are read only by sweeps.
 	active := r.now.Sub(r.ActiveAt) < lookBack
 	var news []Result
@@ -57,56 +64,6 @@ func (r *round) run(ctx context.Context) error {
 		}
 	}
 	return r.carry(ctx)
-}
-
-const newItemsSQL = itemsSQL + `
-   AND d.id > $4 AND o.id > $4`
-
-// touchedSQL returns the customers with an unsettled line, or with one that ends after usage of $3 and $4.
-const touchedSQL = `
-SELECT customer FROM weir.invoice_lines WHERE unsettled AND exporter = $1 AND mode = $2 AND invoice <> ''
- UNION
-SELECT l.customer
-  FROM unnest($3::text[], $4::timestamptz[]) u (customer, at)
-  JOIN weir.invoice_lines l ON (l.exporter, l.mode, l.customer) = ($1, $2, u.customer) AND l.period_end + interval '1 minute' > u.at`
-
-// touched returns the customers whose lines may have another result than the stored one. all means that any may.
-func (r *round) touched(ctx context.Context) (customers []string, all bool, err error) {
-	var top int64
-	if err := r.DB.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM weir.deliveries`).Scan(&top); err != nil {
-		return nil, false, machine.Wrap("read the latest item", err)
-	}
-	earliest := map[string]time.Time{}
-	note := func(u reconcile.Usage) {
-		if at, known := earliest[u.Customer]; !known || u.At.Before(at) {
-			earliest[u.Customer] = u.At
-		}
-	}
-	err = r.config.eachItem(ctx, r.DB, newItemsSQL, r.From, r.Seen[0], func(it *item) {
-		if it.ID > r.Seen[1] {
-			r.ActiveAt = r.now
-		}
-		if u, readable := r.Records.Usage(&it.Item); u.Cancels != nil {
-			all = true
-		} else if readable {
-			note(u)
-		}
-	})
-	if err == nil {
-		err = r.config.eachHeld(ctx, r.DB, r.From, note)
-	}
-	if err != nil {
-		return nil, false, err
-	}
-	r.Seen = [2]int64{min(r.Seen[1], top), top}
-	names := slices.Collect(maps.Keys(earliest))
-	times := make([]time.Time, len(names))
-	for i, name := range names {
-		times[i] = earliest[name]
-	}
-	rows, err := r.DB.Query(ctx, touchedSQL, r.Lane, r.Mode, names, times)
-	customers, err = machine.Collect("read the lines of new items", rows, err, pgx.RowTo[string])
-	return append([]string{}, customers...), all, err
 }
 
 // news returns the lines of the invoices that were finalized since the last round.
@@ -150,7 +107,7 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 			report.Lines = append(report.Lines, s.facts.fresh())
 		}
 	}
-	unread, err := r.config.judgeAll(ctx, report, customersOf(report.Lines), r.budget)
+	unread, err := r.config.judgeAll(ctx, report, ofCustomers(customersOf(report.Lines)), r.budget)
 	if err != nil {
 		return err
 	}
@@ -171,7 +128,7 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
 		r.budget.Used += share.Used
 		if r.Unswept = ""; unread == nil {
-			r.Watched, err = r.config.unlined(ctx, nil, subscriptions, &r.progress, r.now)
+			r.Watched, err = r.config.sweepUnlined(ctx, subscriptions, &r.progress, r.now)
 			return err
 		}
 		r.Unswept = "usage without a line isn't looked for: " + words(unread)

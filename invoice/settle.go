@@ -31,9 +31,9 @@ type Decision struct {
 // Settlement is a Decision that isn't applied yet.
 type Settlement struct {
 	Decision
-	line    *Stored // as it was when this was planned
-	payload []byte  // of the items that carry the usage; nil for a write-off
-	items   int64
+	line  *Stored       // as it was when this was planned
+	model *machine.Item // of the items that carry the usage; nil for a write-off
+	items int64
 }
 
 // ErrChanged is returned by Settlement.Apply if the line has another result, or somebody has settled it. Test with errors.Is.
@@ -52,15 +52,14 @@ UPDATE weir.invoice_lines
        written_off = written_off + $3::text::numeric
  WHERE id = $1
    AND unsettled
-   AND (lacks, carries, written_off) = ($4::text::numeric, $5, $6::text::numeric)`
+   AND (lacks, carries, written_off, carried) = ($4::text::numeric, $5, $6::text::numeric, $7::text::numeric)`
 
-// carrySQL enqueues $4 items like the item $1, and records them.
+// carrySQL enqueues $4 items, and records them.
 const carrySQL = `
 WITH made AS (
     INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload)
-    SELECT o.tenant_key, '` + CarryKind + `', $2::text || '/' || n, o.exporter, o.destination_account, o.mode, o.mapping_version, $3::text::jsonb
-      FROM weir.outbox o, generate_series(1, $4::bigint) n
-     WHERE o.id = $1
+    SELECT $1, '` + CarryKind + `', $2::text || '/' || n, $7, $8, $9, $10, $3::text::jsonb
+      FROM generate_series(1, $4::bigint) n
  RETURNING id
 )
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
@@ -73,14 +72,14 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		return nil
 	}
 	l, carried, writtenOff := s.line, s.Amount, decimal.Zero
-	if s.payload == nil {
+	if s.model == nil {
 		carried, writtenOff = writtenOff, carried
 	}
-	tag, err := tx.Exec(ctx, settleSQL, l.ID, carried.String(), writtenOff.String(), l.Lacks.String(), l.carries, l.WrittenOff.String())
+	tag, err := tx.Exec(ctx, settleSQL, l.ID, carried.String(), writtenOff.String(), l.Lacks.String(), l.carries, l.WrittenOff.String(), l.Carried.String())
 	want := int64(1)
-	if err == nil && tag.RowsAffected() == 1 && s.payload != nil {
-		ref := fmt.Sprintf("%s/%s/%s/%d", l.Customer, l.Invoice, l.part(), l.carries+1)
-		tag, err = tx.Exec(ctx, carrySQL, l.facts.Model, ref, string(s.payload), s.items, by.Actor, by.Reason)
+	if err == nil && tag.RowsAffected() == 1 && s.model != nil {
+		it, ref := s.model, fmt.Sprint(l.carryRef(), l.carries+1)
+		tag, err = tx.Exec(ctx, carrySQL, it.TenantKey, ref, string(it.Payload), s.items, by.Actor, by.Reason, it.Exporter, it.Account, it.Mode, it.MappingVersion)
 		want = s.items
 	}
 	if err == nil && tag.RowsAffected() != want {

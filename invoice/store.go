@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,6 +25,8 @@ type facts struct {
 
 	// The latest comparison has set these.
 	Model   int64           `json:",omitempty"` // the first accepted item of the line
+	ModelIn string          `json:",omitempty"` // the label of its database
+	Shared  *shared         `json:",omitempty"`
 	Late    decimal.Decimal // what it lacks of items that were first attempted after it was fixed
 	Crossed bool            `json:",omitempty"` // a window has usage of both sides of a bound, so the difference may be another
 	Divided bool            `json:",omitempty"` // the amounts are in the price's unit, not in the meter's
@@ -45,10 +48,14 @@ type lineFacts struct {
 	Credited                               bool
 }
 
-// offer proposes an item as the model for those that carry usage forward.
-func (f *facts) offer(it *item) {
-	if it.accepted != nil && !it.abandoned && (f.Model == 0 || it.ID < f.Model) {
-		f.Model = it.ID
+// offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.
+func (r *Result) offer(it *item) {
+	if it.lacking == "" {
+		r.source = cmp.Or(r.source, it.database)
+		r.spread = r.spread || it.copied || r.source != it.database
+	}
+	if it.accepted != nil && !it.abandoned && (r.model == nil || it.rank() < r.model.rank()) {
+		r.model, r.facts.Model, r.facts.ModelIn = it, it.ID, it.database
 	}
 }
 
@@ -82,14 +89,20 @@ func (r *Result) lacks() (sum decimal.Decimal) {
 	return sum
 }
 
-// storeSQL leaves what was decided as it is. A result outlives the items that retention removes ($13).
+// storeSQL leaves what was decided as it is, and adds what other databases have decided. The items' $15 carries of $14
+// count unless the line knows of a later one. $16 is added to the write-off, unless that is no longer $17. A result outlives the
+// items that retention removes ($13).
 const storeSQL = `
-INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::text::numeric)
+INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried, carries, written_off)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::text::numeric, $14::text::numeric, $15, $16::text::numeric)
     ON CONFLICT (exporter, mode, customer, invoice, part) DO UPDATE
    SET (meter, period_start, period_end, status, result, facts, lacks, compared_at) =
-       (excluded.meter, excluded.period_start, excluded.period_end, excluded.status, excluded.result, excluded.facts, excluded.lacks, now())
- WHERE (l.result, l.facts) <> (excluded.result, excluded.facts)
+       (excluded.meter, excluded.period_start, excluded.period_end, excluded.status, excluded.result, excluded.facts, excluded.lacks, now()),
+       carried = CASE WHEN excluded.carries >= l.carries THEN excluded.carried ELSE l.carried END,
+       carries = greatest(l.carries, excluded.carries),
+       written_off = l.written_off + excluded.written_off
+ WHERE ((l.result, l.facts) <> (excluded.result, excluded.facts) OR excluded.carries >= l.carries AND (l.carried, l.carries) <> (excluded.carried, excluded.carries))
+   AND l.written_off = coalesce($17::text::numeric, l.written_off)
    AND NOT $13`
 
 // Store keeps the results of a complete report. A line for which the lane has no usage at all is stored as not compared:
@@ -101,11 +114,23 @@ func Store(ctx context.Context, c Config, report *Report) error {
 	return c.store(ctx, report.Lines)
 }
 
-func (c *Config) store(ctx context.Context, lines []Result) error {
+func (c *Config) store(ctx context.Context, lines []Result) (err error) {
+	var waivers []map[[3]string]waiver
+	if c.several() {
+		if waivers, err = c.waivers(ctx, customersOf(lines)); err != nil {
+			return err
+		}
+	}
 	for _, r := range lines {
 		if r.foreign && r.Status == Differs {
 			r.Status, r.Why = NotCompared, "this lane has no usage for the line: another sender has reported it"
 			r.Expected, r.Difference, r.Causes = decimal.NullDecimal{}, decimal.NullDecimal{}, nil
+		}
+		var own *string
+		var more decimal.Decimal
+		if waivers != nil {
+			before, total := r.waive(waivers)
+			own, more = new(before.String()), total.Sub(before)
 		}
 		result, err := json.Marshal(r)
 		if err != nil {
@@ -116,7 +141,7 @@ func (c *Config) store(ctx context.Context, lines []Result) error {
 			return err
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
-			string(r.Status), string(result), string(facts), r.lacks().String(), r.forgotten)
+			string(r.Status), string(result), string(facts), r.lacks().String(), r.forgotten, r.carried.String(), r.carryCount, more.String(), own)
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}
@@ -128,13 +153,15 @@ const loadSQL = `
 SELECT result, facts
   FROM weir.invoice_lines
  WHERE exporter = $1 AND mode = $2
-   AND (customer = ANY ($3) OR $3::text[] IS NULL)
-   AND (period_end >= $4 OR unsettled)
- ORDER BY id`
+   AND (period_end >= $3 OR unsettled)`
 
 // load returns the customers' stored results, or everybody's for nil: those that end at since or later, or are unsettled.
 func (c *Config) load(ctx context.Context, customers []string, since time.Time) ([]Result, error) {
-	rows, err := c.DB.Query(ctx, loadSQL, c.Lane, c.Records.Mode(), customers, since)
+	sql, args := loadSQL, []any{c.Lane, c.Records.Mode(), since}
+	if customers != nil {
+		sql, args = sql+` AND customer = ANY ($4)`, append(args, customers)
+	}
+	rows, err := c.DB.Query(ctx, sql+` ORDER BY id + 0`, args...) // not by walking the primary key
 	return machine.Collect("read invoice lines", rows, err, func(row pgx.CollectableRow) (Result, error) {
 		var r Result
 		var f facts

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -89,7 +90,11 @@ SELECT id, exporter, mode, result, facts, carries, lacks::text, carried::text, w
 
 // List returns stored lines, the latest first.
 func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
-	rows, err := db.Query(ctx, listSQL, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+	sql := listSQL
+	if f.Unsettled { // a prepared plan must be able to use their index
+		sql = strings.Replace(sql, "unsettled OR NOT $6", "unsettled AND $6", 1)
+	}
+	rows, err := db.Query(ctx, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
 		var f facts
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)

@@ -13,9 +13,6 @@ import (
 // lag is how long a provider may take to process an event, plus a margin for the clocks.
 const lag = 2 * time.Minute
 
-// maxExamples is how many items a cause names.
-const maxExamples = 5
-
 // group is a reason for which items may be on a line although weir doesn't count them, or the reverse. The zero value
 // is no such reason.
 type group struct {
@@ -94,7 +91,7 @@ type tally struct {
 	formula    reconcile.Formula
 	cells      map[class]*cell
 	groups     map[group]*Cause // with their items
-	unreadable int64            // an item that may belong to the line, or 0
+	unreadable string           // an item that may belong to the line, or ""
 	credited   bool             // a correction was carried into it
 	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	shared     bool             // another line bills the same meter for a part of the period
@@ -102,6 +99,9 @@ type tally struct {
 
 // add adds an item's usage, if it concerns the line. cancel is the item that cancels it, or nil.
 func (t *tally) add(it, cancel *item, u reconcile.Usage) {
+	if it.SubjectKind == CarryKind {
+		t.noteCarry(it, u.Value)
+	}
 	k := class{usage: fate(it, &t.Line), cancelled: cancel != nil}
 	if it.lacking == "" && (it.SubjectKind != "window" || it.abandoned || cancel != nil) && (Span{t.Start, t.End}).has(u.At) {
 		t.byHand = true
@@ -123,24 +123,24 @@ func (t *tally) add(it, cancel *item, u reconcile.Usage) {
 	}
 	if cancel != nil {
 		k.cancel = fate(cancel, &t.Line)
-		t.note(k.cancel, cancel.ID)
+		t.note(k.cancel, cancel)
 	}
-	t.note(k.usage, it.ID)
-	t.note(k.cut, it.ID)
+	t.note(k.usage, it)
+	t.note(k.cut, it)
 	c := t.cells[k]
 	if c == nil {
 		c = &cell{}
 		t.cells[k] = c
 	}
 	c.add(it.rank(), u)
-	t.facts.offer(it)
+	t.offer(it)
 	t.credited = t.credited || it.SubjectKind == CarryKind && u.Value.IsNegative()
 	if t.formula == reconcile.Last && u.At.Equal(c.at) && !slices.ContainsFunc(c.levels, u.Value.Equal) {
 		c.levels = append(c.levels, u.Value)
 	}
 }
 
-func (t *tally) note(g group, id int64) {
+func (t *tally) note(g group, it *item) {
 	if g.code == "" {
 		return
 	}
@@ -149,11 +149,8 @@ func (t *tally) note(g group, id int64) {
 		c = &Cause{Code: g.code, Why: meanings[g.code], sure: g.sure}
 		t.groups[g] = c
 	}
-	if id == 0 { // a window without an item
-		return
-	}
-	if c.Items++; len(c.Examples) < maxExamples {
-		c.Examples = append(c.Examples, id)
+	if it.lacking == "" {
+		c.add(it)
 	}
 }
 

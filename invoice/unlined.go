@@ -3,131 +3,168 @@ package invoice
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
-
-	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// gap is a customer's usage of a meter between two lines, which has the same reason for being on neither.
-type gap struct {
-	Result
-	all, accepted cell
-	items         Cause
-}
-
-// emptyGapsSQL empties the gaps that no longer exist, unless that is because retention has removed their items.
+// emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
 const emptyGapsSQL = `
 UPDATE weir.invoice_lines
    SET status = 'equal', lacks = 0, compared_at = now(),
        result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'
- WHERE exporter = $1 AND mode = $2 AND invoice = '' AND status <> 'equal' AND period_start > $4
-   AND (customer = ANY ($3) OR $3::text[] IS NULL)
-   AND (customer, part) NOT IN (SELECT * FROM unnest($5::text[], $6::text[]))`
+  FROM unnest($4::text[], $5::text[]) gone (name, which)
+ WHERE (exporter, mode, customer, invoice, part) = ($1, $2, gone.name, '', gone.which) AND status <> 'equal' AND period_start > $3`
 
 // dropGapsSQL removes the empty gaps about which nothing was decided.
 const dropGapsSQL = `
 DELETE FROM weir.invoice_lines
  WHERE exporter = $1 AND invoice = '' AND status = 'equal' AND carries = 0 AND written_off = 0`
 
-// unlined stores the usage that no line covers and no invoice will, of some customers, or of all for nil. subscriptions
-// are theirs. It returns the customers for whom it is too early to tell.
+// survey is the usage from some time on that no line covers and no invoice will.
+type survey struct {
+	since     time.Time
+	accounts  map[string]account
+	gaps      map[[2]string]*gap // by customer and part
+	early     []string           // the customers for whom it is too early to tell
+	forgotten time.Time
+}
+
+// unlined stores the usage without a line of some customers, whose subscriptions it gets. It returns those for whom it is too
+// early to tell.
 func (c *Config) unlined(ctx context.Context, customers []string, subscriptions []Subscription, p *progress, now time.Time) (early []string, err error) {
+	s, err := c.survey(ctx, customers, subscriptions, p, p.From, now)
+	if err != nil {
+		return nil, err
+	}
+	return s.early, c.keep(ctx, s)
+}
+
+// sweepUnlined is unlined for all customers. It reads older usage only of those who have recent usage that waits for a person.
+func (c *Config) sweepUnlined(ctx context.Context, subscriptions []Subscription, p *progress, now time.Time) (early []string, err error) {
+	since := now.Add(-2 * lookBack)
+	if !since.After(p.From) {
+		return c.unlined(ctx, nil, subscriptions, p, now)
+	}
+	s, err := c.survey(ctx, nil, subscriptions, p, since, now)
+	if err == nil { // with all their lines, which tell whether they ever had a price
+		s, err = c.survey(ctx, s.customers(func(*Result) bool { return true }), subscriptions, p, since, now)
+	}
+	if err != nil {
+		return nil, err
+	}
+	whole := s.customers(func(r *Result) bool { return r.Why == "" && (r.Status != Equal || r.End.After(since)) })
+	for _, customer := range whole {
+		delete(s.accounts, customer)
+	}
+	maps.DeleteFunc(s.gaps, func(key [2]string, _ *gap) bool { _, known := slices.BinarySearch(whole, key[0]); return known })
+	if err := c.keep(ctx, s); err != nil {
+		return nil, err
+	}
+	_, err = c.unlined(ctx, whole, subscriptions, p, now)
+	return s.early, err
+}
+
+// customers returns those for whom it is too early to tell, or who have a new or stored gap that fits.
+func (s *survey) customers(fits func(*Result) bool) []string {
+	found := append([]string{}, s.early...)
+	for key, g := range s.gaps {
+		if fits(&g.Result) {
+			found = append(found, key[0])
+		}
+	}
+	for customer, a := range s.accounts {
+		if slices.ContainsFunc(a.gaps, fits) {
+			found = append(found, customer)
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
+// survey reads the usage of some customers and all their lines, or for nil everybody's usage and recent lines.
+func (c *Config) survey(ctx context.Context, customers []string, subscriptions []Subscription, p *progress, since, now time.Time) (*survey, error) {
 	meters, err := c.Records.MetersByEvent(ctx)
 	if err != nil {
 		return nil, err
 	}
-	stored, err := c.load(ctx, customers, time.Time{})
+	items, linesSince := ofCustomers(customers), time.Time{}
+	if customers == nil {
+		items = ofAnyCustomer
+		if since.After(p.From) {
+			linesSince = since
+		}
+	}
+	stored, err := c.load(ctx, customers, linesSince)
 	if err != nil {
 		return nil, err
 	}
-	accounts := newAccounts(stored, subscriptions, p.Position.Drafts)
-	gaps := map[[2]string]*gap{}
-	forgotten, err := c.eachUsage(ctx, p.From, customers, func(it, cancel *item, u reconcile.Usage) {
+	asked := slices.Sorted(slices.Values(customers))
+	s := &survey{since: since, accounts: newAccounts(stored, subscriptions, p.Position.Drafts), gaps: map[[2]string]*gap{}}
+	carries := map[string][]*item{} // by customer
+	s.forgotten, err = c.eachUsage(ctx, since, items, func(it, cancel *item, u reconcile.Usage) {
+		if it.SubjectKind == CarryKind && strings.HasPrefix(it.SubjectRef, u.Customer+"//") {
+			carries[u.Customer] = append(carries[u.Customer], it)
+		}
 		m := meters[u.Meter]
-		if m.Formula == "" || u.At.Before(p.From) || it.abandoned || cancel != nil && !cancel.abandoned ||
-			customers != nil && !slices.Contains(customers, u.Customer) {
+		if _, wanted := slices.BinarySearch(asked, u.Customer); customers != nil && !wanted ||
+			m.Formula == "" || u.At.Before(since) || it.abandoned || cancel != nil && !cancel.abandoned {
 			return
 		}
-		why, after := accounts[u.Customer].place(u, m.ID, now)
-		if why == tooEarly && !slices.Contains(early, u.Customer) {
-			early = append(early, u.Customer)
+		why, after := s.accounts[u.Customer].place(u, m.ID, now)
+		if why == tooEarly && !slices.Contains(s.early, u.Customer) {
+			s.early = append(s.early, u.Customer)
 		}
 		if why == billed || why == tooEarly {
 			return
 		}
 		key := [2]string{u.Customer, fmt.Sprintf("%s/%s/%d", u.Meter, why, max(after.Unix(), 0))}
-		if gaps[key] == nil {
+		if s.gaps[key] == nil {
 			g := &gap{Result: Result{Line: Line{Customer: u.Customer, Item: key[1], MeterID: m.ID}, Meter: u.Meter, Why: onPurpose[why]}}
-			g.facts.Meter, g.facts.Formula, gaps[key] = u.Meter, m.Formula, g
+			g.facts.Meter, g.facts.Formula, s.gaps[key] = u.Meter, m.Formula, g
 		}
-		gaps[key].add(it, u)
+		s.gaps[key].add(it, u)
 	}, func(*item) {})
-	if err != nil {
-		return nil, err
+	for _, g := range s.gaps {
+		for _, it := range carries[g.Customer] {
+			u, _ := c.Records.Usage(&it.Item)
+			g.noteCarry(it, u.Value)
+		}
 	}
+	return s, err
+}
+
+// keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.
+func (c *Config) keep(ctx context.Context, s *survey) error {
 	var found []Result
-	names, parts := []string{}, []string{}
-	for key, g := range gaps {
+	for key, g := range s.gaps {
 		if !g.judge() {
+			delete(s.gaps, key)
 			continue
 		}
-		i := slices.IndexFunc(accounts[g.Customer].gaps, func(r *Result) bool { return r.Item == g.Item })
-		g.forgotten = i >= 0 && !accounts[g.Customer].gaps[i].Start.After(forgotten)
-		found, names, parts = append(found, g.Result), append(names, key[0]), append(parts, key[1])
+		stored := s.accounts[g.Customer].gaps
+		if i := slices.IndexFunc(stored, func(r *Result) bool { return r.Item == g.Item }); i >= 0 {
+			g.forgotten = !stored[i].Start.After(s.forgotten) || s.precedes(stored[i]) && !g.End.After(stored[i].End)
+		}
+		found = append(found, g.Result)
 	}
 	if err := c.store(ctx, found); err != nil {
-		return nil, err
+		return err
 	}
-	_, err = c.DB.Exec(ctx, emptyGapsSQL, c.Lane, c.Records.Mode(), customers, forgotten, names, parts)
-	return early, machine.Wrap("note usage that has got its line", err)
-}
-
-func (g *gap) add(it *item, u reconcile.Usage) {
-	minute := u.At.Truncate(time.Minute)
-	if g.Start.IsZero() || minute.Before(g.Start) {
-		g.Start = minute
-	}
-	if !minute.Before(g.End) {
-		g.End = minute.Add(time.Minute)
-	}
-	g.all.add(it.rank(), u)
-	if it.accepted != nil && it.state != machine.Rejected {
-		g.accepted.add(it.ID, u)
-		g.facts.offer(it)
-		g.items.Items++
-		g.items.Examples = append(g.items.Examples, it.ID)
-		slices.Sort(g.items.Examples)
-		g.items.Examples = g.items.Examples[:min(g.items.Items, maxExamples)]
-	}
-}
-
-// judge sets the result. It returns false if the usage adds up to nothing.
-func (g *gap) judge() bool {
-	value := func(c *cell) decimal.Decimal {
-		switch g.facts.Formula {
-		case reconcile.Count:
-			return decimal.NewFromInt(c.events)
-		case reconcile.Last:
-			return c.level
+	var names, parts []string
+	for customer, a := range s.accounts {
+		for _, r := range a.gaps {
+			if s.gaps[[2]string{customer, r.Item}] == nil && !s.precedes(r) {
+				names, parts = append(names, customer), append(parts, r.Item)
+			}
 		}
-		return c.sum
 	}
-	all, accepted := value(&g.all), value(&g.accepted)
-	g.facts.Line, g.Status = lineFacts(g.Line), NotCompared
-	if g.Why != "" {
-		g.Why = fmt.Sprintf("%s of usage is on no line: %s", all, g.Why)
-		return !all.IsZero()
-	}
-	g.Status, g.Expected, g.Difference = Differs, decimal.NewNullDecimal(all), decimal.NewNullDecimal(all.Neg())
-	if !accepted.IsZero() {
-		g.Causes = []Cause{{Code: NoLine, Quantity: accepted.Neg(), Items: g.items.Items, Examples: g.items.Examples, Why: meanings[NoLine]}}
-	}
-	if !all.Equal(accepted) {
-		g.Causes = append(g.Causes, Cause{Code: Unsent, Quantity: accepted.Sub(all), Why: "on no line, and not accepted either"})
-	}
-	return !all.IsZero()
+	_, err := c.DB.Exec(ctx, emptyGapsSQL, c.Lane, c.Records.Mode(), s.forgotten, names, parts)
+	return machine.Wrap("note usage that has got its line", err)
 }
+
+func (s *survey) precedes(r *Result) bool { return r.Start.Before(s.since.Truncate(time.Minute)) }

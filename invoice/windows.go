@@ -3,6 +3,7 @@ package invoice
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -44,13 +45,21 @@ func (c customerTenants) note(customer, tenant string) {
 	c[customer][tenant] = true
 }
 
-// eachLine runs a statement that begins with linesSQL. Its rows are ordered by line, and have the line's number, a time,
-// a flag, an amount, and the account, mapping version and payload of an item. do gets the rows whose item the lane would
-// send to the line's customer and meter.
-func (c *Config) eachLine(ctx context.Context, sql string, lines []*Result, tenants customerTenants, do func(i int, at time.Time, flag bool, amount decimal.Decimal)) error {
-	var may bool
-	if err := c.DB.QueryRow(ctx, mayReadHeldSQL).Scan(&may); err != nil || !may || len(lines) == 0 {
-		return machine.Wrap("read windows", err)
+// finding is a row of a statement that begins with linesSQL.
+type finding struct {
+	line   int // its index
+	tenant string
+	at     time.Time
+	flag   bool
+	amount decimal.Decimal
+}
+
+// find runs a statement that begins with linesSQL in all databases. Its rows have a line's number, the other fields of a
+// finding, and the account, mapping version and payload of an item. It returns those whose item the lane would send to the
+// line's customer and meter.
+func (c *Config) find(ctx context.Context, sql string, lines []*Result, tenants customerTenants) ([]finding, error) {
+	if len(lines) == 0 {
+		return nil, nil
 	}
 	var customers []string
 	var starts, ends []time.Time
@@ -61,16 +70,23 @@ func (c *Config) eachLine(ctx context.Context, sql string, lines []*Result, tena
 		whole = append(whole, first.IsZero() || !first.Before(l.Start))
 	}
 	named, _ := json.Marshal(tenants) // texts: it can't fail
-	it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: "window"}
-	var n int
-	var at time.Time
-	var flag bool
-	var amount decimal.Decimal
-	rows, err := c.DB.Query(ctx, sql, it.Exporter, it.Mode, customers, starts, ends, whole, string(named))
-	return machine.Each("read the windows of invoice lines", rows, err, []any{&n, &at, &flag, &amount, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}, func() error {
-		if u, readable := c.Records.Usage(&it); readable && u.Customer == lines[n-1].Customer && u.Meter == lines[n-1].Meter {
-			do(n-1, at, flag, amount)
+	found := make([][]finding, len(c.all()))
+	err := c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+		var may bool
+		if err := d.DB.QueryRow(ctx, mayReadHeldSQL).Scan(&may); err != nil || !may {
+			return machine.Wrap("read windows", err)
 		}
-		return nil
+		it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: "window"}
+		var f finding
+		rows, err := d.DB.Query(ctx, sql, it.Exporter, it.Mode, customers, starts, ends, whole, string(named))
+		columns := []any{&f.line, &f.tenant, &f.at, &f.flag, &f.amount, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}
+		return machine.Each("read the windows of invoice lines", rows, err, columns, func() error {
+			f.line--
+			if u, readable := c.Records.Usage(&it); readable && u.Customer == lines[f.line].Customer && u.Meter == lines[f.line].Meter {
+				found[i] = append(found[i], f)
+			}
+			return nil
+		})
 	})
+	return slices.Concat(found...), err
 }

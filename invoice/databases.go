@@ -1,0 +1,70 @@
+package invoice
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+)
+
+// Database is one of several that bill to the same account.
+type Database struct {
+	Label string
+	DB    DB
+	// Check returns why the database can't be relied on now, as a copy that isn't adopted can't.
+	Check func(context.Context) error
+}
+
+// absent is the failure of one of several databases. Their total is unknown then.
+type absent struct{ error }
+
+// checkWithin is how long a database may take to show that it is there.
+const checkWithin = 10 * time.Second
+
+// all returns the databases whose items count, the first one first.
+func (c *Config) all() []Database {
+	if len(c.Databases) == 0 {
+		return []Database{{DB: c.DB}}
+	}
+	return c.Databases
+}
+
+func (c *Config) several() bool { return len(c.Databases) > 1 }
+
+// each calls do for all databases at once. Its error names one that has failed, and the failure ends the other calls.
+func (c *Config) each(ctx context.Context, do func(ctx context.Context, i int, d *Database) error) error {
+	if !c.several() {
+		return do(ctx, 0, &Database{DB: c.DB})
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var all crash.Group
+	for i := range c.Databases {
+		all.Go(func() {
+			if err := do(ctx, i, &c.Databases[i]); err != nil {
+				fail(absent{fmt.Errorf("database %s: %w", c.Databases[i].Label, err)})
+			}
+		})
+	}
+	all.Wait()
+	return context.Cause(ctx)
+}
+
+// Check returns an error that names a database without which no line can be compared, or nil.
+func (c *Config) Check(ctx context.Context) error {
+	return c.each(ctx, func(ctx context.Context, _ int, d *Database) error {
+		if d.Check == nil {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, checkWithin)
+		defer cancel()
+		return d.Check(ctx)
+	})
+}
+
+func isAbsent(err error) bool {
+	_, is := errors.AsType[absent](err)
+	return is
+}

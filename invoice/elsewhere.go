@@ -1,0 +1,147 @@
+package invoice
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Another database may have been the first, or have run alone. What it has carried is in its items, and what it has written
+// off in its lines. Each comparison brings both into the first database's line, so there is no handover that could be missed.
+
+// shared is what a line's facts know once it was compared with the total of several databases.
+type shared struct {
+	Seen  decimal.Decimal // what the other databases had written off then
+	Taken decimal.Decimal // the part of written_off that wasn't decided in this database
+}
+
+// carryRef begins the subject_ref of the items that carry a line's usage. The number of the carry and that of the item follow.
+func (r *Result) carryRef() string { return r.Customer + "/" + r.Invoice + "/" + r.part() + "/" }
+
+// noteCarry adds an item to what was carried of the line, if it is one of those. One that replaces such an item isn't.
+func (r *Result) noteCarry(it *item, value decimal.Decimal) {
+	if rest, its := strings.CutPrefix(it.SubjectRef, r.carryRef()); its && !strings.Contains(rest, "~") {
+		var carry int
+		if _, err := fmt.Sscanf(rest, "%d/", &carry); err == nil {
+			r.carried, r.carryCount = r.carried.Add(value), max(r.carryCount, carry)
+		}
+	}
+}
+
+// waiver is what one database has written off for a line.
+type waiver struct {
+	amount decimal.Decimal
+	shared *shared
+}
+
+const waiversSQL = `
+SELECT customer, invoice, part, written_off::text, facts -> 'Shared'
+  FROM weir.invoice_lines
+ WHERE exporter = $1 AND mode = $2 AND customer = ANY ($3)
+   AND (written_off <> 0 OR (facts #>> '{Shared,Seen}')::numeric <> 0)`
+
+// waivers returns, for each database, what it has written off for the customers' lines: by customer, invoice and part.
+func (c *Config) waivers(ctx context.Context, customers []string) ([]map[[3]string]waiver, error) {
+	all := make([]map[[3]string]waiver, len(c.all()))
+	return all, c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+		all[i] = map[[3]string]waiver{}
+		var key [3]string
+		var w waiver
+		rows, err := d.DB.Query(ctx, waiversSQL, c.Lane, c.Records.Mode(), customers)
+		return machine.Each("read what was written off", rows, err, []any{&key[0], &key[1], &key[2], &w.amount, &w.shared}, func() error {
+			all[i][key], w.shared = w, nil
+			return nil
+		})
+	})
+}
+
+// waive returns what the first database has written off for the line, and what all have.
+func (r *Result) waive(all []map[[3]string]waiver) (own, total decimal.Decimal) {
+	key := [3]string{r.Customer, r.Invoice, r.part()}
+	var before shared
+	first := all[0][key]
+	if first.shared != nil {
+		before = *first.shared
+	}
+	var others decimal.Decimal
+	for _, of := range all[1:] {
+		if others = others.Add(of[key].amount); of[key].shared != nil {
+			others = others.Sub(of[key].shared.Taken)
+		}
+	}
+	if others.IsZero() { // the database may have left the list
+		others = before.Seen
+	}
+	total = first.amount.Add(others).Sub(before.Seen)
+	// A database that ran alone has taken the others' usage for a difference, and a clone repeats its original's decisions.
+	if r.spread && (first.shared == nil || !others.Equal(before.Seen)) {
+		open := r.lacks().Sub(r.carried)
+		total = decimal.Min(decimal.Max(total, decimal.Min(open, decimal.Zero)), decimal.Max(open, decimal.Zero))
+	}
+	r.facts.Shared = &shared{Seen: others, Taken: before.Taken.Add(total).Sub(first.amount)}
+	return first.amount, total
+}
+
+const waitingSQL = `SELECT to_jsonb(l)::text FROM weir.invoice_lines l WHERE unsettled AND exporter = $1`
+
+// takeSQL adds another database's line, with a write-off that isn't this one's. A line that it has already waits again.
+const takeSQL = `
+INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried, carries, written_off)
+SELECT exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts - 'Shared', lacks, carried, carries, 0
+  FROM jsonb_populate_record(NULL::weir.invoice_lines, $1::text::jsonb)
+    ON CONFLICT (exporter, mode, customer, invoice, part) DO UPDATE
+   SET (status, result, lacks) = (excluded.status, excluded.result, excluded.lacks)
+ WHERE l.status = 'not_compared' AND l.lacks = 0`
+
+// leaveSQL keeps what was decided.
+const leaveSQL = `
+UPDATE weir.invoice_lines
+   SET status = 'not_compared', lacks = 0, compared_at = now(),
+       result = result - 'causes' || '{"status": "not_compared", "expected": null, "difference": null, "why": "another database has taken the line over"}'
+ WHERE id = ($1::text::jsonb ->> 'id')::bigint`
+
+// takeOver moves the lines that wait for a person in other databases into the first one, however old they are.
+func (c *Config) takeOver(ctx context.Context) error {
+	return c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+		if i == 0 {
+			return nil
+		}
+		rows, err := d.DB.Query(ctx, waitingSQL, c.Lane)
+		lines, err := machine.Collect("read invoice lines", rows, err, pgx.RowTo[string])
+		for _, line := range lines {
+			if err == nil {
+				_, err = c.DB.Exec(ctx, takeSQL, line)
+			}
+			if err == nil {
+				_, err = d.DB.Exec(ctx, leaveSQL, line)
+			}
+		}
+		return machine.Wrap("take over invoice lines", err)
+	})
+}
+
+// rivalSQL finds another line for some of the same usage that was carried or is in force; in another database than the
+// first ($8), also one that was written off. It also tells whether another copy of the database may have been at work since
+// the line's period.
+const rivalSQL = `
+SELECT EXISTS (
+       SELECT FROM weir.invoice_lines o
+        WHERE (o.exporter, o.mode, o.customer, o.meter) = ($1, $2, $3, $4) AND (o.invoice, o.part) <> ($5, $6) AND tstzrange(o.period_start, o.period_end) && tstzrange($7, $9)
+          AND (o.carries > 0 OR CASE WHEN $8 THEN o.written_off > 0 ELSE o.invoice <> '' AND NOT o.facts ? 'Why' END)),
+       EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($9, NULL))`
+
+// rivals reports whether some of a line's usage may be billed by another line, and whether any database may have lost a carry.
+func (c *Config) rivals(ctx context.Context, s *Stored) (rival, copied bool, err error) {
+	rivals, copies := make([]bool, len(c.all())), make([]bool, len(c.all()))
+	err = c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+		row := d.DB.QueryRow(ctx, rivalSQL, s.Lane, s.mode, s.Customer, s.Meter, s.Invoice, s.part(), s.Start, i > 0, s.End)
+		return machine.Wrap("read invoice lines", row.Scan(&rivals[i], &copies[i]))
+	})
+	return slices.Contains(rivals, true), slices.Contains(copies, true), err
+}

@@ -1,0 +1,88 @@
+package invoice
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+const newItemsSQL = itemsSQL + `
+   AND d.id > $4 AND o.id > $4`
+
+// touchedSQL returns the customers with an unsettled line, or with one that ends after usage of $3 and $4.
+const touchedSQL = `
+SELECT customer FROM weir.invoice_lines WHERE unsettled AND exporter = $1 AND mode = $2 AND invoice <> ''
+ UNION
+SELECT l.customer
+  FROM unnest($3::text[], $4::timestamptz[]) u (customer, at)
+  JOIN weir.invoice_lines l ON (l.exporter, l.mode, l.customer) = ($1, $2, u.customer) AND l.period_end + interval '1 minute' > u.at`
+
+// touched returns the customers whose lines may have another result than the stored one. all means that any may.
+func (r *round) touched(ctx context.Context) (customers []string, all bool, err error) {
+	before, seen := r.SeenIn, map[string][2]int64{}
+	if before == nil && !r.config.several() {
+		before = map[string][2]int64{"": r.Seen}
+	}
+	var mu sync.Mutex // for all that the databases' calls change
+	earliest := map[string]time.Time{}
+	note := func(u reconcile.Usage) {
+		mu.Lock()
+		defer mu.Unlock()
+		if at, known := earliest[u.Customer]; !known || u.At.Before(at) {
+			earliest[u.Customer] = u.At
+		}
+	}
+	err = r.config.each(ctx, func(ctx context.Context, _ int, d *Database) error {
+		var top int64
+		if err := d.DB.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM weir.deliveries`).Scan(&top); err != nil {
+			return machine.Wrap("read the latest item", err)
+		}
+		was := before[d.Label]
+		active, cancelled, items := false, false, selection{newItemsSQL, was[0]}
+		if was[0] == 0 { // all are new, and may be years' worth
+			items, cancelled = ofAnyCustomer, top > 0
+		}
+		err := r.config.eachItem(ctx, d.DB, items, r.From, func(it *item) {
+			active = active || it.ID > was[1]
+			if u, readable := r.Records.Usage(&it.Item); u.Cancels != nil {
+				cancelled = true
+			} else if readable {
+				note(u)
+			}
+		})
+		if err == nil {
+			err = r.config.eachHeld(ctx, d.DB, r.From, note)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if active {
+			r.ActiveAt = r.now
+		}
+		all, seen[d.Label] = all || cancelled || top < was[1], [2]int64{min(was[1], top), top} // a failover takes ids back
+		return err
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	if !maps.EqualFunc(before, seen, func(_, _ [2]int64) bool { return true }) { // the total is that of other databases now
+		r.SweptAt = time.Time{}
+	}
+	if r.Seen, r.SeenIn = seen[""], nil; r.config.several() {
+		r.SeenIn = seen
+	}
+	names := slices.Collect(maps.Keys(earliest))
+	times := make([]time.Time, len(names))
+	for i, name := range names {
+		times[i] = earliest[name]
+	}
+	rows, err := r.DB.Query(ctx, touchedSQL, r.Lane, r.Mode, names, times)
+	customers, err = machine.Collect("read the lines of new items", rows, err, pgx.RowTo[string])
+	return append([]string{}, customers...), all, err
+}
