@@ -79,6 +79,9 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 	case s.facts.Formula == reconcile.Last:
 		return refuse("a level is never carried forward: it would replace the current one")
 	}
+	if err := c.Check(ctx); err != nil {
+		return nil, err
+	}
 	subscriptions, err := feed.Subscriptions(ctx, s.Customer, b)
 	if err != nil {
 		return nil, err
@@ -103,6 +106,8 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyLate b
 	switch plan = PlanWriteOff(s); {
 	case !s.Unsettled:
 		return refuse(cmp.Or(s.Why, "the line is settled"))
+	case c.several() && s.facts.Shared == nil:
+		return refuse("the line can no longer be compared with the total of all databases")
 	case s.facts.Line.Credited:
 		return refuse("the invoice has credit notes")
 	case copied && onlyLate:

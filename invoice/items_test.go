@@ -18,7 +18,7 @@ func TestItemsOfACustomerComeFromTheIndex(t *testing.T) {
 		  FROM generate_series(1, 5000) n`)
 	db.Exec(t, `ANALYZE weir.outbox, weir.deliveries`)
 	var plan string
-	err := db.Pool().QueryRow(t.Context(), `EXPLAIN (FORMAT YAML)`+ofCustomersSQL, "stripe", "test", time.Now(), []string{"cus_1"}).Scan(&plan)
+	err := db.Pool().QueryRow(t.Context(), `EXPLAIN (FORMAT YAML)`+ofCustomers(nil).sql, "stripe", "test", time.Now(), []string{"cus_1"}).Scan(&plan)
 	if err != nil || !strings.Contains(plan, "outbox_customer_idx") || strings.Contains(plan, "Seq Scan") {
 		t.Errorf("%v\n%s", err, plan)
 	}

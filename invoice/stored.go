@@ -46,6 +46,19 @@ func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
 	return machine.Collect("summarize invoice lines", rows, err, pgx.RowToStructByPos[Summary])
 }
 
+const versionSQL = `
+SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
+       (SELECT count(*) || ' ' || sum(id) FROM weir.invoice_lines WHERE unsettled),
+       (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
+
+// Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep. Unlike
+// Summarize, it doesn't read all lines.
+func Version(ctx context.Context, db machine.DB) (version string, err error) {
+	rows, err := db.Query(ctx, versionSQL)
+	err = machine.One("summarize invoice lines", rows, err, &version)
+	return version, err
+}
+
 // Stored is the latest result for a line, and what was decided about it. If Invoice is "", it is usage that has no line.
 type Stored struct {
 	ID   int64  `json:"id"`

@@ -23,8 +23,9 @@ type Meter struct {
 	NeedsCustomer bool `json:"needs_customer"`
 }
 
-// derive brings weir.edges in line with weir.periods and weir.customers. ids are the provider's meters by event name.
-func (l *Learner) derive(ctx context.Context, ids map[string]string) error {
+// derive brings a database's weir.edges in line with its weir.periods and weir.customers. ids are the provider's meters by event
+// name. With give, the database first gets the periods of its customers.
+func (l *Learner) derive(ctx context.Context, db DB, ids map[string]string, give bool) error {
 	type identified struct {
 		Meter
 		ID string `json:"id"`
@@ -36,11 +37,25 @@ func (l *Learner) derive(ctx context.Context, ids map[string]string) error {
 		}
 	}
 	text, err := json.Marshal(meters)
-	if err == nil {
-		err = l.locked(ctx, func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, edgesSQL, l.Lane, string(text))
-			return err
-		})
+	if err != nil {
+		return err
 	}
+	several, level := len(l.Databases) > 1, pgx.ReadCommitted
+	if several { // the edges of a tenant who is moved here meanwhile must not be judged without its periods
+		level = pgx.RepeatableRead
+	}
+	err = locked(ctx, db, level, func(tx pgx.Tx) (err error) {
+		var customers []string // nil: all
+		if several {
+			customers, err = l.customers(ctx, tx)
+		}
+		if err == nil && give {
+			err = l.copyPeriods(ctx, tx, customers)
+		}
+		if err == nil {
+			_, err = tx.Exec(ctx, edgesSQL, l.Lane, string(text), customers)
+		}
+		return err
+	})
 	return machine.Wrap("derive the tenants' edges", err)
 }

@@ -1,5 +1,6 @@
 -- Derives the tenants' learnt edges from weir.periods, for the lane $1. $2 lists its meters: their name, the provider's
--- id, whether they are billed by the period, and whether a tenant needs a row in weir.customers.
+-- id, whether they are billed by the period, and whether a tenant needs a row in weir.customers. $3 has the
+-- customers that matter to this database, or is NULL for all.
 --
 -- Removing an edge joins two periods, and takes back what the second has billed. So one that has passed stays, unless
 -- a subscription disproves it, or its customer had left the tenant by then.
@@ -13,11 +14,15 @@ WITH meters AS MATERIALIZED (
            SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(p.customer) AND c.customer = p.customer COLLATE "default" AND c.exporter = $1
             UNION ALL
            SELECT p.customer WHERE NOT m.needs_customer AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = p.customer AND c.exporter = $1)) t
-     WHERE p.exporter = $1 AND p.ends > now() - interval '35 days'
+     WHERE p.exporter = $1 AND p.ends > now() - interval '35 days' AND ($3::text[] IS NULL OR p.customer IN (SELECT unnest($3::text[]) COLLATE "C"))
 ), known AS MATERIALIZED (
     SELECT e.tenant_key, l.key AS meter, e.at, e.kind, l.value AS customer
-      FROM weir.edges e, jsonb_each_text(e.learnt) l
-     WHERE e.learnt IS NOT NULL AND (e.at > now() - interval '35 days' OR (e.tenant_key, e.at) IN (SELECT tenant_key, begins FROM spans))
+      FROM (SELECT * FROM weir.edges WHERE learnt IS NOT NULL AND at > now() - interval '35 days'
+             UNION ALL
+            SELECT e.*
+              FROM (SELECT DISTINCT tenant_key, begins FROM spans WHERE begins <= now() - interval '35 days') s,
+                   LATERAL (SELECT * FROM weir.edges e WHERE (e.tenant_key, e.at) = (s.tenant_key, s.begins) LIMIT 1) e) e,
+           jsonb_each_text(e.learnt) l
 ), bounds AS MATERIALIZED (
     SELECT s.tenant_key, s.meter, b.at, s.customer, s.periodic, CASE WHEN bool_or(b.continues) THEN 'price' ELSE 'period' END AS kind
       FROM spans s
@@ -34,11 +39,13 @@ WITH meters AS MATERIALIZED (
            -- A person has announced this edge, a few seconds off.
         OR NOT EXISTS (SELECT FROM weir.edges e
                         WHERE e.tenant_key = b.tenant_key AND e.at BETWEEN b.at - interval '1 minute' AND b.at + interval '1 minute'
-                          AND e.learnt IS NULL AND (b.meter = ANY (e.meters)) IS NOT FALSE)
+                          AND e.learnt IS NULL AND (b.meter = ANY (e.meters)) IS NOT FALSE
+                       OFFSET 0)
            -- The tenant still had another customer.
        AND NOT EXISTS (SELECT FROM weir.windows w, weir.address(w) a
                         WHERE b.periodic AND (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= b.at
-                          AND a.address ->> 'customer' <> b.customer)
+                          AND a.address ->> 'customer' <> b.customer
+                       OFFSET 0)
 ), kept AS (
     SELECT k.*, coalesce(m.periodic, true) AS periodic
       FROM known k
@@ -51,7 +58,8 @@ WITH meters AS MATERIALIZED (
                 OR k.customer = coalesce((SELECT c.customer FROM weir.customers c WHERE c.tenant_key = k.tenant_key AND c.exporter = $1), k.tenant_key COLLATE "default")
                 OR EXISTS (SELECT FROM weir.windows w, weir.address(w) a
                             WHERE (w.tenant_key, w.meter) = (k.tenant_key, k.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= k.at
-                              AND a.address ->> 'customer' = k.customer)))
+                              AND a.address ->> 'customer' = k.customer
+                           OFFSET 0)))
 
 -- A tenant has one edge for a second. Its kind matters only to meters that are billed by the period, and if one of
 -- those begins a period there, the others do without their change of price.
@@ -71,7 +79,7 @@ WITH meters AS MATERIALIZED (
 INSERT INTO weir.edges AS e (tenant_key, at, kind, meters, learnt)
 SELECT n.*
   FROM edges n
-  LEFT JOIN weir.edges o USING (tenant_key, at)
+  LEFT JOIN LATERAL (SELECT * FROM weir.edges o WHERE (o.tenant_key, o.at) = (n.tenant_key, n.at) LIMIT 1) o ON true -- by index
  WHERE o.at IS NULL OR o.learnt IS NOT NULL AND (o.kind, o.meters, o.learnt) IS DISTINCT FROM (n.kind, n.meters, n.learnt)
     ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = excluded.learnt
  WHERE e.learnt IS NOT NULL

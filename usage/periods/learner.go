@@ -13,7 +13,9 @@ import (
 
 // Learner learns the billing periods of one lane's customers. The learners of all relays take turns.
 type Learner struct {
-	DB        DB
+	DB DB
+	// Databases are all that bill to the account, if there are several. DB is the first, and gives the others their edges.
+	Databases []Database
 	Lane      string
 	Meters    []Meter
 	Provider  Provider
@@ -40,6 +42,19 @@ type State struct {
 	Failing time.Time `json:"failing,omitzero"`
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
+
+	// Term is when the database that has learnt these periods began to learn for several.
+	Term time.Time `json:"term,omitzero"`
+	// In the first database, Behind says which others the latest round couldn't give their edges, and why. Gathered has the labels of
+	// those whose periods it has taken over, until they have got its own.
+	Behind   []string `json:"behind,omitempty"`
+	Gathered []string `json:"gathered,omitempty"`
+	// In the others, From is the label of the first. It should give them their edges Every so often, and last did at Given. If it
+	// never has, they are Awaited since then.
+	From    string        `json:"from,omitempty"`
+	Every   time.Duration `json:"every,omitempty"`
+	Given   time.Time     `json:"given,omitzero"`
+	Awaited time.Time     `json:"awaited,omitzero"`
 }
 
 const (
@@ -82,7 +97,19 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 		return retry, machine.Wrap("read how far billing periods are learnt", err)
 	}
 	r.now = r.now.UTC()
-	next = r.note(r.run(ctx), retry)
+	if r.state.From != "" { // it has become the first, and has only its own customers' periods
+		*r.state = State{Followed: r.state.Followed}
+	}
+	if len(l.Databases) < 2 {
+		r.state.Term, r.state.Behind, r.state.Gathered = time.Time{}, nil, nil
+	} else if r.state.Term.IsZero() {
+		r.state.Term = r.now
+	}
+	ids, err := r.run(ctx)
+	next = r.note(err, retry)
+	if r.giveAll(ctx, ids); r.again {
+		next = min(next, time.Second)
+	}
 	text, err := json.Marshal(r.state)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
@@ -92,22 +119,22 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	return next, machine.Wrap("record how far billing periods are learnt", err)
 }
 
-// run reads, and derives the edges from whatever is known then: tenants may have changed customers.
-func (r *round) run(ctx context.Context) (err error) {
+// run reads, and derives the edges from whatever is known then: tenants may have changed customers. It returns the provider's
+// meters by event name, if it could read them.
+func (r *round) run(ctx context.Context) (ids map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, roundWithin)
 	defer cancel()
-	ids, err := r.Provider.Meters(ctx)
-	if err != nil {
-		return err
+	if ids, err = r.Provider.Meters(ctx); err != nil {
+		return nil, err
 	}
 	if r.left, err = r.Allowance.Left(ctx); err != nil {
-		return err
+		return ids, err
 	}
 	unread := r.read(ctx)
-	if err = r.derive(ctx, ids); err == nil {
-		r.state.Conflicts, err = r.conflicts(ctx, ids)
+	if err = r.derive(ctx, r.DB, ids, false); err == nil {
+		r.state.Conflicts, err = r.conflicts(ctx, r.DB, ids)
 	}
-	return cmp.Or(err, unread)
+	return ids, cmp.Or(err, unread)
 }
 
 // note records the outcome of a round, logs it if it is new, and returns the time until the next.

@@ -24,7 +24,8 @@ type round struct {
 	*Learner
 	now   time.Time
 	state *State
-	left  int // requests
+	left  int  // requests
+	again bool // the next round is needed soon
 
 	changes map[string][]Subscription // that it has read, by subscription
 }

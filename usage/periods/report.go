@@ -44,24 +44,28 @@ const conflictsSQL = `
 SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt IS NULL
   FROM (SELECT e.tenant_key, l.key AS meter, l.value AS customer, e.at
           FROM weir.edges e, jsonb_each_text(e.learnt) l
-         WHERE e.at > now() AND l.key IN (SELECT meter FROM weir.meters WHERE aggregate IN ('max', 'unique'))) k
+         WHERE e.learnt IS NOT NULL AND e.at > now() AND l.key IN (SELECT meter FROM weir.meters WHERE aggregate IN ('max', 'unique'))) k
   JOIN weir.periods p ON p.customer = k.customer COLLATE "C" AND p.meter = $2::text::jsonb ->> k.meter AND p.exporter = $1 AND p.ends > now()
-  JOIN weir.edges e ON e.tenant_key = k.tenant_key AND e.kind = 'period' AND (k.meter = ANY (e.meters)) IS NOT FALSE
-   AND e.at > p.begins + interval '1 minute' AND e.at < p.ends - interval '1 minute'
+ CROSS JOIN LATERAL (
+       SELECT * FROM weir.edges e
+        WHERE e.tenant_key = k.tenant_key AND e.kind = 'period' AND (k.meter = ANY (e.meters)) IS NOT FALSE
+          AND e.at > p.begins + interval '1 minute' AND e.at < p.ends - interval '1 minute'
+       OFFSET 0) e
  WHERE (e.learnt IS NULL OR e.learnt ->> k.meter = k.customer)
    -- An edge divides nothing that has no usage before it.
    AND EXISTS (SELECT FROM weir.windows w
-                WHERE (w.tenant_key, w.meter) = (k.tenant_key, k.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND w.from_at < e.at)
+                WHERE (w.tenant_key, w.meter) = (k.tenant_key, k.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND w.from_at < e.at
+               OFFSET 0)
  ORDER BY 1, 2, 4
  LIMIT 20`
 
 // conflicts returns the first 20 conflicts. ids are the provider's meters by event name.
-func (l *Learner) conflicts(ctx context.Context, ids map[string]string) ([]Conflict, error) {
+func (l *Learner) conflicts(ctx context.Context, db DB, ids map[string]string) ([]Conflict, error) {
 	byName := map[string]string{}
 	for _, m := range l.Meters {
 		byName[m.Name] = ids[m.Event]
 	}
 	text, _ := json.Marshal(byName) // a map of texts: it can't fail
-	rows, err := l.DB.Query(ctx, conflictsSQL, l.Lane, string(text))
+	rows, err := db.Query(ctx, conflictsSQL, l.Lane, string(text))
 	return machine.Collect("compare edges with subscriptions", rows, err, pgx.RowToStructByPos[Conflict])
 }

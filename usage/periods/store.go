@@ -17,8 +17,8 @@ type DB interface {
 }
 
 // locked runs do in a transaction, while no other relay changes what is learnt.
-func (l *Learner) locked(ctx context.Context, do func(pgx.Tx) error) error {
-	return pgx.BeginTxFunc(ctx, l.DB, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+func locked(ctx context.Context, db DB, level pgx.TxIsoLevel, do func(pgx.Tx) error) error {
+	return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: level}, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '5s'; LOCK TABLE weir.periods IN SHARE ROW EXCLUSIVE MODE`); err != nil {
 			return err
 		}
@@ -38,23 +38,27 @@ SELECT $1, $2, $3, s.*
   FROM jsonb_to_recordset($4::text::jsonb)
     AS s (item text, begins timestamptz, ends timestamptz, customer text, meter text, price text, added timestamptz, repriced bool, flexible bool)`
 
+func (l *Learner) histories(ctx context.Context, db machine.DB, ids []string) (map[string]history, error) {
+	known := map[string]history{}
+	var id string
+	var s span
+	var seenAt time.Time
+	rows, err := db.Query(ctx, historiesSQL, l.Lane, ids)
+	columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt}
+	return known, machine.Each("read", rows, err, columns, func() error {
+		s.Begins, s.Ends, s.Added = s.Begins.UTC(), s.Ends.UTC(), s.Added.UTC()
+		known[id] = history{append(known[id].spans, s), seenAt}
+		return nil
+	})
+}
+
 // update lets change work on the history of each of the subscriptions, and saves those that it has changed.
 func (l *Learner) update(ctx context.Context, ids []string, change func(id string, h *history) bool) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	return machine.Wrap("store billing periods", l.locked(ctx, func(tx pgx.Tx) error {
-		known := map[string]history{}
-		var id string
-		var s span
-		var seenAt time.Time
-		rows, err := tx.Query(ctx, historiesSQL, l.Lane, ids)
-		columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt}
-		err = machine.Each("read", rows, err, columns, func() error {
-			s.Begins, s.Ends, s.Added = s.Begins.UTC(), s.Ends.UTC(), s.Added.UTC()
-			known[id] = history{append(known[id].spans, s), seenAt}
-			return nil
-		})
+	return machine.Wrap("store billing periods", locked(ctx, l.DB, pgx.ReadCommitted, func(tx pgx.Tx) error {
+		known, err := l.histories(ctx, tx, ids)
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,6 +14,28 @@ import (
 
 // InvoiceLanes is what is known of the finalized invoices of each lane.
 type InvoiceLanes []invoice.Summary
+
+// firstWithin is how long the overview of another database waits for the first.
+const firstWithin = 2 * time.Second
+
+// invoiceLanes returns what the first database knows. If that is another one and doesn't answer, each lane has that problem.
+func (db *Database) invoiceLanes(ctx context.Context) (InvoiceLanes, error) {
+	if db.Settings.First() {
+		return invoice.Summarize(ctx, db)
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstWithin)
+	defer cancel()
+	lanes, err := invoice.Summarize(ctx, db.First())
+	if err != nil {
+		lanes = nil
+		for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
+			if db.isStripe(name) {
+				lanes = append(lanes, invoice.Summary{Lane: name, Problem: fmt.Sprintf("not compared: database %s: %v", db.Settings.Labels()[0], err)})
+			}
+		}
+	}
+	return lanes, nil
+}
 
 // Total returns the counts of all lanes together.
 func (lanes InvoiceLanes) Total() (t invoice.Summary) {

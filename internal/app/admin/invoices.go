@@ -21,6 +21,19 @@ type LaneInvoices struct {
 	*invoice.Report
 }
 
+// First returns the database that keeps the invoice lines of all: this one, if there is no other.
+func (db *Database) First() *Database {
+	if len(db.All) < 2 {
+		return db
+	}
+	return Of(db.All, db.All[0], db.Logger)
+}
+
+// Comparable returns an error that names a database without which no invoice line can be compared, or nil.
+func (db *Database) Comparable(ctx context.Context) error {
+	return (&invoice.Config{DB: db.Pool, Databases: lanes.Invoiced(db.All)}).Check(ctx)
+}
+
 // Invoices compares Stripe's finalized invoices with the items of the Stripe lanes, and stores the results if the
 // role may. lane limits it to one of them. age, unless it is 0, sets q.Since by the database's clock.
 func (db *Database) Invoices(ctx context.Context, lane string, age time.Duration, q invoice.Query) (found []LaneInvoices, err error) {
@@ -75,7 +88,7 @@ func (db *Database) invoiceLane(lane string) (invoice.Config, func(context.Conte
 		}
 		return nil
 	}
-	return invoice.Config{DB: db.Pool, Lane: lane, Records: e.Records(), Provider: e.Records().Invoices()}, spend, err
+	return invoice.Config{DB: db.Pool, Databases: lanes.Invoiced(db.All), Lane: lane, Records: e.Records(), Provider: e.Records().Invoices()}, spend, err
 }
 
 // mayNotWrite reports whether the role lacks a privilege, or the transaction is read-only.

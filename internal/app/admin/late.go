@@ -79,6 +79,9 @@ func (db *Database) settleLate(ctx context.Context, action string, f invoice.Fil
 	if err != nil {
 		return nil, err
 	}
+	if err := db.Comparable(ctx); err != nil {
+		return nil, fmt.Errorf("%s: the lines are not compared, so nothing was done: %w", action, err)
+	}
 	plans, decisions := make([]*invoice.Settlement, len(lines)), make([]invoice.Decision, len(lines))
 	for i := range lines {
 		if plans[i], err = plan(&lines[i].Stored); err != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/invoice"
 )
 
 // Overview is the one model of weir's health: the console, weir top, weir status and weir doctor all show its Needs. What
@@ -63,7 +62,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	o := &Overview{Flow: f}
 	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db)
 	o.Queue, o.QueueErr = Queue(ctx, db)
-	o.Invoices, o.InvoicesErr = invoice.Summarize(ctx, db)
+	o.Invoices, o.InvoicesErr = db.invoiceLanes(ctx)
 	for _, l := range f.Lanes {
 		if !l.Runs() {
 			o.Unserved += *cmp.Or(l.Waiting, &l.Open)

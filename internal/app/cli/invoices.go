@@ -44,7 +44,7 @@ The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something 
 			if err := atLeast1("--max-requests", q.MaxRequests); err != nil {
 				return err
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error { return a.invoices(ctx, db, lane, age, q) })
+			return a.onFirst(c, func(ctx context.Context, db *admin.Database) error { return a.invoices(ctx, db, lane, age, q) })
 		},
 	}
 	flags := c.Flags()
@@ -56,6 +56,18 @@ The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something 
 	flags.IntVar(&q.MaxRequests, "max-requests", 100, "maximum number of requests to Stripe for each lane")
 	c.AddCommand(a.invoicesLateCommand(), a.invoicesCarryCommand(), a.invoicesWriteOffCommand())
 	return c
+}
+
+// onFirst calls do with the database that keeps the invoice lines of all, whichever --database names.
+func (a *app) onFirst(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
+	settings, err := a.config()
+	if err != nil {
+		return err
+	}
+	if settings.Several() {
+		a.loaded = settings.For(settings.Labels()[0])
+	}
+	return a.on(c, do)
 }
 
 func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, age time.Duration, q invoice.Query) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/invoice"
 )
@@ -38,19 +39,27 @@ accepted, which weir invoices carry can bill. The exit code is 3 if anything is 
 		Example: "  weir invoices late --customer cus_42 --json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+			return a.onFirst(c, func(ctx context.Context, db *admin.Database) error {
 				lines, err := db.LateUsage(ctx, filter)
 				if err != nil {
 					return err
 				}
-				return cmp.Or(a.emit(map[string]any{"lines": lines}, func(w io.Writer) {
+				out, absent := map[string]any{"lines": lines}, db.Comparable(ctx)
+				if absent != nil {
+					absent = fmt.Errorf("the lines are not compared now, so this list may be out of date: %w", absent)
+					out["incomplete"] = absent.Error()
+				}
+				return cmp.Or(a.emit(out, func(w io.Writer) {
+					if absent != nil && len(lines) > 0 {
+						fmt.Fprintf(w, "Warning: %s.\n", sanitize.Line(absent.Error()))
+					}
 					if len(lines) == 0 {
 						fmt.Fprintln(w, "No difference is unsettled among the lines that were compared.")
 						return
 					}
 					printLate(w, lines)
 					fmt.Fprintln(w, "Settle them with weir invoices carry or weir invoices write-off.")
-				}), findings(len(lines)))
+				}), findings(len(lines)), absent)
 			})
 		},
 	}
@@ -121,7 +130,7 @@ func (a *app) settleCommand(verb, done string, settle settler) *cobra.Command {
 			if err := f.confirmed("invoices " + verb); err != nil {
 				return err
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
+			return a.onFirst(c, func(ctx context.Context, db *admin.Database) error {
 				fix, err := settle(ctx, db, filter, admin.Confirmation{Token: f.token, By: f.by})
 				if err != nil {
 					return err
@@ -176,7 +185,11 @@ func causeText(c invoice.Cause) string {
 	if c.Items == 0 {
 		return text
 	}
-	ids := strings.Trim(fmt.Sprint(c.Examples), "[]")
+	var names []string
+	for i, id := range c.Examples {
+		names = append(names, strings.TrimPrefix(fmt.Sprint(c.DatabaseOf(i), "/", id), "/"))
+	}
+	ids := strings.Join(names, " ")
 	if c.Items > len(c.Examples) {
 		ids += " …"
 	}

@@ -33,11 +33,11 @@ func (c *Console) invoices(r *http.Request) (_ *view, err error) {
 		return nil, err
 	}
 	p.Filter.Del("before")
-	if p.Lanes, err = invoice.Summarize(r.Context(), c.read); err != nil {
+	if p.Lanes, err = invoice.Summarize(r.Context(), c.read.First()); err != nil {
 		return nil, err
 	}
 	p.Total = p.Lanes.Total()
-	if p.Lines, err = invoice.List(r.Context(), c.read, f); err != nil {
+	if p.Lines, err = invoice.List(r.Context(), c.read.First(), f); err != nil {
 		return nil, err
 	}
 	if len(p.Lines) > listLength {

@@ -26,6 +26,7 @@ type invoiceKeepers struct {
 	atHome  func() bool // a copy of the database must carry nothing forward
 	log     *slog.Logger
 
+	measured          string // what invoice.Version was at the latest count
 	lines, incomplete *prometheus.GaugeVec
 }
 
@@ -38,6 +39,9 @@ func (s *stripeLanes) invoices(pool *connect.Pool, atHome func() bool, registry 
 			Help: "1 if the latest comparison of a lane's invoices couldn't read all that it needed. weir doctor says why."}, []string{"exporter"}),
 	}
 	registry.MustRegister(k.lines, k.incomplete)
+	if !s.config.First() { // the relays of the first database compare the total
+		return k, nil
+	}
 	for _, l := range s.lanes {
 		r, err := reconcile.New(lanes.ReconcileConfig(s.config, pool, l.name, l.exporter, s.log))
 		if err != nil {
@@ -45,7 +49,7 @@ func (s *stripeLanes) invoices(pool *connect.Pool, atHome func() bool, registry 
 		}
 		records := l.exporter.Records()
 		k.keepers = append(k.keepers, &invoice.Keeper{
-			DB: pool, Lane: l.name, Records: records, Feed: records.InvoiceFeed, Reads: r.Lender(),
+			DB: pool, Databases: lanes.Invoiced(s.all), Lane: l.name, Records: records, Feed: records.InvoiceFeed, Reads: r.Lender(),
 			Interval:     invoiceRounds * cmp.Or(s.config.Reconcile.Interval, reconcile.Defaults().Interval),
 			CarryForward: lanes.CarriedForward(s.config, l.name),
 		})
@@ -88,8 +92,13 @@ func (k *invoiceKeepers) round(ctx context.Context) (enqueued bool) {
 
 // measure sets the gauges from the database, so that all relays agree. If that fails, they keep their values.
 func (k *invoiceKeepers) measure(ctx context.Context) {
+	version, err := invoice.Version(ctx, k.pool)
+	if err != nil || version == k.measured {
+		return
+	}
 	summaries, err := invoice.Summarize(ctx, k.pool)
-	if err != nil {
+	if k.measured = version; err != nil {
+		k.measured = ""
 		k.log.Debug("the invoice lines couldn't be counted", "error", err)
 	}
 	for _, s := range summaries {

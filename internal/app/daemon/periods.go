@@ -23,6 +23,7 @@ import (
 type calendar struct {
 	db       *connect.Pool
 	learners []*periods.Learner
+	from     string // the label of the database that learns the periods, unless this one does
 	relays   func() []home.Relay
 	repeated []string // meters
 	interval time.Duration
@@ -30,6 +31,7 @@ type calendar struct {
 	log      *slog.Logger
 
 	failing, conflicts *prometheus.GaugeVec
+	given              time.Time       // when the latest periods that it has seen came from another database
 	said               map[string]bool // messages that have been logged
 }
 
@@ -48,9 +50,12 @@ func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func
 			Help: "Tenants' meters whose billing period differs from their subscription's, up to 20, by exporter. weir doctor names them.",
 		}, []string{"exporter"}),
 	}
+	if !c.First() {
+		k.from = c.Labels()[0]
+	}
 	registry.MustRegister(k.failing, k.conflicts)
 	for _, l := range s.lanes {
-		learner, err := lanes.Learner(c, pool, l.name, l.exporter, l.log)
+		learner, err := lanes.Learner(c, pool, s.all, l.name, l.exporter, l.log)
 		if err != nil {
 			return nil, err
 		}
@@ -75,10 +80,27 @@ func (k *calendar) Run(ctx context.Context) {
 			k.warn(ctx, "levels aren't repeated", k.repeat(ctx))
 			repeated = time.Now()
 		}
-		if wait.For(ctx, next) != nil {
+		if k.rest(ctx, next) != nil {
 			return
 		}
 	}
+}
+
+// rest waits for a time, or until another database has given this one its edges.
+func (k *calendar) rest(ctx context.Context, d time.Duration) error {
+	if k.from == "" || len(k.learners) == 0 {
+		return wait.For(ctx, d)
+	}
+	for step := min(d, time.Minute); d > 0; d -= step {
+		if err := wait.For(ctx, step); err != nil {
+			return err
+		}
+		states, _ := periods.States(ctx, k.db) // the next round says if the database fails
+		if slices.ContainsFunc(states, func(s periods.State) bool { return s.Given.After(k.given) }) {
+			break
+		}
+	}
+	return nil
 }
 
 // learnOnce learns what is due. Usage is counted whatever comes of it.
@@ -94,6 +116,11 @@ func (k *calendar) learn(ctx context.Context) time.Duration {
 	next := k.interval
 	ran := false
 	for _, l := range k.learners {
+		if k.from != "" {
+			k.warn(ctx, "billing periods aren't learnt", periods.Await(ctx, k.db, l.Lane, k.from, k.interval))
+			ran = true
+			continue
+		}
 		if k.besideOldRelay(l.Lane) {
 			next = min(next, time.Second)
 			continue
@@ -103,24 +130,23 @@ func (k *calendar) learn(ctx context.Context) time.Duration {
 		next, ran = min(next, due), true
 	}
 	if ran {
-		k.warn(ctx, "periods that were learnt late aren't recounted", count.Recount(ctx, k.db, k.keep))
 		states, _ := periods.States(ctx, k.db) // the round has said if the database fails
 		for _, s := range states {
-			k.failing.WithLabelValues(s.Lane).Set(oneIf(s.Error != ""))
+			k.failing.WithLabelValues(s.Lane).Set(oneIf(s.Error != "" || s.Unheard() > s.Every))
 			k.conflicts.WithLabelValues(s.Lane).Set(float64(len(s.Conflicts)))
+			if s.Given.After(k.given) {
+				k.given = s.Given
+			}
 		}
+		k.warn(ctx, "periods that were learnt late aren't recounted", count.Recount(ctx, k.db, k.keep))
 	}
 	return max(next, min(k.interval, time.Second))
 }
 
-// besideOldRelay reports whether a relay of release df61312 counts usage, or whether that isn't known. Such a relay takes
-// every edge for a new period of all meters. It is told by its lane, which names no key.
+// besideOldRelay reports whether a relay that misreads learnt edges counts usage, or whether that isn't known.
 func (k *calendar) besideOldRelay(lane string) bool {
 	relays := k.relays()
-	return relays == nil || slices.ContainsFunc(relays[1:], func(r home.Relay) bool {
-		l, sends := r.Lanes[lane]
-		return sends && l.Type == "stripe" && len(l.Keys) == 0 && len(r.Meters) > len("[]")
-	})
+	return relays == nil || lanes.MisreadEdges(relays[1:], lane)
 }
 
 func (k *calendar) repeat(ctx context.Context) (err error) {

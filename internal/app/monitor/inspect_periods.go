@@ -15,7 +15,14 @@ const unlearntFor = time.Hour
 func (in *Inspection) periods(ctx context.Context) error {
 	states, err := periods.States(ctx, in.DB)
 	for _, s := range states {
-		switch {
+		switch age := s.Unheard(); {
+		case age > 0:
+			level := Warn
+			if age > max(unlearntFor, 3*s.Every) {
+				level = Bad
+			}
+			in.add("periods", level, "run a relay for database "+s.From+", and let it reach this one; until then, usage is billed by the periods that are known",
+				"lane %s has got no billing periods from database %s for %s", s.Lane, s.From, units.Age(age))
 		case s.Denied != "":
 			in.add("periods", Info, periods.MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
 		case s.Error != "":
@@ -27,6 +34,9 @@ func (in *Inspection) periods(ctx context.Context) error {
 				"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
 		case s.Blind != "":
 			in.add("periods", Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
+		}
+		for _, why := range s.Behind {
+			in.add("periods", Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
 		}
 		for _, c := range s.Conflicts {
 			mend := "the customer has two items on this meter with different periods: remove one"

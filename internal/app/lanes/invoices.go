@@ -1,0 +1,33 @@
+package lanes
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// Invoiced returns the databases whose total is compared with invoices.
+func Invoiced(all shards.Set) (list []invoice.Database) {
+	for _, d := range all {
+		list = append(list, invoice.Database{Label: d.Label, DB: d.Pool, Check: func(ctx context.Context) error { return genuine(ctx, d) }})
+	}
+	return list
+}
+
+// genuine returns an error unless a database is the one in which its relays work. After a failover, only a relay notes what
+// may be lost.
+func genuine(ctx context.Context, d *shards.Database) error {
+	found, err := home.Looker{DB: d.Pool, Name: d.Settings.Home, Horizon: d.Settings.Policy.Horizon}.Look(ctx)
+	switch {
+	case err != nil:
+		return err
+	case found.Kind == home.Same || found.Kind == home.Unattended || found.Kind == home.Unrecorded:
+		return nil
+	case found.Kind.Goes():
+		return fmt.Errorf("it may be a copy of the database that weir knows: start its relay, or see weir adopt --database %s", d.Label)
+	}
+	return fmt.Errorf("it %s: correct its URL, or see weir adopt --database %s", found.Kind, d.Label)
+}

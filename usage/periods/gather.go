@@ -1,0 +1,42 @@
+package periods
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// A listing shows neither an earlier change of price nor a subscription that has ended. So a database that has become the
+// first takes over what the others know, before it gives them anything.
+
+// gatherAtOnce is how many subscriptions are taken over in one transaction.
+const gatherAtOnce = 1000
+
+// gather takes over the histories that another database knows better, and reports whether it has any at all.
+func (l *Learner) gather(ctx context.Context, from DB) (some bool, err error) {
+	rows, err := from.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1`, l.Lane)
+	all, err := machine.Collect("read billing periods", rows, err, pgx.RowTo[string])
+	if err != nil {
+		return false, err
+	}
+	for ids := range slices.Chunk(all, gatherAtOnce) {
+		theirs, err := l.histories(ctx, from, ids)
+		if err == nil {
+			err = l.update(ctx, ids, func(id string, h *history) bool {
+				t := theirs[id]
+				if len(t.spans) > len(h.spans) || len(t.spans) == len(h.spans) && t.seenAt.After(h.seenAt) {
+					*h = t
+					return true
+				}
+				return false
+			})
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return len(all) > 0, nil
+}

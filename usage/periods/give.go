@@ -1,0 +1,179 @@
+package periods
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Database is one of several that bill to the same account.
+type Database struct {
+	Label string
+	DB    DB
+	// Check returns why the database must be left alone now, as a copy that isn't adopted must.
+	Check func(context.Context) error
+}
+
+const (
+	checkWithin = 5 * time.Second // for a database to show that it is there
+	giveWithin  = 5 * time.Minute // for the rest
+	givenAtOnce = 8
+	maxBehind   = 10 // how many databases State.Behind names
+)
+
+// giveAll gives each other database the periods of its own customers, and their edges. ids are the provider's meters by event
+// name, or nil if they are unknown. One that fails gets them in a later round.
+func (r *round) giveAll(ctx context.Context, ids map[string]string) {
+	if len(r.Databases) < 2 {
+		return
+	}
+	check := func(d *Database) error {
+		ctx, cancel := context.WithTimeout(ctx, checkWithin)
+		defer cancel()
+		return d.Check(ctx)
+	}
+	s, others := r.state, r.Databases[1:]
+	copied, mine, failed := check(&r.Databases[0]), *s, make([]error, len(others))
+	if copied != nil {
+		s.Behind = []string{fmt.Sprintf("all, since database %s can't give them: %v", r.Databases[0].Label, copied)}
+		return
+	}
+	s.Gathered = nil
+	var mu sync.Mutex // for s
+	var all crash.Group
+	places := make(chan struct{}, givenAtOnce)
+	for i := range others {
+		all.Go(func() {
+			d := &others[i]
+			gathered, followed := slices.Contains(mine.Gathered, d.Label), (*time.Time)(nil)
+			if failed[i] = check(d); failed[i] == nil {
+				places <- struct{}{}
+				followed, failed[i] = r.give(ctx, d, mine, gathered, ids)
+				<-places
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if followed != nil { // what it knew is brought up to date before it is given back
+				s.Listed, r.again = time.Time{}, true
+				if !followed.IsZero() {
+					s.Followed = earlier(s.Followed, *followed)
+				}
+			}
+			if followed != nil || gathered && (failed[i] != nil || mine.Listed.IsZero()) {
+				s.Gathered = append(s.Gathered, d.Label)
+			}
+		})
+	}
+	all.Wait()
+	s.Behind = nil
+	for i, err := range failed {
+		if err != nil && len(s.Behind) < maxBehind {
+			s.Behind = append(s.Behind, fmt.Sprintf("database %s: %v", others[i].Label, err))
+		}
+	}
+}
+
+const theirsSQL = `SELECT coalesce((SELECT result::text FROM weir.audits WHERE kind = $1), '{}')`
+
+// givenSQL leaves the turn due, in case the database becomes the first.
+const givenSQL = `
+INSERT INTO weir.audits (kind, next_at, at, result) VALUES ($1, now(), now(), ($2::text::jsonb || jsonb_build_object('given', now()))::json)
+    ON CONFLICT (kind) DO UPDATE SET (next_at, at, result) = (excluded.next_at, excluded.at, excluded.result)`
+
+// give brings one database up to date with mine, the state of the first. If the database has periods that another one has
+// learnt, give takes those over instead, and returns until when they were followed.
+func (r *round) give(ctx context.Context, d *Database, mine State, gathered bool, ids map[string]string) (followed *time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, giveWithin)
+	defer cancel()
+	var theirs State
+	var text string
+	rows, err := d.DB.Query(ctx, theirsSQL, kind+r.Lane)
+	if err := machine.One("read how far billing periods are learnt", rows, err, &text); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal([]byte(text), &theirs); err != nil {
+		return nil, err
+	}
+	if !theirs.Term.Equal(mine.Term) && !gathered {
+		if some, err := r.gather(ctx, d.DB); err != nil {
+			return nil, err
+		} else if some {
+			return &theirs.Followed, nil
+		}
+	}
+	told := State{From: r.Databases[0].Label, Every: r.Interval, Term: theirs.Term, Followed: theirs.Followed, Conflicts: theirs.Conflicts,
+		Denied: mine.Denied, Blind: mine.Blind, Error: mine.Error, Failing: mine.Failing}
+	// Until the first database knows as much as this one, as after its restore, this one keeps its periods.
+	current := !mine.Listed.IsZero() && !mine.Followed.Before(theirs.Followed)
+	if current {
+		told.Term, told.Followed = mine.Term, mine.Followed
+	}
+	if ids != nil {
+		if err := r.derive(ctx, d.DB, ids, current); err != nil {
+			return nil, err
+		}
+		if told.Conflicts, err = r.conflicts(ctx, d.DB, ids); err != nil {
+			return nil, err
+		}
+	}
+	state, err := json.Marshal(told)
+	if err == nil {
+		_, err = d.DB.Exec(ctx, givenSQL, kind+r.Lane, string(state))
+	}
+	return nil, machine.Wrap("record how far billing periods are learnt", err)
+}
+
+// customersSQL returns the customers of a database's tenants. If a tenant may be its own customer ($2), it steps through the
+// windows' index from one tenant to the next. A tenant who was moved here has edges.
+const customersSQL = `
+WITH RECURSIVE tenants (source, tenant_key) AS (
+    (SELECT source, tenant_key FROM weir.windows WHERE $2 ORDER BY 1, 2 LIMIT 1)
+     UNION ALL
+    SELECT n.* FROM tenants t, LATERAL (
+           SELECT w.source, w.tenant_key FROM weir.windows w WHERE (w.source, w.tenant_key) > (t.source, t.tenant_key) ORDER BY 1, 2 LIMIT 1) n
+)
+SELECT tenant_key FROM tenants
+ UNION
+SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
+ UNION
+SELECT l.value COLLATE "C" FROM weir.edges e, jsonb_each_text(e.learnt) l WHERE e.learnt IS NOT NULL AND e.at > now() - interval '35 days'`
+
+func (l *Learner) customers(ctx context.Context, tx pgx.Tx) ([]string, error) {
+	rows, err := tx.Query(ctx, customersSQL, l.Lane, slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer }))
+	found, err := machine.Collect("read the tenants' customers", rows, err, pgx.RowTo[string])
+	return append([]string{}, found...), err
+}
+
+const ofCustomersSQL = `SELECT coalesce(jsonb_agg(p), '[]')::text FROM weir.periods p WHERE exporter = $1 AND customer = ANY ($2::text[])`
+
+// replaceSQL makes $2 the lane's periods, and writes only what differs.
+const replaceSQL = `
+WITH given AS MATERIALIZED (
+    SELECT * FROM jsonb_populate_recordset(NULL::weir.periods, $2::text::jsonb)
+), removed AS (
+    DELETE FROM weir.periods p
+     WHERE exporter = $1 AND NOT EXISTS (SELECT FROM given g WHERE (g.subscription, g.item, g.begins) = (p.subscription, p.item, p.begins))
+)
+INSERT INTO weir.periods
+SELECT * FROM given EXCEPT SELECT * FROM weir.periods WHERE exporter = $1
+    ON CONFLICT (exporter, subscription, item, begins) DO UPDATE
+   SET (ends, customer, meter, price, added, repriced, flexible, seen_at) =
+       (excluded.ends, excluded.customer, excluded.meter, excluded.price, excluded.added, excluded.repriced, excluded.flexible, excluded.seen_at)`
+
+// copyPeriods replaces another database's periods with those that the first has for some customers.
+func (l *Learner) copyPeriods(ctx context.Context, to pgx.Tx, customers []string) error {
+	var periods string
+	rows, err := l.DB.Query(ctx, ofCustomersSQL, l.Lane, customers)
+	if err = machine.One("read billing periods", rows, err, &periods); err == nil {
+		_, err = to.Exec(ctx, replaceSQL, l.Lane, periods)
+	}
+	return err
+}
