@@ -102,7 +102,7 @@ func (r *round) give(ctx context.Context, d *Database, mine State, gathered bool
 	if err := json.Unmarshal([]byte(text), &theirs); err != nil {
 		return nil, err
 	}
-	if !theirs.Term.Equal(mine.Term) && !gathered {
+	if theirs.Term != mine.Term && !gathered {
 		if some, err := r.gather(ctx, d.DB); err != nil {
 			return nil, err
 		} else if some {

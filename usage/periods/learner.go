@@ -43,8 +43,8 @@ type State struct {
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
 
-	// Term is when the database that has learnt these periods began to learn for several.
-	Term time.Time `json:"term,omitzero"`
+	// Term names the database that has learnt these periods for several, and since when it has been the first.
+	Term string `json:"term,omitempty"`
 	// In the first database, Behind says which others the latest round couldn't give their edges, and why. Gathered has the labels of
 	// those whose periods it has taken over, until they have got its own.
 	Behind   []string `json:"behind,omitempty"`
@@ -101,9 +101,9 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 		*r.state = State{Followed: r.state.Followed}
 	}
 	if len(l.Databases) < 2 {
-		r.state.Term, r.state.Behind, r.state.Gathered = time.Time{}, nil, nil
-	} else if r.state.Term.IsZero() {
-		r.state.Term = r.now
+		r.state.Term, r.state.Behind, r.state.Gathered = "", nil, nil
+	} else if r.state.Term == "" {
+		r.state.Term = l.Databases[0].Label + " " + r.now.Format(time.RFC3339)
 	}
 	ids, err := r.run(ctx)
 	next = r.note(err, retry)

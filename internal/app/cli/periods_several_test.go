@@ -1,0 +1,156 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// sharded is subscribed with several databases, which share the sandbox and the configuration.
+type sharded struct {
+	*subscribed
+	in       map[string]*subscribed // by label
+	settings string
+}
+
+func newSharded(t *testing.T, labels ...string) *sharded {
+	s := &sharded{subscribed: newSubscribed(t, sandbox.Readings{}), in: map[string]*subscribed{}}
+	s.env = slices.DeleteFunc(s.env, func(v string) bool { return strings.HasPrefix(v, "WEIR_DATABASE_URL=") })
+	for _, v := range s.env {
+		if file, is := strings.CutPrefix(v, "WEIR_CONFIG="); is {
+			text, err := os.ReadFile(file)
+			must(err)
+			s.settings = string(text)
+		}
+	}
+	for _, label := range labels {
+		one := *s.subscribed
+		one.db = pgtest.Migrated(t)
+		s.in[label] = &one
+	}
+	s.list(labels...)
+	return s
+}
+
+// list lists the databases in an order. A label that ends in ! is down.
+func (s *sharded) list(labels ...string) {
+	text := s.settings + "databases:\n"
+	for _, label := range labels {
+		entry := stopped
+		label, down := strings.CutSuffix(label, "!")
+		if !down {
+			entry = polled(s.in[label].db)
+		}
+		text += fmt.Sprintf("  %s: {%s}\n", label, entry)
+	}
+	s.env = override(s.env, []string{"WEIR_CONFIG=" + saved(s.t.TempDir(), "weir.yaml", text)})
+}
+
+// relays runs the relays of some databases once, in that order, with all their windows due.
+func (s *sharded) relays(labels ...string) {
+	s.t.Helper()
+	s.sandbox.SetTime(time.Now())
+	for _, label := range labels {
+		s.in[label].db.Exec(s.t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
+		s.in[label].db.Exec(s.t, `UPDATE weir.audits SET next_at = now() WHERE kind = 'periods/stripe'`)
+		s.run("run", "--once", "--database", label).wants(exitOK)
+	}
+}
+
+func TestEachDatabaseGetsItsOwnPeriods(t *testing.T) {
+	pgtest.Long(t)
+	s := newSharded(t, "eu", "us", "ap")
+	eu, us, ap := s.in["eu"], s.in["us"], s.in["ap"]
+	for _, customer := range []string{"a", "b", "c", "d"} {
+		s.subscribe(time.Hour, customer, "classic", "tokens")
+	}
+	us.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_t', 'cus_a')`)
+	ap.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_u', 'cus_c')`)
+
+	// A tenant's first usage lies on both sides of an edge. No relay has served the first database yet.
+	us.use(time.Hour-time.Second, "b", "tokens", 1)
+	us.use(time.Hour+5*time.Second, "b", "tokens", 2)
+	s.relays("us")
+	us.has("0", `SELECT count(*)::text FROM weir.periods`)
+	s.run("doctor", "--offline", "--database", "us").has("lane stripe has got no billing periods from database eu")
+
+	s.list("eu", "us", "ap!")
+	s.relays("eu", "us")
+	eu.edges("")
+	us.edges("b 60 period {tokens}, b 1500 period {tokens}, t 60 period {tokens}, t 1500 period {tokens}")
+	us.has("cus_a cus_b", `SELECT string_agg(customer, ' ' ORDER BY customer) FROM weir.periods`)
+	us.has("1 2", `SELECT string_agg(trim_scale(total)::text, ' ' ORDER BY from_at) FROM weir.windows`)
+	s.run("doctor", "--offline", "--database", "eu").has("couldn't pass on billing periods to database ap")
+	if out := s.run("doctor", "--offline", "--database", "us").stdout; strings.Contains(out, "billing periods") {
+		t.Error(out)
+	}
+
+	s.list("eu", "us", "ap")
+	s.relays("eu")
+	ap.edges("u 60 period {tokens}, u 1500 period {tokens}")
+	us.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('given', now() - interval '2 hours'))::json WHERE kind = 'periods/stripe'`)
+	s.run("doctor", "--offline", "--database", "us").wants(exitFindings, "has got no billing periods from database eu for 2")
+}
+
+// A listing doesn't show that a price has changed, so a database that becomes the first must not start from one.
+func TestPeriodsSurviveAnotherOrder(t *testing.T) {
+	pgtest.Long(t)
+	s := newSharded(t, "eu", "us", "ap")
+	sub := s.subscribe(0, "c", "classic", "seats")
+	s.in["ap"].db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_t', 'cus_c')`)
+	s.relays("eu")
+	s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+s.price("seats"))
+	s.relays("eu")
+	const edges = "t 0 period {seats}, t 590 period {seats}, t 1440 period {seats}"
+	s.in["ap"].edges(edges)
+
+	s.list("us", "eu!", "ap")
+	for range 2 {
+		s.relays("us")
+		s.in["ap"].edges(edges)
+	}
+	s.in["ap"].has("us 2", `SELECT result ->> 'from' || ' ' || (SELECT count(*) FROM weir.periods) FROM weir.audits WHERE kind = 'periods/stripe'`)
+	s.subscribe(recently+time.Minute, "d", "classic", "tokens")
+	s.in["eu"].db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_v', 'cus_d')`)
+	s.list("us", "eu", "ap")
+	s.relays("us", "us")
+	s.in["eu"].edges("v 591 period {tokens}, v 2031 period {tokens}")
+	s.in["eu"].has("cus_d", `SELECT string_agg(customer, ' ') FROM weir.periods`)
+	s.in["ap"].edges(edges)
+}
+
+func TestInvoicesOfSeveralDatabases(t *testing.T) {
+	pgtest.Long(t)
+	s := newSharded(t, "eu", "us")
+	s.subscribe(0, "c", "classic", "tokens")
+	s.in["eu"].use(time.Hour, "c", "tokens", 80)
+	s.in["us"].use(time.Hour, "c", "tokens", 40)
+	s.relays("eu", "us", "eu", "us")
+	s.invoiced("c[{120}]")
+	s.run("invoices").wants(exitOK, "1 equal, 0 differ")
+	s.in["us"].db.Exec(t, `SELECT weir.enqueue('t', 'unsent', 'test', '1', jsonb_build_object('customer', 'cus_c', 'meter', 'tokens', 'value', '7', 'timestamp', $1::bigint))`,
+		s.zero.Add(time.Hour).Unix())
+	s.run("invoices", "--database", "us").wants(exitFindings, "-7 still unsent (1 item: us/2)")
+	s.in["us"].has("0", `SELECT count(*)::text FROM weir.invoice_lines`)
+
+	s.list("eu", "us!")
+	s.run("invoices").wants(exitFailed, "0 equal, 0 differ", "The comparison is incomplete: database us: ")
+	s.run("invoices", "late").wants(exitFindings, "not compared now", "database us", "-7 still unsent")
+	s.run("invoices", "write-off").wants(exitFailed, "not compared", "database us")
+	s.run("invoices", "carry").wants(exitFailed, "not compared", "database us")
+	s.in["eu"].db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)
+	s.run("run", "--once", "--database", "eu").wants(exitOK)
+	s.run("doctor", "--offline", "--database", "eu").has("not compared: database us: ")
+	s.run("status").has("not compared: database us: ")
+
+	s.list("eu", "us")
+	s.in["us"].db.Exec(t, `UPDATE weir.home SET history = split_part(history, '/', 1) || '/00000001/1', seen_at = now()`)
+	s.run("invoices").wants(exitFailed, "database us: it is a copy of another one", "weir adopt --database us")
+}
