@@ -64,6 +64,14 @@ func (s *sharded) relays(labels ...string) {
 	}
 }
 
+// says checks the output of a command whose exit code depends on more than the test.
+func (s *sharded) says(want string, args ...string) {
+	s.t.Helper()
+	if out := s.run(args...).stdout; !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+		s.t.Errorf("want %q in\n%s", want, out)
+	}
+}
+
 func TestEachDatabaseGetsItsOwnPeriods(t *testing.T) {
 	pgtest.Long(t)
 	s := newSharded(t, "eu", "us", "ap")
@@ -71,30 +79,30 @@ func TestEachDatabaseGetsItsOwnPeriods(t *testing.T) {
 	for _, customer := range []string{"a", "b", "c", "d"} {
 		s.subscribe(time.Hour, customer, "classic", "tokens")
 	}
-	us.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_t', 'cus_a')`)
-	ap.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_u', 'cus_c')`)
+	us.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_a')`)
+	ap.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_c', 'cus_c')`)
 
 	// A tenant's first usage lies on both sides of an edge. No relay has served the first database yet.
 	us.use(time.Hour-time.Second, "b", "tokens", 1)
 	us.use(time.Hour+5*time.Second, "b", "tokens", 2)
 	s.relays("us")
 	us.has("0", `SELECT count(*)::text FROM weir.periods`)
-	s.run("doctor", "--offline", "--database", "us").has("lane stripe has got no billing periods from database eu")
+	s.says("lane stripe has got no billing periods from database eu", "doctor", "--offline", "--database", "us")
 
 	s.list("eu", "us", "ap!")
 	s.relays("eu", "us")
 	eu.edges("")
-	us.edges("b 60 period {tokens}, b 1500 period {tokens}, t 60 period {tokens}, t 1500 period {tokens}")
+	us.edges("a 60 period {tokens}, a 1500 period {tokens}, b 60 period {tokens}, b 1500 period {tokens}")
 	us.has("cus_a cus_b", `SELECT string_agg(customer, ' ' ORDER BY customer) FROM weir.periods`)
 	us.has("1 2", `SELECT string_agg(trim_scale(total)::text, ' ' ORDER BY from_at) FROM weir.windows`)
-	s.run("doctor", "--offline", "--database", "eu").has("couldn't pass on billing periods to database ap")
+	s.says("couldn't pass on billing periods to database ap", "doctor", "--offline", "--database", "eu")
 	if out := s.run("doctor", "--offline", "--database", "us").stdout; strings.Contains(out, "billing periods") {
 		t.Error(out)
 	}
 
 	s.list("eu", "us", "ap")
 	s.relays("eu")
-	ap.edges("u 60 period {tokens}, u 1500 period {tokens}")
+	ap.edges("c 60 period {tokens}, c 1500 period {tokens}")
 	us.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('given', now() - interval '2 hours'))::json WHERE kind = 'periods/stripe'`)
 	s.run("doctor", "--offline", "--database", "us").wants(exitFindings, "has got no billing periods from database eu for 2")
 }
@@ -104,11 +112,11 @@ func TestPeriodsSurviveAnotherOrder(t *testing.T) {
 	pgtest.Long(t)
 	s := newSharded(t, "eu", "us", "ap")
 	sub := s.subscribe(0, "c", "classic", "seats")
-	s.in["ap"].db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_t', 'cus_c')`)
+	s.in["ap"].db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_c', 'cus_c')`)
 	s.relays("eu")
 	s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+s.price("seats"))
 	s.relays("eu")
-	const edges = "t 0 period {seats}, t 590 period {seats}, t 1440 period {seats}"
+	const edges = "c 0 period {seats}, c 590 period {seats}, c 1440 period {seats}"
 	s.in["ap"].edges(edges)
 
 	s.list("us", "eu!", "ap")
@@ -118,10 +126,10 @@ func TestPeriodsSurviveAnotherOrder(t *testing.T) {
 	}
 	s.in["ap"].has("us 2", `SELECT result ->> 'from' || ' ' || (SELECT count(*) FROM weir.periods) FROM weir.audits WHERE kind = 'periods/stripe'`)
 	s.subscribe(recently+time.Minute, "d", "classic", "tokens")
-	s.in["eu"].db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_v', 'cus_d')`)
+	s.in["eu"].db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_d', 'cus_d')`)
 	s.list("us", "eu", "ap")
 	s.relays("us", "us")
-	s.in["eu"].edges("v 591 period {tokens}, v 2031 period {tokens}")
+	s.in["eu"].edges("d 591 period {tokens}, d 2031 period {tokens}")
 	s.in["eu"].has("cus_d", `SELECT string_agg(customer, ' ') FROM weir.periods`)
 	s.in["ap"].edges(edges)
 }
@@ -147,8 +155,8 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 	s.run("invoices", "carry").wants(exitFailed, "not compared", "database us")
 	s.in["eu"].db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)
 	s.run("run", "--once", "--database", "eu").wants(exitOK)
-	s.run("doctor", "--offline", "--database", "eu").has("not compared: database us: ")
-	s.run("status").has("not compared: database us: ")
+	s.says("not compared: database us: ", "doctor", "--offline", "--database", "eu")
+	s.says("not compared: database us: ", "status")
 
 	s.list("eu", "us")
 	s.in["us"].db.Exec(t, `UPDATE weir.home SET history = split_part(history, '/', 1) || '/00000001/1', seen_at = now()`)
