@@ -30,6 +30,8 @@ type Cutter struct {
 	// Modes are those in which this relay's lanes send, live or test, by lane. It leaves windows that are billed in the
 	// other mode to other relays. It emits those of lanes that aren't named.
 	Modes map[string]string
+	// Label is the database's label if others bill to the same accounts. Windows then emit only as far as Check allows.
+	Label string
 
 	unmapped unmapped
 	aside    aside
@@ -116,7 +118,7 @@ func (c *Cutter) try(ctx context.Context, search bool) (Cut, error) {
 func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err error) {
 	began := time.Now()
 	source := cmp.Or(c.Source, Own)
-	if _, err := tx.Exec(ctx, fmt.Sprintf(beginSQL, relation(source))); err != nil {
+	if _, err := tx.Exec(ctx, labelSQL(c.Label)+fmt.Sprintf(beginSQL, relation(source))); err != nil {
 		return done, err
 	}
 	at, now, err := read(ctx, tx, source)

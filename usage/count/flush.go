@@ -48,6 +48,10 @@ SELECT coalesce(
        (SELECT 'no relay has counted the rows of ' || string_agg(source, ', ' ORDER BY source) || ': start one that has usage.meters, or read its log'
           FROM weir.cursors
          WHERE NOT pg_visible_in_snapshot(f.xact, snapshot)),
+       (SELECT 'the databases have not been compared: start a relay of the first one, and see that all can be reached'
+          FROM weir.windows w
+         WHERE w.tenant_key = f.tenant_key AND w.held IN ('tenant_unchecked', 'name_unchecked')
+         LIMIT 1),
        (SELECT 'no relay has emitted the windows of ' || string_agg(DISTINCT format('%s (%s mode)', meter, m.mode), ', ')
                || ': start one in that mode, or end the transaction that has locked them'
           FROM weir.windows w
@@ -86,6 +90,6 @@ UPDATE weir.flushes f
             + (SELECT count(*) FROM weir.strays s WHERE s.tenant_key = f.tenant_key)
  WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND NOT :aside FOR UPDATE SKIP LOCKED))
    AND tenant_key NOT IN (SELECT w.tenant_key FROM weir.windows w
-                           WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)
+                           WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL OR w.held IN ('tenant_unchecked', 'name_unchecked'))
                              AND w.tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL)))
    AND NOT EXISTS (SELECT FROM weir.cursors c WHERE c.source <> 'usage' AND NOT pg_visible_in_snapshot(f.xact, c.snapshot))`

@@ -65,7 +65,7 @@ func (c *Counter) sources(ctx context.Context) (all []*Cutter, err error) {
 		}
 		cutter := was[name]
 		if cutter == nil {
-			cutter = &Cutter{DB: c.DB, Source: name, Pace: c.Pace}
+			cutter = &Cutter{DB: c.DB, Source: name, Pace: c.Pace, Label: c.Label}
 		}
 		c.attached[name] = cutter
 		all = append(all, cutter)

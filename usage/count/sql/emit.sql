@@ -18,6 +18,11 @@ WITH due AS MATERIALIZED (
 ), placed AS MATERIALIZED (
     SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
            coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*,
+           -- Of several databases, one bills a tenant's maxima, keys and levels: see check.go and move.go.
+           CASE WHEN d.aggregate IN ('last', 'max', 'unique') THEN
+           (SELECT CASE WHEN state = 'moved' THEN CASE WHEN d.carried = d.rows THEN 'nothing' ELSE 'tenant_moved' END
+                        WHEN state <> 'here' AND current_setting('weir.label', true) <> '' THEN 'tenant_' || state END
+              FROM coalesce((SELECT t.state FROM weir.tenants t WHERE t.tenant_key = d.tenant_key), 'unchecked') state) END AS away,
            CASE WHEN d.held IS NULL THEN d.next_at ELSE least(d.last_at, d.next_at) END AS exposed, p.edge, p.since AS opens, p.until AS closes
       FROM due d, weir.address(d) a, weir.period(d.tenant_key, d.meter, d.last_at) p
 
@@ -46,11 +51,14 @@ WITH due AS MATERIALIZED (
                           + CASE WHEN m.next_at IS NOT NULL AND m.last_at < p.ends THEN greatest(m.total - m.emitted - coalesce(m.written_off, 0), 0) ELSE 0 END)
                  FROM met m, LATERAL (
                       SELECT sum((o.payload ->> 'value')::numeric) AS value
-                        FROM weir.address(m.whole) a, weir.outbox o
-                       WHERE o.identity = ANY (ARRAY(
-                             SELECT weir.identity(m.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
-                               FROM generate_series(1, m.revision) n))
-                         AND (o.payload ->> 'timestamp')::timestamptz <@ tstzrange(p.begins, p.ends)) sent
+                        FROM (SELECT o.payload
+                                FROM weir.address(m.whole) a, weir.outbox o
+                               WHERE o.identity = ANY (ARRAY(
+                                     SELECT weir.identity(m.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
+                                       FROM generate_series(1, m.revision) n))
+                               UNION ALL
+                              SELECT jsonb_path_query(m.brought, '$.*.items[*]')) o
+                       WHERE (o.payload ->> 'timestamp')::timestamptz <@ tstzrange(p.begins, p.ends)) sent
                 WHERE NOT m.own AND p.anchor IN (SELECT at FROM learnt)
            )
            SELECT bool_or(CASE WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
@@ -153,7 +161,9 @@ WITH due AS MATERIALIZED (
            LATERAL (SELECT latest >= greatest(d.opens + interval '1 second', d.previous) AS safe) s
 ), judged AS MATERIALIZED (
     SELECT v.*,
-           CASE WHEN (v.torn OR v.mixed) AND (v.written_off IS NULL OR v.item <> 0) -- also if it seems to owe nothing
+           CASE WHEN v.away = 'nothing' OR v.away IS NOT NULL AND n.doubt IS NULL THEN v.away
+                WHEN n.doubt IS NOT NULL THEN n.doubt
+                WHEN (v.torn OR v.mixed) AND (v.written_off IS NULL OR v.item <> 0) -- also if it seems to owe nothing
                 THEN CASE WHEN v.torn THEN 'late_edge' ELSE 'mixed_dimensions' END
                 WHEN v.change IS NULL OR v.item = 0 AND v.aggregate <> 'last' THEN 'nothing'
                 WHEN v.mapping_version IS NULL THEN 'no_meter'
@@ -167,7 +177,11 @@ WITH due AS MATERIALIZED (
                        WHERE o.identity = weir.identity(v.tenant_key, 'window', v.subject_ref, v.address ->> 'lane', v.address ->> 'account',
                                                         v.address ->> 'mode', v.mapping_version)
                        LIMIT 1) IS NOT NULL THEN 'item_exists' END AS verdict
-      FROM valued v
+      FROM valued v,
+           (SELECT (SELECT CASE WHEN twin IS NOT NULL THEN 'same_name' WHEN checked_as IS DISTINCT FROM label THEN 'name_unchecked' END
+                      FROM weir.cursors, current_setting('weir.label', true) label
+                     WHERE source = 'usage' AND label <> '') AS doubt
+            OFFSET 0) n
 ), items AS (
     INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload)
     SELECT tenant_key, 'window', subject_ref, address ->> 'lane', address ->> 'account', address ->> 'mode', mapping_version,
@@ -188,7 +202,7 @@ WITH due AS MATERIALIZED (
            moved_at = coalesce(w.moved_at, CASE WHEN j.address <> j.configured AND least(j.closes, CASE WHEN w.aggregate NOT IN ('max', 'unique') THEN w.to_at END) > now()
                                                 THEN greatest(w.last_at + interval '1 microsecond', date_trunc('second', w.from_at) + interval '1 second') END),
            held = nullif(j.verdict, 'nothing'),
-           owed = CASE WHEN j.verdict <> 'nothing' THEN coalesce(j.change, 0) END,
+           owed = CASE WHEN j.verdict <> 'nothing' AND j.away IS NULL THEN coalesce(j.change, 0) END,
            -- A held window rests until a change wakes it. The daily retry is for changes that leave no request.
            next_at = CASE WHEN j.verdict = 'nothing' THEN NULL
                           WHEN j.verdict IS NOT NULL THEN now() + interval '24 hours'

@@ -163,7 +163,9 @@ WITH rows AS NOT MATERIALIZED (
              WHERE (o.source, o.tenant_key, o.meter, o.dimensions) = (:source, free.tenant_key, free.meter, free.dimensions)
                AND o.from_at > free.from_at - interval '1 hour' AND o.from_at < free.from_at AND o.last_at >= free.from_at
              LIMIT 1) END,
-           least(now() + every, greatest(max(to_at), now()) + grace, min(send_by)),
+           least(CASE WHEN aggregate IN ('last', 'max', 'unique') AND current_setting('weir.label', true) <> '' THEN -- to be held at once
+                      (SELECT now() FROM weir.tenants t WHERE t.tenant_key = free.tenant_key AND t.state IN ('shared', 'moved')) END,
+                 now() + every, greatest(max(to_at), now()) + grace, min(send_by)),
            (SELECT database_name FROM weir.cursors WHERE source = 'usage') -- saves the trigger's work
       FROM free
       LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k

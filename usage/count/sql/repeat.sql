@@ -22,6 +22,7 @@ WITH RECURSIVE noted AS (
            weir.period(t.tenant_key, :meter, moments.at) p,
            (SELECT * FROM weir.meters WHERE meter = :meter AND valid_from <= now() ORDER BY valid_from DESC LIMIT 1) m
      WHERE m.aggregate = 'last' AND m.valid_from < p.until
+       AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
        AND NOT (p.assumed AND EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = t.tenant_key AND e.at = p.anchor AND e.learnt ? :meter))
        AND NOT EXISTS (SELECT FROM weir.windows w
                         WHERE w.tenant_key = t.tenant_key AND w.meter = :meter AND w.aggregate = 'last' AND w.from_at >= p.begins AND w.from_at < p.ends

@@ -1,0 +1,125 @@
+package count
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file copies a tenant from one database to another. Each statement may be repeated.
+
+var (
+	exportSQL = statement("export", variables{"tenant": "$1"})
+	importSQL = statement("import", variables{"window": "$1"})
+)
+
+// exported is a row of export.sql.
+type exported struct {
+	Source, Meter, Aggregate string
+	From                     time.Time
+	Dimensions               string
+	Rows                     int64
+	NewSource                string
+	Window                   string // JSON
+}
+
+// An event's id doesn't name its tenant, but its content is a hash of its row, with or without the time: see
+// weir.record_events().
+const (
+	eventsOutSQL = `
+SELECT to_jsonb(e)::text
+  FROM weir.usage_events e
+ WHERE e.content IN (SELECT hash_record_extended(ROW (tenant_key, meter, value, given, dimensions, key), 0)
+                       FROM weir.usage, LATERAL (VALUES (at), (NULL)) t (given)
+                      WHERE tenant_key = $1)`
+	eventsInSQL = `INSERT INTO weir.usage_events SELECT * FROM jsonb_populate_recordset(NULL::weir.usage_events, $1::text::jsonb) ON CONFLICT DO NOTHING`
+
+	keysOutSQL = `
+SELECT (to_jsonb(k) || jsonb_build_object('source', $6::text))::text
+  FROM weir.seen k
+ WHERE (tenant_key, source, meter, from_at, dimensions) = ($1, $2, $3, $4, $5)`
+	keysInSQL = `INSERT INTO weir.seen SELECT * FROM jsonb_populate_recordset(NULL::weir.seen, $1::text::jsonb) ON CONFLICT DO NOTHING`
+
+	edgesOutSQL = `SELECT to_jsonb(e)::text FROM weir.edges e WHERE tenant_key = $1`
+	edgesInSQL  = `
+INSERT INTO weir.edges AS e SELECT * FROM jsonb_populate_recordset(NULL::weir.edges, $1::text::jsonb)
+    ON CONFLICT (tenant_key, at) DO UPDATE SET recounted = excluded.recounted WHERE e.recounted IS NULL AND excluded.recounted IS NOT NULL`
+
+	customersOutSQL = `SELECT to_jsonb(c)::text FROM weir.customers c WHERE tenant_key = $1`
+	customersInSQL  = `
+INSERT INTO weir.customers SELECT * FROM jsonb_populate_recordset(NULL::weir.customers, $1::text::jsonb)
+    ON CONFLICT (tenant_key, exporter) DO UPDATE SET customer = excluded.customer`
+
+	// staleSQL removes the past edges of a tenant that comes back: some may have been deleted or changed meanwhile.
+	staleSQL = `DELETE FROM weir.edges WHERE tenant_key = $1 AND at <= now()`
+)
+
+// copy returns the windows that it has copied. Counting in to waits from the windows on, so what may be large comes first.
+func (h *Handover) copy(ctx context.Context, from, to pgx.Tx) ([]exported, error) {
+	if _, err := from.Exec(ctx, `SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL jit = off`); err != nil {
+		return nil, err
+	}
+	rows, err := from.Query(ctx, exportSQL, h.Tenant)
+	windows, err := machine.Collect("read windows", rows, err, pgx.RowToStructByPos[exported])
+	if err != nil {
+		return nil, err
+	}
+	if err := pipe(ctx, from, to, eventsInSQL, eventsOutSQL, h.Tenant); err != nil {
+		return nil, machine.Wrap("event ids", err)
+	}
+	var b pgx.Batch
+	for _, w := range windows {
+		b.Queue(importSQL, w.Window)
+		if w.Aggregate != "unique" {
+			continue
+		}
+		if err := pipe(ctx, from, to, keysInSQL, keysOutSQL, h.Tenant, w.Source, w.Meter, w.From, w.Dimensions, w.NewSource); err != nil {
+			return nil, machine.Wrap("keys", err)
+		}
+	}
+	if err := interrupt(ctx, to, h.To.Label); err != nil {
+		return nil, err
+	}
+	if h.from.State != moved || h.to.State == moved || h.to.Moves == 0 { // else they have arrived, and may have been changed since
+		if h.to.State == moved {
+			_, err = to.Exec(ctx, staleSQL, h.Tenant)
+		}
+		if err == nil {
+			err = pipe(ctx, from, to, edgesInSQL, edgesOutSQL, h.Tenant)
+		}
+		if err == nil {
+			err = pipe(ctx, from, to, customersInSQL, customersOutSQL, h.Tenant)
+		}
+		if err != nil {
+			return nil, machine.Wrap("edges and customer", err)
+		}
+	}
+	return windows, machine.Wrap("windows", to.SendBatch(ctx, &b).Close())
+}
+
+// pipe gives the JSON objects that a query returns in one database to a statement in another, as arrays of a megabyte.
+func pipe(ctx context.Context, from, to pgx.Tx, in, out string, args ...any) error {
+	var list []byte
+	send := func() (err error) {
+		if len(list) > 0 {
+			_, err = to.Exec(ctx, in, "["+string(list[1:])+"]")
+		}
+		list = list[:0]
+		return err
+	}
+	var object string
+	rows, _ := from.Query(ctx, out, args...)
+	_, err := pgx.ForEachRow(rows, []any{&object}, func() error {
+		if list = append(append(list, ','), object...); len(list) < 1<<20 {
+			return nil
+		}
+		return send()
+	})
+	if err != nil {
+		return err
+	}
+	return send()
+}

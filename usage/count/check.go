@@ -1,0 +1,201 @@
+package count
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+)
+
+// This file compares the names and tenants of several databases, and tells each what it may bill.
+
+// openSQL returns the tenants to check. A failover may lose one side of a move, so moves are checked for a day.
+const openSQL = `
+(SELECT tenant_key, state, moves, moved_at, '' FROM weir.tenants WHERE state = 'unchecked' LIMIT 10000)
+ UNION ALL
+SELECT tenant_key, state, moves, moved_at, '' FROM weir.tenants WHERE state = 'shared'
+ UNION ALL
+SELECT tenant_key, state, moves, moved_at, '' FROM weir.tenants WHERE moved_at > now() - interval '1 day'`
+
+// checked is a database during a Check.
+type checked struct {
+	Listed
+	err   error // it is left out since
+	name  Name
+	open  map[string]stay // its tenants to check
+	stays map[string]stay // later: the tenants that any database has to check
+}
+
+// Check holds the windows of databases that have the same name, and those of tenants that are in two databases. It
+// releases the others. Any number of processes may call it at any time. patience limits each step in each database.
+//
+// It returns an error for each database that has failed. No tenant is released then, since it may be in that one.
+//
+// THE ORDER MATTERS: a tenant is listed in its own database before the others are read. So of two databases that get
+// it at once, at least one sees the other.
+func Check(ctx context.Context, databases []Listed, patience time.Duration) error {
+	var all []*checked
+	for _, d := range databases {
+		all = append(all, &checked{Listed: d})
+	}
+	each := func(do func(context.Context, *checked) error) (complete bool) {
+		errs, places := make([]error, len(all)), make(chan struct{}, 32)
+		var group crash.Group
+		for i, d := range all {
+			if errs[i] = d.err; d.err != nil {
+				continue
+			}
+			places <- struct{}{}
+			group.Go(func() {
+				defer func() { <-places }()
+				ctx, cancel := context.WithTimeout(ctx, patience)
+				defer cancel()
+				errs[i] = do(ctx, d)
+			})
+		}
+		group.Wait()
+		for i, d := range all {
+			d.err = errs[i]
+		}
+		return errors.Join(errs...) == nil
+	}
+	each(func(ctx context.Context, d *checked) (err error) {
+		if d.name, err = ReadName(ctx, d.DB); err == nil {
+			d.open, err = readStays(ctx, d.DB, openSQL)
+		}
+		return err
+	})
+	open := map[string]stay{}
+	for _, d := range all {
+		maps.Copy(open, d.open)
+	}
+	tenants := slices.Collect(maps.Keys(open))
+	complete := each(func(ctx context.Context, d *checked) (err error) {
+		if len(tenants) > 0 {
+			d.stays, err = readStays(ctx, d.DB, staysSQL, tenants)
+		}
+		return err
+	})
+	homes := map[string][]*checked{}
+	for _, d := range all {
+		for tenant := range d.stays {
+			homes[tenant] = append(homes[tenant], d)
+		}
+	}
+	each(func(ctx context.Context, d *checked) error {
+		var changes []change
+		for tenant := range d.stays {
+			if c, ok := d.judge(tenant, homes[tenant], complete); ok {
+				changes = append(changes, c)
+			}
+		}
+		return d.tell(ctx, d.judgeName(all), changes)
+	})
+	var failed []error
+	for _, d := range all {
+		if d.err != nil {
+			failed = append(failed, fmt.Errorf("database %s: %w", d.Label, d.err))
+		}
+	}
+	return errors.Join(failed...)
+}
+
+// judgeName returns what the database should store about its name. A clone has its original's label, and waits while
+// that database can't be read.
+func (d *checked) judgeName(all []*checked) Name {
+	n := d.name
+	if n.Name == nil {
+		return n
+	}
+	n.CheckedAs, n.Twin = d.Label, ""
+	for _, o := range all {
+		switch {
+		case o == d:
+		case o.err == nil && o.name.Same(d.name):
+			n.CheckedAs, n.Twin = d.name.CheckedAs, o.Label
+			return n
+		case o.err != nil && (o.Label == d.name.CheckedAs || o.Label == d.name.Twin):
+			n = d.name
+		}
+	}
+	return n
+}
+
+// change is a new state of a tenant, as place.sql takes it.
+type change struct {
+	Tenant string `json:"tenant"`
+	Was    stay   `json:"was"`
+	State  string `json:"state"`
+	Other  string `json:"other,omitempty"`
+}
+
+// judge decides a tenant's state in d, among the databases that know it. It is billed where its latest move has arrived,
+// if it is nowhere else.
+func (d *checked) judge(tenant string, homes []*checked, complete bool) (c change, changed bool) {
+	mine := d.stays[tenant]
+	c = change{Tenant: tenant, Was: mine}
+	arrived := false
+	for _, o := range homes {
+		if its := o.stays[tenant]; o != d {
+			if its.State != moved || its.Moves > mine.Moves {
+				c.Other = o.Label
+			}
+			arrived = arrived || its.Moves > mine.Moves || its.Moves == mine.Moves && its.State != moved
+		}
+	}
+	sure := complete && mine.same(d.open[tenant]) // the others were read after it got this state
+	switch {
+	case mine.State == moved:
+		c.State, c.Other = moved, ""
+		return c, sure && !arrived
+	case c.Other != "":
+		c.State = shared
+		return c, mine.State != shared
+	default:
+		c.State = here
+		return c, sure && mine.State != here
+	}
+}
+
+// nameCheckedSQL wakes all windows that wait if the name is taken, so that they are seen to be held; otherwise the held ones.
+const nameCheckedSQL = `
+WITH named AS (
+    UPDATE weir.cursors SET checked_as = nullif($2, ''), twin = nullif($3, '') WHERE source = 'usage' AND database_name = $1
+)
+UPDATE weir.windows SET next_at = now() WHERE next_at > now() AND ($3 <> '' OR held IS NOT NULL)`
+
+const knownTenantsSQL = `
+INSERT INTO weir.tenants (tenant_key)
+SELECT c ->> 'tenant' FROM jsonb_array_elements($1::text::jsonb) c
+    ON CONFLICT DO NOTHING`
+
+var placeSQL = statement("place", variables{"changes": "$1"})
+
+// tell stores what has changed.
+func (d *checked) tell(ctx context.Context, n Name, changes []change) error {
+	if n == d.name && len(changes) == 0 {
+		return nil
+	}
+	return pgx.BeginTxFunc(ctx, d.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
+		if err := interrupt(ctx, tx, d.Label); err != nil {
+			return err
+		}
+		var b pgx.Batch
+		if n != d.name {
+			b.Queue(nameCheckedSQL, n.Name, n.CheckedAs, n.Twin)
+		}
+		if len(changes) > 0 {
+			text, _ := json.Marshal(changes) // texts, numbers and times of Postgres: it can't fail
+			b.Queue(knownTenantsSQL, string(text))
+			b.Queue(placeSQL, string(text))
+		}
+		return tx.SendBatch(ctx, &b).Close()
+	})
+}

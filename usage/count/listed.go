@@ -1,0 +1,112 @@
+package count
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Listed is one of several databases that bill to the same accounts.
+type Listed struct {
+	Label string
+	DB    interface {
+		DB
+		Queryer
+	}
+}
+
+// Name is what a database has stored about its name.
+type Name struct {
+	Name      *string // nil: it has no window yet
+	CheckedAs string  // the label under which no other database had that name
+	Twin      string  // the label of another one that has it
+	Server    string  // equal for two connections to one database
+}
+
+// Same reports whether two databases give their windows the same identities.
+func (n Name) Same(other Name) bool {
+	return n.Name != nil && other.Name != nil && *n.Name == *other.Name
+}
+
+const nameSQL = `
+SELECT database_name, coalesce(checked_as, ''), coalesce(twin, ''),
+       extract(epoch FROM pg_postmaster_start_time()) || '/' || (SELECT oid FROM pg_database WHERE datname = current_database())
+  FROM weir.cursors
+ WHERE source = 'usage'`
+
+// ReadName reads a database's name.
+func ReadName(ctx context.Context, db Queryer) (n Name, err error) {
+	if err := db.QueryRow(ctx, nameSQL).Scan(&n.Name, &n.CheckedAs, &n.Twin, &n.Server); err != nil {
+		return n, fmt.Errorf("read the database's name: %w", err)
+	}
+	return n, nil
+}
+
+// The states of a tenant in a database. Only here are its windows of max, unique and last billed.
+const (
+	unchecked = "unchecked" // until Check has found it in no other database
+	here      = "here"
+	shared    = "shared" // another database has it too: until Move has taken it from one of them
+	moved     = "moved"  // until Move brings it back
+)
+
+// stay is a row of weir.tenants.
+type stay struct {
+	Tenant  string     `json:"-"`
+	State   string     `json:"state"`
+	Moves   int        `json:"moves"`
+	MovedAt *time.Time `json:"moved_at"`
+	Other   string     `json:"-"`
+}
+
+func (s stay) same(o stay) bool {
+	return s.State == o.State && s.Moves == o.Moves && (s.MovedAt == o.MovedAt || s.MovedAt != nil && o.MovedAt != nil && s.MovedAt.Equal(*o.MovedAt))
+}
+
+// staysSQL also finds tenants whose windows are from before the database was listed with others.
+const staysSQL = `
+SELECT k, coalesce(t.state, 'unchecked'), coalesce(t.moves, 0), t.moved_at, coalesce(t.other, '')
+  FROM unnest($1::text[]) k
+  LEFT JOIN LATERAL (SELECT * FROM weir.tenants WHERE tenant_key = k OFFSET 0) t ON true
+ WHERE t.state IS NOT NULL
+    OR (SELECT true FROM weir.windows w WHERE w.tenant_key = k AND w.aggregate IN ('last', 'max', 'unique') LIMIT 1)`
+
+// readStays returns the rows of a query of weir.tenants, by tenant.
+func readStays(ctx context.Context, db Queryer, sql string, args ...any) (map[string]stay, error) {
+	rows, _ := db.Query(ctx, sql, args...)
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[stay])
+	if err != nil {
+		return nil, fmt.Errorf("read weir.tenants: %w", err)
+	}
+	stays := map[string]stay{}
+	for _, s := range found {
+		stays[s.Tenant] = s
+	}
+	return stays, nil
+}
+
+// interruptSQL waits for a running cut, and keeps further ones out. One that has taken its snapshot already fails, so no
+// window emits by what this transaction is about to change.
+const interruptSQL = `
+SET LOCAL lock_timeout = '30s';
+SET LOCAL jit = off;
+UPDATE weir.cursors SET cut = cut + 1 WHERE source = 'usage'`
+
+// interrupt makes tx the only writer of windows. The windows that it makes belong to the database with that label.
+func interrupt(ctx context.Context, tx pgx.Tx, label string) error {
+	if _, err := tx.Exec(ctx, labelSQL(label)+interruptSQL); err != nil {
+		return fmt.Errorf("lock the cursor: %w", err)
+	}
+	return nil
+}
+
+// labelSQL tells the statements and triggers of a transaction that the database is one of several. The configuration
+// takes only labels that need no escapes.
+func labelSQL(label string) string {
+	if label == "" {
+		return ""
+	}
+	return "SET LOCAL weir.label = '" + label + "';"
+}

@@ -1,0 +1,176 @@
+package count
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Move takes a tenant's meters of max, unique and last to another database. Sums and counts stay where they are.
+//
+// THE ORDER MATTERS: Leave, then Carry. From Leave on, From bills none of these windows, and holds those that gain usage.
+// Carry copies them, and merges them with what To has. After a failure at any point, both are called again.
+type Move struct {
+	Tenant   string
+	From, To Listed
+}
+
+// Carried is the windows of one meter that a move carries.
+type Carried struct {
+	Meter     string    `json:"meter"`
+	Aggregate string    `json:"aggregate"`
+	Windows   int64     `json:"windows"`
+	Waiting   int64     `json:"waiting"` // of these, how many may have something to bill
+	LastAt    time.Time `json:"last_at"` // of its latest usage
+}
+
+// Cargo is what a move carries.
+type Cargo struct {
+	Meters    []Carried `json:"meters"`
+	Keys      int64     `json:"keys"`
+	Edges     int64     `json:"edges"`
+	Customers int64     `json:"customers"`
+	// Again reports that the tenant has left already. The move then carries what has arrived since, or didn't get through.
+	Again bool `json:"again"`
+}
+
+const cargoSQL = `
+WITH windows AS (
+    SELECT * FROM weir.windows WHERE tenant_key = $1 AND aggregate IN ('last', 'max', 'unique')
+)
+SELECT (SELECT coalesce(json_agg(m ORDER BY meter, aggregate), '[]')
+          FROM (SELECT meter, aggregate, count(*) AS windows, count(next_at) AS waiting, max(last_at) AS last_at FROM windows GROUP BY 1, 2) m),
+       (SELECT coalesce(sum(total), 0)::bigint FROM windows WHERE aggregate = 'unique'),
+       (SELECT count(*) FROM weir.edges WHERE tenant_key = $1),
+       (SELECT count(*) FROM weir.customers WHERE tenant_key = $1)`
+
+const customersSQL = `SELECT coalesce(jsonb_object_agg(exporter, customer), '{}') FROM weir.customers WHERE tenant_key = $1`
+
+// side is what one of the two databases knows before a move.
+type side struct {
+	stay
+	name      Name
+	customers map[string]string // by lane
+}
+
+func (m Move) read(ctx context.Context, d Listed) (s side, err error) {
+	stays, err := readStays(ctx, d.DB, staysSQL, []string{m.Tenant})
+	if s.stay = stays[m.Tenant]; err == nil {
+		s.name, err = ReadName(ctx, d.DB)
+	}
+	if err == nil {
+		err = d.DB.QueryRow(ctx, customersSQL, m.Tenant).Scan(&s.customers)
+	}
+	return s, machine.Wrap("database "+d.Label, err)
+}
+
+// Handover is a move that Plan has found possible.
+type Handover struct {
+	Move
+	Cargo
+	from, to side
+}
+
+// Plan returns what the move would carry, or why it can't be done. It writes nothing.
+func (m Move) Plan(ctx context.Context) (h *Handover, err error) {
+	h = &Handover{Move: m}
+	if h.from, err = m.read(ctx, m.From); err != nil {
+		return nil, err
+	}
+	if h.to, err = m.read(ctx, m.To); err != nil {
+		return nil, err
+	}
+	from, to := h.from, h.to
+	switch {
+	case from.name.Same(to.name) || from.name.Twin != "" || to.name.Twin != "":
+		return nil, errors.New("two databases have the same name: run weir doctor, which says what to do first")
+	case from.State == moved && to.State == moved && to.Moves > from.Moves:
+		return nil, fmt.Errorf("the tenant has moved on from %s to %s: use --to %[2]s", m.To.Label, to.Other)
+	}
+	for lane, customer := range from.customers {
+		if other, ok := to.customers[lane]; ok && other != customer && from.State != moved && to.State != moved {
+			return nil, fmt.Errorf("the tenant's customer in lane %s is %s in %s, but %s in %s: correct one of them in weir.customers",
+				lane, customer, m.From.Label, other, m.To.Label)
+		}
+	}
+	h.Again = from.State == moved
+	err = m.From.DB.QueryRow(ctx, cargoSQL, m.Tenant).Scan(&h.Meters, &h.Keys, &h.Edges, &h.Customers)
+	return h, machine.Wrap("database "+m.From.Label, err)
+}
+
+// staySQL gives the tenant a state, and has its windows judged again. A move that another has overtaken changes nothing.
+const staySQL = `
+WITH woken AS (
+    UPDATE weir.windows
+       SET next_at = CASE WHEN next_at IS NOT NULL THEN now() END, carried = CASE WHEN $2 = 'moved' THEN carried END
+     WHERE tenant_key = $1 AND aggregate IN ('last', 'max', 'unique') AND (held IS NOT NULL OR CASE WHEN $2 = 'moved' THEN next_at IS NOT NULL ELSE carried IS NOT NULL END)
+)
+INSERT INTO weir.tenants AS t (tenant_key, state, moves, moved_at, other)
+VALUES ($1, $2, $3, clock_timestamp(), $4)
+    ON CONFLICT (tenant_key) DO UPDATE
+   SET state = excluded.state, moves = excluded.moves, moved_at = excluded.moved_at, other = excluded.other
+ WHERE t.moves = $5`
+
+func (h *Handover) stay(ctx context.Context, tx pgx.Tx, was side, state, other string) error {
+	tag, err := tx.Exec(ctx, staySQL, h.Tenant, state, max(h.from.Moves, h.to.Moves)+1, other, was.Moves)
+	if err == nil && tag.RowsAffected() == 0 {
+		err = errors.New("somebody else moves this tenant: wait for that, and repeat the command")
+	}
+	return err
+}
+
+// Leave ends the tenant's billing in From. tx is a transaction there.
+func (h *Handover) Leave(ctx context.Context, tx pgx.Tx) error {
+	if err := interrupt(ctx, tx, h.From.Label); err != nil {
+		return err
+	}
+	return machine.Wrap("hold the tenant's windows", h.stay(ctx, tx, h.from, moved, h.To.Label))
+}
+
+// carriedSQL lets a window rest that has gained nothing since it was copied.
+const carriedSQL = `
+UPDATE weir.windows
+   SET carried = $6, next_at = CASE WHEN rows <> $6 THEN next_at END, held = CASE WHEN rows <> $6 THEN held END
+ WHERE (tenant_key, source, meter, from_at, dimensions) = ($1, $2, $3, $4, $5)`
+
+// leftSQL changes moved_at, so that a Check that has seen the move under way doesn't take it for a lost one.
+const leftSQL = `UPDATE weir.tenants SET moved_at = clock_timestamp() WHERE tenant_key = $1 AND state = 'moved' AND moves = $2`
+
+// Carry copies the tenant to To, which then bills it. Call it once Leave is committed.
+func (h *Handover) Carry(ctx context.Context) error {
+	var windows []exported
+	err := pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(from pgx.Tx) error {
+		return pgx.BeginTxFunc(ctx, h.To.DB, pgx.TxOptions{}, func(to pgx.Tx) (err error) {
+			if windows, err = h.copy(ctx, from, to); err != nil {
+				return err
+			}
+			state := unchecked // a third database may have it too
+			if h.from.State == here || h.to.State == here {
+				state = here
+			}
+			return h.stay(ctx, to, h.to, state, h.From.Label)
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("copy the tenant to %s: %w", h.To.Label, err)
+	}
+	err = pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
+		if err := interrupt(ctx, tx, h.From.Label); err != nil {
+			return err
+		}
+		if tag, err := tx.Exec(ctx, leftSQL, h.Tenant, max(h.from.Moves, h.to.Moves)+1); err != nil || tag.RowsAffected() == 0 {
+			return err // a later move is at the windows
+		}
+		var b pgx.Batch
+		for _, w := range windows {
+			b.Queue(carriedSQL, h.Tenant, w.Source, w.Meter, w.From, w.Dimensions, w.Rows)
+		}
+		return tx.SendBatch(ctx, &b).Close()
+	})
+	return machine.Wrap("release the windows in "+h.From.Label, err)
+}
