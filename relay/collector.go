@@ -33,7 +33,7 @@ var (
 	descPaused        = desc("lane_paused", "1 while the lane has paused its claims, else 0, by exporter and reason: unreachable, unauthorized, rate_limited, halted.", "exporter", "reason")
 	descHalting       = desc("lane_halting_item", "The id of the item that blocks a lane with stop_the_line, by exporter; absent if there is none.", "exporter")
 	descIsolated      = desc("isolated_keys", "Keys, such as one customer on one meter, whose items wait because the provider fails on them, by exporter.", "exporter")
-	descElsewhere     = desc("sent_elsewhere_total", "Items that the provider had before any relay of this database sent them, by exporter. Above 0, a copy of the database is alive and bills too.", "exporter")
+	descElsewhere     = desc("sent_elsewhere_total", "Items that the provider had before any relay of this database sent them, by exporter. Above 0, another database has items with the same identities, or a copy bills too.", "exporter")
 	descUnserved      = desc("unserved_lanes", "Lanes, up to 100, that have open items and no relay on this database.")
 	descAway          = desc("sending_disabled", "1 while the relay sends nothing because its database is a copy whose original may be alive, else 0.")
 	descHalves        = desc("incomplete_items", "Items that lacked one of their two rows when all were last compared, by the missing row: delivery (the item is never sent), intent (there is nothing to send).", "missing")

@@ -195,7 +195,7 @@ func (c copied) test(t *testing.T, provider *forgetful) {
 	if got := metric(t, metrics, "weir_sent_elsewhere_total"); got != twice {
 		t.Errorf("%v items were seen to be sent elsewhere, want %v", got, twice)
 	}
-	if said := strings.Contains(log.String(), "a copy of this database bills the same usage"); said != (twice > 0) {
+	if said := strings.Contains(log.String(), "another database has sent an item with the same identity"); said != (twice > 0) {
 		t.Errorf("the log speaks of a living copy: %v", said)
 	}
 	if err := r.Health(); err != nil {

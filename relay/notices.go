@@ -136,8 +136,9 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		n.elsewhere++
 		if n.doubled.IsZero() || now.Sub(n.doubled) >= sayAgain {
 			n.doubled = now
-			n.log.Error("a copy of this database bills the same usage", "item", items[i].ID, "identifier", items[i].Identifier(),
-				"hint", "the provider had the item before it was sent from here: stop the copy's relay, or give each configuration its own home")
+			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
+				"hint", "if producers use one subject_ref for different items in two databases, only the first is billed: make it unique across them; "+
+					"if a relay runs on a copy of this database, stop it, or give each configuration its own home")
 		}
 	}
 }

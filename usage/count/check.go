@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
 )
 
 // This file compares the names and tenants of several databases, and tells each what it may bill.
@@ -198,4 +199,14 @@ func (d *checked) tell(ctx context.Context, n Name, changes []change) error {
 		}
 		return tx.SendBatch(ctx, &b).Close()
 	})
+}
+
+const uncheckedSQL = `SELECT EXISTS (SELECT FROM weir.windows WHERE held IS NOT NULL AND held IN ('tenant_unchecked', 'name_unchecked'))`
+
+// Unchecked reports whether windows are held until a Check.
+func Unchecked(ctx context.Context, db DB) (waits bool, err error) {
+	err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		return tx.QueryRow(ctx, uncheckedSQL).Scan(&waits)
+	})
+	return waits, machine.Wrap("look for unchecked windows", err)
 }

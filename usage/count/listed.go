@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // Listed is one of several databases that bill to the same accounts.
@@ -109,4 +111,25 @@ func labelSQL(label string) string {
 		return ""
 	}
 	return "SET LOCAL weir.label = '" + label + "';"
+}
+
+// Split is a tenant whose windows are held until it is moved.
+type Split struct {
+	TenantKey string
+	Other     string // the label of the other database
+	Moved     bool   // it has left for that one; otherwise it is in both
+}
+
+const splitTenantsSQL = `
+SELECT tenant_key, coalesce(other, ''), state = 'moved'
+  FROM weir.tenants
+ WHERE tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.windows WHERE held IS NOT NULL AND held IN ('tenant_shared', 'tenant_moved')))
+   AND state IN ('shared', 'moved')
+ ORDER BY tenant_key
+ LIMIT $1`
+
+// ReadSplit returns at most limit tenants whose windows are held until they are moved.
+func ReadSplit(ctx context.Context, db Queryer, limit int) ([]Split, error) {
+	rows, err := db.Query(ctx, splitTenantsSQL, limit)
+	return machine.Collect("read weir.tenants", rows, err, pgx.RowToStructByPos[Split])
 }

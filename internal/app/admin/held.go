@@ -17,7 +17,14 @@ var heldReasons = []Reason{
 	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger: `weir usage status` names it."},
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "Compare both by hand."},
+	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
+	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
+	{Code: "tenant_unchecked", Words: "The tenant is new, and the databases aren't compared yet", Mend: mendUnchecked},
+	{Code: "name_unchecked", Words: "The database is new to the list, and isn't compared yet", Mend: mendUnchecked},
+	{Code: "same_name", Words: "Another database has the same name", Mend: "Run `weir doctor`, which says how to use `weir usage shard`."},
 }
+
+const mendUnchecked = "If this lasts, start a relay of the first database, and see that it can reach all others."
 
 // HeldFor explains a reason for which usage is held. Details may follow its code.
 func HeldFor(reason string) Reason {

@@ -36,8 +36,9 @@ func announced(f *Flow) (all []Need) {
 			}
 			if l.Elsewhere > 0 {
 				all = append(all, Need{Kind: "copy", Level: monitor.Bad, Lane: name,
-					Text: fmt.Sprintf("A copy of this database is alive and also bills: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
-					More: "Stop the relay on the copy, or give each configuration its own `home`."})
+					Text: fmt.Sprintf("Another database sends items with the same identities: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
+					More: "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
+						"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."})
 			}
 		}
 	}

@@ -140,8 +140,8 @@ func printRelay(w io.Writer, r *admin.RelayReport) {
 	printLanes(w, r.Lanes)
 	for _, l := range r.Lanes {
 		if l.Elsewhere > 0 {
-			fmt.Fprintf(w, "A COPY OF THIS DATABASE ALSO BILLS: the provider already had %d items of lane %s before a relay here sent them. "+
-				"Stop the relay on the copy, or give each configuration its own home\n", l.Elsewhere, sanitize.Line(l.Name))
+			fmt.Fprintf(w, "ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %d items of lane %s before a relay here sent them. "+
+				"If producers use one subject_ref in two databases, make it unique across them. If a relay runs on a copy, stop it, or give each configuration its own home\n", l.Elsewhere, sanitize.Line(l.Name))
 		}
 		for _, k := range l.Longest {
 			fmt.Fprintf(w, "%s: requests for %s fail (%s, %d times since %s UTC); its items wait, the next attempt is at %s UTC\n", l.Name,

@@ -24,7 +24,7 @@ func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.
 		}
 		return monitor.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
 	}
-	if counter, counts := usage.(*count.Counter); counts {
+	if counter, counts := usage.(interface{ Status() count.Status }); counts {
 		recorder.Usage = counter.Status
 	}
 	auditor := &monitor.Auditor{DB: pool, Changes: recorder.Changes, Events: map[string]string{}, Slot: c.Replication.Slot, Logger: log}

@@ -35,6 +35,10 @@ func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[str
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Position: r.Position, Logger: s.log,
 	}
 	registry.MustRegister(usageMetrics(counter.Status)...)
+	if c.Several() {
+		counter.Label = c.Label()
+		return s.listed(counter), nil
+	}
 	return counter, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // Doctor runs the checks and collects their findings.
@@ -31,6 +32,7 @@ type Doctor struct {
 	db       relay.DB      // nil if the database can't be reached
 	pool     *connect.Pool // the same
 	place    place
+	name     count.Name
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding

@@ -26,6 +26,9 @@ func (d *Doctor) usage(ctx context.Context) {
 	}
 	d.series()
 	d.usageWarnings(ctx)
+	if d.Config.Several() {
+		d.tenants(ctx)
+	}
 }
 
 // series warns of meters that may send Stripe more combinations of dimensions than it takes.

@@ -1,0 +1,80 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// listedCounter counts in one of several databases, and compares their names and tenants.
+type listedCounter struct {
+	*count.Counter
+	all []count.Listed
+	// every is the time between comparisons; 0: another database's relay compares.
+	every time.Duration
+}
+
+// A tenant's first item waits for a comparison. Without tenants to compare, only a database that is new to the list does.
+const (
+	tenantsEvery = 3 * time.Second
+	namesEvery   = time.Minute
+	perDatabase  = 50 * time.Millisecond // limits the connections a second
+	checkWithin  = 10 * time.Second      // for each step in each database: longer than a cut
+)
+
+func (s *stripeLanes) listed(counter *count.Counter) *listedCounter {
+	c := &listedCounter{Counter: counter}
+	for _, d := range s.all {
+		c.all = append(c.all, count.Listed{Label: d.Label, DB: d.Pool})
+	}
+	if s.config.First() {
+		c.every = namesEvery
+		for _, m := range s.config.Usage.Meters {
+			if m.Aggregate == "max" || m.Aggregate == "unique" || m.Aggregate == "last" {
+				c.every = tenantsEvery
+			}
+		}
+	}
+	return c
+}
+
+// Run counts and compares until ctx ends.
+func (c *listedCounter) Run(ctx context.Context) {
+	var beside crash.Group
+	beside.Go(func() { c.compare(ctx) })
+	c.Counter.Run(ctx)
+	beside.Wait()
+}
+
+// compare compares the databases until ctx ends.
+func (c *listedCounter) compare(ctx context.Context) {
+	for failed := false; c.every > 0; {
+		err := count.Check(ctx, c.all, checkWithin)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil && !failed:
+			c.Logger.Warn("not all databases can be compared, so new tenants wait with their meters of max, unique and last", "error", err)
+		case err == nil && failed:
+			c.Logger.Info("all databases are compared again")
+		}
+		pause := c.every
+		if failed = err != nil; failed {
+			pause = tenantsEvery
+		}
+		_ = wait.For(ctx, max(pause, time.Duration(len(c.all))*perDatabase)) // the next Check notices the end
+	}
+}
+
+// Once counts, and compares before it emits the rest, in whichever database: no other relay may be running.
+func (c *listedCounter) Once(ctx context.Context) error {
+	err := c.Counter.Once(ctx)
+	if waits, failed := count.Unchecked(ctx, c.DB); failed != nil || !waits {
+		return errors.Join(err, failed)
+	}
+	return errors.Join(count.Check(ctx, c.all, checkWithin), c.Counter.Once(ctx))
+}

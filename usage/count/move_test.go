@@ -1,0 +1,257 @@
+package count
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
+)
+
+// fleet is the databases a, b and so on, which bill to one account.
+type fleet struct {
+	t      *testing.T
+	dbs    map[string]*pgtest.DB
+	all    []Listed
+	copied time.Time
+}
+
+func newFleet(t *testing.T, labels ...string) *fleet {
+	f := &fleet{t: t, dbs: map[string]*pgtest.DB{}}
+	for _, label := range labels {
+		db := pgtest.Migrated(t)
+		db.Exec(t, everyAggregate)
+		f.dbs[label] = db
+		f.all = append(f.all, Listed{label, pgtest.Open(t, db.URL(), machine.SessionParameters())})
+	}
+	return f
+}
+
+func (f *fleet) get(label string) Listed {
+	return f.all[slices.IndexFunc(f.all, func(d Listed) bool { return d.Label == label })]
+}
+
+func (f *fleet) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// emit counts, and has each window emit that isn't held. A held one must be woken by whatever releases it.
+func (f *fleet) emit(label, as string) {
+	c := &Cutter{DB: f.get(label).DB, Label: as}
+	cutAll(f.t, c)
+	f.dbs[label].Exec(f.t, `UPDATE weir.windows SET next_at = now() WHERE next_at > now() AND held IS NULL`)
+	cutAll(f.t, c)
+}
+
+// bill is what a provider bills that keeps the first item of each identity, followed by why windows are held.
+func (f *fleet) bill() string {
+	var items, held []string
+	for _, d := range f.all {
+		db := f.dbs[d.Label].Pool()
+		items = append(items, text(f.t, db, `SELECT coalesce(json_agg(json_build_object('identity', identity, 'payload', payload, 'at', inserted_at)), '[]')::text FROM weir.outbox`))
+		if why := text(f.t, db, `SELECT coalesce(string_agg(DISTINCT held, ' '), '') FROM weir.windows`); why != "" {
+			held = append(held, " | "+d.Label+" "+why)
+		}
+		audits, err := ReadAudit(f.t.Context(), db)
+		if f.must(err); slices.ContainsFunc(audits, Audit.Drift) {
+			f.t.Errorf("audit of %s: %+v", d.Label, audits)
+		}
+	}
+	const sent = `(SELECT DISTINCT ON (identity) payload, '' AS state FROM unnest($1::text[]) db, json_to_recordset(db::json) AS i (identity text, payload jsonb, at timestamptz) ORDER BY identity, at) i`
+	return text(f.t, f.dbs["a"].Pool(), strings.Replace(billSQL, "weir.items", sent, 1), items) + strings.Join(held, "")
+}
+
+func (f *fleet) plan(from, to string) (*Handover, error) {
+	return Move{Tenant: "t", From: f.get(from), To: f.get(to)}.Plan(f.t.Context())
+}
+
+// copy gives a database the rows that another has, or had: like a clone, or a standby that is behind.
+func (f *fleet) copy(from, to string) {
+	tables := []string{"usage", "cursors", "windows", "seen", "tenants", "edges", "customers", "usage_partitions", "outbox", "deliveries"}
+	commit(f.t, f.dbs[to], func(tx pgx.Tx) error {
+		_, err := tx.Exec(f.t.Context(), `SET LOCAL session_replication_role = replica; TRUNCATE weir.`+strings.Join(tables, ", weir."))
+		for _, table := range tables {
+			f.must(err)
+			db := f.dbs[from].Pool()
+			columns := text(f.t, db, `SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = ''`, "weir."+table)
+			rows := text(f.t, db, `SELECT coalesce(jsonb_agg(to_jsonb(r) || jsonb_build_object('written_at', $1::text)), '[]')::text FROM weir.`+table+` r`, "now")
+			_, err = tx.Exec(f.t.Context(), fmt.Sprintf(`INSERT INTO weir.%s (%s) OVERRIDING SYSTEM VALUE SELECT %[2]s FROM jsonb_populate_recordset(NULL::weir.%[1]s, $1::text::jsonb)`, table, columns), rows)
+		}
+		return err
+	})
+	f.dbs[to].Exec(f.t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), 1000 + (SELECT count(*) FROM weir.outbox))`)
+	f.must(f.dbs[to].Pool().QueryRow(f.t.Context(), `SELECT now()`).Scan(&f.copied))
+}
+
+// play runs steps. "= BILL" lets all databases count, be checked and emit; "? BILL" does so without a check.
+func (f *fleet) play(steps ...string) {
+	f.t.Helper()
+	ctx := f.t.Context()
+	for i, step := range steps {
+		switch w := strings.Fields(step); w[0] {
+		case "=", "?":
+			if w[0] == "=" {
+				for _, d := range f.all {
+					f.emit(d.Label, d.Label)
+				}
+				f.must(Check(ctx, f.all, time.Minute))
+			}
+			for _, d := range f.all {
+				f.emit(d.Label, d.Label)
+			}
+			if got := strings.Fields(w[0] + " " + f.bill()); !slices.Equal(got, w) {
+				f.t.Fatalf("step %d:\nwant %s\ngot  %s", i, step, strings.Join(got, " "))
+			}
+		case "count":
+			cutAll(f.t, &Cutter{DB: f.get(w[1]).DB, Label: w[1]})
+		case "alone": // a relay without the list
+			f.emit(w[1], "")
+		case "move", "leave":
+			h, err := f.plan(w[1], w[2])
+			f.must(err)
+			commit(f.t, f.dbs[w[1]], func(tx pgx.Tx) error { return h.Leave(ctx, tx) })
+			if w[0] == "move" {
+				f.must(h.Carry(ctx))
+			}
+		case "refuse":
+			if _, err := f.plan(w[1], w[2]); err == nil || !strings.Contains(err.Error(), strings.Join(w[3:], " ")) {
+				f.t.Fatalf("step %d: want a refusal, got %v", i, err)
+			}
+		case "save": // into a database that isn't listed
+			f.dbs["standby"] = pgtest.Migrated(f.t)
+			f.copy(w[1], "standby")
+		case "copy":
+			f.copy(w[1], w[2])
+		case "shard", "separate":
+			r := &Rename{Database: f.get(w[1]), All: f.all}
+			if w[0] == "shard" {
+				r.CopiedAt = f.copied
+			}
+			_, err := r.Plan(ctx)
+			f.must(err)
+			f.must(r.Prepare(ctx))
+			commit(f.t, f.dbs[w[1]], func(tx pgx.Tx) error { return r.Do(ctx, tx) })
+		default:
+			if _, rest, _ := strings.Cut(step, " "); len(w[1]) == 1 {
+				insert(f.t, f.dbs[w[0]], rest)
+			} else {
+				f.dbs[w[0]].Exec(f.t, rest)
+			}
+		}
+	}
+}
+
+// uses returns rows of every aggregate on a day of March.
+func uses(db string, day, value int, keys ...string) string {
+	at := fmt.Sprintf("2026-03-%02dT12:10:00Z", day)
+	rows := fmt.Sprintf("%s t sum %d %s\nt max %[2]d %[3]s\nt last %[2]d %[3]s", db, value, at)
+	for _, key := range keys {
+		rows += "\nt unique 1 " + at + " {} " + key
+	}
+	return rows
+}
+
+// march is a bill of March.
+func march(last, max, sum, unique int) string {
+	return fmt.Sprintf("= t last 03 %d, t max 03 %d, t sum 03 %d, t unique 03 %d", last, max, sum, unique)
+}
+
+// Wherever a tenant's rows arrive, and whenever it is moved, its usage is billed exactly or held.
+func TestTenantsMove(t *testing.T) {
+	pgtest.Long(t)
+	begun := []string{uses("a", 10, 80, "x", "y"), march(80, 80, 80, 2)}
+	then := func(steps ...string) []string { return slices.Concat(begun, steps) }
+	for name, steps := range map[string][]string{
+		"a new tenant waits for the check, a known one doesn't": {uses("a", 10, 80, "x"), "? t sum 03 80 | a tenant_unchecked", march(80, 80, 80, 1),
+			uses("a", 11, 90, "y"), "?" + march(90, 90, 170, 2)[1:]},
+		"before its writes": then("move a b", march(80, 80, 80, 2), uses("b", 10, 40, "y", "z"), uses("b", 11, 50), "?"+march(50, 80, 170, 3)[1:],
+			uses("a", 12, 95, "z", "w"), march(50, 80, 265, 3)+" | a tenant_moved", "move a b", march(95, 95, 265, 4), "move a b", march(95, 95, 265, 4)),
+		"after its writes":                 then(uses("b", 11, 90, "y", "z"), march(80, 80, 170, 2)+" | a tenant_shared | b tenant_shared", "move a b", march(90, 90, 170, 3)),
+		"with usage that isn't billed yet": then(uses("a", 11, 85, "z"), "count a", "move a b", march(85, 85, 165, 3)),
+		"killed after it has left": then(uses("a", 11, 85, "z"), "count a", "leave a b", uses("b", 12, 70, "w"),
+			march(80, 80, 235, 2)+" | a tenant_moved | b tenant_shared", "move a b", march(70, 85, 235, 4)),
+		"back and on": then("move a b", uses("b", 11, 90, "z"), march(90, 90, 170, 3), "move b a", uses("a", 12, 100, "z", "w"), march(100, 100, 270, 4),
+			"move a b", "move b c", "refuse a b use --to c", uses("c", 13, 5, "x", "v"), march(5, 100, 275, 5), uses("a", 9, 110, "u"), "count a", "move a c", march(5, 110, 385, 6)),
+		"the new database loses the move": then(uses("a", 11, 85, "z"), "count a", "save b", "move a b", "copy standby b",
+			march(80, 80, 165, 2)+" | a tenant_moved", "move a b", march(85, 85, 165, 3)),
+		"the old database loses the move": then("save a", "move a b", uses("b", 11, 90, "z"), march(90, 90, 170, 3), "copy standby a",
+			march(90, 90, 170, 3)+" | a tenant_shared | b tenant_shared", "move a b", march(90, 90, 170, 3)),
+		"both have billed before they were listed": {uses("a", 10, 80, "x", "y"), "alone a", uses("b", 11, 40, "y"), "alone b", march(40, 120, 120, 3),
+			"move a b", "b UPDATE weir.windows SET next_at = now()", march(40, 80, 120, 2)},
+		"edges, customer and the past period": {"a INSERT INTO weir.edges VALUES ('t', '2026-02-15Z'), ('t', '2026-03-15Z'); INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')",
+			"a t max 10 2026-03-10T12:00:00Z", "= A max 03 10", "b t max 7 2026-03-20T12:00:00Z", "count b", "move a b", "= A max 03 17",
+			"b t max 12 2026-02-20T12:00:00Z", "= A max 02 2, A max 03 17"},
+		"another customer": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
+		"levels of several series": {`a t last 500 2026-03-10T12:10:00Z {"r":"eu"}`, "= t last 03 500", "move a b", `b t last 3 2026-03-10T12:10:00Z {"r":"us"}`, "= t last 03 503",
+			`b t last 4 2026-04-10T12:10:00Z {"r":"us"}`, "= t last 03 503, t last 04 504"},
+		"a clone": then(uses("a", 11, 85, "z"), "copy a b", uses("b", 10, 7, "w"), "?"+march(85, 85, 165, 3)[1:]+" | b name_unchecked",
+			uses("a", 12, 1), "count a", "refuse a b same name", "shard b", march(85, 85, 173, 3)+" | a tenant_shared | b tenant_shared", "move b a", march(1, 85, 173, 4)),
+		"two old databases": {"a UPDATE weir.cursors SET database_name = ''", "b UPDATE weir.cursors SET database_name = ''",
+			"a t sum 80 2026-03-10T12:10:00Z", "alone a", "b t sum 40 2026-03-10T12:10:00Z", "alone b",
+			"a t sum 1 2026-03-10T12:10:00Z", "b t sum 2 2026-03-10T12:10:00Z\nt sum 4 2026-03-11T12:10:00Z", "a t sum 8 2026-03-11T12:10:00Z",
+			"= t sum 03 80 | a same_name | b same_name", "separate b", "= t sum 03 95"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			labels := []string{"a", "b"}
+			if name == "back and on" {
+				labels = append(labels, "c")
+			}
+			newFleet(t, labels...).play(steps...)
+		})
+	}
+}
+
+// Only the database that has the tenant repeats its level, and an event that is sent again after a move counts once.
+func TestMoveCarriesLevelsAndEventIDs(t *testing.T) {
+	f := newFleet(t, "a", "b")
+	const events = `SELECT concat_ws(' ', weir.record_usage('t', 'sum', 1.50, 'e1', '2026-03-10Z', '{"r": "x"}'), weir.record_usage('t', 'sum', 0, 'e2'), weir.record_usage('u', 'sum', 0, 'e3'))`
+	text(t, f.dbs["a"].Pool(), events)
+	f.play("a t last 5 2026-03-10T12:10:00Z", "= t last 03 5, t sum 03 1.5", "move a b")
+	if got := text(t, f.dbs["b"].Pool(), events); got != "f f t" {
+		t.Errorf("want only the other tenant's event to be new, got %s", got)
+	}
+	for label, want := range map[string]string{"a": "0", "b": "1"} {
+		f.must(RepeatLevels(t.Context(), f.dbs[label].Pool(), "last"))
+		if got := text(t, f.dbs[label].Pool(), `SELECT count(*)::text FROM weir.windows WHERE dimensions = '{"": ""}'`); got != want {
+			t.Errorf("%s repeats %s levels, want %s", label, got, want)
+		}
+	}
+}
+
+// While a database can't be read, a new tenant waits, since it may be there. Sums don't.
+func TestCheckWithADatabaseDown(t *testing.T) {
+	f := newFleet(t, "a", "b")
+	f.play(uses("a", 10, 80, "x"), "count a")
+	f.dbs["b"].Exec(t, `ALTER TABLE weir.tenants RENAME TO gone`)
+	if err := Check(t.Context(), f.all, time.Minute); err == nil || !strings.Contains(err.Error(), "database b: ") {
+		t.Errorf("want b's error, got %v", err)
+	}
+	f.dbs["b"].Exec(t, `ALTER TABLE weir.gone RENAME TO tenants`)
+	f.play("? t sum 03 80 | a tenant_unchecked", march(80, 80, 80, 1))
+}
+
+// A failover that loses the first cut gives the same name again, though more usage has come. Clones of an unused
+// database differ.
+func TestNameFollowsFromFirstUsage(t *testing.T) {
+	f := newFleet(t, "a", "b")
+	name := func(label string) string {
+		return text(t, f.dbs[label].Pool(), `SELECT coalesce(database_name, 'none') FROM weir.cursors WHERE source = 'usage'`)
+	}
+	const row = " t sum 80 2026-03-10T12:10:00Z"
+	if f.play("count a"); name("a") != "none" {
+		t.Errorf("an unused database has the name %s", name("a"))
+	}
+	f.play("a"+row, "save a", "b"+row, "= t sum 03 160")
+	first := name("a")
+	if f.play("copy standby a", "a"+row, "count a"); name("a") != first || name("b") == first || len(first) != 16 {
+		t.Errorf("a had the name %s, and has %s; b has %s", first, name("a"), name("b"))
+	}
+}

@@ -1,0 +1,251 @@
+package count
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Rename gives a database a name of its own, if another one has the same.
+type Rename struct {
+	Database Listed
+	All      []Listed // in the order of the configuration
+	// CopiedAt is when the database was cloned: it gives up all that it has from before. Zero: it never was a copy, and
+	// keeps everything.
+	CopiedAt time.Time
+
+	Twin string // Plan sets the others
+	Name string
+}
+
+// Renamed is what a Rename changes.
+type Renamed struct {
+	Twin string `json:"twin"` // the label of the database that keeps the name
+	Name string `json:"name"` // the new one
+	// Of a clone: how many windows and items it gives up, and how many of its own rows it counts again.
+	Windows int64 `json:"windows"`
+	Items   int64 `json:"items"`
+	Rows    int64 `json:"rows"`
+	// Sent is how many items of windows the clone may have billed under its original's identifiers.
+	Sent int64 `json:"sent"`
+	// Lost are the items of separate databases that weren't billed, since the other had sent their identifiers.
+	Lost []Lost `json:"lost"`
+}
+
+// Lost is an item whose identifier the provider had from another database.
+type Lost struct {
+	Database  string `json:"database"`
+	Item      int64  `json:"item"`
+	TenantKey string `json:"tenant_key"`
+	Payload   string `json:"payload"`
+}
+
+// Plan returns what the rename would change, or why it can't be done. It writes nothing.
+func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
+	mine, err := ReadName(ctx, r.Database.DB)
+	if err != nil {
+		return p, err
+	}
+	var twins []Listed
+	var failed []error
+	for _, d := range r.All {
+		if d.Label == r.Database.Label {
+			continue
+		}
+		its, err := ReadName(ctx, d.DB)
+		switch {
+		case err != nil:
+			failed = append(failed, fmt.Errorf("database %s: %w", d.Label, err))
+		case its.Server == mine.Server:
+			return p, fmt.Errorf("%s and %s are one database: list it once", r.Database.Label, d.Label)
+		case !its.Same(mine):
+		case !r.CopiedAt.IsZero() && mine.CheckedAs == r.Database.Label && its.CheckedAs == mine.CheckedAs:
+			return p, fmt.Errorf("this is the original, and %s is its clone: use --database %[1]s", d.Label)
+		case r.CopiedAt.IsZero() && (*mine.Name != "" || mine.CheckedAs != "" && its.CheckedAs == mine.CheckedAs):
+			return p, fmt.Errorf("this database or %s is a clone of the other: run the command for the clone, with --copied-at", d.Label)
+		default:
+			twins = append(twins, d)
+		}
+	}
+	if len(twins) == 0 {
+		return p, errors.Join(append(failed, errors.New("no other database that can be read has this one's name: there is nothing to do"))...)
+	}
+	// If a failover loses the rename, repeating it gives the same name.
+	r.Twin, r.Name = twins[0].Label, fmt.Sprintf("%.8x", sha256.Sum256([]byte(*mine.Name+"/"+r.Database.Label)))
+	p = Renamed{Twin: r.Twin, Name: r.Name, Lost: []Lost{}}
+	if !r.CopiedAt.IsZero() {
+		return p, r.inherited(ctx, &p)
+	}
+	for _, twin := range twins {
+		for _, pair := range [][2]Listed{{r.Database, twin}, {twin, r.Database}} {
+			lost, err := lostTo(ctx, pair[0], pair[1])
+			if err != nil {
+				return p, err
+			}
+			p.Lost = append(p.Lost, lost...)
+		}
+	}
+	return p, nil
+}
+
+// duplicatesSQL returns the items of windows that the provider had at their first attempt.
+const duplicatesSQL = `
+SELECT o.identity, o.id, o.tenant_key, o.payload::text
+  FROM weir.deliveries d
+  JOIN weir.outbox o ON o.id = d.id
+ WHERE starts_with(d.provider_ref, 'duplicate') AND d.first_attempt_at < o.inserted_at AND o.subject_kind = '` + Kind + `'
+ ORDER BY o.id`
+
+// lostTo returns the items of d whose identifiers other had sent before.
+func lostTo(ctx context.Context, d, other Listed) (lost []Lost, err error) {
+	var identities [][]byte
+	var identity []byte
+	l := Lost{Database: d.Label}
+	rows, err := d.DB.Query(ctx, duplicatesSQL)
+	err = machine.Each("read duplicates", rows, err, []any{&identity, &l.Item, &l.TenantKey, &l.Payload}, func() error {
+		identities, lost = append(identities, slices.Clone(identity)), append(lost, l)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	rows, err = other.DB.Query(ctx, `SELECT n::int - 1 FROM unnest($1::bytea[]) WITH ORDINALITY i (identity, n) JOIN weir.outbox USING (identity) ORDER BY n`, identities)
+	both, err := machine.Collect("read duplicates", rows, err, pgx.RowTo[int])
+	for i, n := range both {
+		lost[i] = lost[n]
+	}
+	return lost[:len(both)], err
+}
+
+const inheritedSQL = `
+SELECT (SELECT count(*) FROM weir.windows),
+       count(*), count(*) FILTER (WHERE inserted_at >= $1 AND attempts > 0),
+       EXISTS (SELECT FROM weir.usage_partitions WHERE emptied_at IS NOT NULL AND rows > 0 AND newest > $1 AND NOT starts_with(name, 'copied_')),
+       $1 > now()
+  FROM weir.outbox JOIN weir.deliveries USING (id)
+ WHERE inserted_at < $1 OR subject_kind = '` + Kind + `'`
+
+// own returns the condition for the rows that were written in the clone. An attached table doesn't say when a row was.
+func (r *Rename) own(source string) string {
+	column := "at"
+	if source == Own {
+		column = "inserted_at"
+	}
+	return column + " >= '" + r.CopiedAt.UTC().Format(time.RFC3339Nano) + "'"
+}
+
+func (r *Rename) inherited(ctx context.Context, p *Renamed) error {
+	var trimmed, future bool
+	if err := r.Database.DB.QueryRow(ctx, inheritedSQL, r.CopiedAt).Scan(&p.Windows, &p.Items, &p.Sent, &trimmed, &future); err != nil {
+		return fmt.Errorf("read what the clone has inherited: %w", err)
+	}
+	switch {
+	case future:
+		return errors.New("the time of the copy is in the future: correct it")
+	case trimmed:
+		return errors.New("rows from after that time have been removed, so they can't be counted again: bill that usage by hand, and give a later time")
+	}
+	sources, err := ReadSources(ctx, r.Database.DB)
+	for _, source := range sources {
+		var n int64
+		if err == nil {
+			err = r.Database.DB.QueryRow(ctx, `SELECT count(*) FROM `+relation(source)+` WHERE `+r.own(source)).Scan(&n)
+		}
+		p.Rows += n
+	}
+	return machine.Wrap("read the clone's own rows", err)
+}
+
+// Prepare has a clone count the rows that it has inherited uncounted, so that Do can give them up with the others.
+func (r *Rename) Prepare(ctx context.Context) error {
+	if r.CopiedAt.IsZero() {
+		return nil
+	}
+	_ = Check(ctx, r.All, time.Minute) // holds its windows; Do removes any items that they make all the same
+	sources, err := ReadSources(ctx, r.Database.DB)
+	for _, source := range sources {
+		c := Cutter{DB: r.Database.DB, Source: source, Label: r.Database.Label}
+		if err == nil {
+			err = wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
+				done, err := c.Cut(ctx)
+				switch {
+				case errors.Is(err, ErrBusy):
+					return false, nil
+				case done.Failure != "":
+					err = errors.New(done.Failure)
+				}
+				return !done.More, err
+			})
+		}
+	}
+	return machine.Wrap("count the inherited rows", err)
+}
+
+const renameSQL = `UPDATE weir.cursors SET database_name = $1, checked_as = $2, twin = NULL WHERE source = 'usage' AND database_name <> $1`
+
+// keepSQL gives the name to the windows that have sent nothing. The others keep their identities, and go on at revisions
+// that the other database's windows won't reach. Providers refuse the usage of older ones.
+const keepSQL = `
+UPDATE weir.windows w
+   SET origin = CASE WHEN revision = 0 THEN $1 ELSE origin END,
+       destination = CASE WHEN revision > 0 THEN (SELECT address FROM weir.address(w)) ELSE destination END,
+       revision = revision + CASE WHEN revision > 0 THEN $2 ELSE 0 END,
+       next_at = CASE WHEN held IS NOT NULL THEN now() ELSE next_at END
+ WHERE next_at IS NOT NULL OR to_at > now() - interval '36 days'`
+
+// recountedSQL takes the rows that are in windows again out of weir.past_windows.
+const recountedSQL = `
+UPDATE weir.past_windows p
+   SET rows = p.rows - w.rows, value = p.value - w.value
+  FROM (SELECT source, meter, sum(rows) AS rows, sum(value) AS value
+          FROM (SELECT source, meter, rows, value FROM weir.windows UNION ALL SELECT source, meter, rows, value FROM weir.strays) w
+         GROUP BY 1, 2) w
+ WHERE (p.source, p.meter) = (w.source, w.meter)`
+
+var shedSQL = statement("shed", variables{"copied": "$1::timestamptz"})
+
+// Do renames the database in tx, after Plan and Prepare. Counting waits until tx ends. For a clone, the role must own the
+// schema.
+func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
+	if err := interrupt(ctx, tx, r.Database.Label); err != nil {
+		return err
+	}
+	tag, err := tx.Exec(ctx, renameSQL, r.Name, r.Database.Label)
+	if err != nil || tag.RowsAffected() == 0 { // somebody else was first
+		return machine.Wrap("rename the database", err)
+	}
+	if r.CopiedAt.IsZero() {
+		leap := 10000 * (1 + slices.IndexFunc(r.All, func(d Listed) bool { return d.Label == r.Database.Label }))
+		_, err := tx.Exec(ctx, keepSQL, r.Name, leap)
+		return machine.Wrap("rename the windows", err)
+	}
+	if _, err := tx.Exec(ctx, shedSQL, r.CopiedAt); err != nil {
+		return fmt.Errorf("remove what the clone has inherited, which needs the role that owns the schema: %w", err)
+	}
+	sources, err := ReadSources(ctx, tx)
+	if err != nil {
+		return err
+	}
+	g, err := readGrouping(ctx, tx)
+	if err != nil {
+		return fmt.Errorf("meters: %w", err)
+	}
+	for _, source := range sources {
+		values := g.variables()
+		values["source"], values["strays"], values["locks"], values["aside"] = "$1::text", "false", "false", "false"
+		values["rows"] = `SELECT NULL::oid AS part, tenant_key, meter, value, at, dimensions, key FROM (` + rowsSQL(source, countedSQL+" AND "+r.own(source)) + `) r`
+		if _, err := tx.Exec(ctx, statement("fold", values), source); err != nil {
+			return fmt.Errorf("count the clone's own rows of %s: %w", relation(source), err)
+		}
+	}
+	_, err = tx.Exec(ctx, recountedSQL)
+	return machine.Wrap("count the clone's own rows", err)
+}

@@ -1,0 +1,34 @@
+-- Takes out of a clone what its original bills: all windows, and the items from before the copy. Their rows go into
+-- weir.past_windows, so the audit adds up. The caller has locked the cursor, and counts the clone's own rows again.
+--
+-- The buckets go as well, since the comparison adds up those of all databases.
+\set copied '''2026-03-01T00:00:00Z'''
+WITH windows AS (
+    DELETE FROM weir.windows RETURNING source, meter, rows, value
+), strays AS (
+    DELETE FROM weir.strays RETURNING source, meter, rows, value
+), noted AS (
+    INSERT INTO weir.past_windows AS p (source, meter, windows, rows, value, total, emitted, corrected)
+    SELECT source, meter, 0, sum(rows), sum(value), 0, 0, 0 FROM (TABLE windows UNION ALL TABLE strays) w GROUP BY source, meter
+        ON CONFLICT (source, meter) DO UPDATE SET rows = p.rows + excluded.rows, value = p.value + excluded.value, total = 0, emitted = 0, corrected = 0
+), keys AS (
+    DELETE FROM weir.seen
+), tenants AS (
+    DELETE FROM weir.tenants
+), buckets AS (
+    DELETE FROM weir.buckets
+), drifts AS (
+    DELETE FROM weir.drifts
+), acknowledgements AS (
+    DELETE FROM weir.acknowledgements
+), lines AS (
+    DELETE FROM weir.invoice_lines
+), items AS (
+    DELETE FROM weir.outbox WHERE inserted_at < :copied OR subject_kind = 'window' RETURNING id
+), deliveries AS (
+    DELETE FROM weir.deliveries d USING items WHERE d.id = items.id RETURNING d.exporter, d.state
+)
+INSERT INTO weir.removals (removed)
+SELECT jsonb_object_agg(exporter, states)
+  FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM (SELECT exporter, state, count(*) AS n FROM deliveries GROUP BY 1, 2) s GROUP BY 1) e
+HAVING count(*) > 0
