@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/bench"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
@@ -51,6 +54,17 @@ func TestBench(t *testing.T) {
 				t.Errorf("fields: got\n%s\nwant\n%s", got, test.fields)
 			}
 		})
+	}
+}
+
+// Pages are counted, not timed. A timer that read all items or windows once would more than double its run.
+func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	var found bench.Years
+	newCLI(t).run("bench", "years", "--json", "--quick", "--unconfirmed", "--items", "20000").wants(exitOK).json(&found)
+	if !found.Met {
+		t.Errorf("ten times the history has %.2f times the pages in an hour, and up to %.2f times in a run:\n%+v", found.Ratio, found.Worst, found.Sizes)
 	}
 }
 
