@@ -12,9 +12,12 @@ PARALLEL  ?= 2
 FUZZTIME  ?= 10s
 # How long each benchmark runs: a time, or a number of times as in 1x.
 BENCHTIME ?= 1s
-# Which seeds make torture, make invoices and make chaos run. A seed decides everything in a run.
+# Which seeds make torture, make invoices, make shards and make chaos run. A seed decides everything in a run.
 START     ?= 1
 SEEDS     ?= 20
+# How many databases a seed of make shards has, and on how many servers.
+DATABASES ?= 3
+SERVERS   ?= 2
 # Which binary make chaos and make chart check.
 WEIR_BIN  ?= bin/weir
 # The commit from which make rollout upgrades, and how many items it and make scale have.
@@ -49,7 +52,7 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-consumers model peers fuzz cover bench cost gobench torture invoices chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-consumers model peers fuzz cover bench cost gobench torture invoices shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -130,6 +133,10 @@ torture: need-tests ## Kill, cut and freeze everything around weir, and check th
 invoices: need-tests ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -invoices -start $(START) -seeds $(SEEDS)
+
+shards: need-tests ## Move tenants, kill relays and fail over among DATABASES databases, and check each invoice line, for SEEDS seeds from START on
+	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
+	$(GO) run ./internal/lab/torture/cmd -shards -databases $(DATABASES) -servers $(SERVERS) -start $(START) -seeds $(SEEDS)
 
 chaos: build need-tests ## Check the README's promises through failovers, restores and copies, for SEEDS seeds from START on
 	@command -v pgbouncer >/dev/null && ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres pgbouncer libfaketime

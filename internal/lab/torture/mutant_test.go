@@ -115,7 +115,7 @@ func TestMutants(t *testing.T) {
 
 // The mutants change texts that are there: else nobody would find out before the next run of all scenarios.
 func TestMutantsFit(t *testing.T) {
-	for _, m := range slices.Concat(mutants, usageMutants, invoiceMutants, []mutant{endless}) {
+	for _, m := range slices.Concat(mutants, usageMutants, invoiceMutants, shardMutants, []mutant{endless}) {
 		for _, e := range slices.Concat(m.edits, m.trim) {
 			text, err := os.ReadFile(filepath.Join(root(t), e.file))
 			if err != nil || !strings.Contains(string(text), e.old) {

@@ -66,7 +66,7 @@ func (a *Arena) prepare(ctx context.Context) error {
 	}
 	each := (a.options.Databases-1)/a.options.Servers + 1
 	a.template, err = postgres.Start(ctx, postgres.Options{NoFsync: true, SharedBuffers: "32MB", Env: env, Settings: map[string]string{
-		"autovacuum": "off", "jit": "off", "checkpoint_timeout": "1d", "wal_keep_size": "256MB", "max_connections": fmt.Sprint(50 + 30*each),
+		"autovacuum_naptime": "20d", "jit": "off", "checkpoint_timeout": "1d", "wal_keep_size": "256MB", "max_connections": fmt.Sprint(50 + 30*each),
 		"max_replication_slots": fmt.Sprint(5 + 2*each), "max_wal_senders": fmt.Sprint(5 + 3*each),
 		"wal_sender_timeout": "0", "wal_receiver_timeout": "0", "wal_retrieve_retry_interval": "100ms", // of the standby, since the clock jumps
 	}})

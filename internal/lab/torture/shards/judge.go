@@ -22,13 +22,13 @@ type Result struct {
 	Moves    int           // of tenants
 	Killed   int           // runs of weir usage move
 	Lost     int           // commits of producers
-	Chores   int           // what weir has told a person to do
+	Repeated int           // moves that weir has told a person to repeat
 	Recovery time.Duration // from the promotion until nothing was stuck
 }
 
 func (r Result) String() string {
-	return fmt.Sprintf("%d lines with usage, %d moves, %d killed, %d commits lost, %d times a person, at rest %.1f s after the failover",
-		r.Lines, r.Moves, r.Killed, r.Lost, r.Chores, r.Recovery.Seconds())
+	return fmt.Sprintf("%d lines with usage, %d moves (%d runs killed, %d more that weir asked for), %d commits lost, at rest %.1f s after the failover",
+		r.Lines, r.Moves, r.Killed, r.Repeated, r.Lost, r.Recovery.Seconds())
 }
 
 // lines returns how many lines the invoices have.

@@ -11,7 +11,8 @@ import (
 )
 
 // move runs weir usage move until it succeeds. It kills the first runs, and others fail while a database is down.
-func (w *world) move(ctx context.Context, t *tenant, m move, kills []float64) error {
+func (w *world) move(ctx context.Context, t *tenant, m move, done *int) error {
+	kills := m.kills
 	args := []string{"usage", "move", t.key, "--database", w.databases[m.from].label, "--to", w.databases[m.to].label}
 	err := insist(ctx, 500*time.Millisecond, func() error {
 		var preview struct{ Token string }
@@ -21,8 +22,6 @@ func (w *world) move(ctx context.Context, t *tenant, m move, kills []float64) er
 			return err
 		} else if a.code != 0 {
 			return errors.New(a.String())
-		} else if preview.Token == "" {
-			return nil // nothing is left to move
 		}
 		life := 2 * patience
 		if len(kills) > 0 {
@@ -42,10 +41,18 @@ func (w *world) move(ctx context.Context, t *tenant, m move, kills []float64) er
 	if err != nil {
 		return fmt.Errorf("%s: %w", stuck, err)
 	}
-	w.tally(&w.result.Moves)
+	w.tally(done)
 	return nil
 }
 
-func (w *world) finishMoves(ctx context.Context, act int) error {
-	return nil
+// moveStragglers does what weir says about windows that it holds as tenant_moved: it repeats the move. Their rows came to
+// the old database after the move, or weren't counted by then.
+func (w *world) moveStragglers(ctx context.Context, act, database int) error {
+	held, err := w.texts(ctx, database, `SELECT DISTINCT tenant_key FROM weir.windows WHERE held LIKE 'tenant_moved%'`)
+	for _, t := range w.tenants {
+		if to := t.lives(act); err == nil && slices.Contains(held, t.key) && !t.inTransit(act) && to != database {
+			err = w.move(ctx, t, move{from: database, to: to}, &w.result.Repeated)
+		}
+	}
+	return err
 }

@@ -114,7 +114,10 @@ func draw(seed uint64, databases, servers int) *plan {
 		p.databases = append(p.databases, placement{fmt.Sprint("db", i), i % servers, group % p.groups, d.oneIn(2)})
 	}
 	p.failover = failover{server: d.IntN(servers), loses: pick(d, nothing, nothing, openWindows, sentWindows), rewrite: d.oneIn(2)}
-	p.failover.moment = moment{1 + d.IntN(acts-1), span/2 + d.below(span/2)}
+	p.failover.moment = moment{d.IntN(acts), span/2 + d.below(span/2)}
+	if p.failover.loses == sentWindows { // it takes an earlier hour
+		p.failover.act = 1 + d.IntN(acts-1)
+	}
 	p.failover.lag = span/4 + d.below(span/4)
 	for _, meter := range aggregates {
 		// weir leaves an hour with several series to a person, if a failover has lost its windows.

@@ -88,7 +88,7 @@ type answer struct {
 }
 
 func (a *answer) String() string {
-	return fmt.Sprintf("weir %s ends with %d: %.1500s%.1500s", strings.Join(a.args, " "), a.code, &a.errors, &a.out)
+	return fmt.Sprintf("weir %s ends with %d: %.500s%.500s", strings.Join(a.args, " "), a.code, &a.errors, &a.out)
 }
 
 // command runs a command of weir. The end of ctx kills it.
@@ -103,7 +103,7 @@ func (w *world) command(ctx context.Context, role string, args ...string) (*answ
 	} else if ctx.Err() == nil {
 		return nil, err
 	}
-	w.note("%v", a)
+	w.note("weir %v ends with %d: %s%s", args, a.code, &a.errors, strings.Join(strings.Fields(a.out.String()), " "))
 	return a, nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 // compared is the JSON of weir invoices and of weir reconcile.
 type compared struct {
-	Lanes []struct{ Lines, Buckets []struct{ Status string } }
+	Lanes []struct{ Lines, Buckets []struct{ Status, Why string } }
 }
 
 // count returns how many lines or hours have each status.
@@ -21,15 +21,17 @@ func (c compared) count() map[string]int {
 	n := map[string]int{}
 	for _, lane := range c.Lanes {
 		for _, r := range slices.Concat(lane.Lines, lane.Buckets) {
-			n[r.Status]++
+			n[strings.TrimSpace(r.Status+" "+r.Why)]++
 		}
 	}
 	return n
 }
 
-// comparisons returns the commands that compare all invoices, and the hours of a sum that comes from all databases.
+func (c compared) String() string { return fmt.Sprint(c.count()) }
+
+// comparisons returns the commands that compare the invoices of both periods, and the hours of a sum that comes from all databases.
 func (w *world) comparisons() (invoices, sums []string) {
-	return []string{"invoices", "--max-requests", "10000"},
+	return []string{"invoices", "--since", "48h", "--max-requests", "10000"},
 		[]string{"reconcile", "--all", "--customer", w.tenants[0].customer, "--meter", sum, "--from", w.begins(0).Format(time.RFC3339)}
 }
 
@@ -38,20 +40,30 @@ func (w *world) judgeReports(ctx context.Context) error {
 	if err := w.confirmed(ctx, w.arena.clock.Now().Add(time.Hour)); err != nil {
 		return err
 	}
-	const storedSQL = `SELECT format('relays have compared %s of %s invoice lines', count(*), $1::int) FROM weir.invoice_lines HAVING count(*) < $1`
+	const storedSQL = `SELECT format('relays have found %s of %s invoice lines equal', count(*), $1::int) FROM weir.invoice_lines WHERE status = 'equal' HAVING count(*) < $1`
 	if err := insist(ctx, glance, func() error { return w.lacks(ctx, 0, storedSQL, w.lines()) }); err != nil {
 		return fmt.Errorf("%s: %w", stuck, err)
+	}
+	// weir doctor would miss some of the relays, whose signs of life haven't followed the clock's jumps.
+	for i := range w.relays {
+		r := &w.relays[i]
+		if err := errors.Join(r.Ended(), r.Stop(), r.Wait()); err != nil {
+			return fmt.Errorf("stop %s: %w", relayName(i), err)
+		}
 	}
 	var late struct{ Lines []any }
 	var listed struct{ Drifts []any }
 	var lines, hours compared
-	var findings []struct{ Level, What string }
 	invoices, sums := w.comparisons()
 	drifts := []string{"reconcile", "list"}
 	if w.failover.loses == nothing { // no hour has ever differed
 		drifts = append(drifts, "--resolved")
 	}
-	var wrong []error
+	failed, err := w.failures(ctx, "doctor")
+	wrong := []error{err}
+	if len(failed) > 0 {
+		wrong = append(wrong, fmt.Errorf("%s: weir doctor fails: %q", wrongReport, failed))
+	}
 	for _, c := range []struct {
 		args   []string
 		result any
@@ -59,7 +71,6 @@ func (w *world) judgeReports(ctx context.Context) error {
 	}{
 		{[]string{"invoices", "late"}, &late, func() bool { return len(late.Lines) == 0 }},
 		{drifts, &listed, func() bool { return len(listed.Drifts) == 0 }},
-		{[]string{"doctor"}, &findings, func() bool { return len(findings) > 0 }},
 		{sums, &hours, func() bool { return hours.count()["agrees"] > 0 && len(hours.count()) == 1 }},
 		{invoices, &lines, func() bool { return lines.count()["equal"] == w.lines() && len(lines.count()) == 1 }}, // LAST: it stores its results
 	} {
@@ -67,11 +78,8 @@ func (w *world) judgeReports(ctx context.Context) error {
 		switch {
 		case err != nil:
 			wrong = append(wrong, err)
-		case a.code != 0 && c.args[0] == "doctor":
-			failed := slices.DeleteFunc(findings, func(f struct{ Level, What string }) bool { return f.Level != "fail" })
-			wrong = append(wrong, fmt.Errorf("%s: weir doctor ends with %d: %v", wrongReport, a.code, failed))
 		case a.code != 0 || !c.right():
-			wrong = append(wrong, fmt.Errorf("%s: %.300s: %v", wrongReport, fmt.Sprint(c.result), a))
+			wrong = append(wrong, fmt.Errorf("%s: %v ends with %d: %.600s", wrongReport, a.args, a.code, fmt.Sprint(c.result)))
 		}
 	}
 	return errors.Join(wrong...)
@@ -79,24 +87,36 @@ func (w *world) judgeReports(ctx context.Context) error {
 
 // judgeBlindReports checks that weir calls nothing equal or different while a database is down.
 func (w *world) judgeBlindReports(ctx context.Context) error {
-	down := w.databases[w.outage.database]
+	down := w.databases[w.outage.database].label
 	w.doors[w.outage.database].Cut()
+	failed, err := w.failures(ctx, "doctor", "--offline")
+	wrong := []error{err}
+	if len(failed) == 0 || slices.ContainsFunc(failed, func(f string) bool { return !strings.HasPrefix(f, down+":") }) {
+		wrong = append(wrong, fmt.Errorf("%s while %s is down: weir doctor fails for %q", wrongReport, down, failed))
+	}
 	invoices, sums := w.comparisons()
-	var wrong []error
-	for _, args := range [][]string{invoices, sums, {"doctor", "--offline"}} {
+	for _, args := range [][]string{invoices, sums} {
 		a, err := w.command(ctx, stage.RelayRole, args...)
 		if err != nil {
 			return err
 		}
-		text := strings.ToLower(a.out.String() + a.errors.String())
-		// Exit code 3 is for findings: for doctor a database that is down is one, and for the others it would be a difference.
-		right := a.code == 3
-		if args[0] != "doctor" {
-			right = a.code == 1 && strings.Contains(text, "not compared")
-		}
-		if !right || !strings.Contains(text, down.label) {
-			wrong = append(wrong, fmt.Errorf("%s while %s is down: %v", wrongReport, down.label, a))
+		// The exit code 3 would be for a difference.
+		if text := strings.ToLower(a.out.String() + a.errors.String()); a.code != 1 || !strings.Contains(text, "not compared") || !strings.Contains(text, down) {
+			wrong = append(wrong, fmt.Errorf("%s while %s is down: %v", wrongReport, down, a))
 		}
 	}
 	return errors.Join(wrong...)
+}
+
+// failures returns the checks of weir doctor that fail, each after its database. It leaves out the one that has to: the
+// databases' clock isn't the machine's.
+func (w *world) failures(ctx context.Context, args ...string) (failed []string, err error) {
+	var findings []struct{ Database, Level, What string }
+	_, err = w.ask(ctx, stage.RelayRole, &findings, args...)
+	for _, f := range findings {
+		if f.Level == "fail" && !(strings.HasPrefix(f.What, "the database's clock is") && strings.Contains(f.What, "this machine's")) {
+			failed = append(failed, f.Database+": "+f.What)
+		}
+	}
+	return failed, err
 }

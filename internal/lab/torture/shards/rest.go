@@ -31,6 +31,13 @@ SELECT format('the window of %s for %s at %s is %s', tenant_key, meter, from_at,
   FROM weir.windows
  WHERE (next_at <= $1 OR held IS NOT NULL) AND tenant_key <> ALL ($2)`
 
+	// unlearntSQL is about tenants whose customer is known, as all are unless $1.
+	unlearntSQL = `
+SELECT DISTINCT format('the period of %s is unknown', tenant_key)
+  FROM weir.usage u
+ WHERE NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = u.tenant_key AND e.at > now())
+   AND (NOT $1 OR EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = u.tenant_key))`
+
 	streamlessSQL = `
 SELECT 'no relay streams'
  WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND active)`
@@ -78,7 +85,17 @@ func (w *world) rest(ctx context.Context, act int, since time.Time, what string)
 			excused = append(excused, t.key)
 		}
 	}
-	return w.everywhere(ctx, since, what, func(i int) error { return w.lacks(ctx, i, busySQL, w.arena.clock.Now(), excused) })
+	return w.everywhere(ctx, since, what, func(i int) error {
+		if err := w.lacks(ctx, i, busySQL, w.arena.clock.Now(), excused); err != nil {
+			return errors.Join(err, w.moveStragglers(ctx, act, i))
+		}
+		return nil
+	})
+}
+
+// learnt waits until each database knows when its tenants renew. Relays would have had hours for that, but for the jumps.
+func (w *world) learnt(ctx context.Context) error {
+	return w.everywhere(ctx, time.Now(), "the last act before the renewal", func(i int) error { return w.lacks(ctx, i, unlearntSQL, w.mapped) })
 }
 
 // recovered waits until nothing is stuck after the failover, and relays stream again.

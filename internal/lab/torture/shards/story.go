@@ -44,7 +44,7 @@ func (w *world) play(ctx context.Context) error {
 	return nil
 }
 
-// begin starts everything, and waits until relays know the billing periods: package invoices has those that are learnt late.
+// begin starts everything.
 func (w *world) begin(ctx context.Context) error {
 	if err := errors.Join(w.startStripe(), w.arena.clock.Jump(w.begins(0).Add(-time.Minute)), w.startServers(ctx)); err != nil {
 		return err
@@ -78,6 +78,11 @@ func (w *world) jump(ctx context.Context, to time.Time) error {
 
 // act has producers, moves and faults run side by side, each at its moment.
 func (w *world) act(ctx context.Context, act int) error {
+	if act > 0 && w.begins(act-1).Before(w.renewal) && w.begins(act).After(w.renewal) {
+		if err := w.learnt(ctx); err != nil {
+			return err
+		}
+	}
 	if err := w.jump(ctx, w.begins(act)); err != nil {
 		return err
 	}
@@ -104,7 +109,7 @@ func (w *world) act(ctx context.Context, act int) error {
 			at(r.moment, func() error { return w.produce(within, t, r) })
 		}
 		for _, m := range t.moves {
-			at(m.moment, func() error { return w.move(within, t, m, m.kills) })
+			at(m.moment, func() error { return w.move(within, t, m, &w.result.Moves) })
 		}
 	}
 	for _, k := range w.kills {
@@ -116,10 +121,7 @@ func (w *world) act(ctx context.Context, act int) error {
 		f.after -= f.lag
 	}
 	at(f.moment, func() error { return w.failOver(within) })
-	if err := running.Wait(); err != nil {
-		return err
-	}
-	if err := w.finishMoves(ctx, act); err != nil || act != f.act {
+	if err := running.Wait(); err != nil || act != f.act {
 		return err
 	}
 	return w.recovered(ctx)

@@ -121,6 +121,17 @@ func (p *plan) drawWrite(d dice, t *tenant, when moment) *write {
 	return w
 }
 
+// lives returns the database to which a tenant has been moved by the end of an act.
+func (t *tenant) lives(act int) int {
+	database := t.home
+	for _, m := range t.moves {
+		if m.act <= act {
+			database = m.to
+		}
+	}
+	return database
+}
+
 // inTransit reports whether, at the end of an act, the application and weir disagree on where the tenant lives.
 func (t *tenant) inTransit(act int) bool {
 	return slices.ContainsFunc(t.moves, func(m move) bool { return (m.act <= act) != (m.switched.act <= act) })

@@ -1,0 +1,71 @@
+package torture
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/torture/shards"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+)
+
+// Two seeds with several databases, of which the first loses commits; make shards runs more.
+func TestShardSeeds(t *testing.T) {
+	pgtest.Long(t)
+	arena := shard(t, shards.Options{Program: build(t)})
+	for seed := uint64(1); seed <= 2; seed++ {
+		result, err := arena.Run(t.Context(), seed)
+		if t.Logf("seed %d: %v", seed, result); err != nil {
+			t.Error(err)
+		} else if result.Lines < 20 || result.Moves == 0 {
+			t.Errorf("seed %d proves little", seed)
+		}
+	}
+}
+
+// shardMutants are right with one database.
+var shardMutants = []mutant{
+	{
+		name:   "a window's identity lacks the database's name",
+		trim:   []edit{{"migrations/schema/functions/address.sql", "'@' || nullif(w.origin, '')", "NULL"}},
+		notice: []string{"wrong bill: sum of ", "wrong bill: count of "},
+	},
+}
+
+func TestShardMutants(t *testing.T) {
+	slow(t)
+	const seeds = 10
+	for _, m := range shardMutants {
+		t.Run(m.name, func(t *testing.T) {
+			arena := shard(t, shards.Options{Program: m.build(t), Schema: m.schema()})
+			for seed := uint64(2); seed < 2+seeds; seed++ {
+				_, err := arena.Run(t.Context(), seed)
+				if err != nil && slices.ContainsFunc(m.notice, func(text string) bool { return strings.Contains(err.Error(), text) }) {
+					t.Logf("caught: %v", err)
+					return
+				}
+				t.Logf("seed %d: %v", seed, err)
+			}
+			t.Errorf("it wasn't noticed in %d seeds", seeds)
+		})
+	}
+}
+
+func shard(t *testing.T, o shards.Options) *shards.Arena {
+	t.Helper()
+	o.Databases, o.Servers, o.Dir = 3, 2, t.TempDir()
+	arena, err := shards.Open(t.Context(), o)
+	if errors.Is(err, stage.ErrNoFaketime) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := arena.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return arena
+}
