@@ -45,14 +45,14 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 			return machine.Wrap("read the latest item", err)
 		}
 		was := before[d.Label]
-		active, cancelled, items := false, false, selection{newItemsSQL, was[0]}
+		active, anyLine, items, since := false, false, selection{newItemsSQL, was[0]}, r.From
 		if was[0] == 0 { // all are new, and may be years' worth
-			items, cancelled = ofAnyCustomer, top > 0
+			items, since, anyLine = ofAnyCustomer, r.now.Add(-lookBack), top > 0
 		}
-		err := r.config.eachItem(ctx, d.DB, items, r.From, func(it *item) {
+		err := r.config.eachItem(ctx, d.DB, items, since, func(it *item) {
 			active = active || it.ID > was[1]
 			if u, readable := r.Records.Usage(&it.Item); u.Cancels != nil {
-				cancelled = true
+				anyLine = true
 			} else if readable {
 				note(u)
 			}
@@ -65,7 +65,7 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 		if active {
 			r.ActiveAt = r.now
 		}
-		all, seen[d.Label] = all || cancelled || top < was[1], [2]int64{min(was[1], top), top} // a failover takes ids back
+		all, seen[d.Label] = all || anyLine || top < was[1], [2]int64{min(was[1], top), top} // a failover takes ids back
 		return err
 	})
 	if err != nil {

@@ -14,3 +14,5 @@ CREATE TABLE weir.edges (
     CONSTRAINT edges_meters_is_null_or_names_a_meter CHECK (cardinality(meters) > 0
         AND array_position(meters, NULL::text) IS NULL)
 );
+
+CREATE INDEX edges_learnt_idx ON weir.edges (at) WHERE learnt IS NOT NULL;

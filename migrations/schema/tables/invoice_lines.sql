@@ -25,4 +25,8 @@ CREATE TABLE weir.invoice_lines (
     CONSTRAINT invoice_lines_status_check CHECK (status = ANY (ARRAY['equal', 'differs', 'not_compared']))
 );
 
+CREATE INDEX invoice_lines_emptied_idx ON weir.invoice_lines (id) WHERE invoice = '' AND status = 'equal';
+
+CREATE INDEX invoice_lines_recent_idx ON weir.invoice_lines (period_end);
+
 CREATE INDEX invoice_lines_unsettled_idx ON weir.invoice_lines (id) WHERE unsettled;

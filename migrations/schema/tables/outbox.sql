@@ -29,8 +29,8 @@ CREATE TABLE weir.outbox (
 );
 
 CREATE INDEX outbox_customer_idx ON weir.outbox (hashtext( CASE
-        WHEN subject_kind = 'adjustment' THEN '' ELSE payload ->> 'customer' END)) WHERE subject_kind = 'adjustment'
-        OR payload ? 'customer';
+        WHEN subject_kind = 'adjustment' THEN '' ELSE payload ->> 'customer' END), inserted_at)
+        WHERE subject_kind = 'adjustment' OR payload ? 'customer';
 
 CREATE UNIQUE INDEX outbox_payload_key ON weir.outbox (identity, sha256(decode(replace( CASE
         WHEN (payload::text COLLATE "C") ~ '\.[0-9]*0[],}]' THEN regexp_replace(payload::text COLLATE "C",

@@ -5,7 +5,10 @@
 -- The edge notes whether that has found all such rows: retention may have removed some, and only weir.usage is read.
 \set keep 604800
 WITH unchecked AS MATERIALIZED (
-    SELECT * FROM weir.edges WHERE learnt IS NOT NULL AND recounted IS NULL AND at <= now() FOR UPDATE SKIP LOCKED
+    SELECT * FROM weir.edges -- An older edge is learnt only as the start of a long period.
+     WHERE learnt IS NOT NULL AND recounted IS NULL AND at <= now()
+       AND (at > now() - interval '40 days' OR at = ANY (ARRAY(SELECT DISTINCT begins FROM weir.periods WHERE begins <= now() - interval '40 days')))
+       FOR UPDATE SKIP LOCKED
 ), crossing AS MATERIALIZED (
     SELECT e.at AS edge, p.until, w.*,
            w.source = 'usage' AND w.moved_at IS NULL AND (:keep = 0 OR e.at > now() - :keep * interval '1 second') AS readable

@@ -1,0 +1,91 @@
+package invoice_test
+
+import (
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// aged makes the stored progress that of a keeper which began two years ago.
+func (r *rig) aged() {
+	r.db.Exec(r, `UPDATE weir.reconcilers SET invoices_progress = invoices_progress || jsonb_build_object('from', now() - interval '2 years')`)
+}
+
+// A sweep reads neither the items nor the lines of earlier years, and still finds recent usage without a line.
+func TestSweepReadsOnlyRecentPeriods(t *testing.T) {
+	pgtest.Long(t)
+	const old = 10_000
+	r := newKept(t)
+	sub := r.subscribe("tokens", plain, "billing_mode[type]=classic")
+	r.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))
+	config := ok(pgxpool.ParseConfig(r.db.URL()))
+	config.MaxConns = 1
+	one := ok(pgxpool.NewWithConfig(t.Context(), config))
+	defer one.Close()
+	exec := func(sql string, args ...any) { ok(one.Exec(t.Context(), sql, args...)) }
+	exec(`SET session_replication_role = replica`)
+	exec(`
+		WITH o AS (
+		    INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, inserted_at)
+		    SELECT 'old', n::text, 'test', '1', jsonb_build_object('customer', $1::text, 'meter', 'tokens', 'value', '1', 'timestamp', at), at
+		      FROM generate_series(1, $2::int) n, LATERAL (SELECT now() - interval '200 days' - n * interval '1 hour' AS at) t
+		 RETURNING id, inserted_at)
+		INSERT INTO weir.deliveries (id, exporter, state, accepted_at, confirmed_at) SELECT id, 'stripe', 'confirmed', inserted_at, inserted_at FROM o`, r.customer, old)
+	exec(`
+		INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
+		SELECT 'stripe', 'test', 'cus_old' || n, 'in_' || n, '', 'tokens', now() - interval '230 days', now() - interval '200 days', 'equal', '{}', '{}', 0
+		  FROM generate_series(1, $1::int) n`, old)
+	exec(`RESET session_replication_role; ANALYZE`)
+	r.send("100", 3*hour, 3*hour)
+	read := func() (rows int) {
+		exec(`SELECT pg_stat_force_next_flush()`)
+		if err := one.QueryRow(t.Context(), `
+			SELECT (SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE relname = ANY ($1)) + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relname = ANY ($1))`,
+			[]string{"outbox", "deliveries", "invoice_lines"}).Scan(&rows); err != nil {
+			t.Fatal(err)
+		}
+		return rows
+	}
+	k := r.keeper("sk_test_weir", 0, "tokens")
+	k.DB = one
+	r.round(k)
+	r.aged()
+	before := read()
+	for range 8 { // prepared statements get their general plans
+		r.round(k)
+		ok(invoice.Version(t.Context(), one))
+	}
+	var dbg string
+	rows := read() - before
+	if t.Logf("8 sweeps have read %d rows", rows); rows > old/2 {
+		t.Errorf("8 sweeps have read %d rows, with %d old items and lines", rows, old)
+	}
+	r.send("5", hour, hour)
+	r.round(k)
+	r.unsettled("5 no_line")
+}
+
+// Usage without a line keeps its whole amount while its beginning leaves the time that sweeps read.
+func TestOldUsageWithoutALineStaysWhole(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{}, 90*day+6*hour)
+	sub := r.subscribe("tokens", plain, "billing_mode[type]=classic")
+	r.accept(r.claim(r.enqueue("100", hour), hour), hour) // the lane sends nothing so old
+	r.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][deleted]=true&items[1][price]="+r.price("calls", plain))
+	k := r.keeper("sk_test_weir", 0)
+	r.round(k)
+	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = invoices_progress || jsonb_build_object('position', jsonb_build_object('since', now() - interval '2 years'))`)
+	r.aged()
+	r.send("5", 89*day, 89*day)
+	r.round(k)
+	r.unsettled("105 no_line")
+	if err := r.apply(invoice.PlanWriteOff(&r.unsettled("105 no_line")[0])); err != nil {
+		t.Fatal(err)
+	}
+	r.send("3", 89*day, 89*day)
+	r.round(k)
+	r.unsettled("3 no_line")
+}
