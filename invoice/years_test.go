@@ -59,7 +59,6 @@ func TestSweepReadsOnlyRecentPeriods(t *testing.T) {
 		r.round(k)
 		ok(invoice.Version(t.Context(), one))
 	}
-	var dbg string
 	rows := read() - before
 	if t.Logf("8 sweeps have read %d rows", rows); rows > old/2 {
 		t.Errorf("8 sweeps have read %d rows, with %d old items and lines", rows, old)
