@@ -53,7 +53,7 @@ type LaneStatus struct {
 	// Isolated is the number of keys for which the provider fails, and Longest those for which it has failed longest.
 	Isolated int                 `json:"isolated_keys"`
 	Longest  []schedule.Isolated `json:"isolated_longest,omitempty"`
-	// Elsewhere is how many items the provider had before any relay here sent them: a copy of the database is alive.
+	// Elsewhere is how many items the provider had before any relay here sent them: another database has the same identities.
 	Elsewhere int64 `json:"sent_elsewhere"`
 	// OldItems is why the lane can't ask the provider about its old items, and what to do, or "".
 	OldItems string `json:"old_items,omitempty"`

@@ -138,7 +138,7 @@ groups:
         expr: sum by (exporter) (increase(weir_sent_elsewhere_total[1h])) > 0
         labels: {severity: page}
         annotations:
-          summary: 'a copy of the database is alive, and bills the same usage of {{ $labels.exporter }}'
+          summary: 'another database or a copy sends items with the same identities to {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsentelsewhere
           description: 'A relay on a clone or a restored backup uses the same key. Stop it.'
 

@@ -85,44 +85,59 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 		return p, r.inherited(ctx, &p)
 	}
 	for _, twin := range twins {
-		for _, pair := range [][2]Listed{{r.Database, twin}, {twin, r.Database}} {
-			lost, err := lostTo(ctx, pair[0], pair[1])
-			if err != nil {
-				return p, err
-			}
-			p.Lost = append(p.Lost, lost...)
+		lost, err := collisions(ctx, r.Database, twin)
+		if err != nil {
+			return p, err
 		}
+		p.Lost = append(p.Lost, lost...)
 	}
 	return p, nil
 }
 
-// duplicatesSQL returns the items of windows that the provider had at their first attempt.
-const duplicatesSQL = `
-SELECT o.identity, o.id, o.tenant_key, o.payload::text
-  FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id
- WHERE starts_with(d.provider_ref, 'duplicate') AND d.first_attempt_at < o.inserted_at AND o.subject_kind = '` + Kind + `'
- ORDER BY o.id`
+// sent is an item of a window.
+type sent struct {
+	Identity  []byte
+	ID        int64
+	TenantKey string
+	Payload   string
+	At        time.Time // when the provider took it; far ahead if it hasn't
+}
 
-// lostTo returns the items of d whose identifiers other had sent before.
-func lostTo(ctx context.Context, d, other Listed) (lost []Lost, err error) {
-	var identities [][]byte
-	var identity []byte
-	l := Lost{Database: d.Label}
-	rows, err := d.DB.Query(ctx, duplicatesSQL)
-	err = machine.Each("read duplicates", rows, err, []any{&identity, &l.Item, &l.TenantKey, &l.Payload}, func() error {
-		identities, lost = append(identities, slices.Clone(identity)), append(lost, l)
-		return nil
-	})
-	if err != nil {
-		return nil, err
+const sentSQL = `
+SELECT o.identity, o.id, o.tenant_key, o.payload::text,
+       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN starts_with(d.provider_ref, 'duplicate') THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END
+  FROM weir.outbox o
+  JOIN weir.deliveries d USING (id)
+ WHERE o.subject_kind = '` + Kind + `' AND `
+
+// collisions returns the later item of each identity that both databases have. Two servers' clocks may differ, so one
+// that the provider has called a duplicate counts as an hour later.
+func collisions(ctx context.Context, d, other Listed) (lost []Lost, err error) {
+	read := func(d Listed, condition string, arg any) ([]sent, error) {
+		rows, err := d.DB.Query(ctx, sentSQL+condition, arg)
+		return machine.Collect("read the items of "+d.Label, rows, err, pgx.RowToStructByPos[sent])
 	}
-	rows, err = other.DB.Query(ctx, `SELECT n::int - 1 FROM unnest($1::bytea[]) WITH ORDINALITY i (identity, n) JOIN weir.outbox USING (identity) ORDER BY n`, identities)
-	both, err := machine.Collect("read duplicates", rows, err, pgx.RowTo[int])
-	for i, n := range both {
-		lost[i] = lost[n]
+	for after := int64(0); ; {
+		page, err := read(d, "o.id > $1 ORDER BY o.id LIMIT 10000", after)
+		if err != nil || len(page) == 0 {
+			return lost, err
+		}
+		ours, identities := map[string]sent{}, [][]byte{}
+		for _, item := range page {
+			ours[string(item.Identity)], identities, after = item, append(identities, item.Identity), item.ID
+		}
+		both, err := read(other, "o.identity = ANY ($1) ORDER BY o.id", identities)
+		if err != nil {
+			return nil, err
+		}
+		for _, item := range both {
+			label := other.Label
+			if mine := ours[string(item.Identity)]; !mine.At.Before(item.At) {
+				item, label = mine, d.Label
+			}
+			lost = append(lost, Lost{label, item.ID, item.TenantKey, item.Payload})
+		}
 	}
-	return lost[:len(both)], err
 }
 
 const inheritedSQL = `

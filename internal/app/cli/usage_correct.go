@@ -57,6 +57,9 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 					table(w, []string{"SOURCE", "WINDOW FROM", "MAXIMUM", "CORRECTED"}, rows)
 					if fix.Done {
 						fmt.Fprintln(w, "The maximum is corrected. A relay sends the difference.")
+						if db.Settings.Several() {
+							fmt.Fprintln(w, "If the tenant has moved in this period, correct it in its other databases too, without --enqueued.")
+						}
 						return
 					}
 					fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(fix.Token, &f))

@@ -83,7 +83,7 @@ func TestMoveSurvivesKills(t *testing.T) {
 	must(err)
 	defer relay.Kill() //nolint:errcheck // the test is over
 	s.uses(t, s.a, 80, "x")
-	s.run("usage", "flush", "cus_1", "--database", "a").wants(exitOK)
+	s.run("usage", "flush", "--tenant", "cus_1", "--database", "a").wants(exitOK)
 	s.billed(t, "seats 80, tokens 80, users 1")
 	s.uses(t, s.b, 40, "x")
 	s.uses(t, s.b, 90, "y")
@@ -112,16 +112,16 @@ func TestMoveSurvivesKills(t *testing.T) {
 		_, err = gate.Exec(t.Context(), `SELECT pg_advisory_xact_lock(7)`)
 		must(err)
 		command := exec.Command(os.Args[0], move...)
-		command.Env = append(newShell(t, s.env...).env, "WEIR_CONFIG="+s.config)
+		command.Env = s.env
 		must(command.Start())
 		awaitTrue(t, at.db, `SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database WHERE locktype = 'advisory' AND objid = 7 AND NOT granted AND datname = current_database()`)
 		must(command.Process.Kill())
 		_ = command.Wait() // it was killed
 		must(gate.Rollback(t.Context()))
-		at.db.Exec(t, `SET lock_timeout = 0; DROP TRIGGER stop ON `+strings.Fields(at.event)[2])
+		at.db.Exec(t, `DROP TRIGGER stop ON `+strings.Fields(at.event)[2])
 	}
 	s.run(move...).wants(exitOK, "The tenant is moved to b")
-	s.run("usage", "flush", "cus_1", "--database", "b").wants(exitOK)
+	s.run("usage", "flush", "--tenant", "cus_1", "--database", "b").wants(exitOK)
 	s.billed(t, "seats 90, tokens 210, users 2")
 
 	s.uses(t, s.a, 95, "z")

@@ -82,7 +82,7 @@ func printSharded(w io.Writer, s *admin.Sharded, separate bool) {
 				units.Plural(int(s.Sent), "item"))
 		}
 	case len(s.Lost) == 0:
-		fmt.Fprintf(w, "The database keeps its usage. The provider has reported no item as one that %s had sent, or the reverse.\n", s.Twin)
+		fmt.Fprintf(w, "The database keeps its usage. None of its items has the identifier of one in %s.\n", s.Twin)
 	default:
 		var rows [][]string
 		for _, l := range s.Lost {
