@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 )
@@ -52,14 +51,4 @@ func replaceUnquoted(text string, pattern *regexp.Regexp, with func(match, rest 
 		out.WriteString(line[done:])
 	}
 	return out.String()
-}
-
-// Some names the first of many labels, for a message.
-func Some(labels []string) string {
-	const most = 10
-	text := strings.Join(labels[:min(most, len(labels))], ", ")
-	if len(labels) > most {
-		text += fmt.Sprintf(" and %d more", len(labels)-most)
-	}
-	return text
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
@@ -74,6 +75,16 @@ func (c *Config) Pick(label string) (*Config, error) {
 
 // Choices names the first labels, for a message.
 func (c *Config) Choices() string { return "the configuration lists " + Some(c.labels) }
+
+// Some names the first of many labels, for a message.
+func Some(labels []string) string {
+	const most = 10
+	text := strings.Join(labels[:min(most, len(labels))], ", ")
+	if len(labels) > most {
+		text += fmt.Sprintf(" and %d more", len(labels)-most)
+	}
+	return text
+}
 
 // Path returns the setting that gives this database its url or replication_url.
 func (c *Config) Path(key string) string {

@@ -13,13 +13,20 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Console is the handler of all pages.
+// Console is the handler of all pages. With several databases, it serves the pages about all of them and signs people in, and
+// each database has a Console of its own below it.
 type Console struct {
+	config   *config.Config
 	settings config.Console
 	version  string
 	log      *slog.Logger
-	read     *admin.Database // for pages: read only, and no statement may take long
+	read     *admin.Database // for pages: read only, and no statement may take long; nil above several databases
 	act      *admin.Database // for what a person has asked for, and may take long
+
+	front     *Console    // the one above this one, or else this one
+	prefix    string      // of its pages, below the base path: db/LABEL/, or ""
+	databases []*database // below it
+	close     func()      // closes the pools
 
 	life context.Context // ends streams and jobs
 	end  context.CancelFunc
@@ -32,6 +39,25 @@ type Console struct {
 	feeds      feeds
 	jobs       jobs
 	lastSeen   atomic.Pointer[machine.Glance] // set by each look that reaches the database
+}
+
+// database is one of several. Its Console has its own limits, so one that hangs takes nothing from the others.
+type database struct {
+	*Console
+	pages       func() http.Handler
+	server      *server
+	summary     atomic.Pointer[summary] // set by whoever has set summarizing
+	summarizing atomic.Bool
+}
+
+// server limits how many of a server's databases are read at once for the pages about all.
+type server struct {
+	databases           int
+	summaries, searches chan struct{}
+}
+
+func newServer() *server {
+	return &server{summaries: make(chan struct{}, perServer), searches: make(chan struct{}, perServer)}
 }
 
 // patience is how long a page waits for the database, and an open page for its next update.

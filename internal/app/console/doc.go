@@ -7,6 +7,8 @@
 //	/events → feed (one look for all who watch a page) → the parts that changed
 //	POST    → form token → preview, or role and confirm → a job that outlives the request
 //
+// With several databases, the pages of each are below /db/LABEL, and the first page and the search ask all of them.
+//
 // Invariants:
 //   - A GET changes nothing in the database.
 //   - The console has its own connections, so it can't take a relay's. While nobody looks, it asks the database nothing.

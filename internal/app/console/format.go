@@ -143,7 +143,7 @@ func previewButton(label, class string, pairs ...any) template.HTML {
 
 // link returns the address of a page. See queryOf for pairs.
 func (c *Console) link(path string, pairs ...any) string {
-	address := c.settings.BasePath + strings.TrimPrefix(path, "/")
+	address := c.settings.BasePath + c.prefix + strings.TrimPrefix(path, "/")
 	if query := queryOf(pairs); query != "" {
 		address += "?" + query
 	}

@@ -8,4 +8,5 @@ const (
 	maxPreviews     = 60 // for each person and hour
 	maxForm         = 64 << 10
 	readConnections = 3
+	perServer       = 4 // databases at once, for a page about all
 )

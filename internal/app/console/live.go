@@ -43,7 +43,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page route) err
 	read := func() *update {
 		u, err := c.updateOf(shared, page)
 		if err != nil {
-			return &update{Error: c.read.Settings.Redact(pgerr.Text(err))}
+			return &update{Error: c.config.Redact(pgerr.Text(err))}
 		}
 		return u
 	}
@@ -57,7 +57,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page route) err
 			return nil
 		}
 		last = f.next(ctx, last, read)
-		if u, ok := c.identify(r); last == nil || !ok || u.Role != role {
+		if u, ok := c.front.identify(r); last == nil || !ok || u.Role != role {
 			return nil
 		}
 		event, err := json.Marshal(last.without(sent))

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,15 +19,14 @@ import (
 
 // Config holds what New needs.
 type Config struct {
-	Settings *config.Config
-	Version  string // of this program
+	Settings *config.Config // for one database, or for a whole list
+	Version  string         // of this program
 	Logger   *slog.Logger
 }
 
-// New returns a console. It connects to the database when somebody looks. When ctx ends, so do its streams and acts.
+// New returns a console. It connects to a database when somebody looks. When ctx ends, so do its streams and acts.
 func New(ctx context.Context, with Config) (*Console, error) {
-	c := &Console{settings: with.Settings.HTTP.Console, version: with.Version, log: with.Logger, reading: make(chan struct{}, maxPages)}
-	c.feeds.interval, c.jobs.brief = 2*time.Second, 4*c.settings.QueryTimeout
+	c := newConsole(with)
 	var err error
 	if c.users, err = with.Settings.ConsoleUsers(); err != nil {
 		return nil, err
@@ -34,39 +35,72 @@ func New(ctx context.Context, with Config) (*Console, error) {
 	if c.templates, err = c.parse(); err != nil {
 		return nil, err
 	}
-	open := func(size int, more map[string]string, tracer pgx.QueryTracer) (shards.Set, error) {
-		return shards.Open(with.Settings, func(one *config.Config) (*connect.Pool, error) {
-			url := cmp.Or(one.HTTP.Console.DatabaseURL, one.Database.URL)
-			pool, err := connect.OpenTraced(ctx, url.Reveal(), size, more, tracer)
-			if err != nil {
-				return nil, fmt.Errorf("connect to %v: %w", url, err)
-			}
-			return pool, nil
-		})
-	}
-	read, err := open(readConnections, map[string]string{
+	read, err := open(ctx, with.Settings, readConnections, map[string]string{
 		"statement_timeout":             fmt.Sprint(max(1, c.settings.QueryTimeout.Milliseconds())),
 		"default_transaction_read_only": "on",
 	}, costTracer{})
 	if err != nil {
 		return nil, err
 	}
-	act, err := open(maxJobs+1, map[string]string{"lock_timeout": fmt.Sprint(c.patience().Milliseconds())}, nil)
+	act, err := open(ctx, with.Settings, maxJobs+1, map[string]string{"lock_timeout": fmt.Sprint(c.patience().Milliseconds())}, nil)
 	if err != nil {
 		read.Close()
 		return nil, err
 	}
-	label := cmp.Or(with.Settings.Label(), read[0].Label)
-	c.read, c.act = admin.Of(read, read.Get(label), c.log), admin.Of(act, act.Get(label), c.log)
 	c.life, c.end = context.WithCancel(ctx)
-	c.handler = c.router()
+	c.close = func() { read.Close(); act.Close() }
+	if label := with.Settings.Label(); label != "" || with.Settings.Labels() == nil {
+		c.read, c.act = admin.Of(read, read.Get(label), c.log), admin.Of(act, act.Get(label), c.log)
+		c.handler = c.router(c.pages(routes))
+		return c, nil
+	}
+	servers := map[string]*server{}
+	for i, d := range read {
+		one := newConsole(Config{d.Settings, with.Version, with.Logger.With("database", d.Label)})
+		one.front, one.prefix = c, "db/"+d.Label+"/"
+		one.users, one.templates, one.life = c.users, c.templates, c.life
+		one.read, one.act = admin.Of(read, d, one.log), admin.Of(act, act[i], one.log)
+		address := d.Address()
+		if servers[address] == nil {
+			servers[address] = newServer()
+		}
+		servers[address].databases++
+		pages := sync.OnceValue(func() http.Handler { return http.StripPrefix("/db/"+d.Label, one.pages(routes)) })
+		c.databases = append(c.databases, &database{Console: one, pages: pages, server: servers[address]})
+	}
+	pages := c.pages(frontRoutes)
+	pages.Handle("/db/{label}/", c.handle(c.serveDatabase))
+	c.handler = c.router(pages)
 	return c, nil
+}
+
+func newConsole(with Config) *Console {
+	c := &Console{config: with.Settings, settings: with.Settings.HTTP.Console, version: with.Version, log: with.Logger, reading: make(chan struct{}, maxPages)}
+	c.feeds.interval, c.jobs.brief, c.front = 2*time.Second, 4*c.settings.QueryTimeout, c
+	return c
+}
+
+// open returns a pool for each database. Among several, a pool keeps no connection when nobody looks.
+func open(ctx context.Context, settings *config.Config, size int, more map[string]string, tracer pgx.QueryTracer) (shards.Set, error) {
+	return shards.Open(settings, func(one *config.Config) (*connect.Pool, error) {
+		url := cmp.Or(one.HTTP.Console.DatabaseURL, one.Database.URL)
+		pool, err := connect.OpenTraced(ctx, url.Reveal(), size, more, tracer)
+		if err != nil {
+			return nil, fmt.Errorf("connect to %v: %w", url, err)
+		}
+		if settings.Several() {
+			return pool.Thrifty(ctx, false)
+		}
+		return pool, nil
+	})
 }
 
 // Close stops the acts that run, and closes the connections. What they have done stays done.
 func (c *Console) Close() {
 	c.end()
 	c.jobs.wait()
-	c.read.All.Close()
-	c.act.All.Close()
+	for _, d := range c.databases {
+		d.jobs.wait()
+	}
+	c.close()
 }

@@ -34,6 +34,7 @@ type view struct {
 // frame is a view and what stands around it.
 type frame struct {
 	*view
+	console  *Console
 	Glance   *machine.Glance // nil if unknown
 	Place    string          // the name of the deployment, or else of its database
 	Cost     *cost

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"crypto/rand"
 	"embed"
 	"fmt"
 	"html"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
 )
 
 // templateFiles has a file for each page. All pages share those whose names begin with _.
@@ -53,10 +53,18 @@ var funcs = template.FuncMap{
 	"remedy":  remedy,
 }
 
+// prefixMark stands in links for Console.prefix until a page is complete, so that all databases share the templates. No item can
+// contain it, since it is random and never leaves the process.
+var prefixMark = rand.Text()
+
 func (c *Console) parse() (map[string]*template.Template, error) {
 	shared, err := template.New("").Funcs(funcs).Funcs(template.FuncMap{
-		"link":  c.link,
-		"asset": func(name string) string { return c.link("/assets/" + assets()[name].name) },
+		"link": func(path string, pairs ...any) string {
+			return c.link(prefixMark+strings.TrimPrefix(path, "/"), pairs...)
+		},
+		"front":  c.link,
+		"asset":  func(name string) string { return c.link("/assets/" + assets()[name].name) },
+		"advise": func(label, text string) string { return c.config.For(label).Advise(text) },
 	}).ParseFS(templateFiles, "templates/_*.html")
 	if err != nil {
 		return nil, err
@@ -80,7 +88,7 @@ func (c *Console) parse() (map[string]*template.Template, error) {
 
 // render sends a whole page.
 func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
-	f.User, f.Version, f.Patience = userOf(r), c.version, c.patience()
+	f.console, f.User, f.Version, f.Patience = c, userOf(r), c.version, c.patience()
 	switch {
 	case len(f.Live) > 0:
 		f.Stream = c.link("/events", "page", cmp.Or(f.Watch, r.URL.RequestURI()))
@@ -108,14 +116,29 @@ func (c *Console) execute(r *http.Request, page, name string, data any) (string,
 	if err := c.templates[page].ExecuteTemplate(&out, name, data); err != nil {
 		return "", fmt.Errorf("page %s: %w", page, err)
 	}
-	return c.withoutSecrets(withRoles(strings.Map(visible, c.maskQuotes(r, out.String())))), nil
+	text := c.advised(strings.ReplaceAll(out.String(), prefixMark, c.prefix))
+	return c.withoutSecrets(withRoles(strings.Map(visible, c.maskQuotes(r, text)))), nil
+}
+
+// advised fits the commands and settings that a page names to its database.
+func (c *Console) advised(page string) string {
+	if c.config.Label() == "" {
+		return page
+	}
+	return betweenTags.ReplaceAllStringFunc(page, func(escaped string) string {
+		text := html.UnescapeString(escaped[1:])
+		if fitted := c.config.Advise(text); fitted != text {
+			return ">" + html.EscapeString(fitted)
+		}
+		return escaped
+	})
 }
 
 // withoutSecrets redacts each text of a page by itself: what looks like a secret mustn't take markup with it.
 func (c *Console) withoutSecrets(page string) string {
 	redact := func(escaped string) string {
 		text := html.UnescapeString(escaped)
-		if clean := c.read.Settings.RedactData(text); clean != text {
+		if clean := c.config.RedactData(text); clean != text {
 			return html.EscapeString(clean)
 		}
 		return escaped
@@ -129,6 +152,7 @@ func (c *Console) withoutSecrets(page string) string {
 // In what html/template has written, <, > and " are always markup.
 var (
 	betweenMarkup = regexp.MustCompile(`[^<>"]+`)
+	betweenTags   = regexp.MustCompile(`>[^<]+`)
 	tableTag      = regexp.MustCompile(`<t(able|head|body|r|h|d)\b[^>]*`)
 )
 
@@ -153,30 +177,4 @@ func withRoles(page string) string {
 		}
 		return tag + ` role="` + tableRoles[strings.Fields(tag[1:])[0]] + `"`
 	})
-}
-
-type menuEntry struct{ Name, Path, Key, Badge string }
-
-// Menu returns the pages, and how much on each needs a person.
-func (f *frame) Menu() []menuEntry {
-	badge := func(n int64) string {
-		switch {
-		case n == 0:
-			return ""
-		case n > machine.GlanceLimit:
-			return number(machine.GlanceLimit) + "+"
-		}
-		return number(n)
-	}
-	known := cmp.Or(f.Glance, &machine.Glance{})
-	return []menuEntry{
-		{"Overview", "/", "o", ""},
-		{"Queue", "/queue", "q", badge(known.Attention)},
-		{"Lanes", "/lanes", "l", ""},
-		{"Items", "/items", "i", ""},
-		{"Usage", "/usage", "u", ""},
-		{"Reconcile", "/reconcile", "r", badge(known.Drifts)},
-		{"Invoices", "/invoices", "v", ""},
-		{"Record", "/operations", "w", ""},
-	}
 }

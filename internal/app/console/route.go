@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/weir-relay/weir/machine"
@@ -40,9 +41,17 @@ func (page route) check(query string) error {
 	return nil
 }
 
+// glance reads what every page shows. The pages about several databases depend on none of them.
+func (c *Console) glance(ctx context.Context) (machine.Glance, error) {
+	if c.read == nil {
+		return machine.Glance{Now: time.Now()}, nil
+	}
+	return machine.ReadGlance(ctx, c.read)
+}
+
 // look reads a page. Even with an error, the frame has what is known.
 func (c *Console) look(r *http.Request, page route) (*frame, error) {
-	f := &frame{Cost: &cost{}}
+	f := &frame{Cost: &cost{}, console: c}
 	ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), costKey{}, f.Cost), c.patience())
 	defer cancel()
 	select {
@@ -51,12 +60,12 @@ func (c *Console) look(r *http.Request, page route) (*frame, error) {
 	case <-ctx.Done():
 		return f, errBusy
 	}
-	glance, err := machine.ReadGlance(ctx, c.read)
+	glance, err := c.glance(ctx)
 	if err != nil {
 		f.Down = true
 		return f, err
 	}
-	f.Glance, f.Place = &glance, cmp.Or(c.read.Settings.Home, glance.Database)
+	f.Glance, f.Place = &glance, cmp.Or(c.config.Home, glance.Database)
 	c.lastSeen.Store(&glance)
 	if err := page.check(r.URL.RawQuery); err != nil {
 		return f, err

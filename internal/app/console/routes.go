@@ -33,24 +33,37 @@ var routes = []route{
 	{"/operations/{n}", (*Console).operation, []string{"again"}},
 }
 
+// frontRoutes are the pages about several databases. Those of each are below /db/LABEL.
+var frontRoutes = []route{
+	{"/{$}", (*Console).allDatabases, nil},
+	{"/items", (*Console).findEverywhere, []string{"q"}},
+	{"/keys", (*Console).keys, nil},
+}
+
 // anyFilter leaves the parameters to admin.ParseFilter, which knows those of weir list.
 var anyFilter = []string{"*"}
 
-func (c *Console) router() http.Handler {
+// pages returns the handler of those who have signed in.
+func (c *Console) pages(routes []route) *http.ServeMux {
 	private, streams := http.NewServeMux(), http.NewServeMux()
 	for _, page := range routes {
 		private.HandleFunc("GET "+page.pattern, func(w http.ResponseWriter, r *http.Request) { c.servePage(w, r, page) })
 		streams.Handle(page.pattern, c.handle(func(w http.ResponseWriter, r *http.Request) error { return c.stream(w, r, page) }))
 	}
 	private.Handle("GET /events", c.serveEvents(streams))
-	private.Handle("POST /previews", c.handle(c.askForPreview))
-	private.Handle("POST /previews/{token}", c.handle(c.confirm))
-	private.Handle("POST /previews/{token}/stop", c.handle(c.stopAct))
+	if c.read != nil {
+		private.Handle("POST /previews", c.handle(c.askForPreview))
+		private.Handle("POST /previews/{token}", c.handle(c.confirm))
+		private.Handle("POST /previews/{token}/stop", c.handle(c.stopAct))
+	}
 	private.Handle("POST /signout", c.handle(c.signOut))
 	private.Handle("/", c.handle(func(_ http.ResponseWriter, r *http.Request) error {
 		return notFound("There is no page %s.", r.URL.Path)
 	}))
+	return private
+}
 
+func (c *Console) router(private http.Handler) http.Handler {
 	public := http.NewServeMux()
 	public.HandleFunc("GET /assets/{name}", serveAsset)
 	public.Handle("GET /signin", c.handle(c.signInPage))

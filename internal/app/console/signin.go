@@ -78,7 +78,7 @@ func (c *Console) signOut(w http.ResponseWriter, r *http.Request) error {
 	cookie := c.cookie(r, "")
 	cookie.MaxAge = -1
 	http.SetCookie(w, cookie)
-	http.Redirect(w, r, c.link("/signin"), http.StatusSeeOther)
+	http.Redirect(w, r, c.front.link("/signin"), http.StatusSeeOther)
 	return nil
 }
 

@@ -62,8 +62,10 @@ func siteOn(t *testing.T, url, yaml string, sets ...string) *site {
 		sources.File = filepath.Join(t.TempDir(), "weir.yaml")
 		saveFile(t, sources.File, yaml)
 	}
+	if url != "" { // otherwise yaml lists databases
+		sets = append([]string{"database.url=" + pgtest.Pooled(t, url), "database.replication_url=" + url}, sets...)
+	}
 	for _, set := range append([]string{
-		"database.url=" + pgtest.Pooled(t, url), "database.replication_url=" + url,
 		"http.console.base_path=/ops/weir/", "http.console.query_timeout=2m", "http.console.users=" + testUsers,
 	}, sets...) {
 		if path, value, _ := strings.Cut(set, "="); path == strings.ToUpper(path) {

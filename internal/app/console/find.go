@@ -1,0 +1,96 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// findPage answers which of several databases have a customer, a tenant or an item.
+type findPage struct {
+	Who             string
+	Found           []*match
+	Partial, Failed []*match // they may have it too
+}
+
+// match is what one database has.
+type match struct {
+	Label string
+	Item  int64 // the id or identifier is this item's
+	Items *itemsPage
+	Usage bool // the tenant has recent windows
+	Err   error
+}
+
+// Path returns the database's page that shows the match, below the base path.
+func (m *match) Path(who string) string {
+	path := "/db/" + m.Label
+	switch {
+	case m.Item != 0:
+		return path + "/items/" + plainText(m.Item)
+	case m.Usage && len(m.Items.Rows) == 0:
+		return path + "/usage?tenant=" + url.QueryEscape(who)
+	}
+	return path + "/items?q=" + url.QueryEscape(who)
+}
+
+func (c *Console) findEverywhere(r *http.Request) (*view, error) {
+	p := &findPage{Who: strings.TrimSpace(r.URL.Query().Get("q"))}
+	v := &view{Template: "find", Title: "Find", Nav: "Find", Data: p}
+	if p.Who == "" {
+		return v, nil
+	}
+	matches := make([]*match, len(c.databases))
+	var all crash.Group
+	for i, d := range c.databases {
+		m := &match{Label: d.config.Label(), Items: &itemsPage{Who: p.Who}}
+		matches[i] = m
+		all.Go(func() {
+			m.Err = d.inTurn(r.Context(), d.server.searches, func(ctx context.Context) error { return d.find(ctx, m) })
+		})
+	}
+	all.Wait()
+	for _, m := range matches {
+		switch {
+		case m.Item != 0 || len(m.Items.Rows) > 0 || m.Usage:
+			p.Found = append(p.Found, m)
+		case m.Err != nil:
+			p.Failed = append(p.Failed, m)
+		case m.Items.Partial:
+			p.Partial = append(p.Partial, m)
+		}
+	}
+	// Ids and identifiers are found by index, so a partial search hides no second item.
+	if len(p.Found) == 1 && len(p.Failed) == 0 && (len(p.Partial) == 0 || p.Found[0].Item != 0) {
+		v.Redirect = c.link(p.Found[0].Path(p.Who))
+	}
+	return v, nil
+}
+
+// recentUsage is how far back a search looks for a tenant's windows.
+const recentUsage = 62 * 24 * time.Hour
+
+func (d *database) find(ctx context.Context, m *match) error {
+	item, err := d.findItem(ctx, m.Items.Who)
+	if item != nil {
+		m.Item = item.ID
+	}
+	if item != nil || err != nil {
+		return err
+	}
+	if err := m.Items.search(ctx, d.read, machine.Filter{Abandoned: true}); err != nil || len(m.Items.Rows) > 0 {
+		return err
+	}
+	now := time.Now()
+	windows, err := monitor.ReadWindows(ctx, d.read,
+		count.Filter{TenantKey: m.Items.Who, Dimensions: map[string]string{}, From: now.Add(-recentUsage), To: now.Add(recentUsage)}, 1)
+	m.Usage = len(windows) > 0
+	return err
+}
