@@ -53,8 +53,20 @@ func TestAlertsNameMetrics(t *testing.T) {
 	}
 }
 
+// In a maximum, minimum or sum over all databases, one's health could hide another's failure.
+func TestAlertsKeepDatabasesApart(t *testing.T) {
+	aggregation := regexp.MustCompile(`\b(?:max|min|sum|count)(?: by \(\w+|\()`)
+	for name, r := range rules(t) {
+		for _, found := range aggregation.FindAllString(r.Expr, -1) {
+			if !strings.HasSuffix(found, "(database") && name != "WeirDatabaseUnserved" {
+				t.Errorf("%s: want by (database, …) in %s", name, r.Expr)
+			}
+		}
+	}
+}
+
 type rule struct {
-	Alert               string
+	Alert, Expr         string
 	Labels, Annotations map[string]string
 }
 

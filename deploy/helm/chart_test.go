@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 )
 
@@ -114,6 +115,10 @@ func TestMistakes(t *testing.T) {
 	for values, want := range map[string]string{
 		"{}":                 "image is missing",
 		least + "replica: 3": "replica",
+		least + "databases: [{label: eu}, {label: eu}]":      "the label eu twice",
+		least + "databases: [{label: eu, url: x}]":           "url",
+		least + "databases: [{label: eu, group: A_b}]":       "group",
+		least + "config: {databases: {eu: {}}}":              "move it to databases",
 		least + "config: {http: {listen: '127.0.0.1:9464'}}": "the probes can't reach",
 	} {
 		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
@@ -124,6 +129,15 @@ func TestMistakes(t *testing.T) {
 
 // weir accepts the files and variables that a relay's container gets.
 func TestWeirAcceptsTheConfiguration(t *testing.T) {
+	for _, values := range []string{least, documented(t), others} {
+		r := install(t, values)
+		weirIn(t, r, r.deployment.Spec.Template.Spec.Containers[0], "config", "check")
+	}
+}
+
+// weirIn runs weir with the files and variables of a container, and returns what it prints.
+func weirIn(t *testing.T, r release, c core.Container, args ...string) string {
+	t.Helper()
 	program := os.Getenv("WEIR_TEST_BIN")
 	if program == "" {
 		t.Skip("needs weir's binary: run make chart")
@@ -132,26 +146,31 @@ func TestWeirAcceptsTheConfiguration(t *testing.T) {
 	secret := map[string]string{
 		"database-url": "postgres://relay@db/app?sslmode=verify-full", "replication-url": "postgres://stream@db/app?sslmode=verify-full",
 		"stripe-key": "sk_test_weir", "webhook": "whsec_" + token, "token": token, "console-users": "ada operate " + token,
+		"us-replication-url": "postgres://stream@us/app?sslmode=verify-full", "us-console-url": "postgres://operator@us/app?sslmode=verify-full",
 	}
-	for _, values := range []string{least, documented(t), others} {
-		r, root := install(t, values), t.TempDir()
-		rooted := strings.NewReplacer("/etc/", root+"/etc/").Replace
-		relay := r.deployment.Spec.Template.Spec.Containers[0]
-		for _, mount := range relay.VolumeMounts {
-			must(t, os.MkdirAll(rooted(mount.MountPath), 0o755))
-			for name, text := range map[string]map[string]string{"config": r.config.Data, "secrets": secret}[mount.Name] {
-				must(t, os.WriteFile(filepath.Join(rooted(mount.MountPath), name), []byte(rooted(text)), 0o440))
-			}
-		}
-		check := exec.CommandContext(t.Context(), program, "config", "check")
-		for _, v := range relay.Env {
-			if v.ValueFrom != nil {
-				v.Value = secret[v.ValueFrom.SecretKeyRef.Key]
-			}
-			check.Env = append(check.Env, v.Name+"="+rooted(v.Value))
-		}
-		if out, err := check.CombinedOutput(); err != nil {
-			t.Errorf("%v: %s\n%s", err, out, r.config.Data["weir.yaml"])
+	for _, label := range []string{"us", "eu", "eu_trials"} {
+		secret[label+"-url"] = "postgres://relay@" + label + "/app?sslmode=verify-full"
+	}
+	rooted := strings.NewReplacer("/etc/", t.TempDir()+"/etc/").Replace
+	for _, mount := range c.VolumeMounts {
+		must(t, os.MkdirAll(rooted(mount.MountPath), 0o755))
+		for name, text := range map[string]map[string]string{"config": r.config.Data, "secrets": secret}[mount.Name] {
+			must(t, os.WriteFile(filepath.Join(rooted(mount.MountPath), name), []byte(rooted(text)), 0o440))
 		}
 	}
+	command := exec.CommandContext(t.Context(), program, args...)
+	for _, v := range c.Env {
+		if v.ValueFrom != nil {
+			ref := v.ValueFrom.SecretKeyRef
+			if v.Value = secret[ref.Key]; v.Value == "" && ref.Optional != nil {
+				continue
+			}
+		}
+		command.Env = append(command.Env, v.Name+"="+rooted(v.Value))
+	}
+	out, err := command.CombinedOutput()
+	if err != nil {
+		t.Errorf("%v: %s\n%s", err, out, r.config.Data["weir.yaml"])
+	}
+	return string(out)
 }

@@ -22,8 +22,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// release is what the chart makes. What is switched off is nil.
+// release is what the chart makes for a group of relays, and for all. What is switched off is nil.
 type release struct {
+	front             *core.Service // of the console and webhooks, if there are groups
 	deployment        *apps.Deployment
 	job               *batch.Job
 	config, dashboard *core.ConfigMap
@@ -32,6 +33,7 @@ type release struct {
 	network           *networking.NetworkPolicy
 	rules             *custom[struct{ Groups []any }]
 	monitor           *custom[struct {
+		JobLabel  string
 		Selector  meta.LabelSelector
 		Endpoints []struct{ Port, Interval string }
 	}]
@@ -54,8 +56,14 @@ func render(t *testing.T, values string) (map[string]string, error) {
 	return engine.Render(chart, all)
 }
 
-// install lints and renders the chart. A field that Kubernetes doesn't have is an error.
-func install(t *testing.T, values string) (r release) {
+// install returns the release of values without databases.
+func install(t *testing.T, values string) release {
+	t.Helper()
+	return installGroup(t, values, "")
+}
+
+// installGroup lints and renders the chart. A field that Kubernetes doesn't have is an error.
+func installGroup(t *testing.T, values, group string) (r release) {
 	t.Helper()
 	for _, m := range lint.RunAll("weir", parse(t, values), "billing").Messages {
 		if m.Severity > support.InfoSev {
@@ -69,9 +77,22 @@ func install(t *testing.T, values string) (r release) {
 		"poddisruptionbudget": &r.budget, "networkpolicy": &r.network, "prometheusrule": &r.rules, "servicemonitor": &r.monitor,
 	}
 	for file, text := range files {
-		if name, is := strings.CutSuffix(path.Base(file), ".yaml"); is && strings.TrimSpace(text) != "" {
-			if err := yaml.UnmarshalStrict([]byte(text), into[name]); err != nil {
-				t.Fatalf("%s: %v\n%s", file, err, text)
+		name, is := strings.CutSuffix(path.Base(file), ".yaml")
+		if !is || strings.TrimSpace(text) == "" {
+			continue
+		}
+		for document := range strings.SplitSeq(text, "\n---\n") {
+			var object struct{ Metadata meta.ObjectMeta }
+			must(t, yaml.Unmarshal([]byte(document), &object))
+			target := into[name]
+			switch of := object.Metadata.Labels["weir/group"]; {
+			case of == "" && group != "" && name == "service":
+				target = &r.front
+			case of != "" && of != group:
+				continue
+			}
+			if err := yaml.UnmarshalStrict([]byte(document), target); err != nil {
+				t.Fatalf("%s: %v\n%s", file, err, document)
 			}
 		}
 	}
@@ -79,11 +100,13 @@ func install(t *testing.T, values string) (r release) {
 }
 
 // documented returns the values that docs/deployment.md shows.
-func documented(t *testing.T) string {
+func documented(t *testing.T) string { return documentedAs(t, "values.yaml") }
+
+func documentedAs(t *testing.T, name string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/deployment.md")
 	must(t, err)
-	_, values, _ := strings.Cut(string(page), "```yaml\n# values.yaml\n")
+	_, values, _ := strings.Cut(string(page), "```yaml\n# "+name+"\n")
 	values, _, _ = strings.Cut(values, "```")
 	return values
 }

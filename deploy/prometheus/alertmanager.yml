@@ -11,12 +11,14 @@ route:
 # A cause holds back its effects. Only pages do that, so that a ticket never keeps anybody asleep.
 inhibit_rules:
   - source_matchers: ['alertname="WeirBlocked"', 'step=~"look|commit"']
-    target_matchers: ['alertname=~"WeirHindered|WeirNotStreaming|WeirBehind|WeirFallingBehind|WeirUsageFails|WeirUsageLags|WeirSubscriptionFails"']
+    target_matchers: ['alertname=~"WeirHindered|WeirNotStreaming|WeirBehind|WeirFallingBehind|WeirUsageFails|WeirUsageLags|WeirSubscriptionFails|WeirDatabaseDown"']
+    equal: [database]
   - source_matchers: ['alertname=~"WeirLineHalted|WeirLaneUnauthorized|WeirWrongMode"']
     target_matchers: ['alertname=~"WeirBehind|WeirFallingBehind"']
-    equal: [exporter]
+    equal: [database, exporter]
   - source_matchers: ['alertname="WeirUsageFails"']
     target_matchers: ['alertname="WeirUsageLags"']
+    equal: [database]
 
 receivers:
   - name: page
@@ -31,4 +33,4 @@ receivers:
         send_resolved: true
         title: '{{ .GroupLabels.alertname }} is {{ .Status }}'
         title_link: '{{ .CommonAnnotations.runbook_url }}'
-        text: "{{ range .Alerts }}{{ .Annotations.summary }}\n{{ end }}{{ .CommonAnnotations.description }}"
+        text: "{{ range .Alerts }}{{ .Annotations.summary }}\n{{ end }}{{ (index .Alerts 0).Annotations.description }}"

@@ -1,5 +1,6 @@
 # Alerts on weir. page: money or the database is at risk now. ticket: a person should look today.
-# Every expression aggregates over the relays of one database. A metric is absent while its value is unknown, so
+# Every expression aggregates over the relays of one database, by the label database if the configuration lists several.
+# A metric is absent while its value is unknown, so
 # weir_trouble shows that the database doesn't respond. Alerts that wait for a day bridge such gaps, and restarts.
 # Each alert has a test in alerts_test.yml, and a section in docs/runbook.md.
 # A description names only the first step: the runbook has the procedure.
@@ -7,172 +8,172 @@ groups:
   - name: weir-items
     rules:
       - alert: WeirUncertain
-        expr: max by (exporter) (weir_attention_items{state="uncertain"}) > 0
+        expr: max by (database, exporter) (weir_attention_items{state="uncertain"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ $value }} items of {{ $labels.exporter }} may or may not be billed'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} may or may not be billed'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiruncertain
-          description: '`weir recover` shows what the provider''s sums prove.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}recover` shows what the provider''s sums prove.'
 
       - alert: WeirAttention
-        expr: sum by (exporter) (max by (exporter, state) (weir_attention_items)) > 0
+        expr: sum by (database, exporter) (max by (database, exporter, state) (weir_attention_items)) > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed, or nobody knows'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed, or nobody knows'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirattention
-          description: '`weir queue` counts them by reason, with the fix for each.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}queue` counts them by reason, with the fix for each.'
 
       - alert: WeirBlocked
-        expr: max by (exporter, step) (weir_trouble{step!~"stream|checkpoint|relays|attend|schema|clock"}) > 0
+        expr: max by (database, exporter, step) (weir_trouble{step!~"stream|checkpoint|relays|attend|schema|clock"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'items wait because a relay fails at the step {{ $labels.step }} of its work with the database'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}items wait because a relay fails at the step {{ $labels.step }} of its work with the database'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirblocked
           description: '`weir doctor` tries every step, and says how to fix it.'
 
       - alert: WeirHindered
-        expr: max by (step) (weir_trouble{step=~"stream|checkpoint|relays|attend"}) > 0
+        expr: max by (database, step) (weir_trouble{step=~"stream|checkpoint|relays|attend"}) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'a relay fails at the step {{ $labels.step }} of its work with the database; this alone stops no items'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}a relay fails at the step {{ $labels.step }} of its work with the database; this alone stops no items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhindered
           description: '`weir doctor` says how to fix it.'
 
       - alert: WeirSchema
-        expr: max(weir_trouble{step="schema"}) > 0
+        expr: max by (database) (weir_trouble{step="schema"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'weir''s schema lacks an index, a trigger or another object: producers'' inserts may fail'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir''s schema lacks an index, a trigger or another object: producers'' inserts may fail'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirschema
           description: '`weir doctor` names what is missing.'
 
       - alert: WeirClock
-        expr: max(weir_trouble{step="clock"}) > 0
+        expr: max by (database) (weir_trouble{step="clock"}) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'the database''s clock differs from the provider''s: usage waits, or is billed in the wrong hour'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the database''s clock differs from the provider''s: usage waits, or is billed in the wrong hour'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirclock
-          description: '`weir status` says by how much.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` says by how much.'
 
       - alert: WeirAway
-        expr: max(weir_sending_disabled) > 0
+        expr: max by (database) (weir_sending_disabled) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'a relay sends nothing: its database is a copy whose original may be alive'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}a relay sends nothing: its database is a copy whose original may be alive'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraway
-          description: '`weir adopt` says what kind of copy it is. Adopt it only if it replaces the original.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}adopt` says what kind of copy it is. Adopt it only if it replaces the original.'
 
       - alert: WeirHalves
-        expr: max by (missing) (weir_incomplete_items) > 0
+        expr: max by (database, missing) (weir_incomplete_items) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: '{{ $value }} items lack their {{ $labels.missing }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items lack their {{ $labels.missing }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhalves
-          description: '`weir mend` shows how many items are affected, and how to repair them.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}mend` shows how many items are affected, and how to repair them.'
 
       - alert: WeirUnserved
-        expr: max(weir_unserved_lanes) > 0
+        expr: max by (database) (weir_unserved_lanes) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'nobody sends the items of {{ $value }} lanes: no relay has these lanes'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}nobody sends the items of {{ $value }} lanes: no relay has these lanes'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunserved
-          description: '`weir status` names the lanes.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the lanes.'
 
       - alert: WeirBehind
-        expr: max by (exporter) (weir_oldest_open_age_seconds) > 300
+        expr: max by (database, exporter) (weir_oldest_open_age_seconds) > 300
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirbehind
-          description: '`weir status` shows what waits.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows what waits.'
 
       - alert: WeirFallingBehind
         expr: >-
-          max by (exporter) (deriv(weir_oldest_open_age_seconds[15m])) > 0.5
-          and max by (exporter) (weir_oldest_open_age_seconds) > 60
+          max by (database, exporter) (deriv(weir_oldest_open_age_seconds[15m])) > 0.5
+          and max by (database, exporter) (weir_oldest_open_age_seconds) > 60
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'the oldest open item of {{ $labels.exporter }} gets older: more items come in than go out'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} gets older: more items come in than go out'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirfallingbehind
           description: 'See WeirBehind.'
 
       - alert: WeirLanePaused
-        expr: max by (exporter, reason) (weir_lane_paused{reason!~"unauthorized|halted"}) > 0
+        expr: max by (database, exporter, reason) (weir_lane_paused{reason!~"unauthorized|halted"}) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: 'the lane {{ $labels.exporter }} has been paused for 10 minutes: {{ $labels.reason }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} has been paused for 10 minutes: {{ $labels.reason }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlanepaused
           description: 'The lane continues by itself. Check the provider''s status page and the network in between.'
 
       - alert: WeirLineHalted
-        expr: max by (exporter) (weir_lane_paused{reason="halted"}) > 0
+        expr: max by (database, exporter) (weir_lane_paused{reason="halted"}) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'the lane {{ $labels.exporter }} has stopped behind an item that needs a person'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} has stopped behind an item that needs a person'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlinehalted
-          description: '`weir status` names the item, and `weir show ID` says what to do.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the item, and `weir {{ with $labels.database }}--database {{ . }} {{ end }}show ID` says what to do.'
 
       - alert: WeirIsolated
-        expr: max by (exporter) (weir_isolated_keys) > 0
+        expr: max by (database, exporter) (weir_isolated_keys) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'the provider fails on the items of {{ $value }} customers of {{ $labels.exporter }}; all others go out'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider fails on the items of {{ $value }} customers of {{ $labels.exporter }}; all others go out'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirisolated
-          description: '`weir status` names the customers: ask the provider about them.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the customers: ask the provider about them.'
 
       - alert: WeirSentElsewhere
-        expr: sum by (exporter) (increase(weir_sent_elsewhere_total[1h])) > 0
+        expr: sum by (database, exporter) (increase(weir_sent_elsewhere_total[1h])) > 0
         labels: {severity: page}
         annotations:
-          summary: 'a copy of the database is alive, and bills the same usage of {{ $labels.exporter }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}a copy of the database is alive, and bills the same usage of {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsentelsewhere
           description: 'A relay on a clone or a restored backup uses the same key. Stop it.'
 
       - alert: WeirLaneUnauthorized
-        expr: max by (exporter) (weir_lane_paused{reason="unauthorized"}) > 0
+        expr: max by (database, exporter) (weir_lane_paused{reason="unauthorized"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'the provider refuses the key of the lane {{ $labels.exporter }}: nothing is sent'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider refuses the key of the lane {{ $labels.exporter }}: nothing is sent'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlaneunauthorized
           description: '`weir doctor` shows the provider''s answer.'
 
       - alert: WeirWrongMode
-        expr: max by (exporter) (weir_stripe_mode_mismatches_total) > 0
+        expr: max by (database, exporter) (weir_stripe_mode_mismatches_total) > 0
         labels: {severity: page}
         annotations:
-          summary: 'Stripe responded to {{ $labels.exporter }} from the other mode than its key''s: the lane has stopped'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}Stripe responded to {{ $labels.exporter }} from the other mode than its key''s: the lane has stopped'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirwrongmode
           description: 'Check url and key, then restart the relay.'
 
       - alert: WeirAccountWrong
-        expr: max by (exporter) (weir_stripe_account_issues{severity="error"}) > 0
+        expr: max by (database, exporter) (weir_stripe_account_issues{severity="error"}) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'a meter or the account of {{ $labels.exporter }} isn''t right, and weir holds items because of it'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}a meter or the account of {{ $labels.exporter }} isn''t right, and weir holds items because of it'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraccountwrong
           description: '`weir doctor` says what to do.'
 
       - alert: WeirStaleWrites
-        expr: sum by (exporter) (increase(weir_stale_writes_total[15m])) > 0
+        expr: sum by (database, exporter) (increase(weir_stale_writes_total[15m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'outcomes of {{ $labels.exporter }} arrived after their lease had ended'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}outcomes of {{ $labels.exporter }} arrived after their lease had ended'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirstalewrites
           description: 'Look for a relay that was frozen or short of CPU, or for sends that outlast policy.lease.'
 
@@ -187,31 +188,51 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdown
           description: 'No item is lost: a relay sends everything in the outbox when it runs again.'
 
+      - alert: WeirDatabaseDown
+        # Without a list of databases, a relay that can't start ends, and WeirBlocked covers the rest.
+        expr: max by (database) (weir_database_up{database!=""}) == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.database }}: no relay works in this database, so its usage waits'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdatabasedown
+          description: '`weir doctor --database {{ $labels.database }}` says why. The other databases are not affected.'
+
+      - alert: WeirDatabaseUnserved
+        # If a whole group of relays is gone, so are the metrics of its databases.
+        expr: max(weir_database_listed) - count(count by (database) (weir_database_up)) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $value }} listed databases have no relay that responds'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdatabaseunserved
+          description: '`weir status` shows which databases have no relay.'
+
       - alert: WeirNotStreaming
         # Relays that are set to poll have no metrics of replication.
-        expr: max(weir_streaming) == 0 and count(weir_replication_reconnects_total)
+        expr: max by (database) (weir_streaming) == 0 and count by (database) (weir_replication_reconnects_total)
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'no relay reads the write-ahead log: items go out late, found by sweeping the table'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}no relay reads the write-ahead log: items go out late, found by sweeping the table'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirnotstreaming
           description: '`weir doctor` says what is missing: wal_level, privileges, a free slot, or a direct connection.'
 
       - alert: WeirCountsDrift
-        expr: max(abs(weir_state_count_drift)) > 0
+        expr: max by (database) (abs(weir_state_count_drift)) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'the gauges of items are off by {{ $value }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the gauges of items are off by {{ $value }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircountsdrift
           description: 'No item is affected. Find out who has changed weir.deliveries by hand.'
 
       - alert: WeirCheckpointStuck
         # If there is nothing to count, the relay writes the checkpoint once in 16 MiB of WAL, however long that takes.
-        expr: max(weir_checkpoint_lag_bytes) > 32 * 1024 * 1024 and max(weir_checkpoint_age_seconds) > 60
+        expr: max by (database) (weir_checkpoint_lag_bytes) > 32 * 1024 * 1024 and max by (database) (weir_checkpoint_age_seconds) > 60
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'the checkpoint is {{ $value | humanize1024 }}B of WAL behind what the relay has read'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the checkpoint is {{ $value | humanize1024 }}B of WAL behind what the relay has read'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircheckpointstuck
           description: 'The slot makes the server keep WAL from that position on. The relay''s log says why.'
 
@@ -219,36 +240,36 @@ groups:
     rules:
       - alert: WeirSlotRetainsLog
         # The relay gives the slot up at replication.max_retained_wal; this is half of its default.
-        expr: max(weir_slot_retained_bytes) > 4 * 1024 * 1024 * 1024
+        expr: max by (database) (weir_slot_retained_bytes) > 4 * 1024 * 1024 * 1024
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'the slot keeps {{ $value | humanize1024 }}B of WAL on the server''s disk'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the slot keeps {{ $value | humanize1024 }}B of WAL on the server''s disk'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotretainslog
-          description: 'Look at the server''s free disk first. `weir slot status` shows the slot.'
+          description: 'Look at the server''s free disk first. `weir {{ with $labels.database }}--database {{ . }} {{ end }}slot status` shows the slot.'
 
       - alert: WeirSlotForgotten
-        expr: max by (slot) (weir_forgotten_slot_retained_bytes) > 0
+        expr: max by (database, slot) (weir_forgotten_slot_retained_bytes) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of WAL for it'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of WAL for it'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotforgotten
-          description: '`weir slot status` prints the command that drops it.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}slot status` prints the command that drops it.'
 
       - alert: WeirSlotAtRisk
-        expr: max by (status) (weir_slot_wal_status{status=~"unreserved|lost"}) > 0
+        expr: max by (database, status) (weir_slot_wal_status{status=~"unreserved|lost"}) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'the slot is {{ $labels.status }}: the server has removed WAL that the slot needs, or is about to'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the slot is {{ $labels.status }}: the server has removed WAL that the slot needs, or is about to'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotatrisk
           description: 'The relay creates another slot, and no item is lost.'
 
       - alert: WeirSlotRecreated
-        expr: sum by (reason) (increase(weir_slot_recreations_total[1h])) > 0
+        expr: sum by (database, reason) (increase(weir_slot_recreations_total[1h])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'the relay created a new slot: {{ $labels.reason }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the relay created a new slot: {{ $labels.reason }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotrecreated
           description: 'This is expected after a failover or a restore.'
 
@@ -256,170 +277,170 @@ groups:
     rules:
       - alert: WeirDrift
         # Stripe's sums follow the events with a delay; a drift that lasts a day has another cause.
-        expr: max by (exporter, side) (last_over_time(weir_reconcile_drift_hours[30m])) > 0
+        expr: max by (database, exporter, side) (last_over_time(weir_reconcile_drift_hours[30m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} hours of usage of {{ $labels.exporter }} differ from the provider''s sums: {{ $labels.side }} has more, or it is unclear'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} hours of usage of {{ $labels.exporter }} differ from the provider''s sums: {{ $labels.side }} has more, or it is unclear'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdrift
-          description: '`weir reconcile list` shows which hours, and by how much.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows which hours, and by how much.'
 
       - alert: WeirInvoiceDiffers
-        expr: max by (exporter) (last_over_time(weir_invoice_lines{result="unsettled"}[30m])) > 0
+        expr: max by (database, exporter) (last_over_time(weir_invoice_lines{result="unsettled"}[30m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} invoice lines of {{ $labels.exporter }} differ from the usage, and nobody has settled them'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} invoice lines of {{ $labels.exporter }} differ from the usage, and nobody has settled them'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicediffers
-          description: '`weir invoices late` shows the customers, the amounts and the causes.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}invoices late` shows the customers, the amounts and the causes.'
 
       - alert: WeirInvoicesNotCompared
-        expr: max by (exporter) (last_over_time(weir_invoice_comparison_incomplete[30m])) > 0
+        expr: max by (database, exporter) (last_over_time(weir_invoice_comparison_incomplete[30m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: 'for a day, weir has been unable to compare all invoices of {{ $labels.exporter }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}for a day, weir has been unable to compare all invoices of {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicesnotcompared
           description: '`weir doctor` says why. Delivery is not affected.'
 
       - alert: WeirReportedFailures
-        expr: max by (exporter) (last_over_time(weir_reconcile_reported_failures[30m])) > 0
+        expr: max by (database, exporter) (last_over_time(weir_reconcile_reported_failures[30m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: 'the provider has dropped events of {{ $labels.exporter }} after accepting them'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider has dropped events of {{ $labels.exporter }} after accepting them'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirreportedfailures
-          description: '`weir reconcile list` shows its reports.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows its reports.'
 
       - alert: WeirUnconfirmable
-        expr: max by (exporter) (weir_reconcile_unreadable_items) > 0
+        expr: max by (database, exporter) (weir_reconcile_unreadable_items) > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} accepted items of {{ $labels.exporter }} can''t be confirmed: the mapping no longer covers them'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} accepted items of {{ $labels.exporter }} can''t be confirmed: the mapping no longer covers them'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunconfirmable
           description: 'Add their version to mapping.accepted_versions.'
 
       - alert: WeirReconcileFails
         # Rounds that fail are up to eight intervals apart: two hours, by default.
         expr: >-
-          sum by (exporter) (increase(weir_reconcile_rounds_total{result="failed"}[3h])) > 0
-          unless sum by (exporter) (increase(weir_reconcile_rounds_total{result="done"}[1h])) > 0
+          sum by (database, exporter) (increase(weir_reconcile_rounds_total{result="failed"}[3h])) > 0
+          unless sum by (database, exporter) (increase(weir_reconcile_rounds_total{result="done"}[1h])) > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: 'weir can''t confirm accepted items of {{ $labels.exporter }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir can''t confirm accepted items of {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirreconcilefails
           description: 'The relay''s log says why. The key may lack the permission to read meter event summaries.'
 
   - name: weir-usage
     rules:
       - alert: WeirUsageFails
-        expr: max(weir_usage_failing) > 0
+        expr: max by (database) (weir_usage_failing) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'raw usage isn''t counted, and isn''t billed'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}raw usage isn''t counted, and isn''t billed'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagefails
           description: 'The relay''s log says why, and `weir doctor` how to fix it. No row is lost meanwhile.'
 
       - alert: WeirUsageLags
-        expr: min(weir_usage_lag_seconds) > 300
+        expr: min by (database) (weir_usage_lag_seconds) > 300
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'raw usage waits for more than five minutes before it is counted'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}raw usage waits for more than five minutes before it is counted'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagelags
-          description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir usage status`.'
+          description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status`.'
 
       - alert: WeirUsageDrifts
-        expr: max(weir_usage_drift) > 0
+        expr: max by (database) (weir_usage_drift) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'the rows of raw usage differ from what was counted'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the rows of raw usage differ from what was counted'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagedrifts
-          description: '`weir usage status` says where. A partition that differs stays until this is settled.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says where. A partition that differs stays until this is settled.'
 
       - alert: WeirUsageInDoubt
-        expr: max(last_over_time(weir_usage_items_in_doubt[30m])) > 0
+        expr: max by (database) (last_over_time(weir_usage_items_in_doubt[30m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} items of raw usage may have been billed with other values before a failover'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of raw usage may have been billed with other values before a failover'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageindoubt
-          description: '`weir reconcile list` shows the hours.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows the hours.'
 
       - alert: WeirMetersDiffer
-        expr: max(weir_usage_meter_differences) > 0
+        expr: max by (database) (weir_usage_meter_differences) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: 'relays have different settings for meters of raw usage'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}relays have different settings for meters of raw usage'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirmetersdiffer
-          description: '`weir usage status` says which relay differs, and what to do.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says which relay differs, and what to do.'
 
       - alert: WeirPeriodsUnknown
-        expr: max by (exporter) (weir_usage_periods_failing) > 0
+        expr: max by (database, exporter) (weir_usage_periods_failing) > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: 'lane {{ $labels.exporter }} learns no billing periods'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}lane {{ $labels.exporter }} learns no billing periods'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsunknown
           description: '`weir doctor` says why. Usage is billed by the periods that are known.'
 
       - alert: WeirPeriodsConflict
-        expr: max by (exporter) (weir_usage_period_conflicts) > 0
+        expr: max by (database, exporter) (weir_usage_period_conflicts) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: 'a maximum or a number of unique keys will be billed twice in one period of lane {{ $labels.exporter }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}a maximum or a number of unique keys will be billed twice in one period of lane {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsconflict
           description: '`weir doctor` names the tenant and the edge.'
 
       - alert: WeirUsageHeld
-        expr: max(weir_usage_held_windows) > 0
+        expr: max by (database) (weir_usage_held_windows) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} windows of usage are held'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} windows of usage are held'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageheld
-          description: '`weir usage status` says why, and docs/usage.md says what to do.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says why, and docs/usage.md says what to do.'
 
   - name: weir-retention
     rules:
       - alert: WeirRetentionFails
-        expr: max by (table) (weir_retention_failing) > 0
+        expr: max by (database, table) (weir_retention_failing) > 0
         for: 3h
         labels: {severity: ticket}
         annotations:
-          summary: 'old rows of {{ $labels.table }} are not removed'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}old rows of {{ $labels.table }} are not removed'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirretentionfails
           description: 'The relay''s log says why.'
 
       - alert: WeirOldItemsStay
-        expr: max by (exporter) (weir_retention_unconfirmed_items) > 0
+        expr: max by (database, exporter) (weir_retention_unconfirmed_items) > 0
         for: 3h
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} old items of {{ $labels.exporter }} are not removed, since nothing confirms them'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} old items of {{ $labels.exporter }} are not removed, since nothing confirms them'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirolditemsstay
-          description: '`weir retention` shows the lane''s rule.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}retention` shows the lane''s rule.'
 
   - name: weir-subscriptions
     rules:
       - alert: WeirSubscriptionFails
-        expr: max by (subscription) (weir_subscription_failing) > 0
+        expr: max by (database, subscription) (weir_subscription_failing) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: 'the rows of the subscription {{ $labels.subscription }} don''t become items'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the rows of the subscription {{ $labels.subscription }} don''t become items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionfails
           description: 'The relay''s log says why, and `weir doctor` how to fix it.'
 
       - alert: WeirSubscriptionHoldsRows
-        expr: max by (subscription) (weir_subscription_held_rows) > 0
+        expr: max by (database, subscription) (weir_subscription_held_rows) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionholdsrows
-          description: '`weir subscriptions` names them, with the reason. Correct the rows or the view.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}subscriptions` names them, with the reason. Correct the rows or the view.'

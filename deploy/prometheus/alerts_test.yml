@@ -543,3 +543,51 @@ tests:
       - {series: 'weir_reconcile_drift_hours{exporter="stripe",side="weir"}', values: 0x30}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 30m}
+
+  - name: WeirDatabaseDown
+    interval: 1m
+    input_series:
+      - {series: 'weir_database_up{database="eu",instance="a"}', values: 1x4 0x3 1}
+      - {series: 'weir_database_up{database="us",instance="a"}', values: 0x9}
+      - {series: 'weir_database_up{database="us",instance="b"}', values: 1x9}
+      - {series: 'weir_database_up', values: 0x9}
+    alert_rule_test:
+      - {alertname: WeirDatabaseDown, eval_time: 6m}
+      - {alertname: WeirDatabaseDown, eval_time: 9m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirDatabaseDown",alertstate="firing"})', eval_time: 7m, exp_samples: [{value: 1}]}
+
+  - name: WeirDatabaseUnserved
+    interval: 1m
+    input_series:
+      - {series: 'weir_database_listed{instance="a"}', values: 2x11}
+      - {series: 'weir_database_up{database="eu",instance="a"}', values: 1x11}
+      - {series: 'weir_database_up{database="eu",instance="b"}', values: 1x11}
+      - {series: 'weir_database_up{database="us",instance="c"}', values: 1x3 stale _x6 1}
+    alert_rule_test:
+      - {alertname: WeirDatabaseUnserved, eval_time: 8m}
+      - {alertname: WeirDatabaseUnserved, eval_time: 11m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirDatabaseUnserved",alertstate="firing"})', eval_time: 9m, exp_samples: [{value: 1}]}
+
+  - name: A healthy database hides no other's failure, and one that polls is no failure
+    interval: 1m
+    input_series:
+      - {series: 'weir_usage_lag_seconds{database="eu"}', values: 1x9}
+      - {series: 'weir_usage_lag_seconds{database="us"}', values: 600x9}
+      - {series: 'weir_streaming{database="eu"}', values: 1x9}
+      - {series: 'weir_streaming{database="us"}', values: 0x9}
+      - {series: 'weir_streaming{database="polled"}', values: 0x9}
+      - {series: 'weir_replication_reconnects_total{database="eu"}', values: 0x9}
+      - {series: 'weir_replication_reconnects_total{database="us"}', values: 0x9}
+    alert_rule_test:
+      - alertname: WeirUsageLags
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: page, database: us}
+            exp_annotations:
+              summary: 'us: raw usage waits for more than five minutes before it is counted'
+              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagelags
+              description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir --database us usage status`.'
+    promql_expr_test:
+      - {expr: 'count by (database) (ALERTS{alertname="WeirNotStreaming",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{database="us"}', value: 1}]}

@@ -2,8 +2,14 @@
 image: ""
 imagePullSecrets: []
 
-# All relays deliver. One of them streams, and another takes that over if it ends.
+# All relays deliver. One of them streams, and another takes that over if it ends. With databases, each group has this many.
 replicas: 2
+
+# Several databases, such as [{label: eu, group: europe}, {label: us, group: america, poll: true}]. An entry may also have a
+# slot. Each group gets relays of its own; the default group is main. Those of the first database also compare all databases
+# with the provider, and serve the console and webhooks.
+# Both Secrets then have a key LABEL-url for each, and that of the relays may have LABEL-replication-url and LABEL-console-url.
+databases: []
 
 # A Secret of yours, with the keys database-url and, if the stream has its own role, replication-url.
 # Each key is also a file in /etc/weir/secrets, which weir reads again when it changes.

@@ -49,13 +49,13 @@ func dashboardHasData(t *testing.T, relay string) {
 	values := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 	for _, v := range dashboard.Templating.List {
 		if v.Type == "query" {
-			queries = append(queries, query{values.ReplaceAllString(v.Query, "$1"), values.ReplaceAllString(v.Query, "{{$2}}")})
+			queries = append(queries, query{values.ReplaceAllString(v.Query, "$1"), strings.TrimSuffix(values.ReplaceAllString(v.Query, "{{$2}}"), "{{database}}")}) // this relay has no list
 		}
 	}
 	if len(queries) < 30 {
 		t.Fatalf("found %d queries only", len(queries))
 	}
-	variables := strings.NewReplacer("$job", "weir", "$lane", "stripe", "$__rate_interval", "10m")
+	variables := strings.NewReplacer("$job", "weir", "$database", ".*", "$lane", "stripe", "$__rate_interval", "10m")
 	for _, q := range queries {
 		pgtest.Eventually(t, composePatience, func() error { return plots(address, variables.Replace(q.Expr), q.LegendFormat) })
 	}

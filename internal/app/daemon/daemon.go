@@ -39,6 +39,10 @@ func Run(ctx context.Context, with Config) error {
 	registry := cmp.Or(with.registry, prometheus.NewRegistry())
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(buildInfo(with.Version, with.Revision))
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "weir", Subsystem: "database", Name: "listed",
+		Help: "Databases in the configuration, including those that other relays serve.",
+	}, func() float64 { return float64(len(with.All)) }))
 	accounts := newStripeLanes(c, with.All, log, registry)
 	if err := accounts.open(); err != nil {
 		return err

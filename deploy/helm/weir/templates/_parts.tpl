@@ -7,15 +7,37 @@ app.kubernetes.io/name: weir
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Selects relays, and not the pod that migrates. */}}
+{{/* Renders a template for each group of relays, with .group and .first. Without databases, there is one with no name. */}}
+{{- define "weir.each" -}}
+{{- $root := index . 0 }}
+{{- $groups := list }}
+{{- range $root.Values.databases }}
+{{- $groups = append $groups (default "main" .group) }}
+{{- end }}
+{{- range $i, $group := uniq $groups | default (list "") }}
+{{- if $i }}
+---
+{{ end }}
+{{- include (index $ 1) (dict "Values" $root.Values "Release" $root.Release "group" $group "first" (eq $i 0)) }}
+{{- end }}
+{{- end }}
+
+{{- define "weir.group" -}}
+{{ if .group }}{{ include "weir.name" . | trunc 42 | trimSuffix "-" }}-{{ .group }}{{ else }}{{ include "weir.name" . }}{{ end }}
+{{- end }}
+
+{{/* Selects relays, and not the pod that migrates; in a group, only its own. */}}
 {{- define "weir.relays" -}}
 {{ include "weir.labels" . }}
 app.kubernetes.io/component: relay
+{{- with .group }}
+weir/group: {{ quote . }}
+{{- end }}
 {{- end }}
 
 {{/* It ends in the labels, so that more can follow. */}}
 {{- define "weir.metadata" -}}
-name: {{ include "weir.name" . }}
+name: {{ include "weir.group" . }}
 namespace: {{ .Release.Namespace | quote }}
 labels:
   {{- include "weir.relays" . | nindent 2 }}
@@ -27,9 +49,40 @@ labels:
 {{- $_ := set $config "lanes" (fromYaml "stripe: {stripe: {key_file: /etc/weir/secrets/stripe-key}}") }}
 {{- end }}
 {{- toYaml $config }}
+{{- if hasKey $config "databases" }}
+{{- fail "config.databases would lose its order: move it to databases, as a list" }}
+{{- end }}
+{{- with .Values.databases }}
+databases:
+{{- $seen := dict }}
+{{- range . }}
+{{- if hasKey $seen .label }}
+{{- fail (printf "databases has the label %s twice" .label) }}
+{{- end }}
+{{- $_ := set $seen .label true }}
+  {{ quote .label }}: {{ merge (omit . "label") (dict "group" "main") | toJson }}
+{{- end }}
+{{- end }}
 {{- end }}
 
-{{/* The ports of the configuration's listeners, by name. */}}
+{{/* The variables that hold the connection strings. It gets the values, the Secret, and the names of its optional keys. */}}
+{{- define "weir.urls" -}}
+{{- range $database := .Values.databases | default (list dict) }}
+{{- range $key := prepend $.optional "url" }}
+{{- if $database.label }}
+- name: WEIR_DATABASES_{{ upper $database.label }}_{{ upper $key | replace "-" "_" }}
+  valueFrom:
+    secretKeyRef: {name: {{ quote $.secret }}, key: {{ $database.label }}-{{ $key }}{{ if ne $key "url" }}, optional: true{{ end }}}
+{{- else if ne $key "console-url" }}
+- name: WEIR_DATABASE_{{ upper $key | replace "-" "_" }}
+  valueFrom:
+    secretKeyRef: {name: {{ quote $.secret }}, key: {{ if eq $key "url" }}database-url{{ else }}{{ $key }}, optional: true{{ end }}}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The ports of the configuration's listeners, by name. Only the first group has those of the console and webhooks. */}}
 {{- define "weir.ports" -}}
 {{- $c := .Values.config }}
 {{- range $name, $address := dict
@@ -37,7 +90,8 @@ labels:
   "console" (dig "http" "console" "listen" "" $c)
   "webhooks" (dig "http" "webhooks" "" $c)
   "ingest" (dig "usage" "ingest" "listen" "" $c) }}
-{{- if regexMatch `^(0\.0\.0\.0|\[::\])?:\d+$` (toString $address) }}
+{{- if and (not $.first) (has $name (list "console" "webhooks")) }}
+{{- else if regexMatch `^(0\.0\.0\.0|\[::\])?:\d+$` (toString $address) }}
 {{ $name }}: {{ splitList ":" $address | last }}
 {{- else if eq $name "metrics" }}
 {{- fail "the probes can't reach config.http.listen: set it to an address such as :9464" }}
@@ -71,9 +125,7 @@ securityContext:
 {{- define "weir.owner" -}}
 {{ include "weir.container" . }}
 env:
-  - name: WEIR_DATABASE_URL
-    valueFrom:
-      secretKeyRef: {name: {{ quote .Values.migrate.secret }}, key: database-url}
+  {{- include "weir.urls" (dict "Values" .Values "secret" .Values.migrate.secret "optional" list) | trim | nindent 2 }}
 volumeMounts:
   - {name: secrets, mountPath: /etc/weir/secrets, readOnly: true}
 {{- end }}

@@ -1,3 +1,6 @@
+{{- include "weir.each" (list . "weir.deployment") }}
+
+{{- define "weir.deployment" -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -34,12 +37,13 @@ spec:
           args: [run]
           env:
             - {name: WEIR_CONFIG, value: /etc/weir/config/weir.yaml}
-            - name: WEIR_DATABASE_URL
-              valueFrom:
-                secretKeyRef: {name: {{ quote .Values.secret }}, key: database-url}
-            - name: WEIR_DATABASE_REPLICATION_URL
-              valueFrom:
-                secretKeyRef: {name: {{ quote .Values.secret }}, key: replication-url, optional: true}
+            {{- include "weir.urls" (dict "Values" .Values "secret" .Values.secret "optional" (list "replication-url" "console-url")) | trim | nindent 12 }}
+            {{- with .group }}
+            - {name: WEIR_RELAY_GROUP, value: {{ quote . }}}
+            {{- end }}
+            {{- if not .first }}
+            - {name: WEIR_HTTP_CONSOLE_LISTEN, value: "off"}
+            {{- end }}
             {{- range .Values.env }}
             - {{ toJson . }}
             {{- end }}
@@ -69,3 +73,4 @@ spec:
           configMap: {name: {{ include "weir.name" . }}}
         - name: secrets
           secret: {secretName: {{ quote .Values.secret }}, defaultMode: 288} # 0440
+{{- end }}

@@ -1,4 +1,8 @@
 {{- if .Values.networkPolicy.enabled }}
+{{- include "weir.each" (list . "weir.network") }}
+{{- end }}
+
+{{- define "weir.network" -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

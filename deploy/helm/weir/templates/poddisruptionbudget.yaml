@@ -1,3 +1,6 @@
+{{- include "weir.each" (list . "weir.budget") }}
+
+{{- define "weir.budget" -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -7,3 +10,4 @@ spec:
   selector:
     matchLabels:
       {{- include "weir.relays" . | nindent 6 }}
+{{- end }}

@@ -7,6 +7,9 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
+  {{- if .Values.databases }}
+  jobLabel: app.kubernetes.io/instance # one job for all groups
+  {{- end }}
   selector:
     matchLabels:
       {{- include "weir.relays" . | nindent 6 }}
