@@ -49,8 +49,8 @@ type Config struct {
 	// SweepInterval is the time between sweeps with a stream, in case a wake is lost all the same. Defaults to 10
 	// minutes.
 	SweepInterval time.Duration
-	// AuditInterval is the time between audits of the state counts, each of which reads the whole table once. Defaults
-	// to 6 hours.
+	// AuditInterval is the time between audits of the state counts, each of which reads the open items. Defaults to
+	// 6 hours.
 	AuditInterval time.Duration
 	// Grace limits the wait for calls in flight at shutdown. Defaults to 30 seconds.
 	Grace time.Duration
@@ -90,6 +90,9 @@ type LaneConfig struct {
 	// Reconcile says how the provider's sums are read for old items, if Exporter is an exporter.Billing and a
 	// reconcile.Source. The relay sets DB, Exporter, Records, Owner and Logger. Defaults to reconcile.Defaults.
 	Reconcile *reconcile.Config
+	// LeavesOld has the lane ask nothing about its old items. The relay of the first of Reconcile.Databases looks for them
+	// every Reconcile.Interval, and clears them.
+	LeavesOld bool
 }
 
 // DB is a pool of connections to the database.
