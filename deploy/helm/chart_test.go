@@ -154,7 +154,7 @@ func weirIn(t *testing.T, r release, c core.Container, args ...string) string {
 	rooted := strings.NewReplacer("/etc/", t.TempDir()+"/etc/").Replace
 	for _, mount := range c.VolumeMounts {
 		must(t, os.MkdirAll(rooted(mount.MountPath), 0o755))
-		for name, text := range map[string]map[string]string{"config": r.config.Data, "secrets": secret}[mount.Name] {
+		for name, text := range map[string]map[string]string{"config": r.config.Data, "secrets": secret, "labels": {"weir.yaml": r.job.Spec.Template.Annotations["weir/config"]}}[mount.Name] {
 			must(t, os.WriteFile(filepath.Join(rooted(mount.MountPath), name), []byte(rooted(text)), 0o440))
 		}
 	}

@@ -31,7 +31,7 @@ func (c *Console) allDatabases(r *http.Request) (*view, error) {
 	p := &databasesPage{Every: c.feeds.interval * time.Duration(max(1, len(c.databases)/10))}
 	var answers []<-chan struct{}
 	for _, d := range c.databases {
-		answers = append(answers, d.refresh(p.Every))
+		answers = append(answers, d.refresh(p.Every-c.feeds.interval/2))
 	}
 	waiting, cancel := context.WithTimeout(r.Context(), firstLook)
 	defer cancel()
@@ -82,11 +82,11 @@ const mostRows = 50
 func (p *databasesPage) First() []*summary { return p.Rows[:min(mostRows, len(p.Rows))] }
 func (p *databasesPage) Rest() []*summary  { return p.Rows[min(mostRows, len(p.Rows)):] }
 
-// refresh begins to read the database's summary, if that is due. The channel is closed when there is nothing to wait for:
+// refresh begins to read the database's summary, unless it is fresh. The channel is closed when there is nothing to wait for:
 // only the request that has begun a read waits for it, so a database that hangs doesn't slow every page.
-func (d *database) refresh(every time.Duration) <-chan struct{} {
+func (d *database) refresh(fresh time.Duration) <-chan struct{} {
 	done := make(chan struct{})
-	if s := d.summary.Load(); s != nil && time.Since(s.at) < every/2 || !d.summarizing.CompareAndSwap(false, true) {
+	if s := d.summary.Load(); s != nil && time.Since(s.at) < fresh || !d.summarizing.CompareAndSwap(false, true) {
 		close(done)
 		return done
 	}

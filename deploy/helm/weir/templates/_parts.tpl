@@ -52,6 +52,11 @@ labels:
 {{- if hasKey $config "databases" }}
 {{- fail "config.databases would lose its order: move it to databases, as a list" }}
 {{- end }}
+{{- include "weir.databases" . }}
+{{- end }}
+
+{{/* The section databases. toYaml would sort it. */}}
+{{- define "weir.databases" -}}
 {{- with .Values.databases }}
 databases:
 {{- $seen := dict }}
@@ -126,6 +131,12 @@ securityContext:
 {{ include "weir.container" . }}
 env:
   {{- include "weir.urls" (dict "Values" .Values "secret" .Values.migrate.secret "optional" list) | trim | nindent 2 }}
+  {{- if .Values.databases }}
+  - {name: WEIR_CONFIG, value: /etc/weir/config/weir.yaml}
+  {{- end }}
 volumeMounts:
   - {name: secrets, mountPath: /etc/weir/secrets, readOnly: true}
+  {{- if .Values.databases }}
+  - {name: labels, mountPath: /etc/weir/config, readOnly: true}
+  {{- end }}
 {{- end }}

@@ -16,7 +16,9 @@ spec:
       labels:
         {{- include "weir.labels" . | nindent 8 }}
         app.kubernetes.io/component: migrate
-      annotations: {{ toJson .Values.podAnnotations }}
+      {{- /* Before the first install there is no ConfigMap, so the pod carries the list of databases itself. */}}
+      {{- $list := empty .Values.databases | ternary dict (dict "weir/config" (include "weir.databases" .)) }}
+      annotations: {{ merge $list .Values.podAnnotations | toJson }}
     spec:
       {{- include "weir.pod" . | nindent 6 }}
       restartPolicy: Never
@@ -34,4 +36,9 @@ spec:
       volumes:
         - name: secrets
           secret: {secretName: {{ quote .Values.migrate.secret }}, defaultMode: 288} # 0440
+        {{- if .Values.databases }}
+        - name: labels
+          downwardAPI:
+            items: [{path: weir.yaml, fieldRef: {fieldPath: "metadata.annotations['weir/config']"}}]
+        {{- end }}
 {{- end }}
