@@ -53,8 +53,9 @@ SELECT c.id
 const finished = `$6 IN ('', c.exporter)
        AND (c.state = 'confirmed' AND c.confirmed_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
             OR $4 AND c.state = 'accepted' AND c.accepted_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
-               AND NOT EXISTS (SELECT FROM weir.drifts f
-                                WHERE f.resolved_at IS NULL AND f.exporter = c.exporter AND f.hour <= c.accepted_at + ` + ahead + `)
+               AND (NOT EXISTS (SELECT FROM weir.drifts WHERE resolved_at IS NULL) -- asked once, not for each item
+                    OR NOT EXISTS (SELECT FROM weir.drifts f
+                                    WHERE f.resolved_at IS NULL AND f.exporter = c.exporter AND f.hour <= c.accepted_at + ` + ahead + `))
             OR NOT $7 AND c.abandoned_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second')`
 
 // ahead is more than usage may lie in the future when a provider accepts it.

@@ -29,6 +29,7 @@ SELECT id, tenant, 'window',
        jsonb_build_object('meter', meter, 'customer', 'cus_' || tenant, 'value', value::text, 'timestamp', to_char(at, 'YYYY-MM-DD"T"HH24:30:00"Z"')), sent
   FROM history`, `
 SELECT setval('weir.outbox_id_seq', max(id)) FROM weir.outbox`, `
+UPDATE weir.home SET since = now() - ({years} + 1) * interval '1 year', seen_at = now()`, `
 INSERT INTO weir.deliveries (id, identity_hash, exporter, state, from_state, lease_token, attempts, next_attempt_at, first_attempt_at, accepted_at, confirmed_at)
 SELECT id, id, lane, CASE WHEN confirmed THEN 'confirmed' ELSE 'accepted' END, CASE WHEN confirmed THEN 'accepted' ELSE 'leased' END,
        1, 1, sent, sent, sent, CASE WHEN confirmed THEN sent + interval '20 minutes' END
