@@ -126,7 +126,7 @@ WITH windows AS MATERIALIZED (
        AND (hour, meter, entry) IN (SELECT hour, meter, entry FROM former EXCEPT SELECT hour, meter, entry FROM entries)
 ), written AS (
     INSERT INTO weir.ledger (hour, meter, entry, amount)
-    SELECT * FROM entries EXCEPT SELECT * FROM former
+    SELECT * FROM entries EXCEPT SELECT * FROM former ORDER BY 1, 2, 3
         ON CONFLICT (hour, meter, entry) DO UPDATE
        SET amount = excluded.amount
 )
