@@ -54,6 +54,8 @@ UPDATE weir.audits SET next_at = now(), result = jsonb_set(result::jsonb, '{prog
 	aMinute = 66 * time.Second
 )
 
+var daily = timers{name: "24 h: cleanup, sweep of invoices", perHour: 1.0 / 24, due: roundsDue + invoicesDue + dailyDue, done: roundsDone + " AND " + invoicesDone}
+
 // A start counts as often as the most frequent timers that only it can make due: sweeps and the trimming of usage. The
 // daily timers count together with the rounds that they are part of.
 var allTimers = []timers{
@@ -61,7 +63,7 @@ var allTimers = []timers{
 	{name: "10 min: audit of usage", perHour: 6, due: usageDue, done: usageDone},
 	{name: "15 min: reconciling, periods", perHour: 4, due: roundsDue, done: roundsDone},
 	{name: "1 h: invoices", perHour: 1, due: invoicesDue, done: invoicesDone},
-	{name: "24 h: cleanup, sweep of invoices", perHour: 1.0 / 24, due: roundsDue + invoicesDue + dailyDue, done: roundsDone + " AND " + invoicesDone},
+	daily,
 	{name: "1 min: checks, audit of items, gauges", perHour: 60, done: "true", lasts: aMinute},
 	{name: "6 h: audit of counts", perHour: 1.0 / 6, due: countsDue, done: countsDone, lasts: aMinute, beyond: 5},
 }
@@ -144,7 +146,7 @@ func measureHistory(ctx context.Context, years int, o YearsOptions) (h History, 
 	return h, nil
 }
 
-// age adds the history, and does what relays would have done meanwhile: the first audits, and two rounds of invoices.
+// age adds the history, and does what relays would have done meanwhile: the first audits, and a day's cleanup.
 func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b Bytes, err error) {
 	db, err := r.connect(ctx, nil)
 	if err != nil {
@@ -165,7 +167,7 @@ func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b By
 	if _, err := db.Exec(ctx, `INSERT INTO weir.audits (kind, next_at) VALUES ('counts/`+slot+`', now())`); err != nil {
 		return b, err
 	}
-	for _, t := range []timers{{done: usageDone + " AND " + roundsDone + " AND " + invoicesDone}, {due: invoicesDue, done: invoicesDone}} {
+	for _, t := range []timers{{done: usageDone + " AND " + roundsDone + " AND " + invoicesDone}, daily} {
 		if _, err := r.fire(ctx, c, t); err != nil {
 			return b, err
 		}
