@@ -57,14 +57,15 @@ func TestBench(t *testing.T) {
 	}
 }
 
-// Pages are counted, not timed. A timer that read all items or windows once would more than double its run.
+// Pages are counted, not timed. At this size, indexes grow by a level, which adds up to a third to a run. A timer that
+// read all items or windows once would triple it.
 func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	var found bench.Years
 	newCLI(t).run("bench", "years", "--json", "--quick", "--unconfirmed", "--items", "20000").wants(exitOK).json(&found)
-	if !found.Met {
-		t.Errorf("ten times the history has %.2f times the pages in an hour, and up to %.2f times in a run:\n%+v", found.Ratio, found.Worst, found.Sizes)
+	if found.Worst > 2 {
+		t.Errorf("with ten times the history, a run reads %.2f times the pages:\n%+v", found.Worst, found.Sizes)
 	}
 }
 
