@@ -52,6 +52,9 @@ func UpWith(ctx context.Context, url string, o Options) error {
 		if err := refuseRenamed(ctx, db); err != nil {
 			return err
 		}
+		if err := refuseCoordinator(ctx, db); err != nil {
+			return err
+		}
 		if known == "" {
 			if err := refuseDependents(ctx, db); err != nil {
 				return err

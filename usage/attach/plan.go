@@ -61,6 +61,8 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	switch {
 	case !word.MatchString(source) || source == "usage":
 		return nil, fmt.Errorf("%s can't name a source: choose a name of up to 50 small letters, digits and _", source)
+	case t.citus:
+		return nil, fmt.Errorf("%s can't be attached, since Citus manages it and its rows are on other servers: call weir_citus.record_usage where you write them, as docs/citus.md shows", t.name)
 	case len(others) > 0:
 		return nil, fmt.Errorf("%s is attached as %s: its rows would count twice", t.name, others[0])
 	case !slices.Contains([]string{"r", "p", "v"}, t.kind):

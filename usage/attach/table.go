@@ -20,6 +20,7 @@ type table struct {
 	name     string // quoted, with its schema
 	plain    string
 	kind     string   // as in pg_class.relkind
+	citus    bool     // Citus manages it
 	column   bool     // it has weir_xact,
 	filled   bool     // whose default is the transaction
 	lacks    []string // privileges of the role for attaching it
@@ -28,6 +29,7 @@ type table struct {
 
 const tableSQL = `
 SELECT format('%I.%I', n.nspname, c.relname), c.relname, c.relkind::text,
+       EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgfoid = to_regproc('pg_catalog.citus_truncate_trigger')),
        a.attname IS NOT NULL,
        EXISTS (SELECT FROM pg_attrdef d WHERE d.adrelid = c.oid AND d.adnum = a.attnum AND pg_get_expr(d.adbin, d.adrelid) = 'pg_current_xact_id()'),
        array_remove(ARRAY[
@@ -47,7 +49,7 @@ SELECT format('%I.%I', n.nspname, c.relname), c.relname, c.relkind::text,
 
 // look reads what the catalogs say of a table.
 func look(ctx context.Context, db Queryer, name string) (t table, err error) {
-	err = db.QueryRow(ctx, tableSQL, name).Scan(&t.name, &t.plain, &t.kind, &t.column, &t.filled, &t.lacks, &t.attached)
+	err = db.QueryRow(ctx, tableSQL, name).Scan(&t.name, &t.plain, &t.kind, &t.citus, &t.column, &t.filled, &t.lacks, &t.attached)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return t, fmt.Errorf("there is no table %s: write it with its schema, as in public.requests", name)
 	}

@@ -123,6 +123,9 @@ var always = map[string]string{
 	// Compiling a statement takes longer than running any of weir's.
 	"jit": "off",
 
+	// Each node of Citus has its own schema weir, and its own roles for it. Other servers ignore this.
+	"citus.enable_ddl_propagation": "off",
+
 	// A relay that is gone must not keep its locks.
 	"tcp_keepalives_idle":     "30",
 	"tcp_keepalives_interval": "10",

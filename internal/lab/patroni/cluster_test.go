@@ -5,6 +5,7 @@ package patroni
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/postgres"
@@ -95,10 +97,10 @@ bootstrap:
     %[9]s
 `
 
-// startCluster returns when the standby streams. more is added to Patroni's shared configuration.
-func startCluster(t *testing.T, etcd string, bin postgres.Binaries, more string) *cluster {
+// startCluster returns when the standby streams.
+func startCluster(t *testing.T, etcd string, bin postgres.Binaries) *cluster {
 	c := &cluster{folder: newFolder(t), proxy: address(t), password: rand.Text()}
-	shared := strings.ReplaceAll(documented(t, "postgresql:")+"\n"+more, "\n", "\n    ")
+	shared := strings.ReplaceAll(documented(t, "postgresql:"), "\n", "\n    ")
 	proxy := strings.Replace(documented(t, "defaults"), "bind :5000", "bind "+c.proxy, 1)
 	join := func(name string) *member {
 		m := &member{name: name, postgres: address(t), api: address(t), data: filepath.Join(c.path, name)}
@@ -128,6 +130,15 @@ func startCluster(t *testing.T, etcd string, bin postgres.Binaries, more string)
 }
 
 func (c *cluster) boot(m *member) { m.patroni = c.start(m.name, "patroni", m.config) }
+
+// editConfig adds to the shared configuration, as patronictl edit-config does.
+func (c *cluster) editConfig(text string) {
+	var more map[string]any
+	check(c.t, yaml.Unmarshal([]byte(text), &more))
+	body, err := json.Marshal(more)
+	check(c.t, err)
+	await(c.t, "Patroni has the configuration", func() error { return ask(c.t, "PATCH", c.primary.api+"/config", string(body)) })
+}
 
 func (c *cluster) url(role, hosts, database string) string {
 	return fmt.Sprintf("postgres://%s:%s@%s/%s?sslmode=disable", role, c.password, hosts, database)

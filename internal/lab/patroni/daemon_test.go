@@ -92,7 +92,7 @@ func (f *folder) start(name, program string, args ...string) *daemon {
 	d.Process = c.Process
 	f.t.Cleanup(func() {
 		if text, err := os.ReadFile(log.Name()); err == nil && f.t.Failed() {
-			f.t.Logf("the log of %s ends:\n%s", name, text[max(0, len(text)-4000):])
+			f.t.Logf("the log of %s ends:\n%s", name, text[max(0, len(text)-2500):])
 		}
 		d.kill()
 	})

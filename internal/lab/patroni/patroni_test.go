@@ -36,10 +36,10 @@ func TestPatroni(t *testing.T) {
 	etcd := startEtcd(t)
 	var clusters sync.WaitGroup // they mostly wait, and t.Parallel would run only as many as there are cores
 	for _, bin := range majors {
-		for name, slots := range map[string]string{"slot_lost": "", "slot_copied": documented(t, "slots:")} {
+		for name, copied := range map[string]bool{"slot_lost": false, "slot_copied": true} {
 			clusters.Go(func() {
 				t.Run(fmt.Sprintf("%d_%s", bin.Major, name), func(t *testing.T) {
-					newScene(startCluster(t, etcd, bin, slots), program, slots != "").play()
+					newScene(startCluster(t, etcd, bin), program, copied).play()
 				})
 			})
 		}
@@ -51,6 +51,9 @@ func (s *scene) play() {
 	t := s.t
 	shut := s.shop.open()
 	s.delivers()
+	if s.copied {
+		s.editConfig(documented(t, "slots:"))
+	}
 	s.awaitSlot()
 
 	s.switchOver()
@@ -59,7 +62,7 @@ func (s *scene) play() {
 	s.awaitSlot()
 
 	s.cutOff()
-	s.shop.sell(s.shop.sales.Add(1))
+	s.shop.sell()
 	doomed := s.shop.ledger()
 	await(t, "Stripe has usage that the standby lacks", func() error { return covers(bill(t, s.stripe), doomed) })
 	sold := s.shop.sales.Load()
@@ -73,18 +76,17 @@ func (s *scene) play() {
 	}
 	t.Logf("the failover has lost %d of %d sales", len(lost), sold)
 	s.boot(s.standby)
+	shut()
+	s.shop.commit(1, s.shop.sales.Load())
 	s.awaitStandby()
 	s.awaitSlot()
-	shut()
-	for n := range s.shop.sales.Load() {
-		s.shop.sell(n + 1)
-	}
 
 	await(t, "the bill is right, and weir has compared it", func() error {
 		return errors.Join(equal(bill(t, s.stripe), s.shop.ledger()), s.holds(s.primary, `SELECT bool_and(state = 'confirmed') FROM weir.deliveries`))
 	})
 	await(t, "weir's checks pass", func() error { return errors.Join(s.weir("usage", "audit"), s.weir("doctor"), s.weir("status")) })
 	check(t, equal(bill(t, s.stripe), s.shop.ledger()))
+	await(t, "the relays have counted the items", s.counted)
 }
 
 // scene is a cluster with a shop, Stripe and two relays. One relay connects through HAProxy, and the other knows both members.
@@ -109,8 +111,9 @@ replication: {status_interval: 2s}
 
 func newScene(c *cluster, program string, copied bool) *scene {
 	t := c.t
-	s := &scene{cluster: c, copied: copied, program: program, config: c.write("weir.yaml", documented(t, "policy:")+hurry),
+	s := &scene{cluster: c, copied: copied, program: program, config: filepath.Join(t.TempDir(), "weir.yaml"),
 		stripe: sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "sales"}}})}
+	check(t, os.WriteFile(s.config, []byte(documented(t, "policy:")+hurry), 0o600))
 	server := httptest.NewServer(s.stripe.Handler())
 	t.Cleanup(server.Close)
 	t.Cleanup(s.stripe.Close)
@@ -188,5 +191,19 @@ func (s *scene) awaitSlot() {
 		check(s.t, s.query(s.primary, "app", `SELECT pg_current_wal_lsn()::text`, &end))
 		condition = `SELECT restart_lsn >= '` + end + `' FROM pg_replication_slots WHERE slot_name = 'weir'`
 	}
-	await(s.t, "the standby keeps no old WAL for the slot", func() error { return s.holds(s.standby, condition) })
+	await(s.t, "the standby keeps no old WAL for the slot", func() error {
+		return errors.Join(s.query(s.primary, "app", `CHECKPOINT`), s.holds(s.standby, condition)) // a slot lets go of WAL at a checkpoint
+	})
+}
+
+// counted returns an error unless each relay's counts of items are those of the table.
+func (s *scene) counted() error {
+	for _, r := range s.relays {
+		all, err := r.Metric(s.t.Context(), "weir_items", "")
+		confirmed, failed := r.Metric(s.t.Context(), "weir_items", `state="confirmed"`)
+		if err := errors.Join(err, failed, s.holds(s.primary, fmt.Sprintf(`SELECT count(*) = ALL (ARRAY[%v, %v]) FROM weir.deliveries`, all, confirmed))); err != nil {
+			return err
+		}
+	}
+	return nil
 }

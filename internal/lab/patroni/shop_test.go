@@ -5,7 +5,6 @@ package patroni
 import (
 	"context"
 	"fmt"
-	"maps"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -18,8 +17,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
-// shop is an application. It numbers its sales, and repeats each until it is committed. Sale n is billed to one of three
-// customers, as an item with the value n and as raw usage with the same value.
+// shop is an application. It numbers its sales, and repeats each until it is committed. Each sale is billed twice: as an item,
+// and as raw usage. A customer buys for about a second, so its window becomes a few items.
 type shop struct {
 	t     *testing.T
 	db    *pgxpool.Pool
@@ -29,25 +28,31 @@ type shop struct {
 
 const sellSQL = `
 WITH sold AS (
-    INSERT INTO sales VALUES ($1) ON CONFLICT DO NOTHING RETURNING n, 'cus_' || n % 3 AS customer
+    INSERT INTO sales SELECT generate_series($1::bigint, $3::bigint) ON CONFLICT DO NOTHING RETURNING n, 'cus_' || n / 16 AS customer, 1000000 + n AS value
 ), used AS (
-    INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT customer, 'tokens', n, $2 FROM sold
+    INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT customer, 'tokens', value, $2 FROM sold
 )
 SELECT weir.enqueue(customer, 'sale:' || n, 'test', '1',
-                    jsonb_build_object('customer', customer, 'meter', 'sales', 'value', n, 'timestamp', extract(epoch FROM $2::timestamptz)::bigint))
+                    jsonb_build_object('customer', customer, 'meter', 'sales', 'value', value, 'timestamp', extract(epoch FROM $2::timestamptz)::bigint))
   FROM sold`
 
-// sell commits a sale unless the database has it.
-func (s *shop) sell(n int64) {
-	var last error
+// sell commits the next sale.
+func (s *shop) sell() {
+	n := s.sales.Add(1)
+	s.commit(n, n)
+}
+
+// commit commits those sales from first to last that the database lacks.
+func (s *shop) commit(first, last int64) {
+	var refused error
 	err := wait.Until(s.t.Context(), pace, func() (bool, error) {
 		ctx, cancel := brief(s.t)
 		defer cancel()
-		_, last = s.db.Exec(ctx, sellSQL, n, s.at)
-		return last == nil, nil
+		_, refused = s.db.Exec(ctx, sellSQL, first, s.at, last)
+		return refused == nil, nil
 	})
 	if err != nil {
-		s.t.Logf("sale %d: %v", n, last)
+		s.t.Logf("sale %d: %v", first, refused)
 	}
 }
 
@@ -58,7 +63,7 @@ func (s *shop) open() (shut func()) {
 	for range 3 {
 		producers.Go(func() {
 			for wait.For(ctx, 200*time.Millisecond) == nil {
-				s.sell(s.sales.Add(1))
+				s.sell()
 			}
 		})
 	}
@@ -69,9 +74,9 @@ func (s *shop) open() (shut func()) {
 // ledger returns what each customer owes on each meter.
 func (s *shop) ledger() map[string]int64 {
 	sums := map[string]int64{}
-	for n := range s.sales.Load() {
-		sums[fmt.Sprintf("cus_%d sales", (n+1)%3)] += n + 1
-		sums[fmt.Sprintf("cus_%d tokens", (n+1)%3)] += n + 1
+	for n := s.sales.Load(); n > 0; n-- {
+		sums[fmt.Sprintf("cus_%d sales", n/16)] += 1_000_000 + n
+		sums[fmt.Sprintf("cus_%d tokens", n/16)] += 1_000_000 + n
 	}
 	return sums
 }
@@ -89,19 +94,22 @@ func bill(t *testing.T, stripe *sandbox.Sandbox) map[string]int64 {
 	return sums
 }
 
-// covers returns an error if a sum of the bill is below the ledger's.
-func covers(bill, ledger map[string]int64) error {
-	for key, owed := range ledger {
-		if bill[key] < owed {
-			return fmt.Errorf("%s: Stripe has %d of %d", key, bill[key], owed)
+// covers returns an error if a sum of a is below that of b.
+func covers(a, b map[string]int64) error {
+	for key := range b {
+		if a[key] < b[key] {
+			return fmt.Errorf("%s: %d is less than %d", key, a[key], b[key])
 		}
 	}
 	return nil
 }
 
 func equal(bill, ledger map[string]int64) error {
-	if !maps.Equal(bill, ledger) {
-		return fmt.Errorf("Stripe has %v, the ledger %v", bill, ledger)
+	if err := covers(bill, ledger); err != nil {
+		return fmt.Errorf("Stripe has too little: %w", err)
+	}
+	if err := covers(ledger, bill); err != nil {
+		return fmt.Errorf("Stripe has too much: %w", err)
 	}
 	return nil
 }

@@ -1,0 +1,96 @@
+-- Runs on the coordinator, in a transaction, and may be repeated. Its two variables are the application's table, and the type of
+-- that table's distribution column.
+SET LOCAL citus.enable_ddl_propagation = on;
+
+CREATE SCHEMA IF NOT EXISTS weir_citus;
+
+-- The events that were recorded with an id, as in weir.usage_events. That table stays behind when a shard moves.
+CREATE TABLE IF NOT EXISTS weir_citus.events (
+    tenant_key :tenant_type,
+    source     text COLLATE "C",
+    event_id   text COLLATE "C",
+    content    bigint NOT NULL,
+    at         timestamptz NOT NULL,
+    PRIMARY KEY (tenant_key, source, event_id)
+);
+CREATE INDEX IF NOT EXISTS events_at_idx ON weir_citus.events (tenant_key, at);
+SELECT create_distributed_table('weir_citus.events', 'tenant_key', colocate_with => :table)
+ WHERE NOT EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = 'weir_citus.events'::regclass);
+
+-- Returns the tenant as weir's tenant_key, or raises unless a write to this node's schema weir commits with the tenant's rows.
+CREATE OR REPLACE FUNCTION weir_citus.local_tenant(tenant_key :tenant_type)
+RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF tenant_key IS NULL THEN
+        RAISE EXCEPTION 'weir_citus: the tenant is null' USING ERRCODE = 'null_value_not_allowed';
+    ELSIF NOT starts_with(current_setting('application_name'), 'citus_internal') THEN -- another node has sent the call here
+        PERFORM FROM pg_dist_placement JOIN pg_dist_local_group USING (groupid)
+          WHERE shardid = (SELECT get_shard_id_for_distribution_column('weir_citus.events', tenant_key));
+        IF NOT FOUND THEN
+            RAISE EXCEPTION 'weir_citus: Citus hasn''t delegated this call to the worker of tenant %', tenant_key
+                USING ERRCODE = 'WE003', HINT = 'Make the call a SELECT of its own, with constants or parameters as arguments: see docs/citus.md.';
+        END IF;
+    END IF;
+    IF to_regclass('weir.usage') IS NULL THEN
+        RAISE EXCEPTION 'weir_citus: the node of tenant % has no schema weir', tenant_key
+            USING ERRCODE = 'WE003', HINT = 'Add it to databases in weir''s configuration, and run weir migrate up.';
+    END IF;
+    RETURN tenant_key::text;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION weir_citus.record_usage(tenant_key :tenant_type, meter text, value numeric DEFAULT 1, event_id text DEFAULT NULL,
+                                                   at timestamptz DEFAULT NULL, dimensions jsonb DEFAULT '{}', key text DEFAULT NULL, source text DEFAULT '')
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    tenant    text := weir_citus.local_tenant(tenant_key);
+    digest    bigint;
+    happened  timestamptz := CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END;
+    forgotten timestamptz;
+BEGIN
+    value := coalesce(value, 1);
+    dimensions := coalesce(dimensions, '{}');
+    source := coalesce(source, '');
+    IF event_id IS NULL THEN
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES (tenant, meter, value, coalesce(at, now()), dimensions, key);
+        RETURN true;
+    END IF;
+    digest := hash_record_extended(ROW (meter, value, at, dimensions, key), 0);
+    INSERT INTO weir_citus.events VALUES (tenant_key, source, event_id, digest, happened) ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        PERFORM FROM weir_citus.events e WHERE e.tenant_key = tenant_key AND e.source = source AND e.event_id = event_id AND e.content <> digest;
+        IF FOUND THEN
+            RAISE EXCEPTION 'weir_citus.record_usage: event % is recorded with other content or another time', to_json(event_id)
+                USING ERRCODE = 'WE001', HINT = 'The first version counts. If this is a repeat, drop it. If it is a correction, record only the difference as a new event.';
+        END IF;
+        RETURN false;
+    END IF;
+    -- Each new event removes a few of those that weir.record_usage refuses by their age.
+    SELECT since INTO STRICT forgotten FROM weir.usage_memory;
+    DELETE FROM weir_citus.events e
+     WHERE e.tenant_key = tenant_key
+       AND (e.source, e.event_id) IN (SELECT o.source, o.event_id FROM weir_citus.events o WHERE o.tenant_key = tenant_key AND o.at < forgotten
+                                       ORDER BY o.at LIMIT 10 FOR UPDATE SKIP LOCKED);
+    RETURN weir.record_usage(tenant, meter, value, event_id, at, dimensions, key, source);
+END
+$$;
+
+CREATE OR REPLACE FUNCTION weir_citus.enqueue(tenant_key :tenant_type, subject_ref text, mode text, mapping_version text, payload jsonb,
+                                              subject_kind text DEFAULT 'usage', exporter text DEFAULT 'stripe', destination_account text DEFAULT '',
+                                              order_key text DEFAULT NULL, source text DEFAULT NULL, traceparent text DEFAULT NULL,
+                                              quarantine_reason text DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    tenant text := weir_citus.local_tenant(tenant_key);
+BEGIN
+    RETURN weir.enqueue(tenant, subject_ref, mode, mapping_version, payload, subject_kind, exporter, destination_account,
+                        order_key, source, traceparent, quarantine_reason);
+END
+$$;
+
+SELECT create_distributed_function(oid::regprocedure, '$1', colocate_with => 'weir_citus.events', force_delegation => true)
+  FROM pg_proc
+ WHERE pronamespace = 'weir_citus'::regnamespace AND proname IN ('record_usage', 'enqueue');
+
+REVOKE ALL ON ALL FUNCTIONS IN SCHEMA weir_citus FROM PUBLIC;

@@ -1,0 +1,75 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/citus"
+)
+
+// citus checks that on a Citus cluster, usage commits together with the application's rows.
+func (d *Doctor) citus(ctx context.Context) {
+	const (
+		check   = "citus"
+		install = "run weir migrate citus TABLE --coordinator URL: see docs/citus.md"
+		move    = "list the workers under databases instead, as docs/citus.md shows"
+	)
+	n, err := citus.Look(ctx, d.db)
+	if err != nil {
+		d.trouble(check, err)
+	}
+	if d.node = n; n == nil {
+		return
+	}
+	if len(n.Managed) > 0 {
+		d.add(check, Fail, fmt.Sprintf("run SELECT undistribute_table('%s', cascade_via_foreign_keys => true), and likewise for the others", n.Managed[0]),
+			"weir's tables must be plain tables, but Citus manages %s", strings.Join(n.Managed, ", "))
+	}
+	switch {
+	case n.Worker == "" && len(n.Workers) == 0:
+		d.add(check, Note, "before you add a worker, read docs/citus.md", "this coordinator has no workers, so usage commits with your rows")
+	case n.Worker == "" && !n.Distributed:
+		d.add(check, Warn, move, "this is a coordinator: once you distribute a table, a crash can keep its rows and lose their usage")
+	case n.Worker == "":
+		d.add(check, Fail, move, "this is a coordinator with distributed tables: a crash can keep their rows and lose their usage")
+	case len(n.Outdated) > 0:
+		d.add(check, Fail, install, "these functions of schema weir_citus are missing, or of another version: %s", strings.Join(n.Outdated, ", "))
+	case len(n.Undelegated) > 0:
+		d.add(check, Fail, install, "Citus doesn't delegate these functions of schema weir_citus to the tenant's worker: %s", strings.Join(n.Undelegated, ", "))
+	case n.Apart:
+		d.add(check, Fail, install, "the functions of schema weir_citus aren't colocated with any table of yours, so usage goes to another worker than your rows")
+	case n.CoordinatorShards:
+		d.add(check, Fail, "move its shards to the workers with citus_drain_node", "the coordinator has shards, whose tenants can't record usage")
+	default:
+		d.add(check, OK, "", "this is a worker, and usage commits with your rows")
+	}
+	if !d.Config.Several() {
+		d.findings = append(d.findings, unlistedWorkers([]*Doctor{d})...)
+	}
+}
+
+// unlistedWorkers reports the workers of Citus that the examined workers know, and that aren't among them.
+func unlistedWorkers(all []*Doctor) (found []Finding) {
+	seen, unknown := map[string]bool{}, ""
+	for _, d := range all {
+		if d.node != nil {
+			seen[d.node.Worker] = true
+		} else if d.db == nil {
+			unknown = ", or can't be reached"
+		}
+	}
+	for _, d := range all {
+		if d.node == nil || d.node.Worker == "" {
+			continue
+		}
+		for _, worker := range d.node.Workers {
+			if !seen[worker] {
+				found = append(found, Finding{Check: "citus", Level: Fail, Fix: "list it under databases, run weir migrate up, and restart the relays",
+					What: fmt.Sprintf("worker %s isn't in the configuration%s, so its usage isn't billed", worker, unknown)})
+			}
+			seen[worker] = true
+		}
+	}
+	return found
+}
