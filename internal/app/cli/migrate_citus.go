@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/citus"
-	"github.com/weir-relay/weir/internal/app/config"
 )
 
 func (a *app) migrateCitusCommand() *cobra.Command {
@@ -26,7 +25,6 @@ weir migrate up on the workers.`,
 			if coordinator == "" {
 				return usagef("give --coordinator the URL of the cluster's coordinator")
 			}
-			a.secrets.Add(config.DSN(coordinator).Secrets()...)
 			in, err := citus.Install(c.Context(), coordinator, args[0])
 			if err != nil {
 				return err

@@ -1,0 +1,3 @@
+package citus_test
+
+func exactBill(s *scene) {}

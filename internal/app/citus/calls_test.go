@@ -1,0 +1,71 @@
+package citus_test
+
+import (
+	"fmt"
+	"strings"
+)
+
+// A call writes in the transaction that has the tenant's row, or fails.
+func calls(s *scene) {
+	s.setUp()
+	at := s.workerOf("cus_acme")
+	worker, other := s.workers[at], s.workers[1-at]
+	s.app.exec(statements(s.documented("BEGIN"))...)
+	worker.wants(`SELECT xact::xid FROM weir.usage`, s.coordinator.text(`SELECT xmin FROM orders WHERE tenant = 'cus_acme'`))
+	s.app.exec(`BEGIN`, `SELECT weir_citus.record_usage('cus_acme', 'tokens', 1, event_id => 'a')`,
+		`SELECT weir_citus.enqueue('cus_acme', 'a', 'test', '1', '{}', exporter => 'other')`, `ROLLBACK`)
+	s.app.exec(`DO $$ BEGIN PERFORM * FROM weir_citus.record_usage('cus_acme', 'tokens', 6); END $$`)
+	for _, sql := range []string{
+		`SELECT weir_citus.record_usage('cus_acme', 'tokens', at => clock_timestamp())`,
+		`SELECT weir_citus.record_usage((SELECT 'cus_acme'), 'tokens')`,
+		`WITH o AS (INSERT INTO orders VALUES ('cus_acme', 2, 1) RETURNING *) SELECT weir_citus.record_usage(tenant, 'tokens') FROM o`,
+		`DO $$ BEGIN PERFORM weir_citus.enqueue('cus_acme', 'a', 'test', '1', '{}'); END $$`,
+	} {
+		s.app.refuses(sql, "WE003")
+		other.refuses(sql, "WE003") // a worker has a schema weir, but not the tenant's
+	}
+	s.app.refuses(`SELECT weir_citus.record_usage(NULL, 'tokens')`, "null")
+	other.exec(`SELECT weir_citus.record_usage('cus_acme', 'tokens', 60)`)
+	worker.wants(`SELECT sum(value) + (SELECT count(*) FROM weir.outbox) FROM weir.usage`, "1800")
+	other.wants(`SELECT count(*) FROM weir.usage`, "0")
+
+	// The ids of events move with the shard.
+	const event = `SELECT weir_citus.record_usage('cus_acme', 'tokens', 5, event_id => 'a')`
+	s.app.wants(event, "t")
+	s.app.wants(event, "f")
+	s.moveShard("cus_acme", 1-at)
+	s.app.wants(event, "f")
+	s.app.refuses(strings.Replace(event, "5", "6", 1), "WE001")
+	other.wants(`SELECT count(*) FROM weir.usage`, "0")
+
+	// An id is removed once its event is refused for its age.
+	const old = `SELECT weir_citus.record_usage('cus_acme', 'tokens', event_id => 'old', at => '2020-01-01Z')`
+	s.app.wants(old, "t")
+	other.exec(`UPDATE weir.usage_memory SET since = now()`, `DELETE FROM weir.usage_events`)
+	s.app.wants(strings.Replace(event, "'a'", "'b'", 1), "t")
+	s.coordinator.wants(`SELECT string_agg(event_id, ' ' ORDER BY event_id) FROM weir_citus.events`, "a b")
+	s.app.refuses(old, "WE002")
+
+	// A new worker has the functions, and takes no usage until it is migrated.
+	s.coordinator.add(s.workers[2])
+	s.moveShard("cus_acme", 2)
+	s.app.refuses(`SELECT weir_citus.record_usage('cus_acme', 'tokens')`, "has no schema weir")
+}
+
+func tenantTypes(s *scene) {
+	s.setUp()
+	s.coordinator.exec(`CREATE TABLE days (day date)`, `SELECT create_distributed_table('days', 'day')`,
+		`CREATE TABLE plans (name text)`, `SELECT create_reference_table('plans')`)
+	s.install(1, "public.days", "of type date")
+	s.install(1, "public.plans", "no table public.plans that is distributed")
+	s.weir(1, "weir migrate citus public.orders --coordinator "+s.workers[0].url.String(), "is a worker")
+	for kind, tenant := range map[string]string{"bigint": "12345678901", "integer": "7", "varchar(20)": "acme", "uuid": "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"} {
+		s.coordinator.exec(`DROP SCHEMA weir_citus CASCADE`, `DROP TABLE orders`,
+			`CREATE TABLE orders (tenant `+kind+` PRIMARY KEY)`, `SELECT create_distributed_table('orders', 'tenant')`)
+		s.install(0, "public.orders")
+		s.coordinator.exec(`BEGIN`, `INSERT INTO orders VALUES ('`+tenant+`')`,
+			`SELECT weir_citus.record_usage('`+tenant+`', 'tokens', event_id => '`+kind+`')`, `COMMIT`)
+		s.workers[s.workerOf(tenant)].wants(fmt.Sprintf(`SELECT xact::xid FROM weir.usage WHERE tenant_key = '%s'`, tenant),
+			s.coordinator.text(`SELECT xmin FROM orders WHERE tenant = '`+tenant+`'`))
+	}
+}
