@@ -18,7 +18,7 @@ import (
 
 // migrateCommand returns weir migrate, which updates the schema.
 func (a *app) migrateCommand() *cobra.Command {
-	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateStatusCommand(), a.migrateDownCommand())
+	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateCitusCommand(), a.migrateStatusCommand(), a.migrateDownCommand())
 }
 
 func (a *app) migrateUpCommand() *cobra.Command {

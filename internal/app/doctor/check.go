@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/citus"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -31,6 +32,7 @@ type Doctor struct {
 	db       relay.DB      // nil if the database can't be reached
 	pool     *connect.Pool // the same
 	place    place
+	node     *citus.Node    // nil without Citus
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding

@@ -48,6 +48,7 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 		d.pending(ctx)
 		d.wraparound(ctx)
 		d.collation(ctx)
+		d.citus(ctx)
 		if d.migrated = d.schema(ctx); d.migrated {
 			for _, check := range inSchema {
 				check(d, ctx)

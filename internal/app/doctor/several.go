@@ -96,5 +96,5 @@ func Compare(all []*Doctor) (found []Finding) {
 				What: fmt.Sprintf("%d databases on one server each need a slot, and each slot reads the whole server's WAL: %s", len(labels), config.Some(labels))})
 		}
 	}
-	return found
+	return append(found, unlistedWorkers(all)...)
 }
