@@ -17,14 +17,13 @@ func calls(s *scene) {
 	s.app.exec(`DO $$ BEGIN PERFORM * FROM weir_citus.record_usage('cus_acme', 'tokens', 6); END $$`)
 	for _, sql := range []string{
 		`SELECT weir_citus.record_usage('cus_acme', 'tokens', at => clock_timestamp())`,
-		`SELECT weir_citus.record_usage((SELECT 'cus_acme'), 'tokens')`,
+		`SELECT weir_citus.record_usage('cus_acme', 'tokens', n) FROM generate_series(1, 2) n`,
 		`WITH o AS (INSERT INTO orders VALUES ('cus_acme', 2, 1) RETURNING *) SELECT weir_citus.record_usage(tenant, 'tokens') FROM o`,
 		`DO $$ BEGIN PERFORM weir_citus.enqueue('cus_acme', 'a', 'test', '1', '{}'); END $$`,
 	} {
 		s.app.refuses(sql, "WE003")
 		other.refuses(sql, "WE003") // a worker has a schema weir, but not the tenant's
 	}
-	s.app.refuses(`SELECT weir_citus.record_usage(NULL, 'tokens')`, "null")
 	other.exec(`SELECT weir_citus.record_usage('cus_acme', 'tokens', 60)`)
 	worker.wants(`SELECT sum(value) + (SELECT count(*) FROM weir.outbox) FROM weir.usage`, "1800")
 	other.wants(`SELECT count(*) FROM weir.usage`, "0")
@@ -59,13 +58,23 @@ func tenantTypes(s *scene) {
 	s.install(1, "public.days", "of type date")
 	s.install(1, "public.plans", "no table public.plans that is distributed")
 	s.weir(1, "weir migrate citus public.orders --coordinator "+s.workers[0].url.String(), "is a worker")
-	for kind, tenant := range map[string]string{"bigint": "12345678901", "integer": "7", "varchar(20)": "acme", "uuid": "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"} {
+	for kind, tenant := range map[string]string{"text": "globex", "bigint": "12345678901", "integer": "7", "varchar(20)": "acme", "uuid": "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"} {
 		s.coordinator.exec(`DROP SCHEMA weir_citus CASCADE`, `DROP TABLE orders`,
 			`CREATE TABLE orders (tenant `+kind+` PRIMARY KEY)`, `SELECT create_distributed_table('orders', 'tenant')`)
 		s.install(0, "public.orders")
-		s.coordinator.exec(`BEGIN`, `INSERT INTO orders VALUES ('`+tenant+`')`,
-			`SELECT weir_citus.record_usage('`+tenant+`', 'tokens', event_id => '`+kind+`')`, `COMMIT`)
-		s.workers[s.workerOf(tenant)].wants(fmt.Sprintf(`SELECT xact::xid FROM weir.usage WHERE tenant_key = '%s'`, tenant),
-			s.coordinator.text(`SELECT xmin FROM orders WHERE tenant = '`+tenant+`'`))
+		s.coordinator.refuses(`SELECT weir_citus.record_usage(NULL, 'tokens')`, "the tenant is null")
+		s.coordinator.refuses(`SELECT weir_citus.enqueue(NULL, 'a', 'test', '1', '{}')`, "the tenant is null")
+		worker := s.workers[s.workerOf(tenant)]
+		worker.exec(`UPDATE weir.usage_memory SET since = '2021-01-01Z'`)
+		session := []string{`PREPARE call AS SELECT weir_citus.record_usage($1, 'tokens', event_id => $2)`,
+			`INSERT INTO weir_citus.events SELECT '` + tenant + `', '', n, 0, '2020-01-01Z' FROM generate_series(1, 90) n`,
+			`BEGIN`, `INSERT INTO orders VALUES ('` + tenant + `')`}
+		for n := range 20 { // Postgres plans a statement differently from its sixth run on
+			session = append(session, fmt.Sprintf(`EXECUTE call('%s', '%s %d')`, tenant, kind, n/2))
+		}
+		s.coordinator.exec(append(session, `COMMIT`)...)
+		worker.wants(`SELECT count(*) || ' in ' || xact::xid FROM weir.usage WHERE tenant_key = '`+tenant+`' GROUP BY xact`,
+			"10 in "+s.coordinator.text(`SELECT xmin FROM orders WHERE tenant = '`+tenant+`'`))
+		s.coordinator.wants(`SELECT count(*) FROM weir_citus.events`, "10")
 	}
 }

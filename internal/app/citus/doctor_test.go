@@ -7,7 +7,7 @@ func doctorOnWorkers(s *scene) {
 	const well = "usage commits with your rows"
 	s.weir(0, "weir doctor", well)
 
-	const distribute = `SELECT create_distributed_function('weir_citus.record_usage'::regproc::regprocedure, '$1', `
+	const distribute = `SELECT create_distributed_function('weir_citus.record_usage_here'::regproc::regprocedure, '$1', `
 	s.coordinator.exec(`CREATE TABLE apart (tenant text)`, `SELECT create_distributed_table('apart', 'tenant', colocate_with => 'none')`)
 	for _, fault := range [][2]string{
 		{distribute + `colocate_with => 'orders')`, "doesn't delegate"},

@@ -51,7 +51,7 @@ SELECT coalesce((SELECT name FROM workers JOIN pg_dist_local_group USING (groupi
        EXISTS (SELECT FROM events JOIN pg_dist_shard ON logicalrelid = id JOIN pg_dist_placement USING (shardid) WHERE groupid = 0),
        ARRAY(SELECT id::text FROM tables WHERE schema = 'weir' ORDER BY 1),
        ARRAY(SELECT name FROM functions WHERE current IS NOT TRUE),
-       ARRAY(SELECT name FROM functions WHERE delegated IS NOT TRUE AND name <> 'local_tenant'),
+       ARRAY(SELECT name FROM functions WHERE delegated IS NOT TRUE AND name ~ '_here$'),
        NOT EXISTS (SELECT FROM tables t JOIN events USING (colocationid) WHERE t.schema <> 'weir_citus')`
 
 // function finds the name and the body of each function in schema.sql.

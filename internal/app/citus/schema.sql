@@ -21,9 +21,7 @@ SELECT create_distributed_table('weir_citus.events', 'tenant_key', colocate_with
 CREATE OR REPLACE FUNCTION weir_citus.local_tenant(tenant_key :tenant_type)
 RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    IF tenant_key IS NULL THEN
-        RAISE EXCEPTION 'weir_citus: the tenant is null' USING ERRCODE = 'null_value_not_allowed';
-    ELSIF NOT starts_with(current_setting('application_name'), 'citus_internal') THEN -- another node has sent the call here
+    IF NOT starts_with(current_setting('application_name'), 'citus_internal') THEN -- no other node has sent the call here
         PERFORM FROM pg_dist_placement JOIN pg_dist_local_group USING (groupid)
           WHERE shardid = (SELECT get_shard_id_for_distribution_column('weir_citus.events', tenant_key));
         IF NOT FOUND THEN
@@ -39,8 +37,9 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION weir_citus.record_usage(tenant_key :tenant_type, meter text, value numeric DEFAULT 1, event_id text DEFAULT NULL,
-                                                   at timestamptz DEFAULT NULL, dimensions jsonb DEFAULT '{}', key text DEFAULT NULL, source text DEFAULT '')
+-- Citus lets a delegated function read only its own tenant's rows, and sees that of a varchar only in statements without subqueries.
+CREATE OR REPLACE FUNCTION weir_citus.record_usage_here(tenant_key :tenant_type, meter text, value numeric, event_id text, at timestamptz,
+                                                        dimensions jsonb, key text, source text)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
@@ -48,6 +47,7 @@ DECLARE
     digest    bigint;
     happened  timestamptz := CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END;
     forgotten timestamptz;
+    old       record;
 BEGIN
     value := coalesce(value, 1);
     dimensions := coalesce(dimensions, '{}');
@@ -68,18 +68,17 @@ BEGIN
     END IF;
     -- Each new event removes a few of those that weir.record_usage refuses by their age.
     SELECT since INTO STRICT forgotten FROM weir.usage_memory;
-    DELETE FROM weir_citus.events e
-     WHERE e.tenant_key = tenant_key
-       AND (e.source, e.event_id) IN (SELECT o.source, o.event_id FROM weir_citus.events o WHERE o.tenant_key = tenant_key AND o.at < forgotten
-                                       ORDER BY o.at LIMIT 10 FOR UPDATE SKIP LOCKED);
+    FOR old IN SELECT e.source, e.event_id FROM weir_citus.events e WHERE e.tenant_key = tenant_key AND e.at < forgotten
+                ORDER BY e.at LIMIT 10 FOR UPDATE SKIP LOCKED LOOP
+        DELETE FROM weir_citus.events e WHERE e.tenant_key = tenant_key AND e.source = old.source AND e.event_id = old.event_id;
+    END LOOP;
     RETURN weir.record_usage(tenant, meter, value, event_id, at, dimensions, key, source);
 END
 $$;
 
-CREATE OR REPLACE FUNCTION weir_citus.enqueue(tenant_key :tenant_type, subject_ref text, mode text, mapping_version text, payload jsonb,
-                                              subject_kind text DEFAULT 'usage', exporter text DEFAULT 'stripe', destination_account text DEFAULT '',
-                                              order_key text DEFAULT NULL, source text DEFAULT NULL, traceparent text DEFAULT NULL,
-                                              quarantine_reason text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION weir_citus.enqueue_here(tenant_key :tenant_type, subject_ref text, mode text, mapping_version text, payload jsonb,
+                                                   subject_kind text, exporter text, destination_account text, order_key text, source text,
+                                                   traceparent text, quarantine_reason text)
 RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     tenant text := weir_citus.local_tenant(tenant_key);
@@ -91,6 +90,33 @@ $$;
 
 SELECT create_distributed_function(oid::regprocedure, '$1', colocate_with => 'weir_citus.events', force_delegation => true)
   FROM pg_proc
- WHERE pronamespace = 'weir_citus'::regnamespace AND proname IN ('record_usage', 'enqueue');
+ WHERE pronamespace = 'weir_citus'::regnamespace AND proname IN ('record_usage_here', 'enqueue_here');
+
+-- Citus 14.0 crashes the whole server if it is to delegate a call by a text that is null. So producers call the two functions
+-- below. Postgres inlines them and evaluates this one before Citus sees the call, which a SET clause on them would prevent.
+CREATE OR REPLACE FUNCTION weir_citus.required(tenant_key :tenant_type)
+RETURNS :tenant_type LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF tenant_key IS NULL THEN
+        RAISE EXCEPTION 'weir_citus: the tenant is null' USING ERRCODE = 'null_value_not_allowed';
+    END IF;
+    RETURN tenant_key;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION weir_citus.record_usage(tenant_key :tenant_type, meter text, value numeric DEFAULT 1, event_id text DEFAULT NULL,
+                                                   at timestamptz DEFAULT NULL, dimensions jsonb DEFAULT '{}', key text DEFAULT NULL, source text DEFAULT '')
+RETURNS boolean LANGUAGE sql AS $$
+SELECT weir_citus.record_usage_here(weir_citus.required(tenant_key), meter, value, event_id, at, dimensions, key, source)
+$$;
+
+CREATE OR REPLACE FUNCTION weir_citus.enqueue(tenant_key :tenant_type, subject_ref text, mode text, mapping_version text, payload jsonb,
+                                              subject_kind text DEFAULT 'usage', exporter text DEFAULT 'stripe', destination_account text DEFAULT '',
+                                              order_key text DEFAULT NULL, source text DEFAULT NULL, traceparent text DEFAULT NULL,
+                                              quarantine_reason text DEFAULT NULL)
+RETURNS bigint LANGUAGE sql AS $$
+SELECT weir_citus.enqueue_here(weir_citus.required(tenant_key), subject_ref, mode, mapping_version, payload, subject_kind, exporter,
+                               destination_account, order_key, source, traceparent, quarantine_reason)
+$$;
 
 REVOKE ALL ON ALL FUNCTIONS IN SCHEMA weir_citus FROM PUBLIC;

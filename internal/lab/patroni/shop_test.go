@@ -18,7 +18,7 @@ import (
 )
 
 // shop is an application. It numbers its sales, and repeats each until it is committed. Each sale is billed twice: as an item,
-// and as raw usage. A customer buys for about a second, so its window becomes a few items.
+// and as raw usage. A customer buys for a few seconds, so its window becomes a few items.
 type shop struct {
 	t     *testing.T
 	db    *pgxpool.Pool
@@ -62,7 +62,7 @@ func (s *shop) open() (shut func()) {
 	var producers sync.WaitGroup
 	for range 3 {
 		producers.Go(func() {
-			for wait.For(ctx, 200*time.Millisecond) == nil {
+			for wait.For(ctx, 500*time.Millisecond) == nil {
 				s.sell()
 			}
 		})
