@@ -37,14 +37,17 @@ BEGIN
 END
 $$;
 
--- Citus lets a delegated function read only its own tenant's rows, and sees that of a varchar only in statements without subqueries.
+-- Citus lets a delegated function read only its own tenant's rows. It recognises a varchar tenant only as a constant, in a statement
+-- without subqueries.
 CREATE OR REPLACE FUNCTION weir_citus.record_usage_here(tenant_key :tenant_type, meter text, value numeric, event_id text, at timestamptz,
                                                         dimensions jsonb, key text, source text)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
     tenant    text := weir_citus.local_tenant(tenant_key);
+    own       text := format(' FROM weir_citus.events WHERE tenant_key = %L::%s AND ', tenant, pg_typeof(tenant_key));
     digest    bigint;
+    differs   boolean;
     happened  timestamptz := CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END;
     forgotten timestamptz;
     old       record;
@@ -59,8 +62,8 @@ BEGIN
     digest := hash_record_extended(ROW (meter, value, at, dimensions, key), 0);
     INSERT INTO weir_citus.events VALUES (tenant_key, source, event_id, digest, happened) ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN
-        PERFORM FROM weir_citus.events e WHERE e.tenant_key = tenant_key AND e.source = source AND e.event_id = event_id AND e.content <> digest;
-        IF FOUND THEN
+        EXECUTE 'SELECT content <> $3' || own || 'source = $1 AND event_id = $2' INTO differs USING source, event_id, digest;
+        IF differs THEN
             RAISE EXCEPTION 'weir_citus.record_usage: event % is recorded with other content or another time', to_json(event_id)
                 USING ERRCODE = 'WE001', HINT = 'The first version counts. If this is a repeat, drop it. If it is a correction, record only the difference as a new event.';
         END IF;
@@ -68,9 +71,8 @@ BEGIN
     END IF;
     -- Each new event removes a few of those that weir.record_usage refuses by their age.
     SELECT since INTO STRICT forgotten FROM weir.usage_memory;
-    FOR old IN SELECT e.source, e.event_id FROM weir_citus.events e WHERE e.tenant_key = tenant_key AND e.at < forgotten
-                ORDER BY e.at LIMIT 10 FOR UPDATE SKIP LOCKED LOOP
-        DELETE FROM weir_citus.events e WHERE e.tenant_key = tenant_key AND e.source = old.source AND e.event_id = old.event_id;
+    FOR old IN EXECUTE 'SELECT source, event_id' || own || 'at < $1 ORDER BY at LIMIT 10 FOR UPDATE SKIP LOCKED' USING forgotten LOOP
+        EXECUTE 'DELETE' || own || 'source = $1 AND event_id = $2' USING old.source, old.event_id;
     END LOOP;
     RETURN weir.record_usage(tenant, meter, value, event_id, at, dimensions, key, source);
 END
