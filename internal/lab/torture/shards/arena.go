@@ -77,7 +77,10 @@ func (a *Arena) prepare(ctx context.Context) error {
 	if err := stage.Execute(ctx, admin, "CREATE DATABASE "+first); err != nil {
 		return err
 	}
-	schema := append([]string{"CREATE TABLE public.receipts (id text PRIMARY KEY)"}, a.options.Schema...)
+	schema := append([]string{
+		"CREATE TABLE public.receipts (id text PRIMARY KEY)",
+		"GRANT " + stage.RelayRole + " TO " + stage.OperatorRole, // weir usage move needs both
+	}, a.options.Schema...)
 	if err := stage.Migrate(ctx, a.options.Program, a.folder, a.template.URL(first), schema...); err != nil {
 		return err
 	}

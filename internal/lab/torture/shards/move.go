@@ -23,7 +23,7 @@ func (w *world) move(ctx context.Context, t *tenant, m move, done *int) error {
 		} else if a.code != 0 {
 			return errors.New(a.String())
 		}
-		life := 2 * patience
+		life := patience
 		if len(kills) > 0 {
 			life, kills = time.Duration(kills[0]*float64(time.Since(began))), kills[1:]
 		}

@@ -93,7 +93,7 @@ func (a *answer) String() string {
 
 // command runs a command of weir. The end of ctx kills it.
 func (w *world) command(ctx context.Context, role string, args ...string) (*answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	a := &answer{args: args, code: -1}
 	c := exec.CommandContext(ctx, w.arena.options.Program, append([]string{"--config", w.file(role)}, args...)...)

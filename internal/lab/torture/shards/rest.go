@@ -60,9 +60,19 @@ func (w *world) lacks(ctx context.Context, database int, sql string, args ...any
 	return nil
 }
 
+// deadline limits a wait, from an event on.
+type deadline struct {
+	what   string
+	since  time.Time
+	within time.Duration
+}
+
+// after returns the deadline for an event that has just happened.
+func after(what string) deadline { return deadline{what, time.Now(), patience} }
+
 // everywhere waits until a check passes in all databases in a row.
-func (w *world) everywhere(ctx context.Context, since time.Time, what string, check func(database int) error) error {
-	err := insistUntil(ctx, since.Add(patience), glance, func() error {
+func (w *world) everywhere(ctx context.Context, by deadline, check func(database int) error) error {
+	err := insistUntil(ctx, by.since.Add(by.within), glance, func() error {
 		for i := range w.databases {
 			if err := check(i); err != nil {
 				return err
@@ -71,21 +81,21 @@ func (w *world) everywhere(ctx context.Context, since time.Time, what string, ch
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%s %v after %s: %w", stuck, patience, what, err)
+		return fmt.Errorf("%s %v after %s: %w", stuck, by.within, by.what, err)
 	}
-	w.note("at rest %.1f s after %s", time.Since(since).Seconds(), what)
+	w.note("at rest %.1f s after %s", time.Since(by.since).Seconds(), by.what)
 	return nil
 }
 
 // rest waits until all usage is counted, and all that is due is sent. Only a tenant in transit after an act may have held windows.
-func (w *world) rest(ctx context.Context, act int, since time.Time, what string) error {
+func (w *world) rest(ctx context.Context, act int, by deadline) error {
 	excused := []string{}
 	for _, t := range w.tenants {
 		if t.inTransit(act) {
 			excused = append(excused, t.key)
 		}
 	}
-	return w.everywhere(ctx, since, what, func(i int) error {
+	return w.everywhere(ctx, by, func(i int) error {
 		if err := w.lacks(ctx, i, busySQL, w.arena.clock.Now(), excused); err != nil {
 			return errors.Join(err, w.moveStragglers(ctx, act, i))
 		}
@@ -95,16 +105,16 @@ func (w *world) rest(ctx context.Context, act int, since time.Time, what string)
 
 // learnt waits until each database knows when its tenants renew. Relays would have had hours for that, but for the jumps.
 func (w *world) learnt(ctx context.Context) error {
-	return w.everywhere(ctx, time.Now(), "the last act before the renewal", func(i int) error { return w.lacks(ctx, i, unlearntSQL, w.mapped) })
+	return w.everywhere(ctx, after("the last act before the renewal"), func(i int) error { return w.lacks(ctx, i, unlearntSQL, w.mapped) })
 }
 
 // recovered waits until nothing is stuck after the failover, and relays stream again.
 func (w *world) recovered(ctx context.Context) error {
-	const what = "the new primary was up"
-	if err := w.rest(ctx, w.failover.act, w.promoted, what); err != nil {
+	by := deadline{"the new primary was up", w.promoted, recovery}
+	if err := w.rest(ctx, w.failover.act, by); err != nil {
 		return err
 	}
-	err := w.everywhere(ctx, w.promoted, what, func(i int) error {
+	err := w.everywhere(ctx, by, func(i int) error {
 		if w.databases[i].poll {
 			return nil
 		}

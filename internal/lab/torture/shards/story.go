@@ -57,7 +57,7 @@ func (w *world) begin(ctx context.Context) error {
 	if err := w.startRelays(); err != nil {
 		return err
 	}
-	return w.everywhere(ctx, time.Now(), "the start", func(i int) error {
+	return w.everywhere(ctx, after("the start"), func(i int) error {
 		return w.lacks(ctx, i, `SELECT 'no relay has stored the meters' WHERE NOT EXISTS (SELECT FROM weir.meters)`)
 	})
 }
@@ -87,7 +87,7 @@ func (w *world) act(ctx context.Context, act int) error {
 		return err
 	}
 	if w.lossy(act) { // what is due because of the jump isn't lost
-		if err := errors.Join(w.rest(ctx, act-1, time.Now(), "a jump"), w.catchUp(ctx)); err != nil {
+		if err := errors.Join(w.rest(ctx, act-1, after("a jump")), w.catchUp(ctx)); err != nil {
 			return err
 		}
 	}
@@ -133,7 +133,7 @@ func (w *world) endPeriods(ctx context.Context) error {
 		if err := w.jump(ctx, to); err != nil {
 			return err
 		}
-		return w.rest(ctx, acts, time.Now(), what)
+		return w.rest(ctx, acts, after(what))
 	}
 	if err := pass(w.renewal.Add(4*time.Hour), "the last act"); err != nil {
 		return err
@@ -153,7 +153,7 @@ func (w *world) endPeriods(ctx context.Context) error {
 // confirmed waits until relays have confirmed all items. Meanwhile the clock runs fast, up to a limit: relays pause before they
 // compare an hour again.
 func (w *world) confirmed(ctx context.Context, limit time.Time) error {
-	return w.everywhere(ctx, time.Now(), "all was sent", func(i int) error {
+	return w.everywhere(ctx, after("all was sent"), func(i int) error {
 		err := w.lacks(ctx, i, unconfirmedSQL)
 		if next := w.arena.clock.Now().Add(2 * time.Second); err != nil && next.Before(limit) {
 			return errors.Join(err, w.arena.clock.Jump(next))

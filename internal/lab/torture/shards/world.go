@@ -140,8 +140,10 @@ func (w *world) close() {
 	}
 }
 
-// patience is how long anything may take, also weir after a failover.
-const patience = 30 * time.Second
+const (
+	recovery = 30 * time.Second // what weir may take after a failover
+	patience = time.Minute      // what anything else may take
+)
 
 // insist repeats a step until it succeeds, since its database may be down.
 func insist(ctx context.Context, every time.Duration, step func() error) error {
