@@ -214,6 +214,9 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 		if err := d.markInFlight(ctx, covered); err != nil {
 			return err
 		}
+		if err := d.markOvertaken(ctx, covered); err != nil {
+			return err
+		}
 		return d.drifted(ctx, scope{among: covered}, func(k Key, _ time.Time, _ bool) {
 			covered[k].drifted = true
 			covered[k].concerns(d)
