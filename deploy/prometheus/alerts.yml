@@ -196,7 +196,7 @@ groups:
         annotations:
           summary: '{{ $labels.database }}: no relay works in this database, so its usage waits'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdatabasedown
-          description: '`weir doctor --database {{ $labels.database }}` says why. The other databases are not affected.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why. The other databases are not affected.'
 
       - alert: WeirDatabaseUnserved
         # If a whole group of relays is gone, so are the metrics of its databases.

@@ -97,7 +97,7 @@ func (db *Database) MakeShard(ctx context.Context, copiedAt time.Time, yes Confi
 	if !copiedAt.IsZero() {
 		selection = "cloned from " + plan.Twin + " at " + copiedAt.UTC().Format(time.RFC3339Nano)
 	}
-	s := &Sharded{Renamed: plan, Token: tokens.Of(action, selection, plan.Name)}
+	s := &Sharded{Renamed: plan, Token: tokens.Of(db.here(action), selection, plan.Name)}
 	if sure, err := tokens.Confirms(yes.Token, s.Token); !sure {
 		return s, err
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"io"
 	"os"
 	"os/exec"
@@ -115,6 +116,7 @@ func TestDocumentedCommands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		text = bytes.ReplaceAll(text, []byte("{{ with $labels.database }}--database {{ . }} {{ end }}"), nil) // these have no list
 		for _, m := range documented.FindAllStringSubmatch(string(text), -1) {
 			found[strings.TrimPrefix(strings.Join(strings.Fields(m[1]), " "), "bin/")] = true
 		}
