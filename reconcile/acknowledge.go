@@ -203,6 +203,12 @@ func (r *Reconciler) ProveMissing(ctx context.Context, f *Comparison, ids []int6
 	return err
 }
 
+// Rest returns what the provider would still lack without the items. It is zero unless items of other databases may be missing too.
+func (r *Reconciler) Rest(ctx context.Context, f *Comparison, ids []int64) (decimal.Decimal, error) {
+	m, err := r.missing(ctx, f, ids)
+	return m.rest, err
+}
+
 func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m missingItems, err error) {
 	if !f.Lacks() || f.Formula == Last {
 		return m, fmt.Errorf("missing: the hour's status is %s, by formula %s: items can be missing only if weir's sum or count is higher", f.Status, f.Formula)

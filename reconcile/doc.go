@@ -15,7 +15,15 @@
 // weir.awaiting lists the accepted items by bucket, each once, in the order of their acceptance. A round reads the
 // items that are new and those of the buckets that it compares. An entry is only a hint: the items are read again
 // before they count. This costs producers and lanes nothing: only the exporter knows which bucket a payload belongs to,
-// and only the reconciler asks it.
+// and only the reconciler asks it. Before it lists new items, a round waits for the transactions that may still accept one,
+// so nothing is ever listed twice.
+//
+// # Several databases
+//
+// The provider has one sum for all databases that bill to its account (Config.Databases). Each database lists and confirms
+// its own items, and its weir.buckets has only those; a comparison adds the parts up. A drift is recorded, with the totals,
+// in each database that has a part. The first database has the turns and the allowance. Unless all databases respond, the
+// provider isn't asked (ErrNotCompared). An item that several databases have sent counts once.
 //
 // # Requests
 //
@@ -36,6 +44,7 @@
 //     uncertain item could make up for a missing one.
 //   - The provider is asked after the items are collected, and weir's rows are read again after the provider was asked.
 //     Whatever may have reached the provider in between has left a trace by then, and postpones the bucket.
+//   - No transaction spans two databases, and none changes their total.
 //   - weir.buckets changes in the transaction that confirms the items, and only if it still holds what was compared.
 //   - Sums are decimals, compared in their first 15 digits: the provider's are floating point.
 //   - Evidence trusts the provider's word: it has counted what it accepted, unless it has reported otherwise since.
@@ -57,6 +66,6 @@
 // # Failures
 //
 // A round that fails saves its results so far; the next one continues. If a relay dies during a round, another relay
-// takes over once the interval is over. After a crash between two portions of a bucket, the bucket holds the first, and
+// takes over once the interval is over. After a crash between two portions or databases, the bucket holds the first, and
 // the items of the second still wait.
 package reconcile

@@ -26,7 +26,10 @@ UPDATE weir.deliveries
    SET state = CASE WHEN id % 1000 = 0 THEN 'accepted' WHEN id % 1000 = 1 THEN 'pending' ELSE 'confirmed' END,
        accepted_at = CASE WHEN id % 1000 <> 1 THEN now() END,
        confirmed_at = CASE WHEN id % 1000 > 1 THEN now() END`)
-	db.Exec(t, `VACUUM ANALYZE weir.deliveries, weir.outbox`)
+	db.Exec(t, `
+INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items)
+SELECT 'stripe', 'test', 'm', i % 5000, date_bin('1 hour', now(), '2000-01-01Z') - i / 5000 * interval '1 hour', now(), ARRAY[i] FROM generate_series(1, 20000) i`)
+	db.Exec(t, `VACUUM ANALYZE weir.deliveries, weir.outbox, weir.awaiting`)
 	settings, err := pgx.ParseConfig(db.URL())
 	if err != nil {
 		t.Fatal(err)
@@ -46,6 +49,9 @@ UPDATE weir.deliveries
 		{byIDSQL, `bigint[]`, `'{1000,2000}'`},
 		{byIdentitySQL, `bytea[]`, `'{"\\x01"}'`},
 		{confirmedSQL, `text, text, text, text, timestamptz, timestamptz`, `'stripe', 'test', 'm', 'c', 'yesterday', 'now'`},
+		{waitingSQL, `text, text[], timestamptz, timestamptz, float8, bigint, bigint`, `'stripe', '{}', 'tomorrow', '-infinity', 864000, 20, 3`},
+		{`SELECT id FROM ` + unreadableSQL, `text, text`, `'stripe', 'test'`},
+		{`SELECT id FROM weir.awaiting WHERE exporter = $1 AND ` + beforeKeptSQL, `text, float8`, `'stripe', 864000`},
 		{unresolvedSQL, ``, ``},
 		{resolveReportedSQL, `text, timestamptz`, `'stripe', 'now'`},
 	} {

@@ -209,7 +209,7 @@ func (r *site) removeOld(ctx context.Context, t election) error {
                              AND d.resolved_at IS NULL)`
 	for _, old := range []struct{ table, where string }{
 		{"buckets", agreed},
-		{"awaiting", `CASE meter WHEN '' THEN ` + finishedSQL + ` ELSE ` + agreed + ` END`},
+		{"awaiting", beforeKeptSQL + ` AND (meter <> '' AND ` + agreed + ` OR ` + finishedSQL + `)`},
 		{"drifts", `resolved_at < now() - $2 * interval '1 second'`},
 		{"suspects", `settled_at < now() - $2 * interval '1 second'`},
 	} {
@@ -221,8 +221,18 @@ func (r *site) removeOld(ctx context.Context, t election) error {
 			removed = tag.RowsAffected()
 		}
 	}
-	return nil
+	_, err := r.DB.Exec(ctx, `DELETE FROM weir.awaiting o WHERE id = ANY (ARRAY(SELECT id FROM `+unreadableSQL+`)) AND `+finishedSQL,
+		r.config.Exporter, r.config.Records.Mode())
+	return machine.Wrap("remove finished entries", err)
 }
+
+// beforeKeptSQL is the condition that an entry is at the head of weir.awaiting, where those are that no round compares any
+// more: they are too old, or retention has removed their items.
+const beforeKeptSQL = `id < coalesce((
+       SELECT id
+         FROM (SELECT id, oldest FROM weir.awaiting ORDER BY id OFFSET 0) a
+        WHERE oldest > greatest(now() - $2 * interval '1 second', (SELECT max((unconfirmed ->> $1::text)::timestamptz) FROM weir.removals))
+        LIMIT 1), 9223372036854775807)`
 
 // cleanupPage is how many old rows one transaction removes.
 const cleanupPage = 5000

@@ -17,17 +17,14 @@ const comparableSQL = `a.exporter = $1
        AND a.meter <> ALL ($2::text[])
        AND a.hour < $3
        AND a.hour > greatest($4, now() - $5 * interval '1 second')
-       AND NOT EXISTS (
-           SELECT FROM weir.drifts d
-            WHERE (d.exporter, d.mode, d.meter, d.customer, d.hour) = (a.exporter, a.mode, a.meter, a.customer, a.hour)
-              AND d.resolved_at IS NULL
-              AND d.next_check_at > clock_timestamp())`
+       AND (a.mode, a.meter, a.customer, a.hour) NOT IN (
+           SELECT mode, meter, customer, hour FROM weir.drifts WHERE exporter = $1 AND resolved_at IS NULL AND next_check_at > now())`
 
 // waitingSQL reads the first $6 entries, and all others of the first $7 series: a request covers those at no cost.
 const waitingSQL = `
 WITH head AS MATERIALIZED (
     SELECT id, mode, meter, customer, hour, oldest, cardinality(items) AS items
-      FROM weir.awaiting a
+      FROM (SELECT * FROM weir.awaiting ORDER BY id OFFSET 0) a -- or the planner may read all entries, and sort them
      WHERE ` + comparableSQL + `
      ORDER BY id
      LIMIT $6

@@ -41,6 +41,7 @@ type rig struct {
 	sandbox  *sandbox.Sandbox
 	exporter *stripe.Exporter
 	hook     *httptest.Server
+	handler  http.Handler
 	answered atomic.Int64 // the last status
 }
 
@@ -48,10 +49,9 @@ func newRig(t *testing.T, cfg sandbox.Config) *rig {
 	t.Helper()
 	r := &rig{T: t, db: pgtest.Migrated(t)}
 	r.pool = pgtest.Open(t, r.db.URL(), machine.SessionParameters())
-	var inner http.Handler
 	r.hook = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		recorder := &statusWriter{ResponseWriter: w, status: http.StatusOK}
-		inner.ServeHTTP(recorder, q)
+		r.handler.ServeHTTP(recorder, q)
 		r.answered.Store(int64(recorder.status))
 	}))
 	t.Cleanup(r.hook.Close)
@@ -68,7 +68,7 @@ func newRig(t *testing.T, cfg sandbox.Config) *rig {
 	}
 	r.exporter = e
 	r.store = machine.NewStore(r.pool, machine.DefaultPolicy())
-	inner = Handler(r.pool, []Lane{{"stripe", e, func() string { return secret }}}, quiet)
+	r.handler = Handler(r.pool, []Lane{{"stripe", e, func() string { return secret }}}, quiet)
 	return r
 }
 

@@ -66,7 +66,8 @@ func (d *draft) ofMissing(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := reconciler.ProveMissing(ctx, d.Hour, d.Dropped); err != nil {
+	rest, err := reconciler.Rest(ctx, d.Hour, d.Dropped)
+	if err != nil {
 		return err
 	}
 	if _, err := d.db.find(ctx, f, func(r *machine.Record) { d.add(r, Missing.consider(r)) }); err != nil {
@@ -77,6 +78,9 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		{"Does it add up?", fmt.Sprintf("Yes. They make exactly the %s that Stripe lacks.", d.Hour.Expected.Sub(d.Hour.Found)), false},
 		{"Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.", true},
 		{"Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from Stripe, or an answer from its support.", true},
+	}
+	if !rest.IsZero() {
+		d.Checks[0].Answer, d.Checks[0].Warn = fmt.Sprintf("Only with items of other databases: Stripe lacks %s more. Take those as missing there.", rest), true
 	}
 	if d.Hour.Status == reconcile.Unclear {
 		d.Checks[0].Answer, d.Checks[0].Warn = "Only if Stripe has counted none of them. It gives no sum: "+d.Hour.Why, true

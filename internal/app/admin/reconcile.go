@@ -111,6 +111,14 @@ func (db *Database) Noted(ctx context.Context, l reconcile.Listing) (*Noted, err
 	return &Noted{drifts[:min(want, len(drifts))], failures[:min(want, len(failures))], len(drifts) > want || len(failures) > want}, nil
 }
 
+// NotCompared returns why a relay's latest comparison with Stripe's sums has failed, or "" if none has.
+func (f *Flow) NotCompared() string {
+	if needs := unverifiable(f); len(needs) > 0 {
+		return needs[0].More
+	}
+	return ""
+}
+
 // Place names the hour of a customer on a meter.
 func Place(k reconcile.Key) string {
 	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))

@@ -31,6 +31,9 @@ Stripe's limit on requests.
 Nothing changes without --apply. With it, the items of hours whose sums agree are confirmed,
 and hours that differ are recorded. A relay with reconcile.enabled does the same by itself.
 
+With several databases, Stripe's sums are always compared with the total of all of them.
+--acknowledge, --missing and --undo then need --database.
+
 weir reconcile list shows the recorded differences without asking Stripe.
 
 Once you know why an hour differs, select only that hour and add one of these:
@@ -121,7 +124,11 @@ func (a *app) reconcile(c *cobra.Command, r *reconciliation) error {
 	if r.yes && r.undo == 0 {
 		return a.apply(c, admin.Confirmation{Token: r.token, By: r.by}, func(p *admin.Preview) error { return r.fits(q, p) })
 	}
-	return a.on(c, func(ctx context.Context, db *admin.Database) error {
+	on := a.on
+	if a.coversAll() && r.undo == 0 && !r.known && len(r.missing) == 0 {
+		on = a.onFirst
+	}
+	return on(c, func(ctx context.Context, db *admin.Database) error {
 		switch {
 		case r.undo != 0:
 			return a.undo(ctx, db, r.undo, &r.fence)
@@ -145,6 +152,16 @@ func (a *app) reconcile(c *cobra.Command, r *reconciliation) error {
 		}
 		return findings(differ)
 	})
+}
+
+// onFirst calls do for the first of several databases. It doesn't connect, since a comparison names those that are unreachable.
+func (a *app) onFirst(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
+	all, err := a.databases(c.Context())
+	if err != nil {
+		return err
+	}
+	defer all.Close()
+	return do(c.Context(), admin.Of(all, all[0], a.logger(a.loaded)))
 }
 
 func (r *reconciliation) print(w io.Writer, lanes []admin.LaneExamination) {

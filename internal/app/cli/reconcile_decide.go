@@ -29,7 +29,7 @@ func (a *app) decide(ctx context.Context, db *admin.Database, r *reconciliation,
 			fmt.Fprintf(w, "%s.\n", sanitize.Line(h.Why))
 		}
 		for _, c := range h.Candidates {
-			fmt.Fprintf(w, "Item %d with value %s could be the cause: %s.\n", c.ID, c.Value, c.Why)
+			fmt.Fprintf(w, "Item %s with value %s could be the cause: %s.\n", candidateName(c), c.Value, c.Why)
 		}
 		printEffects(w, p)
 		would := fmt.Sprintf("accept Stripe's surplus of %s as explained", h.Found.Sub(h.Expected))

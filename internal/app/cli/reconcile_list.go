@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,12 +27,9 @@ covers all lanes, even those that are no longer configured. It doesn't ask Strip
 			if err := atLeast1("--limit", l.Limit); err != nil {
 				return err
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				n, err := db.Noted(ctx, l)
-				if err != nil {
-					return err
-				}
-				return a.emit(n, func(w io.Writer) {
+			return onEach(a, c, job[*admin.Noted]{
+				do: func(ctx context.Context, db *admin.Database) (*admin.Noted, error) { return db.Noted(ctx, l) },
+				print: func(w io.Writer, n *admin.Noted) {
 					a.printDrifts(w, n.Drifts)
 					printFailures(w, n.Failures)
 					if len(n.Drifts)+len(n.Failures) == 0 {
@@ -40,7 +38,8 @@ covers all lanes, even those that are no longer configured. It doesn't ask Strip
 					if n.More {
 						fmt.Fprintln(w, "There are more: raise --limit, or add --lane.")
 					}
-				})
+				},
+				patience: time.Minute,
 			})
 		},
 	}
@@ -115,7 +114,15 @@ func explained(s reconcile.Status, side, why string, candidates []reconcile.Cand
 		if i > 0 {
 			text += ", "
 		}
-		text += fmt.Sprintf("%d (%s)", c.ID, c.State)
+		text += fmt.Sprintf("%s (%s)", candidateName(c), c.State)
 	}
 	return text
+}
+
+// candidateName returns the id of a candidate, and its database if there are several.
+func candidateName(c reconcile.Candidate) string {
+	if c.Database == "" {
+		return fmt.Sprint(c.ID)
+	}
+	return fmt.Sprintf("%d in %s", c.ID, c.Database)
 }

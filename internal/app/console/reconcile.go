@@ -15,12 +15,14 @@ import (
 
 // reconcilePage answers which hours differ from Stripe's sums, and why they may. It asks Stripe nothing.
 type reconcilePage struct {
-	Now      time.Time
-	Query    url.Values
-	Filtered bool
-	Drifts   []driftRow
-	More     bool
-	Unclear  int
+	Now         time.Time
+	Query       url.Values
+	Filtered    bool
+	Drifts      []driftRow
+	More        bool
+	Unclear     int
+	Several     bool   // weir's sums are the totals of several databases
+	NotCompared string // why relays don't know those totals, or ""
 
 	Calendar    monitor.Calendar
 	CalendarErr error
@@ -55,6 +57,13 @@ func (c *Console) reconcile(r *http.Request) (*view, error) {
 	named := strings.Fields(strings.ReplaceAll(p.Query.Get("items"), ",", " "))
 	p.Query.Del("items")
 	p.Reports, p.ReportsErr = reconcile.ReportedFailures(r.Context(), c.read, reconcile.Listing{Exporter: f.Lane, Limit: mostDrifts})
+	if p.Several = c.read.Settings.Several(); p.Several {
+		flow, err := c.read.Flow(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		p.NotCompared = flow.NotCompared()
+	}
 	p.Filtered, p.More = f != monitor.HourFilter{}, len(drifts) > mostDrifts
 	for _, d := range drifts[:min(len(drifts), mostDrifts)] {
 		if p.Drifts = append(p.Drifts, driftRow{d, named}); d.Side == "unclear" && !d.Refused() {
@@ -92,6 +101,8 @@ func (p *reconcilePage) Headline() string {
 		return fmt.Sprintf("%d hours differ from Stripe's sums.", n)
 	case p.Unclear > 0:
 		return "Stripe's sums don't decide " + plural(p.Unclear, "hour") + "."
+	case p.NotCompared != "":
+		return "Hours aren't being compared with Stripe's sums."
 	case p.Filtered:
 		return "No hour that matches the filter differs."
 	case p.CalendarErr == nil && len(p.Calendar.Passes)+len(p.Drifts) == 0 && p.Calendar.Agree == 0:
