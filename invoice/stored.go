@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -43,6 +44,19 @@ SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.sett
 func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
 	rows, err := db.Query(ctx, summarySQL)
 	return machine.Collect("summarize invoice lines", rows, err, pgx.RowToStructByPos[Summary])
+}
+
+const versionSQL = `
+SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
+       (SELECT count(*) || ' ' || sum(id) FROM weir.invoice_lines WHERE unsettled),
+       (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
+
+// Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep. Unlike
+// Summarize, it doesn't read all lines.
+func Version(ctx context.Context, db machine.DB) (version string, err error) {
+	rows, err := db.Query(ctx, versionSQL)
+	err = machine.One("summarize invoice lines", rows, err, &version)
+	return version, err
 }
 
 // Stored is the latest result for a line, and what was decided about it. If Invoice is "", it is usage that has no line.
@@ -89,7 +103,11 @@ SELECT id, exporter, mode, result, facts, carries, lacks::text, carried::text, w
 
 // List returns stored lines, the latest first.
 func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
-	rows, err := db.Query(ctx, listSQL, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+	sql := listSQL
+	if f.Unsettled { // a prepared plan must be able to use their index
+		sql = strings.Replace(sql, "unsettled OR NOT $6", "unsettled AND $6", 1)
+	}
+	rows, err := db.Query(ctx, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
 		var f facts
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)
