@@ -126,7 +126,7 @@ func (a *app) reconcile(c *cobra.Command, r *reconciliation) error {
 	}
 	on := a.on
 	if a.coversAll() && r.undo == 0 && !r.known && len(r.missing) == 0 {
-		on = a.onFirst
+		on = a.onTotal
 	}
 	return on(c, func(ctx context.Context, db *admin.Database) error {
 		switch {
@@ -154,8 +154,8 @@ func (a *app) reconcile(c *cobra.Command, r *reconciliation) error {
 	})
 }
 
-// onFirst calls do for the first of several databases. It doesn't connect, since a comparison names those that are unreachable.
-func (a *app) onFirst(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
+// onTotal calls do for the first of several databases. It doesn't connect, since a comparison names those that are unreachable.
+func (a *app) onTotal(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
 	all, err := a.databases(c.Context())
 	if err != nil {
 		return err
