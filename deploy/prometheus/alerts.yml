@@ -139,9 +139,9 @@ groups:
         expr: sum by (database, exporter) (increase(weir_sent_elsewhere_total[1h])) > 0
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}a copy of the database is alive, and bills the same usage of {{ $labels.exporter }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}another database or a copy sends items with the same identities to {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsentelsewhere
-          description: 'A relay on a clone or a restored backup uses the same key. Stop it.'
+          description: 'Producers use one subject_ref in two databases, or a relay runs on a clone or a restored backup.'
 
       - alert: WeirLaneUnauthorized
         expr: max by (database, exporter) (weir_lane_paused{reason="unauthorized"}) > 0
