@@ -104,7 +104,6 @@ func (s *shop) order(n int64) {
 			}
 			const insert = `INSERT INTO orders VALUES ($1, $2, $2) ON CONFLICT DO NOTHING`
 			const record = `SELECT weir_citus.record_usage($1, $2, $3, at => $4, key => $5)`
-			do(`SELECT weir_citus.record_usage($1, 'tokens', 1, event_id => $2, at => $3)`, name, fmt.Sprint(n), at)
 			if do(insert, name, n) {
 				do(record, name, "tokens", n, at, nil)
 				do(record, name, "seats", n, at, nil)
@@ -113,6 +112,7 @@ func (s *shop) order(n int64) {
 				do(`SELECT weir_citus.enqueue($1, $2, 'test', '1', $3)`, name, fmt.Sprint(n),
 					map[string]any{"customer": name, "meter": "orders", "value": 1, "timestamp": at.Unix()})
 			}
+			do(`SELECT weir_citus.record_usage($1, 'tokens', 1, event_id => $2, at => $3)`, name, fmt.Sprint(n), at)
 			if n%3 == 0 && do(insert, tenant(n+1), n) {
 				do(record, tenant(n+1), "tokens", n, at, nil)
 			}
