@@ -242,3 +242,26 @@ type Candidate struct {
 func describe(k Key) string {
 	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, k.Hour.Format(time.RFC3339))
 }
+
+// likeness is equal for twins of one bucket.
+type likeness struct {
+	identity [32]byte
+	at       int64
+	value    string
+	inserted int64 // only for Config.Local: such an item is the same usage only in a clone of its database
+}
+
+// likenessOf returns nil if there is only one database.
+func (r *Reconciler) likenessOf(it *machine.Item, u Usage) *likeness {
+	if len(r.config.Databases) == 1 {
+		return nil
+	}
+	l := &likeness{identity: it.Identity}
+	if u.Cancels == nil {
+		l.at, l.value = u.At.Unix(), u.Value.String()
+	}
+	if it.SubjectKind == r.config.Local {
+		l.inserted = it.InsertedAt.UnixMicro()
+	}
+	return l
+}

@@ -167,3 +167,38 @@ func (r *site) skipInFlight(ctx context.Context, buckets map[Key]*bucket, skip m
 	}, inFlightSQL, r.config.Exporter)
 	return machine.Wrap("read items in flight", err)
 }
+
+// over returns the end of the last hour that can be compared.
+func (all sites) over() time.Time {
+	end := hourOf(all[0].limit)
+	for _, d := range all {
+		end = min(end, hourOf(d.limit))
+	}
+	return time.Unix(end, 0).UTC()
+}
+
+// targets calls do once for each of the items that cancellations name, in whichever database it is.
+func (r *site) targets(ctx context.Context, identities [][]byte, do func(*row, Usage)) error {
+	if len(identities) == 0 {
+		return nil
+	}
+	seen := map[[32]byte]bool{}
+	look := func(d *site) error {
+		return d.each(ctx, func(v *row) error {
+			if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil && !seen[v.item.Identity] {
+				seen[v.item.Identity] = true
+				do(v, u)
+			}
+			return nil
+		}, byIdentitySQL, identities)
+	}
+	if err := look(r); err != nil {
+		return err
+	}
+	return r.all.each(func(d *site) error {
+		if d.Label == r.Label || len(seen) == len(identities) {
+			return nil
+		}
+		return look(d)
+	})
+}

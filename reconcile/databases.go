@@ -11,22 +11,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Database is one of the databases that bill to an account. The provider has one sum for all of them.
-type Database struct {
-	Label string // "" if it is the only one
-	DB    DB
-	// PeriodEnds is as in Config, by the billing periods that this database knows. It may be nil.
-	PeriodEnds func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error)
-}
-
-// Wrap puts the label before an error, if there is one of each.
-func (d Database) Wrap(err error) error {
-	if d.Label == "" {
-		return err
-	}
-	return machine.Wrap("database "+d.Label, err)
-}
-
 // ErrNotCompared is returned, wrapped, if the total of all databases isn't known. The provider wasn't asked, and nothing
 // was changed. Test with errors.Is.
 var ErrNotCompared = errors.New("not compared")
@@ -143,41 +127,6 @@ func (all sites) get(label string) *site {
 		}
 	}
 	return nil
-}
-
-// over returns the end of the last hour that can be compared.
-func (all sites) over() time.Time {
-	end := hourOf(all[0].limit)
-	for _, d := range all {
-		end = min(end, hourOf(d.limit))
-	}
-	return time.Unix(end, 0).UTC()
-}
-
-// targets calls do once for each of the items that cancellations name, in whichever database it is.
-func (r *site) targets(ctx context.Context, identities [][]byte, do func(*row, Usage)) error {
-	if len(identities) == 0 {
-		return nil
-	}
-	seen := map[[32]byte]bool{}
-	look := func(d *site) error {
-		return d.each(ctx, func(v *row) error {
-			if u, ok := r.config.Records.Usage(&v.item); ok && u.Cancels == nil && !seen[v.item.Identity] {
-				seen[v.item.Identity] = true
-				do(v, u)
-			}
-			return nil
-		}, byIdentitySQL, identities)
-	}
-	if err := look(r); err != nil {
-		return err
-	}
-	return r.all.each(func(d *site) error {
-		if d.Label == r.Label || len(seen) == len(identities) {
-			return nil
-		}
-		return look(d)
-	})
 }
 
 // noteRoundSQL tells a database other than the first that a round has covered it.

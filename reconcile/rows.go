@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/shopspring/decimal"
 
@@ -20,14 +18,6 @@ type row struct {
 	since    time.Time // when an uncertain item became so, or a little later, here or in a lost history
 	refused  bool      // rejected by the response to its only attempt: the provider can't have counted it
 	repeated bool      // it may have been sent after the provider had forgotten its identifier; only byIDSQL sets it
-}
-
-// DB is what the reconciler needs of a database: a *pgxpool.Pool.
-type DB interface {
-	Begin(ctx context.Context) (pgx.Tx, error)
-	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
-	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 }
 
 const (

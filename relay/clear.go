@@ -2,13 +2,11 @@ package relay
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -20,11 +18,6 @@ func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil && !l
 
 // watchOld clears old items whenever the lane finds some, until ctx ends.
 func (l *lane) watchOld(ctx context.Context) {
-	if l.old.others != nil {
-		var beside crash.Group
-		defer beside.Wait()
-		beside.Go(func() { l.watchOthers(ctx) })
-	}
 	for again := l.awaitsSums(ctx); ; {
 		var due <-chan time.Time
 		if again > 0 {
@@ -105,37 +98,4 @@ func (l *lane) redacted(err error) string {
 		return err.Error()
 	}
 	return l.redact(err.Error())
-}
-
-// oldPatience is the longest time for which Drain and Pass wait until the provider can be asked again.
-const oldPatience = 5 * time.Second
-
-// clearOldNow clears the old items that can be cleared now, for a lane without watchOld. It returns how many it changed.
-func (l *lane) clearOldNow(ctx context.Context) (changed int, err error) {
-	if !l.clearsOld() {
-		return 0, nil
-	}
-	if o := l.old.others; o != nil && time.Since(o.looked) >= o.config.Interval {
-		for again := l.clearOthers(ctx); again <= oldPatience && o.waiting() && ctx.Err() == nil; again = l.clearOthers(ctx) {
-			wait(ctx, again)
-		}
-	}
-	select {
-	case <-l.old.found:
-	default:
-		if l.awaitsSums(ctx) == 0 {
-			return 0, nil
-		}
-	}
-	for {
-		done, err := l.clearOld(ctx)
-		changed += done.Cleared + done.Uncertain
-		switch {
-		case err != nil:
-			return changed, fmt.Errorf("old items wait for the next run: %w", err)
-		case done.Again == 0 || done.Again > oldPatience:
-			return changed, nil
-		}
-		wait(ctx, done.Again)
-	}
 }

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -93,3 +94,24 @@ func (o *oldItems) waits() string {
 	}
 	return ""
 }
+
+// otherDatabases has a lane of the first database clear the old items of the others. Their own relays may not read the
+// provider's sums, since those mean nothing without the total of all databases.
+type otherDatabases struct {
+	config   reconcile.Config
+	looked   time.Time                        // when all were last searched for old items
+	clearing map[string]*reconcile.Reconciler // by label, while a database has some
+	failure  atomic.Pointer[string]           // as in oldItems
+}
+
+// newOtherDatabases returns nil unless rc is for the first of several databases.
+func newOtherDatabases(rc reconcile.Config) *otherDatabases {
+	if len(rc.Databases) < 2 || rc.Databases[0].Label != rc.Label {
+		return nil
+	}
+	rc.Interval = cmp.Or(rc.Interval, reconcile.Defaults().Interval)
+	return &otherDatabases{config: rc, clearing: map[string]*reconcile.Reconciler{}}
+}
+
+// waiting reports whether old items remain that the provider can be asked about.
+func (o *otherDatabases) waiting() bool { return len(o.clearing) > 0 && o.failure.Load() == nil }

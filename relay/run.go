@@ -49,6 +49,9 @@ func (r *Relay) Run(ctx context.Context) error {
 		lanes.Go(func() { l.run(claiming, r.config.Grace) })
 		if l.clearsOld() {
 			lanes.Go(func() { l.watchOld(claiming) })
+			if l.old.others != nil {
+				lanes.Go(func() { l.watchOthers(claiming) })
+			}
 		}
 	}
 	lanes.Go(func() { r.tick(claiming) })

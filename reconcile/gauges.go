@@ -1,0 +1,30 @@
+package reconcile
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// updateGauges sets the gauges, whether this relay ran the round or another did. If it can't read them, it removes them.
+func (r *Reconciler) updateGauges(ctx context.Context) error {
+	m, lane := r.metrics.all, r.config.Exporter
+	var unreadable int64
+	all, err := CountUnresolved(ctx, r.config.DB)
+	if err == nil {
+		unreadable, err = r.own().countUnreadable(ctx)
+	}
+	if err != nil {
+		for _, gauge := range []*prometheus.GaugeVec{m.drift, m.reportedFailures, m.unreadable} {
+			gauge.DeletePartialMatch(prometheus.Labels{"exporter": lane})
+		}
+		return err
+	}
+	open := all[lane]
+	m.drift.WithLabelValues(lane, "provider").Set(float64(open.ProviderHasMore))
+	m.drift.WithLabelValues(lane, "weir").Set(float64(open.WeirHasMore))
+	m.drift.WithLabelValues(lane, "unclear").Set(float64(open.Unclear))
+	m.reportedFailures.WithLabelValues(lane).Set(float64(open.ReportedFailures))
+	m.unreadable.WithLabelValues(lane).Set(float64(unreadable))
+	return nil
+}
