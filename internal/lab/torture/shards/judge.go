@@ -35,7 +35,7 @@ func (r Result) String() string {
 func (p *plan) lines() int { return 2 * len(p.tenants) * len(meters) }
 
 // judgeBills compares each finalized line with the ledger.
-func (w *world) judgeBills(context.Context) error {
+func (w *world) judgeBills(ctx context.Context) error {
 	finalized, err := w.stripe.Finalized()
 	if err != nil {
 		return err
@@ -66,6 +66,12 @@ func (w *world) judgeBills(context.Context) error {
 				}
 			}
 		}
+	}
+	if len(wrong) > 0 {
+		var lines compared
+		invoices, _ := w.comparisons()
+		_, err := w.ask(ctx, stage.RelayRole, &lines, invoices...)
+		wrong = append(wrong, err, fmt.Errorf("weir invoices says %v", lines))
 	}
 	return errors.Join(wrong...)
 }

@@ -18,16 +18,20 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 SELECT $2, $3, 'live', '1', $4 FROM receipt`
 )
 
-// enrol tells the databases in which a tenant begins its customer and its edges, as far as the application does that.
+// enrol tells the databases in which a tenant begins its customer and its edges, as far as the application does that. It also
+// tells a database that may get usage of two periods before the move has brought the edge between them, as docs/tenants.md asks.
 func (w *world) enrol(ctx context.Context, t *tenant) (err error) {
 	for i := range w.databases {
-		if i != t.home && !t.roams {
+		ahead := !w.arena.options.Unannounced && slices.ContainsFunc(t.moves, func(m move) bool {
+			return m.to == i && m.switched.before(m.moment) && w.begins(m.act).After(w.renewal)
+		})
+		if i != t.home && !t.roams && !ahead {
 			continue
 		}
 		if w.mapped && err == nil {
 			err = w.exec(ctx, i, `INSERT INTO weir.customers (tenant_key, customer) VALUES ($1, $2)`, t.key, t.customer)
 		}
-		if w.edges && err == nil {
+		if (w.edges || ahead) && err == nil {
 			err = w.exec(ctx, i, `INSERT INTO weir.edges (tenant_key, at) SELECT $1, unnest($2::timestamptz[])`,
 				t.key, []time.Time{t.renews.Add(-period), t.renews, t.renews.Add(period)})
 		}
