@@ -35,6 +35,9 @@ CREATE INDEX tenants_moved_idx ON weir.tenants (moved_at) WHERE moved_at IS NOT 
 --
 -- A failover may lose the transaction that has named it, after its items were sent. So the name follows from the first
 -- transaction with usage, in whichever source: the same rows give the same name again.
+--
+-- A relay of release df61312 knows no names. If it makes the first window, the database gets the empty name. If it sends
+-- a window's first item, the window does. It sets neither since nor destination.
 CREATE FUNCTION weir.name_window() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     attached record;
@@ -42,6 +45,11 @@ DECLARE
     seed     text;
     its      record;
 BEGIN
+    IF TG_OP = 'UPDATE' THEN
+        UPDATE weir.windows SET origin = ''
+         WHERE (source, tenant_key, meter, from_at, dimensions) = (NEW.source, NEW.tenant_key, NEW.meter, NEW.from_at, NEW.dimensions);
+        RETURN NULL;
+    END IF;
     NEW.origin := (SELECT database_name FROM weir.cursors WHERE source = 'usage');
     IF NEW.origin IS NOT NULL THEN
         RETURN NEW;
@@ -65,7 +73,7 @@ BEGIN
         seed := concat_ws('/', current_setting('weir.label', true), NEW.source, NEW.tenant_key, (SELECT oid FROM pg_database WHERE datname = current_database()));
     END IF;
     IF seed IS NOT NULL THEN
-        NEW.origin := left(encode(sha256(convert_to(seed, 'UTF8')), 'hex'), 16);
+        NEW.origin := CASE WHEN NEW.since IS NULL AND NEW.brought IS NULL THEN '' ELSE left(encode(sha256(convert_to(seed, 'UTF8')), 'hex'), 16) END;
         UPDATE weir.cursors SET database_name = NEW.origin, checked_as = nullif(current_setting('weir.label', true), '') WHERE source = 'usage';
     END IF;
     RETURN NEW;
@@ -89,6 +97,8 @@ $$;
 REVOKE ALL ON FUNCTION weir.name_window, weir.note_tenant FROM PUBLIC;
 
 CREATE TRIGGER name BEFORE INSERT ON weir.windows FOR EACH ROW WHEN (NEW.origin IS NULL) EXECUTE FUNCTION weir.name_window();
+CREATE TRIGGER unname AFTER UPDATE OF revision ON weir.windows FOR EACH ROW
+    WHEN (OLD.revision = 0 AND NEW.revision = 1 AND NEW.destination IS NULL AND NEW.origin <> '' AND NEW.brought IS NULL) EXECUTE FUNCTION weir.name_window();
 CREATE TRIGGER note_tenant AFTER INSERT OR UPDATE OF held ON weir.windows FOR EACH ROW
     WHEN (NEW.aggregate IN ('last', 'max', 'unique') AND current_setting('weir.label', true) <> '') EXECUTE FUNCTION weir.note_tenant();
 
@@ -180,6 +190,7 @@ $$;
 -- +goose StatementEnd
 
 DROP TRIGGER note_tenant ON weir.windows;
+DROP TRIGGER unname ON weir.windows;
 DROP TRIGGER name ON weir.windows;
 DROP FUNCTION weir.name_window, weir.note_tenant;
 DROP TABLE weir.tenants;

@@ -33,6 +33,9 @@
 //   - A window that can't be billed is held, says why, and rests until something changes. No window and no row stops the
 //     others.
 //
+// Several databases may bill to one account. A window's identity includes its database's name. Check holds the windows
+// of a name or a tenant that is in two of them; Rename and Move resolve that.
+//
 // The statements of a cut are the files in the directory sql, in this order: move, fold, reopen, emit. Each runs in psql.
 //
 // # Failure

@@ -1,7 +1,10 @@
 package count
 
 import (
+	"context"
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +48,11 @@ func (f *fleet) must(err error) {
 
 // emit counts, and has each window emit that isn't held. A held one must be woken by whatever releases it.
 func (f *fleet) emit(label, as string) {
+	sources, err := ReadSources(f.t.Context(), f.get(label).DB)
+	f.must(err)
+	for _, source := range sources[:len(sources)-1] {
+		cutAll(f.t, &Cutter{DB: f.get(label).DB, Label: as, Source: source})
+	}
 	c := &Cutter{DB: f.get(label).DB, Label: as}
 	cutAll(f.t, c)
 	f.dbs[label].Exec(f.t, `UPDATE weir.windows SET next_at = now() WHERE next_at > now() AND held IS NULL`)
@@ -117,7 +125,7 @@ func (f *fleet) play(steps ...string) {
 		case "move", "leave":
 			h, err := f.plan(w[1], w[2])
 			f.must(err)
-			commit(f.t, f.dbs[w[1]], func(tx pgx.Tx) error { return h.Leave(ctx, tx) })
+			f.must(pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{}, func(tx pgx.Tx) error { return h.Leave(ctx, tx) }))
 			if w[0] == "move" {
 				f.must(h.Carry(ctx))
 			}
@@ -159,6 +167,10 @@ func uses(db string, day, value int, keys ...string) string {
 	return rows
 }
 
+const attachFacts = `
+CREATE VIEW weir.source_facts AS SELECT text 't' AS tenant_key, text 'sum' AS meter, value, at, jsonb '{}' AS dimensions, NULL::text AS key, xact FROM facts;
+SELECT weir.attach_usage('facts')`
+
 // march is a bill of March.
 func march(last, max, sum, unique int) string {
 	return fmt.Sprintf("= t last 03 %d, t max 03 %d, t sum 03 %d, t unique 03 %d", last, max, sum, unique)
@@ -189,6 +201,11 @@ func TestTenantsMove(t *testing.T) {
 		"edges, customer and the past period": {"a INSERT INTO weir.edges VALUES ('t', '2026-02-15Z'), ('t', '2026-03-15Z'); INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')",
 			"a t max 10 2026-03-10T12:00:00Z", "= A max 03 10", "b t max 7 2026-03-20T12:00:00Z", "count b", "move a b", "= A max 03 17",
 			"b t max 12 2026-02-20T12:00:00Z", "= A max 02 2, A max 03 17"},
+		"a period that was learnt late credits what was sent in it": {"a t max 20 2026-03-10T12:00:00Z", "= t max 03 20", "a t max 26 2026-03-20T12:00:00Z", "= t max 03 26",
+			`a INSERT INTO weir.edges VALUES ('t', '2026-03-15Z', 'period', '{max}', '{"max": "t"}', true)`, "move a b", "b t max 25 2026-03-21T12:00:00Z", "= t max 03 45"},
+		"an attached table in a clone": {"a CREATE TABLE facts (value numeric, at timestamptz, xact xid8 DEFAULT pg_current_xact_id()); " + attachFacts,
+			"b CREATE TABLE facts (value numeric, at timestamptz, xact xid8 DEFAULT pg_current_xact_id()); " + attachFacts,
+			"a INSERT INTO facts VALUES (80, '2026-03-10Z')", "= t sum 03 80", "copy a b", "b INSERT INTO facts VALUES (40, '2099-04-10Z')", "shard b", "= t sum 03 80, t sum 04 40"},
 		"another customer": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
 		"levels of several series": {`a t last 500 2026-03-10T12:10:00Z {"r":"eu"}`, "= t last 03 500", "move a b", `b t last 3 2026-03-10T12:10:00Z {"r":"us"}`, "= t last 03 503",
 			`b t last 4 2026-04-10T12:10:00Z {"r":"us"}`, "= t last 03 503, t last 04 504"},
@@ -254,4 +271,27 @@ func TestNameFollowsFromFirstUsage(t *testing.T) {
 	if f.play("copy standby a", "a"+row, "count a"); name("a") != first || name("b") == first || len(first) != 16 {
 		t.Errorf("a had the name %s, and has %s; b has %s", first, name("a"), name("b"))
 	}
+}
+
+// A move and a check need no more than the documented roles.
+func TestRolesMayMove(t *testing.T) {
+	f := newFleet(t, "a", "b")
+	role := f.dbs["a"].Name() + "_mover"
+	f.dbs["a"].Exec(t, `CREATE ROLE `+role)
+	t.Cleanup(func() {
+		for _, sql := range [][2]string{{"a", `DROP OWNED BY `}, {"b", `DROP OWNED BY `}, {"a", `DROP ROLE `}} {
+			_, err := f.dbs[sql[0]].Pool().Exec(context.Background(), sql[1]+role)
+			f.must(err)
+		}
+	})
+	grants, err := os.ReadFile("../../migrations/grants.txt")
+	f.must(err)
+	for i, d := range f.all {
+		for _, grant := range regexp.MustCompile(`(?m)^(GRANT [^;]*? TO )weir_(?:relay|operator);`).FindAllStringSubmatch(string(grants), -1) {
+			f.dbs[d.Label].Exec(t, grant[1]+role)
+		}
+		f.all[i].DB = pgtest.Open(t, f.dbs[d.Label].URL(), map[string]string{"role": role})
+	}
+	f.play("a INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'); INSERT INTO weir.customers VALUES ('t', 'stripe', 't'); SELECT weir.record_usage('t', 'sum', 0, 'e')",
+		uses("a", 10, 80, "x"), march(80, 80, 80, 1), "move a b", uses("b", 11, 90, "y"), march(90, 90, 170, 2), "move b a")
 }

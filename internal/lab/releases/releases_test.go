@@ -52,6 +52,7 @@ func TestReleases(t *testing.T) {
 			check("tag", func(t *testing.T) []string { return tagBreaks(t, old, now) })
 			if commit != first {
 				t.Run("periods", func(t *testing.T) { creditsWhatWasSent(t, old, now) })
+				t.Run("names", func(t *testing.T) { countsBesideNames(t, old, now) })
 			}
 			check("output", func(t *testing.T) []string {
 				filled, fresh := newSite(t, old, commit), newSite(t, now, commit)
