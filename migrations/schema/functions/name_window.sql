@@ -13,6 +13,11 @@ DECLARE
     seed     text;
     its      record;
 BEGIN
+    IF TG_OP = 'UPDATE' THEN
+        UPDATE weir.windows SET origin = ''
+         WHERE (source, tenant_key, meter, from_at, dimensions) = (NEW.source, NEW.tenant_key, NEW.meter, NEW.from_at, NEW.dimensions);
+        RETURN NULL;
+    END IF;
     NEW.origin := (SELECT database_name FROM weir.cursors WHERE source = 'usage');
     IF NEW.origin IS NOT NULL THEN
         RETURN NEW;
@@ -36,7 +41,7 @@ BEGIN
         seed := concat_ws('/', current_setting('weir.label', true), NEW.source, NEW.tenant_key, (SELECT oid FROM pg_database WHERE datname = current_database()));
     END IF;
     IF seed IS NOT NULL THEN
-        NEW.origin := left(encode(sha256(convert_to(seed, 'UTF8')), 'hex'), 16);
+        NEW.origin := CASE WHEN NEW.since IS NULL AND NEW.brought IS NULL THEN '' ELSE left(encode(sha256(convert_to(seed, 'UTF8')), 'hex'), 16) END;
         UPDATE weir.cursors SET database_name = NEW.origin, checked_as = nullif(current_setting('weir.label', true), '') WHERE source = 'usage';
     END IF;
     RETURN NEW;
