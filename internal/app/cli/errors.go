@@ -196,3 +196,10 @@ func (a *app) holders(err error) string {
 	}
 	return strings.Join(all, "; ")
 }
+
+func stateNames() (names []string) {
+	for _, s := range machine.States {
+		names = append(names, string(s))
+	}
+	return names
+}

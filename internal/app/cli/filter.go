@@ -59,10 +59,3 @@ func addStates(f *machine.Filter, texts []string) error {
 	}
 	return nil
 }
-
-func stateNames() (names []string) {
-	for _, s := range machine.States {
-		names = append(names, string(s))
-	}
-	return names
-}
