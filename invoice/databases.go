@@ -68,3 +68,21 @@ func isAbsent(err error) bool {
 	_, is := errors.AsType[absent](err)
 	return is
 }
+
+// tellSQL leaves the turn due, in case the database becomes the first.
+const tellSQL = `
+INSERT INTO weir.reconcilers AS r (exporter, owner, passes, next_pass_at, reads, invoices_next_at, invoices_problem, invoices_at)
+VALUES ($1, '', 0, clock_timestamp(), 0, now(), nullif($2, ''), CASE WHEN $2 = '' THEN now() END)
+    ON CONFLICT (exporter) DO UPDATE
+   SET (invoices_next_at, invoices_problem, invoices_at) = (now(), excluded.invoices_problem, coalesce(excluded.invoices_at, r.invoices_at))`
+
+// tell notes in the other databases how a round has ended. One that misses it shows in time that nobody has compared its usage.
+func (c *Config) tell(ctx context.Context, problem string) {
+	ctx, cancel := context.WithTimeout(ctx, checkWithin)
+	defer cancel()
+	var all crash.Group
+	for _, d := range c.all()[1:] {
+		all.Go(func() { _, _ = d.DB.Exec(ctx, tellSQL, c.Lane, problem) })
+	}
+	all.Wait()
+}

@@ -18,8 +18,10 @@
 //
 //   - Periods are matched by the minute. Usage in the minute of a bound counts for the later period, so that each item
 //     counts once. If the provider cuts elsewhere, both lines differ, and say so.
-//   - The items are read in one snapshot, after the invoices. Memory grows with the lines and cancellations, not with
-//     the items.
+//   - The items are read in one snapshot of each database, after the invoices. Memory grows with the lines and
+//     cancellations, not with the items.
+//   - Of several databases, the first keeps the results and enqueues what is carried. Their items are merged by identity, so
+//     that one which two of them have counts once. Without any of them, nothing is stored.
 //   - A line is not compared if weir's number may be incomplete, or if the line may lack usage on purpose.
 //   - A difference is settled if lacks = carried + written off. Comparing changes only the left side. The right side
 //     changes in the transaction that enqueues the carried usage, and only if the line is as it was when that was planned.

@@ -127,6 +127,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		next = r.now.Add(min(k.Interval, time.Minute))
 	}
 	_, ended := k.DB.Exec(last, endTurnSQL, k.Lane, turn, next, saved, out.Problem)
+	r.config.tell(ctx, out.Problem)
 	return out, cmp.Or(err, spent, machine.Wrap("end the turn to compare invoices", ended))
 }
 

@@ -46,7 +46,8 @@ func TestRoundsReadOnlyRecentPeriods(t *testing.T) {
 	post("/v1/subscriptions", "customer=cus_1&items[0][price]="+price)
 
 	config := ok(pgxpool.ParseConfig(pgtest.Migrated(t).URL()))
-	config.MaxConns = 1 // so that its statistics are complete
+	config.MaxConns = 1                            // so that its statistics are complete
+	config.ConnConfig.RuntimeParams["jit"] = "off" // as in a relay
 	first, other := pgtest.Migrated(t).Pool(), ok(pgxpool.NewWithConfig(t.Context(), config))
 	defer other.Close()
 	exec := func(sql string, args ...any) { ok(other.Exec(t.Context(), sql, args...)) }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -15,26 +14,15 @@ import (
 // InvoiceLanes is what is known of the finalized invoices of each lane.
 type InvoiceLanes []invoice.Summary
 
-// firstWithin is how long the overview of another database waits for the first.
-const firstWithin = 2 * time.Second
-
-// invoiceLanes returns what the first database knows. If that is another one and doesn't answer, each lane has that problem.
+// invoiceLanes returns what this database knows. Only the first has the lines: the others are told how each round has ended.
 func (db *Database) invoiceLanes(ctx context.Context) (InvoiceLanes, error) {
-	if db.Settings.First() {
-		return invoice.Summarize(ctx, db)
-	}
-	ctx, cancel := context.WithTimeout(ctx, firstWithin)
-	defer cancel()
-	lanes, err := invoice.Summarize(ctx, db.First())
-	if err != nil {
-		lanes = nil
-		for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
-			if db.isStripe(name) {
-				lanes = append(lanes, invoice.Summary{Lane: name, Problem: fmt.Sprintf("not compared: database %s: %v", db.Settings.Labels()[0], err)})
-			}
+	lanes, err := invoice.Summarize(ctx, db)
+	if !db.Settings.First() {
+		for i, l := range lanes {
+			lanes[i] = invoice.Summary{Lane: l.Lane, ComparedAt: l.ComparedAt, Problem: l.Problem}
 		}
 	}
-	return lanes, nil
+	return lanes, err
 }
 
 // Total returns the counts of all lanes together.

@@ -141,6 +141,7 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 	s.in["eu"].use(time.Hour, "c", "tokens", 80)
 	s.in["us"].use(time.Hour, "c", "tokens", 40)
 	s.relays("eu", "us", "eu", "us")
+	s.in["us"].has("true", `SELECT (invoices_at IS NOT NULL)::text FROM weir.reconcilers`)
 	s.invoiced("c[{120}]")
 	s.run("invoices").wants(exitOK, "1 equal, 0 differ")
 	s.in["us"].db.Exec(t, `SELECT weir.enqueue('t', 'unsent', 'test', '1', jsonb_build_object('customer', 'cus_c', 'meter', 'tokens', 'value', '7', 'timestamp', $1::bigint))`,
