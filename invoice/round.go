@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -99,25 +100,47 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 	for i := range news {
 		isNew[[2]string{news[i].Invoice, news[i].part()}] = true
 	}
-	report := &Report{Lines: slices.Clone(news)}
+	lines := slices.Clone(news)
 	for i := range stored {
 		if s := &stored[i]; s.Invoice == "" {
 			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
 		} else if !isNew[[2]string{s.Invoice, s.part()}] {
-			report.Lines = append(report.Lines, s.facts.fresh())
+			lines = append(lines, s.facts.fresh())
 		}
 	}
-	unread, err := r.config.judgeAll(ctx, report, ofCustomers(customersOf(report.Lines)), r.budget)
-	if err != nil {
-		return err
-	}
-	r.unread = cmp.Or(r.unread, unread)
-	for i := range news {
-		if l := &report.Lines[i]; (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
-			r.Watched = append(r.Watched, l.Customer)
+	for _, lines := range byAge(lines, r.now) {
+		unread, err := r.config.judgeAll(ctx, &Report{Lines: lines}, ofCustomers(customersOf(lines)), r.budget)
+		if err != nil {
+			return err
+		}
+		r.unread = cmp.Or(r.unread, unread)
+		for i := range lines {
+			l := &lines[i]
+			if isNew[[2]string{l.Invoice, l.part()}] && (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
+				r.Watched = append(r.Watched, l.Customer)
+			}
+		}
+		if err := r.config.store(ctx, lines); err != nil {
+			return err
 		}
 	}
-	return r.config.store(ctx, report.Lines)
+	return nil
+}
+
+// byAge groups customers by the age of their oldest line, so that one old line doesn't have everybody's old items read.
+func byAge(lines []Result, now time.Time) (groups [][]Result) {
+	ages := map[string]int{}
+	for i := range lines {
+		l := &lines[i]
+		ages[l.Customer] = max(ages[l.Customer], bits.Len64(uint64(max(0, now.Sub(l.Start)/(3*lookBack)))))
+	}
+	for _, l := range lines {
+		for len(groups) <= ages[l.Customer] {
+			groups = append(groups, nil)
+		}
+		groups[ages[l.Customer]] = append(groups[ages[l.Customer]], l)
+	}
+	return slices.DeleteFunc(groups, func(g []Result) bool { return g == nil })
 }
 
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.

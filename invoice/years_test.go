@@ -39,6 +39,11 @@ func TestSweepReadsOnlyRecentPeriods(t *testing.T) {
 		INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
 		SELECT 'stripe', 'test', 'cus_old' || n, 'in_' || n, '', 'tokens', now() - interval '230 days', now() - interval '200 days', 'equal', '{}', '{}', 0
 		  FROM generate_series(1, $1::int) n`, old)
+	exec(`
+		UPDATE weir.invoice_lines
+		   SET status = 'differs', lacks = 1, facts = jsonb_build_object('Meter', meter, 'Formula', 'sum',
+		       'Line', jsonb_build_object('Customer', customer, 'Invoice', invoice, 'Start', now() - interval '2 years', 'End', period_end))
+		 WHERE customer = 'cus_old1'`)
 	exec(`RESET session_replication_role; ANALYZE`)
 	r.send("100", 3*hour, 3*hour)
 	read := func() (rows int) {
@@ -65,7 +70,7 @@ func TestSweepReadsOnlyRecentPeriods(t *testing.T) {
 	}
 	r.send("5", hour, hour)
 	r.round(k)
-	r.unsettled("5 no_line")
+	r.unsettled("1", "5 no_line")
 }
 
 // Usage without a line keeps its whole amount while its beginning leaves the time that sweeps read.
