@@ -10,10 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/usage/count"
@@ -45,10 +44,9 @@ func TestRoundsReadOnlyRecentPeriods(t *testing.T) {
 	price := post("/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&recurring[interval]=month&recurring[usage_type]=metered&recurring[meter]=mtr_test_seats")
 	post("/v1/subscriptions", "customer=cus_1&items[0][price]="+price)
 
-	config := ok(pgxpool.ParseConfig(pgtest.Migrated(t).URL()))
-	config.MaxConns = 1                            // so that its statistics are complete
-	config.ConnConfig.RuntimeParams["jit"] = "off" // as in a relay
-	first, other := pgtest.Migrated(t).Pool(), ok(pgxpool.NewWithConfig(t.Context(), config))
+	// With one connection, its statistics are complete.
+	first, other := ok(connect.Open(t.Context(), pgtest.Migrated(t).URL(), 2, nil)), ok(connect.Open(t.Context(), pgtest.Migrated(t).URL(), 1, nil))
+	defer first.Close()
 	defer other.Close()
 	exec := func(sql string, args ...any) { ok(other.Exec(t.Context(), sql, args...)) }
 	exec(`SET session_replication_role = replica`)
@@ -61,7 +59,8 @@ func TestRoundsReadOnlyRecentPeriods(t *testing.T) {
 		 RETURNING *)
 		INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, last_at)
 		SELECT 'usage', tenant_key, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1, 1, at FROM e`, old)
-	exec(`RESET session_replication_role; ANALYZE`)
+	exec(`RESET session_replication_role`)
+	exec(`ANALYZE`)
 	read := func() (rows int) {
 		exec(`SELECT pg_stat_force_next_flush()`)
 		if err := other.QueryRow(t.Context(), `
