@@ -163,3 +163,27 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 	s.in["us"].db.Exec(t, `UPDATE weir.home SET history = split_part(history, '/', 1) || '/00000001/1', seen_at = now()`)
 	s.run("invoices").wants(exitFailed, "database us: it is a copy of another one", "weir adopt --database us")
 }
+
+// The tenant's period goes on in the other database, which alone repeats its level in the next one.
+func TestMovedTenantIsInvoicedOnce(t *testing.T) {
+	pgtest.Long(t)
+	s := newSharded(t, "eu", "us", "ap")
+	us, ap := s.in["us"], s.in["ap"]
+	sub := s.ask(0, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+s.price("seats")+"&items[1][price]="+s.price("disk"))
+	us.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_c', 'cus_c')`)
+	s.relays("eu")
+	us.use(time.Hour, "c", "seats", 10)
+	us.use(time.Hour, "c", "disk", 50)
+	s.relays("us", "ap", "eu", "us")
+	s.yes("usage", "move", "cus_c", "--database", "us", "--to", "ap", "--reason", "a test").wants(exitOK)
+	ap.use(3*time.Hour, "c", "seats", 12)
+	ap.use(3*time.Hour, "c", "disk", 30)
+	s.relays("ap", "eu", "ap", "us")
+	ap.edges("c 0 period {disk,seats}, c 1440 period {disk,seats}")
+
+	s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, "billing_cycle_anchor=now")
+	s.relays("eu", "us", "ap", "us", "ap")
+	us.has("0", `SELECT count(*)::text FROM weir.outbox WHERE subject_ref LIKE '%disk%' AND (payload ->> 'timestamp')::timestamptz >= $1`, s.zero.Add(recently))
+	s.invoiced("c[{12} {30}] c[{0} {30}]")
+	s.run("invoices").wants(exitOK, "4 equal, 0 differ")
+}

@@ -50,4 +50,8 @@ func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 	p.db.Exec(t, `UPDATE weir.invoice_lines SET written_off = lacks`)
 	p.get("/invoices").has("is settled", "7 written off")
 	p.get("/").has("Nothing needs you")
+
+	p.line("in_4", "cus_4", 30, invoice.Result{Status: invoice.Differs, Expected: known(37), Difference: known(-7),
+		Causes: []invoice.Cause{{Code: invoice.Late, Quantity: decimal.NewFromInt(-7), Items: 1, Examples: []int64{43}, Databases: []string{"us"}}}})
+	p.get("/invoices").has("us/43")
 }
