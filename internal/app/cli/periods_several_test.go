@@ -184,6 +184,7 @@ func TestMovedTenantIsInvoicedOnce(t *testing.T) {
 	s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, "billing_cycle_anchor=now")
 	s.relays("eu", "us", "ap", "us", "ap")
 	us.has("0", `SELECT count(*)::text FROM weir.outbox WHERE subject_ref LIKE '%disk%' AND (payload ->> 'timestamp')::timestamptz >= $1`, s.zero.Add(recently))
-	s.invoiced("c[{12} {30}] c[{0} {30}]")
-	s.run("invoices").wants(exitOK, "4 equal, 0 differ")
+	// The reset is backdated, so the first invoice lacks all of the period's usage.
+	s.invoiced("c[{0} {0}] c[{0} {30}]")
+	s.run("invoices").wants(exitFindings, "differs by -12", "differs by -30", "2 equal, 2 differ")
 }
