@@ -48,15 +48,6 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 	return report, ctx.Err()
 }
 
-func customersOf(lines []Result) []string {
-	customers := []string{}
-	for i := range lines {
-		customers = append(customers, lines[i].Customer)
-	}
-	slices.Sort(customers)
-	return slices.Compact(customers)
-}
-
 // judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
 func (c *Config) judgeAll(ctx context.Context, report *Report, items selection, budget *Budget) (unread, err error) {
 	open, tenants := tallies(report.Lines), customerTenants{}
@@ -171,15 +162,6 @@ func (c *Config) count(ctx context.Context, open map[string][]*tally, items sele
 			report.Unreadable++
 		}
 	})
-}
-
-// prevails reports whether a says more than b about the usage that both cancel.
-func prevails(a, b *item) bool {
-	arrived := func(it *item) bool { return it.accepted != nil && it.state != machine.Rejected }
-	if arrived(a) {
-		return !arrived(b) || a.accepted.Before(*b.accepted)
-	}
-	return b.abandoned
 }
 
 // markUnreadable marks the lines to which an item may belong, by what can be read of its payload. It returns false if

@@ -27,3 +27,11 @@ type Config struct {
 	// Provider reads the invoices of the same account.
 	Provider Provider
 }
+
+// Database is one of several that bill to the same account.
+type Database struct {
+	Label string
+	DB    DB
+	// Check returns why the database can't be relied on now, as a copy that isn't adopted can't.
+	Check func(context.Context) error
+}

@@ -9,14 +9,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 )
 
-// Database is one of several that bill to the same account.
-type Database struct {
-	Label string
-	DB    DB
-	// Check returns why the database can't be relied on now, as a copy that isn't adopted can't.
-	Check func(context.Context) error
-}
-
 // absent is the failure of one of several databases. Their total is unknown then.
 type absent struct{ error }
 

@@ -3,7 +3,6 @@ package invoice
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -124,25 +123,4 @@ func (c *Config) takeOver(ctx context.Context) error {
 		}
 		return machine.Wrap("take over invoice lines", err)
 	})
-}
-
-// rivalSQL finds another line for some of the same usage that was carried or is in force; in another database than the
-// first ($8), also one that was written off, or this line with a carry that no item shows. It also tells whether another copy
-// of the database may have been at work since the line's period.
-const rivalSQL = `
-SELECT EXISTS (
-       SELECT FROM weir.invoice_lines o
-        WHERE (o.exporter, o.mode, o.customer, o.meter) = ($1, $2, $3, $4) AND (o.invoice, o.part) <> ($5, $6) AND tstzrange(o.period_start, o.period_end) && tstzrange($7, $9)
-          AND (o.carries > 0 OR CASE WHEN $8 THEN o.written_off > 0 ELSE o.invoice <> '' AND NOT o.facts ? 'Why' END))
-       OR $8 AND EXISTS (SELECT FROM weir.invoice_lines WHERE (exporter, mode, customer, invoice, part) = ($1, $2, $3, $5, $6) AND carries > $10),
-       EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($9, NULL))`
-
-// rivals reports whether some of a line's usage may be billed by another line, and whether any database may have lost a carry.
-func (c *Config) rivals(ctx context.Context, s *Stored) (rival, copied bool, err error) {
-	rivals, copies := make([]bool, len(c.all())), make([]bool, len(c.all()))
-	err = c.each(ctx, func(ctx context.Context, i int, d *Database) error {
-		row := d.DB.QueryRow(ctx, rivalSQL, s.Lane, s.mode, s.Customer, s.Meter, s.Invoice, s.part(), s.Start, i > 0, s.End, s.carries)
-		return machine.Wrap("read invoice lines", row.Scan(&rivals[i], &copies[i]))
-	})
-	return slices.Contains(rivals, true), slices.Contains(copies, true), err
 }

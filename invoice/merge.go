@@ -167,3 +167,12 @@ func (c *Config) repeats(it, first *item) bool {
 	b, _ := c.Records.Usage(&first.Item)
 	return a.Customer == b.Customer && a.Meter == b.Meter && a.Value.Equal(b.Value)
 }
+
+// prevails reports whether a says more than b about the usage that both cancel.
+func prevails(a, b *item) bool {
+	arrived := func(it *item) bool { return it.accepted != nil && it.state != machine.Rejected }
+	if arrived(a) {
+		return !arrived(b) || a.accepted.Before(*b.accepted)
+	}
+	return b.abandoned
+}

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/shopspring/decimal"
@@ -163,4 +164,35 @@ var meanings = map[Code]string{
 	MissedLevel:    "the period's level was never sent, since weir didn't know the period in time",
 	SharedLevel:    "several tenants have sent their levels to this customer, and the provider keeps only the latest",
 	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
+}
+
+func customersOf(lines []Result) []string {
+	customers := []string{}
+	for i := range lines {
+		customers = append(customers, lines[i].Customer)
+	}
+	slices.Sort(customers)
+	return slices.Compact(customers)
+}
+
+// part tells the lines of an invoice apart, or a customer's usage without a line.
+func (r *Result) part() string {
+	if r.Invoice == "" {
+		return r.Item
+	}
+	return fmt.Sprintf("%s/%s/%d/%d", r.Item, r.Price, r.Start.Unix(), r.End.Unix())
+}
+
+// lacks returns how much usage a line lacks. Causes are exact where the line has lost its fraction.
+func (r *Result) lacks() (sum decimal.Decimal) {
+	for _, c := range r.Causes {
+		if c.Possible && r.Status == Differs {
+			return r.Difference.Decimal.Neg()
+		}
+		sum = sum.Sub(c.Quantity)
+	}
+	if sum.IsZero() {
+		return r.Difference.Decimal.Neg()
+	}
+	return sum
 }

@@ -67,28 +67,6 @@ func (f *facts) fresh() Result {
 	return r
 }
 
-// part tells the lines of an invoice apart, or a customer's usage without a line.
-func (r *Result) part() string {
-	if r.Invoice == "" {
-		return r.Item
-	}
-	return fmt.Sprintf("%s/%s/%d/%d", r.Item, r.Price, r.Start.Unix(), r.End.Unix())
-}
-
-// lacks returns how much usage a line lacks. Causes are exact where the line has lost its fraction.
-func (r *Result) lacks() (sum decimal.Decimal) {
-	for _, c := range r.Causes {
-		if c.Possible && r.Status == Differs {
-			return r.Difference.Decimal.Neg()
-		}
-		sum = sum.Sub(c.Quantity)
-	}
-	if sum.IsZero() {
-		return r.Difference.Decimal.Neg()
-	}
-	return sum
-}
-
 // storeSQL leaves what was decided as it is, and adds what other databases have decided. The items' $15 carries of $14
 // count unless the line knows of a later one. $16 is added to the write-off, unless that is no longer $17. A result outlives the
 // items that retention removes ($13).

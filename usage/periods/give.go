@@ -8,19 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 )
-
-// Database is one of several that bill to the same account.
-type Database struct {
-	Label string
-	DB    DB
-	// Check returns why the database must be left alone now, as a copy that isn't adopted must.
-	Check func(context.Context) error
-}
 
 const (
 	checkWithin = 5 * time.Second // for a database to show that it is there
@@ -129,51 +119,4 @@ func (r *round) give(ctx context.Context, d *Database, mine State, gathered bool
 		_, err = d.DB.Exec(ctx, givenSQL, kind+r.Lane, string(state))
 	}
 	return nil, machine.Wrap("record how far billing periods are learnt", err)
-}
-
-// customersSQL returns the customers of a database's tenants. If a tenant may be its own customer ($2), it steps through the
-// windows' index from one tenant to the next. A tenant who was moved here has edges.
-const customersSQL = `
-WITH RECURSIVE tenants (source, tenant_key) AS (
-    (SELECT source, tenant_key FROM weir.windows WHERE $2 ORDER BY 1, 2 LIMIT 1)
-     UNION ALL
-    SELECT n.* FROM tenants t, LATERAL (
-           SELECT w.source, w.tenant_key FROM weir.windows w WHERE (w.source, w.tenant_key) > (t.source, t.tenant_key) ORDER BY 1, 2 LIMIT 1) n
-)
-SELECT tenant_key FROM tenants
- UNION
-SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
- UNION
-SELECT l.value COLLATE "C" FROM weir.edges e, jsonb_each_text(e.learnt) l WHERE e.learnt IS NOT NULL AND e.at > now() - interval '35 days'`
-
-func (l *Learner) customers(ctx context.Context, tx pgx.Tx) ([]string, error) {
-	rows, err := tx.Query(ctx, customersSQL, l.Lane, slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer }))
-	found, err := machine.Collect("read the tenants' customers", rows, err, pgx.RowTo[string])
-	return append([]string{}, found...), err
-}
-
-const ofCustomersSQL = `SELECT coalesce(jsonb_agg(p), '[]')::text FROM weir.periods p WHERE exporter = $1 AND customer = ANY ($2::text[])`
-
-// replaceSQL makes $2 the lane's periods, and writes only what differs.
-const replaceSQL = `
-WITH given AS MATERIALIZED (
-    SELECT * FROM jsonb_populate_recordset(NULL::weir.periods, $2::text::jsonb)
-), removed AS (
-    DELETE FROM weir.periods p
-     WHERE exporter = $1 AND NOT EXISTS (SELECT FROM given g WHERE (g.subscription, g.item, g.begins) = (p.subscription, p.item, p.begins))
-)
-INSERT INTO weir.periods
-SELECT * FROM given EXCEPT SELECT * FROM weir.periods WHERE exporter = $1
-    ON CONFLICT (exporter, subscription, item, begins) DO UPDATE
-   SET (ends, customer, meter, price, added, repriced, flexible, seen_at) =
-       (excluded.ends, excluded.customer, excluded.meter, excluded.price, excluded.added, excluded.repriced, excluded.flexible, excluded.seen_at)`
-
-// copyPeriods replaces another database's periods with those that the first has for some customers.
-func (l *Learner) copyPeriods(ctx context.Context, to pgx.Tx, customers []string) error {
-	var periods string
-	rows, err := l.DB.Query(ctx, ofCustomersSQL, l.Lane, customers)
-	if err = machine.One("read billing periods", rows, err, &periods); err == nil {
-		_, err = to.Exec(ctx, replaceSQL, l.Lane, periods)
-	}
-	return err
 }

@@ -87,3 +87,11 @@ func (l *Learner) running(ctx context.Context, at time.Time) ([]string, error) {
 	rows, err := l.DB.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > $2`, l.Lane, at)
 	return machine.Collect("read billing periods", rows, err, pgx.RowTo[string])
 }
+
+// Database is one of several that bill to the same account.
+type Database struct {
+	Label string
+	DB    DB
+	// Check returns why the database must be left alone now, as a copy that isn't adopted must.
+	Check func(context.Context) error
+}
