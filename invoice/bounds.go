@@ -28,8 +28,12 @@ const crossingSQL = linesSQL + `, found AS (
            LATERAL (SELECT w FROM weir.windows w
                      WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique')
                        -- The later period is exact if it was recounted, and the earlier one if the window has gained nothing in the later.
+                       -- Neither is certain if a move has brought other windows, since one of those may have billed this one's usage.
                        AND (w.first_at < b.at AND w.last_at >= b.at
-                            AND CASE WHEN b.opens THEN NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = b.tenant_key AND e.at = b.at AND e.recounted)
+                            AND CASE WHEN EXISTS (SELECT FROM weir.windows o
+                                                   WHERE (o.tenant_key, o.meter, o.dimensions) = (w.tenant_key, w.meter, w.dimensions)
+                                                     AND o.aggregate IN ('max', 'unique') AND o.brought IS NOT NULL) THEN true
+                                     WHEN b.opens THEN NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = b.tenant_key AND e.at = b.at AND e.recounted)
                                      ELSE w.billed_at >= b.at OR w.next_at IS NOT NULL END
                             OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at)
                     OFFSET 0) w

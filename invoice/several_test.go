@@ -111,6 +111,19 @@ func TestLevelOfAMovedTenant(t *testing.T) {
 	a.unsettled("2 missed_level")
 }
 
+// A window across a bound has sent nothing, but one that a move has brought may have billed its keys of the later period.
+func TestKeysOfAMovedTenantAcrossABound(t *testing.T) {
+	a, b := newPair(t)
+	b.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('tokens', 'unique', 'test')`)
+	b.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at, recounted) VALUES ($1, $2, true)`, b.customer, b.zero.Add(day))
+	b.db.Exec(t, `
+		INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, first_at, last_at, brought)
+		VALUES ('usage', $1, 'tokens', $2, '{}', 'infinity', 'unique', 4, 4, 4, $2, $3, NULL),
+		       ('moved', $1, 'tokens', $2, '{}', 'infinity', 'unique', 0, 0, 1, $2, $2, '{}')`, b.customer, b.zero.Add(hour), b.zero.Add(day+hour))
+	a.round(a.before(b))
+	a.unsettled("4 across_bound", "4 across_bound")
+}
+
 func TestNothingIsDecidedWithoutADatabase(t *testing.T) {
 	a, b := newPair(t)
 	k := a.before(b, "tokens")

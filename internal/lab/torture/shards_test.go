@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// Two seeds with several databases, of which the first loses commits; make shards runs more.
+// Two seeds with several databases; make shards runs more.
 func TestShardSeeds(t *testing.T) {
 	pgtest.Long(t)
 	arena := shard(t, shards.Options{Program: build(t)})
@@ -31,6 +31,11 @@ var shardMutants = []mutant{
 		name:   "a window's identity lacks the database's name",
 		trim:   []edit{{"migrations/schema/functions/address.sql", "'@' || nullif(w.origin, '')", "NULL"}},
 		notice: []string{"wrong bill: sum of ", "wrong bill: count of "},
+	},
+	{
+		name:   "a move forgets the unique keys",
+		edits:  []edit{{"usage/count/carry.go", `if w.Aggregate != "unique" {`, "if true {"}},
+		notice: []string{"wrong bill: unique of "},
 	},
 }
 
