@@ -8,6 +8,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+// YearsOptions describe the history.
+type YearsOptions struct {
+	Options
+	Items       int  // in a year, and as many windows
+	Unconfirmed bool // most items stay accepted, and are older than their lanes keep confirmed ones
+	Quick       bool // without the runs of a minute
+}
+
 // historySQL is the windows of {years} years up to three hours ago, evenly spread, with {items} in each year. Every
 // other one is of the meter jobs, which goes to the lane {lane}. Stripe's items of the last {confirmed} days are confirmed.
 const historySQL = `

@@ -13,14 +13,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// YearsOptions describe the history.
-type YearsOptions struct {
-	Options
-	Items       int  // in a year, and as many windows
-	Unconfirmed bool // most items stay accepted, and are older than their lanes keep confirmed ones
-	Quick       bool // without the runs of a minute
-}
-
 // timers are the relay's timers of one interval. Those of the first fire at every start, so each other run counts
 // with what it has read beyond an earlier one.
 type timers struct {

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"fmt"
 	"io"
 	"sync"
 )
@@ -40,27 +39,6 @@ func (y *Years) judge() {
 	}
 	y.Ratio = large.PerHour / small.PerHour
 	y.Met = max(y.Ratio, y.Worst) <= y.Goal
-}
-
-// Rows returns the report as a table.
-func (y *Years) Rows() [][]string {
-	small, large := y.Sizes[0], y.Sizes[1]
-	whole := func(v float64) string { return fmt.Sprintf("%.0f", v) }
-	rows := [][]string{
-		{"pages, idle", "in a run", "", "in an hour", ""},
-		{"items", fmt.Sprint(small.Items), fmt.Sprint(large.Items), fmt.Sprint(small.Items), fmt.Sprint(large.Items)},
-	}
-	for i, s := range small.Runs {
-		l := large.Runs[i]
-		rows = append(rows, []string{s.Timers, fmt.Sprint(s.Pages), fmt.Sprint(l.Pages), whole(s.PerHour), whole(l.PerHour)})
-	}
-	return append(rows,
-		[]string{"all", "", "", whole(small.PerHour), whole(large.PerHour)},
-		[]string{"ratio of an hour", fmt.Sprintf("%.2f", y.Ratio), goal("≤", y.Goal, y.Ratio <= y.Goal)},
-		[]string{"highest ratio of a run", fmt.Sprintf("%.2f", y.Worst), goal("≤", y.Goal, y.Worst <= y.Goal)},
-		[]string{"bytes of an item", whole(large.Bytes.Item)},
-		[]string{"bytes of a window", whole(large.Bytes.Window)},
-		[]string{"bytes of a row of usage", whole(large.Bytes.Usage)})
 }
 
 // lockedWriter lets two relays share a log, which may be nil.
