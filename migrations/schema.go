@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -29,10 +30,11 @@ func (p Part) Optional() bool {
 //go:embed schema.json
 var schema []byte
 
+// partsSQL is completed by the columns to return. The server doesn't compute the others.
 const partsSQL = `
 WITH t AS (SELECT oid, relname, format('ALTER TABLE weir.%I ', relname) AS alter, relreplident, relpersistence
              FROM pg_class WHERE relnamespace = to_regnamespace('weir') AND relkind IN ('r', 'p') AND NOT relispartition AND relname <> 'migrations')
-SELECT * FROM (
+SELECT :columns FROM (
 SELECT 1 AS kind, 'table ' || relname AS name, '-- weir.' || relname || ' is gone: restore it from a backup' AS statement FROM t
  UNION ALL
 SELECT 2, format('column %s.%s %s', relname, attname, format_type(atttypid, atttypmod)),
@@ -69,25 +71,30 @@ SELECT 9, 'view ' || relname, format('CREATE VIEW weir.%I AS %s', relname, pg_ge
 ) parts ORDER BY kind, name COLLATE "C"`
 
 // Parts returns the parts that the database has.
-func Parts(ctx context.Context, db Queryer) ([]Part, error) {
-	rows, err := db.Query(ctx, partsSQL)
+func Parts(ctx context.Context, db Queryer) ([]Part, error) { return parts(ctx, db, "name, statement") }
+
+func parts(ctx context.Context, db Queryer, columns string) ([]Part, error) {
+	rows, err := db.Query(ctx, strings.Replace(partsSQL, ":columns", columns, 1))
 	if err != nil {
 		return nil, fmt.Errorf("read the schema: %w", err)
 	}
-	found, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (p Part, err error) {
-		var kind int
-		return p, row.Scan(&kind, &p.Name, &p.Statement)
-	})
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Part])
 	if err != nil {
 		return nil, fmt.Errorf("read the schema: %w", err)
 	}
 	return found, nil
 }
 
+// created returns the parts of schema.
+var created = sync.OnceValues(func() (made []Part, err error) {
+	err = json.Unmarshal(schema, &made)
+	return made, err
+})
+
 // Lacks returns the parts that somebody has dropped, disabled or replaced since the migrations, in an order in which
 // they can be created again. It is meaningful only if Compare finds no difference. It ignores additional parts.
 func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
-	found, err := Parts(ctx, db)
+	found, err := parts(ctx, db, "name, ''")
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +102,9 @@ func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
 	for _, p := range found {
 		there[p.Name] = true
 	}
-	var made, lacks []Part
-	if err := json.Unmarshal(schema, &made); err != nil {
+	var lacks []Part
+	made, err := created()
+	if err != nil {
 		return nil, fmt.Errorf("read schema.json: %w", err)
 	}
 	for _, p := range made {

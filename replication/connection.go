@@ -137,13 +137,13 @@ const (
 // It stands below TLS, whose records are as small as the changes.
 type pacer struct {
 	net.Conn
-	buffer []byte
+	buffer []byte // small until a read fills it: a process may have many idle streams
 	unread []byte // the part of buffer that the caller doesn't have yet
 	more   bool   // the latest read filled the buffer: the rest of it waits in the socket
 	behind int    // bytes read since the server had caught up; from bulk on, reads are late
 }
 
-func newPacer(conn net.Conn) *pacer { return &pacer{Conn: conn, buffer: make([]byte, 2*bulk)} }
+func newPacer(conn net.Conn) *pacer { return &pacer{Conn: conn, buffer: make([]byte, 16<<10)} }
 
 // paced returns dial with a pacer over each connection. A Unix socket gets none: it holds so little that a pause would
 // stop the server.
@@ -189,6 +189,9 @@ func (p *pacer) fill() error {
 	late := p.behind >= bulk && !p.more
 	if late {
 		time.Sleep(readPause)
+	}
+	if (p.more || late) && len(p.buffer) < 2*bulk {
+		p.buffer = make([]byte, 2*bulk)
 	}
 	n, err := p.Conn.Read(p.buffer)
 	p.unread, p.more = p.buffer[:n], n == len(p.buffer)

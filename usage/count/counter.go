@@ -27,6 +27,8 @@ type Counter struct {
 	// Position returns how far the server has written its log, or 0 if that isn't known. While it stands still and no
 	// window is due, the counter asks the database nothing. Nil: it is never known.
 	Position func() uint64
+	// Sparing is for how long after a cut that found nothing a cheaper look may stand in for the next ones. 0: never.
+	Sparing time.Duration
 	// Keep is how long rows are kept after they are counted. 0: for ever.
 	Keep time.Duration
 	// KeepWindows is how long windows are kept after their end, 36 days or more. 0: for ever.
@@ -38,22 +40,23 @@ type Counter struct {
 	status Status
 	drift  []string // that has been logged, and is still there
 
-	compared time.Time // when the meters were compared with those in force last; zero: they aren't configured yet
-	plans    string    // of all relays then
-	attached map[string]*Cutter
-	seen     uint64        // Position before the latest cut that left nothing to do
-	again    time.Time     // look again then, though the log stands still
-	patience time.Duration // between such looks
-	next     time.Time     // when a window is due
-	surveyed time.Time     // when a cut was last followed by a survey
-	extended time.Time     // when it looked last whether partitions run out
-	short    bool          // they did, and none could be made
-	cuts     chan struct{} // tells retain that a cut has succeeded
-	summed   chan struct{} // tells Run that a sum has ended
-	beside   crash.Group   // retain, and sums
-	locker   string        // who had locked windows at the latest cut
-	rival    time.Time     // since when somebody else has been at the usage
-	timeouts int           // how many cuts in a row have waited for a lock in vain
+	compared  time.Time // when the meters were compared with those in force last; zero: they aren't configured yet
+	plans     string    // of all relays then
+	attached  map[string]*Cutter
+	seen      uint64        // Position before the latest cut that left nothing to do
+	seenQuiet time.Time     // when that cut began; zero if the latest one left something to do
+	again     time.Time     // look again then, though the log stands still
+	patience  time.Duration // between such looks
+	next      time.Time     // when a window is due
+	surveyed  time.Time     // when a cut was last followed by a survey
+	extended  time.Time     // when it looked last whether partitions run out
+	short     bool          // they did, and none could be made
+	cuts      chan struct{} // tells retain that a cut has succeeded
+	summed    chan struct{} // tells Run that a sum has ended
+	beside    crash.Group   // retain, and sums
+	locker    string        // who had locked windows at the latest cut
+	rival     time.Time     // since when somebody else has been at the usage
+	timeouts  int           // how many cuts in a row have waited for a lock in vain
 }
 
 // Status is what a Counter has done since it was started.
@@ -109,7 +112,7 @@ func (c *Counter) Run(ctx context.Context) {
 		if !c.compared.IsZero() {
 			_ = c.compare(ctx) // cuts go on with the settings in force; if the database is away, they say so
 		}
-		if position := c.position(); c.due(position, time.Now()) {
+		if position := c.position(); c.due(position, time.Now()) && !c.quiet(ctx) {
 			c.count(ctx, position)
 		} else {
 			c.change(func(s *Status) { s.CountedAt = time.Now() })
@@ -146,6 +149,7 @@ const maxPatience = time.Minute
 func (c *Counter) count(ctx context.Context, position uint64) {
 	for {
 		began := time.Now()
+		c.seenQuiet = time.Time{}
 		done, err := c.cut(ctx)
 		if ctx.Err() != nil {
 			return
@@ -184,7 +188,7 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		if position != c.seen {
 			c.patience = 0
 		}
-		c.seen, c.next, c.again = position, done.Next, time.Time{}
+		c.seen, c.seenQuiet, c.next, c.again = position, began, done.Next, time.Time{}
 		if done.Running {
 			interval := cmp.Or(c.Interval, time.Second)
 			c.patience = min(max(2*c.patience, interval), maxPatience)

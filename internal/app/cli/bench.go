@@ -19,7 +19,7 @@ func (a *app) benchCommand() *cobra.Command {
 	var o bench.Options
 	c := group("bench", "Measure latency, throughput and cost against a baseline on this machine",
 		a.benchLatency(&o), a.benchDrain(&o), a.benchCost(&o), a.benchPoison(&o), a.benchHotKey(&o), a.benchIdle(&o), a.benchMemory(&o), a.benchSoak(&o), a.benchUsage(&o),
-		a.benchEnqueue(&o), a.benchYears(&o))
+		a.benchEnqueue(&o), a.benchDatabases(&o), a.benchYears(&o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
@@ -140,6 +140,23 @@ and their pages count as often as they fire in an hour. With the default size, u
 	c.Flags().IntVar(&y.Items, "items", 1_000_000, "number of `items` in a year, and of windows")
 	c.Flags().BoolVar(&y.Unconfirmed, "unconfirmed", false, "leave most items accepted: a broker's, and Stripe's that are older than 61 days")
 	c.Flags().BoolVar(&y.Quick, "quick", false, "leave out the timers that take a minute to measure")
+	return c
+}
+
+func (a *app) benchDatabases(o *bench.Options) *cobra.Command {
+	d := bench.DatabasesOptions{}
+	c := measurement(a, o, &d, &d.Options, bench.MeasureDatabases, &cobra.Command{
+		Use:   "databases",
+		Short: "Measure what many databases cost a relay against a single one",
+		Long: `Measure the memory and connections of each further idle database, and the CPU time of an item
+when the same items are spread over many databases. It does so twice: with a server and a slot
+for each database, and with all of them polled on one server.`,
+	})
+	c.Flags().IntVar(&d.Databases, "databases", 20, "number of `databases`")
+	c.Flags().Float64Var(&d.Rate, "rate", 500, "number of items a `second`, over all databases")
+	c.Flags().IntVar(&d.Rounds, "rounds", 3, "number of rounds; each measures one database and many")
+	c.Flags().DurationVar(&d.Slice, "slice", 10*time.Second, "duration of one measurement")
+	c.Flags().DurationVar(&d.Idle, "idle", time.Minute, "how long to watch the idle relays")
 	return c
 }
 

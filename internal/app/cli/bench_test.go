@@ -39,6 +39,8 @@ func TestBench(t *testing.T) {
 			"bulk items rounds ways"},
 		{"idle --duration 1s",
 			"checkpoint_per_minute expense goal met other_per_minute others seconds status_per_minute"},
+		{"databases --databases 2 --rate 100 --rounds 1 --slice 200ms --idle 400ms",
+			"databases items_per_second polling streaming"},
 		{"memory --items 2000 --watch 100ms",
 			"empty_bytes goal items live_max_bytes met restarted_max_bytes"},
 		{"soak --rate 200 --duration 1s --latency 20ms",

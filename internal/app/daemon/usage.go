@@ -34,6 +34,9 @@ func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[str
 		Cutter: count.Cutter{DB: pool, Modes: modes}, Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Position: r.Position, Logger: s.log,
 	}
+	if c.Several() { // idle databases must cost little
+		counter.Sparing = 30 * c.Usage.Interval
+	}
 	registry.MustRegister(usageMetrics(counter.Status)...)
 	if c.Several() {
 		counter.Label = c.Label()

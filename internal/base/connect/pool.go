@@ -16,6 +16,7 @@ import (
 type Pool struct {
 	pool   *pgxpool.Pool
 	server *server
+	thrift *thrift // nil: a caller who finds no idle connection gets a new one
 }
 
 // Open returns a pool of at most size connections. more are settings beside the common ones. It connects when it is
@@ -44,24 +45,7 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 		return nil, err
 	}
 	s.stale = pool.Reset
-	return &Pool{pool, s}, nil
-}
-
-// Thrifty replaces a pool that wasn't used yet by one that closes connections after a few idle seconds, for a process
-// with many pools. With keepOne, the last one stays open.
-func (p *Pool) Thrifty(ctx context.Context, keepOne bool) (*Pool, error) {
-	config := p.pool.Config()
-	p.Close()
-	config.MaxConnIdleTime, config.HealthCheckPeriod = 3*time.Second, 2*time.Second
-	if keepOne {
-		config.MinConns = 1
-	}
-	pool, err := pgxpool.NewWithConfig(ctx, config)
-	if err != nil {
-		return nil, err
-	}
-	p.server.stale = pool.Reset
-	return &Pool{pool, p.server}, nil
+	return &Pool{pool: pool, server: s}, nil
 }
 
 // Close closes all connections, and waits for those in use.
@@ -77,12 +61,36 @@ func (p *Pool) Ping(ctx context.Context) error {
 		return err
 	}
 	defer conn.Release()
-	return conn.Ping(ctx)
+	return conn.Conn().Ping(ctx)
 }
 
-func (p *Pool) acquire(ctx context.Context) (*pgxpool.Conn, error) {
-	return throughPooler(ctx, func() (*pgxpool.Conn, error) { return p.pool.Acquire(ctx) })
+func (p *Pool) acquire(ctx context.Context) (*lent, error) {
+	p.thrift.enter(ctx)
+	conn, err := throughPooler(ctx, func() (*pgxpool.Conn, error) { return p.pool.Acquire(ctx) })
+	if err != nil {
+		p.thrift.leave()
+		return nil, err
+	}
+	return &lent{conn, p.thrift}, nil
 }
+
+// lent is a connection in use.
+type lent struct {
+	conn   *pgxpool.Conn
+	thrift *thrift
+}
+
+// Release returns the connection to the pool, unless that is done.
+func (l *lent) Release() {
+	if l.conn != nil {
+		l.conn.Release()
+		l.conn = nil
+		l.thrift.leave()
+	}
+}
+
+// Conn returns the connection.
+func (l *lent) Conn() *pgx.Conn { return l.conn.Conn() }
 
 // Query runs a statement. The connection stays busy until the rows are read or closed. Only then is it known whether
 // the statement was committed.
@@ -110,7 +118,7 @@ func (p *Pool) query(ctx context.Context, sql string, args []any) (pgx.Rows, err
 	if p.server.pooled.Load() {
 		found, finish, err = p.server.alone(ctx, conn.Conn(), sql, args)
 	} else {
-		found, err = conn.Query(ctx, sql, args...)
+		found, err = conn.Conn().Query(ctx, sql, args...)
 	}
 	if err != nil {
 		_ = finish()
@@ -156,7 +164,7 @@ func (p *Pool) begin(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 	if p.server.pooled.Load() {
 		options.BeginQuery = strings.Join(p.server.opening(conn.Conn(), options), "; ")
 	}
-	began, err := conn.BeginTx(ctx, options)
+	began, err := conn.Conn().BeginTx(ctx, options)
 	if err != nil {
 		conn.Release()
 		return nil, err
@@ -182,17 +190,14 @@ func begin(o pgx.TxOptions) string {
 // tx returns its connection to the pool when it ends.
 type tx struct {
 	pgx.Tx
-	conn *pgxpool.Conn
+	conn *lent
 }
 
 func (t *tx) Commit(ctx context.Context) error   { return t.end(t.Tx.Commit(ctx)) }
 func (t *tx) Rollback(ctx context.Context) error { return t.end(t.Tx.Rollback(ctx)) }
 
 func (t *tx) end(err error) error {
-	if t.conn != nil {
-		t.conn.Release()
-		t.conn = nil
-	}
+	t.conn.Release()
 	return err
 }
 

@@ -1,0 +1,122 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// DatabasesOptions set the size of MeasureDatabases.
+type DatabasesOptions struct {
+	Options
+	Databases int
+	Rate      float64 // items a second, over all databases
+	Rounds    int
+	Slice     time.Duration // of producing, in each round
+	Idle      time.Duration
+}
+
+// Databases compares a relay that serves many databases with one that serves a single one.
+type Databases struct {
+	Databases int     `json:"databases"`
+	Rate      float64 `json:"items_per_second"`
+	Streaming Further `json:"streaming"` // each database has a server of its own
+	Polling   Further `json:"polling"`   // all share one
+}
+
+// Further is what more databases cost.
+type Further struct {
+	// These are for each further database, while all are idle. Connections are the mean over time, and the most at any moment.
+	Memory          int64   `json:"idle_rss_bytes"`
+	Connections     float64 `json:"idle_connections"`
+	MostConnections float64 `json:"idle_connections_most"`
+	IdleCPU         float64 `json:"idle_cpu_us_per_second"`
+	// One and Many are the CPU time of all servers and the relay for an item, including its insert, in microseconds.
+	One  float64 `json:"cpu_us_per_item_with_one"`
+	Many float64 `json:"cpu_us_per_item_with_many"`
+}
+
+// The goals of MeasureDatabases.
+const (
+	furtherMemory      = 2 << 20
+	furtherConnections = 2
+	furtherCPU         = 1.2
+)
+
+// MeasureDatabases runs two relays, one with a single database and one with many. It lets both be idle, and then gives them the
+// same items in turns.
+func MeasureDatabases(ctx context.Context, o DatabasesOptions) (_ *Databases, err error) {
+	switch {
+	case o.URL != "":
+		return nil, errors.New("databases needs private servers: leave out the database")
+	case o.Databases < 2 || o.Rounds < 1 || o.Rate*o.Slice.Seconds() < 1 || o.Idle <= 0:
+		return nil, errors.New("there is nothing to measure: use at least 2 databases, a round with an item, and some idle time")
+	}
+	if o.Progress == nil {
+		o.Progress = func(string) {}
+	}
+	d := &Databases{Databases: o.Databases, Rate: o.Rate}
+	if d.Streaming, err = measureFurther(ctx, o, false); err != nil {
+		return nil, err
+	}
+	d.Polling, err = measureFurther(ctx, o, true)
+	return d, err
+}
+
+func measureFurther(ctx context.Context, o DatabasesOptions, poll bool) (f Further, err error) {
+	provider, err := serve(0)
+	if err != nil {
+		return f, err
+	}
+	defer provider.close()
+	var both [2]*farm
+	for i, n := range []int{1, o.Databases} {
+		o.Progress(fmt.Sprintf("preparing databases: %d", n))
+		both[i] = &farm{}
+		defer func() { err = errors.Join(err, both[i].close()) }()
+		if err := both[i].start(ctx, o.Options, n, poll, provider.address); err != nil {
+			return f, err
+		}
+		if _, err := both[i].deliver(ctx, o.Rate, 10*n); err != nil {
+			return f, err
+		}
+	}
+	o.Progress(fmt.Sprintf("idle for %v", o.Idle))
+	idle, err := watchIdle(ctx, both[:], o.Idle)
+	if err != nil {
+		return f, err
+	}
+	one, many, more := idle[0], idle[1], float64(o.Databases-1)
+	f.Memory, f.IdleCPU = int64(float64(many.rss-one.rss)/more), float64((many.cpu-one.cpu).Microseconds())/more/o.Idle.Seconds()
+	f.Connections, f.MostConnections = (many.connections-one.connections)/more, (many.most-one.most)/more
+	var cpu [2][]float64
+	for round := range o.Rounds {
+		o.Progress(fmt.Sprintf("round %d", round+1))
+		for turn := range both {
+			i, n := (round+turn)%2, int(o.Rate*o.Slice.Seconds())
+			took, err := both[i].deliver(ctx, o.Rate, n)
+			if err != nil {
+				return f, err
+			}
+			cpu[i] = append(cpu[i], float64(took.Microseconds())/float64(n))
+		}
+	}
+	f.One, f.Many = median(cpu[0]), median(cpu[1])
+	return f, nil
+}
+
+// Rows returns the report as a table.
+func (d *Databases) Rows() (rows [][]string) {
+	for i, f := range []Further{d.Streaming, d.Polling} {
+		cpu := ratio(f.Many, f.One)
+		rows = append(rows,
+			[]string{[]string{"a server for each, streaming", "one server, polling"}[i]},
+			[]string{"  a further idle database: memory", fmt.Sprintf("%.2f MiB", float64(f.Memory)/(1<<20)), goal("≤", furtherMemory>>20, f.Memory <= furtherMemory)},
+			[]string{"  connections: mean, most", fmt.Sprintf("%.2f, %.2f", f.Connections, f.MostConnections), goal("≤", furtherConnections, f.MostConnections <= furtherConnections)},
+			[]string{"  CPU of the relay and Postgres", fmt.Sprintf("%.0f µs/s", f.IdleCPU)},
+			[]string{fmt.Sprintf("  CPU an item at %.0f/s: 1 database, %d", d.Rate, d.Databases), fmt.Sprintf("%.0f µs, %.0f µs", f.One, f.Many)},
+			[]string{"  ratio", fmt.Sprintf("%.2f", cpu), goal("≤", furtherCPU, cpu <= furtherCPU)})
+	}
+	return rows
+}

@@ -1,0 +1,190 @@
+package bench
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/migrations"
+)
+
+// farm is a list of databases with one relay, which sends items and counts raw usage.
+type farm struct {
+	dir      string
+	servers  []*postgres.Cluster
+	first    []*connect.Pool // one of each server's
+	backends []int           // the process id of one backend of each server
+	pools    []*connect.Pool // of each database
+	relay    *process.Relay
+}
+
+// start makes n databases: on one server if they are polled, and otherwise on a server each.
+func (f *farm) start(ctx context.Context, o Options, n int, poll bool, provider string) (err error) {
+	if f.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
+		return err
+	}
+	listen, err := process.FreeAddress()
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("http: {listen: %q}\nusage: {meters: {requests: {lane: %s}}}\nlanes:\n  %[2]s:\n    %s\ndatabases:\n",
+		listen, weirLane, strings.ReplaceAll(stripeLane(provider, 64), "\n", "\n    "))
+	for i := range n {
+		if i == 0 || !poll {
+			if err := f.addServer(ctx, o, n); err != nil {
+				return err
+			}
+		}
+		name, server := fmt.Sprintf("d%d", i), len(f.servers)-1
+		url := f.servers[server].URL(name)
+		if _, err := f.first[server].Exec(ctx, "CREATE DATABASE "+name); err != nil {
+			return err
+		}
+		if err := migrations.Up(ctx, url); err != nil {
+			return err
+		}
+		pool, err := connect.Open(ctx, url, producers, map[string]string{"application_name": applicationName})
+		if err != nil {
+			return err
+		}
+		f.pools = append(f.pools, pool)
+		text += fmt.Sprintf("  %s: {url: %q, poll: %t}\n", name, url, poll)
+	}
+	config := filepath.Join(f.dir, "weir.yaml")
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		return err
+	}
+	f.relay, err = process.Start(process.Options{Program: o.Program, Config: config, Home: f.dir, Listen: listen, Log: o.Log})
+	return err
+}
+
+func (f *farm) addServer(ctx context.Context, o Options, databases int) error {
+	settings := map[string]string{"max_connections": fmt.Sprint(100 + 12*databases), "checkpoint_timeout": "1h"}
+	maps.Copy(settings, o.Settings)
+	server, err := postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "128MB", Settings: settings})
+	if err != nil {
+		return err
+	}
+	f.servers = append(f.servers, server)
+	pool, err := connect.Open(ctx, server.URL("postgres"), 1, map[string]string{"application_name": applicationName})
+	if err != nil {
+		return err
+	}
+	f.first, f.backends = append(f.first, pool), append(f.backends, 0)
+	return pool.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&f.backends[len(f.backends)-1])
+}
+
+func (f *farm) close() error {
+	var errs []error
+	if f.relay != nil {
+		errs = append(errs, f.relay.Stop())
+	}
+	for _, pool := range append(f.pools, f.first...) {
+		pool.Close()
+	}
+	for _, server := range f.servers {
+		errs = append(errs, server.Stop())
+	}
+	return errors.Join(append(errs, os.RemoveAll(f.dir))...)
+}
+
+// cost returns the relay's memory, and the CPU time of the relay and all servers.
+func (f *farm) cost() (process.Cost, error) {
+	cost, err := f.relay.Cost()
+	for _, backend := range f.backends {
+		cpu, failed := process.FamilyCPU(backend)
+		cost.CPU, err = cost.CPU+cpu, errors.Join(err, failed)
+	}
+	return cost, err
+}
+
+// deliver commits n items, each in the next database, and returns the CPU time until all are settled.
+func (f *farm) deliver(ctx context.Context, rate float64, n int) (time.Duration, error) {
+	before, err := f.cost()
+	if err != nil {
+		return 0, err
+	}
+	name := rand.Text()
+	_, err = pace(ctx, rate, n, 1, func(ctx context.Context, from, to int64, due time.Time) error {
+		_, err := f.pools[int(from)%len(f.pools)].Exec(ctx, insertSome, name, weirLane, from, to, due.Unix(), customers)
+		return err
+	})
+	for _, pool := range f.pools {
+		if err != nil {
+			break
+		}
+		err = f.relay.Await(ctx, func() (done bool, _ error) {
+			err := pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1)`, weirLane).Scan(&done)
+			return done, err
+		})
+	}
+	if err != nil {
+		return 0, err
+	}
+	after, err := f.cost()
+	return after.CPU - before.CPU, err
+}
+
+// idleness is what a farm has used while it was idle.
+type idleness struct {
+	rss               int64 // at the end
+	cpu               time.Duration
+	connections, most float64 // the mean over time, and the maximum
+}
+
+// watchIdle gives the relays a fifth of the time to close spare connections, and then watches them for all of it.
+func watchIdle(ctx context.Context, farms []*farm, lasts time.Duration) ([]idleness, error) {
+	if err := wait.For(ctx, lasts/5); err != nil {
+		return nil, err
+	}
+	const samples = 20
+	all := make([]idleness, len(farms))
+	for sample := 0; sample <= samples; sample++ {
+		for i, f := range farms {
+			cost, err := f.cost()
+			if err != nil {
+				return nil, err
+			}
+			if sample == 0 {
+				all[i].cpu = -cost.CPU
+				continue
+			}
+			n, err := f.connections(ctx)
+			if err != nil {
+				return nil, err
+			}
+			all[i].connections, all[i].most = all[i].connections+n/samples, max(all[i].most, n)
+			if sample == samples {
+				all[i].cpu, all[i].rss = all[i].cpu+cost.CPU, cost.RSS
+			}
+		}
+		if err := wait.For(ctx, lasts/samples); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// connections returns how many the relay has, including streams.
+func (f *farm) connections(ctx context.Context) (all float64, _ error) {
+	for _, pool := range f.first {
+		var n float64
+		err := pool.QueryRow(ctx, `
+SELECT count(*) FROM pg_stat_activity WHERE backend_type IN ('client backend', 'walsender') AND application_name <> $1`, applicationName).Scan(&n)
+		if err != nil {
+			return 0, err
+		}
+		all += n
+	}
+	return all, nil
+}
