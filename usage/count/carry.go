@@ -57,17 +57,18 @@ INSERT INTO weir.customers SELECT * FROM jsonb_populate_recordset(NULL::weir.cus
 	staleSQL = `DELETE FROM weir.edges WHERE tenant_key = $1 AND at <= now()`
 )
 
-// copy returns the windows that it has copied. Counting in to waits from the windows on, so what may be large comes first.
-func (h *Handover) copy(ctx context.Context, from, to pgx.Tx) ([]exported, error) {
+// carry copies a tenant to the database with the label, and returns its windows. left and arrives are its rows in the two
+// databases before the move. Counting in to waits from the windows on, so what may be large comes first.
+func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arrives stay) ([]exported, error) {
 	if _, err := from.Exec(ctx, `SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL jit = off`); err != nil {
 		return nil, err
 	}
-	rows, err := from.Query(ctx, exportSQL, h.Tenant)
+	rows, err := from.Query(ctx, exportSQL, tenant)
 	windows, err := machine.Collect("read windows", rows, err, pgx.RowToStructByPos[exported])
 	if err != nil {
 		return nil, err
 	}
-	if err := pipe(ctx, from, to, eventsInSQL, eventsOutSQL, h.Tenant); err != nil {
+	if err := pipe(ctx, from, to, eventsInSQL, eventsOutSQL, tenant); err != nil {
 		return nil, machine.Wrap("event ids", err)
 	}
 	var b pgx.Batch
@@ -76,22 +77,22 @@ func (h *Handover) copy(ctx context.Context, from, to pgx.Tx) ([]exported, error
 		if w.Aggregate != "unique" {
 			continue
 		}
-		if err := pipe(ctx, from, to, keysInSQL, keysOutSQL, h.Tenant, w.Source, w.Meter, w.From, w.Dimensions, w.NewSource); err != nil {
+		if err := pipe(ctx, from, to, keysInSQL, keysOutSQL, tenant, w.Source, w.Meter, w.From, w.Dimensions, w.NewSource); err != nil {
 			return nil, machine.Wrap("keys", err)
 		}
 	}
-	if err := interrupt(ctx, to, h.To.Label); err != nil {
+	if err := interrupt(ctx, to, label); err != nil {
 		return nil, err
 	}
-	if h.from.State != moved || h.to.State == moved || h.to.Moves == 0 { // else they have arrived, and may have been changed since
-		if h.to.State == moved {
-			_, err = to.Exec(ctx, staleSQL, h.Tenant)
+	if left.State != moved || arrives.State == moved || arrives.Moves == 0 { // else they have arrived, and may have been changed since
+		if arrives.State == moved {
+			_, err = to.Exec(ctx, staleSQL, tenant)
 		}
 		if err == nil {
-			err = pipe(ctx, from, to, edgesInSQL, edgesOutSQL, h.Tenant)
+			err = pipe(ctx, from, to, edgesInSQL, edgesOutSQL, tenant)
 		}
 		if err == nil {
-			err = pipe(ctx, from, to, customersInSQL, customersOutSQL, h.Tenant)
+			err = pipe(ctx, from, to, customersInSQL, customersOutSQL, tenant)
 		}
 		if err != nil {
 			return nil, machine.Wrap("edges and customer", err)

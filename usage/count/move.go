@@ -146,7 +146,7 @@ func (h *Handover) Carry(ctx context.Context) error {
 	var windows []exported
 	err := pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(from pgx.Tx) error {
 		return pgx.BeginTxFunc(ctx, h.To.DB, pgx.TxOptions{}, func(to pgx.Tx) (err error) {
-			if windows, err = h.copy(ctx, from, to); err != nil {
+			if windows, err = carry(ctx, from, to, h.Tenant, h.To.Label, h.from.stay, h.to.stay); err != nil {
 				return err
 			}
 			state := unchecked // a third database may have it too
