@@ -19,7 +19,7 @@ UPDATE weir.cursors SET database_name = ''
 -- The tenants that have windows of max, unique or last. Of several databases, only one may bill those.
 CREATE TABLE weir.tenants (
     tenant_key text COLLATE "C" PRIMARY KEY,
-    state      text NOT NULL DEFAULT 'unchecked', -- here: they are billed; shared: another database has some too; moved: to another
+    state      text COLLATE "C" NOT NULL DEFAULT 'unchecked', -- here: they are billed; shared: another database has some too; moved: to another
     moves      integer NOT NULL DEFAULT 0,        -- the number of the tenant's latest move that this database took part in
     moved_at   timestamptz,                       -- when that was
     other      text COLLATE "C",                  -- the label of the other database, for people

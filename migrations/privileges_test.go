@@ -167,7 +167,7 @@ func TestDocumentedRoles(t *testing.T) {
 		once, claimsID, forgets, happens, backdate, rewrites, peeks, handles, ages, prunes}
 	may := map[string][]string{
 		"weir_relay":    {all[0], claims, retains, looks, notes, forgets, peeks, handles, ages, prunes},
-		"weir_operator": {all[0], enqueue, claims, looks, notes, peeks},
+		"weir_operator": {all[0], enqueue, claims, looks, notes, peeks, claimsID}, // a tenant moves with the ids of its events
 		"weir_consumer": {handles},
 		"weir_stream":   nil,
 		"weir_reader":   {looks, peeks},

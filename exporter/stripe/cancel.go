@@ -42,12 +42,6 @@ const (
 	cancelRate = 20
 )
 
-// Originals finds the items that corrections name. A *machine.Store is one.
-type Originals interface {
-	// Original returns an item by its identifier. If there is none, the error wraps machine.ErrNotFound.
-	Original(ctx context.Context, identifier string) (machine.Original, error)
-}
-
 // uncertainDelay is how often a correction checks whether a person has settled its original.
 const uncertainDelay = time.Minute
 

@@ -82,6 +82,12 @@ type Config struct {
 	OnModeMismatch func(identifier string)
 }
 
+// Originals finds the items that corrections name. A *machine.Store is one.
+type Originals interface {
+	// Original returns an item by its identifier. If there is none, the error wraps machine.ErrNotFound.
+	Original(ctx context.Context, identifier string) (machine.Original, error)
+}
+
 // Windows knows the windows of raw usage.
 type Windows interface {
 	// Aggregate returns the aggregate of the window whose item has the subject_ref, or "" if it can't tell.

@@ -142,6 +142,12 @@ func (c *Counter) due(position uint64, now time.Time) bool {
 		!c.again.IsZero() && !now.Before(c.again)
 }
 
+// quiet reports whether the next cut can be left out. What only a cut notices, such as a copy, waits for Sparing at most.
+func (c *Counter) quiet(ctx context.Context) bool {
+	db, ok := c.DB.(Queryer)
+	return ok && time.Since(c.seenQuiet) < c.Sparing && quiet(ctx, db)
+}
+
 // maxPatience limits the time between looks at a log that stands still.
 const maxPatience = time.Minute
 

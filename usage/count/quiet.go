@@ -17,12 +17,8 @@ SELECT (SELECT u.xact FROM weir.usage u WHERE u.xact >= pg_snapshot_xmax(c.snaps
   FROM weir.cursors c
  WHERE c.source = 'usage'`
 
-// quiet reports whether the next cut can be left out. What only a cut notices, such as a copy, waits for Sparing at most.
-func (c *Counter) quiet(ctx context.Context) (quiet bool) {
-	db, ok := c.DB.(Queryer)
-	if !ok || time.Since(c.seenQuiet) >= c.Sparing {
-		return false
-	}
+// quiet reports whether the database surely has nothing for a cut to count or emit.
+func quiet(ctx context.Context, db Queryer) (quiet bool) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	err := db.QueryRow(ctx, quietSQL).Scan(&quiet)

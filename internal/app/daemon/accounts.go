@@ -199,3 +199,13 @@ func broken(found []account.Issue) []string {
 	}
 	return out
 }
+
+// sparing returns how many times rarer a process checks a provider's account. The relays of the first database do it at the
+// usual pace, and all other groups together as often as one would.
+func sparing(c *config.Config) int {
+	served := c.Served()
+	if len(served) == 0 || served[0] == c.Labels()[0] {
+		return 1
+	}
+	return len(c.Labels()) / len(served)
+}

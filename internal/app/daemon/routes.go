@@ -51,22 +51,6 @@ func anyOf(served sites, check func(*site) error) http.HandlerFunc {
 	})
 }
 
-func (s *site) health() error {
-	now := s.now.Load()
-	if now.relay == nil {
-		return now.err
-	}
-	return now.relay.Health()
-}
-
-func (s *site) ready() error {
-	now := s.now.Load()
-	if now.relay == nil {
-		return now.err
-	}
-	return now.relay.Ready()
-}
-
 func (s *site) audit(ctx context.Context) (checkpoint.AuditResult, error) {
 	now := s.now.Load()
 	if now.relay == nil {

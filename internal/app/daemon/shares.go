@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/relay/schedule"
 )
@@ -73,12 +72,3 @@ func (s *shares) keep(ctx context.Context) {
 // readLasts is for how many turns a number of relays counts that keep has read itself.
 const readLasts = 60
 
-// sparing returns how many times rarer a process checks a provider's account. The relays of the first database do it at the
-// usual pace, and all other groups together as often as one would.
-func sparing(c *config.Config) int {
-	served := c.Served()
-	if len(served) == 0 || served[0] == c.Labels()[0] {
-		return 1
-	}
-	return len(c.Labels()) / len(served)
-}

@@ -138,6 +138,22 @@ func (s *site) run(ctx context.Context) error {
 	}
 }
 
+func (s *site) health() error {
+	now := s.now.Load()
+	if now.relay == nil {
+		return now.err
+	}
+	return now.relay.Health()
+}
+
+func (s *site) ready() error {
+	now := s.now.Load()
+	if now.relay == nil {
+		return now.err
+	}
+	return now.relay.Ready()
+}
+
 // each calls do for all sites at once, and returns all errors.
 func (served sites) each(do func(*site) error) error {
 	errs := make([]error, len(served))
