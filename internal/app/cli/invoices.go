@@ -64,10 +64,16 @@ func (a *app) onFirst(c *cobra.Command, do func(context.Context, *admin.Database
 	if err != nil {
 		return err
 	}
-	if settings.Several() {
-		a.loaded = settings.For(settings.Labels()[0])
+	if !settings.Several() {
+		return a.on(c, do)
 	}
-	return a.on(c, do)
+	a.loaded = settings.For(settings.Labels()[0])
+	reached := false
+	err = a.on(c, func(ctx context.Context, db *admin.Database) error { reached = true; return do(ctx, db) })
+	if err != nil && !reached {
+		return fmt.Errorf("not compared: database %s keeps the invoice lines: %w", a.loaded.Label(), err)
+	}
+	return err
 }
 
 func (a *app) invoices(ctx context.Context, db *admin.Database, lane string, age time.Duration, q invoice.Query) error {

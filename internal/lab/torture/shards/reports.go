@@ -13,7 +13,9 @@ import (
 
 // compared is the JSON of weir invoices and of weir reconcile.
 type compared struct {
-	Lanes []struct{ Lines, Buckets []struct{ Status, Why string } }
+	Lanes []struct {
+		Lines, Buckets []struct{ Status, Why string }
+	}
 }
 
 // count returns how many lines or hours have each status.
