@@ -71,4 +71,3 @@ func (s *shares) keep(ctx context.Context) {
 
 // readLasts is for how many turns a number of relays counts that keep has read itself.
 const readLasts = 60
-
