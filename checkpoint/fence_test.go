@@ -232,3 +232,19 @@ func TestOneWriteAtATime(t *testing.T) {
 		t.Errorf("confirmed is %v at the end", b.Confirmed())
 	}
 }
+
+// A counter writes nothing to a server that was promoted, even before a stream has moved the row to the new timeline: its counts
+// may come from commits that are lost.
+func TestNoWriteAfterAPromotion(t *testing.T) {
+	r := setUp(t)
+	left := source
+	left.Timeline-- // the test's server is on the next one
+	b := r.resumed(left, 100)
+	commit(b, 200, insert)
+	for _, row := range []string{"is there", "is deleted"} {
+		if err := b.Flush(t.Context()); !errors.Is(err, ErrSuperseded) {
+			t.Errorf("flush while the row %s: want it refused, got %v", row, err)
+		}
+		r.exec(`DELETE FROM weir.checkpoints`)
+	}
+}

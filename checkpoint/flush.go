@@ -89,6 +89,10 @@ func (c *Counter) Run(ctx context.Context) error {
 	}
 }
 
+// notPromotedSQL holds unless the server has left the timeline $3. After a failover, the pool reaches the new primary while the
+// counter still has counts and a position from commits that were lost.
+const notPromotedSQL = `('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int <= $3::int`
+
 func (c *Counter) write(ctx context.Context, v Checkpoint) error {
 	text, err := json.Marshal(v.Counts.Nested())
 	if err != nil {
@@ -103,7 +107,8 @@ UPDATE weir.checkpoints
  WHERE slot = $1
    AND system_identifier = $2
    AND timeline = $3
-   AND lsn <= $4::text::pg_lsn`, v.Source.Slot, v.Source.SystemID, v.Source.Timeline, v.LSN.String(), string(text), v.Inexact)
+   AND lsn <= $4::text::pg_lsn
+   AND `+notPromotedSQL, v.Source.Slot, v.Source.SystemID, v.Source.Timeline, v.LSN.String(), string(text), v.Inexact)
 	if err != nil {
 		return fmt.Errorf("checkpoint: write: %w", err)
 	}
@@ -120,6 +125,7 @@ func (c *Counter) restore(ctx context.Context, v Checkpoint, counts string) erro
 INSERT INTO weir.checkpoints (slot, system_identifier, timeline, lsn, counts, inexact)
 SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb, $6::bool
  WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1::text AND confirmed_flush_lsn > $4::text::pg_lsn)
+   AND `+notPromotedSQL+`
     ON CONFLICT (slot) DO NOTHING`, v.Source.Slot, v.Source.SystemID, v.Source.Timeline, v.LSN.String(), counts, v.Inexact)
 	if err != nil {
 		return fmt.Errorf("checkpoint: restore: %w", err)
