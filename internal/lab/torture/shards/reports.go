@@ -46,6 +46,10 @@ func (w *world) judgeReports(ctx context.Context) error {
 	if err := insist(ctx, glance, func() error { return w.lacks(ctx, 0, storedSQL, w.lines()) }); err != nil {
 		return fmt.Errorf("%s: %w", stuck, err)
 	}
+	const unheardSQL = `SELECT 'it has got no billing periods since the jump' FROM weir.audits WHERE (result ->> 'given')::timestamptz < $1`
+	if err := w.everywhere(ctx, after("the last jump"), func(i int) error { return w.lacks(ctx, i, unheardSQL, w.renewal.Add(period+draftFor)) }); err != nil {
+		return err
+	}
 	// weir doctor would miss some of the relays, whose signs of life haven't followed the clock's jumps.
 	for i := range w.relays {
 		r := &w.relays[i]
