@@ -47,6 +47,10 @@ SELECT (to_jsonb(k) || jsonb_build_object('source', $6::text))::text
 	edgesInSQL  = `
 INSERT INTO weir.edges AS e SELECT * FROM jsonb_populate_recordset(NULL::weir.edges, $1::text::jsonb)
     ON CONFLICT (tenant_key, at) DO UPDATE SET recounted = excluded.recounted WHERE e.recounted IS NULL AND excluded.recounted IS NOT NULL`
+	edgesBackSQL = `
+INSERT INTO weir.edges (tenant_key, at, kind, meters, learnt)
+SELECT tenant_key, at, kind, meters, learnt FROM jsonb_populate_recordset(NULL::weir.edges, $1::text::jsonb)
+    ON CONFLICT DO NOTHING`
 
 	customersOutSQL = `SELECT to_jsonb(c)::text FROM weir.customers c WHERE tenant_key = $1`
 	customersInSQL  = `
@@ -97,6 +101,9 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 		if err != nil {
 			return nil, machine.Wrap("edges and customer", err)
 		}
+	}
+	if err := refold(ctx, to, tenant); err != nil {
+		return nil, err
 	}
 	return windows, machine.Wrap("windows", to.SendBatch(ctx, &b).Close())
 }

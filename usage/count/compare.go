@@ -50,7 +50,7 @@ func (c *Counter) compare(ctx context.Context) error {
 			return err
 		}
 	}
-	if changed > 0 {
+	if slices.ContainsFunc(found, mine) { // also if nothing has changed: another relay may have stored the same meanwhile
 		if found, err = c.differences(ctx, plans); err != nil {
 			return err
 		}

@@ -125,8 +125,21 @@ func (h *Handover) stay(ctx context.Context, tx pgx.Tx, was side, state, other s
 }
 
 // Leave ends the tenant's billing in From. tx is a transaction there.
+//
+// A window can be counted again only where its rows are. So From first gets the edges that To has, unless those are stale.
 func (h *Handover) Leave(ctx context.Context, tx pgx.Tx) error {
+	if h.to.State != moved {
+		err := pgx.BeginTxFunc(ctx, h.To.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(to pgx.Tx) error {
+			return pipe(ctx, to, tx, edgesBackSQL, edgesOutSQL, h.Tenant)
+		})
+		if err != nil {
+			return fmt.Errorf("copy the tenant's edges from %s: %w", h.To.Label, err)
+		}
+	}
 	if err := interrupt(ctx, tx, h.From.Label); err != nil {
+		return err
+	}
+	if err := refold(ctx, tx, h.Tenant); err != nil {
 		return err
 	}
 	return machine.Wrap("hold the tenant's windows", h.stay(ctx, tx, h.from, moved, h.To.Label))

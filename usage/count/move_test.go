@@ -120,6 +120,20 @@ func (f *fleet) play(steps ...string) {
 			}
 		case "count":
 			cutAll(f.t, &Cutter{DB: f.get(w[1]).DB, Label: w[1]})
+		case "recount":
+			f.must(Recount(ctx, f.get(w[1]).DB, 0))
+		case "periods": // the bill by periods that begin on the 15th
+			var items []string
+			for _, db := range f.dbs {
+				items = append(items, text(f.t, db.Pool(), `SELECT coalesce(json_agg(payload), '[]')::text FROM weir.outbox`))
+			}
+			if got := text(f.t, f.dbs["a"].Pool(), `
+SELECT 'periods ' || string_agg(concat_ws(' ', meter, begins, value), ', ' ORDER BY meter, begins)
+  FROM (SELECT meter, to_char(timestamp - interval '14 days', 'MM-15') AS begins, sum(value) AS value
+          FROM unnest($1::text[]) db, json_to_recordset(db::json) AS i (meter text, value numeric, timestamp timestamp)
+         GROUP BY 1, 2) lines`, items); got != step {
+				f.t.Fatalf("step %d:\nwant %s\ngot  %s", i, step, got)
+			}
 		case "alone": // a relay without the list
 			f.emit(w[1], "")
 		case "move", "leave":

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	splitSQL   = statement("split", variables{"keep": "$1::float8"})
+	splitSQL   = statement("split", variables{"keep": "$1::float8", "edges": "e.learnt IS NOT NULL"})
 	recountSQL = statement("recount", variables{"keep": "$1::float8"})
 )
 
@@ -27,5 +27,5 @@ func Recount(ctx context.Context, db DB, keep time.Duration) error {
 			return err
 		})
 	}
-	return errors.Join(machine.Wrap("split windows", run(splitSQL)), machine.Wrap("recount periods", run(recountSQL)))
+	return errors.Join(refoldMoved(ctx, db, keep), machine.Wrap("split windows", run(splitSQL)), machine.Wrap("recount periods", run(recountSQL)))
 }

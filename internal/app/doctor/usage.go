@@ -49,7 +49,8 @@ SELECT n.object || ' ' || n.privilege
                ('weir.usage_partitions', 'SELECT'), ('weir.cursors', 'SELECT'), ('weir.cursors', 'UPDATE'),
                ('weir.meters', 'SELECT'), ('weir.meters', 'INSERT'), ('weir.meters', 'UPDATE'),
                ('weir.windows', 'SELECT'), ('weir.windows', 'INSERT'), ('weir.windows', 'UPDATE'),
-               ('weir.seen', 'SELECT'), ('weir.seen', 'INSERT'), ('weir.tenants', 'SELECT'), ('weir.tenants', 'INSERT'), ('weir.tenants', 'UPDATE'),
+               ('weir.seen', 'SELECT'), ('weir.seen', 'INSERT'), ('weir.seen', 'DELETE'), ('weir.windows', 'DELETE'),
+               ('weir.tenants', 'SELECT'), ('weir.tenants', 'INSERT'), ('weir.tenants', 'UPDATE'),
                ('weir.strays', 'SELECT'), ('weir.strays', 'INSERT'), ('weir.strays', 'UPDATE'), ('weir.strays', 'DELETE'),
                ('weir.periods', 'INSERT'), ('weir.edges', 'INSERT'), ('weir.edges', 'UPDATE'), ('weir.edges', 'DELETE'),
                ('weir.flushes', 'SELECT'), ('weir.flushes', 'UPDATE'), ('weir.flushes', 'DELETE')) n (object, privilege)

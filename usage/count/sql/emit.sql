@@ -31,7 +31,8 @@ WITH due AS MATERIALIZED (
 -- belongs to the period of its usage, whatever its own bounds are: if that lies in two, nobody can tell what each owes.
 --
 -- An edge that a person has inserted there is a mistake, and holds the window. One that weir has learnt too late is a
--- fact: the window is billed in the period of its latest usage, which credits what the window sends in it.
+-- fact: the window is billed in the period of its latest usage, which credits what the window sends in it. But if
+-- the tenant has moved and the window has sent nothing, both periods wait until it is counted again (refold.go).
 ), periods AS MATERIALIZED (
     SELECT d.*, o.*
       FROM placed d
@@ -61,7 +62,9 @@ WITH due AS MATERIALIZED (
                        WHERE (o.payload ->> 'timestamp')::timestamptz <@ tstzrange(p.begins, p.ends)) sent
                 WHERE NOT m.own AND p.anchor IN (SELECT at FROM learnt)
            )
-           SELECT bool_or(CASE WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
+           SELECT bool_or(CASE WHEN revision = 0 AND written_off IS NULL AND (NOT own OR last_at >= p.ends)
+                                AND (SELECT t.moves > 0 FROM weir.tenants t WHERE t.tenant_key = d.tenant_key) THEN true
+                               WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
                                ELSE (billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL)
                                     AND NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor) END) AS torn,
                   bool_or(from_at > d.from_at AND revision > 0) AS overtaken,

@@ -1,18 +1,19 @@
--- Splits the windows of sums, counts and levels that reach across an edge which was learnt too late. The rows before the
--- edge are read again, and the rest moves to the window that begins at the edge. So does what was sent with a later
--- timestamp. Each side then sends its own difference.
+-- Splits the windows of sums, counts and levels that reach across an edge which was learnt too late, or which a move has
+-- brought. The rows before the edge are read again, and the rest moves to the window that begins at the edge. So does
+-- what was sent with a later timestamp. Each side then sends its own difference.
 --
 -- A window stays whole unless the rows and items that are found add up to it. It also stays whole if it has an item in
 -- the edge's minute, which may be on either invoice, or has sent a level after the edge.
 \set keep 604800
+\set edges 'e.learnt IS NOT NULL'
 WITH crossing AS MATERIALIZED (
     SELECT DISTINCT ON (w.tenant_key, w.meter, w.from_at, w.dimensions) e.at AS edge, w.*
-      FROM weir.edges e, unnest(e.meters) m (name), LATERAL (
+      FROM weir.edges e, unnest(coalesce(e.meters, ARRAY(SELECT DISTINCT meter::text COLLATE "default" FROM weir.meters))) m (name), LATERAL (
            SELECT w.*, w AS whole FROM weir.windows w
             WHERE (w.source, w.tenant_key, w.meter) = ('usage', e.tenant_key, m.name) AND w.from_at > e.at - interval '1 hour' AND w.from_at < e.at
               AND w.aggregate IN ('sum', 'count', 'last') AND coalesce(w.first_at, w.from_at) < e.at AND w.last_at >= e.at
            OFFSET 0) w
-     WHERE e.learnt IS NOT NULL AND e.at <= now() AND e.at > now() - CASE WHEN :keep = 0 THEN interval '35 days' ELSE :keep * interval '1 second' END
+     WHERE :edges AND e.at <= now() AND e.at > now() - CASE WHEN :keep = 0 THEN interval '35 days' ELSE :keep * interval '1 second' END
        AND w.written_off IS NULL
      ORDER BY w.tenant_key, w.meter, w.from_at, w.dimensions, e.at DESC
 ), clear AS MATERIALIZED (

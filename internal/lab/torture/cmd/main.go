@@ -41,7 +41,6 @@ func main() {
 	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
 	databases := flag.Int("databases", 3, "with -shards, how many databases")
 	servers := flag.Int("servers", 2, "with -shards, how many servers they lie on")
-	unannounced := flag.Bool("unannounced", false, "with -shards, a tenant's new database isn't told its edges before the move")
 	atOnce := flag.Int("at-once", 0, "how many seeds run at the same time; 0: as suits their kind")
 	flag.Parse()
 	k := faults
@@ -50,7 +49,7 @@ func main() {
 	} else if *chaos {
 		k = blows
 	} else if *sharded {
-		k = sharding(shards.Options{Databases: *databases, Servers: *servers, Unannounced: *unannounced})
+		k = sharding(shards.Options{Databases: *databases, Servers: *servers})
 	}
 	k.atOnce = cmp.Or(*atOnce, k.atOnce)
 	var kinds []string
@@ -105,7 +104,7 @@ var (
 
 // sharding returns the kind with several databases. Its seeds mostly wait, unless they have many databases.
 func sharding(s shards.Options) kind {
-	flags := fmt.Sprintf(" -shards -databases %d -servers %d -unannounced=%t", s.Databases, s.Servers, s.Unannounced)
+	flags := fmt.Sprintf(" -shards -databases %d -servers %d", s.Databases, s.Servers)
 	return kind{flags: flags, atOnce: max(1, 6*runtime.NumCPU()/max(s.Databases, 3)), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		own := s // workers open their arenas at the same time
 		own.Program, own.Dir, own.Keep = o.Program, o.Dir, o.Keep

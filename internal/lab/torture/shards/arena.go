@@ -20,8 +20,6 @@ type Options struct {
 	Databases int
 	// Servers is how many servers they lie on, from 1 to Databases.
 	Servers int
-	// Unannounced has the application switch a tenant's writes without telling the new database its edges. Some seeds then fail.
-	Unannounced bool
 	// Dir gets a file for each seed that fails.
 	Dir string
 	// Keep keeps the files of seeds that pass.

@@ -24,8 +24,6 @@
 // A failover loses only what weir repairs without a person: producers' own items, which they enqueue again; rows of open
 // windows; and windows of sums and counts with one series, whose rows producers write again. No tenant moves meanwhile.
 //
-// Each database knows a tenant's edge before it counts the tenant's usage on both sides of it. See Options.Unannounced.
-//
 // # Failure
 //
 // A seed that fails leaves a file with its story, weir's output, the ledger, and each database's windows and items.

@@ -8,6 +8,8 @@ import (
 
 // plan is everything that a seed decides.
 type plan struct {
+	announces bool // the application gives a tenant's new database its customer and edges before its writes
+
 	renewal   time.Time // all subscriptions renew within 20 seconds after this, and again a day later
 	every     time.Duration
 	regions   map[string]bool // the meters that have a series for each region
@@ -138,6 +140,7 @@ func draw(seed uint64, databases, servers int) *plan {
 	for i := range databases + 2 {
 		p.tenants = append(p.tenants, p.drawTenant(d, i))
 	}
+	p.announces = seed%4 == 3
 	return p
 }
 

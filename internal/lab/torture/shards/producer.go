@@ -18,11 +18,11 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 SELECT $2, $3, 'live', '1', $4 FROM receipt`
 )
 
-// enrol tells the databases in which a tenant begins its customer and its edges, as far as the application does that. It also
-// tells a database that may get usage of two periods before the move has brought the edge between them, as docs/tenants.md asks.
+// enrol tells the databases in which a tenant begins its customer and its edges, as far as the application does that. In some
+// seeds it also tells a database that may get usage of two periods before the move has brought the edge between them.
 func (w *world) enrol(ctx context.Context, t *tenant) (err error) {
 	for i := range w.databases {
-		ahead := !w.arena.options.Unannounced && slices.ContainsFunc(t.moves, func(m move) bool {
+		ahead := w.announces && slices.ContainsFunc(t.moves, func(m move) bool {
 			return m.to == i && m.switched.before(m.moment) && w.begins(m.act).After(w.renewal)
 		})
 		if i != t.home && !t.roams && !ahead {
