@@ -40,15 +40,15 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 	ctx, cancel := r.bound(ctx)
 	defer cancel()
 	began := time.Now()
-	all, err := r.reach(ctx)
-	if err != nil {
-		return done, err
-	}
 	left, mine, err := r.beginBurst(ctx, min(20*time.Second, age.Memory))
 	if err != nil || !mine {
 		return done, err
 	}
 	defer func() { err = errors.Join(err, r.endBurst(ctx)) }()
+	all, err := r.reach(ctx) // only with the turn: the lanes of all databases may be waiting for it
+	if err != nil {
+		return done, err
+	}
 	own := all.get(r.config.Label)
 	now := own.now
 	old, err := own.findOld(ctx, age, now)

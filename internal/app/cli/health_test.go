@@ -23,6 +23,7 @@ VALUES ('far', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"typ
 INSERT INTO weir.reports VALUES (to_timestamp(1), '', now() + interval '1 day',
        '{"troubles": [{"step": "claim", "lane": "stripe", "error": "permission denied", "fix": "grant it"}],
          "problems": [{"kind": "retention", "level": "warn", "text": "old rows of items stay", "fix": "grant it"}]}');
+INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads) VALUES ('stripe', 'far', now(), 0);
 INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', '', '', now(), now(), '{7,8}');
 INSERT INTO weir.subscriptions (name, snapshot) VALUES ('orders', pg_current_snapshot());
 INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
@@ -41,7 +42,7 @@ VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs'
 		"1 item is rejected":                    doctor.Fail,
 		"which no relay runs":                   doctor.Fail,
 		"raw usage that no relay":               doctor.Fail,
-		"is alive and also bills":               doctor.Warn,
+		"items with the same identities":        doctor.Warn,
 		"its url differs":                       doctor.Fail,
 		"(step claim). Items wait":              doctor.Fail,
 		"1 hour differs from Stripe":            doctor.Fail,
