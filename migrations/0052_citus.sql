@@ -22,7 +22,7 @@ $$;
 -- +goose StatementEnd
 
 CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.cursors FOR EACH ROW WHEN (NEW.source <> 'usage') EXECUTE FUNCTION weir.refuse_distributed();
-CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.refuse_distributed();
+CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW WHEN (NEW.name IS NOT NULL) EXECUTE FUNCTION weir.refuse_distributed();
 
 -- +goose Down
 

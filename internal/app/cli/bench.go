@@ -149,13 +149,14 @@ func (a *app) benchDatabases(o *bench.Options) *cobra.Command {
 		Use:   "databases",
 		Short: "Measure what many databases cost a relay against a single one",
 		Long: `Measure the memory and connections of each further idle database, and the CPU time of an item
-when the same items are spread over many databases. It does so twice: with a server and a slot
-for each database, and with all of them polled on one server.`,
+in a backlog and at a steady rate. The command does so twice: with a server and a slot for each
+database, and with all of them polled on one server.`,
 	})
 	c.Flags().IntVar(&d.Databases, "databases", 20, "number of `databases`")
 	c.Flags().Float64Var(&d.Rate, "rate", 500, "number of items a `second`, over all databases")
+	c.Flags().IntVar(&d.Backlog, "items", 20_000, "number of `items` in a backlog, over all databases")
 	c.Flags().IntVar(&d.Rounds, "rounds", 3, "number of rounds; each measures one database and many")
-	c.Flags().DurationVar(&d.Slice, "slice", 10*time.Second, "duration of one measurement")
+	c.Flags().DurationVar(&d.Slice, "slice", 4*time.Second, "duration of one measurement")
 	c.Flags().DurationVar(&d.Idle, "idle", time.Minute, "how long to watch the idle relays")
 	return c
 }

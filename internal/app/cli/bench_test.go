@@ -39,7 +39,7 @@ func TestBench(t *testing.T) {
 			"bulk items rounds ways"},
 		{"idle --duration 1s",
 			"checkpoint_per_minute expense goal met other_per_minute others seconds status_per_minute"},
-		{"databases --databases 2 --rate 100 --rounds 1 --slice 200ms --idle 400ms",
+		{"databases --databases 2 --items 100 --rate 100 --rounds 1 --slice 200ms --idle 400ms",
 			"databases items_per_second polling streaming"},
 		{"memory --items 2000 --watch 100ms",
 			"empty_bytes goal items live_max_bytes met restarted_max_bytes"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 )
 
@@ -12,6 +13,7 @@ type DatabasesOptions struct {
 	Options
 	Databases int
 	Rate      float64 // items a second, over all databases
+	Backlog   int     // items, over all databases
 	Rounds    int
 	Slice     time.Duration // of producing, in each round
 	Idle      time.Duration
@@ -32,7 +34,13 @@ type Further struct {
 	Connections     float64 `json:"idle_connections"`
 	MostConnections float64 `json:"idle_connections_most"`
 	IdleCPU         float64 `json:"idle_cpu_us_per_second"`
-	// One and Many are the CPU time of all servers and the relay for an item, including its insert, in microseconds.
+
+	Loads []Load `json:"loads"`
+}
+
+// Load is the CPU time of all servers and the relay for an item, including its insert, in microseconds.
+type Load struct {
+	Name string  `json:"name"`
 	One  float64 `json:"cpu_us_per_item_with_one"`
 	Many float64 `json:"cpu_us_per_item_with_many"`
 }
@@ -44,14 +52,14 @@ const (
 	furtherCPU         = 1.2
 )
 
-// MeasureDatabases runs two relays, one with a single database and one with many. It lets both be idle, and then gives them the
-// same items in turns.
+// MeasureDatabases runs two relays, one with a single database and one with many. It lets both be idle, and then gives them
+// items in turns.
 func MeasureDatabases(ctx context.Context, o DatabasesOptions) (_ *Databases, err error) {
 	switch {
 	case o.URL != "":
 		return nil, errors.New("databases needs private servers: leave out the database")
-	case o.Databases < 2 || o.Rounds < 1 || o.Rate*o.Slice.Seconds() < 1 || o.Idle <= 0:
-		return nil, errors.New("there is nothing to measure: use at least 2 databases, a round with an item, and some idle time")
+	case o.Databases < 2 || o.Rounds < 1 || o.Rate*o.Slice.Seconds() < float64(o.Databases) || o.Backlog < o.Databases || o.Idle <= 0:
+		return nil, errors.New("there is nothing to measure: use at least 2 databases, an item for each in a slice and in the backlog, and some idle time")
 	}
 	if o.Progress == nil {
 		o.Progress = func(string) {}
@@ -78,7 +86,7 @@ func measureFurther(ctx context.Context, o DatabasesOptions, poll bool) (f Furth
 		if err := both[i].start(ctx, o.Options, n, poll, provider.address); err != nil {
 			return f, err
 		}
-		if _, err := both[i].deliver(ctx, o.Rate, 10*n); err != nil {
+		if _, err := both[i].deliver(ctx, o.Rate, 10*n, 1); err != nil {
 			return f, err
 		}
 	}
@@ -90,33 +98,47 @@ func measureFurther(ctx context.Context, o DatabasesOptions, poll bool) (f Furth
 	one, many, more := idle[0], idle[1], float64(o.Databases-1)
 	f.Memory, f.IdleCPU = int64(float64(many.rss-one.rss)/more), float64((many.cpu-one.cpu).Microseconds())/more/o.Idle.Seconds()
 	f.Connections, f.MostConnections = (many.connections-one.connections)/more, (many.most-one.most)/more
-	var cpu [2][]float64
-	for round := range o.Rounds {
-		o.Progress(fmt.Sprintf("round %d", round+1))
-		for turn := range both {
-			i, n := (round+turn)%2, int(o.Rate*o.Slice.Seconds())
-			took, err := both[i].deliver(ctx, o.Rate, n)
-			if err != nil {
-				return f, err
+	each, steady := o.Rate/float64(o.Databases), func(rate float64) int { return int(rate * o.Slice.Seconds()) }
+	for _, load := range []struct {
+		name     string
+		rates    [2]float64 // with one database, and with many
+		items    [2]int
+		together int
+	}{
+		{fmt.Sprintf("a backlog of %d", o.Backlog), [2]float64{math.Inf(1), math.Inf(1)}, [2]int{o.Backlog, o.Backlog}, o.Backlog / o.Databases},
+		{fmt.Sprintf("%.0f/s in each", each), [2]float64{each, o.Rate}, [2]int{steady(each), steady(o.Rate)}, 1},
+		{fmt.Sprintf("%.0f/s in all", o.Rate), [2]float64{o.Rate, o.Rate}, [2]int{steady(o.Rate), steady(o.Rate)}, 1}, // one database has larger batches
+	} {
+		o.Progress(load.name)
+		var cpu [2][]float64
+		for round := range o.Rounds {
+			for turn := range both {
+				i := (round + turn) % 2
+				took, err := both[i].deliver(ctx, load.rates[i], load.items[i], load.together)
+				if err != nil {
+					return f, err
+				}
+				cpu[i] = append(cpu[i], float64(took.Microseconds())/float64(load.items[i]))
 			}
-			cpu[i] = append(cpu[i], float64(took.Microseconds())/float64(n))
 		}
+		f.Loads = append(f.Loads, Load{load.name, median(cpu[0]), median(cpu[1])})
 	}
-	f.One, f.Many = median(cpu[0]), median(cpu[1])
 	return f, nil
 }
 
 // Rows returns the report as a table.
 func (d *Databases) Rows() (rows [][]string) {
 	for i, f := range []Further{d.Streaming, d.Polling} {
-		cpu := ratio(f.Many, f.One)
 		rows = append(rows,
 			[]string{[]string{"a server for each, streaming", "one server, polling"}[i]},
 			[]string{"  a further idle database: memory", fmt.Sprintf("%.2f MiB", float64(f.Memory)/(1<<20)), goal("≤", furtherMemory>>20, f.Memory <= furtherMemory)},
 			[]string{"  connections: mean, most", fmt.Sprintf("%.2f, %.2f", f.Connections, f.MostConnections), goal("≤", furtherConnections, f.MostConnections <= furtherConnections)},
-			[]string{"  CPU of the relay and Postgres", fmt.Sprintf("%.0f µs/s", f.IdleCPU)},
-			[]string{fmt.Sprintf("  CPU an item at %.0f/s: 1 database, %d", d.Rate, d.Databases), fmt.Sprintf("%.0f µs, %.0f µs", f.One, f.Many)},
-			[]string{"  ratio", fmt.Sprintf("%.2f", cpu), goal("≤", furtherCPU, cpu <= furtherCPU)})
+			[]string{"  CPU of the relay and Postgres", fmt.Sprintf("%.0f µs/s", f.IdleCPU)})
+		for _, l := range f.Loads {
+			cpu := ratio(l.Many, l.One)
+			rows = append(rows, []string{fmt.Sprintf("  CPU an item, %s: 1 database, %d", l.Name, d.Databases),
+				fmt.Sprintf("%.0f µs, %.0f µs: %.2f", l.One, l.Many, cpu), goal("≤", furtherCPU, cpu <= furtherCPU)})
+		}
 	}
 	return rows
 }

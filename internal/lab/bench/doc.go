@@ -9,7 +9,7 @@
 //	poison    none     other customers' items, while the provider fails for none of the customers
 //	hotkey    limits   a burst at the lane's limits, and from a bare HTTP client; a bulk's INSERT, and a bare WAL reader
 //	idle      nothing  an idle relay should send no statements
-//	databases one      a relay with a single database, and the same items
+//	databases one      a relay with a single database
 //	years     a year   the pages that an idle relay reads, with a tenth of the history
 //	memory    nothing  a relay's memory should not depend on the backlog
 //	usage     alone    producers of raw usage while nobody counts it, and a bare GROUP BY over the same rows

@@ -108,15 +108,15 @@ func (f *farm) cost() (process.Cost, error) {
 	return cost, err
 }
 
-// deliver commits n items, each in the next database, and returns the CPU time until all are settled.
-func (f *farm) deliver(ctx context.Context, rate float64, n int) (time.Duration, error) {
+// deliver commits n items, so many together, each time in the next database. It returns the CPU time until all are settled.
+func (f *farm) deliver(ctx context.Context, rate float64, n, together int) (time.Duration, error) {
 	before, err := f.cost()
 	if err != nil {
 		return 0, err
 	}
 	name := rand.Text()
-	_, err = pace(ctx, rate, n, 1, func(ctx context.Context, from, to int64, due time.Time) error {
-		_, err := f.pools[int(from)%len(f.pools)].Exec(ctx, insertSome, name, weirLane, from, to, due.Unix(), customers)
+	_, err = pace(ctx, rate, n, together, func(ctx context.Context, from, to int64, due time.Time) error {
+		_, err := f.pools[int(from)/together%len(f.pools)].Exec(ctx, insertSome, name, weirLane, from, to, due.Unix(), customers)
 		return err
 	})
 	for _, pool := range f.pools {
