@@ -22,9 +22,7 @@ func (r *Reconciler) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		r.mu.Lock()
-		r.failure = err
-		r.mu.Unlock()
+		r.fail(err)
 		switch {
 		case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
 			r.config.Logger.Error("reconcile: the database refuses to change some items", "error", err)
@@ -43,13 +41,28 @@ func (r *Reconciler) Run(ctx context.Context) {
 		default:
 			pause = 1
 		}
-		if wait.For(ctx, until) != nil {
+		next := time.Now().Add(until)
+		for r.first() && errors.Is(err, ErrNotCompared) && time.Until(next) > reachEvery && wait.For(ctx, reachEvery) == nil {
+			_, err = r.reach(ctx)
+			r.fail(err)
+		}
+		if wait.For(ctx, time.Until(next)) != nil {
 			return
 		}
 	}
 }
 
-// Failure returns why Run's latest round failed. It returns nil if that round succeeded, or was another process's.
+// reachEvery is how often Run looks whether the cause of ErrNotCompared has gone, so that nobody is told to remove it again.
+const reachEvery = 20 * time.Second
+
+func (r *Reconciler) fail(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failure = err
+}
+
+// Failure returns why Run's latest round failed. It returns nil if that round succeeded, or was another process's,
+// or if the databases that it couldn't compare can be compared by now.
 func (r *Reconciler) Failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -64,7 +64,7 @@ INSERT INTO weir.customers SELECT * FROM jsonb_populate_recordset(NULL::weir.cus
 // carry copies a tenant to the database with the label, and returns its windows. left and arrives are its rows in the two
 // databases before the move. Counting in to waits from the windows on, so what may be large comes first.
 func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arrives stay) ([]exported, error) {
-	if _, err := from.Exec(ctx, `SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL jit = off`); err != nil {
+	if _, err := from.Exec(ctx, scanSQL); err != nil {
 		return nil, err
 	}
 	rows, err := from.Query(ctx, exportSQL, tenant)

@@ -18,6 +18,7 @@ import (
 type Move struct {
 	Tenant   string
 	From, To Listed
+	All      []Listed
 }
 
 // Carried is the windows of one meter that a move carries.
@@ -58,7 +59,20 @@ type side struct {
 	customers map[string]string // by lane
 }
 
+// mayMoveSQL asks for privileges that weir_relay has, and for some that weir_operator has.
+const mayMoveSQL = `
+SELECT current_user::text, has_table_privilege('weir.cursors', 'UPDATE') AND has_table_privilege('weir.tenants', 'UPDATE')
+                       AND has_table_privilege('weir.customers', 'INSERT') AND has_table_privilege('weir.usage_events', 'INSERT')`
+
 func (m Move) read(ctx context.Context, d Listed) (s side, err error) {
+	var role string
+	var may bool
+	if err = d.DB.QueryRow(ctx, mayMoveSQL).Scan(&role, &may); err == nil && !may {
+		err = fmt.Errorf("the role %s lacks the privileges for a move: use a member of both weir_relay and weir_operator, or the schema's owner", role)
+	}
+	if err != nil {
+		return s, machine.Wrap("database "+d.Label, err)
+	}
 	stays, err := readStays(ctx, d.DB, staysSQL, []string{m.Tenant})
 	if s.stay = stays[m.Tenant]; err == nil {
 		s.name, err = ReadName(ctx, d.DB)
@@ -74,33 +88,57 @@ type Handover struct {
 	Move
 	Cargo
 	from, to side
+	earlier  []Listed // the others that the tenant has been in
 }
 
-// Plan returns what the move would carry, or why it can't be done. It writes nothing.
+// Plan returns what the move would carry, or why it can't be done. It writes nothing. If the tenant has moved on from To,
+// the Handover's To is the database that has it now.
 func (m Move) Plan(ctx context.Context) (h *Handover, err error) {
 	h = &Handover{Move: m}
 	if h.from, err = m.read(ctx, m.From); err != nil {
 		return nil, err
 	}
-	if h.to, err = m.read(ctx, m.To); err != nil {
+	if err = h.follow(ctx); err != nil {
 		return nil, err
 	}
 	from, to := h.from, h.to
-	switch {
-	case from.name.Same(to.name) || from.name.Twin != "" || to.name.Twin != "":
+	if from.name.Same(to.name) || from.name.Twin != "" || to.name.Twin != "" {
 		return nil, errors.New("two databases have the same name: run weir doctor, which says what to do first")
-	case from.State == moved && to.State == moved && to.Moves > from.Moves:
-		return nil, fmt.Errorf("the tenant has moved on from %s to %s: use --to %[2]s", m.To.Label, to.Other)
 	}
 	for lane, customer := range from.customers {
 		if other, ok := to.customers[lane]; ok && other != customer && from.State != moved && to.State != moved {
 			return nil, fmt.Errorf("the tenant's customer in lane %s is %s in %s, but %s in %s: correct one of them in weir.customers",
-				lane, customer, m.From.Label, other, m.To.Label)
+				lane, customer, m.From.Label, other, h.To.Label)
 		}
 	}
 	h.Again = from.State == moved
 	err = m.From.DB.QueryRow(ctx, cargoSQL, m.Tenant).Scan(&h.Meters, &h.Keys, &h.Edges, &h.Customers)
-	return h, machine.Wrap("database "+m.From.Label, err)
+	if err == nil && from.State == "" && h.Edges+h.Customers == 0 {
+		err = m.checkKnown(ctx)
+	}
+	if err != nil {
+		return nil, machine.Wrap("database "+m.From.Label, err)
+	}
+	return h, h.findEarlier(ctx)
+}
+
+// checkKnown refuses a tenant that has no usage in From, counted or not.
+func (m Move) checkKnown(ctx context.Context) error {
+	sources, err := ReadSources(ctx, m.From.DB)
+	if err != nil {
+		return err
+	}
+	tables := []string{"weir.windows", "weir.strays"}
+	for _, source := range sources {
+		tables = append(tables, relation(source))
+	}
+	for _, table := range tables {
+		var known bool
+		if err := m.From.DB.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+table+` WHERE tenant_key = $1)`, m.Tenant).Scan(&known); err != nil || known {
+			return err
+		}
+	}
+	return fmt.Errorf("the tenant %q has no usage, edge or customer here, so there is nothing to move: check its tenant_key, and --database", m.Tenant)
 }
 
 // staySQL gives the tenant a state, and has its windows judged again. A move that another has overtaken changes nothing.
@@ -156,6 +194,9 @@ const leftSQL = `UPDATE weir.tenants SET moved_at = clock_timestamp() WHERE tena
 
 // Carry copies the tenant to To, which then bills it. Call it once Leave is committed.
 func (h *Handover) Carry(ctx context.Context) error {
+	if err := h.gatherIDs(ctx); err != nil {
+		return err
+	}
 	var windows []exported
 	err := pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(from pgx.Tx) error {
 		return pgx.BeginTxFunc(ctx, h.To.DB, pgx.TxOptions{}, func(to pgx.Tx) (err error) {

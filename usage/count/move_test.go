@@ -78,7 +78,7 @@ func (f *fleet) bill() string {
 }
 
 func (f *fleet) plan(from, to string) (*Handover, error) {
-	return Move{Tenant: "t", From: f.get(from), To: f.get(to)}.Plan(f.t.Context())
+	return Move{Tenant: "t", From: f.get(from), To: f.get(to), All: f.all}.Plan(f.t.Context())
 }
 
 // copy gives a database the rows that another has, or had: like a clone, or a standby that is behind.
@@ -205,7 +205,7 @@ func TestTenantsMove(t *testing.T) {
 		"killed after it has left": then(uses("a", 11, 85, "z"), "count a", "leave a b", uses("b", 12, 70, "w"),
 			march(80, 80, 235, 2)+" | a tenant_moved | b tenant_shared", "move a b", march(70, 85, 235, 4)),
 		"back and on": then("move a b", uses("b", 11, 90, "z"), march(90, 90, 170, 3), "move b a", uses("a", 12, 100, "z", "w"), march(100, 100, 270, 4),
-			"move a b", "move b c", "refuse a b use --to c", uses("c", 13, 5, "x", "v"), march(5, 100, 275, 5), uses("a", 9, 110, "u"), "count a", "move a c", march(5, 110, 385, 6)),
+			"move a b", "move b c", uses("c", 13, 5, "x", "v"), march(5, 100, 275, 5), uses("a", 9, 110, "u"), "count a", "leave a b", "move a b", march(5, 110, 385, 6)),
 		"the new database loses the move": then(uses("a", 11, 85, "z"), "count a", "save b", "move a b", "copy standby b",
 			march(80, 80, 165, 2)+" | a tenant_moved", "move a b", march(85, 85, 165, 3)),
 		"the old database loses the move": then("save a", "move a b", uses("b", 11, 90, "z"), march(90, 90, 170, 3), "copy standby a",
@@ -220,7 +220,8 @@ func TestTenantsMove(t *testing.T) {
 		"an attached table in a clone": {"a CREATE TABLE facts (value numeric, at timestamptz, xact xid8 DEFAULT pg_current_xact_id()); " + attachFacts,
 			"b CREATE TABLE facts (value numeric, at timestamptz, xact xid8 DEFAULT pg_current_xact_id()); " + attachFacts,
 			"a INSERT INTO facts VALUES (80, '2026-03-10Z')", "= t sum 03 80", "copy a b", "b INSERT INTO facts VALUES (40, '2099-04-10Z')", "shard b", "= t sum 03 80, t sum 04 40"},
-		"another customer": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
+		"another customer":  {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
+		"an unknown tenant": {"refuse a b nothing to move", "a t sum 1 2026-03-10T12:10:00Z", "move a b"},
 		"levels of several series": {`a t last 500 2026-03-10T12:10:00Z {"r":"eu"}`, "= t last 03 500", "move a b", `b t last 3 2026-03-10T12:10:00Z {"r":"us"}`, "= t last 03 503",
 			`b t last 4 2026-04-10T12:10:00Z {"r":"us"}`, "= t last 03 503, t last 04 504"},
 		"a clone": then(uses("a", 11, 85, "z"), "copy a b", uses("b", 10, 7, "w"), "?"+march(85, 85, 165, 3)[1:]+" | b name_unchecked",
@@ -242,7 +243,7 @@ func TestTenantsMove(t *testing.T) {
 
 // Only the database that has the tenant repeats its level, and an event that is sent again after a move counts once.
 func TestMoveCarriesLevelsAndEventIDs(t *testing.T) {
-	f := newFleet(t, "a", "b")
+	f := newFleet(t, "a", "b", "c")
 	const events = `SELECT concat_ws(' ', weir.record_usage('t', 'sum', 1.50, 'e1', '2026-03-10Z', '{"r": "x"}'), weir.record_usage('t', 'sum', 0, 'e2'), weir.record_usage('u', 'sum', 0, 'e3'))`
 	text(t, f.dbs["a"].Pool(), events)
 	f.play("a t last 5 2026-03-10T12:10:00Z", "= t last 03 5, t sum 03 1.5", "move a b")
@@ -254,6 +255,10 @@ func TestMoveCarriesLevelsAndEventIDs(t *testing.T) {
 		if got := text(t, f.dbs[label].Pool(), `SELECT count(*)::text FROM weir.windows WHERE dimensions = '{"": ""}'`); got != want {
 			t.Errorf("%s repeats %s levels, want %s", label, got, want)
 		}
+	}
+	f.play("a ALTER TABLE weir.tenants RENAME TO gone", "refuse b c database a", "a ALTER TABLE weir.gone RENAME TO tenants", "move b c")
+	if got := text(t, f.dbs["c"].Pool(), events); got != "f f t" {
+		t.Errorf("after a second move, want only the other tenant's event to be new, got %s", got)
 	}
 }
 
@@ -307,5 +312,9 @@ func TestRolesMayMove(t *testing.T) {
 		f.all[i].DB = pgtest.Open(t, f.dbs[d.Label].URL(), map[string]string{"role": role})
 	}
 	f.play("a INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'); INSERT INTO weir.customers VALUES ('t', 'stripe', 't'); SELECT weir.record_usage('t', 'sum', 0, 'e')",
-		uses("a", 10, 80, "x"), march(80, 80, 80, 1), "move a b", uses("b", 11, 90, "y"), march(90, 90, 170, 2), "move b a")
+		uses("a", 10, 80, "x"), march(80, 80, 80, 1), "move a b", uses("b", 11, 90, "y"), march(90, 90, 170, 2), "move b a",
+		"b REVOKE INSERT ON weir.usage_events FROM "+role, "refuse a b both weir_relay and weir_operator")
+	if err := (&Rename{Database: f.get("b")}).inherited(t.Context(), &Renamed{}); err == nil || !strings.Contains(err.Error(), "owns weir's schema") {
+		t.Errorf("want a clone to need the owner, got %v", err)
+	}
 }

@@ -1,6 +1,7 @@
 package count
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -54,7 +55,7 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 	if err != nil {
 		return p, err
 	}
-	var twins []Listed
+	var twins, renamed []Listed // renamed: those that have had this name
 	var failed []error
 	for _, d := range r.All {
 		if d.Label == r.Database.Label {
@@ -62,13 +63,17 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 		}
 		its, err := ReadName(ctx, d.DB)
 		switch {
+		case err != nil && !r.CopiedAt.IsZero() && d.Label == mine.CheckedAs:
+			return p, fmt.Errorf("the original, %s, must be reachable: %w", d.Label, err)
 		case err != nil:
 			failed = append(failed, fmt.Errorf("database %s: %w", d.Label, err))
 		case its.Server == mine.Server:
 			return p, fmt.Errorf("%s and %s are one database: list it once", r.Database.Label, d.Label)
+		case mine.Name != nil && its.Name != nil && *its.Name == newName(*mine.Name, d.Label):
+			renamed = append(renamed, d)
 		case !its.Same(mine):
 		case !r.CopiedAt.IsZero() && mine.CheckedAs == r.Database.Label && its.CheckedAs == mine.CheckedAs:
-			return p, fmt.Errorf("this is the original, and %s is its clone: use --database %[1]s", d.Label)
+			return p, errOriginal(d.Label)
 		case r.CopiedAt.IsZero() && (*mine.Name != "" || mine.CheckedAs != "" && its.CheckedAs == mine.CheckedAs):
 			return p, fmt.Errorf("this database or %s is a clone of the other: run the command for the clone, with --copied-at", d.Label)
 		default:
@@ -78,11 +83,19 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 	if len(twins) == 0 {
 		return p, errors.Join(append(failed, errors.New("no other database that can be read has this one's name: there is nothing to do"))...)
 	}
-	// If a failover loses the rename, repeating it gives the same name.
-	r.Twin, r.Name = twins[0].Label, fmt.Sprintf("%.8x", sha256.Sum256([]byte(*mine.Name+"/"+r.Database.Label)))
+	r.Twin, r.Name = twins[0].Label, newName(*mine.Name, r.Database.Label)
 	p = Renamed{Twin: r.Twin, Name: r.Name, Lost: []Lost{}}
 	if !r.CopiedAt.IsZero() {
-		return p, r.inherited(ctx, &p)
+		if !slices.ContainsFunc(twins, func(d Listed) bool { return d.Label == mine.CheckedAs }) { // else its label says that it is the clone
+			err = r.checkClone(ctx, twins)
+		}
+		if err == nil {
+			err = r.inherited(ctx, &p)
+		}
+		if err == nil {
+			err = r.checkTime(ctx, append(twins, renamed...))
+		}
+		return p, err
 	}
 	for _, twin := range twins {
 		lost, err := collisions(ctx, r.Database, twin)
@@ -92,6 +105,11 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 		p.Lost = append(p.Lost, lost...)
 	}
 	return p, nil
+}
+
+// newName is the same each time, since a failover may lose the rename.
+func newName(old, label string) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(old+"/"+label)))
 }
 
 // sent is an item of a window.
@@ -148,6 +166,8 @@ SELECT (SELECT count(*) FROM weir.windows),
   FROM weir.outbox JOIN weir.deliveries USING (id)
  WHERE inserted_at < $1 OR subject_kind = '` + Kind + `'`
 
+const ownerSQL = `SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'weir.outbox'::regclass`
+
 // own returns the condition for the rows that were written in the clone. An attached table doesn't say when a row was.
 func (r *Rename) own(source string) string {
 	column := "at"
@@ -158,7 +178,10 @@ func (r *Rename) own(source string) string {
 }
 
 func (r *Rename) inherited(ctx context.Context, p *Renamed) error {
-	var trimmed, future bool
+	var owner, trimmed, future bool
+	if err := r.Database.DB.QueryRow(ctx, ownerSQL).Scan(&owner); err != nil || !owner {
+		return cmp.Or(err, errors.New("only the role that owns weir's schema may remove what a clone has inherited: connect as that role"))
+	}
 	if err := r.Database.DB.QueryRow(ctx, inheritedSQL, r.CopiedAt).Scan(&p.Windows, &p.Items, &p.Sent, &trimmed, &future); err != nil {
 		return fmt.Errorf("read what the clone has inherited: %w", err)
 	}
@@ -243,7 +266,7 @@ func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
 		return machine.Wrap("rename the windows", err)
 	}
 	if _, err := tx.Exec(ctx, shedSQL, r.CopiedAt); err != nil {
-		return fmt.Errorf("remove what the clone has inherited, which needs the role that owns the schema: %w", err)
+		return fmt.Errorf("remove what the clone has inherited: %w", err)
 	}
 	sources, err := ReadSources(ctx, tx)
 	if err != nil {

@@ -25,11 +25,11 @@ func Await(ctx context.Context, db machine.DB, lane, first string, interval time
 
 // Unheard returns for how long the first database has given this one nothing, or 0 if that is as it should be.
 func (s *State) Unheard() time.Duration {
-	switch age := s.Now.Sub(s.Given); {
-	case s.From == "":
-	case s.Given.IsZero():
-		return max(s.Now.Sub(s.Awaited), time.Nanosecond)
-	case age > 2*s.Every+time.Minute:
+	since := s.Given
+	if since.IsZero() {
+		since = s.Awaited
+	}
+	if age := s.Now.Sub(since); s.From != "" && age > 2*s.Every+time.Minute {
 		return age
 	}
 	return 0

@@ -74,7 +74,7 @@ func differences(s *monitor.Safety) (all []Need) {
 		why := HeldFor(h.Reason)
 		n := Need{Kind: "held", Level: monitor.Warn, Fails: true, Since: &h.Since, By: &h.Closes, More: why.Mend,
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
-		if !strings.Contains(n.More, "write-off") {
+		if !strings.Contains(n.More, "write-off") && !slices.Contains(heldBetweenDatabases, why.Code) {
 			n.More += " To give the usage up, run `weir usage write-off`."
 		}
 		if h.Partial {

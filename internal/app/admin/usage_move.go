@@ -50,12 +50,13 @@ func (db *Database) MoveTenant(ctx context.Context, tenant, to string, yes Confi
 	if to == from.Label {
 		return nil, inputf("--database and --to are both %s: --database is where the tenant was, and --to where it is now", to)
 	}
-	h, err := count.Move{Tenant: tenant, From: from, To: count.Listed{Label: to, DB: db.All.Get(to).Pool}}.Plan(ctx)
+	h, err := count.Move{Tenant: tenant, From: from, To: count.Listed{Label: to, DB: db.All.Get(to).Pool}, All: all}.Plan(ctx)
 	if err != nil {
 		return nil, err
 	}
-	selection := fmt.Sprintf("tenant %s, from %s to %s", tenant, from.Label, to)
-	m := &TenantMove{Tenant: tenant, From: from.Label, To: to, Cargo: h.Cargo, Token: tokens.Of(action, selection)}
+	const selected = "tenant %s, from %s to %s"
+	selection := fmt.Sprintf(selected, tenant, from.Label, h.To.Label)
+	m := &TenantMove{Tenant: tenant, From: from.Label, To: h.To.Label, Cargo: h.Cargo, Token: tokens.Of(action, fmt.Sprintf(selected, tenant, from.Label, to))}
 	if sure, err := tokens.Confirms(yes.Token, m.Token); !sure {
 		return m, err
 	}

@@ -87,6 +87,10 @@ func TestEachDatabaseGetsItsOwnPeriods(t *testing.T) {
 	us.use(time.Hour+5*time.Second, "b", "tokens", 2)
 	s.relays("us")
 	us.has("0", `SELECT count(*)::text FROM weir.periods`)
+	if out := s.run("doctor", "--offline", "--database", "us").stdout; strings.Contains(out, "billing periods") {
+		t.Error(out)
+	}
+	us.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('awaited', now() - interval '2 hours'))::json WHERE kind = 'periods/stripe'`)
 	s.says("lane stripe has got no billing periods from database eu", "doctor", "--offline", "--database", "us")
 
 	s.list("eu", "us", "ap!")

@@ -41,11 +41,15 @@ The preview shows what is carried and prints a token. --yes --token --reason mov
 					return err
 				}
 				return a.emit(m, func(w io.Writer) {
+					if m.To != to {
+						fmt.Fprintf(w, "The tenant has moved on from %s, so this usage goes to %s.\n", to, m.To)
+					}
 					printCargo(w, m)
 					if m.Done {
 						fmt.Fprintf(w, "The tenant is moved to %s. If more of its rows arrive in %s, repeat this command.\n", m.To, m.From)
 						return
 					}
+					fmt.Fprintf(w, "Rows that %s hasn't counted yet aren't carried: they need this command again.\n", m.From)
 					fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(m.Token, &f))
 				})
 			})

@@ -90,6 +90,9 @@ func TestMoveSurvivesKills(t *testing.T) {
 	awaitTrue(t, s.b, `SELECT FROM weir.windows WHERE held = 'tenant_shared'`)
 	s.run("usage", "status", "--database", "b").wants(exitOK, "held: tenant_shared")
 	s.run("doctor", "--offline").wants(exitFindings, `the tenant "cus_1" is also in a`, "weir usage move cus_1 --database b --to a")
+	if out := s.run("status").stdout; strings.Contains(out, "write-off") {
+		t.Error(out)
+	}
 
 	move := []string{"usage", "move", "cus_1", "--database", "a", "--to", "b"}
 	s.run(move...).wants(exitOK, "seats", "It has 1 key", "Nothing was changed")
@@ -190,4 +193,22 @@ func TestSeparateDatabasesLearnWhatWasLost(t *testing.T) {
 	s.billed(t, "tokens 80")
 	s.run("doctor", "--offline").wants(exitFindings, "weir usage shard --database b --separate")
 	s.run("usage", "shard", "--database", "b", "--separate").wants(exitOK, "NOT BILLED", `"value": "40"`)
+}
+
+// The provider keeps one level for a customer, whichever databases its tenants are in.
+func TestDoctorFindsLevelsInTwoDatabases(t *testing.T) {
+	t.Parallel()
+	s := newTwoShards(t, pgtest.Migrated(t), pgtest.Migrated(t))
+	const level = `INSERT INTO weir.windows (source, tenant_key, meter, from_at, to_at, dimensions, aggregate, rows, value, total, last_at)
+		VALUES ('usage', $1, 'disk', now() - interval '1 hour', now(), '{}', 'last', 0, 0, 5, now() - interval '1 minute')`
+	for tenant, db := range map[string]*pgtest.DB{"one": s.a, "two": s.b} {
+		db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('disk', 'last', 'test')`)
+		db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ($1, 'cus_1')`, tenant)
+		db.Exec(t, level, tenant)
+	}
+	s.run("doctor", "--offline").wants(exitFindings, `the tenants "one" in a and "two" in b both send a level of disk`)
+	s.b.Exec(t, `UPDATE weir.windows SET total = 0`)
+	if out := s.run("doctor", "--offline").stdout; strings.Contains(out, "both send a level") {
+		t.Error(out)
+	}
 }

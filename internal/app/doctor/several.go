@@ -96,5 +96,5 @@ func Compare(all []*Doctor) (found []Finding) {
 				What: fmt.Sprintf("%d databases on one server each need a slot, and each slot reads the whole server's WAL: %s", len(labels), config.Some(labels))})
 		}
 	}
-	return slices.Concat(found, sameNames(all), unlistedWorkers(all))
+	return slices.Concat(found, sameNames(all), sharedLevels(all), unlistedWorkers(all))
 }

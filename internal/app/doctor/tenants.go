@@ -19,6 +19,9 @@ func (d *Doctor) tenants(ctx context.Context) {
 	if d.name.Twin != "" && !d.Among {
 		d.findings = append(d.findings, sameName(d.Config.Label(), d.name.Twin, d.name))
 	}
+	if d.Among {
+		d.readLevels(ctx)
+	}
 	split, err := count.ReadSplit(ctx, d.db, 10)
 	if err != nil {
 		d.trouble(check, err)

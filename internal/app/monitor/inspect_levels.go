@@ -23,12 +23,15 @@ HAVING count(*) > 1
  ORDER BY 1, 2
  LIMIT 5`
 
+// MendSharedLevels says what to do about tenants whose levels replace each other.
+const MendSharedLevels = "record the level 0 for all but one tenant, and record their levels under that tenant, with a dimension"
+
 // sharedLevels looks for tenants whose levels replace each other at the provider.
 func (in *Inspection) sharedLevels(ctx context.Context) error {
 	var customer, meter, one, other string
 	rows, err := in.DB.Query(ctx, sharedLevelsSQL)
 	err = machine.Each("look for shared levels", rows, err, []any{&customer, &meter, &one, &other}, func() error {
-		in.add("usage", Bad, "record the level 0 for all but one tenant, and record their levels under that tenant, with a dimension",
+		in.add("usage", Bad, MendSharedLevels,
 			"the tenants %s and %s both send a level of %s to customer %s, who is billed only the later one", one, other, meter, customer)
 		return nil
 	})

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/reconcile"
@@ -20,7 +21,7 @@ type Verifying struct {
 func VerifyingAfter(err error, required bool) *Verifying {
 	v := &Verifying{Required: required, Denied: errors.Is(err, reconcile.ErrDenied) || pgerr.Missing(err)}
 	if err != nil {
-		v.Error = err.Error()
+		v.Error = strings.ReplaceAll(err.Error(), "\n", "; ") // errors.Join makes lines
 	}
 	return v
 }
