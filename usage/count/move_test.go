@@ -222,6 +222,8 @@ func TestTenantsMove(t *testing.T) {
 			"a INSERT INTO facts VALUES (80, '2026-03-10Z')", "= t sum 03 80", "copy a b", "b INSERT INTO facts VALUES (40, '2099-04-10Z')", "shard b", "= t sum 03 80, t sum 04 40"},
 		"another customer":  {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
 		"an unknown tenant": {"refuse a b nothing to move", "a t sum 1 2026-03-10T12:10:00Z", "move a b"},
+		"levels whose windows overlap": {"a INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:10Z')", "a t last 4 2026-03-10T12:20:00Z", "= t last 03 4",
+			"b t last 7 2026-03-10T12:30:00Z", "count b", "move a b", "= t last 03 7", "b t last 4 2026-03-10T12:40:00Z", "= t last 03 4"},
 		"levels of several series": {`a t last 500 2026-03-10T12:10:00Z {"r":"eu"}`, "= t last 03 500", "move a b", `b t last 3 2026-03-10T12:10:00Z {"r":"us"}`, "= t last 03 503",
 			`b t last 4 2026-04-10T12:10:00Z {"r":"us"}`, "= t last 03 503, t last 04 504"},
 		"a clone": then(uses("a", 11, 85, "z"), "copy a b", uses("b", 10, 7, "w"), "?"+march(85, 85, 165, 3)[1:]+" | b name_unchecked",

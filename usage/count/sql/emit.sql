@@ -110,17 +110,25 @@ WITH due AS MATERIALIZED (
                       SELECT from_at, date_trunc('second', coalesce(billed_at, last_at)) AS stamp, emitted
                         FROM weir.windows w
                        WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
-                         AND w.from_at >= least(d.opens, d.from_at) AND w.from_at < d.closes
+                         AND w.from_at >= least(date_trunc('hour', d.opens, 'UTC'), d.from_at) AND w.from_at < d.closes
+                         AND (w.from_at >= least(d.opens, d.from_at) OR w.first_at >= d.opens)
                          AND w.revision > 0 AND (w.destination = d.address) IS NOT FALSE
                       OFFSET 0) w
            ), latest AS MATERIALIZED (
                SELECT w.*
                  FROM series s, sent, LATERAL (
-                      SELECT total, last_at, names
+                      SELECT from_at
                         FROM weir.windows w
                        WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
                          AND w.from_at <= greatest(d.from_at, sent.from_at) AND w.last_at < d.closes
-                       ORDER BY w.from_at DESC, w.last_at DESC
+                       ORDER BY w.from_at DESC
+                       LIMIT 1) newest, LATERAL (
+                      -- One that was counted without an edge begins earlier in the hour, but may have the later level.
+                      SELECT total, last_at, names
+                        FROM weir.windows w
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
+                         AND w.from_at BETWEEN date_trunc('hour', newest.from_at, 'UTC') AND newest.from_at AND w.last_at < d.closes
+                       ORDER BY w.last_at DESC, w.from_at DESC
                        LIMIT 1) w
            )
            SELECT CASE WHEN (d.from_at > sent.from_at OR l.level <> sent.level) IS NOT FALSE AND l.level IS DISTINCT FROM d.written_off THEN l.level END AS level,

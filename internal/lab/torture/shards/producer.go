@@ -28,7 +28,7 @@ func (w *world) enrol(ctx context.Context, t *tenant) (err error) {
 		if i != t.home && !t.roams && !ahead {
 			continue
 		}
-		if w.mapped && err == nil {
+		if (w.mapped || i == t.home && w.movesUnknown(t)) && err == nil {
 			err = w.exec(ctx, i, `INSERT INTO weir.customers (tenant_key, customer) VALUES ($1, $2)`, t.key, t.customer)
 		}
 		if (w.edges || ahead) && err == nil {
@@ -37,6 +37,14 @@ func (w *world) enrol(ctx context.Context, t *tenant) (err error) {
 		}
 	}
 	return err
+}
+
+// movesUnknown reports whether a tenant may be moved before its first database has any of its usage. weir refuses that,
+// unless the database has its customer.
+func (w *world) movesUnknown(t *tenant) bool {
+	return len(t.moves) > 0 && !slices.ContainsFunc(t.writes, func(r *write) bool {
+		return r.database == t.home && r.meter != own && r.act < t.moves[0].act && !w.lossy(r.act)
+	})
 }
 
 // produce commits a write.
