@@ -8,6 +8,9 @@ DECLARE
     added jsonb := to_jsonb(NEW);
     other text;
 BEGIN
+    IF to_regproc('pg_catalog.citus_truncate_trigger') IS NULL THEN
+        RETURN NEW;
+    END IF;
     SELECT b.name INTO other
       FROM weir.tables_behind(coalesce('source_' || (added ->> 'source'), 'subscription_' || (added ->> 'name')),
                               'weir_' || coalesce(added ->> 'name', 'xact')) b
@@ -22,7 +25,7 @@ $$;
 -- +goose StatementEnd
 
 CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.cursors FOR EACH ROW WHEN (NEW.source <> 'usage') EXECUTE FUNCTION weir.refuse_distributed();
-CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW WHEN (NEW.name IS NOT NULL) EXECUTE FUNCTION weir.refuse_distributed();
+CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.refuse_distributed();
 
 -- +goose Down
 

@@ -1,13 +1,47 @@
 package reconcile_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
+
+// asksAfter are records that call a function before each request for sums.
+type asksAfter struct {
+	reconcile.Records
+	first func()
+}
+
+func (a asksAfter) Summaries(ctx context.Context, q reconcile.SummaryRequest) (map[int64]decimal.Decimal, error) {
+	a.first()
+	return a.Records.Summaries(ctx, q)
+}
+
+// A round that begins while another one asks must find that one's requests spent.
+func TestRoundsSpendAhead(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.enqueue(usage{customer: "cus_1", meter: "tokens", value: "1"})
+	ids, err := r.store.Sweep(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "test"}, 0, 100)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.deliver(ids)
+	r.accept(ids)
+	var spent int64
+	r.config.Records = asksAfter{r.config.Records, func() {
+		spent = r.count(`SELECT coalesce(sum(value::bigint), 0)::bigint FROM weir.reconcilers, jsonb_each_text(spent)`)
+	}}
+	if r.round(); spent != 1 {
+		t.Errorf("%d requests were spent during the first one", spent)
+	}
+}
 
 // Bursts and rounds share one allowance, across restarts. A request counts for 30 days.
 func TestOneAllowanceForThirtyDays(t *testing.T) {

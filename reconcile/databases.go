@@ -151,6 +151,6 @@ SELECT EXISTS (SELECT FROM weir.reconcilers WHERE exporter = $1 AND next_pass_at
 	if recent {
 		return nil
 	}
-	return cmp.Or(err, fmt.Errorf("%w lately by the relays of database %s, which compare the total of all databases: run weir doctor for all of them",
+	return cmp.Or(err, fmt.Errorf("%w lately by the relays of database %s, which compare the total of all databases: start one, or see its log",
 		ErrNotCompared, r.config.Databases[0].Label))
 }

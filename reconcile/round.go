@@ -164,8 +164,12 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) 
 
 // compare asks the provider, and confirms or records what it finds.
 func (r *Reconciler) compare(ctx context.Context, t election, all sites, buckets map[Key]*bucket, requests []request) error {
-	responses, made, asking := r.ask(ctx, requests, t.budget)
-	if err := r.spend(ctx, made); err != nil {
+	most := min(len(requests), t.budget) // spent ahead: another relay's round begins if this one outlasts the interval
+	if err := r.spend(ctx, most); err != nil {
+		return err
+	}
+	responses, made, asking := r.ask(ctx, requests, most)
+	if err := r.spend(ctx, made-most); err != nil {
 		return errors.Join(asking, err)
 	}
 	findings, err := r.examine(ctx, all, buckets, responses, false)

@@ -19,12 +19,15 @@ func calls(s *scene) {
 		`SELECT weir_citus.record_usage('cus_acme', 'tokens', at => clock_timestamp())`,
 		`SELECT weir_citus.record_usage('cus_acme', 'tokens', n) FROM generate_series(1, 2) n`,
 		`WITH o AS (INSERT INTO orders VALUES ('cus_acme', 2, 1) RETURNING *) SELECT weir_citus.record_usage(tenant, 'tokens') FROM o`,
+		`SELECT weir_citus.record_usage(tenant, 'tokens', tokens) FROM orders`,
+		`SELECT weir_citus.record_usage('cus_acme', 'tokens', tokens) FROM orders`,
+		`SELECT weir_citus.enqueue(tenant, 'a', 'test', '1', '{}') FROM orders WHERE tenant = 'cus_acme'`,
 		`DO $$ BEGIN PERFORM weir_citus.enqueue('cus_acme', 'a', 'test', '1', '{}'); END $$`,
 	} {
 		s.app.refuses(sql, "WE003")
 		other.refuses(sql, "WE003") // a worker has a schema weir, but not the tenant's
 	}
-	other.exec(`SELECT weir_citus.record_usage('cus_acme', 'tokens', 60)`)
+	other.exec(`SELECT weir_citus.record_usage('cus_acme', 'tokens', 60, key => 'it''s FROM here')`)
 	worker.wants(`SELECT sum(value) + (SELECT count(*) FROM weir.outbox) FROM weir.usage`, "1800")
 	other.wants(`SELECT count(*) FROM weir.usage`, "0")
 

@@ -20,14 +20,21 @@ SELECT create_distributed_table('weir_citus.events', 'tenant_key', colocate_with
 -- Returns the tenant as weir's tenant_key, or raises unless a write to this node's schema weir commits with the tenant's rows.
 CREATE OR REPLACE FUNCTION weir_citus.local_tenant(tenant_key :tenant_type)
 RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    delegated boolean;
+    sent      text := regexp_replace(current_query(), '''[^'']*''', '', 'g'); -- without its texts
 BEGIN
-    IF NOT starts_with(current_setting('application_name'), 'citus_internal') THEN -- no other node has sent the call here
+    IF starts_with(current_setting('application_name'), 'citus_internal') THEN -- another node has sent the statement
+        -- Citus takes a query of shards for a read, and commits it whatever becomes of the rest.
+        delegated := strpos(sent, 'weir_citus.') = 0 OR sent !~ ' FROM (?!weir_citus\.)';
+    ELSE
         PERFORM FROM pg_dist_placement JOIN pg_dist_local_group USING (groupid)
           WHERE shardid = (SELECT get_shard_id_for_distribution_column('weir_citus.events', tenant_key));
-        IF NOT FOUND THEN
-            RAISE EXCEPTION 'weir_citus: Citus hasn''t delegated this call to the worker of tenant %', tenant_key
-                USING ERRCODE = 'WE003', HINT = 'Make the call a SELECT of its own, with constants or parameters as arguments: see docs/citus.md.';
-        END IF;
+        delegated := FOUND;
+    END IF;
+    IF NOT delegated THEN
+        RAISE EXCEPTION 'weir_citus: Citus hasn''t delegated this call to the worker of tenant %', tenant_key
+            USING ERRCODE = 'WE003', HINT = 'Make the call a SELECT of its own, with constants or parameters as arguments: see docs/citus.md.';
     END IF;
     IF to_regclass('weir.usage') IS NULL THEN
         RAISE EXCEPTION 'weir_citus: the node of tenant % has no schema weir', tenant_key

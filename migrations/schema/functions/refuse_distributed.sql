@@ -9,6 +9,9 @@ DECLARE
     added jsonb := to_jsonb(NEW);
     other text;
 BEGIN
+    IF to_regproc('pg_catalog.citus_truncate_trigger') IS NULL THEN
+        RETURN NEW;
+    END IF;
     SELECT b.name INTO other
       FROM weir.tables_behind(coalesce('source_' || (added ->> 'source'), 'subscription_' || (added ->> 'name')),
                               'weir_' || coalesce(added ->> 'name', 'xact')) b

@@ -1,2 +1,2 @@
-CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW WHEN (new.name IS NOT NULL)
+CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW
         EXECUTE FUNCTION weir.refuse_distributed();
