@@ -131,3 +131,6 @@ func pipe(ctx context.Context, from, to pgx.Tx, in, out string, args ...any) err
 	}
 	return send()
 }
+
+// scanSQL lets a transaction read whole tables.
+const scanSQL = `SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL jit = off`

@@ -32,8 +32,8 @@ func readOrigin(ctx context.Context, d Listed) (o origin, err error) {
 }
 
 // checkClone refuses a database whose twins are all younger copies.
-func (r *Rename) checkClone(ctx context.Context, twins []Listed) error {
-	mine, err := readOrigin(ctx, r.Database)
+func checkClone(ctx context.Context, clone Listed, twins []Listed) error {
+	mine, err := readOrigin(ctx, clone)
 	if err != nil || mine.away {
 		return err
 	}
@@ -104,13 +104,13 @@ func part(ctx context.Context, clone, original Listed) (p parting, err error) {
 	return p, errors.Join(err, theirs.Err())
 }
 
-// checkTime refuses a CopiedAt that contradicts what the clone shares with its kin. It was made from the one with which it
+// checkTime refuses a time of the copy that contradicts what the clone shares with its kin. It was made from the one with which it
 // shares most.
-func (r *Rename) checkTime(ctx context.Context, kin []Listed) error {
+func checkTime(ctx context.Context, clone Listed, copied time.Time, kin []Listed) error {
 	var p parting
 	var original string
 	for _, d := range kin {
-		its, err := part(ctx, r.Database, d)
+		its, err := part(ctx, clone, d)
 		if err != nil {
 			return fmt.Errorf("compare the clone's rows with those of %s: %w", d.Label, err)
 		}
@@ -127,9 +127,9 @@ func (r *Rename) checkTime(ctx context.Context, kin []Listed) error {
 		fits = until
 	}
 	switch {
-	case !r.CopiedAt.After(p.inherited):
+	case !copied.After(p.inherited):
 		return fmt.Errorf("the time of the copy is too early: %s has later rows or items of the clone too, so both would bill them; give a time %s", original, fits)
-	case !p.own.IsZero() && r.CopiedAt.After(p.own):
+	case !p.own.IsZero() && copied.After(p.own):
 		return fmt.Errorf("the time of the copy is too late: %s lacks earlier rows or items of the clone, so neither would bill them; give a time %s", original, fits)
 	}
 	return nil

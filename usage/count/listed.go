@@ -133,3 +133,24 @@ func ReadSplit(ctx context.Context, db Queryer, limit int) ([]Split, error) {
 	rows, err := db.Query(ctx, splitTenantsSQL, limit)
 	return machine.Collect("read weir.tenants", rows, err, pgx.RowToStructByPos[Split])
 }
+
+// Level is a tenant whose level on a meter of last values isn't 0.
+type Level struct{ Lane, Customer, Meter, TenantKey string }
+
+const levelsSQL = `
+SELECT DISTINCT m.exporter, coalesce(c.customer, w.tenant_key) COLLATE "C", w.meter, w.tenant_key
+  FROM (SELECT DISTINCT ON (tenant_key, meter, dimensions) tenant_key, meter, total
+          FROM weir.windows
+         WHERE aggregate = 'last' AND from_at > now() - interval '35 days'
+         ORDER BY tenant_key, meter, dimensions, last_at DESC) w
+  JOIN (SELECT DISTINCT meter, exporter FROM weir.meters WHERE aggregate = 'last') m USING (meter)
+  LEFT JOIN weir.customers c ON (c.tenant_key, c.exporter) = (w.tenant_key, m.exporter)
+ WHERE w.total <> 0
+   AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = w.tenant_key AND t.state = 'moved')
+ ORDER BY 1, 2, 3, 4`
+
+// ReadLevels returns the levels that the database has counted in the last 35 days, except those of tenants that have left it.
+func ReadLevels(ctx context.Context, db Queryer) ([]Level, error) {
+	rows, err := db.Query(ctx, levelsSQL)
+	return machine.Collect("read the tenants' levels", rows, err, pgx.RowToStructByPos[Level])
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -119,7 +120,36 @@ func (m Move) Plan(ctx context.Context) (h *Handover, err error) {
 	if err != nil {
 		return nil, machine.Wrap("database "+m.From.Label, err)
 	}
-	return h, h.findEarlier(ctx)
+	if from.Moves > 1 || from.Moves == 1 && from.State != moved { // a move may have brought it to From
+		others := slices.DeleteFunc(slices.Clone(m.All), func(d Listed) bool { return d.Label == m.From.Label || d.Label == h.To.Label })
+		h.earlier, err = findEarlier(ctx, others, m.Tenant)
+	}
+	return h, err
+}
+
+// follow reads To. If the tenant has left both databases, the later of the two moves says where it is, and To becomes that.
+func (h *Handover) follow(ctx context.Context) (err error) {
+	for tried := []string{h.From.Label}; ; {
+		if h.to, err = h.read(ctx, h.To); err != nil || h.from.State != moved || h.to.State != moved {
+			return err
+		}
+		left, next := h.From.Label, h.from.Other
+		if h.to.Moves > h.from.Moves {
+			left, next = h.To.Label, h.to.Other
+		}
+		if next == h.To.Label { // it is on its way back
+			return nil
+		}
+		tried = append(tried, h.To.Label)
+		i := slices.IndexFunc(h.All, func(d Listed) bool { return d.Label == next })
+		switch {
+		case i < 0:
+			return fmt.Errorf("the tenant has moved from %s to %s, which isn't listed: give its current database as --to", left, next)
+		case slices.Contains(tried, next):
+			return errors.New("an earlier move of the tenant hasn't finished: repeat that one first")
+		}
+		h.To = h.All[i]
+	}
 }
 
 // checkKnown refuses a tenant that has no usage in From, counted or not.
@@ -194,7 +224,7 @@ const leftSQL = `UPDATE weir.tenants SET moved_at = clock_timestamp() WHERE tena
 
 // Carry copies the tenant to To, which then bills it. Call it once Leave is committed.
 func (h *Handover) Carry(ctx context.Context) error {
-	if err := h.gatherIDs(ctx); err != nil {
+	if err := gatherIDs(ctx, h.earlier, h.To.DB, h.Tenant); err != nil {
 		return err
 	}
 	var windows []exported

@@ -87,13 +87,13 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 	p = Renamed{Twin: r.Twin, Name: r.Name, Lost: []Lost{}}
 	if !r.CopiedAt.IsZero() {
 		if !slices.ContainsFunc(twins, func(d Listed) bool { return d.Label == mine.CheckedAs }) { // else its label says that it is the clone
-			err = r.checkClone(ctx, twins)
+			err = checkClone(ctx, r.Database, twins)
 		}
 		if err == nil {
 			err = r.inherited(ctx, &p)
 		}
 		if err == nil {
-			err = r.checkTime(ctx, append(twins, renamed...))
+			err = checkTime(ctx, r.Database, r.CopiedAt, append(twins, renamed...))
 		}
 		return p, err
 	}

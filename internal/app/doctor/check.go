@@ -35,7 +35,7 @@ type Doctor struct {
 	place    place
 	node     *citus.Node // nil without Citus
 	name     count.Name
-	levels   []level
+	levels   []count.Level
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
 	findings []Finding

@@ -20,7 +20,9 @@ func (d *Doctor) tenants(ctx context.Context) {
 		d.findings = append(d.findings, sameName(d.Config.Label(), d.name.Twin, d.name))
 	}
 	if d.Among {
-		d.readLevels(ctx)
+		if d.levels, err = count.ReadLevels(ctx, d.db); err != nil {
+			d.trouble(check, err)
+		}
 	}
 	split, err := count.ReadSplit(ctx, d.db, 10)
 	if err != nil {
