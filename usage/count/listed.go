@@ -137,7 +137,7 @@ func ReadSplit(ctx context.Context, db Queryer, limit int) ([]Split, error) {
 // Level is a tenant whose level on a meter of last values isn't 0.
 type Level struct{ Lane, Customer, Meter, TenantKey string }
 
-const levelsSQL = `
+const tenantLevelsSQL = `
 SELECT DISTINCT m.exporter, coalesce(c.customer, w.tenant_key) COLLATE "C", w.meter, w.tenant_key
   FROM (SELECT DISTINCT ON (tenant_key, meter, dimensions) tenant_key, meter, total
           FROM weir.windows
@@ -151,6 +151,6 @@ SELECT DISTINCT m.exporter, coalesce(c.customer, w.tenant_key) COLLATE "C", w.me
 
 // ReadLevels returns the levels that the database has counted in the last 35 days, except those of tenants that have left it.
 func ReadLevels(ctx context.Context, db Queryer) ([]Level, error) {
-	rows, err := db.Query(ctx, levelsSQL)
+	rows, err := db.Query(ctx, tenantLevelsSQL)
 	return machine.Collect("read the tenants' levels", rows, err, pgx.RowToStructByPos[Level])
 }
