@@ -166,7 +166,7 @@ var errHurried = errors.New("the role's own timeouts end the session")
 // persist connects, and tries again if a role's own timeout ends the session: some timeouts end more than the statement.
 func persist[C any](ctx context.Context, connect func() (C, error)) (C, error) {
 	conn, err := connect()
-	for tries := 0; tries < patience && (code(err) == "25P04" || errors.Is(err, errHurried)) && ctx.Err() == nil; tries++ {
+	for tries := 0; tries < patience && (code(err) == "25P04" || code(err) == "57P05" || errors.Is(err, errHurried)) && ctx.Err() == nil; tries++ {
 		conn, err = connect()
 	}
 	return conn, err
