@@ -53,6 +53,7 @@ var uses = map[string]use{
 	"weir migrate up":                         {says: "The schema is up to date."},
 	"weir reconcile":                          {given: unsent, found: true, says: "weir has 7 more"},
 	"weir reconcile --acknowledge":            {given: surplus, says: "Stripe has 8", then: "acknowledged"},
+	"weir reconcile --apply":                  {given: unsent, found: true, says: "weir has 7 more"},
 	"weir reconcile --missing IDS":            {given: unsent, says: "7", then: "rejected as missing"},
 	"weir reconcile --undo":                   {given: acknowledged, says: "Would take that back", then: "took back acknowledgement"},
 	"weir reconcile list":                     {given: drifted, says: "cus_1"},

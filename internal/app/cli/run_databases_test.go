@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -149,4 +150,27 @@ func TestGroupsShareTheRate(t *testing.T) {
 			t.Fatalf("%d calls within %v, at a rate of %d", i+1, took, rate)
 		}
 	}
+}
+
+// The list and the commands of the manual's page work as they stand there, once the variables name real databases.
+func TestDatabasesPage(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	page, err := os.ReadFile(repository + "/docs/databases.md")
+	must(err)
+	block := func(language string) string {
+		_, rest, _ := strings.Cut(string(page), "```"+language+"\n")
+		text, _, _ := strings.Cut(rest, "```")
+		return text
+	}
+	eu, us := pgtest.New(t), pgtest.New(t)
+	_, url := sharedAccount(t)
+	c := newCLI(t, "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", block("yaml")), "WEIR_DATABASES_EU_URL="+eu.URL(), "WEIR_DATABASES_US_URL="+us.URL(),
+		"WEIR_REPLICATION_ENABLED=false", "WEIR_HTTP_LISTEN=off", "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_STRIPE_URL="+url)
+	for line := range strings.Lines(block("sh")) {
+		c.run(strings.Fields(line)[1:]...).wants(exitOK)
+	}
+	enqueueTokens(t, us, 1)
+	c.run("list").wants(exitUsage, "--database LABEL", "eu, us")
+	c.run("list", "--database", "us").wants(exitOK, "pending")
 }
