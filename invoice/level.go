@@ -14,6 +14,12 @@ import (
 // Only the latest of several levels becomes an item, so the items can't show that a line's own level was never sent.
 // The windows can.
 
+// hasLevelSQL holds for a window that has counted a level, here or in the tenant's earlier database. Others only repeat one.
+const hasLevelSQL = `w.aggregate = 'last' AND (w.rows > 0 OR w.brought IS NOT NULL AND w.dimensions <> '{"": ""}')`
+
+// overlapping is among how many of a series' last windows the latest level is: those of several databases may share an hour.
+const overlapping = "8"
+
 // levelsSQL returns the level that each tenant's windows give a line: the sum of the series' latest levels, as of the line's
 // latest usage, or as of its start if it has none and the meter repeats its level.
 const levelsSQL = linesSQL + `
@@ -36,11 +42,11 @@ SELECT l.n, l.tenant_key || E'\x1f' || l.meter, (v.newest).last_at, true, v.leve
        SELECT w.last_at, w.destination ->> 'customer' AS customer
          FROM unnest(series.list) s, LATERAL (
               SELECT * FROM weir.windows w
-               WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.rows > 0
+               WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND ` + hasLevelSQL + `
                  AND w.from_at > opens.at - interval '1 hour' AND w.from_at < closes.at AND w.last_at >= opens.at AND coalesce(w.first_at, w.from_at) < closes.at
                  AND (w.destination ->> 'customer' = l.customer) IS NOT FALSE
                ORDER BY w.from_at DESC
-               LIMIT 1) w
+               LIMIT ` + overlapping + `) w
         ORDER BY w.last_at DESC
         LIMIT 1) own ON true
   LEFT JOIN LATERAL ( -- A level is repeated for the tenant's customer at the period's start.
@@ -58,16 +64,20 @@ SELECT l.n, l.tenant_key || E'\x1f' || l.meter, (v.newest).last_at, true, v.leve
        SELECT sum(total) FILTER (WHERE (names = newest_names) IS NOT FALSE) AS level, (array_agg(whole ORDER BY last_at DESC))[1] AS newest
          FROM (SELECT w.*, first_value(w.names) OVER (ORDER BY w.last_at DESC) AS newest_names
                  FROM unnest(series.list) s, LATERAL (
+                      SELECT * FROM (
                       SELECT w.*, w AS whole FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.rows > 0
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND ` + hasLevelSQL + `
                          AND w.from_at < moment.at AND coalesce(w.first_at, w.from_at) < moment.at
-                       ORDER BY w.from_at DESC, w.last_at DESC
+                       ORDER BY w.from_at DESC
+                       LIMIT ` + overlapping + `) w
+                       ORDER BY w.last_at DESC, w.from_at DESC
                        LIMIT 1) w) latest
        HAVING bool_and(last_at < moment.at AND written_off IS NULL)
               -- Retention may have removed a series' level of that time.
           AND (count(*) = cardinality(array_remove(series.list, '{"": ""}')) OR NOT EXISTS (SELECT FROM weir.past_windows p WHERE p.meter = l.meter))) v
  CROSS JOIN LATERAL weir.address(v.newest) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
+   AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = l.tenant_key AND t.state = 'moved') -- its new database has all levels
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
             ELSE EXISTS (SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins)
                  AND coalesce(opens.kind = 'period', l.whole) END`

@@ -45,12 +45,12 @@ func (s *scene) play() {
 	if s.copied {
 		s.editConfig(documented(t, "slots:"))
 	}
-	s.awaitSlot()
+	s.awaitSlot(logEnd)
 
 	s.switchOver()
 	s.delivers()
 	s.awaitStandby()
-	s.awaitSlot()
+	s.awaitSlot(logEnd)
 
 	s.cutOff()
 	s.shop.sell()
@@ -70,7 +70,7 @@ func (s *scene) play() {
 	shut()
 	s.shop.commit(1, s.shop.sales.Load())
 	s.awaitStandby()
-	s.awaitSlot()
+	s.awaitSlot(slotStart)
 
 	await(t, "the bill is right, and weir has compared it", func() error {
 		return errors.Join(equal(bill(t, s.stripe), s.shop.ledger()), s.holds(s.primary, `SELECT bool_and(state = 'confirmed') FROM weir.deliveries`))

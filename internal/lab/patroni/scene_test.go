@@ -116,12 +116,19 @@ func (s *scene) delivers() {
 	})
 }
 
+// Without new items, weir moves its slot only once for each segment of the log.
+const (
+	logEnd    = `SELECT pg_current_wal_lsn()::text`
+	slotStart = `SELECT restart_lsn::text FROM pg_replication_slots WHERE slot_name = 'weir'`
+)
+
 // awaitSlot waits until the standby keeps no WAL for the slot: it has none, or one that follows the primary's.
-func (s *scene) awaitSlot() {
+// That one must come as far as the position that upTo selects on the primary.
+func (s *scene) awaitSlot(upTo string) {
 	condition := `NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical')`
 	if s.copied {
 		var end string
-		check(s.t, s.query(s.primary, "app", `SELECT pg_current_wal_lsn()::text`, &end))
+		check(s.t, s.query(s.primary, "app", upTo, &end))
 		condition = `SELECT restart_lsn >= '` + end + `' FROM pg_replication_slots WHERE slot_name = 'weir'`
 	}
 	await(s.t, "the standby keeps no old WAL for the slot", func() error {

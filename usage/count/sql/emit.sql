@@ -105,9 +105,9 @@ WITH due AS MATERIALIZED (
                  FROM series s
                 WHERE s.dimensions IS NOT NULL
            ), sent AS MATERIALIZED (
-               SELECT max(w.from_at) AS from_at, max(w.stamp) AS stamp, (max(ARRAY[extract(epoch FROM w.stamp), w.emitted]))[2] AS level
+               SELECT max(w.from_at) AS from_at, max(w.last_at) AS last_at, max(w.stamp) AS stamp, (max(ARRAY[extract(epoch FROM w.stamp), w.emitted]))[2] AS level
                  FROM series s, LATERAL (
-                      SELECT from_at, date_trunc('second', coalesce(billed_at, last_at)) AS stamp, emitted
+                      SELECT from_at, last_at, date_trunc('second', coalesce(billed_at, last_at)) AS stamp, emitted
                         FROM weir.windows w
                        WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
                          AND w.from_at >= least(date_trunc('hour', d.opens, 'UTC'), d.from_at) AND w.from_at < d.closes
@@ -120,7 +120,7 @@ WITH due AS MATERIALIZED (
                       SELECT from_at
                         FROM weir.windows w
                        WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
-                         AND w.from_at <= greatest(d.from_at, sent.from_at) AND w.last_at < d.closes
+                         AND w.from_at <= greatest(d.last_at, sent.last_at) AND w.last_at < d.closes
                        ORDER BY w.from_at DESC
                        LIMIT 1) newest, LATERAL (
                       -- One that was counted without an edge begins earlier in the hour, but may have the later level.

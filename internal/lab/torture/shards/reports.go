@@ -42,7 +42,10 @@ func (w *world) judgeReports(ctx context.Context) error {
 	if err := w.confirmed(ctx, w.arena.clock.Now().Add(time.Hour)); err != nil {
 		return err
 	}
-	const storedSQL = `SELECT format('relays have found %s of %s invoice lines equal', count(*), $1::int) FROM weir.invoice_lines WHERE status = 'equal' HAVING count(*) < $1`
+	const storedSQL = `
+SELECT format('relays have found %s of %s invoice lines equal: %s', count(*) FILTER (WHERE status = 'equal'), $1::int, json_agg(result) FILTER (WHERE status <> 'equal'))
+  FROM weir.invoice_lines
+HAVING count(*) FILTER (WHERE status = 'equal') < $1`
 	if err := insist(ctx, glance, func() error { return w.lacks(ctx, 0, storedSQL, w.lines()) }); err != nil {
 		return fmt.Errorf("%s: %w", stuck, err)
 	}
