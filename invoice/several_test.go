@@ -111,6 +111,25 @@ func TestLevelOfAMovedTenant(t *testing.T) {
 	a.unsettled("2 missed_level")
 }
 
+// The series that a move has brought belong to the level, and what the old database has kept doesn't.
+func TestLevelWithSeriesThatAMoveHasBrought(t *testing.T) {
+	a := newKept(t)
+	a.subscribe("seats", plain, "")
+	b := a.beside()
+	const window = `
+		INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, last_at, brought)
+		VALUES ($3, $2, 'seats', $1, $4, $1::timestamptz + interval '1 hour', 'last', $5, 0, $6, $1, nullif($7, '')::jsonb)`
+	for _, d := range []*rig{a, b} {
+		d.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('seats', 'last', 'test')`)
+	}
+	a.db.Exec(t, `INSERT INTO weir.tenants (tenant_key, state) VALUES ($1, 'moved')`, a.customer)
+	a.db.Exec(t, window, a.zero.Add(2*hour), a.customer, "usage", `{"region": "eu"}`, 1, 4, "")
+	b.db.Exec(t, window, a.zero.Add(2*hour), a.customer, "moved", `{"region": "eu"}`, 0, 4, "{}")
+	b.db.Exec(t, window, a.zero.Add(hour), a.customer, "usage", `{"region": "us"}`, 1, 7, "")
+	a.round(a.before(b))
+	a.unsettled("11 missed_level")
+}
+
 // A window across a bound has sent nothing, but one that a move has brought may have billed its keys of the later period.
 func TestKeysOfAMovedTenantAcrossABound(t *testing.T) {
 	a, b := newPair(t)
