@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -156,18 +155,12 @@ func TestGroupsShareTheRate(t *testing.T) {
 func TestDatabasesPage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page, err := os.ReadFile(repository + "/docs/databases.md")
-	must(err)
-	block := func(language string) string {
-		_, rest, _ := strings.Cut(string(page), "```"+language+"\n")
-		text, _, _ := strings.Cut(rest, "```")
-		return text
-	}
+	page := blocks(t, repository+"/docs/databases.md", "")
 	eu, us := pgtest.New(t), pgtest.New(t)
 	_, url := sharedAccount(t)
-	c := newCLI(t, "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", block("yaml")), "WEIR_DATABASES_EU_URL="+eu.URL(), "WEIR_DATABASES_US_URL="+us.URL(),
+	c := newCLI(t, "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", page[0].text), "WEIR_DATABASES_EU_URL="+eu.URL(), "WEIR_DATABASES_US_URL="+us.URL(),
 		"WEIR_REPLICATION_ENABLED=false", "WEIR_HTTP_LISTEN=off", "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_STRIPE_URL="+url)
-	for line := range strings.Lines(block("sh")) {
+	for line := range strings.Lines(page[1].text) {
 		c.run(strings.Fields(line)[1:]...).wants(exitOK)
 	}
 	enqueueTokens(t, us, 1)
