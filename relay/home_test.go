@@ -54,3 +54,12 @@ func TestWhatComesBackIsLookedAt(t *testing.T) {
 	pool.down.Store(false)
 	pgtest.Eventually(t, 15*time.Second, func() bool { return h.latest().Away })
 }
+
+// A relay that polls notices another history though no connection has broken, and sooner than the check of every minute.
+func TestPollingNoticesAnotherHistory(t *testing.T) {
+	db := pgtest.Migrated(t)
+	r := start(t, db.URL(), newProvider(), func(c *Config) { c.Replication, c.PollInterval, c.Home = nil, 10*time.Millisecond, "production" })
+	pgtest.Eventually(t, patience, func() bool { return r.Ready() == nil })
+	db.Exec(t, `UPDATE weir.home SET name = 'staging'`)
+	pgtest.Eventually(t, homeInterval-10*time.Second, func() bool { return r.Status().Home.Away })
+}

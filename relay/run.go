@@ -132,19 +132,26 @@ func refused(err error) bool {
 }
 
 // tick requests sweeps: often for lanes without a stream, rarely for the others.
+//
+// After a failover, claims find nothing until the new history is checked. A stream always notices that it has ended, but
+// a lane that polls may meet no broken connection. So every tenth poll has the history checked.
 func (r *Relay) tick(ctx context.Context) {
 	poll := time.NewTicker(r.config.PollInterval)
 	defer poll.Stop()
 	slow := time.NewTicker(r.config.SweepInterval)
 	defer slow.Stop()
-	for {
+	for checked := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-poll.C:
 			for _, l := range r.lanes {
-				if !l.streaming.Load() {
-					l.queue.RequestSweep()
+				if l.streaming.Load() {
+					continue
+				}
+				if l.queue.RequestSweep(); time.Since(checked) >= max(10*r.config.PollInterval, time.Second) {
+					checked = time.Now()
+					r.home.suspect()
 				}
 			}
 		case <-slow.C:
