@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // This file decides what to do after a session with the server has ended: try again, recreate the slot, or report that
@@ -25,6 +27,8 @@ const (
 type ending struct {
 	state    string // the SQLSTATE of the last one; "" if its error wasn't the server's
 	times    int    // sessions in a row that ended so without getting any further
+	fix      string // what to do about the last one
+	news     bool   // the one before it needed something else
 	furthest LSN
 	remade   time.Time
 }
@@ -39,6 +43,8 @@ func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake b
 	}
 	e.state, e.furthest = state, max(at, e.furthest)
 	e.times++
+	fix := pgerr.Fix(err) // one SQLSTATE may have several causes
+	e.fix, e.news = fix, fix != e.fix
 	if e.times < recreateAfter || !reading || passing(state) || !e.remade.IsZero() && now.Sub(e.remade) < recreateEvery {
 		return false
 	}
@@ -73,7 +79,7 @@ func (e *ending) mode() Mode {
 // level returns the level of a log message about a session: first for the first of a kind, and Debug for its
 // repetitions.
 func (e *ending) level(first slog.Level) slog.Level {
-	if e.times > 1 {
+	if e.times > 1 && !e.news {
 		return slog.LevelDebug
 	}
 	return first

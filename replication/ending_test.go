@@ -2,10 +2,15 @@ package replication
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
@@ -78,4 +83,17 @@ func TestSlotOfAnotherIsNotWaitedFor(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	first.stop()
+}
+
+// A limit on the database and one on the role have the same SQLSTATE. The log must name each fix once.
+func TestEachFixIsLoggedOnce(t *testing.T) {
+	var e ending
+	var got []slog.Level
+	for _, routine := range []string{"CheckMyDatabase", "CheckMyDatabase", "InitializeSessionUserId", "InitializeSessionUserId"} {
+		e.again(&pgconn.PgError{Code: "53300", Routine: routine}, 0, false, time.Now())
+		got = append(got, e.level(slog.LevelWarn))
+	}
+	if want := []slog.Level{slog.LevelWarn, slog.LevelDebug, slog.LevelWarn, slog.LevelDebug}; !slices.Equal(got, want) {
+		t.Errorf("got the levels %v, want %v", got, want)
+	}
 }
