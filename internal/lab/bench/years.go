@@ -36,6 +36,7 @@ UPDATE weir.audits SET next_at = now(), result = jsonb_set(result::jsonb, '{prog
 	usageDone    = `EXISTS (SELECT FROM weir.audits WHERE kind = 'usage' AND at > $1)`
 	roundsDue    = `UPDATE weir.reconcilers SET next_pass_at = now(); UPDATE weir.audits SET next_at = now() WHERE kind LIKE 'periods/%';`
 	roundsDone   = `EXISTS (SELECT FROM weir.reconcilers WHERE reads_at > $1) AND EXISTS (SELECT FROM weir.audits WHERE kind LIKE 'periods/%' AND at > $1 - interval '1 second')`
+	listedDone   = `EXISTS (SELECT FROM weir.reconcilers WHERE seen_until > $1 - interval '1 hour')`
 	invoicesDue  = `UPDATE weir.reconcilers SET invoices_next_at = now();`
 	invoicesDone = `EXISTS (SELECT FROM weir.reconcilers WHERE invoices_next_at > $1 + interval '55 minutes')`
 	dailyDue     = `UPDATE weir.reconcilers SET passes = 95, invoices_progress = invoices_progress || '{"swept_at": "2000-01-01T00:00:00Z"}';`
@@ -159,7 +160,9 @@ func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b By
 	if _, err := db.Exec(ctx, `INSERT INTO weir.audits (kind, next_at) VALUES ('counts/`+slot+`', now())`); err != nil {
 		return b, err
 	}
-	for _, t := range []timers{{done: usageDone + " AND " + roundsDone + " AND " + invoicesDone}, daily} {
+	// A relay that sorts a long list of accepted items sends no statement for a while, and would seem to be finished.
+	first := timers{done: strings.Join([]string{usageDone, roundsDone, listedDone, invoicesDone}, " AND ")}
+	for _, t := range []timers{first, daily} {
 		if _, err := r.fire(ctx, c, t); err != nil {
 			return b, err
 		}
