@@ -2,7 +2,6 @@ package outbox
 
 import (
 	"context"
-	"crypto/sha256"
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
@@ -21,8 +20,8 @@ import (
 // means that nothing was sent to Postgres. An error from Postgres has aborted tx. It is an ErrPayloadMismatch too if
 // another transaction enqueued the item at the same moment: repeat the transaction to learn which item it is.
 func Enqueue(ctx context.Context, tx pgx.Tx, items ...Item) ([]Receipt, error) {
-	return enqueue(ctx, items, func(given string, each func(scan) error) error {
-		rows, err := tx.Query(ctx, insert, given)
+	return enqueue(ctx, items, func(query, given string, each func(scan) error) error {
+		rows, err := tx.Query(ctx, query, given)
 		if err != nil {
 			return err
 		}
@@ -45,8 +44,8 @@ type Receipt struct {
 
 // EnqueueSQL is Enqueue for database/sql, with any Postgres driver.
 func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, error) {
-	return enqueue(ctx, items, func(given string, each func(scan) error) error {
-		rows, err := tx.QueryContext(ctx, insert, given)
+	return enqueue(ctx, items, func(query, given string, each func(scan) error) error {
+		rows, err := tx.QueryContext(ctx, query, given)
 		if err != nil {
 			return err
 		}
@@ -62,50 +61,37 @@ func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, erro
 
 type scan func(columns ...any) error
 
-// The items travel as one JSON text: every driver can send it, and it takes one round trip for any number of items.
-//
-// The statement doesn't insert existing items again. If the payload of one differs, weir.outbox would raise an error
-// and end the transaction, and the caller should learn of it without that.
-//
-// If a transaction commits while INSERT waits for it, the statement's snapshot hides its row. Such an item is missing
-// from the result, and a second run finds the row.
-//
-// LIMIT 1 keeps LATERAL an index look-up for each item. A plain join could be planned, and cached, as a scan of the
+// The items travel as one JSON text: every driver can send it, and new items take one round trip, however many they are.
+// OFFSET 0 and LIMIT 1 keep a look-up by index for each item. A plain join could be planned, and cached, as a scan of the
 // whole outbox.
-const insert = `
-WITH given AS MATERIALIZED (
-    SELECT g.*, decode(g.hash, 'hex') AS identity, o.id, o.payload AS known
-      FROM jsonb_to_recordset($1::text::jsonb) AS g (
-           n int, first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
-           destination_account text, mode text, mapping_version text, payload jsonb,
-           order_key text, source text, traceparent text, quarantine_reason text)
-      LEFT JOIN LATERAL (
-           SELECT id, payload
-             FROM weir.outbox
-            WHERE identity = decode(g.hash, 'hex')
-            LIMIT 1) o ON true
-), inserted AS (
-    INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
-                             mapping_version, payload, order_key, source, traceparent, quarantine_reason)
-    SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
-           mapping_version, payload, order_key, source, traceparent, quarantine_reason
-      FROM given
-     WHERE first
-       AND id IS NULL
-     ORDER BY n
-        ON CONFLICT DO NOTHING
- RETURNING id, identity, payload
-)
-SELECT g.n, coalesce(i.id, g.id), i.id IS NULL, coalesce(i.payload, g.known) <> g.payload
-  FROM given g
-  LEFT JOIN inserted i USING (identity)
- WHERE i.id IS NOT NULL OR g.id IS NOT NULL
- ORDER BY g.n`
+const (
+	// insert adds the new items, in their order. It leaves out existing ones: if the payload of one differs, weir.outbox
+	// would raise an error and end the transaction, and the caller should learn of it without that.
+	insert = `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
+                         mapping_version, payload, order_key, source, traceparent, quarantine_reason)
+SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
+       mapping_version, payload, order_key, source, traceparent, quarantine_reason
+  FROM jsonb_to_recordset($1::text::jsonb) AS g (
+       first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
+       destination_account text, mode text, mapping_version text, payload jsonb,
+       order_key text, source text, traceparent text, quarantine_reason text)
+ WHERE first
+   AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0)
+    ON CONFLICT DO NOTHING
+RETURNING id, identity`
 
-// runs limits the runs of insert. Each further run means that an item was inserted or removed meanwhile.
+	// find returns the existing items, also those of a transaction that has committed while insert waited for it.
+	find = `
+SELECT g.n, o.id, o.payload <> g.payload
+  FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb)
+ CROSS JOIN LATERAL (SELECT id, payload FROM weir.outbox WHERE identity = decode(g.hash, 'hex') LIMIT 1) o`
+)
+
+// runs limits the runs of insert and find. Each further run means that an item was removed between the two.
 const runs = 10
 
-// line is an item in the form that insert reads.
+// line is an item in the form that the statements read.
 type line struct {
 	N     int    `json:"n"`
 	First bool   `json:"first"` // the first of the call with its identity
@@ -115,42 +101,53 @@ type line struct {
 	DestinationAccount string `json:"destination_account"`
 }
 
-// enqueue runs insert until each item has its id.
-func enqueue(ctx context.Context, items []Item, run func(given string, each func(scan) error) error) (_ []Receipt, err error) {
+// enqueue runs the statements until each item has its id.
+func enqueue(ctx context.Context, items []Item, run func(query, given string, each func(scan) error) error) (_ []Receipt, err error) {
 	items, end := traced(ctx, items)
 	defer func() { end(err) }()
-	lines, err := encode(items)
+	lines, firsts, err := encode(items)
 	if err != nil {
 		return nil, err
 	}
 	var mismatched []Mismatch
 	receipts := make([]Receipt, len(items))
-	seen := make(map[int64]bool, len(items))
-	row := func(scan scan) error {
-		var n int
+	inserted := func(scan scan) error {
 		var id int64
-		var existing, mismatch bool
-		if err := scan(&n, &id, &existing, &mismatch); err != nil {
+		var identity []byte
+		if err := scan(&id, &identity); err != nil {
 			return err
 		}
-		identifier := "weir_" + lines[n].Hash
-		receipts[n] = Receipt{id, identifier, existing || seen[id]}
-		seen[id] = true
+		n, ok := firsts[hex.EncodeToString(identity)]
+		if !ok {
+			return errors.New("the database has stored an item under another identity: check the triggers on weir.outbox, and the connection's client_encoding")
+		}
+		receipts[n] = Receipt{id, "weir_" + lines[n].Hash, false}
+		return nil
+	}
+	found := func(scan scan) error {
+		var n int
+		var id int64
+		var mismatch bool
+		if err := scan(&n, &id, &mismatch); err != nil {
+			return err
+		}
+		receipts[n] = Receipt{id, "weir_" + lines[n].Hash, true}
 		if mismatch {
-			mismatched = append(mismatched, Mismatch{n, id, lines[n].SubjectRef, identifier})
+			mismatched = append(mismatched, Mismatch{n, id, lines[n].SubjectRef, receipts[n].Identifier})
 		}
 		return nil
 	}
 	missing := lines
-	for range runs {
-		if len(missing) == 0 {
-			break
-		}
+	for step := 0; step < 2*runs && len(missing) > 0; step++ {
 		given, err := json.Marshal(missing)
 		if err != nil {
 			return nil, fmt.Errorf("enqueue: %w", err)
 		}
-		if err := run(string(given), row); err != nil {
+		query, row := insert, inserted
+		if step%2 == 1 {
+			query, row = find, found
+		}
+		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))
 		}
 		missing = slices.DeleteFunc(slices.Clone(missing), func(l line) bool { return receipts[l.N].ID != 0 })
@@ -177,20 +174,23 @@ func mismatchAtOnce(err error) error {
 	return err
 }
 
-// encode validates the items and adds their hashes.
-func encode(items []Item) ([]line, error) {
-	lines := make([]line, len(items))
-	seen := make(map[[sha256.Size]byte]bool, len(items))
+// encode validates the items and adds their hashes. firsts has the index of the first item with each hash.
+func encode(items []Item) (lines []line, firsts map[string]int, _ error) {
+	lines, firsts = make([]line, len(items)), make(map[string]int, len(items))
 	for n, it := range items {
 		it = it.withDefaults()
 		payload, err := it.check()
 		if err != nil {
-			return nil, fmt.Errorf("enqueue: item %d: %w", n, err)
+			return nil, nil, fmt.Errorf("enqueue: item %d: %w", n, err)
 		}
 		it.Payload = payload
-		hash := it.identity()
-		lines[n] = line{n, !seen[hash], hex.EncodeToString(hash[:]), it, it.DestinationAccount}
-		seen[hash] = true
+		identity := it.identity()
+		hash := hex.EncodeToString(identity[:])
+		_, seen := firsts[hash]
+		if !seen {
+			firsts[hash] = n
+		}
+		lines[n] = line{n, !seen, hash, it, it.DestinationAccount}
 	}
-	return lines, nil
+	return lines, firsts, nil
 }

@@ -252,9 +252,9 @@ func TestPayloadIsExact(t *testing.T) {
 // A run without results must not repeat for ever.
 func TestRunsAreBounded(t *testing.T) {
 	n := 0
-	_, err := enqueue(t.Context(), []Item{usage("usage:1")}, func(string, func(scan) error) error { n++; return nil })
-	if err == nil || n != runs || !strings.Contains(err.Error(), "item 0 (usage:1)") {
-		t.Errorf("want an error that names the item after %d runs, got %v after %d", runs, err, n)
+	_, err := enqueue(t.Context(), []Item{usage("usage:1")}, func(string, string, func(scan) error) error { n++; return nil })
+	if err == nil || n != 2*runs || !strings.Contains(err.Error(), "item 0 (usage:1)") {
+		t.Errorf("want an error that names the item after %d runs of both statements, got %v after %d statements", runs, err, n)
 	}
 }
 
