@@ -145,6 +145,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, most int, whic
 	var items []Item
 	var identity []byte
 	var cleared pgtype.Timestamptz
+	var columns []any
 	room := c.Bytes
 	for rows.Next() {
 		if len(items) == fewItems { // then it is likely to be full
@@ -158,10 +159,10 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, most int, whic
 		} else {
 			room -= size
 		}
-		columns := [...]any{&it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
+		columns = append(columns[:0], &it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &it.Follows}
+			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &it.Follows)
 		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs have the last
 			return nil, fmt.Errorf("claim: %w", err)
 		}

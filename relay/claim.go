@@ -215,6 +215,9 @@ func (l *lane) claimWoken(ctx context.Context, store *machine.Store, wakes []sch
 	})
 	switch {
 	case err == nil:
+		if !l.ordered() { // there most of them wait for another item
+			l.observers.emit(wakesMissed(l.queue.Again(missing, time.Now())))
+		}
 		return c, l.lookUp(ctx, missing, true)
 	case l.rowsFault(ctx, store):
 		l.home.suspect() // the connection may have been lost

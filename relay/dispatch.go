@@ -15,23 +15,24 @@ import (
 func (l *lane) dispatch(ctx context.Context, c claimed) {
 	now := time.Now()
 	l.flow.Claimed(c.items)
-	l.swept.add(&c)
+	l.swept.add(&c, l.queue)
 	l.observers.emit(claimEnded{c.items, c.woken, c.swept, l.spent, Interval{l.claimedAt(c.lease), now}})
 	ready := c.items[:0]
-	for _, it := range c.items {
-		if it.Unread && !l.unrepeatable(&it) { // once it is handed back, nothing says that its lease had expired
-			l.notSent(it, c.probe, handedBack(0, "the payloads before it fill the relay's memory"))
+	for i := range c.items {
+		it := &c.items[i]                     // a copy would be made on the heap
+		if it.Unread && !l.unrepeatable(it) { // once it is handed back, nothing says that its lease had expired
+			l.notSent(*it, c.probe, handedBack(0, "the payloads before it fill the relay's memory"))
 			continue
 		}
-		if o, held := l.old.holds(&it); held && !l.unrepeatable(&it) {
-			l.notSent(it, c.probe, o)
+		if o, held := l.old.holds(it); held && !l.unrepeatable(it) {
+			l.notSent(*it, c.probe, o)
 			continue
 		}
-		if why := l.spent(&it); why != "" {
-			l.notSent(it, c.probe, exhausted(why))
+		if why := l.spent(it); why != "" {
+			l.notSent(*it, c.probe, exhausted(why))
 			continue
 		}
-		ready = append(ready, it)
+		ready = append(ready, *it)
 	}
 	l.observers.emit(itemsReady{ready, c.commit, now})
 	ready, c.runs = l.link(ready, now)

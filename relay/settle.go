@@ -17,7 +17,7 @@ const (
 	settlePause = 5 * time.Millisecond
 	// acceptPause is for a few accepted items, for which nothing waits. A settle costs the server as much as twenty
 	// more items in it.
-	acceptPause = 25 * time.Millisecond
+	acceptPause = 100 * time.Millisecond
 )
 
 // sharedPause is acceptPause for one of several relays in a process. Together they settle no more often than one would, as far

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
-// The stream wakes no lane for the insert of an item that a sweep has claimed since. It does for everything else.
+// No wake remains for the insert of an item that a sweep has claimed since. One does for everything else.
 func TestSweepsOvertakeInserts(t *testing.T) {
 	at := time.Now().Add(time.Hour) // the clocks needn't agree
 	page := claimed{swept: sweptLeast}
@@ -16,25 +16,38 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 		page.items = append(page.items, machine.Item{ID: 2 * (sweptLeast - i), ClaimedAt: at})
 	}
 	for name, test := range map[string]struct {
-		kind   pgoutput.Kind
+		kinds  []pgoutput.Kind
 		id     int64
 		commit time.Duration // after the claim
 		wakes  int
 	}{
-		"its insert":               {pgoutput.Insert, 4, -time.Second, 0},
-		"an item the sweep missed": {pgoutput.Insert, 5, -time.Second, 1},
-		"another item with its id": {pgoutput.Insert, 4, time.Second, 1},
-		"handed back":              {pgoutput.Update, 4, -time.Second, 1},
+		"its insert":                {[]pgoutput.Kind{pgoutput.Insert}, 4, -time.Second, 0},
+		"an item the sweep missed":  {[]pgoutput.Kind{pgoutput.Insert}, 5, -time.Second, 1},
+		"another item with its id":  {[]pgoutput.Kind{pgoutput.Insert}, 4, time.Second, 1},
+		"handed back":               {[]pgoutput.Kind{pgoutput.Update}, 4, -time.Second, 1},
+		"inserted, and handed back": {[]pgoutput.Kind{pgoutput.Insert, pgoutput.Update}, 4, -time.Second, 1},
 	} {
-		l := loose(t, newProvider())
-		for range 2 * sweptMost {
-			l.swept.add(&page)
-		}
-		w := waker{lanes: map[string]*lane{"stripe": l}}
-		w.begin(at.Add(test.commit))
-		w.change(&pgoutput.Change{Kind: test.kind, ID: test.id, Exporter: "stripe", State: machine.Pending, From: machine.Leased})
-		if got := l.queue.Take(10, time.Now()); len(got) != test.wakes || len(l.swept.pages) > sweptMost {
-			t.Errorf("%s: got %v and %d pages, want %d wakes", name, got, len(l.swept.pages), test.wakes)
+		for _, sweepsFirst := range []bool{true, false} {
+			l := loose(t, newProvider())
+			sweep := func() {
+				for range 2 * sweptMost {
+					l.swept.add(&page, l.queue)
+				}
+			}
+			if sweepsFirst {
+				sweep()
+			}
+			w := waker{lanes: map[string]*lane{"stripe": l}}
+			w.begin(at.Add(test.commit))
+			for _, kind := range test.kinds {
+				w.change(&pgoutput.Change{Kind: kind, ID: test.id, Exporter: "stripe", State: machine.Pending, From: machine.Leased})
+			}
+			if !sweepsFirst {
+				sweep()
+			}
+			if got := l.queue.Take(10, time.Now()); len(got) != test.wakes || len(l.swept.pages) > sweptMost {
+				t.Errorf("%s, sweep first %t: got %v and %d pages, want %d wakes", name, sweepsFirst, got, len(l.swept.pages), test.wakes)
+			}
 		}
 	}
 }

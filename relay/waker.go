@@ -94,7 +94,7 @@ func (d *waker) change(c *pgoutput.Change) {
 			if c.Kind == pgoutput.Insert && l.swept.has(c.ID, d.commit) {
 				return
 			}
-			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})
+			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})
 		} else {
 			l.queue.WakeAt(c.ID, d.arrived.Add(delay))
 		}

@@ -8,7 +8,7 @@ import (
 // list is a queue of items to look at (wakes), each of them at most once.
 type list struct {
 	wakes []Wake
-	has   map[int64]struct{}
+	has   map[int64]bool // true if only its insert has woken the item
 }
 
 // Wake is the id of an item that may be due.
@@ -19,9 +19,10 @@ type Wake struct {
 	missBackoff time.Duration // the pause after the last miss
 	Enqueued    time.Time     // when its item was inserted, for Queue.Turn; zero if unknown
 	Swept       bool          // a sweep found it
+	Inserted    bool          // it is for the item's insert, in the stream
 }
 
-func newList() list { return list{has: make(map[int64]struct{})} }
+func newList() list { return list{has: make(map[int64]bool)} }
 
 func (l *list) len() int { return len(l.wakes) }
 
@@ -32,7 +33,7 @@ func (l *list) contains(id int64) bool {
 
 // push appends w.
 func (l *list) push(w Wake) {
-	l.has[w.ID] = struct{}{}
+	l.has[w.ID] = w.Inserted
 	l.wakes = append(l.wakes, w)
 }
 

@@ -91,6 +91,15 @@ func (q *Queue) Wake(w Wake) {
 	q.Notify()
 }
 
+// Overtake removes the wakes of the inserts for which claimed returns true. An item that was woken again since stays.
+func (q *Queue) Overtake(claimed func(id int64, commit time.Time) bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, l := range []*list{&q.ready, &q.bulk.list} {
+		l.removeWhere(func(w *Wake) bool { return claimed(w.ID, w.Commit) && l.has[w.ID] })
+	}
+}
+
 // WakeHead adds an id that is now first in its line. It goes before the many that wait behind it.
 func (q *Queue) WakeHead(id int64) {
 	q.mu.Lock()
@@ -104,6 +113,7 @@ func (q *Queue) WakeHead(id int64) {
 // of w. mu must be held.
 func (q *Queue) push(l *list, w Wake) {
 	if l.contains(w.ID) {
+		l.has[w.ID] = false
 		return
 	}
 	l.push(w)

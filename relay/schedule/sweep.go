@@ -119,6 +119,21 @@ func (q *Queue) short() bool {
 	return q.turns.short
 }
 
+// Again takes the wakes from the stream that a claim has missed for the first time out of wakes, puts them back for the
+// next claim, and returns their number. The log shows a commit a moment before others can see it, and by now that moment
+// has most likely passed.
+func (q *Queue) Again(wakes map[int64]Wake, now time.Time) (n int) {
+	for id, w := range wakes {
+		if !w.Commit.IsZero() && w.firstMiss.IsZero() {
+			w.firstMiss = now
+			q.wakeBefore(w, now)
+			delete(wakes, id)
+			n++
+		}
+	}
+	return n
+}
+
 // Missed puts back the wakes of items that a claim has missed. found is the result of a later Store.Lookup. Missed
 // returns how many of the items weren't visible, and how many were due.
 func (q *Queue) Missed(wakes map[int64]Wake, found []machine.ItemStatus, now time.Time) (hidden, due int) {
