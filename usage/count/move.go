@@ -130,11 +130,7 @@ func (m Move) Plan(ctx context.Context) (h *Handover, err error) {
 	if err != nil {
 		return nil, machine.Wrap("database "+m.From.Label, err)
 	}
-	if from.Moves > 1 || from.Moves == 1 && from.State != moved { // a move may have brought it to From
-		others := slices.DeleteFunc(slices.Clone(m.All), func(d Listed) bool { return d.Label == m.From.Label || d.Label == h.To.Label })
-		h.earlier, err = findEarlier(ctx, others, m.Tenant)
-	}
-	return h, err
+	return h, h.askThirds(ctx)
 }
 
 // follow reads To. If the tenant has left both databases, the later of the two moves says where it is, and To becomes that.
