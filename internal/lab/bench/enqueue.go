@@ -56,7 +56,7 @@ const dropOutboxes = `
 DO $$
 BEGIN
     DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries;
-    DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage;
+    DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage, weir.bench_lean_follow;
 END
 $$`
 

@@ -16,28 +16,42 @@ END
 $$;
 CREATE TRIGGER stage AFTER INSERT ON weir.bench_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_stage()`
 
-// leanOutbox keeps what no release can give up: it names the rule that a row breaks, refuses a changed payload, and
-// holds an item that was removed. An ordinary row passes all three in one query, without a row trigger.
+// leanOutbox is the cheapest known way to make the checks that releases have promised. An ordinary row passes them in one
+// query; only one with an optional column takes the row trigger, which sees what ON CONFLICT skips.
 //
-// It doesn't vet payloads, check names, sizes or the sequence, or hold restored rows. It doesn't look at rows that ON
-// CONFLICT skips or notice two identities with one hash, and it runs with the caller's rights and search_path.
+// It knows no holds, doesn't hold restored rows or notice two identities with one hash, and checks nothing in a replica's
+// session. Only a small payload with a time in Unix seconds is ordinary. Of the others it doesn't refuse the large ones,
+// nor invisible characters, or a producer's own id or time.
 const leanOutbox = `
 CREATE TABLE weir.bench_lean_items (LIKE weir.outbox INCLUDING ALL);
 CREATE TABLE weir.bench_lean_deliveries (LIKE weir.deliveries INCLUDING ALL) WITH (fillfactor = 40);
-CREATE FUNCTION weir.bench_lean_stage() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION weir.bench_lean_follow() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    highest bigint;
 BEGIN
-    INSERT INTO weir.bench_lean_deliveries (id, identity_hash, exporter, state)
-    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending' FROM inserted
+    SELECT id INTO highest FROM weir.bench_lean_items ORDER BY id DESC LIMIT 1;
+    IF highest > pg_sequence_last_value('weir.bench_lean_items_id_seq') THEN
+        PERFORM setval('weir.bench_lean_items_id_seq', highest);
+    END IF;
+    RETURN NULL;
+END
+$$;
+CREATE FUNCTION weir.bench_lean_stage() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    INSERT INTO weir.bench_lean_deliveries (id, identity_hash, exporter, state, order_key, source)
+    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending', order_key, source FROM inserted
         ON CONFLICT (identity_hash) WHERE open OR attention DO NOTHING; -- waits for a concurrent twin
     PERFORM FROM inserted i
-      WHERE (id > 0 AND inserted_at BETWEEN '2000-01-01Z' AND '2999-12-31Z'
-             AND mode = ANY ('{live,test}') AND exporter ~ '^[a-z][a-z0-9_]*$' AND subject_kind <> 'window'
-             AND jsonb_typeof(payload) = 'object'
-             AND coalesce(order_key, source, traceparent, quarantine_reason) IS NULL
-             AND '' <> ALL (ARRAY[tenant_key, subject_kind, subject_ref, mapping_version])
-             AND octet_length(concat(exporter, subject_kind, mapping_version)) <= 63
+      WHERE (id BETWEEN 1 AND pg_sequence_last_value('weir.bench_lean_items_id_seq')
+             AND inserted_at BETWEEN statement_timestamp() AND clock_timestamp()
+             AND concat_ws(' ', tenant_key, subject_ref, destination_account, mapping_version, exporter, mode) COLLATE "C"
+                 ~ '^[!-~]+ [!-~]+ [!-~]* [!-~]+ [a-z][a-z0-9_]* (?:live|test)$'
+             AND octet_length(exporter || mapping_version) <= 63
              AND octet_length(concat(tenant_key, subject_ref, destination_account)) <= 255
-             AND concat(tenant_key, subject_kind, subject_ref, destination_account, mapping_version) NOT LIKE E'%\x1f%') IS NOT TRUE
+             AND subject_kind = 'usage' AND octet_length(payload::text) < 170 AND NOT payload ?| '{dimensions,cancel,original}'
+             AND CASE WHEN payload @? 'strict $ ? (@.customer like_regex "^[!-~]+$" && @.meter like_regex "^[!-~]+$"
+                                                   && @.value like_regex "^(?:0|[1-9][0-9]*)$" && @.timestamp > 0)'
+                      THEN to_timestamp((payload -> 'timestamp')::float8) BETWEEN now() - interval '34 days' AND now() END) IS NOT TRUE
          OR EXISTS (SELECT FROM weir.bench_lean_items o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)
          OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0);
     IF NOT FOUND THEN
@@ -51,8 +65,14 @@ BEGIN
     UPDATE weir.bench_lean_deliveries
        SET state = 'quarantined', quarantine_reason = 'removed'
      WHERE id IN (SELECT id FROM inserted JOIN weir.removed_items USING (identity));
+    UPDATE weir.bench_lean_deliveries
+       SET state = 'quarantined', quarantine_reason = 'payload_invalid'
+     WHERE id IN (SELECT id FROM inserted WHERE weir.payload_problem(subject_kind, payload, now()) IS NOT NULL);
     RETURN NULL;
 END
 $$;
+CREATE TRIGGER follow BEFORE INSERT ON weir.bench_lean_items EXECUTE FUNCTION weir.bench_lean_follow();
 CREATE TRIGGER stage AFTER INSERT ON weir.bench_lean_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_lean_stage();
+CREATE TRIGGER unusual BEFORE INSERT ON weir.bench_lean_items FOR EACH ROW
+    WHEN (coalesce(NEW.order_key, NEW.source, NEW.traceparent, NEW.quarantine_reason) IS NOT NULL) EXECUTE FUNCTION weir.check_outbox();
 CREATE TRIGGER well_formed BEFORE UPDATE ON weir.bench_lean_items FOR EACH ROW EXECUTE FUNCTION weir.check_outbox()`

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -16,10 +17,12 @@ func TestLeanOutboxKeepsTheEssentialChecks(t *testing.T) {
 	db.Exec(t, leanOutbox)
 	db.Exec(t, `INSERT INTO weir.removed_items (identity, exporter)
 		VALUES (weir.identity('bench', 'usage', 'removed', '`+weirLane+`', '', 'test', '1'), '`+weirLane+`')`)
+	fit := fmt.Sprintf(`{"customer": "cus_1", "meter": "m", "value": "1", "timestamp": %d}`, time.Now().Unix())
 	for _, tt := range []struct{ ref, payload, want string }{
-		{"a", `{"n": 1}`, ""},
-		{"a", `{"n": 1}`, ""},
-		{"removed", `{}`, ""},
+		{"a", fit, ""},
+		{"a", fit, ""},
+		{"removed", fit, ""},
+		{"unfit", `{}`, ""},
 		{"a", `{"n": 2}`, "WE001 "},
 		{"", `{}`, "23514 outbox_subject_ref_has_1_to_1024_characters"},
 		{"a\x1fb", `{}`, "23514 outbox_separator_check"},
@@ -38,7 +41,7 @@ func TestLeanOutboxKeepsTheEssentialChecks(t *testing.T) {
 	}
 	var states string
 	err := db.Pool().QueryRow(t.Context(), `SELECT string_agg(state, ' ' ORDER BY id) FROM weir.bench_lean_deliveries`).Scan(&states)
-	if err != nil || states != "pending quarantined" {
+	if err != nil || states != "pending quarantined quarantined" {
 		t.Errorf("the deliveries are %q, %v", states, err)
 	}
 }

@@ -38,7 +38,7 @@ func floorOnWeirsTables() peer {
 		_, err := pool.Exec(ctx, floor.Weirs.Create)
 		return err
 	}
-	p.work = func(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
+	p.work = func(ctx context.Context, pool *pgxpool.Pool, to target) error {
 		return floor.Weirs.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
 			var event struct {
 				Value int64 `json:"value,string"`
@@ -46,7 +46,7 @@ func floorOnWeirsTables() peer {
 			if err := json.Unmarshal(payload, &event); err != nil {
 				return err
 			}
-			return do(ctx, newItem(event.Value))
+			return to.do(ctx, newItem(event.Value))
 		})
 	}
 	return p
@@ -57,12 +57,12 @@ func enqueueFloor(ctx context.Context, tx pgx.Tx, items []item) error {
 	return err
 }
 
-func floorWork(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
+func floorWork(ctx context.Context, pool *pgxpool.Pool, to target) error {
 	return floor.Bare.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
 		var it item
 		if err := json.Unmarshal(payload, &it); err != nil {
 			return err
 		}
-		return do(ctx, it)
+		return to.do(ctx, it)
 	})
 }

@@ -55,6 +55,13 @@ func (it item) form() url.Values {
 // deliver is the work that a peer does for an item.
 type deliver func(context.Context, item) error
 
+// target is where a peer sends.
+type target struct {
+	url  string // of the receiver
+	idle bool   // only the first item is sent
+	do   deliver
+}
+
 // eventsPath is the path of the endpoint that takes meter events.
 const eventsPath = "/v1/billing/meter_events"
 

@@ -45,11 +45,11 @@ func enqueuePolled(ctx context.Context, tx pgx.Tx, items []item) error {
 	return err
 }
 
-func (p poller) work(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
+func (p poller) work(ctx context.Context, pool *pgxpool.Pool, to target) error {
 	for {
 		var n int
 		err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) (err error) {
-			n, err = p.look(ctx, tx, do)
+			n, err = p.look(ctx, tx, to.do)
 			return err
 		})
 		if err != nil {

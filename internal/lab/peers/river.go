@@ -19,8 +19,8 @@ func riverPeer(settings string, config river.Config) peer {
 		settings: settings,
 		prepare:  prepareRiver,
 		producer: func(pool *pgxpool.Pool) (enqueue, error) { return riverProducer(pool, config) },
-		work: func(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
-			return riverWork(ctx, pool, config, do)
+		work: func(ctx context.Context, pool *pgxpool.Pool, to target) error {
+			return riverWork(ctx, pool, config, to.do)
 		},
 		open:     `SELECT EXISTS (SELECT FROM river_job WHERE state IN ('available', 'running', 'retryable', 'scheduled'))`,
 		finished: `SELECT max(pg_xact_commit_timestamp(xmin)), count(*) FILTER (WHERE state = 'completed') FROM river_job`,

@@ -37,7 +37,7 @@ type peer struct {
 	// producer returns the function that enqueues items.
 	producer func(*pgxpool.Pool) (enqueue, error)
 	// work delivers until the context ends. It is nil for weir, which runs as `weir run`.
-	work func(context.Context, *pgxpool.Pool, deliver) error
+	work func(context.Context, *pgxpool.Pool, target) error
 	// open is the query that returns whether any item isn't recorded as done.
 	open string
 	// finished is the query that returns when the last item was recorded as done, and how many are.
@@ -139,6 +139,7 @@ func peers() []peer {
 		weir(),
 		floorPeer(),
 		floorOnWeirsTables(),
+		floorOfWeirsParts(),
 		riverPeer("defaults, 100 workers", riverDefaults()),
 		riverPeer("like its own benchmark: fetch each 2–20 ms, 2,000 workers", riverTuned(2*time.Millisecond, 20*time.Millisecond, 2000)),
 		riverPeer("most workers: fetch each 1–20 ms, 10,000 workers", riverTuned(river.FetchCooldownMin, 20*time.Millisecond, river.QueueNumWorkersMax)),
@@ -253,7 +254,7 @@ func work(ctx context.Context, args []string) error {
 			return err
 		}
 		defer pool.Close()
-		if err := p.work(ctx, pool, do); err != nil && ctx.Err() == nil {
+		if err := p.work(ctx, pool, target{*receiver, *idle, do}); err != nil && ctx.Err() == nil {
 			return err
 		}
 		return nil

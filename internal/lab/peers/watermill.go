@@ -87,7 +87,7 @@ func (s watermillSettings) producer(*pgxpool.Pool) (enqueue, error) {
 }
 
 // work handles one message after the other: watermill delivers the next one when the last is acknowledged.
-func (s watermillSettings) work(ctx context.Context, pool *pgxpool.Pool, do deliver) error {
+func (s watermillSettings) work(ctx context.Context, pool *pgxpool.Pool, to target) error {
 	subscriber, err := s.subscriber(pool)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (s watermillSettings) work(ctx context.Context, pool *pgxpool.Pool, do deli
 		if err := json.Unmarshal(m.Payload, &it); err != nil {
 			return fmt.Errorf("read message %s: %w", m.UUID, err)
 		}
-		if err := do(m.Context(), it); err != nil {
+		if err := to.do(m.Context(), it); err != nil {
 			m.Nack()
 			continue
 		}
