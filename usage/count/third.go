@@ -16,22 +16,20 @@ import (
 type third struct {
 	Listed
 	stay
-	edge *time.Time // the first of the tenant's edges that it has, and the move lacks
+	edge *time.Time // one of the tenant's edges that it has, and the move lacks
 	err  error      // it can't be read
 }
 
-// spanSQL returns the tenant's edges, and the time of its first usage in windows that a move carries.
-const spanSQL = `
-SELECT ARRAY(SELECT at FROM weir.edges WHERE tenant_key = $1),
-       (SELECT min(first_at) FROM weir.windows WHERE tenant_key = $1 AND ` + carriesSQL + `)`
+// ownEdgesSQL returns the tenant's edges, and whether it has windows that a move carries.
+const ownEdgesSQL = `
+SELECT ARRAY(SELECT at FROM weir.edges WHERE tenant_key = $1), EXISTS (SELECT FROM weir.windows WHERE tenant_key = $1 AND ` + carriesSQL + `)`
 
-// lackedSQL returns the first edge after $3 that isn't among $4. It leaves out those added before $2, and those that
-// usage can't have reached.
+// lackedSQL returns the latest edge that isn't among $3. It leaves out those added before $2, and those that usage can't
+// have reached. An edge from before all usage counts, since periods repeat after it.
 const lackedSQL = `
-SELECT min(at)
+SELECT max(at)
   FROM weir.edges
- WHERE tenant_key = $1 AND ($2::timestamptz IS NULL OR added_at >= $2)
-   AND at > $3 AND at <= now() + interval '1 hour' AND at <> ALL ($4::timestamptz[])`
+ WHERE tenant_key = $1 AND ($2::timestamptz IS NULL OR added_at >= $2) AND at <= now() + interval '1 hour' AND at <> ALL ($3::timestamptz[])`
 
 // askThirds notes the databases that the tenant has been in before. It refuses the move if one has an edge that From and
 // To lack: a window can be divided only where its rows are, and only before it has left.
@@ -43,8 +41,8 @@ func (h *Handover) askThirds(ctx context.Context) error {
 	var unread error
 	for _, d := range thirds {
 		if d.edge != nil {
-			return fmt.Errorf("database %s has an edge of the tenant at %s that %s and %s lack, so usage would be billed in the wrong period: "+
-				"move the tenant from %[1]s to %[4]s first, or delete that row of weir.edges", d.Label, d.edge.UTC().Format(time.RFC3339), h.From.Label, h.To.Label)
+			return fmt.Errorf("database %s has an edge of the tenant at %s that %s and %s lack, so usage could be billed in the wrong period: "+
+				"move the tenant from %[1]s to %[4]s first, or insert that edge in %[4]s too", d.Label, d.edge.UTC().Format(time.RFC3339), h.From.Label, h.To.Label)
 		}
 		if unread = errors.Join(unread, d.err); d.Moves > 0 && h.movedBefore() {
 			h.earlier = append(h.earlier, d.Listed)
@@ -65,16 +63,14 @@ func (h *Handover) movedBefore() bool {
 }
 
 func (h *Handover) readThirds(ctx context.Context) (thirds []third, _ error) {
-	edges, first := []time.Time{}, (*time.Time)(nil)
+	edges, used := []time.Time{}, false
 	for _, d := range []Listed{h.From, h.To} {
 		var own []time.Time
-		var at *time.Time
-		if err := d.DB.QueryRow(ctx, spanSQL, h.Tenant).Scan(&own, &at); err != nil {
+		var windows bool
+		if err := d.DB.QueryRow(ctx, ownEdgesSQL, h.Tenant).Scan(&own, &windows); err != nil {
 			return nil, machine.Wrap("database "+d.Label, err)
 		}
-		if edges = append(edges, own...); first == nil || at != nil && at.Before(*first) {
-			first = at
-		}
+		edges, used = append(edges, own...), used || windows
 	}
 	for _, d := range h.All {
 		if d.Label != h.From.Label && d.Label != h.To.Label {
@@ -87,24 +83,24 @@ func (h *Handover) readThirds(ctx context.Context) (thirds []third, _ error) {
 		places <- struct{}{}
 		group.Go(func() {
 			defer func() { <-places }()
-			thirds[i].err = machine.Wrap("database "+thirds[i].Label, thirds[i].read(ctx, h.Tenant, first, edges))
+			thirds[i].err = machine.Wrap("database "+thirds[i].Label, thirds[i].read(ctx, h.Tenant, used, edges))
 		})
 	}
 	group.Wait()
 	return thirds, nil
 }
 
-// read looks for an edge after first, other than these. Edges from before the tenant left a database are stale there.
-func (d *third) read(ctx context.Context, tenant string, first *time.Time, edges []time.Time) error {
+// read looks for other edges than these, if the move has usage. Edges from before the tenant left a database are stale there.
+func (d *third) read(ctx context.Context, tenant string, used bool, edges []time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	stays, err := readStays(ctx, d.DB, staysSQL, []string{tenant})
-	if d.stay = stays[tenant]; err != nil {
+	if d.stay = stays[tenant]; err != nil || !used {
 		return err
 	}
 	var since *time.Time
 	if d.State == moved {
 		since = d.MovedAt
 	}
-	return d.DB.QueryRow(ctx, lackedSQL, tenant, since, first, edges).Scan(&d.edge)
+	return d.DB.QueryRow(ctx, lackedSQL, tenant, since, edges).Scan(&d.edge)
 }

@@ -14,3 +14,11 @@ func TestMoveNeedsTheEdgesOfAThird(t *testing.T) {
 		// What a has kept is stale now.
 		"b DELETE FROM weir.edges", "c DELETE FROM weir.edges", "move c b")
 }
+
+// Periods repeat after an edge, so one from before all usage divides it too.
+func TestMoveNeedsAnEarlierEdgeOfAThird(t *testing.T) {
+	const edge = " INSERT INTO weir.edges (tenant_key, at) VALUES ('t', '2026-01-15Z')"
+	newFleet(t, "a", "b", "c").play("a"+edge, "b t max 9 2026-03-14T12:00:00Z\nt max 7 2026-03-16T12:00:00Z", "c t max 8 2026-03-17T12:00:00Z",
+		"count b", "count c", "refuse b c or insert that edge in c too",
+		"c"+edge, "move b c", "= t max 03 17", "periods max 02-15 9, max 03-15 8")
+}

@@ -51,8 +51,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a lost wake, which only the slow sweep would find",
-		edits: []edit{{"relay/waker.go", "			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})\n",
-			"			if c.Kind != pgoutput.Insert || c.ID%16 != 0 {\n				l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})\n			}\n"}},
+		edits: []edit{{"relay/waker.go", "			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n",
+			"			if c.Kind != pgoutput.Insert || c.ID%16 != 0 {\n				l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n			}\n"}},
 		strikes: []string{"none"},
 		relays:  1,
 		seeds:   4,
