@@ -16,6 +16,9 @@ var (
 	importSQL = statement("import", variables{"window": "$1"})
 )
 
+// carriesSQL is the windows that only one database may bill. Each side of the OR has its index.
+const carriesSQL = `(aggregate IN ('last', 'max', 'unique') OR aggregate = 'time_weighted')`
+
 // exported is a row of export.sql.
 type exported struct {
 	Source, Meter, Aggregate string

@@ -42,9 +42,6 @@ type Cargo struct {
 	Again bool `json:"again"`
 }
 
-// carriesSQL is the windows that only one database may bill. Each side of the OR has its index.
-const carriesSQL = `(aggregate IN ('last', 'max', 'unique') OR aggregate = 'time_weighted')`
-
 const cargoSQL = `
 WITH windows AS (
     SELECT * FROM weir.windows WHERE tenant_key = $1 AND ` + carriesSQL + `
@@ -156,6 +153,37 @@ func (h *Handover) follow(ctx context.Context) (err error) {
 		}
 		h.To = h.All[i]
 	}
+}
+
+// askThirds notes the databases that the tenant has been in before. It refuses the move if one has an edge that From and
+// To lack: a window can be divided only where its rows are, and only before it has left.
+func (h *Handover) askThirds(ctx context.Context) error {
+	thirds, err := readThirds(ctx, h.Tenant, h.From, h.To, h.All)
+	if err != nil {
+		return err
+	}
+	var unread error
+	for _, d := range thirds {
+		if d.edge != nil {
+			return fmt.Errorf("database %s has an edge of the tenant at %s that %s and %s lack, so usage could be billed in the wrong period: "+
+				"move the tenant from %[1]s to %[4]s first, or insert that edge in %[4]s too", d.Label, d.edge.UTC().Format(time.RFC3339), h.From.Label, h.To.Label)
+		}
+		if unread = errors.Join(unread, d.err); d.Moves > 0 && h.movedBefore() {
+			h.earlier = append(h.earlier, d.Listed)
+		}
+	}
+	switch {
+	case h.movedBefore():
+		return machine.Wrap("the tenant has moved before, so any database may have its event ids; repeat the command when all can be read", unread)
+	case h.Again || h.from.State == here || h.to.State == here:
+		return nil
+	}
+	return machine.Wrap("the tenant may be in further databases, which may have its edges; repeat the command when all can be read", unread)
+}
+
+// movedBefore reports whether a move may have brought the tenant to From.
+func (h *Handover) movedBefore() bool {
+	return h.from.Moves > 1 || h.from.Moves == 1 && h.from.State != moved
 }
 
 // checkKnown refuses a tenant that has no usage in From, counted or not.

@@ -2,8 +2,6 @@ package count
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
@@ -31,49 +29,19 @@ SELECT max(at)
   FROM weir.edges
  WHERE tenant_key = $1 AND ($2::timestamptz IS NULL OR added_at >= $2) AND at <= now() + interval '1 hour' AND at <> ALL ($3::timestamptz[])`
 
-// askThirds notes the databases that the tenant has been in before. It refuses the move if one has an edge that From and
-// To lack: a window can be divided only where its rows are, and only before it has left.
-func (h *Handover) askThirds(ctx context.Context) error {
-	thirds, err := h.readThirds(ctx)
-	if err != nil {
-		return err
-	}
-	var unread error
-	for _, d := range thirds {
-		if d.edge != nil {
-			return fmt.Errorf("database %s has an edge of the tenant at %s that %s and %s lack, so usage could be billed in the wrong period: "+
-				"move the tenant from %[1]s to %[4]s first, or insert that edge in %[4]s too", d.Label, d.edge.UTC().Format(time.RFC3339), h.From.Label, h.To.Label)
-		}
-		if unread = errors.Join(unread, d.err); d.Moves > 0 && h.movedBefore() {
-			h.earlier = append(h.earlier, d.Listed)
-		}
-	}
-	switch {
-	case h.movedBefore():
-		return machine.Wrap("the tenant has moved before, so any database may have its event ids; repeat the command when all can be read", unread)
-	case h.Again || h.from.State == here || h.to.State == here:
-		return nil
-	}
-	return machine.Wrap("the tenant may be in further databases, which may have its edges; repeat the command when all can be read", unread)
-}
-
-// movedBefore reports whether a move may have brought the tenant to From.
-func (h *Handover) movedBefore() bool {
-	return h.from.Moves > 1 || h.from.Moves == 1 && h.from.State != moved
-}
-
-func (h *Handover) readThirds(ctx context.Context) (thirds []third, _ error) {
+// readThirds reads all databases but from and to.
+func readThirds(ctx context.Context, tenant string, from, to Listed, all []Listed) (thirds []third, _ error) {
 	edges, used := []time.Time{}, false
-	for _, d := range []Listed{h.From, h.To} {
+	for _, d := range []Listed{from, to} {
 		var own []time.Time
 		var windows bool
-		if err := d.DB.QueryRow(ctx, ownEdgesSQL, h.Tenant).Scan(&own, &windows); err != nil {
+		if err := d.DB.QueryRow(ctx, ownEdgesSQL, tenant).Scan(&own, &windows); err != nil {
 			return nil, machine.Wrap("database "+d.Label, err)
 		}
 		edges, used = append(edges, own...), used || windows
 	}
-	for _, d := range h.All {
-		if d.Label != h.From.Label && d.Label != h.To.Label {
+	for _, d := range all {
+		if d.Label != from.Label && d.Label != to.Label {
 			thirds = append(thirds, third{Listed: d})
 		}
 	}
@@ -83,7 +51,7 @@ func (h *Handover) readThirds(ctx context.Context) (thirds []third, _ error) {
 		places <- struct{}{}
 		group.Go(func() {
 			defer func() { <-places }()
-			thirds[i].err = machine.Wrap("database "+thirds[i].Label, thirds[i].read(ctx, h.Tenant, used, edges))
+			thirds[i].err = machine.Wrap("database "+thirds[i].Label, thirds[i].read(ctx, tenant, used, edges))
 		})
 	}
 	group.Wait()
