@@ -166,8 +166,12 @@ func (t *turn) commit(ctx context.Context, tx pgx.Tx, it item) error {
 	return t.stage(ctx, tx, []item{it})
 }
 
-// warmUp is how many items at the start of each turn aren't measured: connections and plans are created then.
-const warmUp = 100
+// The first items of each turn aren't measured. Those of the past are done before the tables are analysed: with the
+// statistics of empty tables, Postgres would keep plans that scan them. Connections and plans are created for the others.
+const (
+	past   = 1000
+	warmUp = past + 100
+)
 
 // spread is the result of one turn: the times from the commit to the arrival of the request, in milliseconds.
 type spread struct {
@@ -186,7 +190,7 @@ func (b *bench) latency(ctx context.Context, p peer, rate float64) (_ spread, er
 		return spread{}, err
 	}
 	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
-	if err := t.vacuum(ctx); err != nil {
+	if err := t.enqueue(ctx, past); err != nil {
 		return spread{}, err
 	}
 	b.receiver.reset(0)
@@ -195,9 +199,15 @@ func (b *bench) latency(ctx context.Context, p peer, rate float64) (_ spread, er
 		return spread{}, err
 	}
 	defer func() { err = errors.Join(err, w.Stop()) }()
+	if err := t.done(ctx, w); err != nil {
+		return spread{}, err
+	}
+	if err := t.vacuum(ctx); err != nil {
+		return spread{}, err
+	}
 	n := int(rate * b.slice.Seconds())
 	var enqueue, before, after time.Duration
-	for _, load := range []struct{ first, n int }{{1, warmUp}, {1 + warmUp, n}} {
+	for _, load := range []struct{ first, n int }{{1 + past, warmUp - past}, {1 + warmUp, n}} {
 		if enqueue, err = t.produce(ctx, rate, int64(load.first), load.n); err != nil {
 			return spread{}, err
 		}

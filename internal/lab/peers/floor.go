@@ -30,7 +30,7 @@ func floorPeer() peer {
 func floorOnWeirsTables() peer {
 	p := weir()
 	migrate := p.prepare
-	p.name, p.settings = "floor", "the same on weir's tables"
+	p.name, p.settings, p.keepsSlot = "floor", "the same on weir's tables", false
 	p.prepare = func(ctx context.Context, pool *pgxpool.Pool) error {
 		if err := migrate(ctx, pool); err != nil {
 			return err

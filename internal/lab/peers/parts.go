@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
 
@@ -31,7 +32,7 @@ const (
 	partsSettle = 100 * time.Millisecond // between two settles, unless a batch is full
 )
 
-// parts is the handler of its stream, and keeps no position.
+// parts is the handler of its stream, and saves no position.
 type parts struct {
 	ctx    context.Context
 	group  *errgroup.Group
@@ -39,6 +40,8 @@ type parts struct {
 	export exporter.Exporter
 	to     target
 	woken  []int64
+	from   replication.LSN // where the slot stands
+	swept  int64           // the last item of the backlog
 
 	mu   sync.Mutex
 	sent []machine.Acceptance
@@ -57,6 +60,17 @@ func partsWork(ctx context.Context, pool *pgxpool.Pool, to target) error {
 		return err
 	}
 	p := &parts{store: machine.NewStore(db, machine.DefaultPolicy()).At(home), to: to, full: make(chan struct{}, 1)}
+	var from string
+	err = db.QueryRow(ctx, `
+SELECT confirmed_flush_lsn::text, (SELECT coalesce(max(id), 0) FROM weir.deliveries)
+  FROM pg_replication_slots
+ WHERE database = current_database()`).Scan(&from, &p.swept)
+	if err != nil {
+		return err
+	}
+	if p.from, err = pglogrepl.ParseLSN(from); err != nil {
+		return err
+	}
 	if p.export, err = stripe.New(stripe.Config{Key: "rk_live_peers", URL: to.url, Logger: quiet()}); err != nil {
 		return err
 	}
@@ -85,7 +99,7 @@ func (p *parts) Started() {
 }
 
 func (p *parts) Change(c *pgoutput.Change) {
-	if c.Kind == pgoutput.Insert {
+	if c.Kind == pgoutput.Insert && c.ID > p.swept {
 		p.woken = append(p.woken, c.ID)
 	}
 }
@@ -189,7 +203,9 @@ func (*parts) Begin(time.Time)      {}
 func (*parts) Idle(replication.LSN) {}
 func (*parts) Stopped()             {}
 
-func (*parts) Resume(context.Context, replication.Source) (replication.LSN, error) { return 0, nil }
-func (*parts) Confirmed() replication.LSN                                          { return 0 }
+func (p *parts) Resume(context.Context, replication.Source) (replication.LSN, error) {
+	return p.from, nil
+}
+func (*parts) Confirmed() replication.LSN { return 0 }
 
 func (*parts) Reset(context.Context, replication.Source, replication.LSN, string) error { return nil }

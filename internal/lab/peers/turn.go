@@ -38,6 +38,8 @@ type peer struct {
 	producer func(*pgxpool.Pool) (enqueue, error)
 	// work delivers until the context ends. It is nil for weir, which runs as `weir run`.
 	work func(context.Context, *pgxpool.Pool, target) error
+	// keepsSlot says that its slot is older than any item, so that it reads a backlog in the log too.
+	keepsSlot bool
 	// open is the query that returns whether any item isn't recorded as done.
 	open string
 	// finished is the query that returns when the last item was recorded as done, and how many are.
@@ -73,7 +75,7 @@ func (b *bench) begin(ctx context.Context, p peer) (_ *turn, err error) {
 	if t.stage, err = p.producer(t.pool); err != nil {
 		return nil, fmt.Errorf("prepare: %w", err)
 	}
-	if p.work == nil {
+	if p.keepsSlot {
 		err = makeSlot(ctx, b.options, t.url())
 	}
 	return t, err

@@ -26,9 +26,10 @@ func weir() peer {
 		prepare: func(ctx context.Context, pool *pgxpool.Pool) error {
 			return migrations.Up(ctx, pool.Config().ConnString())
 		},
-		producer: func(*pgxpool.Pool) (enqueue, error) { return enqueueWeir, nil },
-		open:     `SELECT EXISTS (SELECT FROM weir.deliveries WHERE open)`,
-		finished: `SELECT max(pg_xact_commit_timestamp(xmin)), count(accepted_at) FROM weir.deliveries`,
+		keepsSlot: true,
+		producer:  func(*pgxpool.Pool) (enqueue, error) { return enqueueWeir, nil },
+		open:      `SELECT EXISTS (SELECT FROM weir.deliveries WHERE open)`,
+		finished:  `SELECT max(pg_xact_commit_timestamp(xmin)), count(accepted_at) FROM weir.deliveries`,
 	}
 }
 
