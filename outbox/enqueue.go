@@ -67,17 +67,25 @@ type scan func(columns ...any) error
 const (
 	// insert adds the new items, in their order. It leaves out existing ones: if the payload of one differs, weir.outbox
 	// would raise an error and end the transaction, and the caller should learn of it without that.
-	insert = `
+	insert = insertNew + insertEnd
+
+	// insertMany sorts, so that all look-ups come before the first new row. Postgres scans an outbox that was small at its
+	// last ANALYZE, and each scan would otherwise read the rows that the statement has added so far.
+	insertMany = insertNew + `
+ ORDER BY n` + insertEnd
+
+	insertNew = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
 SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
        mapping_version, payload, order_key, source, traceparent, quarantine_reason
   FROM jsonb_to_recordset($1::text::jsonb) AS g (
-       first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
+       n int, first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
        destination_account text, mode text, mapping_version text, payload jsonb,
        order_key text, source text, traceparent text, quarantine_reason text)
  WHERE first
-   AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0)
+   AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0)`
+	insertEnd = `
     ON CONFLICT DO NOTHING
 RETURNING id, identity`
 
@@ -146,6 +154,8 @@ func enqueue(ctx context.Context, items []Item, run func(query, given string, ea
 		query, row := insert, inserted
 		if step%2 == 1 {
 			query, row = find, found
+		} else if len(missing) > 1 {
+			query = insertMany
 		}
 		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))
