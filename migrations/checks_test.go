@@ -24,6 +24,8 @@ func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
 	const replica = `SET LOCAL session_replication_role = replica;`
 	statements := []string{
 		outbox() + ";" + outbox("traceparent = ''") + " ON CONFLICT DO NOTHING",
+		outbox("order_key = ''", "tenant_key = ''"),
+		outbox("mode = 'x'", "source = ''"),
 		outbox() + `; ALTER TABLE weir.outbox DISABLE TRIGGER immutable; UPDATE weir.outbox SET mode = 'x'`,
 	}
 	for name, all := range violations {

@@ -90,10 +90,11 @@ func TestVetAsksTheRelays(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Vet(t)
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes)
-		VALUES ('r', '1', now(), '{"stripe": {"type": "null"}, "billing": {"type": "stripe"}}')`)
+		VALUES ('r', '1', now(), '{"stripe": {"type": "null"}, "billing": {"type": "stripe"}, "fees": {"type": "stripe"}}')`)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-		VALUES ('t', 'a', 'stripe', 'test', '1', '{}'), ('t', 'b', 'billing', 'test', '1', '{}')`)
-	if got := one[string](t, db, `SELECT string_agg(exporter || ' ' || state, ', ' ORDER BY id) FROM weir.items`); got != "stripe pending, billing quarantined" {
+		SELECT 't', n, lane, 'test', '1', '{}' FROM unnest('{stripe, billing, stripe, other, fees}'::text[]) WITH ORDINALITY i (lane, n)`)
+	const want = "stripe pending, billing quarantined, stripe pending, other pending, fees quarantined"
+	if got := one[string](t, db, `SELECT string_agg(exporter || ' ' || state, ', ' ORDER BY id) FROM weir.items`); got != want {
 		t.Errorf("got %s", got)
 	}
 }

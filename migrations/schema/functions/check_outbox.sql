@@ -19,17 +19,11 @@ DECLARE
         THEN 'outbox_mapping_version_has_1_to_63_characters'
         WHEN NEW.mode <> ALL ('{live,test}')
         THEN 'outbox_mode_is_live_or_test'
-        WHEN NEW.order_key = '' OR length(NEW.order_key) > 255
-        THEN 'outbox_order_key_has_1_to_255_characters'
         WHEN jsonb_typeof(NEW.payload) <> 'object'
         THEN 'outbox_payload_is_an_object'
-        WHEN NEW.quarantine_reason !~ '^[a-z][a-z0-9_]*$' OR length(NEW.quarantine_reason) > 63
-        THEN 'outbox_quarantine_reason_is_a_lowercase_word'
         -- Without the separator inside the columns no two identities can share one hash input.
         WHEN strpos(concat(NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.destination_account, NEW.mapping_version), E'\x1f') > 0
         THEN 'outbox_separator_check'
-        WHEN NEW.source = '' OR length(NEW.source) > 255
-        THEN 'outbox_source_has_1_to_255_characters'
         WHEN NEW.subject_kind = '' OR length(NEW.subject_kind) > 63
         THEN 'outbox_subject_kind_has_1_to_63_characters'
         WHEN NEW.subject_kind = 'window' AND NOT has_any_column_privilege('weir.windows', 'UPDATE')
@@ -38,10 +32,23 @@ DECLARE
         THEN 'outbox_subject_ref_has_1_to_1024_characters'
         WHEN NEW.tenant_key = '' OR length(NEW.tenant_key) > 255
         THEN 'outbox_tenant_key_has_1_to_255_characters'
-        WHEN NEW.traceparent !~ '^[^[:cntrl:]]+$' OR length(NEW.traceparent) > 255
-        THEN 'outbox_traceparent_check'
     END;
 BEGIN
+    IF coalesce(broken, NEW.order_key, NEW.quarantine_reason, NEW.source, NEW.traceparent) IS NULL THEN
+        RETURN NEW;
+    END IF;
+    -- Each transaction sets up the expressions that it reaches, so the optional columns have their own. Of several broken
+    -- constraints, Postgres names the first.
+    broken := least(broken COLLATE "C", CASE
+        WHEN NEW.order_key = '' OR length(NEW.order_key) > 255
+        THEN 'outbox_order_key_has_1_to_255_characters'
+        WHEN NEW.quarantine_reason !~ '^[a-z][a-z0-9_]*$' OR length(NEW.quarantine_reason) > 63
+        THEN 'outbox_quarantine_reason_is_a_lowercase_word'
+        WHEN NEW.source = '' OR length(NEW.source) > 255
+        THEN 'outbox_source_has_1_to_255_characters'
+        WHEN NEW.traceparent !~ '^[^[:cntrl:]]+$' OR length(NEW.traceparent) > 255
+        THEN 'outbox_traceparent_check'
+    END);
     IF broken IS NULL THEN
         RETURN NEW;
     END IF;

@@ -12,43 +12,44 @@ CREATE OR REPLACE FUNCTION weir.vet()
  SET jit TO 'off'
 AS $function$
 DECLARE
-    lanes  text[];
+    seen   text[] := '{}';
+    lanes  text[]; -- those of them that send to Stripe
     lane   text;
     unfit  record;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.vet() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
-    -- Nearly all payloads are plain, and cost no more than this. Only the others are read by the rule.
-    SELECT array_agg(DISTINCT i.exporter)
-      INTO lanes
-      FROM inserted i
-     WHERE i.subject_kind = 'adjustment'
-        OR (i.payload @? 'strict $ ? (@.customer > "" && @.meter > "")' -- both are strings
-            AND NOT i.payload ?| '{dimensions,cancel,original}'
-            AND length(i.payload ->> 'customer') <= 100
-            AND length(i.payload ->> 'meter') <= 100
-            AND length(i.payload ->> 'value') <= 13
-            AND (i.payload ->> 'customer') || (i.payload ->> 'meter') COLLATE "C" !~ '[^!-~]'
-            AND (i.payload ->> 'value') COLLATE "C" ~ '^(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$'
-            AND CASE WHEN jsonb_typeof(i.payload -> 'timestamp') = 'number' AND length(i.payload ->> 'timestamp') = 10 -- so it is whole
-                     THEN to_timestamp((i.payload -> 'timestamp')::float8)
-                     WHEN (i.payload ->> 'timestamp') COLLATE "C" ~ '^2[0-9]{3}-'
-                          '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
-                          'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]+)?(?:Z|\+00:00)$'
-                     THEN (left(i.payload ->> 'timestamp', 19) || 'Z')::timestamptz
-                END <@ tstzrange(now() - interval '34 days', now() + interval '24 hours')) IS NOT TRUE;
-    IF lanes IS NULL THEN
-        RETURN NULL;
-    END IF;
-
-    FOREACH lane IN ARRAY lanes LOOP
-        IF NOT coalesce((SELECT r.lanes -> lane ->> 'type' = 'stripe' FROM weir.relays r
-                          WHERE r.lanes ? lane ORDER BY r.seen_at DESC LIMIT 1), lane = 'stripe') THEN
-            lanes := array_remove(lanes, lane);
+    -- Nearly all payloads are plain, and cost no more than one run of this query. Each run finds a lane with another one,
+    -- whose items are read by the rule. An aggregate would find all lanes at once, but is dearer to set up.
+    LOOP
+        SELECT i.exporter
+          INTO lane
+          FROM inserted i
+         WHERE i.exporter <> ALL (seen)
+           AND (i.subject_kind = 'adjustment'
+                OR (i.payload @? 'strict $ ? (@.customer > "" && @.meter > "")' -- both are strings
+                    AND NOT i.payload ?| '{dimensions,cancel,original}'
+                    AND length(i.payload ->> 'customer') <= 100
+                    AND length(i.payload ->> 'meter') <= 100
+                    AND length(i.payload ->> 'value') <= 13
+                    AND (i.payload ->> 'customer') || (i.payload ->> 'meter') COLLATE "C" !~ '[^!-~]'
+                    AND (i.payload ->> 'value') COLLATE "C" ~ '^(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$'
+                    AND CASE WHEN jsonb_typeof(i.payload -> 'timestamp') = 'number' AND length(i.payload ->> 'timestamp') = 10 -- so it is whole
+                             THEN to_timestamp((i.payload -> 'timestamp')::float8)
+                             WHEN (i.payload ->> 'timestamp') COLLATE "C" ~ '^2[0-9]{3}-'
+                                  '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
+                                  'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]+)?(?:Z|\+00:00)$'
+                             THEN (left(i.payload ->> 'timestamp', 19) || 'Z')::timestamptz
+                        END <@ tstzrange(now() - interval '34 days', now() + interval '24 hours')) IS NOT TRUE);
+        EXIT WHEN NOT FOUND;
+        seen := seen || lane;
+        IF coalesce((SELECT r.lanes -> lane ->> 'type' = 'stripe' FROM weir.relays r
+                      WHERE r.lanes ? lane ORDER BY r.seen_at DESC LIMIT 1), lane = 'stripe') THEN
+            lanes := lanes || lane;
         END IF;
     END LOOP;
-    IF lanes = '{}' THEN
+    IF lanes IS NULL THEN
         RETURN NULL;
     END IF;
     SELECT i.subject_ref, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
