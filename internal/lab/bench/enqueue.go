@@ -55,8 +55,10 @@ CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
 const dropOutboxes = `
 DO $$
 BEGIN
-    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries;
-    DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage, weir.bench_lean_follow;
+    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries,
+        weir.bench_strict_items, weir.bench_strict_deliveries;
+    DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage, weir.bench_lean_follow, weir.bench_strict_stage,
+        weir.bench_strict_follow, weir.bench_strict_refuse;
 END
 $$`
 
@@ -100,7 +102,7 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 		return nil, err
 	}
 	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, dropOutboxes+";"+plainOutbox+";"+bareOutbox+";"+leanOutbox); err != nil {
+	if _, err := conn.Exec(ctx, dropOutboxes+";"+plainOutbox+";"+bareOutbox+";"+leanOutbox+";"+strictOutbox); err != nil {
 		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
 	defer func() {
@@ -164,6 +166,7 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer
 		{"weir.enqueue()", o.Items, 1, [2]commit{statement(plainOne), statement(weirFunction)}},
 		{"outbox.Enqueue", o.Items, 1, [2]commit{plainInTx, enqueue}},
 		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
+		{"bound: INSERT, all checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_strict_items"))}},
 		{"bound: INSERT, essential checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_lean_items"))}},
 		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_items"))}},
 	}

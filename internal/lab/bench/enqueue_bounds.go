@@ -76,3 +76,63 @@ CREATE TRIGGER stage AFTER INSERT ON weir.bench_lean_items REFERENCING NEW TABLE
 CREATE TRIGGER unusual BEFORE INSERT ON weir.bench_lean_items FOR EACH ROW
     WHEN (coalesce(NEW.order_key, NEW.source, NEW.traceparent, NEW.quarantine_reason) IS NOT NULL) EXECUTE FUNCTION weir.check_outbox();
 CREATE TRIGGER well_formed BEFORE UPDATE ON weir.bench_lean_items FOR EACH ROW EXECUTE FUNCTION weir.check_outbox()`
+
+// strictOutbox is the cheapest known way to find out, by all of weir's rules, that a row is ordinary: one trigger does it,
+// in the two queries that it needs anyway. It refuses every other row without saying why, so it has none of the rules.
+const strictOutbox = `
+CREATE TABLE weir.bench_strict_items (LIKE weir.outbox INCLUDING ALL);
+CREATE TABLE weir.bench_strict_deliveries (LIKE weir.deliveries INCLUDING ALL) WITH (fillfactor = 40);
+CREATE FUNCTION weir.bench_strict_refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not ordinary'; END $$;
+CREATE FUNCTION weir.bench_strict_follow() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    highest bigint;
+BEGIN
+    SELECT id INTO highest FROM weir.bench_strict_items ORDER BY id DESC LIMIT 1;
+    IF highest > pg_sequence_last_value('weir.bench_strict_items_id_seq') THEN
+        RAISE 'not ordinary';
+    END IF;
+    RETURN NULL;
+END
+$$;
+CREATE FUNCTION weir.bench_strict_stage() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    staged bigint;
+BEGIN
+    INSERT INTO weir.bench_strict_deliveries (id, identity_hash, exporter, state)
+    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending'
+      FROM inserted
+     WHERE id BETWEEN 1 AND pg_sequence_last_value('weir.bench_strict_items_id_seq')
+       AND inserted_at BETWEEN statement_timestamp() AND clock_timestamp()
+       AND concat_ws(' ', exporter, mode, subject_kind, mapping_version, tenant_key, subject_ref, destination_account) COLLATE "C"
+           ~ '^[a-z][a-z0-9_]* (?:live|test) usage(?: [!-~]+){3} [!-~]*$'
+       AND octet_length(exporter || mapping_version) <= 63
+       AND octet_length(concat(tenant_key, subject_ref, destination_account)) <= 255
+       AND octet_length(payload::text) <= 1048576
+       AND payload @? 'strict $ ? (@.customer like_regex "^[!-~]+$" && @.meter like_regex "^[!-~]+$")'
+       AND NOT payload ?| '{dimensions,cancel,original}'
+       AND length(concat(payload -> 'customer', payload -> 'meter')) <= 100
+       AND (payload ->> 'value') COLLATE "C" ~ '^(?:0|[1-9][0-9]{0,8})(?:\.[0-9]{1,3})?$'
+       AND CASE WHEN (payload -> 'timestamp')::text COLLATE "C" ~ '^[0-9]{10}$' THEN to_timestamp((payload -> 'timestamp')::float8)
+                WHEN (payload ->> 'timestamp') COLLATE "C" ~ '^[0-9-]{10}T[0-9:.]+Z$' THEN (payload ->> 'timestamp')::timestamptz
+           END BETWEEN now() - interval '816 hours' AND now() + interval '24 hours'
+        ON CONFLICT (identity_hash) WHERE open OR attention DO NOTHING; -- waits for a concurrent twin
+    GET DIAGNOSTICS staged = ROW_COUNT;
+    PERFORM FROM inserted i
+     HAVING count(*) > staged
+         OR bool_or(EXISTS (SELECT FROM weir.bench_strict_items o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)
+                    OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
+                    OR EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = i.tenant_key COLLATE "C" OFFSET 0));
+    IF FOUND THEN
+        RAISE 'not ordinary';
+    END IF;
+    RETURN NULL;
+END
+$$;
+CREATE TRIGGER follow BEFORE INSERT ON weir.bench_strict_items EXECUTE FUNCTION weir.bench_strict_follow();
+CREATE TRIGGER stage AFTER INSERT ON weir.bench_strict_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_strict_stage();
+CREATE TRIGGER unusual BEFORE INSERT ON weir.bench_strict_items FOR EACH ROW
+    WHEN (coalesce(NEW.order_key, NEW.source, NEW.traceparent, NEW.quarantine_reason) IS NOT NULL OR NEW.subject_kind = 'window'
+          OR current_setting('session_replication_role') = 'replica') EXECUTE FUNCTION weir.bench_strict_refuse();
+CREATE TRIGGER by_hand AFTER INSERT ON weir.bench_strict_deliveries WHEN (pg_trigger_depth() = 0) EXECUTE FUNCTION weir.bench_strict_refuse()`

@@ -45,3 +45,33 @@ func TestLeanOutboxKeepsTheEssentialChecks(t *testing.T) {
 		t.Errorf("the deliveries are %q, %v", states, err)
 	}
 }
+
+// The strict bound takes only what weir would send.
+func TestStrictOutboxTakesOnlyOrdinaryRows(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, strictOutbox)
+	db.Exec(t, `INSERT INTO weir.removed_items (identity, exporter)
+		VALUES (weir.identity('bench', 'usage', 'removed', '`+weirLane+`', '', 'test', '1'), '`+weirLane+`')`)
+	payload := func(value string, at time.Time) string {
+		return fmt.Sprintf(`{"customer": "cus_1", "meter": "m", "value": %q, "timestamp": %q}`, value, at.UTC().Format(time.RFC3339))
+	}
+	fit := payload("1", time.Now())
+	for _, tt := range []struct {
+		ref, payload string
+		taken        bool
+	}{
+		{"a", fit, true},
+		{"a", fit, true},
+		{"a", payload("2", time.Now()), false},
+		{"removed", fit, false},
+		{"", fit, false},
+		{"b\u00a0", fit, false},
+		{"c", payload("x", time.Now()), false},
+		{"d", payload("1", time.Now().AddDate(0, -2, 0)), false},
+		{"e", `[]`, false},
+	} {
+		if _, err := db.Pool().Exec(t.Context(), insertOne("weir.bench_strict_items"), tt.ref, tt.payload); (err == nil) != tt.taken {
+			t.Errorf("%q with %s: got %v", tt.ref, tt.payload, err)
+		}
+	}
+}
