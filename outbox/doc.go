@@ -24,8 +24,8 @@
 //   - A different payload under the same identity returns ErrPayloadMismatch: it is never dropped silently.
 //   - Payloads reach Postgres with every digit of their JSON.
 //   - Names are compared byte by byte, so an item whose texts contain invisible characters is refused (see Validate).
-//   - One round trip for each call, however many items; a second one only if some of them exist already. A call may
-//     carry some thousands of items.
+//   - One round trip for a call; another if some of its items exist already, and two more for 100 items or more. A call
+//     may carry some thousands of items.
 //
 // # Failures
 //

@@ -61,31 +61,26 @@ func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, erro
 
 type scan func(columns ...any) error
 
+// runner runs a statement with its one parameter, and calls each for every row.
+type runner func(query, given string, each func(scan) error) error
+
 // The items travel as one JSON text: every driver can send it, and new items take one round trip, however many they are.
 // OFFSET 0 and LIMIT 1 keep a look-up by index for each item. A plain join could be planned, and cached, as a scan of the
 // whole outbox.
 const (
 	// insert adds the new items, in their order. It leaves out existing ones: if the payload of one differs, weir.outbox
 	// would raise an error and end the transaction, and the caller should learn of it without that.
-	insert = insertNew + insertEnd
-
-	// insertMany sorts, so that all look-ups come before the first new row. Postgres scans an outbox that was small at its
-	// last ANALYZE, and each scan would otherwise read the rows that the statement has added so far.
-	insertMany = insertNew + `
- ORDER BY n` + insertEnd
-
-	insertNew = `
+	insert = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
 SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
        mapping_version, payload, order_key, source, traceparent, quarantine_reason
   FROM jsonb_to_recordset($1::text::jsonb) AS g (
-       n int, first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
+       first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
        destination_account text, mode text, mapping_version text, payload jsonb,
        order_key text, source text, traceparent text, quarantine_reason text)
  WHERE first
-   AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0)`
-	insertEnd = `
+   AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0)
     ON CONFLICT DO NOTHING
 RETURNING id, identity`
 
@@ -109,16 +104,32 @@ type line struct {
 	DestinationAccount string `json:"destination_account"`
 }
 
-// enqueue runs the statements until each item has its id.
-func enqueue(ctx context.Context, items []Item, run func(query, given string, each func(scan) error) error) (_ []Receipt, err error) {
+// enqueue is Enqueue for any driver.
+func enqueue(ctx context.Context, items []Item, run runner) (receipts []Receipt, err error) {
 	items, end := traced(ctx, items)
 	defer func() { end(err) }()
 	lines, firsts, err := encode(items)
 	if err != nil {
 		return nil, err
 	}
+	if len(items) < bulk {
+		return write(lines, firsts, run)
+	}
+	run, restore, err := forBulk(run)
+	if err != nil {
+		return nil, fmt.Errorf("enqueue: %w", err)
+	}
+	receipts, err = write(lines, firsts, run)
+	if failed := restore(); failed != nil && receipts != nil { // without receipts, err says more
+		return nil, fmt.Errorf("enqueue: %w", failed)
+	}
+	return receipts, err
+}
+
+// write runs the statements until each item has its id.
+func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
 	var mismatched []Mismatch
-	receipts := make([]Receipt, len(items))
+	receipts := make([]Receipt, len(lines))
 	inserted := func(scan scan) error {
 		var id int64
 		var identity []byte
@@ -154,8 +165,6 @@ func enqueue(ctx context.Context, items []Item, run func(query, given string, ea
 		query, row := insert, inserted
 		if step%2 == 1 {
 			query, row = find, found
-		} else if len(missing) > 1 {
-			query = insertMany
 		}
 		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))

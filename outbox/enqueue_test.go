@@ -258,29 +258,6 @@ func TestRunsAreBounded(t *testing.T) {
 	}
 }
 
-// With the statistics of a small outbox, Postgres scans it for each item. Those scans must not grow with the call's own rows.
-func TestManyItemsIntoASmallOutbox(t *testing.T) {
-	db := pgtest.Migrated(t)
-	items := make([]Item, 3000)
-	for i := range items {
-		items[i] = usage(fmt.Sprint("usage:", i))
-	}
-	tx := begin(t, db)
-	mustEnqueue(t, tx, items[:10]...)
-	commit(t, tx)
-	db.Exec(t, `VACUUM (ANALYZE) weir.outbox`)
-
-	tx = begin(t, db)
-	mustEnqueue(t, tx, items[10:]...)
-	var pages int
-	if err := tx.QueryRow(t.Context(), `SELECT pg_stat_get_xact_blocks_fetched('weir.outbox'::regclass)`).Scan(&pages); err != nil {
-		t.Fatal(err)
-	}
-	if pages == 0 || pages > 8*len(items) {
-		t.Errorf("%d items have read %d pages of the outbox", len(items), pages)
-	}
-}
-
 func TestManyItems(t *testing.T) {
 	db := pgtest.Migrated(t)
 	items := make([]Item, 3000)

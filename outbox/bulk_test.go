@@ -1,0 +1,68 @@
+package outbox
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+func usages(n int) []Item {
+	items := make([]Item, n)
+	for i := range items {
+		items[i] = usage(fmt.Sprint("usage:", i))
+	}
+	return items
+}
+
+// A bulk and its repeat go by the index, although the connection has plans from when the outbox was small.
+func TestBulkIntoASmallOutbox(t *testing.T) {
+	db := pgtest.Migrated(t)
+	items := usages(2000)
+	tx := begin(t, db)
+	mustEnqueue(t, tx, items[:10]...)
+	commit(t, tx)
+	db.Exec(t, `VACUUM (ANALYZE) weir.outbox`)
+
+	tx = begin(t, db)
+	for range 10 {
+		mustEnqueue(t, tx, items[:2]...)
+	}
+	scans := func() (n int) {
+		if err := tx.QueryRow(t.Context(), `SELECT pg_stat_get_xact_numscans('weir.outbox'::regclass)`).Scan(&n); err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	before := scans()
+	if before == 0 {
+		t.Fatal("want small calls that scan the outbox")
+	}
+	mustEnqueue(t, tx, items...)
+	mustEnqueue(t, tx, items...)
+	if n := scans() - before; n != 0 {
+		t.Errorf("the bulks have scanned the outbox %d times", n)
+	}
+}
+
+func TestBulkLeavesTheSettings(t *testing.T) {
+	db := pgtest.Migrated(t)
+	tx := begin(t, db)
+	if _, err := tx.Exec(t.Context(), `SET LOCAL enable_seqscan = on; SET LOCAL jit = on`); err != nil {
+		t.Fatal(err)
+	}
+	items := usages(bulk)
+	for _, want := range []error{nil, ErrPayloadMismatch} {
+		receipts, err := Enqueue(t.Context(), tx, items...)
+		if !errors.Is(err, want) || len(receipts) != bulk {
+			t.Fatalf("got %d receipts and %v, want %v", len(receipts), err, want)
+		}
+		var settings string
+		err = tx.QueryRow(t.Context(), `SELECT current_setting('enable_seqscan') || ' ' || current_setting('jit')`).Scan(&settings)
+		if err != nil || settings != "on on" {
+			t.Errorf("after %v the settings are %q, %v", want, settings, err)
+		}
+		items[0].Payload = map[string]any{"attribution": "unresolved"}
+	}
+}
