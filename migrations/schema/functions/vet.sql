@@ -41,7 +41,8 @@ BEGIN
                                   '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
                                   'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]+)?(?:Z|\+00:00)$'
                              THEN (left(i.payload ->> 'timestamp', 19) || 'Z')::timestamptz
-                        END <@ tstzrange(now() - interval '34 days', now() + interval '24 hours')) IS NOT TRUE);
+                        END <@ tstzrange(now() - interval '34 days', now() + interval '24 hours')) IS NOT TRUE)
+         LIMIT 1;
         EXIT WHEN NOT FOUND;
         seen := seen || lane;
         IF coalesce((SELECT r.lanes -> lane ->> 'type' = 'stripe' FROM weir.relays r
