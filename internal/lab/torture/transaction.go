@@ -211,6 +211,7 @@ func (t *truth) remove(it Item) {
 	defer t.mu.Unlock()
 	t.journal.Remove(it.Ref)
 	delete(t.committed, it.identifier())
+	delete(t.undone, it.identifier()) // a try before the one that committed
 	t.removed[it.identifier()] = it
 }
 
