@@ -1,9 +1,12 @@
 package outbox
 
 import (
+	"database/sql"
 	"errors"
 	"fmt"
 	"testing"
+
+	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -64,5 +67,24 @@ func TestBulkLeavesTheSettings(t *testing.T) {
 			t.Errorf("after %v the settings are %q, %v", want, settings, err)
 		}
 		items[0].Payload = map[string]any{"attribution": "unresolved"}
+	}
+}
+
+func TestBulkThroughDatabaseSQL(t *testing.T) {
+	db, err := sql.Open("pgx", pgtest.Migrated(t).URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	tx, err := db.BeginTx(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback() //nolint:errcheck // nothing is to be kept
+	for _, existing := range []bool{false, true} {
+		receipts, err := EnqueueSQL(t.Context(), tx, usages(bulk)...)
+		if err != nil || len(receipts) != bulk || receipts[bulk-1].Existing != existing {
+			t.Fatalf("got %d receipts and %v, want %d with Existing %v", len(receipts), err, bulk, existing)
+		}
 	}
 }
