@@ -102,6 +102,14 @@ func TestDoorKeepsToTheRule(t *testing.T) {
 	}
 	today := strings.ReplaceAll(string(text), "2026-03-01T12:00:00Z", time.Now().UTC().Format(time.RFC3339))
 	objects := []string{now(`"value": "007"`), now(`"value": "00.5"`), now(`"customer": true`), now(`"meter": [1]`)}
+	long := strings.Repeat("x", 101)
+	for _, odd := range []string{`null`, `""`, `" a"`, `"a\n"`, `1`, `true`, `[]`, `["a"]`, `{}`, `[{"a": "b"}]`, `"` + long + `"`} {
+		objects = append(objects, now(`"dimensions": `+odd), now(`"dimensions": {"a": "b", "c": `+odd+`}`), now(`"value": `+odd),
+			now(`"meter": `+odd, `"feature": "f"`), strings.Replace(now(`"meter": `+odd), "meter", "feature", 2))
+	}
+	for _, key := range []string{``, `a b`, `a\n`, `ü`, long} {
+		objects = append(objects, now(`"dimensions": {"`+key+`": "b"}`))
+	}
 	for entry := range strings.SplitSeq(strings.TrimSpace(today), "\n\n") {
 		given, _, _ := strings.Cut(entry, "\n")
 		if object, usage := strings.CutPrefix(given, "usage "); usage {

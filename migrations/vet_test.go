@@ -66,7 +66,8 @@ BEGIN
     FOR at IN
         SELECT to_jsonb(to_char(now() + month * interval '1 month', 'YYYY-MM-') || lpad(day::text, 2, '0') || clock)
           FROM generate_series(-2, 1) month, generate_series(0, 32) day,
-               unnest('{T00:00:00Z, T23:59:59.999+00:00, T00:00:00+23:00, T24:00:00Z, T12:00:00.Z}'::text[]) clock
+               unnest('{T00:00:00Z, T23:59:59.999+00:00, T00:00:00+23:00, T24:00:00Z, T12:00:00.Z,
+                        T00:00:00+14:59, T23:59:59.999999999-14:59, T12:00:00+02, T12:00:00+02:60}'::text[]) clock
          UNION
         SELECT to_jsonb(extract(epoch FROM now())::bigint + day * 86400 + more)
           FROM unnest('{-36, -35, -34, 0, 1, 2}'::int[]) day, unnest('{-300, 0, 0.5, 300}'::numeric[]) more
@@ -82,6 +83,28 @@ END $$`)
 	}
 	if n := one[int](t, db, `SELECT count(DISTINCT fit) FROM public.verdicts`); n != 2 {
 		t.Error("want times that fit and times that don't")
+	}
+}
+
+// The rule more than doubles the cost of an enqueue, so the usual kinds of payload must pass without it.
+func TestUsualPayloadsArePlain(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Vet(t)
+	db.Exec(t, `CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb, now timestamptz) RETURNS text
+		RETURN 'unusual: the rule has read it'`)
+	for payload, want := range map[string]string{
+		now():             "pending",
+		now(`"value": 7`): "pending",
+		now(fmt.Sprintf(`"timestamp": %d`, time.Now().Unix())):                                                   "pending",
+		now(fmt.Sprintf(`"timestamp": %q`, time.Now().In(time.FixedZone("", -8*3600)).Format(time.RFC3339Nano))): "pending",
+		now(`"dimensions": {"model": "large-2.1", "region": "eu"}`):                                              "pending",
+		strings.Replace(now(), "meter", "feature", 1):                                                            "pending",
+		now(`"dimensions": {"city": "Köln"}`):                                                                    "quarantined",
+	} {
+		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', md5($1), 'test', '1', $1::jsonb)`, payload)
+		if got := one[string](t, db, `SELECT state FROM weir.items WHERE subject_ref = md5($1)`, payload); got != want {
+			t.Errorf("%s is %s, want %s", payload, got, want)
+		}
 	}
 }
 

@@ -11,15 +11,16 @@ AS $function$
 DECLARE
     item   bigint;
     before text := coalesce(current_setting('weir.unfit', true), '');
+    unfit  text; -- an assignment, unlike PERFORM, runs no query
 BEGIN
-    PERFORM set_config('weir.unfit', 'refuse', true); -- an error takes it back too
+    unfit := set_config('weir.unfit', 'refuse', true); -- an error takes it back too
     INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                              mapping_version, payload, order_key, source, traceparent, quarantine_reason)
     VALUES (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
             mapping_version, payload, order_key, source, traceparent, quarantine_reason)
     ON CONFLICT DO NOTHING
     RETURNING id INTO item;
-    PERFORM set_config('weir.unfit', before, true);
+    unfit := set_config('weir.unfit', before, true);
     IF item IS NULL THEN
         SELECT o.id INTO STRICT item
           FROM weir.outbox o

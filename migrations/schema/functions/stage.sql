@@ -11,8 +11,7 @@ AS $function$
 DECLARE
     drawn  bigint := coalesce(pg_sequence_last_value('weir.outbox_id_seq'), 0);
     staged bigint;
-    items  bigint;
-    known  boolean;
+    looked bigint;
     twin   record;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
@@ -37,50 +36,53 @@ BEGIN
         ON CONFLICT (identity_hash) WHERE open OR attention DO NOTHING;
     GET DIAGNOSTICS staged = ROW_COUNT;
 
-    -- After the insert, which has waited for others: now their rows can be seen. Nearly all identities are new, and cost
-    -- no more than this query. OFFSET 0 and LIMIT 1 keep each look-up one by index.
-    SELECT count(*), bool_or(EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)
-                             OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
-                             OR EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = i.tenant_key COLLATE "C" OFFSET 0))
-      INTO items, known
-      FROM inserted i;
-    IF known THEN
-        SELECT o.id, i.subject_ref
-          INTO twin
-          FROM inserted i
-         CROSS JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id LIMIT 1) o
-         ORDER BY o.id
-         LIMIT 1;
-        IF FOUND THEN
-            RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload', twin.id, twin.subject_ref
-                USING ERRCODE = 'WE001',
-                      HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
-        END IF;
-        -- An item that was removed may have been billed.
-        UPDATE weir.deliveries d
-           SET state = 'quarantined',
-               from_state = d.state,
-               quarantine_reason = 'removed'
-         WHERE d.id = ANY (ARRAY(
-               SELECT i.id
-                 FROM inserted i
-                WHERE EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)));
-        UPDATE weir.deliveries d
-           SET state = 'quarantined',
-               from_state = d.state,
-               quarantine_reason = 'held',
-               last_error = left('held: ' || h.reason, 300)
-          FROM inserted i
-         CROSS JOIN LATERAL (SELECT reason FROM weir.holds h
-                              WHERE h.tenant_key = i.tenant_key COLLATE "C" AND h.exporter IN ('', i.exporter COLLATE "C")
-                              LIMIT 1) h
-         WHERE d.id = i.id
-           AND d.state = 'pending';
+    -- After the insert, which has waited for others: now their rows can be seen. Nearly all items are staged and unknown,
+    -- and cost no more than this query. It makes one row of each item and two of a known one, since an aggregate is dearer
+    -- to set up. OFFSET 0 and LIMIT 1 keep each look-up one by index.
+    PERFORM generate_series(0, (EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)
+                                OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
+                                OR EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = i.tenant_key COLLATE "C" OFFSET 0))::int)
+       FROM inserted i;
+    GET DIAGNOSTICS looked = ROW_COUNT;
+    IF looked = staged THEN
+        RETURN NEW;
     END IF;
-    IF staged < items THEN
+
+    SELECT o.id, i.subject_ref
+      INTO twin
+      FROM inserted i
+     CROSS JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id LIMIT 1) o
+     ORDER BY o.id
+     LIMIT 1;
+    IF FOUND THEN
+        RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload', twin.id, twin.subject_ref
+            USING ERRCODE = 'WE001',
+                  HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
+    END IF;
+    -- An item that was removed may have been billed.
+    UPDATE weir.deliveries d
+       SET state = 'quarantined',
+           from_state = d.state,
+           quarantine_reason = 'removed'
+     WHERE d.id = ANY (ARRAY(
+           SELECT i.id
+             FROM inserted i
+            WHERE EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)));
+    UPDATE weir.deliveries d
+       SET state = 'quarantined',
+           from_state = d.state,
+           quarantine_reason = 'held',
+           last_error = left('held: ' || h.reason, 300)
+      FROM inserted i
+     CROSS JOIN LATERAL (SELECT reason FROM weir.holds h
+                          WHERE h.tenant_key = i.tenant_key COLLATE "C" AND h.exporter IN ('', i.exporter COLLATE "C")
+                          LIMIT 1) h
+     WHERE d.id = i.id
+       AND d.state = 'pending';
+    IF staged < (SELECT count(*) FROM inserted) THEN
         RAISE EXCEPTION 'weir.outbox: another transaction has enqueued one of these items, which this one can''t see'
             USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
     END IF;
-    RETURN NULL;
+    RETURN NEW;
 END
 $function$;

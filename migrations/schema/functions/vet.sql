@@ -12,10 +12,9 @@ CREATE OR REPLACE FUNCTION weir.vet()
  SET jit TO 'off'
 AS $function$
 DECLARE
-    seen   text[] := '{}';
-    lanes  text[]; -- those of them that send to Stripe
-    lane   text;
-    unfit  record;
+    seen  text[];
+    lane  text;
+    unfit record;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.vet() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
@@ -26,63 +25,66 @@ BEGIN
         SELECT i.exporter
           INTO lane
           FROM inserted i
-         WHERE i.exporter <> ALL (seen)
-           AND (i.subject_kind = 'adjustment'
-                OR (i.payload @? 'strict $ ? (@.customer > "" && @.meter > "")' -- both are strings
-                    AND NOT i.payload ?| '{dimensions,cancel,original}'
-                    AND length(i.payload ->> 'customer') <= 100
-                    AND length(i.payload ->> 'meter') <= 100
-                    AND length(i.payload ->> 'value') <= 13
-                    AND (i.payload ->> 'customer') || (i.payload ->> 'meter') COLLATE "C" !~ '[^!-~]'
-                    AND (i.payload ->> 'value') COLLATE "C" ~ '^(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$'
-                    AND CASE WHEN jsonb_typeof(i.payload -> 'timestamp') = 'number' AND length(i.payload ->> 'timestamp') = 10 -- so it is whole
-                             THEN to_timestamp((i.payload -> 'timestamp')::float8)
-                             WHEN (i.payload ->> 'timestamp') COLLATE "C" ~ '^2[0-9]{3}-'
-                                  '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
-                                  'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]+)?(?:Z|\+00:00)$'
-                             THEN (left(i.payload ->> 'timestamp', 19) || 'Z')::timestamptz
-                        END <@ tstzrange(now() - interval '34 days', now() + interval '24 hours')) IS NOT TRUE)
+         WHERE (i.exporter = ANY (seen)) IS NOT TRUE
+           AND (i.subject_kind <> 'adjustment'
+                AND NOT i.payload ?| '{cancel,original}'
+                AND greatest(octet_length((i.payload ->> 'customer') || coalesce(i.payload ->> 'meter', i.payload ->> 'feature')),
+                             octet_length(i.payload ->> 'dimensions')) <= 100
+                AND octet_length(i.payload ->> 'value') <= 13
+                -- A path needs no set-up, however much it says. It is false where a field has another type.
+                AND width_bucket(CASE
+                    WHEN NOT i.payload @? 'strict $ ? (@.customer like_regex "^[!-~]+$"'
+                        ' && (@.meter like_regex "^[!-~]+$" || (exists(@.meter)) is unknown && @.feature like_regex "^[!-~]+$")'
+                        ' && (@.value >= 0 || @.value like_regex "^(?:0|[1-9][0-9]*)(?:[.][0-9]+)?$")'
+                        ' && ((exists(@.dimensions)) is unknown || !exists(@.dimensions.keyvalue() ? (@.value.type() != "string"'
+                        '     || !(@.key like_regex "^[A-Za-z0-9_.-]+$" && @.value like_regex "^[!-~]+$"))))'
+                        ' && (@.timestamp > 0 || @.timestamp like_regex "^2[0-9]{3}-'
+                        '(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
+                        'T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:[.][0-9]{1,9})?(?:Z|[-+](?:0[0-9]|1[0-4]):[0-5][0-9])$"))'
+                    THEN NULL
+                    WHEN octet_length(i.payload ->> 'timestamp') = 10 -- a number, and a whole one if it is near now
+                    THEN to_timestamp((i.payload -> 'timestamp')::float8)
+                    WHEN i.payload @? 'strict $.timestamp ? (@.type() == "string")'
+                    THEN (i.payload ->> 'timestamp')::timestamptz
+                    END - now(), '{-34 days, 1 day}'::interval[]) = 1) IS NOT TRUE -- 1 is between the two
          LIMIT 1;
         EXIT WHEN NOT FOUND;
-        seen := seen || lane;
         IF coalesce((SELECT r.lanes -> lane ->> 'type' = 'stripe' FROM weir.relays r
                       WHERE r.lanes ? lane ORDER BY r.seen_at DESC LIMIT 1), lane = 'stripe') THEN
-            lanes := lanes || lane;
+            SELECT i.subject_ref, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
+              INTO unfit
+              FROM inserted i
+             WHERE i.exporter = lane
+               AND i.quarantine_reason IS NULL
+               AND weir.payload_problem(i.subject_kind, i.payload, now()) IS NOT NULL
+             LIMIT 1;
+            IF FOUND AND current_setting('weir.unfit', true) = 'refuse' THEN
+                RAISE EXCEPTION 'weir.outbox: payload of %: %', left(unfit.subject_ref, 100), substr(unfit.problem, strpos(unfit.problem, ': ') + 2)
+                    USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = 'payload',
+                          DETAIL = 'The relay would quarantine it as ' || split_part(unfit.problem, ': ', 1) || '.',
+                          HINT = 'Correct the payload where it is made. Nothing was enqueued.';
+            ELSIF FOUND THEN -- an UPDATE is dear even if it finds nothing
+                WITH unfit AS MATERIALIZED (
+                    SELECT i.id, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
+                      FROM inserted i
+                     WHERE i.exporter = lane
+                       AND i.quarantine_reason IS NULL
+                )
+                UPDATE weir.deliveries d
+                   SET state = 'quarantined',
+                       from_state = 'pending',
+                       quarantine_reason = split_part(u.problem, ': ', 1),
+                       last_error = left(u.problem, 300)
+                  FROM unfit u
+                 WHERE d.id = u.id
+                   AND d.state = 'pending'
+                   AND u.problem IS NOT NULL;
+            END IF;
         END IF;
+        seen := seen || lane;
+        PERFORM FROM inserted i WHERE i.exporter <> ALL (seen) LIMIT 1; -- most statements have one lane
+        EXIT WHEN NOT FOUND;
     END LOOP;
-    IF lanes IS NULL THEN
-        RETURN NULL;
-    END IF;
-    SELECT i.subject_ref, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
-      INTO unfit
-      FROM inserted i
-     WHERE i.exporter = ANY (lanes)
-       AND i.quarantine_reason IS NULL
-       AND weir.payload_problem(i.subject_kind, i.payload, now()) IS NOT NULL
-     LIMIT 1;
-    IF NOT FOUND THEN
-        RETURN NULL; -- an UPDATE is dear even if it finds nothing
-    ELSIF current_setting('weir.unfit', true) = 'refuse' THEN
-        RAISE EXCEPTION 'weir.outbox: payload of %: %', left(unfit.subject_ref, 100), substr(unfit.problem, strpos(unfit.problem, ': ') + 2)
-            USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = 'payload',
-                  DETAIL = 'The relay would quarantine it as ' || split_part(unfit.problem, ': ', 1) || '.',
-                  HINT = 'Correct the payload where it is made. Nothing was enqueued.';
-    END IF;
-    WITH unfit AS MATERIALIZED (
-        SELECT i.id, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
-          FROM inserted i
-         WHERE i.exporter = ANY (lanes)
-           AND i.quarantine_reason IS NULL
-    )
-    UPDATE weir.deliveries d
-       SET state = 'quarantined',
-           from_state = 'pending',
-           quarantine_reason = split_part(u.problem, ': ', 1),
-           last_error = left(u.problem, 300)
-      FROM unfit u
-     WHERE d.id = u.id
-       AND d.state = 'pending'
-       AND u.problem IS NOT NULL;
-    RETURN NULL;
+    RETURN NEW;
 END
 $function$;
