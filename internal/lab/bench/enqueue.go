@@ -111,25 +111,40 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 	}()
 
 	e := &Enqueue{Items: o.Items, Bulk: o.Bulk, Rounds: o.Rounds}
-	for _, w := range enqueuers(ctx, conn, o) {
-		r.step(w.name)
-		var costs [2][]float64
-		var ratios []float64
-		for round := range 1 + o.Rounds { // the first one only fills caches and prepares statements
+	for _, group := range enqueuers(ctx, conn, o) {
+		r.step(fmt.Sprintf("items in a transaction: %d", group[0].rows))
+		ways, err := inTurns(conn, group, o.Rounds, fmt.Sprint(r.run, len(e.Ways), "/"))
+		if err != nil {
+			return nil, err
+		}
+		e.Ways = append(e.Ways, ways...)
+	}
+	return e, nil
+}
+
+// inTurns gives every way a turn in each round, so that a change in the machine's speed meets all of them.
+func inTurns(conn *pgx.Conn, ways []enqueuer, rounds int, run string) ([]EnqueueWay, error) {
+	figures := make([]struct{ plain, weir, ratios []float64 }, len(ways))
+	for round := range 1 + rounds {
+		for n, w := range ways {
 			var took [2]float64
 			for turn := range 2 {
+				var err error
 				side := (round + turn) % 2
-				if took[side], err = w.turn(conn, side, fmt.Sprint(r.run, len(e.Ways), "/", round)); err != nil {
+				if took[side], err = w.turn(conn, side, fmt.Sprint(run, n, "/", round)); err != nil {
 					return nil, fmt.Errorf("%s: %w", w.name, err)
 				}
 			}
-			if round > 0 {
-				costs[0], costs[1], ratios = append(costs[0], took[0]), append(costs[1], took[1]), append(ratios, ratio(took[1], took[0]))
+			if f := &figures[n]; round > 0 { // the first one only fills caches and prepares statements
+				f.plain, f.weir, f.ratios = append(f.plain, took[0]), append(f.weir, took[1]), append(f.ratios, ratio(took[1], took[0]))
 			}
 		}
-		e.Ways = append(e.Ways, EnqueueWay{w.name, median(costs[0]), median(costs[1]), median(ratios)})
 	}
-	return e, nil
+	medians := make([]EnqueueWay, len(ways))
+	for n, f := range figures {
+		medians[n] = EnqueueWay{ways[n].name, median(f.plain), median(f.weir), median(f.ratios)}
+	}
+	return medians, nil
 }
 
 // commit commits one transaction.
@@ -142,7 +157,8 @@ type enqueuer struct {
 	sides              [2]commit // the plain table, and weir or its bound
 }
 
-func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer {
+// enqueuers returns the ways in two groups. Bulks come last, since they would grow only some of the tables.
+func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) [][]enqueuer {
 	statement := func(sql string, more ...any) commit {
 		return func(name string, payload json.RawMessage) error {
 			_, err := conn.Exec(ctx, sql, append([]any{name, payload}, more...)...)
@@ -161,15 +177,16 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) []enqueuer
 			return err
 		})
 	}
-	return []enqueuer{
+	return [][]enqueuer{{
 		{"INSERT", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.outbox"))}},
 		{"weir.enqueue()", o.Items, 1, [2]commit{statement(plainOne), statement(weirFunction)}},
 		{"outbox.Enqueue", o.Items, 1, [2]commit{plainInTx, enqueue}},
-		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
 		{"bound: INSERT, all checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_strict_items"))}},
 		{"bound: INSERT, essential checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_lean_items"))}},
 		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_items"))}},
-	}
+	}, {
+		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
+	}}
 }
 
 // turn returns the backend's CPU time for one row, in microseconds.
