@@ -2,12 +2,14 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -136,6 +138,39 @@ func TestNothingOfAnybodyElseIsCalled(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A producer's search_path is its own, and the trigger that checks each row sets none.
+func TestProducersReplaceNoCheck(t *testing.T) {
+	db := pgtest.Migrated(t)
+	// plant has no traps for functions that take any type.
+	db.Exec(t, `
+CREATE FUNCTION public.concat(text, text, text, text, text) RETURNS text RETURN '';
+CREATE FUNCTION public.format(text, json) RETURNS text RETURN 'replaced';
+CREATE FUNCTION public.to_json(text) RETURNS json RETURN '"replaced"'::json`)
+	plant(t, db)
+	producer, err := pgx.Connect(t.Context(), db.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close(t.Context())
+	for _, tt := range []struct{ kind, ref, source, want string }{
+		{"usage", "a", "s", ""},
+		{"window", "b", "s", ""},
+		{"usage", "c\x1f", "s", `outbox_separator_check subject_ref is "c\u001f".`},
+		{"usage", "d", "", `outbox_source_has_1_to_255_characters subject_ref is "d".`},
+	} {
+		_, err := producer.Exec(t.Context(), `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload, order_key, source, traceparent, quarantine_reason)
+VALUES ('t', $1, $2, 'test', '1', '{}', 'k', $3, 'p', 'unclear')`, tt.kind, tt.ref, tt.source)
+		got := ""
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+			got = pg.ConstraintName + " " + pg.Detail
+		}
+		if got != tt.want || (err == nil) != (tt.want == "") {
+			t.Errorf("%q: %s (%v), want %s", tt.ref, got, err, tt.want)
+		}
 	}
 }
 
