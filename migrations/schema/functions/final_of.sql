@@ -5,6 +5,7 @@ CREATE OR REPLACE FUNCTION weir.final_of(view text)
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 SELECT coalesce((SELECT regexp_replace(substring(pg_get_triggerdef(id) FROM 'CASE\s+WHEN \((.*) IS TRUE\) THEN ''1''::xid8'), '(''[^'']*''|"[^"]*")|\mnew\.', '\1', 'g')
                    FROM weir.guards(v.view) WHERE job = 'begun' AND NOT cloned LIMIT 1), v.final)

@@ -5,6 +5,7 @@ CREATE OR REPLACE FUNCTION weir.guard(view text, final text DEFAULT NULL::text)
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET client_min_messages TO 'warning'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
     known   weir.views := (SELECT v FROM weir.views v WHERE v.view = guard.view);

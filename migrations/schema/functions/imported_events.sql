@@ -18,6 +18,7 @@ CREATE OR REPLACE FUNCTION weir.imported_events(names text[], markers text[])
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 WITH RECURSIVE files (source) AS ( -- one step in the index for each name
     SELECT min(source) FROM weir.usage_events WHERE source >= 'import/' AND source < 'import0'

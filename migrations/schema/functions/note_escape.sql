@@ -9,6 +9,7 @@ CREATE OR REPLACE FUNCTION weir.note_escape()
  SET row_security TO 'off'
  SET extra_float_digits TO '1'
  SET plan_cache_mode TO 'force_generic_plan'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 #variable_conflict use_variable
 DECLARE

@@ -4,6 +4,7 @@ CREATE OR REPLACE FUNCTION weir.read_time(payload jsonb, field text, OUT second 
  LANGUAGE plpgsql
  IMMUTABLE PARALLEL SAFE
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
     value jsonb := payload -> field;

@@ -8,6 +8,7 @@ CREATE OR REPLACE FUNCTION weir.trim_windows(keep interval)
  LANGUAGE plpgsql
  SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
     before  timestamptz := clock_timestamp() - greatest(keep, interval '36 days');

@@ -4,6 +4,7 @@ CREATE OR REPLACE FUNCTION weir.value_problem(payload jsonb)
  LANGUAGE plpgsql
  IMMUTABLE PARALLEL SAFE
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
     literal  text := payload ->> 'value';

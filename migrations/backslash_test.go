@@ -1,0 +1,45 @@
+package migrations_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// A body is parsed with the caller's settings, so one with a backslash outside an E string says how to read it.
+func TestFunctionsKeepTheirBackslashes(t *testing.T) {
+	db := pgtest.Migrated(t)
+	open := one[[]string](t, db, `
+		SELECT coalesce(array_agg(proname::text), '{}') FROM pg_proc
+		 WHERE pronamespace = 'weir'::regnamespace AND strpos(regexp_replace(prosrc, '\mE''[^'']*''', '', 'g'), '\') > 0
+		   AND NOT 'standard_conforming_strings=on' = ANY (coalesce(proconfig, '{}'))`)
+	if len(open) != 0 {
+		t.Errorf("%q need SET standard_conforming_strings = on", open)
+	}
+}
+
+func TestVetWithOldStrings(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Vet(t)
+	producer, err := pgx.Connect(t.Context(), db.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close(t.Context())
+	if _, err := producer.Exec(t.Context(), `SET standard_conforming_strings = off`); err != nil {
+		t.Fatal(err)
+	}
+	for value, want := range map[string]string{"1.5": "pending", "-1.5": "pending", "1,5": "quarantined", "001": "quarantined"} {
+		_, err := producer.Exec(t.Context(), `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+			VALUES ('t', $1, 'test', '1', $2)`, value, now(fmt.Sprintf(`"value": %q`, value)))
+		if err != nil {
+			t.Fatalf("%s: %v", value, err)
+		}
+		if got := one[string](t, db, `SELECT state FROM weir.items WHERE subject_ref = $1`, value); got != want {
+			t.Errorf("%s is %s, want %s", value, got, want)
+		}
+	}
+}
