@@ -97,14 +97,14 @@ WITH due AS MATERIALIZED (` + due + isFirst[o] + `
 `
 }
 
-// newestSQL compares (exporter, id) as a row, so that only the index of open items has its order. The primary key
-// would lead through all settled ones.
+// newestSQL names the exporter in an array, so that only the index of open items has its order. The primary key would
+// lead through all settled ones. A comparison of (exporter, id) as a row wouldn't end the scan at the id.
 const newestSQL = `
 SELECT c.id, ` + isDue + ` AND c.xmin IS DISTINCT FROM (SELECT xmin FROM weir.deliveries WHERE id = $3)
   FROM weir.deliveries c
  WHERE c.open
-   AND (c.exporter, c.id) > ($1, $2)
-   AND c.exporter <= $1
+   AND c.exporter = ANY (ARRAY[$1::text])
+   AND c.id > $2
  ORDER BY c.exporter DESC, c.id DESC
  LIMIT $4`
 

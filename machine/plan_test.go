@@ -126,6 +126,28 @@ func TestSweepsReadFirstItems(t *testing.T) {
 	}
 }
 
+// The look for a lane's newest items reads neither the backlog before them, nor another lane's items after them.
+func TestNewestReadsNoBacklog(t *testing.T) {
+	f := newFixture(t, DefaultPolicy())
+	settledBefore(f, 0, 10_000)
+	f.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+SELECT 'tenant', 'other-' || i, 'other', 'test', '1', '{}' FROM generate_series(1, 2000) i`)
+	f.db.Exec(t, `VACUUM ANALYZE weir.outbox, weir.deliveries`)
+	conn := session(f)
+	if _, err := conn.Exec(t.Context(), `PREPARE newest (text, bigint, bigint, bigint) AS `+newestSQL, pgx.QueryExecModeSimpleProtocol); err != nil {
+		t.Fatal(err)
+	}
+	plan := explain(t, conn, `EXECUTE newest ('stripe', 9997, 1, 100)`, true)
+	hit := regexp.MustCompile(`Buffers: shared hit=(\d+)`).FindStringSubmatch(plan)
+	if hit == nil {
+		t.Fatalf("no buffers in the plan:\n%s", plan)
+	}
+	if n, _ := strconv.Atoi(hit[1]); n > 20 { // the backlog has about 40 in its index
+		t.Errorf("reads %d pages for 3 items:\n%s", n, plan)
+	}
+}
+
 // A short line doesn't read a long one, even if the statistics know only the long one.
 func TestClaimsReadTheirOwnLines(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
