@@ -113,9 +113,17 @@ type Coded interface {
 	Codes() []string
 }
 
+// Elastic is an Exporter whose Limits.Concurrency may be only where a lane begins.
+type Elastic interface {
+	Exporter
+	// Stretches reports whether the lane may make more calls at once, if they are too slow to reach its rate otherwise.
+	// It makes at most 1,024. The relay calls Stretches once.
+	Stretches() bool
+}
+
 // Limits are what a provider takes.
 type Limits struct {
-	// Concurrency bounds the calls of Deliver in flight. At least 1.
+	// Concurrency bounds the calls of Deliver in flight, but see Elastic. At least 1.
 	Concurrency int
 	// Deprecated: set Concurrency. The relay reads Calls only if Concurrency is 0, and weir's exporters leave it 0.
 	Calls int

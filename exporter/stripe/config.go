@@ -42,7 +42,7 @@ type Config struct {
 	Stream bool `yaml:"stream"`
 	// Address of the stream. Empty: url if it is set, else Stripe's.
 	StreamURL string `yaml:"stream_url"`
-	// Maximum number of calls in flight. 0: 64, or 8 with stream.
+	// Maximum number of calls in flight. 0: 64, or 8 with stream, and more if slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
 	// Deprecated: set Concurrency. Unless it is 0, Calls overrides it.
 	Calls int
@@ -110,8 +110,11 @@ type RefusedError = api.RefusedError
 // Defaults returns the defaults that don't depend on other fields.
 func Defaults() Config { return Config{Timeout: 30 * time.Second, RateLimitDelay: 30 * time.Second} }
 
+// concurrency returns what the user has set, or 0.
+func (c *Config) concurrency() int { return cmp.Or(c.Calls, c.Concurrency) }
+
 func (c Config) withDefaults() Config {
-	c.Concurrency, c.Mapping = cmp.Or(c.Calls, c.Concurrency), currentMapping(c.Mapping)
+	c.Concurrency, c.Mapping = c.concurrency(), currentMapping(c.Mapping)
 	if c.Concurrency == 0 {
 		c.Concurrency = 64
 		if c.Stream {
@@ -167,7 +170,7 @@ func (c *Config) used() map[string]payload.MeterConfig {
 
 // Validate returns everything that is wrong with the configuration. The key may still be missing.
 func (c Config) Validate() error {
-	c.Concurrency, c.Mapping = cmp.Or(c.Calls, c.Concurrency), currentMapping(c.Mapping)
+	c.Concurrency, c.Mapping = c.concurrency(), currentMapping(c.Mapping)
 	var wrong setting.Problems
 	mode, err := c.Key.Mode()
 	wrong.Check(c.Key == "" || err == nil, "key", "%v", err)

@@ -105,3 +105,13 @@ func TestRateFollowsTheMode(t *testing.T) {
 		}
 	}
 }
+
+// Only a concurrency that nobody has set may grow.
+func TestStretchesUnlessSet(t *testing.T) {
+	for concurrency, want := range map[int]bool{0: true, 64: false} {
+		e, err := New(Config{Key: "sk_test_weir", URL: "http://127.0.0.1:1", Concurrency: concurrency})
+		if err != nil || e.Stretches() != want {
+			t.Errorf("concurrency %d: want Stretches to be %t: %v", concurrency, want, err)
+		}
+	}
+}

@@ -27,6 +27,7 @@ type Exporter struct {
 	api         *api.Client
 	rotation    *rotation
 	generations *generations
+	stretches   bool // the user has left concurrency to weir
 	cancels     *rate.Limiter
 	reading     chan struct{}    // holds a token while an original is read
 	now         func() time.Time // only for durations: decisions about an item use its ClaimedAt
@@ -34,6 +35,7 @@ type Exporter struct {
 }
 
 var (
+	_ exporter.Elastic = (*Exporter)(nil)
 	_ exporter.Keyed   = (*Exporter)(nil)
 	_ exporter.Scoped  = (*Exporter)(nil)
 	_ exporter.Placed  = (*Exporter)(nil)
@@ -51,6 +53,7 @@ func New(cfg Config) (*Exporter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("key %w", err)
 	}
+	stretches := cfg.concurrency() == 0
 	cfg = cfg.withDefaults()
 	connected := ""
 	if cfg.Connect {
@@ -63,7 +66,7 @@ func New(cfg Config) (*Exporter, error) {
 	e := &Exporter{
 		reader: payload.Reader{Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Meters: cfg.Meters, Mapping: cfg.Mapping},
 		api:    api.New(calls),
-		cfg:    cfg, mode: mode,
+		cfg:    cfg, mode: mode, stretches: stretches,
 		generations: newGenerations(), cancels: rate.NewLimiter(cancelRate, cancelRate),
 		reading: make(chan struct{}, 1), now: time.Now, wrongMode: new(atomic.Bool),
 	}
@@ -106,6 +109,9 @@ func (e *Exporter) Mode() payload.Mode { return e.mode }
 func (e *Exporter) Limits() exporter.Limits {
 	return exporter.Limits{Concurrency: e.cfg.Concurrency, Batch: 1, Rate: max(e.cfg.Rate, 0), Timeout: e.cfg.Timeout}
 }
+
+// Stretches implements exporter.Elastic.
+func (e *Exporter) Stretches() bool { return e.stretches }
 
 // read returns the event that an item stands for, by this configuration.
 // Read returns the event that the lane's settings make of an item, or why they make none. It doesn't call Stripe.

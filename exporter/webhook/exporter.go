@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -44,7 +45,7 @@ func New(s Settings) (*Exporter, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := transmit.NewTransport(s.Concurrency, keepIdle)
+	t := transmit.NewTransport(cmp.Or(s.Concurrency, transmit.Shared), keepIdle)
 	t.DialContext = (&net.Dialer{Timeout: dialTime, ControlContext: allowed.control}).DialContext
 	t.Proxy = nil // the check would see the proxy's address only
 	t.TLSHandshakeTimeout = dialTime
@@ -55,8 +56,11 @@ func New(s Settings) (*Exporter, error) {
 
 // Limits implements exporter.Exporter.
 func (e *Exporter) Limits() exporter.Limits {
-	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: 1, Rate: e.settings.Rate, Timeout: e.settings.Timeout, Once: !e.settings.Repeat}
+	return exporter.Limits{Concurrency: cmp.Or(e.settings.Concurrency, 32), Batch: 1, Rate: e.settings.Rate, Timeout: e.settings.Timeout, Once: !e.settings.Repeat}
 }
+
+// Stretches implements exporter.Elastic.
+func (e *Exporter) Stretches() bool { return e.settings.Concurrency == 0 }
 
 // Key implements exporter.Keyed: items with the same source and order_key arrive one after the other.
 func (e *Exporter) Key(item *machine.Item) string {

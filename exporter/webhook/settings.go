@@ -38,7 +38,7 @@ type Settings struct {
 	Repeat bool `yaml:"repeat"`
 	// Largest body. Items with a larger one are rejected.
 	MaxBody int64 `yaml:"max_body"`
-	// Maximum number of calls in flight.
+	// Maximum number of calls in flight. 0: 32, and more if slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
 	// Maximum number of calls a second. 0: no limit.
 	Rate float64 `yaml:"rate"`
@@ -63,7 +63,7 @@ const (
 // Defaults returns settings that lack only the URL.
 func Defaults() *Settings {
 	return &Settings{
-		Format: Standard, Source: "/weir", Repeat: true, MaxBody: 1 << 20, Concurrency: 32,
+		Format: Standard, Source: "/weir", Repeat: true, MaxBody: 1 << 20,
 		Timeout: 15 * time.Second, RateLimitDelay: 30 * time.Second,
 	}
 }
@@ -93,7 +93,7 @@ func (s *Settings) Validate() error {
 	}
 	wrong.Check(s.Format == Standard || s.Source != "", "source", "is missing: source and id together identify an event")
 	wrong.Check(s.MaxBody > 0, "max_body", "%d: must be above 0", s.MaxBody)
-	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
+	wrong.Check(s.Concurrency >= 0, "concurrency", "%d: must be at least 1, or 0 for the default", s.Concurrency)
 	wrong.Check(s.Rate >= 0, "rate", "%v: must be above 0, or 0 for no limit", s.Rate)
 	return wrong.Err()
 }

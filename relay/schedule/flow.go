@@ -56,6 +56,12 @@ func NewSharedFlow(limits exporter.Limits, shared *Rate) *Flow {
 	return &Flow{limits: limits, rate: shared.tokens, shared: shared, limiter: newLimiter(limits.Concurrency), Freed: make(chan struct{}, 1)}
 }
 
+// Stretch lets the calls in flight exceed Limits.Concurrency, as far as the rate needs it. Call it before the first call.
+func (f *Flow) Stretch() {
+	f.limiter.goal = f.rate
+	f.limiter.slowStart = true
+}
+
 // Room returns how many items may be claimed at now.
 func (f *Flow) Room(now time.Time) Permit {
 	limit := f.limiter.Limit()

@@ -1,8 +1,11 @@
 package schedule
 
 import (
+	"cmp"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/weir-relay/weir/exporter"
 )
@@ -18,6 +21,9 @@ const (
 	slowRatio      = 2.0 // responses are slow if they take this many times the baseline, plus slowAllowance
 	slowAllowance  = 20 * time.Millisecond
 	baselineMemory = 10 * time.Minute // in which the baseline is forgotten
+	meanOf         = 16               // responses
+	stretchSpare   = 1.25             // times rate × latency, so that the rate limits the calls and not the slots
+	stretchMost    = 1024
 )
 
 // limiter limits the calls in flight to what the provider can take (additive increase, multiplicative decrease). It
@@ -26,15 +32,20 @@ const (
 // While it is used and all goes well, it grows by one for each round trip. Single failures say nothing about the
 // provider's capacity; the breaker handles them.
 //
-// Invariant: min(most, limiterLeast) <= current <= most.
+// With a goal, it may exceed Limits.Concurrency up to rate × latency, and grows faster in proportion.
+//
+// Invariant: min(most, limiterLeast) <= current <= max(most, stretchMost), and current <= most without a goal.
 type limiter struct {
-	most float64 // Limits.Concurrency
+	most float64       // Limits.Concurrency
+	goal *rate.Limiter // the rate to reach; may be nil
 
 	mu         sync.Mutex
 	current    float64
 	slowStart  bool          // nothing has gone wrong since restart
 	cutAt      time.Time     // when it last shrank
 	mean       time.Duration // of about the last 16 responses
+	responses  int           // in the first baseline: one isn't enough, since the first response of a burst is its fastest
+	firstLoad  int           // calls in flight at the first response; a much higher load says nothing about that baseline
 	baseline   time.Duration // the lowest mean, slowly forgotten: the duration of a response without a queue
 	baselineAt time.Time     // when the last response came
 }
@@ -74,7 +85,7 @@ func (l *limiter) record(health exporter.Health, took time.Duration, inFlight in
 	case exporter.RateLimited:
 		l.shrink(limitedFactor, now)
 	case exporter.Healthy:
-		l.time(took, now)
+		l.time(took, inFlight, now)
 		if 2*inFlight < int(l.current) {
 			return // the limit isn't used, so the response says nothing about it
 		}
@@ -82,23 +93,38 @@ func (l *limiter) record(health exporter.Health, took time.Duration, inFlight in
 			l.shrink(slowFactor, now)
 			return
 		}
-		step := 1 / l.current
+		ceiling := l.ceiling()
+		step := ceiling / l.most / l.current
 		if l.slowStart {
 			step = 1
 		}
-		l.current = min(l.most, l.current+step)
+		l.current = min(ceiling, l.current+step)
 	}
 }
 
+// ceiling returns how far the limit may grow. mu must be held.
+func (l *limiter) ceiling() float64 {
+	if l.goal == nil {
+		return l.most
+	}
+	return max(l.most, min(stretchSpare*float64(l.goal.Limit())*l.mean.Seconds(), stretchMost))
+}
+
 // time updates mean and baseline with a response's duration. mu must be held.
-func (l *limiter) time(took time.Duration, now time.Time) {
+func (l *limiter) time(took time.Duration, inFlight int, now time.Time) {
 	since := now.Sub(l.baselineAt)
 	l.baselineAt = now
-	if l.baseline == 0 {
-		l.mean, l.baseline = took, took
+	l.firstLoad = cmp.Or(l.firstLoad, inFlight)
+	if l.responses > 0 && inFlight > 2*l.firstLoad {
+		l.responses = meanOf
+	}
+	if l.responses < meanOf {
+		l.responses++
+		l.mean += (took - l.mean) / time.Duration(l.responses)
+		l.baseline = l.mean
 		return
 	}
-	l.mean += (took - l.mean) / 16
+	l.mean += (took - l.mean) / meanOf
 	if l.mean < l.baseline {
 		l.baseline = l.mean
 	} else {

@@ -106,3 +106,56 @@ func TestLimiterKeepsItsBounds(t *testing.T) {
 		}
 	}
 }
+
+// Slow calls reach the rate within a few round trips, also if their times vary, and take no more slots than that needs.
+func TestLimiterStretchesToTheRate(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		rate        float64
+		took        time.Duration
+		least, most int
+	}{
+		{name: "fast calls", rate: 950, took: 20 * time.Millisecond, least: 64, most: 64},
+		{name: "slow calls", rate: 950, took: 300 * time.Millisecond, least: 285, most: 450},
+		{name: "very slow calls", rate: 950, took: 5 * time.Second, least: stretchMost, most: stretchMost},
+		{name: "no rate limit", took: 300 * time.Millisecond, least: 64, most: 64},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := NewFlow(exporter.Limits{Concurrency: 64, Batch: 1, Rate: tt.rate})
+			f.Stretch()
+			r := rand.New(rand.NewPCG(1, 2))
+			now := time.Unix(0, 0)
+			f.limiter.record(exporter.Healthy, tt.took/4, 64, now)
+			for range 6 {
+				n := f.Limit()
+				for range n {
+					f.limiter.record(exporter.Healthy, tt.took/2+time.Duration(r.Int64N(int64(tt.took))), n, now)
+				}
+				now = now.Add(tt.took)
+			}
+			if n := f.Limit(); n < tt.least || n > tt.most {
+				t.Errorf("%d calls at once, want %d to %d", n, tt.least, tt.most)
+			}
+		})
+	}
+}
+
+// A provider that refuses more calls, or queues them, doesn't get the calls that the rate would need.
+func TestStretchedLimiterBacksOff(t *testing.T) {
+	const capacity = 100
+	for name, limits := range map[string]bool{"refuses": true, "queues": false} {
+		flow := NewFlow(exporter.Limits{Concurrency: 64, Batch: 1, Rate: 950})
+		flow.Stretch()
+		f := taker{w: flow.limiter, now: time.Unix(0, 0)}
+		var highest int
+		for i := range 100 {
+			f.round(capacity, limits, 500*time.Millisecond)
+			if i >= 30 {
+				highest = max(highest, f.w.Limit())
+			}
+		}
+		if highest < capacity*0.7 || highest > capacity*2.6 {
+			t.Errorf("a provider that %s above %d calls gets up to %d", name, capacity, highest)
+		}
+	}
+}
