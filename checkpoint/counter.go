@@ -30,7 +30,7 @@ type Counter struct {
 	drift      int64           // found by the last audit
 	confirmed  replication.LSN // durable: the server may remove its log before it
 	dirty      bool            // an audit has corrected the counts, but not yet the row
-	written    time.Time       // when the row was last written or read; zero: not yet
+	written    time.Time       // when the row was last written; zero: not yet
 	failed     error           // of the latest write
 	undo       undoLog         // for audits
 	generation int             // rises when counting starts over: older audits say nothing about the new counts
@@ -101,7 +101,7 @@ type Checkpoint struct {
 	Counts    machine.Counts
 	Inexact   bool      // some changes couldn't be counted: Counts may be wrong
 	Drift     int64     // found by the last audit; 0: exact, or no audit yet
-	WrittenAt time.Time // when the row was last written or read; zero: not yet
+	WrittenAt time.Time // when the row was last written; zero: not yet
 	// Deprecated: use LSN.
 	At replication.LSN
 	// Deprecated: use WrittenAt.

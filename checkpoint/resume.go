@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -133,7 +134,7 @@ func (c *Counter) adopt(v Checkpoint) {
 	if v.Inexact {
 		c.inexact = v.LSN
 	}
-	c.written = time.Now()
+	c.written = cmp.Or(v.WrittenAt, time.Now())
 	c.undo.cut(v.LSN)
 	c.generation++
 }

@@ -18,6 +18,8 @@ type Audited struct {
 	Incomplete
 	// Counts is nil unless the round has counted. Each item counts once, in the state that it had when its page was read.
 	Counts Counts `json:"counts,omitzero"`
+	// Age is how long ago the round of Counts began, or 0 if no item has been enqueued or accepted since.
+	Age time.Duration `json:"-"`
 }
 
 // itemAudit is the result of kind items in weir.audits. All relays continue the same round through all items.
@@ -77,8 +79,14 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	var resting bool
 	began := time.Now()
 	rows, err := s.db.Query(ctx, readAuditSQL, toSeconds(rest), count)
-	if err := One(step, rows, err, &now, &is.Newest, &is.Accepted, &a, &at, &resting); err != nil || resting {
+	if err := One(step, rows, err, &now, &is.Newest, &is.Accepted, &a, &at, &resting); err != nil {
 		return a.Audited, err
+	}
+	if count && at != nil && is != a.latest {
+		a.Age = max(0, now.Sub(*at))
+	}
+	if resting {
+		return a.Audited, nil
 	}
 	was, r := a, &a.Round
 	until := time.Now().Add(most)
@@ -105,6 +113,9 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 		if next == 0 {
 			took = new(now.Sub(r.Began) + time.Since(began))
 			a = itemAudit{Audited: r.Audited, latest: r.latest, Fresh: is.Newest}
+			if count && is != a.latest {
+				a.Age = *took
+			}
 		}
 	}
 	if reflect.DeepEqual(a, was) && at != nil && now.Sub(*at).Abs() < auditSameFor {

@@ -27,6 +27,9 @@ type Claimer struct {
 	// Bytes is how many bytes of payloads the claimer has room for; 0 is no limit. The first item always has its
 	// payload. Those that don't fit come without it, with Item.Unread set.
 	Bytes int
+	// From is an id below which the claimer knows of no open items, so a scan needn't read what is left of the settled
+	// ones. A scan by lines ignores it.
+	From int64
 	// Runs lets a claim take the items behind the first of a line too. They come after all first items in the result.
 	Runs Runs
 }
@@ -107,7 +110,15 @@ func (s *Store) claims(o Order) pair {
 // lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
 // with lower ids, so a relay always sweeps from 0 again. Items that follow others in a run don't count for limit or after.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
-	return s.claim(ctx, c, s.claims(c.Order).byScan, limit, after, limit)
+	return s.claim(ctx, c, s.claims(c.Order).byScan, limit, c.after(after), limit)
+}
+
+// after returns the item after which a scan begins that is to go on after id.
+func (c *Claimer) after(id int64) int64 {
+	if _, byLines := lines[c.Order]; byLines {
+		return id
+	}
+	return max(id, c.From-1)
 }
 
 // payloadColumn is the index of the payload in the result of claimTake.

@@ -1,9 +1,7 @@
 package machine
 
 import (
-	"context"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -95,34 +93,6 @@ WITH due AS MATERIALIZED (` + due + isFirst[o] + `
      ORDER BY c.id
      LIMIT ` + limit + `
 `
-}
-
-// newestSQL names the exporter in an array, so that only the index of open items has its order. The primary key would
-// lead through all settled ones. A comparison of (exporter, id) as a row wouldn't end the scan at the id.
-const newestSQL = `
-SELECT c.id, ` + isDue + ` AND c.xmin IS DISTINCT FROM (SELECT xmin FROM weir.deliveries WHERE id = $3)
-  FROM weir.deliveries c
- WHERE c.open
-   AND c.exporter = ANY (ARRAY[$1::text])
-   AND c.id > $2
- ORDER BY c.exporter DESC, c.id DESC
- LIMIT $4`
-
-// Newest reads an exporter's newest open items with ids above after, at most limit. It returns those that are due,
-// oldest first, except for those that committed together with the item bulk. highest is after for the next call.
-func (s *Store) Newest(ctx context.Context, exporter string, after, bulk int64, limit int) (due []int64, highest int64, err error) {
-	var id int64
-	var wanted bool
-	highest = after
-	rows, err := s.db.Query(ctx, newestSQL, exporter, after, bulk, limit)
-	err = Each("find the newest items", rows, err, []any{&id, &wanted}, func() error {
-		if highest = max(highest, id); wanted {
-			due = append(due, id)
-		}
-		return nil
-	})
-	slices.Reverse(due)
-	return due, highest, err
 }
 
 // ofHeads returns the rows of heads for which query has a row, in their order. query is of one item, c. OFFSET 0 keeps

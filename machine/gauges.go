@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// oldestSQL selects the age of the oldest open item of exporter e.name, in seconds. It reads one row.
+// oldestSQL selects the age in seconds and the id of the oldest open item of exporter e.name. It reads one row.
 const oldestSQL = `
-       SELECT extract(epoch FROM clock_timestamp() - o.inserted_at)::float8
+       SELECT extract(epoch FROM clock_timestamp() - o.inserted_at)::float8, d.id
          FROM weir.deliveries d
         CROSS JOIN LATERAL (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = d.id LIMIT 1) o
         WHERE d.exporter = e.name

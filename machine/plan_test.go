@@ -44,7 +44,7 @@ func statements() []planned {
 	}
 	for _, order := range Orders {
 		// The sort is of items that wait for a time: the first of each line, or what a pass of a sweep has left.
-		all = append(all, planned{"next due " + string(order), nextDueSQL[order], `text, integer, float8`, `'stripe', 100, 1e9`, true})
+		all = append(all, planned{"next due " + string(order), nextDueSQL[order], `text, integer, float8, bigint`, `'stripe', 100, 1e9, 0`, true})
 		if next, ordered := successorSQL[order]; ordered {
 			all = append(all, planned{"next " + string(order), next, `text, text[], text[]`, `'stripe', '{s}', '{k1}'`, true})
 		}

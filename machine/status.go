@@ -76,6 +76,7 @@ SELECT c.id, state, ` + dueIn + `, false
 		open = `weir.deliveries c
  WHERE exporter = $1
    AND open
+   AND id >= $4
    AND ` + when + ` >= clock_timestamp() - $3 * interval '1 second'`
 		soonest = `
  ORDER BY ` + when + `
@@ -96,7 +97,7 @@ SELECT c.id, state, ` + dueIn + `, false
 // them, since no change in the log will announce them. Items that have been due for longer than since are left out, as
 // are those that wait behind others in their line.
 func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, limit int) ([]ItemStatus, error) {
-	rows, err := s.db.Query(ctx, nextDueSQL[c.Order], c.Exporter, limit, toSeconds(since))
+	rows, err := s.db.Query(ctx, nextDueSQL[c.Order], c.Exporter, limit, toSeconds(since), c.From)
 	return collectStatuses("items due next", rows, err)
 }
 
@@ -121,7 +122,7 @@ func (s *Store) Due(ctx context.Context, c Claimer, ids []int64, show func(*Item
 
 // DueAfter is like Due, for the items that Sweep would claim.
 func (s *Store) DueAfter(ctx context.Context, c Claimer, after int64, limit int, show func(*Item)) error {
-	return s.due(ctx, c, dueSQL[c.Order].byScan, show, after, limit)
+	return s.due(ctx, c, dueSQL[c.Order].byScan, show, c.after(after), limit)
 }
 
 func (s *Store) due(ctx context.Context, c Claimer, sql string, show func(*Item), which ...any) error {

@@ -13,6 +13,8 @@ type Survey struct {
 	Staged   bool // new items get their row in weir.deliveries; if not, see ErrUnstaged
 	// Oldest is the age of the oldest open item of each exporter that has any.
 	Oldest map[string]time.Duration
+	// First is the id of that item.
+	First map[string]int64
 	// Attention is how many items of each exporter wait for a person, by state: uncertain, rejected or quarantined, and
 	// not abandoned. Only the latest 10,000 of each exporter count.
 	Attention map[string]map[State]int64
@@ -23,9 +25,10 @@ const attentionMost = 10000
 
 const surveySQL = `
 SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby_names'), ` + stagedSQL + `,
-       e.name, (` + oldestSQL + `),
+       e.name, oldest.age, coalesce(oldest.id, 0),
        a.uncertain, a.rejected, a.quarantined
   FROM unnest($1::text[]) AS e (name)
+  LEFT JOIN LATERAL (` + oldestSQL + `) oldest (age, id) ON true
  CROSS JOIN LATERAL (
        SELECT count(*) FILTER (WHERE state = 'uncertain') AS uncertain,
               count(*) FILTER (WHERE state = 'rejected') AS rejected,
@@ -34,17 +37,18 @@ SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby
 
 // Survey reads what concerns the exporters, of which there must be at least one.
 func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) {
-	v := Survey{Oldest: map[string]time.Duration{}, Attention: map[string]map[State]int64{}}
+	v := Survey{Oldest: map[string]time.Duration{}, First: map[string]int64{}, Attention: map[string]map[State]int64{}}
 	var at time.Time
 	var waits float64
 	var exporter string
 	var oldest *float64
-	var uncertain, rejected, quarantined int64
+	var first, uncertain, rejected, quarantined int64
 	before := time.Now()
 	rows, err := s.db.Query(ctx, surveySQL, exporters, attentionMost)
-	err = Each("survey", rows, err, []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &uncertain, &rejected, &quarantined}, func() error {
+	err = Each("survey", rows, err, []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &first, &uncertain, &rejected, &quarantined}, func() error {
 		if oldest != nil {
 			v.Oldest[exporter] = age(*oldest)
+			v.First[exporter] = first
 		}
 		v.Attention[exporter] = map[State]int64{Uncertain: uncertain, Rejected: rejected, Quarantined: quarantined}
 		return nil

@@ -14,6 +14,12 @@ import (
 // censusFor is how long a relay keeps counts after a scrape. One that nobody scrapes asks the database for none.
 const censusFor = 10 * time.Minute
 
+// census is the counts of a relay that doesn't stream.
+type census struct {
+	counts machine.Counts
+	at     time.Time // when they were right
+}
+
 // takeCensus gives the metrics of a relay that doesn't stream the counts of the one that does. If none does, it reports
 // that the audit has to count.
 func (r *Relay) takeCensus(ctx context.Context) (count bool) {
@@ -27,10 +33,18 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	counts, found, _ := checkpoint.Live(ctx, r.config.Pool, r.config.Replication.Slot) // after an error, the audit counts
-	if found {
-		r.census.Store(&counts)
+	if !found {
+		return true
 	}
-	return !found
+	var lag time.Duration
+	if r.config.LeaderLag != nil {
+		var err error
+		if lag, err = r.config.LeaderLag(ctx); err != nil {
+			return true
+		}
+	}
+	r.census.Store(&census{counts: counts, at: time.Now().Add(-lag)})
+	return false
 }
 
 // auditItems continues the paged audit that the relays share, and publishes its result.
@@ -43,7 +57,7 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	case count && err != nil:
 		r.census.Store(nil)
 	case count && found.Counts != nil:
-		r.census.Store(&found.Counts)
+		r.census.Store(&census{counts: found.Counts, at: time.Now().Add(-found.Age)})
 	}
 	if err != nil {
 		return err

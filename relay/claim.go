@@ -41,9 +41,6 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 	if woken, _, _ := l.queue.Depth(); woken > 0 || l.queue.Waits() || l.queue.SweepCursor() > 0 { // it isn't just a poll
 		ctx = connect.Patient(ctx, false)
 	}
-	if err := l.peek(ctx); err != nil {
-		return claimed{}, err
-	}
 	now := time.Now()
 	sweep := l.queue.SweepDue(now)
 	if l.queue.Waits() || l.flow.Troubled(now) || l.sifting(now) || l.key != nil && (sweep || l.waiting.busy() || l.queue.Crowded(n, now)) {
@@ -79,24 +76,6 @@ func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed,
 		return c, nil
 	}
 	return c, err
-}
-
-// peek wakes the newest items in the table, if a bulk holds up their wakes in the stream. What it misses, these wakes
-// bring later.
-func (l *lane) peek(ctx context.Context) error {
-	bulk := l.arriving.Swap(0)
-	if bulk == 0 {
-		return nil
-	}
-	due, highest, err := l.store.Newest(ctx, l.name, l.peeked, bulk, sortPage)
-	if err != nil {
-		return err
-	}
-	l.peeked = highest
-	for _, id := range due {
-		l.queue.Wake(schedule.Wake{ID: id, Swept: true})
-	}
-	return nil
 }
 
 // claimInTurn claims up to n items if more are due than can be sent at once, or if calls fail: each key has its turn.
@@ -291,11 +270,15 @@ func (l *lane) sweepPage(ctx context.Context, n int, page func(after int64) (fou
 	found, last, err := page(l.queue.SweepCursor())
 	if err != nil {
 		l.queue.SweepFailed()
+		l.paging.Store(false)
 		return err
 	}
 	l.sweepAgain(found)
 	if found < n {
 		last = 0
+	}
+	if was := l.paging.Swap(last > 0); !was && last > 0 && !l.streaming.Load() {
+		l.news.notify()
 	}
 	complete, lasted := l.queue.Swept(last, time.Now())
 	if !complete {
@@ -330,6 +313,9 @@ const always = 100 * 365 * 24 * time.Hour
 // claimer describes this relay to the store.
 func (l *lane) claimer() machine.Claimer {
 	c := machine.Claimer{Exporter: l.name, Owner: l.owner, Order: l.order, Bytes: l.flow.PayloadsLeft()}
+	if !l.streaming.Load() {
+		c.From = l.floor.Load()
+	}
 	if l.peers != nil {
 		c.Scope, c.Others = l.peers.scopes(l.name)
 	}

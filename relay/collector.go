@@ -26,6 +26,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descItems         = desc("items", "Items in the outbox, by exporter and state. Every relay has them, and the one that streams has them first.", "exporter", "state")
+	descItemsAge      = desc("items_age_seconds", "Seconds since the counts of weir_items were right. On the relay that streams, this is its lag.")
 	descTrouble       = desc("trouble", "1 while a step of the relay's work with the database fails, else 0, by exporter and step. Steps of a lane: claim, sweep, due, settle, place, row. Steps of the relay, without an exporter: commit, look, home, stage, stream, checkpoint, relays, schema, clock, attend.", "exporter", "step")
 	descOldest        = desc("oldest_open_age_seconds", "Seconds since the oldest open item was inserted, by exporter; 0 if there is none.", "exporter")
 	descAttention     = desc("attention_items", "Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.", "exporter", "state")
@@ -42,7 +43,7 @@ var (
 	descSweeping      = desc("lane_sweep_pending", "1 while the lane has a sweep of the table to do, else 0, by exporter.", "exporter")
 	descStreaming     = desc("streaming", "1 while this relay streams, 0 while it stands by or polls.")
 	descLagBytes      = desc("replication_lag_bytes", "Bytes of write-ahead log that the server has written and the relay has not yet read.")
-	descLagSeconds    = desc("replication_lag_seconds", "Seconds since the commit of the transaction that the relay is reading, 0 if there is none; while it isn't streaming, seconds since it stopped.")
+	descLagSeconds    = desc("replication_lag_seconds", "Age of the oldest position in the write-ahead log that the stream hasn't passed; 0 if there is none, and on a relay that stands by. It keeps growing while the stream is broken.")
 	descReconnects    = desc("replication_reconnects_total", "Replication sessions that have ended.")
 	descRecreations   = desc("slot_recreations_total", "Replication slots created to replace another one, by reason.", "reason")
 	descSlotActive    = desc("slot_active", "1 while somebody streams from the slot, else 0.")
@@ -57,7 +58,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descTrouble, descItems, descOldest, descAttention, descWindow, descPaused, descHalting, descIsolated, descElsewhere, descUnserved, descAway, descHalves, descHeld, descQueue, descSweeping, descStreaming,
+	for _, d := range []*prometheus.Desc{descTrouble, descItems, descItemsAge, descOldest, descAttention, descWindow, descPaused, descHalting, descIsolated, descElsewhere, descUnserved, descAway, descHalves, descHeld, descQueue, descSweeping, descStreaming,
 		descLagBytes, descLagSeconds, descReconnects, descRecreations, descSlotActive, descSlotStatus, descSlotRetained, descForgotten, descSlotSafe,
 		descCheckpointAge, descCheckpointLag, descDrift} {
 		out <- d
@@ -119,12 +120,14 @@ func (c *collector) collect(s Status, out chan<- prometheus.Metric) {
 	}
 	gauge(descStreaming, flag(s.Stream != nil && s.Stream.Mode == replication.Streaming))
 	if s.Checkpoint == nil || s.Stream == nil || s.Stream.Mode != replication.Streaming {
-		if counts := c.relay.census.Load(); reads && counts != nil {
-			c.items(&s, *counts, gauge)
+		if taken := c.relay.census.Load(); reads && taken != nil {
+			c.items(&s, taken.counts, gauge)
+			gauge(descItemsAge, time.Since(taken.at).Seconds())
 		}
 		return
 	}
 	c.items(&s, s.Checkpoint.Counts, gauge)
+	gauge(descItemsAge, s.Stream.LagSeconds)
 	gauge(descCheckpointAge, max(0, time.Since(s.Checkpoint.WrittenAt).Seconds()))
 	gauge(descCheckpointLag, float64(s.Checkpoint.LSN-s.Checkpoint.Confirmed))
 	gauge(descDrift, float64(s.Checkpoint.Drift))
@@ -164,7 +167,9 @@ func (c *collector) stream(s *replication.Status, gauge, counter func(*prometheu
 	if s.Mode == replication.Streaming {
 		gauge(descLagBytes, float64(s.LagBytes))
 	}
-	gauge(descLagSeconds, s.LagSeconds)
+	if s.Mode != replication.Connecting || s.Reconnects > 0 { // before its first connection, a relay knows no lag
+		gauge(descLagSeconds, s.LagSeconds)
+	}
 	counter(descReconnects, float64(s.Reconnects))
 	for _, reason := range replication.Reasons() { // zeros too: increase() needs an earlier value
 		counter(descRecreations, float64(s.Recreations[reason]), reason)

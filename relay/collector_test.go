@@ -70,7 +70,7 @@ func TestCountsWithoutAStream(t *testing.T) {
 		if err := r.auditItems(t.Context(), rest, true); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.census.Load().Get("stripe", machine.Pending); got != want {
+		if got := r.census.Load().counts.Get("stripe", machine.Pending); got != want {
 			t.Fatalf("want %d pending, got %d", want, got)
 		}
 	}
@@ -124,7 +124,7 @@ func TestGaugesOfAStatus(t *testing.T) {
 	}
 	c, registry := &collector{&Relay{}}, prometheus.NewRegistry()
 	c.relay.compared.Store(true)
-	c.relay.census.Store(&machine.Counts{})
+	c.relay.census.Store(&census{counts: machine.Counts{}})
 	s.Forgotten = []checkpoint.ForgottenSlot{{Name: "old", RetainedBytes: 10}}
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) { c.collect(s, out) }))
 	read := map[string]float64{

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -42,16 +43,21 @@ type Config struct {
 	// Missing returns what somebody has dropped from the database's schema, or "". If it is nil, the relay doesn't
 	// check.
 	Missing func(ctx context.Context) (string, error)
+	// LeaderLag returns how far the relay that streams is behind, so that the others can say how old its counts are. If
+	// it is nil, they assume that it is current.
+	LeaderLag func(ctx context.Context) (time.Duration, error)
 	// Owner is the relay's name in lease_owner, for people. Defaults to host:pid.
 	Owner string
-	// PollInterval is the time between sweeps without a stream. Defaults to 1 second.
+	// PollInterval is the time between polls without a stream. Defaults to 1 second.
 	PollInterval time.Duration
-	// SweepInterval is the time between sweeps with a stream, in case a wake is lost all the same. Defaults to 10
+	// SweepInterval is the time between sweeps of the whole table, in case a wake is lost all the same. Defaults to 10
 	// minutes.
 	SweepInterval time.Duration
 	// Databases is how many databases the process serves, with a Relay for each. With several, accepted items may wait up
 	// to half a second to be saved together.
 	Databases int
+	// Servers is for weir run, whose relays share it to ask each server only once for the end of its WAL. It may be nil.
+	Servers *walend.Servers
 	// AuditInterval is the time between audits of the state counts, each of which reads the open items. Defaults to
 	// 6 hours.
 	AuditInterval time.Duration

@@ -18,6 +18,8 @@
 //	      ▲                         └─▶ checkpoint.Counter                                         │
 //	      └────────────────────────────────────────────────────────────────────────────────────────┘
 //
+// While the stream is late or missing, a lookout finds the new items in the table, and wakes the lanes in its place.
+//
 // A lane emits an event for each of its steps. Metrics, Hooks, the lane's notices in the relay's log, and the pace and
 // activity in Status are made from those events.
 //

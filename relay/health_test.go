@@ -121,6 +121,7 @@ weir_delivery_duration_seconds{exporter}
 weir_incomplete_items{missing}
 weir_isolated_keys{exporter}
 weir_items{exporter,state}
+weir_items_age_seconds
 weir_lane_claimed_items{exporter}
 weir_lane_concurrency_limit{exporter}
 weir_lane_paused{exporter,reason}
@@ -172,12 +173,17 @@ weir_wakes_total{source}`)
 	})
 }
 
-// tracer counts the statements of a pool, and the sweeps among them: each begins with a look at the open transactions.
-type tracer struct{ statements, sweeps atomic.Int64 }
+// tracer counts the statements of a pool, and the sweeps among them: each begins by taking a transaction id. It
+// counts the questions for the end of the WAL apart.
+type tracer struct{ statements, sweeps, questions atomic.Int64 }
 
 func (c *tracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+	if strings.Contains(query.SQL, "pg_current_wal_flush_lsn") {
+		c.questions.Add(1)
+		return ctx
+	}
 	c.statements.Add(1)
-	if strings.Contains(query.SQL, "pg_snapshot_xmin") {
+	if strings.Contains(query.SQL, "pg_current_xact_id") {
 		c.sweeps.Add(1)
 	}
 	return ctx
@@ -209,36 +215,41 @@ func traced(t *testing.T, url string, e exporter.Exporter, change func(*Config))
 	}), count
 }
 
-// quietFor demands that the relay asks the database nothing for a while.
+// quietFor demands that the relay asks the database nothing for a while, but for the end of the WAL once a second.
 func quietFor(t *testing.T, count *tracer, d time.Duration) {
 	t.Helper()
-	var last int64
+	var last, questions int64
 	var since time.Time
 	pgtest.Eventually(t, patience, func() error {
 		if n := count.statements.Load(); n != last || since.IsZero() {
 			last, since = n, time.Now()
+			questions = count.questions.Load()
 		}
 		if quiet := time.Since(since); quiet < d {
 			return fmt.Errorf("%d statements, the last %v ago", last, quiet)
 		}
 		return nil
 	})
+	const afterAnItem = 8 // from askSoonest to askRarest
+	if n, quiet := count.questions.Load()-questions, time.Since(since); n > int64(quiet/askRarest)+afterAnItem {
+		t.Errorf("%d questions for the end of the WAL in %v", n, quiet)
+	}
 }
 
 func TestIdleRelayAsksNothing(t *testing.T) {
 	pgtest.Long(t)
-	db := pgtest.Migrated(t)
+	server, pool := private(t, map[string]string{"autovacuum": "off"}) // whatever else writes can make the stream late
 	p := newProvider()
-	r, count := traced(t, db.URL(), p, nil)
+	r, count := traced(t, server.URL("postgres"), p, nil)
 	r.streams(t)
-	enqueue(t, db.Pool(), "", 10)
-	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 10})
+	enqueue(t, pool, "", 10)
+	eventually(t, pool, map[machine.State]int{machine.Accepted: 10})
 	quietFor(t, count, 5*time.Second)
 	// Nor does it while items wait for their time.
 	p.say(func(*machine.Item) exporter.Outcome {
 		return exporter.Outcome{Kind: exporter.Retry, Code: "later", After: time.Hour}
 	})
-	enqueue(t, db.Pool(), "later", 10)
+	enqueue(t, pool, "later", 10)
 	pgtest.Eventually(t, patience, func() bool { return r.Status().Lanes[0].Later == 10 })
 	quietFor(t, count, 5*time.Second)
 }

@@ -45,8 +45,6 @@ type lane struct {
 
 	queue         *schedule.Queue       // which items to claim
 	wakesWentLast bool                  // the last claim was by wakes, not by a sweep; only for claimLoop
-	arriving      atomic.Int64          // an item of a bulk that the stream is sending; 0 once the lane has peeked
-	peeked        int64                 // the highest id that a peek has seen; only for claims
 	deferred      time.Duration         // the longest delay of items that went back only to wait their turn; only for claims
 	flow          *schedule.Flow        // how many items to claim
 	waiting       keyQueues             // claimed items that wait for others with their keys
@@ -62,7 +60,12 @@ type lane struct {
 	newestClaimed int64                // the highest id so far
 	claimsRefused bool                 // the claim of a newer item is refused
 
-	swept sweptPages // what sweeps have claimed ahead of the stream
+	swept  sweptPages  // what sweeps have claimed ahead of the stream
+	news   *news       // for the lookout
+	paging atomic.Bool // a sweep has more pages to read
+	// floor is where sweeps begin without a stream, so that they pass over what an old snapshot keeps of settled items.
+	// Polls raise it. Whoever sees an open item below it lowers it, at the latest the relay's next check.
+	floor atomic.Int64
 
 	history history
 	seen    atomic.Pointer[lastCheck] // the last check; nil if it failed
@@ -98,6 +101,7 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 		log:       log.With("lane", c.Name),
 		observers: o,
 		trouble:   &troubles{},
+		news:      newNews(),
 		settling:  settleQueue{added: make(chan struct{}, 1)},
 		settled:   map[machine.State]int{},
 		reached:   make(chan struct{}),
@@ -111,6 +115,9 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	}
 	l.queue = schedule.NewQueue(schedule.QueueBound)
 	l.flow = schedule.NewSharedFlow(l.limits, cmp.Or(c.Rate, schedule.NewRate(l.limits.Rate)))
+	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
+		l.flow.Stretch()
+	}
 	l.unclaimed.id = func(w schedule.Wake) int64 { return w.ID }
 	l.unwritten.id = func(s settlement) int64 { return s.item.ID }
 	l.history.keeps = c.History

@@ -139,12 +139,13 @@ type settleBatch struct {
 	doubt      []machine.Failure
 	reject     []machine.Failure
 	quarantine []machine.Hold
-	codes      map[int64]string // of the outcomes that weren't accepted
+	codes      map[int64]string        // of the outcomes that weren't accepted
+	delays     map[int64]time.Duration // of the retries
 }
 
 // byKind sorts settlements by the kind of their outcomes.
 func byKind(batch []settlement, policy machine.Policy) *settleBatch {
-	s := &settleBatch{codes: map[int64]string{}}
+	s := &settleBatch{codes: map[int64]string{}, delays: map[int64]time.Duration{}}
 	for i := range batch {
 		item, o := &batch[i].item, &batch[i].outcome
 		if o.Kind != exporter.Accepted {
@@ -159,6 +160,7 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 			if delay == 0 {
 				delay = policy.Backoff(item.Attempts)
 			}
+			s.delays[item.ID] = delay
 			s.retry = append(s.retry, machine.Postponement{Ref: ref, Cause: cause, Delay: delay, Cost: o.Cost, First: item.FirstAttempt})
 		case exporter.Rejected:
 			s.reject = append(s.reject, machine.Failure{Ref: ref, Cause: cause})

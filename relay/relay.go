@@ -28,9 +28,9 @@ type Relay struct {
 	draining sync.Mutex  // held by Drain
 	stopping atomic.Bool // Run claims no more
 
-	scraped  atomic.Int64                   // Unix time of the latest scrape
-	census   atomic.Pointer[machine.Counts] // for the metrics while the relay doesn't stream; nil: unknown
-	compared atomic.Bool                    // the latest check of halves has succeeded
+	scraped  atomic.Int64           // Unix time of the latest scrape
+	census   atomic.Pointer[census] // for the metrics while the relay doesn't stream; nil: unknown
+	compared atomic.Bool            // the latest check of halves has succeeded
 
 	mu        sync.Mutex
 	halves    HalvesStatus
@@ -57,9 +57,10 @@ func New(c Config) (*Relay, error) {
 	r.peers = newPresence(c, r.store)
 	r.trouble = &troubles{}
 	r.home.trouble, r.peers.trouble = r.trouble, r.trouble
-	r.waker = &waker{lanes: make(map[string]*lane)}
+	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, newObservers(lc, m, c.Hooks, c.Logger))
+		l.news = r.waker.news
 		l.shared = sharedPause(c.Databases, c.Policy.Lease)
 		l.peers, l.trouble, l.redact = r.peers, r.trouble, c.Redact
 		if e, ok := lc.Exporter.(exporter.Recognising); ok {
@@ -74,7 +75,8 @@ func New(c Config) (*Relay, error) {
 	if c.Replication != nil {
 		rc := *c.Replication
 		rc.DB, rc.Logger = c.Pool, c.Logger
-		r.stream = replication.New(rc, follower{r.counter, r.waker}, r.counter)
+		f := follower{r.counter, r.waker}
+		r.stream = replication.New(rc, f, f)
 	}
 	if err := c.Registerer.Register(&collector{r}); err != nil {
 		return nil, fmt.Errorf("relay: register metrics: %w", err)

@@ -14,7 +14,7 @@ import (
 func TestReturnedBeforeItIsVisible(t *testing.T) {
 	db := pgtest.Migrated(t)
 	l := overDatabase(t, db)
-	d := &waker{lanes: map[string]*lane{"stripe": l}}
+	d := &waker{lanes: map[string]*lane{"stripe": l}, news: newNews()}
 	show := func(kind pgoutput.Kind, from machine.State) {
 		d.begin(time.Now())
 		d.change(&pgoutput.Change{Kind: kind, ID: 1, Exporter: "stripe", From: from, State: machine.Pending})

@@ -57,6 +57,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		}
 	}
 	lanes.Go(func() { r.tick(claiming) })
+	lanes.Go(func() { newLookout(r).run(claiming) })
 	lanes.Go(func() { r.watch(claiming) })
 	lanes.Go(func() { r.home.run(claiming, r.worked()) })
 	lanes.Go(func() { r.welcome(claiming) })
@@ -133,33 +134,12 @@ func refused(err error) bool {
 	return errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "28") || pg.Code == "3D000")
 }
 
-// tick requests sweeps: often for lanes without a stream, rarely for the others.
-//
-// After a failover, claims find nothing until the new history is checked. A stream always notices that it has ended, but
-// a lane that polls may meet no broken connection. So every tenth poll has the history checked.
+// tick requests a sweep of the whole table every SweepInterval, in case a wake was lost.
 func (r *Relay) tick(ctx context.Context) {
-	poll := time.NewTicker(r.config.PollInterval)
-	defer poll.Stop()
-	slow := time.NewTicker(r.config.SweepInterval)
-	defer slow.Stop()
-	for checked := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-poll.C:
-			for _, l := range r.lanes {
-				if l.streaming.Load() {
-					continue
-				}
-				if l.queue.RequestSweep(); time.Since(checked) >= max(10*r.config.PollInterval, time.Second) {
-					checked = time.Now()
-					r.home.suspect()
-				}
-			}
-		case <-slow.C:
-			for _, l := range r.lanes {
-				l.queue.RequestSweep()
-			}
+	for wait(ctx, r.config.SweepInterval); ctx.Err() == nil; wait(ctx, r.config.SweepInterval) {
+		for _, l := range r.lanes {
+			l.floor.Store(0)
+			l.queue.RequestSweep()
 		}
 	}
 }

@@ -209,10 +209,19 @@ func (l *lane) attempt(ctx context.Context, batch *settleBatch, run runner) (cha
 				l.queue.Drop(id)
 			}
 		}
+		if state == machine.Pending && l.streaming.Load() {
+			for _, id := range ids {
+				l.queue.WakeAt(id, time.Now().Add(batch.delays[id]+streamFirst))
+			}
+		}
 		l.observers.emit(itemsSettled{state, ids, batch.codes})
 	})
 	return changed, err
 }
+
+// streamFirst is how much later than the stream a lane wakes its own retries. A stream that is current replaces that
+// timer, and one that is late delays no retry.
+const streamFirst = 20 * time.Millisecond
 
 // abandon gives up outcomes when the time for a stop is over.
 func (l *lane) abandon(items int, why error) {

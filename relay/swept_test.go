@@ -37,7 +37,7 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 			if sweepsFirst {
 				sweep()
 			}
-			w := waker{lanes: map[string]*lane{"stripe": l}}
+			w := waker{lanes: map[string]*lane{"stripe": l}, news: newNews()}
 			w.begin(at.Add(test.commit))
 			for _, kind := range test.kinds {
 				w.change(&pgoutput.Change{Kind: kind, ID: test.id, Exporter: "stripe", State: machine.Pending, From: machine.Leased})

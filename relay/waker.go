@@ -16,9 +16,9 @@ import (
 // counts from the change's arrival. So the clocks of the two hosts needn't agree.
 type waker struct {
 	lanes        map[string]*lane
+	news         *news
 	commit       time.Time   // of the open transaction, by the server's clock
 	arrived      time.Time   // of the open transaction, by this host's
-	inserts      int         // of the open transaction, so far
 	streamedOnce atomic.Bool // the stream has started at least once
 }
 
@@ -29,36 +29,26 @@ func (d *waker) started() {
 		l.streaming.Store(true)
 		l.queue.RequestSweep()
 	}
+	d.news.restart()
 }
 
-// stopped makes tick poll.
+// stopped makes the lookout poll.
 func (d *waker) stopped() {
 	for _, l := range d.lanes {
+		l.floor.Store(0)
 		l.streaming.Store(false)
 	}
+	d.news.notify()
 }
 
-func (d *waker) begin(commit time.Time) { d.commit, d.arrived, d.inserts = commit, time.Now(), 0 }
-
-// peekEvery is how many inserts of one transaction arrive between two peeks.
-const peekEvery = 1000
-
-// inserted makes the lanes peek at the table while a bulk arrives: the stream shows later commits only after it.
-func (d *waker) inserted(id int64) {
-	if d.inserts++; d.inserts%peekEvery != 0 {
-		return
-	}
-	for _, l := range d.lanes {
-		l.arriving.Store(id)
-		l.queue.Notify()
-	}
+func (d *waker) begin(commit time.Time) {
+	d.commit = commit
+	d.arrived = time.Now()
 }
 
 func (d *waker) change(c *pgoutput.Change) {
 	switch c.Kind {
-	case pgoutput.Insert:
-		d.inserted(c.ID)
-	case pgoutput.Update:
+	case pgoutput.Insert, pgoutput.Update:
 	case pgoutput.Delete:
 		for _, l := range d.lanes {
 			l.queue.Drop(c.ID)
@@ -68,6 +58,7 @@ func (d *waker) change(c *pgoutput.Change) {
 		for _, l := range d.lanes {
 			l.queue.Reset()
 		}
+		d.news.restart()
 		return
 	default:
 		return
@@ -76,7 +67,9 @@ func (d *waker) change(c *pgoutput.Change) {
 	if l == nil {
 		return // another relay's lane
 	}
+	early := false // the lookout has woken it
 	if c.Kind == pgoutput.Insert {
+		early = d.news.announced(c.ID, d.arrived)
 		l.observers.emit(itemInserted{})
 	} else {
 		l.queue.Changed(c.ID, c.From == machine.Leased && c.State == machine.Pending)
@@ -91,7 +84,7 @@ func (d *waker) change(c *pgoutput.Change) {
 		delay := c.NextAttemptAt.Sub(d.commit)
 		if c.Kind == pgoutput.Insert || delay <= 0 {
 			l.observers.emit(itemWoken(wakeSource(c.Kind)))
-			if c.Kind == pgoutput.Insert && l.swept.has(c.ID, d.commit) {
+			if early || c.Kind == pgoutput.Insert && l.swept.has(c.ID, d.commit) {
 				return
 			}
 			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})
@@ -121,6 +114,12 @@ func wakeSource(k pgoutput.Kind) string {
 type follower struct {
 	*checkpoint.Counter
 	waker *waker
+}
+
+// WrittenAt tells the stream how old the log is from which it resumes.
+func (f follower) WrittenAt() time.Time {
+	saved, _ := f.Checkpoint()
+	return saved.WrittenAt
 }
 
 func (f follower) Started()                  { f.Counter.Started(); f.waker.started() }

@@ -15,7 +15,7 @@ import (
 func ringing(t *testing.T) (*waker, *lane) {
 	t.Helper()
 	l := loose(t, &scripted{limits: exporter.Limits{Concurrency: 1, Batch: 1, Timeout: time.Second}})
-	return &waker{lanes: map[string]*lane{"x": l}}, l
+	return &waker{lanes: map[string]*lane{"x": l}, news: newNews()}, l
 }
 
 // The server's clock may be anywhere: a delay counts from the commit, and starts at its arrival.

@@ -143,6 +143,9 @@ func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) e
 			}
 		}
 		l.seen.Store(&check)
+		if l.lowerFloor(seen.First[l.name]) && !l.streaming.Load() {
+			l.queue.RequestSweep()
+		}
 		if err := l.passedOver(ctx, seen.Oldest[l.name]); err != nil {
 			return err
 		}

@@ -170,6 +170,9 @@ type Flusher interface {
 	Flush(ctx context.Context) error
 }
 
+// dated is a PositionStore that knows when it made its position durable. The log from there on is no older.
+type dated interface{ WrittenAt() time.Time }
+
 // Stream reads one slot, over as many connections as it takes.
 type Stream struct {
 	config    Config
@@ -181,6 +184,7 @@ type Stream struct {
 
 	// What one session leaves for the next. Only Run's goroutine uses it.
 	source      Source    // the log that was streamed last
+	end         LSN       // of the log, when the session had got the slot
 	recreateFor string    // why the slot has to be replaced; "" if it needn't be
 	streamed    time.Time // when the session began to stream; zero if it didn't
 	reading     bool      // the session has begun to read from the slot

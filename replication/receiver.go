@@ -29,6 +29,7 @@ type receiver struct {
 	received  LSN       // everything that ended before it has been handed over
 	confirmed LSN       // what the server was told last, and durable in the position store
 	commit    time.Time // of the latest transaction, by the server's clock
+	open      time.Time // the same by this process's clock, until that transaction has been received
 
 	due     time.Time // when the next status update goes out
 	told    time.Time // when the latest one went out
@@ -143,12 +144,14 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 	case pgoutput.BeginEvent:
 		r.asked = shutdownDetector{}
 		r.commit = e.Commit
+		r.open = time.Now().Add(-max(0, data.ServerTime.Sub(r.commit)))
 		r.handler.Begin(e.Commit)
 	case pgoutput.CommitEvent:
 		r.received = max(r.received, e.End)
+		r.open = time.Time{}
 		r.handler.Commit(e.End)
 	}
-	r.state.progress(r.received, max(data.ServerWALEnd, r.received), r.commit, max(0, data.ServerTime.Sub(r.commit)))
+	r.state.progress(r.received, max(data.ServerWALEnd, r.received), r.commit, r.open)
 	return nil
 }
 
@@ -156,12 +159,11 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 // which the stream can continue. Outside of one, the handler has had everything before it.
 func (r *receiver) keepalive(k pglogrepl.PrimaryKeepaliveMessage) error {
 	r.wire.pace.caughtUp()
-	lag := max(0, k.ServerTime.Sub(r.commit))
 	if !r.decoder.InTransaction() {
-		r.received, lag = max(r.received, k.ServerWALEnd), 0
+		r.received = max(r.received, k.ServerWALEnd)
 		r.handler.Idle(r.received)
 	}
-	r.state.progress(r.received, max(k.ServerWALEnd, r.received), r.commit, lag)
+	r.state.progress(r.received, max(k.ServerWALEnd, r.received), r.commit, r.open)
 	if !k.ReplyRequested {
 		return nil
 	}

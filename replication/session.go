@@ -36,6 +36,7 @@ func (s *Stream) session(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.end = slot.ServerLSN
 	return s.stream(ctx, c, source, at)
 }
 
@@ -149,8 +150,12 @@ func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LS
 
 // receive runs a receiver on an open stream.
 func (s *Stream) receive(ctx context.Context, w *wire, undo func(), at LSN) error {
+	resumed := mark{end: at}
+	if store, ok := s.positions.(dated); ok {
+		resumed.at = store.WrittenAt()
+	}
 	r := &receiver{wire: w, config: s.config, handler: s.handler, positions: s.positions, state: &s.state,
-		decoder: pgoutput.NewDecoder(), received: at, confirmed: at, commit: s.state.begin(at)}
+		decoder: pgoutput.NewDecoder(), received: at, confirmed: at, commit: s.state.begin(resumed, s.end)}
 	s.state.enter(Streaming, "")
 	s.handler.Started()
 	err := r.run(ctx)

@@ -33,8 +33,8 @@ type Status struct {
 	LastCommit  time.Time `json:"last_commit"`  // of the latest transaction received, by the server's clock
 	LastMessage time.Time `json:"last_message"` // when the last message of the server came
 	LagBytes    uint64    `json:"lag_bytes"`    // ServerEnd - Received: log that the handler doesn't have yet
-	// LagSeconds is the time since the commit of the transaction that is being received, by the server's clock, or 0 if
-	// there is none. While the stream isn't streaming, it is the time since it stopped.
+	// LagSeconds is the age of the oldest position in the log that the stream hasn't passed, or 0 if there is none. It is
+	// 0 in Standby. In the other modes without a stream it keeps growing.
 	LagSeconds float64 `json:"lag_seconds"`
 
 	Reconnects  int64            `json:"reconnects"`  // sessions that ended before Run's context did
@@ -49,8 +49,8 @@ type Status struct {
 type state struct {
 	mu        sync.Mutex
 	status    Status
-	lag       time.Duration // of the last message
-	stoppedAt time.Time     // when streaming ended; zero while it goes on
+	lag       lag       // of the latest stream
+	stoppedAt time.Time // how far the stream had come when it ended; zero while it goes on, or another process has it
 }
 
 // change runs f with the lock held.
@@ -68,28 +68,33 @@ func (s *state) enter(mode Mode, reason string) {
 		s.status.Since = now
 	}
 	switch {
-	case mode == Streaming:
+	case mode == Streaming, mode == Standby:
 		s.stoppedAt = time.Time{}
+	case s.status.Mode == Streaming:
+		s.stoppedAt = now.Add(-s.lag.at(now))
 	case s.stoppedAt.IsZero():
 		s.stoppedAt = now
 	}
 	s.status.Mode, s.status.Reason = mode, reason
 }
 
-// begin records that a stream starts at at, perhaps in another log than the one before. It returns the time of the
-// latest commit received.
-func (s *state) begin(at LSN) time.Time {
+// begin records that a stream starts at resumed, perhaps in another log than the one before, which ends at end. It
+// returns the time of the latest commit received.
+func (s *state) begin(resumed mark, end LSN) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := &s.status
-	st.Received, st.Confirmed, st.ServerEnd = at, at, at
+	st.Received = resumed.end
+	st.Confirmed = resumed.end
+	st.ServerEnd = max(resumed.end, end)
 	st.LastMessage = time.Now()
-	s.lag = 0
+	s.lag = newLag(resumed, mark{end: end, at: st.LastMessage})
 	return st.LastCommit
 }
 
-// progress records what a message has told.
-func (s *state) progress(received, serverEnd LSN, commit time.Time, lag time.Duration) {
+// progress records what a message has told. open is commit by this process's clock while its transaction is being
+// received, and otherwise zero.
+func (s *state) progress(received, serverEnd LSN, commit, open time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := &s.status
@@ -97,13 +102,21 @@ func (s *state) progress(received, serverEnd LSN, commit time.Time, lag time.Dur
 	st.ServerEnd = max(st.ServerEnd, serverEnd)
 	st.LastCommit = commit
 	st.LastMessage = time.Now()
-	s.lag = lag
+	s.lag.advance(received, open)
+}
+
+// compare records where the log ended at a time. mu must be held.
+func (s *state) compare(end LSN, at time.Time) {
+	s.status.ServerEnd = max(s.status.ServerEnd, end)
+	if s.status.Mode == Streaming {
+		s.lag.add(mark{end: end, at: at})
+	}
 }
 
 func (s *state) sawSlot(info SlotInfo) {
 	s.change(func(st *Status) {
 		st.Slot, st.SlotAt = info, time.Now()
-		st.ServerEnd = max(st.ServerEnd, info.ServerLSN)
+		s.compare(info.ServerLSN, st.SlotAt)
 	})
 }
 
@@ -113,11 +126,13 @@ func (s *state) snapshot() Status {
 	defer s.mu.Unlock()
 	out := s.status
 	out.Recreations = maps.Clone(out.Recreations)
-	if out.ServerEnd > out.Received && out.Received > 0 {
+	if out.ServerEnd > out.Received && out.Received > 0 && out.Mode != Standby {
 		out.LagBytes = uint64(out.ServerEnd - out.Received)
 	}
-	out.LagSeconds = s.lag.Seconds()
-	if !s.stoppedAt.IsZero() {
+	switch {
+	case out.Mode == Streaming:
+		out.LagSeconds = s.lag.at(time.Now()).Seconds()
+	case !s.stoppedAt.IsZero():
 		out.LagSeconds = time.Since(s.stoppedAt).Seconds()
 	}
 	return out

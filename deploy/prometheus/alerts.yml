@@ -218,6 +218,16 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirnotstreaming
           description: '`weir doctor` says what is missing: wal_level, privileges, a free slot, or a direct connection.'
 
+      - alert: WeirStreamLags
+        # Items don't wait for a late stream, so a batch job that it catches up with needs nobody.
+        expr: max by (database) (weir_replication_lag_seconds and weir_streaming == 1) > 15 * 60
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the stream is {{ $value | humanizeDuration }} behind the write-ahead log, and the counts of items are as old'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirstreamlags
+          description: 'Items still go out. Find out whether the walsender is stuck, or slower than the application''s writes.'
+
       - alert: WeirCountsDrift
         expr: max by (database) (abs(weir_state_count_drift)) > 0
         labels: {severity: ticket}

@@ -261,6 +261,25 @@ tests:
     alert_rule_test:
       - {alertname: WeirNotStreaming, eval_time: 10m}
 
+  - name: WeirStreamLags
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x40}
+      - {series: 'weir_replication_lag_seconds', values: 0+60x35 0x4}
+    alert_rule_test:
+      - {alertname: WeirStreamLags, eval_time: 29m}
+      - {alertname: WeirStreamLags, eval_time: 37m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirStreamLags",alertstate="firing"})', eval_time: 32m, exp_samples: [{value: 1}]}
+
+  - name: WeirStreamLags not for a relay without a stream
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 0x40}
+      - {series: 'weir_replication_lag_seconds', values: 0+60x40}
+    alert_rule_test:
+      - {alertname: WeirStreamLags, eval_time: 40m}
+
   - name: WeirCountsDrift
     interval: 1m
     input_series:

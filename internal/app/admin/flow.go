@@ -188,16 +188,6 @@ func (f *Flow) Runs() bool {
 	return slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return !r.Silent })
 }
 
-// Leader returns the relay that reads the log, or nil.
-func (f *Flow) Leader() (leader *monitor.Relay) {
-	for _, r := range f.Relays {
-		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && (leader == nil || r.Report.Stream.Since.After(leader.Report.Stream.Since)) {
-			leader = &r
-		}
-	}
-	return leader
-}
-
 // Age returns the time since t, by the database's clock.
 func (f *Flow) Age(t time.Time) time.Duration { return max(0, f.Now.Sub(t)) }
 

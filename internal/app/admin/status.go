@@ -31,7 +31,8 @@ type Status struct {
 
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
-	Stale     bool                               `json:"stale"`                    // the checkpoint is old, because no relay is streaming
+	Stale     bool                               `json:"stale"`                    // the checkpoint is old: no relay is streaming, or it lags
+	Lag       float64                            `json:"lag_seconds"`              // of the relay that streams; 0 up to a second
 	States    map[string]map[machine.State]int64 `json:"states"`                   // by exporter
 	Oldest    map[string]float64                 `json:"oldest_open"`              // seconds, by exporter; without those that have no open items
 	Attention int64                              `json:"attention"`                // items that wait for a person
@@ -104,7 +105,7 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 	if err := db.health(ctx, s); err != nil {
 		return nil, err
 	}
-	s.Stale = s.Counted == "checkpoint" && !s.Slot.Active
+	s.Stale = s.Counted == "checkpoint" && (!s.Slot.Active || s.Lag > 0)
 	return s, nil
 }
 
@@ -119,6 +120,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 		return err
 	}
 	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Needs, map[string]int64{}
+	s.Lag = o.Lag().Seconds()
 	if err := o.Err(); err != nil {
 		s.Needs = append(s.Needs, problems([]monitor.Problem{monitor.Unchecked("A part of weir's state", err)})...)
 	}
@@ -138,9 +140,10 @@ type RelayReport struct {
 	Owner  string           `json:"owner"`
 	Home   relay.HomeStatus `json:"home"`
 	Stream struct {
-		Mode     string `json:"mode"`
-		Reason   string `json:"reason"`
-		LagBytes uint64 `json:"lag_bytes"`
+		Mode       string  `json:"mode"`
+		Reason     string  `json:"reason"`
+		LagBytes   uint64  `json:"lag_bytes"`
+		LagSeconds float64 `json:"lag_seconds"`
 	} `json:"stream"`
 	Lanes    []relay.LaneStatus `json:"lanes"`
 	Unserved []string           `json:"unserved_lanes"`

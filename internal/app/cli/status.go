@@ -84,6 +84,9 @@ func printStatus(w io.Writer, s *admin.Status) {
 		fmt.Fprintln(w, "No items yet.")
 	}
 	switch {
+	case s.Stale && s.Slot.Active:
+		fmt.Fprintf(w, "\nThese counts are %s old: the relay is that far behind the WAL, and finds new items in the table meanwhile. To count the table: weir status --count\n",
+			units.Age(time.Duration(s.Lag*float64(time.Second))))
 	case s.Stale:
 		fmt.Fprintf(w, "\nOUT OF DATE: the last checkpoint was %s ago, and no relay is streaming. To count the table: weir status --count\n", units.Age(max(0, s.Now.Sub(s.CountedAt))))
 	case s.Counted == "checkpoint":
@@ -128,7 +131,7 @@ func printRelay(w io.Writer, r *admin.RelayReport) {
 		mode += ": " + r.Stream.Reason
 	}
 	if r.Stream.Mode == string(replication.Streaming) {
-		mode += ", " + units.Bytes(int64(r.Stream.LagBytes)) + " behind"
+		mode += ", " + units.Bytes(int64(r.Stream.LagBytes)) + fmt.Sprintf(" and %.1f s behind", r.Stream.LagSeconds)
 	}
 	fmt.Fprintf(w, "\nthe relay on http.listen, %s: %s\n", sanitize.Line(r.Owner), sanitize.Line(mode))
 	if r.Home.Away {

@@ -83,7 +83,7 @@ func printStatusTable(w io.Writer, all []outcome[*admin.Status]) {
 		fmt.Fprintf(w, "\nThe table has %d of %d databases, first those that need you. For all: weir status --json\n", mostRows, len(all))
 	}
 	if stale {
-		fmt.Fprintln(w, "\n* OUT OF DATE: no relay is streaming. To count the tables: weir status --count")
+		fmt.Fprintln(w, "\n* OUT OF DATE: no relay is streaming, or it is behind the WAL. To count the tables: weir status --count")
 	}
 }
 
@@ -91,6 +91,9 @@ func printStatusTable(w io.Writer, all []outcome[*admin.Status]) {
 func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (row []string, needs int) {
 	if s.Stale {
 		label += " *"
+	}
+	if s.Stale && s.Slot.Active {
+		label += " " + units.Age(time.Duration(s.Lag*float64(time.Second)))
 	}
 	row = []string{label}
 	for _, state := range machine.States {

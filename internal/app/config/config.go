@@ -60,7 +60,7 @@ type Database struct {
 
 // Replication says how the relay learns of new items.
 type Replication struct {
-	// Whether the relay reads the write-ahead log. false: it sweeps the table every relay.poll_interval.
+	// Whether the relay reads the write-ahead log. false: it polls the table every relay.poll_interval.
 	Enabled            bool `yaml:"enabled"`
 	replication.Config `yaml:",inline"`
 }
@@ -71,9 +71,9 @@ type Relay struct {
 	Owner string `yaml:"owner"`
 	// Which of the databases the relay serves: those with this group. Empty: all.
 	Group string `yaml:"group"`
-	// How often the relay sweeps the table while it isn't streaming.
+	// How often the relay polls the table while it isn't streaming.
 	PollInterval time.Duration `yaml:"poll_interval"`
-	// How often the relay sweeps the table while it is streaming, in case it missed an item.
+	// How often the relay sweeps the whole table, in case it missed an item.
 	SweepInterval time.Duration `yaml:"sweep_interval"`
 	// How long a stop waits for calls in flight, and then for their outcomes to be written. Set your supervisor's stop timeout
 	// to more than twice this plus 10 seconds.

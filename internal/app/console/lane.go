@@ -80,7 +80,7 @@ func (p *lanePage) add(r *monitor.Report) {
 		p.Report = &l
 	}
 	p.InFlight += l.InFlight
-	p.Room += l.Concurrency * l.Batch
+	p.Room += max(l.Concurrency, l.Window) * l.Batch
 	p.Window += l.Window
 	p.Isolated = max(p.Isolated, l.Isolated)
 	if l.LastSuccess != nil && (p.LastSuccess == nil || l.LastSuccess.After(*p.LastSuccess)) {

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -28,6 +29,7 @@ type site struct {
 	sending  []relay.LaneConfig
 	hooks    relay.Hooks
 	registry *prometheus.Registry // of the process
+	servers  *walend.Servers      // likewise
 
 	now atomic.Pointer[state]
 }
@@ -45,11 +47,12 @@ type sites []*site
 
 func newSites(with Config, accounts *stripeLanes, hooks relay.Hooks, registry *prometheus.Registry) (served sites, _ error) {
 	labels := with.Settings.Served()
+	servers := &walend.Servers{}
 	for _, d := range with.All {
 		if d.Label != "" && !slices.Contains(labels, d.Label) {
 			continue
 		}
-		s := &site{Database: d, alone: len(labels) <= 1, with: with, accounts: accounts.on(d), hooks: hooks, registry: registry}
+		s := &site{Database: d, alone: len(labels) <= 1, with: with, accounts: accounts.on(d), hooks: hooks, registry: registry, servers: servers}
 		s.now.Store(&state{err: errors.New("the relay hasn't reached the database yet")})
 		served = append(served, s)
 		if err := s.openLanes(); err != nil {

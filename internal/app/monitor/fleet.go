@@ -88,6 +88,25 @@ func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {
 	return f, err
 }
 
+// Leader returns the relay that reads the log, or nil.
+func (f *Fleet) Leader() (leader *Relay) {
+	for _, r := range f.Relays {
+		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && (leader == nil || r.Report.Stream.Since.After(leader.Report.Stream.Since)) {
+			leader = &r
+		}
+	}
+	return leader
+}
+
+// Lag returns how far the leader is behind the log, as of its last report. Up to a second is 0.
+func (f *Fleet) Lag() time.Duration {
+	leader := f.Leader()
+	if leader == nil || !leader.Report.Stream.late() {
+		return 0
+	}
+	return time.Duration(leader.Report.Stream.LagSeconds * float64(time.Second))
+}
+
 // Backlog is the open items of a lane.
 type Backlog struct {
 	Lane string `json:"lane"`

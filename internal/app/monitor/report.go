@@ -38,6 +38,11 @@ type Stream struct {
 	Drift      int64     `json:"drift,omitempty"` // items by which the counts of states were wrong at their last audit
 }
 
+func (s *Stream) late() bool { return s.LagSeconds > lateSeconds }
+
+// lateSeconds is the lag from which a stream is worth a word.
+const lateSeconds = 1
+
 // LaneReport is what a relay does in a lane.
 type LaneReport struct {
 	// Committed and Sent are items a second, over ten seconds. Committed is nil unless the relay streams.
@@ -118,7 +123,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 	}
 	if s.streams() {
 		r.Stream.Since = s.Stream.Since
-		if r.Busy || s.Stream.LagSeconds > 1 {
+		if r.Busy || s.Stream.LagSeconds > lateSeconds {
 			r.Stream.LagBytes, r.Stream.LagSeconds = new(int64(s.Stream.LagBytes)), s.Stream.LagSeconds
 		}
 		if s.Checkpoint != nil {

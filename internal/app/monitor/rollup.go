@@ -82,7 +82,7 @@ func (s *sample) rollups(before *sample) (all []Rollup) {
 	if s.streams() {
 		own.LagSeconds, own.RetainedBytes = &s.Stream.LagSeconds, &s.Stream.Slot.RetainedBytes
 	}
-	if own.UsageRows > 0 || s.streams() && (len(all) > 0 || s.Stream.LagSeconds > 1) {
+	if own.UsageRows > 0 || s.streams() && (len(all) > 0 || s.Stream.LagSeconds > lateSeconds) {
 		all = append(all, own)
 	}
 	return all

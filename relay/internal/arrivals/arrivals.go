@@ -1,0 +1,196 @@
+// Package arrivals finds new items in the table, for a relay whose stream is late or that has none.
+//
+// A Finder remembers which ids it hasn't seen, and reads only those, the newest first. So it reads each row once, and
+// its cost depends neither on a backlog nor on the dead rows that an old snapshot keeps.
+//
+// It only saves time. What it misses, such as a commit from far below its first look, the stream or a sweep finds.
+package arrivals
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// These are numbers of rows.
+const (
+	page     = 5000 // of one look
+	lookBack = 1000 // below the highest known id, where a look begins: their transactions may have been running
+	bulk     = 100  // a transaction with more is left to a sweep, which sends its items oldest first
+)
+
+// Finder finds the new items of some lanes. It is for one goroutine.
+type Finder struct {
+	DB    machine.DB
+	Lanes []string
+
+	unread    *unread // nil before the first look
+	operation int64   // the latest in weir.operations
+}
+
+// Found is what a look has found in a lane.
+type Found struct {
+	Due    []int64 // the items of small transactions, oldest first
+	Bulk   bool    // a large transaction has due items too
+	Lowest int64   // the lowest id among the open items, due or not; 0 if there is none
+}
+
+// Reset forgets all ids, since they may be given out again.
+func (f *Finder) Reset() { f.unread = nil }
+
+// Announced tells of the highest id that the stream has shown. Much older rows needn't be read.
+func (f *Finder) Announced(id int64) {
+	if f.unread == nil {
+		f.unread = unreadFrom(max(1, id-lookBack))
+	}
+	f.unread.skip(id - lookBack)
+}
+
+// A snapshot's xmax is one above the highest transaction id that has ended. Its age is its distance to the next id that
+// the server gives out, and reading that takes none.
+const lookSQL = `
+SELECT pg_snapshot_xmin(s)::text::bigint,
+       pg_snapshot_xmax(s)::text::bigint + age(pg_snapshot_xmax(s)::xid),
+       coalesce(d.id, 0), coalesce(d.xmin, '0'), coalesce(d.lane, 0), coalesce(d.due, false)
+  FROM pg_current_snapshot() s
+  LEFT JOIN (
+       SELECT d.*
+         FROM unnest($1::bigint[], $2::bigint[]) AS unread (low, high)
+        CROSS JOIN LATERAL (
+              SELECT id, xmin,
+                     CASE WHEN open THEN array_position($3::text[], exporter) END AS lane,
+                     state = 'pending' AND next_attempt_at <= clock_timestamp() AS due
+                FROM weir.deliveries
+               WHERE id BETWEEN unread.low AND unread.high
+               ORDER BY id DESC
+               LIMIT $4) d
+        LIMIT $4) d ON true`
+
+// row is a row of weir.deliveries.
+type row struct {
+	id          int64
+	transaction uint32
+	lane        int // counted from 1; 0 if it is settled, or another relay's
+	due         bool
+}
+
+// Look reads a page of unread rows, and returns what it has found in each lane. more reports that the page was full.
+func (f *Finder) Look(ctx context.Context) (found []Found, more bool, err error) {
+	if f.unread == nil {
+		if _, err := f.Poll(ctx, nil); err != nil {
+			return nil, false, err
+		}
+	}
+	var all []row
+	var r row
+	var xmin, next uint64
+	lows, highs := f.unread.newestFirst()
+	rows, err := f.DB.Query(ctx, lookSQL, lows, highs, f.Lanes, page)
+	columns := []any{&xmin, &next, &r.id, &r.transaction, &r.lane, &r.due}
+	err = machine.Each("look for new items", rows, err, columns, func() error {
+		if r.id != 0 {
+			all = append(all, r)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	slices.SortFunc(all, func(a, b row) int { return cmp.Compare(a.id, b.id) })
+	ids := make([]int64, len(all))
+	for i, r := range all {
+		ids[i] = r.id
+	}
+	f.unread.read(ids)
+	more = len(all) == page
+	if !more {
+		f.unread.close(xmin, next, time.Now())
+	}
+	return f.byLane(all), more, nil
+}
+
+// byLane sorts rows, whose ids ascend, into their lanes.
+func (f *Finder) byLane(all []row) []Found {
+	sizes := map[uint32]int{}
+	for _, r := range all {
+		sizes[r.transaction]++
+	}
+	found := make([]Found, len(f.Lanes))
+	for _, r := range all {
+		if r.lane == 0 {
+			continue
+		}
+		in := &found[r.lane-1]
+		in.Lowest = cmp.Or(in.Lowest, r.id)
+		switch {
+		case !r.due:
+		case sizes[r.transaction] > bulk:
+			in.Bulk = true
+		default:
+			in.Due = append(in.Due, r.id)
+		}
+	}
+	return found
+}
+
+// Polled is what a relay without a stream has to know besides the new items.
+type Polled struct {
+	// Floors has for each lane an id below which it has no open items, except for those that a look will find.
+	Floors []int64
+	// Older reports for each lane that it has an open item that no look will find. Only a sweep tells when that is due.
+	Older []bool
+	// Reopened reports that any item may be open: somebody has acted on items, or the newest ones are gone.
+	Reopened bool
+	// Unread reports that a look may find something.
+	Unread bool
+}
+
+// pollSQL names the exporter in an array, so that only the index of open items has its order. The primary key would
+// lead through all settled ones.
+const pollSQL = `
+SELECT (SELECT coalesce(max(id), 0) FROM weir.deliveries) AS highest,
+       (SELECT coalesce(max(id), 0) FROM weir.operations) AS operation,
+       ARRAY(SELECT coalesce((SELECT d.id
+                                FROM weir.deliveries d
+                               WHERE d.open
+                                 AND d.exporter = ANY (ARRAY[lane.name])
+                                 AND d.id >= lane.floor
+                               ORDER BY d.exporter, d.id
+                               LIMIT 1), 0)
+               FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS lane (name, floor, place)
+              ORDER BY lane.place) AS firsts`
+
+// Poll reads the first open item of each lane, from its floor on.
+func (f *Finder) Poll(ctx context.Context, floors []int64) (Polled, error) {
+	type table struct {
+		Highest   int64
+		Operation int64
+		Firsts    []int64
+	}
+	rows, err := f.DB.Query(ctx, pollSQL, f.Lanes[:len(floors)], floors)
+	tables, err := machine.Collect("look for open items", rows, err, pgx.RowToStructByName[table])
+	if err != nil {
+		return Polled{}, err
+	}
+	now := tables[0]
+	p := Polled{Reopened: now.Operation != f.operation}
+	f.operation = now.Operation
+	if f.unread != nil && now.Highest < f.unread.next()-1 {
+		p.Reopened = true
+		f.Reset()
+	}
+	if f.unread == nil {
+		f.Announced(now.Highest)
+	}
+	for _, first := range now.Firsts {
+		p.Floors = append(p.Floors, cmp.Or(first, now.Highest+1))
+		p.Older = append(p.Older, first != 0 && first < f.unread.next())
+	}
+	p.Unread = now.Highest >= f.unread.next() || len(f.unread.spans) > 1
+	return p, nil
+}

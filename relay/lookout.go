@@ -1,0 +1,320 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/walend"
+	"github.com/weir-relay/weir/relay/internal/arrivals"
+	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/replication"
+)
+
+// lookout finds the new items that the stream doesn't announce in time. A NEW ITEM'S WAIT DEPENDS NEITHER ON HOW FAR THE
+// STREAM IS BEHIND, NOR ON HOW MANY OLDER ITEMS WAIT.
+//
+//	the stream   the lookout
+//	is current   asks for the end of the WAL if the stream is silent: soon after an item, and then ever more rarely
+//	is late      looks at the newest rows, often while it finds items
+//	is missing   polls; during a long sweep it also looks at the newest rows
+type lookout struct {
+	relay *Relay
+	news  *news
+
+	// Only run uses the following.
+	finder  arrivals.Finder
+	wal     walend.Reader
+	history string    // in which finder has read its ids
+	asked   time.Time // the latest answer about the WAL, or the latest failure to get one
+	polled  time.Time
+	checked time.Time // when a poll last had the history checked
+}
+
+// These are the pauses of a lookout.
+const (
+	askSoonest = 12 * time.Millisecond // of silence; under a steady load, the items themselves show that all is well
+	askRarest  = time.Second
+	lateAfter  = 3 * time.Millisecond // a stream that is current has passed any position by then
+	lookOften  = 4 * time.Millisecond
+	lookRarely = 50 * time.Millisecond // for each database of the process
+)
+
+// lookTimeout limits the statements of one step.
+const lookTimeout = 5 * time.Second
+
+func newLookout(r *Relay) *lookout {
+	o := &lookout{
+		relay:  r,
+		news:   r.waker.news,
+		finder: arrivals.Finder{DB: r.config.Pool},
+		wal:    walend.Reader{DB: r.config.Pool, Servers: cmp.Or(r.config.Servers, &walend.Servers{})},
+		polled: time.Now(), // the lanes begin with a sweep
+	}
+	o.checked = o.polled
+	for _, l := range r.lanes {
+		o.finder.Lanes = append(o.finder.Lanes, l.name)
+	}
+	return o
+}
+
+// run keeps the lookout until ctx ends.
+func (o *lookout) run(ctx context.Context) {
+	defer o.dropFloors()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-o.news.signal:
+		}
+		timer.Reset(time.Until(o.step(ctx)))
+	}
+}
+
+// step does what is due, and returns when the next step is.
+func (o *lookout) step(ctx context.Context) time.Time {
+	if o.news.restarted.Swap(false) {
+		o.wal.Forget()
+		o.finder.Reset()
+	}
+	if history := o.relay.home.latest().History; history != o.history {
+		o.history = history
+		o.finder.Reset()
+		o.dropFloors()
+	}
+	if o.relay.lanes[0].streaming.Load() {
+		return o.besideStream(ctx)
+	}
+	every := o.relay.config.PollInterval
+	if time.Since(o.polled) >= every {
+		o.polled = time.Now()
+		o.poll(ctx)
+	}
+	next := o.polled.Add(every)
+	if slices.ContainsFunc(o.relay.lanes, func(l *lane) bool { return l.paging.Load() }) {
+		return earliest(next, o.look(ctx))
+	}
+	return next
+}
+
+// besideStream finds out whether the stream is late, and looks if it is.
+func (o *lookout) besideStream(ctx context.Context) time.Time {
+	stream := o.relay.stream
+	if known, pause := o.knownAt(); time.Since(known) >= pause {
+		o.ask(ctx, pause)
+	}
+	known, pause := o.knownAt()
+	next := known.Add(pause)
+	switch lag, _ := stream.Lag(); {
+	case lag >= lateAfter:
+		if id := o.news.highest.Load(); id != 0 {
+			o.finder.Announced(id)
+		}
+		return earliest(next, o.look(ctx))
+	case lag > 0:
+		return earliest(next, time.Now().Add(lateAfter-lag))
+	}
+	return next
+}
+
+// knownAt returns when the stream's lag was last known, and how long that knowledge lasts.
+func (o *lookout) knownAt() (known time.Time, lasts time.Duration) {
+	_, known = o.relay.stream.Lag()
+	if o.asked.After(known) {
+		known = o.asked
+	}
+	return known, min(max(known.Sub(o.news.lastItem()), askSoonest), askRarest)
+}
+
+// ask tells the stream where the WAL ends. If the database doesn't respond, the relay's checks report that.
+func (o *lookout) ask(ctx context.Context, maxAge time.Duration) {
+	ctx, cancel := context.WithTimeout(connect.Patient(ctx, false), lookTimeout)
+	defer cancel()
+	answer, err := o.wal.Read(ctx, maxAge)
+	if err != nil {
+		o.relay.log.Debug("the stream's lag is unknown", "error", err)
+		o.asked = time.Now().Add(askRarest)
+		return
+	}
+	o.asked = answer.At
+	o.relay.stream.Compare(replication.LSN(answer.End), answer.At)
+}
+
+// look wakes the lanes for a page of new items, and returns when to look again. The database has at least half of the
+// time for itself.
+func (o *lookout) look(ctx context.Context) time.Time {
+	began := time.Now()
+	more, err := o.wake(connect.Patient(ctx, false))
+	now := time.Now()
+	rarely := min(lookRarely*time.Duration(max(1, o.relay.config.Databases)), askRarest)
+	pause := min(max(now.Sub(o.news.lastItem())/4, lookOften), rarely)
+	switch {
+	case err != nil:
+		pause = askRarest
+	case more:
+		pause = 0
+	}
+	return now.Add(max(pause, now.Sub(began)))
+}
+
+// wake reads a page of new items, and tells their lanes. more reports that the page was full.
+func (o *lookout) wake(ctx context.Context) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	found, more, err := o.finder.Look(ctx)
+	if err != nil {
+		o.relay.log.Debug("new items not looked for", "error", err)
+		return false, err
+	}
+	for i, l := range o.relay.lanes {
+		l.lowerFloor(found[i].Lowest)
+		o.news.found(found[i].Due, l.streaming.Load())
+		for _, id := range found[i].Due {
+			l.queue.Wake(schedule.Wake{ID: id, Swept: true})
+		}
+		if found[i].Bulk {
+			l.queue.RequestSweep()
+		}
+	}
+	return more, nil
+}
+
+// poll wakes the lanes for their new items, and has those sweep that have older ones. If it can't tell, all sweep, and
+// report what fails.
+//
+// After a failover, claims find nothing until the new history is checked. A stream always notices that it has ended, but
+// a relay that polls may meet no broken connection. So every tenth poll has the history checked.
+func (o *lookout) poll(ctx context.Context) {
+	r := o.relay
+	if time.Since(o.checked) >= max(10*r.config.PollInterval, time.Second) {
+		o.checked = time.Now()
+		r.home.suspect()
+	}
+	polled, err := o.raiseFloors(ctx)
+	for more := polled.Unread; more && err == nil; {
+		more, err = o.wake(ctx)
+	}
+	all := err != nil || polled.Reopened
+	if all {
+		o.dropFloors()
+	}
+	for i, l := range r.lanes {
+		if all || polled.Older[i] {
+			l.queue.RequestSweep()
+		}
+	}
+}
+
+// raiseFloors moves each lane's floor up to its first open item.
+func (o *lookout) raiseFloors(ctx context.Context) (arrivals.Polled, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	floors := make([]int64, len(o.relay.lanes))
+	for i, l := range o.relay.lanes {
+		floors[i] = l.floor.Load()
+	}
+	polled, err := o.finder.Poll(ctx, floors)
+	for i, floor := range polled.Floors {
+		o.relay.lanes[i].floor.CompareAndSwap(floors[i], floor) // unless a check has lowered it meanwhile
+	}
+	return polled, err
+}
+
+func (o *lookout) dropFloors() {
+	for _, l := range o.relay.lanes {
+		l.floor.Store(0)
+	}
+}
+
+// lowerFloor records that an item is open, and reports whether it was below the floor. An id of 0 is none.
+func (l *lane) lowerFloor(id int64) bool {
+	for {
+		floor := l.floor.Load()
+		if id == 0 || id >= floor {
+			return false
+		}
+		if l.floor.CompareAndSwap(floor, id) {
+			return true
+		}
+	}
+}
+
+func earliest(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+// news is what the stream and the lookout tell each other about new items.
+type news struct {
+	signal    chan struct{} // has a token if the lookout's next step may be due earlier
+	restarted atomic.Bool   // ids and positions may have another meaning now
+	highest   atomic.Int64  // of the ids that the stream has announced
+	item      atomic.Int64  // when either last saw a new item, in Unix nanoseconds
+
+	mu    sync.Mutex
+	early map[int64]struct{} // items that the lookout has woken, and the stream hasn't announced
+}
+
+// earlyMost limits news.early. An item that doesn't fit is woken twice, which costs a useless claim.
+const earlyMost = 1 << 16
+
+func newNews() *news { return &news{signal: make(chan struct{}, 1), early: map[int64]struct{}{}} }
+
+func (n *news) notify() {
+	select {
+	case n.signal <- struct{}{}:
+	default:
+	}
+}
+
+func (n *news) lastItem() time.Time { return time.Unix(0, n.item.Load()) }
+
+// restart forgets all ids: the stream begins, or the table was emptied.
+func (n *news) restart() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	clear(n.early)
+	n.highest.Store(0)
+	n.restarted.Store(true)
+	n.notify()
+}
+
+// announced records an item from the stream, and reports whether the lookout has woken it already.
+func (n *news) announced(id int64, at time.Time) (early bool) {
+	n.highest.Store(max(n.highest.Load(), id))
+	if before := n.item.Swap(at.UnixNano()); at.Sub(time.Unix(0, before)) > askSoonest {
+		n.notify()
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, early = n.early[id]
+	delete(n.early, id)
+	return early
+}
+
+// found records items that the lookout wakes. streaming says that the stream will announce them too.
+func (n *news) found(ids []int64, streaming bool) {
+	if len(ids) > 0 {
+		n.item.Store(time.Now().UnixNano())
+	}
+	if !streaming {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.early) > earlyMost {
+		clear(n.early)
+	}
+	for _, id := range ids {
+		n.early[id] = struct{}{}
+	}
+}

@@ -1,0 +1,114 @@
+package replication
+
+import "time"
+
+// The lag is the age of the oldest position in the log that the stream hasn't passed. The log has no time for most of
+// its positions, so the stream keeps marks: where the log ended at some times.
+
+// Compare tells the stream that the server had flushed its log up to end, at a time by this process's clock. The lag
+// is too low by at most the time between two calls. With Config.DB, the stream finds that out every StatusInterval.
+func (s *Stream) Compare(end LSN, at time.Time) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.compare(end, at)
+}
+
+// Lag returns Status.LagSeconds while the stream is streaming, and a time up to which it has passed all of the log.
+func (s *Stream) Lag() (lag time.Duration, current time.Time) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.lag.at(time.Now()), s.state.lag.current
+}
+
+// mark says that the log had reached end at a time.
+type mark struct {
+	end LSN
+	at  time.Time
+}
+
+// A server flushes whole pages in the background, which may end within a record. No stream can pass such a position
+// until more is flushed, and on a quiet server that takes many seconds.
+const (
+	walPage       = 8192
+	recordLongest = 4 * walPage // of ordinary ones
+)
+
+func (m mark) passed(received LSN) bool {
+	return m.end <= received || m.end%walPage == 0 && m.end-received < recordLongest
+}
+
+// marksApart is the least time between two marks, as a part of the lag. So a lag of a month has a few thousand marks.
+const marksApart = 256
+
+// lag has what one stream knows about the age of its position.
+//
+// Invariant: marks ascend, and none of them is passed.
+type lag struct {
+	received LSN
+	marks    []mark
+	current  time.Time // everything written before this has been received
+	commit   time.Time // of the transaction that is being received; zero if there is none
+
+	// The log from resumed to began was written before the stream's start, at times that only its commits tell. It counts
+	// as written at an even rate. resumed.at is zero if that time is unknown.
+	resumed, began mark
+}
+
+func newLag(resumed, began mark) lag {
+	l := lag{received: resumed.end, resumed: resumed, began: began}
+	l.add(began)
+	return l
+}
+
+func (l *lag) add(m mark) {
+	if m.passed(l.received) {
+		l.reach(m.at)
+		return
+	}
+	if n := len(l.marks); n > 0 {
+		first := l.marks[0]
+		last := l.marks[n-1]
+		if m.end <= last.end || m.at.Sub(last.at) < m.at.Sub(first.at)/marksApart {
+			return
+		}
+	}
+	l.marks = append(l.marks, m)
+}
+
+func (l *lag) reach(at time.Time) {
+	if at.After(l.current) {
+		l.current = at
+	}
+}
+
+// advance records the stream's position, and the commit time of its open transaction, if it has one.
+func (l *lag) advance(received LSN, commit time.Time) {
+	if !l.commit.IsZero() && commit.IsZero() {
+		l.reach(l.commit)
+		l.resumed = mark{end: received, at: l.commit}
+	}
+	l.received = received
+	l.commit = commit
+	for len(l.marks) > 0 && l.marks[0].passed(received) {
+		l.reach(l.marks[0].at)
+		l.marks = l.marks[1:]
+	}
+}
+
+// at returns the lag at now.
+func (l *lag) at(now time.Time) time.Duration {
+	written := now
+	if len(l.marks) > 0 {
+		written = l.marks[0].at
+	}
+	switch {
+	case !l.commit.IsZero():
+		if l.commit.Before(written) {
+			written = l.commit
+		}
+	case !l.began.passed(l.received) && !l.resumed.at.IsZero() && l.resumed.at.Before(written):
+		left := float64(l.began.end-l.received) / float64(l.began.end-l.resumed.end)
+		written = l.began.at.Add(-time.Duration(left * float64(l.began.at.Sub(l.resumed.at))))
+	}
+	return max(0, now.Sub(written))
+}
