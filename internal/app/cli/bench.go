@@ -39,10 +39,18 @@ func (a *app) benchLatency(o *bench.Options) *cobra.Command {
 	c := measurement(a, o, &l, &l.Options, bench.MeasureLatency, &cobra.Command{
 		Use:   "latency",
 		Short: "Measure the time from commit to request against a minimal loop",
+		Long: `Measure the time from commit to request on an idle server, against a minimal loop.
+
+Then measure it on a busy server, compared with the time of the bulk that makes it busy:
+
+  - at 100 items a second, while the application fills a table of its own
+  - for one item, when a relay starts on another customer's backlog`,
 	})
 	c.Flags().Float64Var(&l.Rate, "rate", 500, "number of items a `second`")
 	c.Flags().IntVar(&l.Rounds, "rounds", 5, "number of rounds; each measures the minimal loop and weir")
 	c.Flags().DurationVar(&l.Slice, "slice", 5*time.Second, "duration of one measurement")
+	c.Flags().IntVar(&l.Busy, "busy", 3_000_000, "number of `rows` that the application inserts beside the items; 0 leaves it out")
+	c.Flags().IntVar(&l.Backlog, "backlog", 150_000, "number of `items` in the backlog on which a relay starts; 0 leaves it out")
 	return c
 }
 
@@ -101,16 +109,18 @@ func (a *app) benchHotKey(o *bench.Options) *cobra.Command {
 a burst of items. Stripe takes one call at a time for a customer and meter, so the burst is
 compared with a client that makes one call after the other.
 
-Before that, measure two single events:
+Before that, measure three single events:
 
   - how fast a burst for many customers leaves, compared with what the lane's limits allow
-  - how long one item waits behind another customer's bulk, compared with the bulk's INSERT`,
+  - how long one item waits behind another customer's bulk, compared with the bulk's INSERT
+  - how fast a backlog leaves if calls take 200 or 300 ms, compared with the lane's rate limit`,
 	})
 	c.Flags().Float64Var(&h.Rate, "rate", 100, "number of items a `second` from the thousand customers")
 	c.Flags().IntVar(&h.Bulk, "bulk", 10_000, "number of `items` in each burst")
 	c.Flags().IntVar(&h.Rounds, "rounds", 3, "number of rounds; each measures every case")
 	c.Flags().DurationVar(&h.Slice, "slice", 10*time.Second, "duration of one measurement; 0 measures only the single events")
 	c.Flags().IntVar(&h.Burst, "burst", 500, "number of `items` in the burst for many customers; 0 leaves it out")
+	c.Flags().IntVar(&h.Slow, "slow", 10_000, "number of `items` in the backlog with slow calls; 0 leaves it out")
 	c.Flags().IntVar(&h.Behind, "behind", 30_000, "number of `items` in the bulk that one item waits behind; 0 leaves it out")
 	return c
 }

@@ -21,8 +21,8 @@ func TestBench(t *testing.T) {
 		args   string
 		fields string // of the JSON
 	}{
-		{"latency --rate 400 --rounds 1 --slice 250ms --prefill 1000",
-			"floor floor_claimed floor_expense floor_slowest goal met producer_late_ms rate ratio rounds settled_before weir weir_accepted weir_claimed weir_expense weir_slowest weir_unseen_ratio"},
+		{"latency --rate 400 --rounds 1 --slice 250ms --prefill 1000 --busy 20000 --backlog 1500",
+			"busy floor floor_claimed floor_expense floor_slowest goal met producer_late_ms rate ratio rounds settled_before started weir weir_accepted weir_claimed weir_expense weir_slowest weir_unseen_ratio"},
 		{"drain --items 3000 --rounds 1",
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"cost --items 3000 --rounds 1",
@@ -33,8 +33,8 @@ func TestBench(t *testing.T) {
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ordered ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"poison --rate 400 --rounds 1 --slice 250ms",
 			"goal kind met producer_late_ms rate rounds shares"},
-		{"hotkey --rounds 1 --slice 0 --burst 70 --behind 1500",
-			"behind bulk bursts cases goal met producer_late_ms rate rounds"},
+		{"hotkey --rounds 1 --slice 0 --burst 70 --behind 1500 --slow 70",
+			"behind bulk bursts cases goal met producer_late_ms rate rounds slow_calls"},
 		{"enqueue --items 20 --bulk 100 --rounds 1",
 			"bulk items rounds ways"},
 		{"idle --duration 1s",

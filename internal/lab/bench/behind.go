@@ -76,23 +76,29 @@ func (m *heating) behindInRelay(ctx context.Context, lane string, hot int) (inse
 	if insert, err = m.bulkAndOne(ctx, lane, hot); err != nil {
 		return 0, 0, err
 	}
+	waited, err = m.waitOfLast(ctx, p, lane)
+	return insert, waited, err
+}
+
+// waitOfLast returns the time from the commit of a lane's newest item to its request.
+func (r *rig) waitOfLast(ctx context.Context, p *provider, lane string) (waited time.Duration, err error) {
 	var identifier string
 	var commit time.Time
-	err = m.pool.QueryRow(ctx, `
+	err = r.pool.QueryRow(ctx, `
 SELECT 'weir_' || encode(identity, 'hex'), pg_xact_commit_timestamp(xmin)
   FROM weir.outbox
  WHERE exporter = $1
  ORDER BY id DESC
  LIMIT 1`, lane).Scan(&identifier, &commit)
 	if err != nil {
-		return 0, 0, fmt.Errorf("read the commit time: %w", err)
+		return 0, fmt.Errorf("read the commit time: %w", err)
 	}
 	err = poll(ctx, func() bool {
 		entry, _ := p.Entry(identifier)
 		waited = entry.FirstReceived.Sub(commit)
 		return entry.Billed > 0
 	})
-	return insert, waited, err
+	return waited, err
 }
 
 // behindInStream only waits for the second commit in the stream.

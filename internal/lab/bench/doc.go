@@ -5,6 +5,7 @@
 //
 //	enqueue   plain    the same statement on a plain outbox table, with two unique indexes and a partial one
 //	latency   floor    package floor: a bare pgoutput read, one claim on a bare table, one POST
+//	          INSERT   the time of a bulk: the application's beside the items, or a backlog's before them
 //	drain     ceiling  the claim and accept statements, run bare on the same number of connections
 //	poison    none     other customers' items, while the provider fails for none of the customers
 //	hotkey    limits   a burst at the lane's limits, and from a bare HTTP client; a bulk's INSERT, and a bare WAL reader

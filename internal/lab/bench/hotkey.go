@@ -30,6 +30,12 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 	if k.Behind, err = m.behind(ctx); err != nil {
 		return nil, err
 	}
+	if k.Slow, err = m.slowCalls(ctx); err != nil {
+		return nil, err
+	}
+	for _, s := range k.Slow {
+		k.Met = k.Met && s.Ratio >= slowGoal
+	}
 	for _, b := range k.Bursts {
 		k.Met = k.Met && min(b.Started, b.Idle) >= k.Goal.Burst
 	}
@@ -59,19 +65,21 @@ type HotKeyOptions struct {
 	Slice  time.Duration // length of a turn; 0 leaves out the cases with a steady load
 	Burst  int           // items of as many customers that commit at once; 0 leaves that out
 	Behind int           // items of the bulk that one item commits behind; 0 leaves that out
+	Slow   int           // items of a backlog whose calls are slow; 0 leaves that out
 }
 
 // HotKey is how bulk reports affect the customers themselves and others.
 type HotKey struct {
-	Rate   float64   `json:"rate"`
-	Bulk   int       `json:"bulk"`
-	Rounds int       `json:"rounds"`
-	Cases  []HotCase `json:"cases"`
-	Bursts []Burst   `json:"bursts"`
-	Behind []Behind  `json:"behind"`
-	Goal   HotGoal   `json:"goal"`
-	Met    bool      `json:"met"`
-	Late   float64   `json:"producer_late_ms"`
+	Rate   float64     `json:"rate"`
+	Bulk   int         `json:"bulk"`
+	Rounds int         `json:"rounds"`
+	Cases  []HotCase   `json:"cases"`
+	Bursts []Burst     `json:"bursts"`
+	Behind []Behind    `json:"behind"`
+	Slow   []SlowCalls `json:"slow_calls"`
+	Goal   HotGoal     `json:"goal"`
+	Met    bool        `json:"met"`
+	Late   float64     `json:"producer_late_ms"`
 }
 
 // HotCase is a number of hot customers, at a provider with a given latency.
@@ -186,12 +194,12 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 }
 
 // bulks commits the items of all hot customers at once.
-func (m *heating) bulks(ctx context.Context, lane, name string, hot, each int) error {
-	_, err := m.pool.Exec(ctx, `
+func (r *rig) bulks(ctx context.Context, lane, name string, hot, each int) error {
+	_, err := r.pool.Exec(ctx, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 SELECT 'bulk', $2::text || ':' || c || ':' || g, $1, 'test', '1',
        jsonb_build_object('customer', 'cus_hot' || c, 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)
-  FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, m.run+name, hot, each)
+  FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, r.run+name, hot, each)
 	return machine.Wrap("enqueue bulks", err)
 }
 

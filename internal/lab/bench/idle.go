@@ -193,7 +193,7 @@ func purposeOf(statement string) purpose {
 		return forCheckpoint
 	case strings.Contains(statement, "pg_replication_slots"), strings.Contains(statement, "inserted_at)"),
 		strings.Contains(statement, "d.attention"), strings.Contains(statement, "weir.home"), strings.Contains(statement, "weir.relays"),
-		strings.Contains(statement, "RECURSIVE lanes"):
+		strings.Contains(statement, "RECURSIVE lanes"), strings.Contains(statement, "pg_current_wal_flush_lsn"):
 		return forStatus
 	}
 	return forOther

@@ -34,15 +34,28 @@ func MeasureLatency(ctx context.Context, o LatencyOptions) (_ *Latency, err erro
 			}
 		}
 	}
-	return m.report(), r.dropSlot(ctx)
+	l := m.report()
+	if o.Busy > 0 {
+		if l.Busy, err = m.busy(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if o.Backlog > 0 {
+		if l.Started, err = m.started(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return l, r.dropSlot(ctx)
 }
 
 // LatencyOptions set the load.
 type LatencyOptions struct {
 	Options
-	Rate   float64       // items a second
-	Rounds int           // turns of floor and weir each
-	Slice  time.Duration // length of a turn
+	Rate    float64       // items a second
+	Rounds  int           // turns of floor and weir each
+	Slice   time.Duration // length of a turn
+	Busy    int           // rows of the application's bulk; 0 leaves that case out
+	Backlog int           // items on which a relay starts; 0 leaves that case out
 }
 
 // Latency is how long a committed item takes.
@@ -71,6 +84,9 @@ type Latency struct {
 	WeirExpense  Expense `json:"weir_expense"`
 	// Late is the most that a producer's commit began after its intended time, in milliseconds.
 	Late float64 `json:"producer_late_ms"`
+	// Busy and Started are nil if they were left out.
+	Busy    *Busy    `json:"busy,omitempty"`
+	Started *Started `json:"started,omitempty"`
 }
 
 // Slowest is how long the slowest hundredth of the items takes on average, in milliseconds.

@@ -21,6 +21,12 @@ func (l *Latency) Rows() [][]string {
 		rows = append(rows, []string{of.name + ", slowest hundredth", fmt.Sprintf("%.2f ms to the claim, and %.2f ms to the provider", of.s.Claimed, of.s.Arrived)})
 	}
 	rows = append(rows, []string{"claims before the commit could be seen", fmt.Sprintf("%.3f", l.Unseen)})
+	if l.Busy != nil {
+		rows = append(rows, l.Busy.rows()...)
+	}
+	if l.Started != nil {
+		rows = append(rows, l.Started.rows()...)
+	}
 	return append(rows, expenses("floor", l.FloorExpense, "weir", l.WeirExpense)...)
 }
 
@@ -69,6 +75,9 @@ func (k *HotKey) Rows() [][]string {
 	}
 	for _, b := range k.Behind {
 		rows = append(rows, b.rows(k.Goal.Behind)...)
+	}
+	for _, s := range k.Slow {
+		rows = append(rows, s.row())
 	}
 	if len(k.Cases) > 0 {
 		rows = append(rows, []string{fmt.Sprintf("the others, %.0f items/s", k.Rate), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"})

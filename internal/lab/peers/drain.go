@@ -176,13 +176,15 @@ const (
 // spread is the result of one turn: the times from the commit to the arrival of the request, in milliseconds.
 type spread struct {
 	p50, p99 float64
+	filled   float64 // how long the application's bulk took
 	repeats  int
 	// Microseconds of CPU time for each item: of its producer's backend, and of all of Postgres and the peer.
 	enqueue, cpu float64
 }
 
-// latency measures a peer that delivers what is committed at a steady rate.
-func (b *bench) latency(ctx context.Context, p peer, rate float64) (_ spread, err error) {
+// latency measures a peer that delivers what is committed at a steady rate. As the measured items begin, the
+// application fills a table of its own with bulk rows, unless that is 0.
+func (b *bench) latency(ctx context.Context, p peer, rate float64, bulk int) (_ spread, err error) {
 	ctx, cancel := limited(ctx)
 	defer cancel()
 	t, err := b.begin(ctx, p)
@@ -207,8 +209,15 @@ func (b *bench) latency(ctx context.Context, p peer, rate float64) (_ spread, er
 	}
 	n := int(rate * b.slice.Seconds())
 	var enqueue, before, after time.Duration
-	for _, load := range []struct{ first, n int }{{1 + past, warmUp - past}, {1 + warmUp, n}} {
-		if enqueue, err = t.produce(ctx, rate, int64(load.first), load.n); err != nil {
+	var filled time.Duration
+	for _, load := range []struct{ first, n, bulk int }{{1 + past, warmUp - past, 0}, {1 + warmUp, n, bulk}} {
+		var application errgroup.Group
+		application.Go(func() (err error) {
+			filled, err = t.fill(ctx, load.bulk)
+			return err
+		})
+		enqueue, err = t.produce(ctx, rate, int64(load.first), load.n)
+		if err = errors.Join(err, application.Wait()); err != nil {
 			return spread{}, err
 		}
 		sent := load.first + load.n - 1
@@ -226,7 +235,21 @@ func (b *bench) latency(ctx context.Context, p peer, rate float64) (_ spread, er
 	}
 	s, err := t.spread(ctx, n)
 	s.enqueue, s.cpu = float64(enqueue.Microseconds())/float64(n), float64((after-before).Microseconds())/float64(n)
+	s.filled = filled.Seconds() * 1000
 	return s, err
+}
+
+// fill inserts rows into a new table with one statement, and returns how long that took.
+func (t *turn) fill(ctx context.Context, rows int) (time.Duration, error) {
+	if rows == 0 {
+		return 0, nil
+	}
+	if _, err := t.pool.Exec(ctx, `CREATE TABLE application (id bigint, note text)`); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	_, err := t.pool.Exec(ctx, `INSERT INTO application SELECT g, 'row ' || g FROM generate_series(1, $1::int) g`, rows)
+	return time.Since(began), err
 }
 
 // spread returns how long the last n items took from their commit to their arrival. Postgres takes a commit's time

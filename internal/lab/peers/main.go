@@ -39,6 +39,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		return err
 	})
 	flags.DurationVar(&o.slice, "slice", 5*time.Second, "latency and counters: length of a turn")
+	flags.IntVar(&o.busy, "busy", 3_000_000, "latency: `rows` that the application inserts beside 100 items a second; 0 skips these turns")
 	flags.IntVar(&o.items, "items", 20_000, "drain: `items` of a backlog; 0 skips these turns")
 	flags.DurationVar(&o.delay, "delay", 50*time.Millisecond, "calls: how long the receiver takes for each response")
 	flags.IntVar(&o.calls, "calls", 500, "calls: `items` of a backlog; 0 skips these turns")

@@ -15,8 +15,8 @@ import (
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
-// measure measures all peers in turns: in each round, each has a turn for each rate, one for drain and one for calls.
-// Another peer begins each round, so that a change of the machine's speed affects them all.
+// measure measures all peers in turns: in each round, each has a turn for each rate, and one each for a busy server,
+// drain and calls. Another peer begins each round, so that a change of the machine's speed affects them all.
 func measure(ctx context.Context, o options) (_ *result, err error) {
 	b := &bench{options: o}
 	chosen, err := b.chosen()
@@ -56,6 +56,7 @@ type options struct {
 	postgresDir string    // where the cluster has its folder; "": in memory
 	rates       []float64 // latency: items a second
 	slice       time.Duration
+	busy        int           // latency: rows that the application inserts beside the items
 	items       int           // drain: of a backlog
 	delay       time.Duration // calls: how long each response takes
 	calls       int           // calls: of a backlog
@@ -66,6 +67,9 @@ type options struct {
 	log      io.Writer // receives the output of the peers
 	progress func(step string)
 }
+
+// busyRate is the items a second beside the application's bulk.
+const busyRate = 100
 
 // patience limits the time of a turn.
 const patience = 3 * time.Minute
@@ -81,7 +85,7 @@ type bench struct {
 // round measures one peer in one round.
 func (b *bench) round(ctx context.Context, p peer, f *figures) error {
 	for _, rate := range b.rates {
-		s, err := b.latency(ctx, p, rate)
+		s, err := b.latency(ctx, p, rate, 0)
 		if err != nil {
 			return fmt.Errorf("latency: %w", err)
 		}
@@ -90,6 +94,17 @@ func (b *bench) round(ctx context.Context, p peer, f *figures) error {
 		f.add(atRate("p99 ms", rate), s.p99)
 		f.add(atRate("enqueue µs", rate), s.enqueue)
 		f.add(atRate("CPU µs", rate), s.cpu)
+	}
+	if b.busy > 0 {
+		s, err := b.latency(ctx, p, busyRate, b.busy)
+		if err != nil {
+			return fmt.Errorf("latency on a busy server: %w", err)
+		}
+		load := fmt.Sprintf("%d items/s beside an INSERT of %d rows", busyRate, b.busy)
+		f.Repeats += s.repeats
+		f.add(column{Name: "p50 ms", Load: load}, s.p50)
+		f.add(column{Name: "p99 ms", Load: load}, s.p99)
+		f.add(column{Name: "INSERT ms", Load: load}, s.filled)
 	}
 	if b.items > 0 {
 		d, err := b.drain(ctx, p, backlog{items: b.items, idle: true})

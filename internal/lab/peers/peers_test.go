@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 // Every peer delivers every item once, and the figures are there.
 func TestMeasure(t *testing.T) {
 	r, err := measure(t.Context(), options{
-		rates: []float64{100}, slice: 200 * time.Millisecond, items: 200, delay: time.Millisecond, calls: 20, rounds: 1,
+		rates: []float64{100}, slice: 200 * time.Millisecond, busy: 1000, items: 200, delay: time.Millisecond, calls: 20, rounds: 1,
 		log: t.Output(), progress: func(step string) { t.Log(step) },
 	})
 	if err != nil {
@@ -31,7 +31,7 @@ func TestMeasure(t *testing.T) {
 		t.Errorf("got %d peers, want %d", len(r.Peers), len(peers()))
 	}
 	for _, f := range r.Peers {
-		if len(f.Figures) != 6 || f.Repeats != 0 {
+		if len(f.Figures) != 9 || f.Repeats != 0 {
 			t.Errorf("got %+v", f)
 		}
 		for _, g := range f.Figures {

@@ -89,8 +89,9 @@ var (
 		"hold-pool", "hold-stream", "swallow-pool", "swallow-stream", "half-pool", "half-stream", "cut-message-pool",
 		"cut-message-stream", "delay", "drop-slot", "steal-slot", "lose-slot", "late-visibility", "long-transaction",
 	}
-	usageStrikes    = []string{"kill-in-cut", "flush", "trim", "kill-in-cut"}
-	operatorStrikes = []string{"requeue", "recover", copyDatabase, "abandon", "next-day", "mend", "hold", "recover-by-proof"}
+	usageStrikes       = []string{"kill-in-cut", "flush", "trim", "kill-in-cut"}
+	applicationStrikes = []string{"bulk-write"}
+	operatorStrikes    = []string{"requeue", "recover", copyDatabase, "abandon", "next-day", "mend", "hold", "recover-by-proof"}
 )
 
 // round is how many seeds in a row include everything that is dealt.
@@ -171,6 +172,7 @@ func draw(seed uint64, at time.Time, o Options) *Plan {
 		p.track(r, among(databaseStrikes, o.Strikes), 2),
 		p.track(r, among(operatorStrikes, o.Strikes), 1),
 		p.track(r, among(usageStrikes, o.Strikes), 3),
+		p.track(r, among(applicationStrikes, o.Strikes), 1),
 	}
 	return p
 }

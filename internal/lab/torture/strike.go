@@ -79,6 +79,7 @@ func (w *world) strike(ctx context.Context, s Strike) error {
 		"lose-slot":        func() error { return w.loseSlot(ctx) },
 		"late-visibility":  func() error { return w.lateVisibility(ctx, s.For) },
 		"long-transaction": func() error { return w.longTransaction(ctx, s.For*2) },
+		"bulk-write":       func() error { return w.bulkWrite(ctx, 50*s.N) },
 		"kill-in-cut":      func() error { return w.killInCut(ctx, s.N%len(cutSteps)) },
 		"flush":            func() error { return w.flush(ctx) },
 		"trim":             func() error { return w.trim(ctx) },

@@ -191,6 +191,19 @@ func (w *world) longTransaction(ctx context.Context, d time.Duration) error {
 	return wait.For(ctx, d)
 }
 
+// bulkWrite fills a table of the application with one statement, which leaves the stream far behind.
+func (w *world) bulkWrite(ctx context.Context, rows int) error {
+	w.mend.Lock()
+	defer w.mend.Unlock()
+	_, err := w.db().Exec(ctx, fmt.Sprintf(`
+CREATE TABLE public.batch_job AS SELECT g AS id, 'row ' || g AS note FROM generate_series(1, %d) g;
+DROP TABLE public.batch_job`, rows))
+	if err != nil {
+		return missed(err)
+	}
+	return nil
+}
+
 // quietDatabase reports whether no strike affects the server.
 func (w *world) quietDatabase() bool {
 	if !w.mend.TryLock() {

@@ -25,7 +25,7 @@ func TestPlan(t *testing.T) {
 // What make torture runs by default, as CI does, leaves no strike or trial out, and no order, way or trouble.
 func TestRound(t *testing.T) {
 	want, got := map[string]bool{}, map[string]bool{}
-	for _, kind := range slices.Concat(processStrikes, databaseStrikes, operatorStrikes, usageStrikes) {
+	for _, kind := range slices.Concat(processStrikes, databaseStrikes, operatorStrikes, usageStrikes, applicationStrikes) {
 		want["strike "+kind] = true
 	}
 	for _, kind := range trials {

@@ -1,0 +1,74 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/wait"
+)
+
+// SlowCalls is how much of its rate limit a lane uses for a backlog, if calls are slow and nobody has set concurrency.
+type SlowCalls struct {
+	Latency float64 `json:"call_ms"`
+	Limit   float64 `json:"rate_limit"`
+	Rate    float64 `json:"calls_per_second"` // from the first call to the last
+	Ratio   float64 `json:"ratio"`
+}
+
+const (
+	slowLimit = 950 // that of a live key
+	slowGoal  = 0.85
+)
+
+func (m *heating) slowCalls(ctx context.Context) (all []SlowCalls, err error) {
+	if m.options.Slow == 0 {
+		return nil, nil
+	}
+	for _, latency := range []time.Duration{200 * time.Millisecond, 300 * time.Millisecond} {
+		m.step(fmt.Sprintf("a backlog of %d calls of %v", m.options.Slow, latency))
+		took, err := m.slowBacklog(ctx, latency)
+		if err != nil {
+			return nil, err
+		}
+		rate := float64(m.options.Slow) / took.Seconds()
+		all = append(all, SlowCalls{Latency: ms(latency), Limit: slowLimit, Rate: rate, Ratio: rate / slowLimit})
+	}
+	return all, nil
+}
+
+// slowBacklog returns the time from the first request that is billed to the last.
+func (m *heating) slowBacklog(ctx context.Context, latency time.Duration) (took time.Duration, err error) {
+	p, err := serve(latency)
+	if err != nil {
+		return 0, err
+	}
+	defer p.close()
+	lane := fmt.Sprint("slow_", latency.Milliseconds())
+	if err := m.enqueue(ctx, lane, lane, m.options.Slow); err != nil {
+		return 0, err
+	}
+	settings := fmt.Sprintf("type: stripe\nstripe: {key: %s, url: 'http://%s', rate: %d}", secretKey, p.address, slowLimit)
+	relay, err := m.launch(relay{name: lane, lane: settings})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, relay.Stop()) }()
+	var first time.Time
+	err = wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
+		billed := p.Totals().Billed
+		if billed == 0 {
+			first = time.Now()
+		}
+		return billed >= m.options.Slow, relay.Ended()
+	})
+	return time.Since(first), err
+}
+
+func (s *SlowCalls) row() []string {
+	return []string{
+		fmt.Sprintf("calls of %.0f ms, over the rate limit", s.Latency), fmt.Sprintf("%.2f", s.Ratio),
+		goal("≥", slowGoal, s.Ratio >= slowGoal), fmt.Sprintf("%.0f of %.0f calls/s", s.Rate, s.Limit),
+	}
+}
