@@ -195,3 +195,15 @@ func TestREADMEInsertIsOneItemInEverySession(t *testing.T) {
 		}
 	}
 }
+
+// README's first example records usage as it stands there.
+func TestREADMERecordsUsage(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Migrated(t)
+	db.Exec(t, blocks(t, repository+"/README.md", "## Two ways in")[0].text)
+	var total string
+	err := db.Pool().QueryRow(t.Context(), `SELECT sum(value)::text FROM weir.usage WHERE meter = 'tokens'`).Scan(&total)
+	if err != nil || total != "1734" {
+		t.Errorf("got %s, %v", total, err)
+	}
+}
