@@ -27,6 +27,42 @@ SELECT meter, mode, (SELECT count(*) FROM weir.windows w WHERE w.meter = was.met
   FROM was
  ORDER BY meter`
 
+// uncountedSQL counts the rows of %[1]s that the cursor of the source $1 hasn't passed, and its strays.
+const uncountedSQL = `
+WITH c AS MATERIALIZED (SELECT snapshot FROM weir.cursors WHERE source = $1)
+SELECT meter, sum(rows)::bigint
+  FROM (SELECT meter COLLATE "C", 1::bigint AS rows FROM %[1]s
+         WHERE xact > '0' AND (xact >= (SELECT pg_snapshot_xmax(snapshot) FROM c)
+                               OR xact = ANY (ARRAY(SELECT pg_snapshot_xip(snapshot) FROM c)))
+         UNION ALL
+        SELECT meter, rows FROM weir.strays WHERE source = $1) r
+ WHERE meter IS NOT NULL
+ GROUP BY meter`
+
+// ReadUncounted returns how many rows of all sources are in no window yet, by meter.
+func ReadUncounted(ctx context.Context, db Queryer) (map[string]int64, error) {
+	sources, err := ReadSources(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	uncounted := map[string]int64{}
+	for _, source := range sources {
+		var meter string
+		var n int64
+		rows, err := db.Query(ctx, fmt.Sprintf(uncountedSQL, relation(source)), source)
+		if err == nil {
+			_, err = pgx.ForEachRow(rows, []any{&meter, &n}, func() error {
+				uncounted[meter] += n
+				return nil
+			})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("uncounted rows of %s: %w: weir doctor names the fix", relation(source), err)
+		}
+	}
+	return uncounted, nil
+}
+
 // SetMode has meters billed in mode, live or test, if agree says yes to what that changes. It changes all meters if
 // none is named. Nothing else changes a meter's mode: a relay with a key of the other mode must not.
 func SetMode(ctx context.Context, db DB, mode string, meters []string, agree func([]Moved) bool) ([]Moved, error) {

@@ -54,22 +54,39 @@ func (db *Database) AdoptUsage(ctx context.Context, copiedAt time.Time, token st
 // SetMeterMode previews what changes if meters are billed in another mode, live or test: all of them if none is named.
 // With the preview's token, it changes them, unless other windows would be affected than the preview has shown.
 func (db *Database) SetMeterMode(ctx context.Context, mode string, meters []string, token string) (*MeterModes, error) {
-	m := &MeterModes{}
+	// Before the windows: a row that is counted in between is shown twice, not missed.
+	uncounted, err := count.ReadUncounted(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	m := &MeterModes{Meters: []MeterMode{}}
 	var changed error
-	moved, err := count.SetMode(ctx, db, mode, meters, func(now []count.Moved) bool {
-		m.Token = tokens.Of(db.here("usage mode"), mode, now)
+	_, err = count.SetMode(ctx, db, mode, meters, func(now []count.Moved) bool {
+		// The number of rows changes with every pass, so the token covers only whether there is usage.
+		var used []bool
+		for _, moved := range now {
+			rows := uncounted[moved.Meter]
+			m.Meters = append(m.Meters, MeterMode{Moved: moved, UncountedRows: rows})
+			used = append(used, moved.Windows+rows > 0)
+		}
+		m.Token = tokens.Of(db.here("usage mode"), mode, now, used)
 		m.Done, changed = tokens.Confirms(token, m.Token)
 		return m.Done
 	})
-	m.Meters = moved
 	return m, cmp.Or(err, changed)
 }
 
 // MeterModes are the meters whose mode was changed, or would be.
 type MeterModes struct {
-	Done   bool          `json:"done"`
-	Meters []count.Moved `json:"meters"`
-	Token  string        `json:"token"`
+	Done   bool        `json:"done"`
+	Meters []MeterMode `json:"meters"`
+	Token  string      `json:"token"`
+}
+
+// MeterMode is a meter whose mode changes, with the usage that is billed in the new one.
+type MeterMode struct {
+	count.Moved
+	UncountedRows int64 `json:"uncounted_rows"` // they are in no window yet
 }
 
 // AdoptedUsage is what became of a copy's usage, or would.

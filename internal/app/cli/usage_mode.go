@@ -24,7 +24,8 @@ A meter's mode is set by the key of the first relay that is configured with the 
 the key doesn't change the mode: a relay with a key of the other mode reports the mismatch, and
 leaves that meter's usage to relays that can send it. So run this command when you go live.
 
-The preview shows the change and prints a token. --yes --token applies it.`,
+The preview shows the usage that the new mode would bill: windows without an item, and rows that
+no relay has counted yet. It prints a token, and --yes --token applies the change.`,
 		Example: `  weir usage mode live
   weir usage mode test tokens`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -48,10 +49,17 @@ The preview shows the change and prints a token. --yes --token applies it.`,
 						return
 					}
 					var rows [][]string
+					var uncounted int64
 					for _, meter := range m.Meters {
-						rows = append(rows, []string{sanitize.Line(meter.Meter), meter.From, args[0], fmt.Sprint(meter.Windows)})
+						rows = append(rows, []string{sanitize.Line(meter.Meter), meter.From, args[0],
+							fmt.Sprint(meter.Windows), fmt.Sprint(meter.UncountedRows)})
+						uncounted += meter.UncountedRows
 					}
-					table(w, []string{"METER", "FROM", "TO", "WINDOWS TO BILL"}, rows)
+					table(w, []string{"METER", "FROM", "TO", "WINDOWS TO BILL", "UNCOUNTED ROWS"}, rows)
+					if !m.Done && uncounted > 0 {
+						fmt.Fprintf(w, "Uncounted rows are billed in %s mode too. To bill them in the present mode, "+
+							"first let a relay with that mode's key send them.\n", args[0])
+					}
 					if !m.Done {
 						fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(m.Token, &f))
 					}
