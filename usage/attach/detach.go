@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// behindSQL lists the tables whose weir_xact the view of a source reads.
+// behindSQL lists the tables whose weir_xact the view of a source reads, and no other source does.
 const behindSQL = `
 SELECT DISTINCT format('%I.%I', n.nspname, c.relname)
   FROM pg_rewrite w
@@ -16,6 +16,7 @@ SELECT DISTINCT format('%I.%I', n.nspname, c.relname)
   JOIN pg_class c ON c.oid = d.refobjid AND c.relkind IN ('r', 'p')
   JOIN pg_namespace n ON n.oid = c.relnamespace
  WHERE w.ev_class = to_regclass($1)
+   AND NOT EXISTS (SELECT FROM weir.views o WHERE o.mark = 'weir_xact' AND 'weir.' || o.view <> $1 AND c.oid = ANY (o.tables))
  ORDER BY 1`
 
 // problemSQL says which rows a detachment would lose. Missing triggers alone are no reason to keep a table attached.

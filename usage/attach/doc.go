@@ -11,6 +11,7 @@
 //   - weir reads a row once, when the cursor passes its weir_xact. The triggers of weir.guard record each write that this
 //     misses in weir.escaped_rows, and the cursor doesn't move while the view hides a table's rows.
 //   - Each statement that adds or removes uncounted rows leaves a tally. A pass that finds fewer rows reports them lost.
+//   - The triggers take no subtransaction's id, and note only the columns that billing needs.
 //   - No statement makes the application wait for more than lockTimeout.
 //   - The catalogs say how far a table is attached. So after a failure the next call goes on from there.
 package attach

@@ -20,7 +20,7 @@ var kinds = map[string]map[uint32]string{
 		pgtype.Int2OID: "%s::numeric", pgtype.Int4OID: "%s::numeric", pgtype.Int8OID: "%s::numeric", pgtype.NumericOID: "%s::numeric",
 		pgtype.Float4OID: "%s::numeric", pgtype.Float8OID: "%s::numeric",
 	},
-	"at":         {pgtype.TimestamptzOID: "%s", pgtype.TimestampOID: "%s AT TIME ZONE 'UTC'"},
+	"at":         {pgtype.TimestamptzOID: "%s", pgtype.TimestampOID: "%s"},
 	"dimensions": {pgtype.JSONBOID: "%s", pgtype.JSONOID: "%s::jsonb"},
 }
 
@@ -33,7 +33,8 @@ var hints = map[string]string{
 
 // columnsSQL returns the lines of the view: each column of weir.usage, from the SQL that is mapped to it. It also
 // returns the SQL of the column at.
-func columnsSQL(ctx context.Context, db Queryer, t table, source string, mapping map[string]string) (view, at string, err error) {
+func columnsSQL(ctx context.Context, db Queryer, t table, source string, o Options) (view, at string, err error) {
+	mapping := o.Mapping
 	own, err := fields(ctx, db, t, "*")
 	if err != nil {
 		return "", "", err
@@ -83,6 +84,9 @@ func columnsSQL(ctx context.Context, db Queryer, t table, source string, mapping
 			return "", "", err
 		}
 		if column == "at" {
+			if sql, err = zoned(ctx, db, t, sql, o); err != nil {
+				return "", "", err
+			}
 			at = sql
 		}
 		lines = append(lines, sql+" AS "+column)

@@ -42,6 +42,11 @@ type Options struct {
 	Since time.Time
 	// NoTriggers leaves the table without weir's triggers. Rows that are copied, changed or deleted early then go unnoticed.
 	NoTriggers bool
+	// TimeZone is the zone of a time that has none, such as America/Los_Angeles. "": UTC, unless
+	// something speaks against it.
+	TimeZone string
+	// AllowPublished adds weir_xact to a table even if a publication sends it to subscribers.
+	AllowPublished bool
 }
 
 // Attach is With for a source and a mapping alone.
@@ -87,7 +92,11 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	var last []string
 	if t.kind != "v" {
 		if !t.column {
-			p.Steps = append(p.Steps, transaction("ALTER TABLE "+t.name+" ADD COLUMN weir_xact xid8 NOT NULL DEFAULT '0';"))
+			step, err := addMark(ctx, db, t, o.AllowPublished)
+			if err != nil {
+				return nil, err
+			}
+			p.Steps = append(p.Steps, step)
 		}
 		indexes, err := indexes(ctx, db, t)
 		if err != nil {
@@ -101,7 +110,7 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	view := "weir.source_" + source
 	var lines, at string
 	if keep := len(t.attached) > 0 && len(o.Mapping) == 0 && o.Since.IsZero(); !keep {
-		if lines, at, err = columnsSQL(ctx, db, t, source, o.Mapping); err != nil {
+		if lines, at, err = columnsSQL(ctx, db, t, source, o); err != nil {
 			return nil, err
 		}
 	}
@@ -111,7 +120,7 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 			create = "CREATE OR REPLACE VIEW "
 		}
 		last = append(last, create+view+" AS\nSELECT "+lines+"\n  FROM "+t.name+";")
-	} else if len(o.Mapping) > 0 {
+	} else if len(o.Mapping) > 0 || o.TimeZone != "" {
 		p.Steps = append([]string{"-- " + view + " stays as it is. To change the mapping, use CREATE OR REPLACE VIEW."}, p.Steps...)
 	}
 	readers, err := readers(ctx, db)

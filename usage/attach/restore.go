@@ -13,14 +13,17 @@ type existing struct {
 
 const existingSQL = `
 SELECT v.view IS NOT NULL, to_regclass('weir.source_' || $1) IS NOT NULL, coalesce(v.final, ''),
-       coalesce($2 = ANY (v.names), false), EXISTS (SELECT FROM weir.windows WHERE source = $1)
+       coalesce($2 = ANY (v.names), false), EXISTS (SELECT FROM weir.windows WHERE source = $1),
+       coalesce((SELECT min(substr(o.view, 8)) FROM weir.views o
+                  WHERE o.mark = 'weir_xact' AND o.view <> 'source_' || $1 AND to_regclass($2) = ANY (o.tables)), '')
   FROM (SELECT) one
   LEFT JOIN weir.views v ON v.view = 'source_' || $1`
 
 // lookUp reads what there is of a source, and returns an error if the table can't become or remain that source.
 func lookUp(ctx context.Context, db Queryer, source string, t table, o Options) (e existing, err error) {
 	var named, used bool
-	if err := db.QueryRow(ctx, existingSQL, source, t.name).Scan(&e.cursor, &e.view, &e.final, &named, &used); err != nil {
+	var sharer string
+	if err := db.QueryRow(ctx, existingSQL, source, t.name).Scan(&e.cursor, &e.view, &e.final, &named, &used, &sharer); err != nil {
 		return e, fmt.Errorf("look at the source %s: %w", source, err)
 	}
 	switch {
@@ -28,6 +31,9 @@ func lookUp(ctx context.Context, db Queryer, source string, t table, o Options) 
 		return e, fmt.Errorf("usage was counted as %s before: choose another name with --name, and keep the meter with --map \"meter='%[1]s'\"", source)
 	case e.cursor && e.view && !named && len(t.attached) == 0:
 		return e, fmt.Errorf("another table is attached as %s: choose another name with --name", source)
+	case sharer != "" && !o.Since.IsZero():
+		return e, fmt.Errorf("the source %s reads %s too, and would count the rows that --since marks: "+
+			"record their usage in weir.usage instead", sharer, t.name)
 	case e.cursor && !t.column && o.Since.IsZero():
 		return e, fmt.Errorf("%s has lost weir_xact, so weir can't tell which of its rows are billed: add --since with the time of the first one that isn't", t.name)
 	}

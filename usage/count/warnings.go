@@ -10,7 +10,7 @@ import (
 
 // Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
 type Warning struct {
-	Kind      string `json:"kind"` // dimension, ended_level, future, max_series, negative_level, no_key, old_level or silent
+	Kind      string `json:"kind"` // dimension, ended_level, future, max_series, negative_level, no_key, old_level, silent or time_zone
 	Meter     string `json:"meter"`
 	TenantKey string `json:"tenant_key,omitempty"` // "": it is about the whole meter
 	Problem   string `json:"problem"`
@@ -38,7 +38,11 @@ func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 	if err != nil {
 		return nil, fmt.Errorf("warnings about usage: %w", err)
 	}
-	return all, nil
+	shifted, err := readShifted(ctx, db)
+	if err != nil {
+		return nil, fmt.Errorf("warnings about usage: %w", err)
+	}
+	return append(all, shifted...), nil
 }
 
 // describe words a finding of warnings.sql.

@@ -28,6 +28,10 @@ The table gets a column weir_xact, whose default is the transaction that writes 
 it, and triggers that record the rows that weir would miss. The view weir.source_NAME says what a row
 means: --map gives the SQL of each column of weir.usage that your table lacks. Rows that are there
 already count only with --since. If your application completes its rows later, use --final.
+If their time is a timestamp without a zone, --time-zone says which one it has.
+
+A subscriber of logical replication stops if it lacks the new column. So for a published table, the
+command names the publication and the fix, and changes nothing until you add --allow-published.
 
 If the table is attached already, the command restores what is missing: the view, its grants, the
 index or the triggers. It also points the view at a table that has replaced the attached one.
@@ -68,6 +72,10 @@ fails, the same command goes on from there.`,
 	c.Flags().StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
 	c.Flags().StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
 	c.Flags().BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
+	c.Flags().StringVar(&o.TimeZone, "time-zone", "",
+		"`zone` of a timestamp that has none, such as America/Los_Angeles (default: UTC, where nothing speaks against it)")
+	c.Flags().BoolVar(&o.AllowPublished, "allow-published", false,
+		"add the column to a published table; its subscribers have it, or accept new columns")
 	c.Flags().StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
 	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c

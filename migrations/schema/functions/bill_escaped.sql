@@ -12,9 +12,14 @@ DECLARE
     target regclass;
     kept   text;
     keys   text;
-    fields text;
+    fields text[];
+    filled text[]; -- SQL for their values
     same   text;
-    others text[];
+    spare  name[];
+    write  text;
+    reset  text;   -- SQL that sets a row's columns to the saved ones
+    fanned xid8;   -- the mark that alone was found for
+    taken  text[] := '{}'; -- the places of the changed rows that were counted without a new mark
     lost   text;
     place  record;
     latest jsonb;
@@ -26,6 +31,8 @@ DECLARE
     moving text := coalesce(current_setting('weir.moving', true), '');
     marks  name[] := ARRAY(SELECT mark FROM weir.views);
     reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
+    shared boolean := EXISTS (SELECT FROM weir.sharers(view));
+    alone  boolean := shared;
 BEGIN
     IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
         RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
@@ -47,31 +54,46 @@ BEGIN
                 FOR UPDATE LOOP
         target := CASE WHEN cardinality(tops) = 1 THEN tops[1] ELSE coalesce(pg_partition_root(e.relation), e.relation) END;
         kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(NULL::%s, $1)' END, target);
+        IF what = 'changed' AND starts_with(view, 'source_') AND NOT shared AND e.mark IS DISTINCT FROM fanned THEN
+            fanned := e.mark;
+            EXECUTE format('SELECT (SELECT count(*) FROM weir.%I WHERE xact = $1) > (SELECT count(*) FROM (%s) t)', view,
+                           (SELECT string_agg(format('SELECT FROM %s WHERE weir_xact = $1', t), ' UNION ALL ') FROM unnest(tops) t)) INTO alone USING e.mark;
+        END IF;
+        spare := weir.spare_columns(view, target, restorable => what IN ('copied', 'deleted'));
         SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.key)),
-               string_agg(quote_ident(attname), ', ') FILTER (WHERE attgenerated = '' AND saved AND NOT marking),
+               array_agg(quote_ident(attname) ORDER BY attnum) FILTER (WHERE value IS NOT NULL),
+               array_agg(value ORDER BY attnum) FILTER (WHERE value IS NOT NULL),
+               string_agg(format('%1$I = k.%1$I', attname), ', ') FILTER (WHERE saved AND NOT marking AND attgenerated = '' AND attidentity <> 'a'),
                string_agg(format('t.%1$I::text IS NOT DISTINCT FROM k.%1$I::text', attname), ' AND ') FILTER (WHERE saved AND NOT marking),
-               array_agg(quote_ident(attname)) FILTER (WHERE marking AND attname <> known.mark),
-               string_agg(quote_ident(attname), ', ') FILTER (WHERE NOT saved AND NOT marking AND attgenerated = '' AND (attname = ANY (reads) OR attnum = ANY (p.key)
-                   OR EXISTS (SELECT FROM jsonb_each(CASE WHEN NOT saved THEN e.data END) j
-                               WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target))))
-          INTO keys, fields, same, others, lost
+               string_agg(quote_ident(attname), ', ') FILTER (WHERE NOT saved AND NOT marking AND attgenerated = '' AND (attnum = ANY (p.key)
+                   OR attname = ANY (reads) AND (p.key IS NULL OR what IN ('copied', 'deleted'))
+                   OR attname <> ALL (array_remove(spare, NULL)) AND EXISTS ( -- a column that billing needs may have had this name
+                      SELECT FROM jsonb_each(CASE WHEN jsonb_typeof(e.data) = 'object' THEN e.data END) j
+                       WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target))))
+          INTO keys, fields, filled, reset, same, lost
           FROM pg_attribute
           LEFT JOIN (SELECT indkey::int2[] AS key FROM pg_index -- the primary key, or else a unique key that the row has values for
                       WHERE indrelid = target AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
                             SELECT FROM pg_attribute a WHERE a.attrelid = target AND a.attnum = ANY (indkey) AND e.data ->> a.attname IS NULL))
                       ORDER BY indisprimary DESC, indexrelid LIMIT 1) p ON true
-         CROSS JOIN LATERAL (SELECT e.data ? attname OR jsonb_typeof(e.data) = 'string', attname = ANY (marks)) c (saved, marking)
+         CROSS JOIN LATERAL (SELECT e.data ? attname OR jsonb_typeof(e.data) = 'string' AND attname <> ALL (array_remove(spare, NULL)), attname = ANY (marks)) c (saved, marking)
+         CROSS JOIN LATERAL (SELECT CASE WHEN attgenerated <> '' THEN NULL
+                                         WHEN attname = known.mark THEN '$2'
+                                         WHEN marking THEN format('least(coalesce(%I, ''0''), ''2'')', attname)
+                                         WHEN saved THEN quote_ident(attname)
+                                         WHEN attnotnull AND NOT atthasdef AND attidentity = '' AND attname = ANY (spare) THEN quote_literal(weir.blank(atttypid)) END) v (value)
          WHERE attrelid = target AND attnum > 0 AND NOT attisdropped;
         IF lost IS NOT NULL THEN
             RAISE EXCEPTION 'weir.bill_escaped: the saved row % has no value for % of %, so nothing is billed', e.id, lost, target USING ERRCODE = 'undefined_column',
                 HINT = 'If a column was renamed, run UPDATE weir.escaped_rows SET data = data - ''OLD'' || jsonb_build_object(''NEW'', data -> ''OLD'') WHERE data ? ''OLD'', and try again.';
         END IF;
-        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id, t.%3$I AS mark FROM %1$s t, %2$s k WHERE %4$s LIMIT 1', target, kept, known.mark,
+        EXECUTE format('SELECT t.tableoid AS part, t.ctid AS id, t.%3$I AS mark FROM %1$s t, %2$s k WHERE %4$s AND t.tableoid::text || t.ctid::text <> ALL ($3) LIMIT 1 FOR NO KEY UPDATE OF t',
+                       target, kept, known.mark,
                        format(CASE WHEN what = 'renewed' THEN 't.%1$I = k.%1$I AND %2$s'
                                    WHEN what <> 'deleted' THEN 't.%1$I = $2 AND %2$s'
                                    WHEN keys IS NOT NULL THEN 't.%1$I IN ($2, ''2'') AND %2$s AND %3$s'
                                    ELSE 'false' END, known.mark, coalesce(keys, same), same))
-           INTO place USING e.data, e.mark;
+           INTO place USING e.data, e.mark, taken;
         IF what = 'renewed' THEN
             IF place.id IS NULL AND keys IS NULL THEN
                 EXECUTE format('SELECT true FROM %s t, %s k WHERE t.weir_xact = k.weir_xact LIMIT 1', target, kept) INTO unsure USING e.data;
@@ -82,25 +104,42 @@ BEGIN
             END IF;
             EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
                INTO latest USING place.part, place.id, e.mark;
-            IF place.id IS NULL THEN -- it was deleted since, so its note gets the mark back
+            IF place.id IS NULL AND shared THEN -- the call for another source may have restored its mark
+                EXECUTE format('SELECT weir.row_json(t.*) FROM %s t, %s k WHERE t.weir_xact <= $2 AND %s LIMIT 1', target, kept, coalesce(keys, same))
+                   INTO latest USING e.data, greatest(e.mark, '2');
+            END IF;
+            IF latest IS NULL THEN -- it was deleted since, so its note gets the mark back
                 EXECUTE format('UPDATE weir.escaped_rows SET mark = $3 WHERE view = $2 AND id = (
                                 SELECT d.id FROM weir.escaped_rows d, LATERAL %s t, %s k WHERE d.view = $2 AND d.what = ''deleted'' AND d.mark = k.weir_xact AND %s ORDER BY %s DESC LIMIT 1)
                                 RETURNING data', replace(kept, '$1', 'd.data'), kept, coalesce(keys, 'true'), same) INTO latest USING e.data, e.view, e.mark;
                 DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.what = 'deleted' AND r.mark = e.mark AND r.data = latest AND pg_visible_in_snapshot(r.mark, weir.counted(r.view));
             END IF;
             -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
-            UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(latest, r.data) WHERE r.view = e.view AND r.id = e.id;
+            UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(weir.without(latest, spare), r.data) WHERE r.view = e.view AND r.id = e.id;
             billed := billed + (latest IS NOT NULL)::int;
             CONTINUE WHEN e.mark > '0' AND e.was IS NOT NULL AND pg_visible_in_snapshot(e.mark, weir.counted(view))
                       AND (latest IS NULL OR jsonb_typeof(latest) = 'string' OR EXISTS (SELECT FROM unnest(reads) c WHERE latest -> c::text IS DISTINCT FROM e.was -> c::text));
-        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '2') THEN
+        ELSIF place.id IS NOT NULL AND (what <> 'deleted' OR place.mark = '2') AND NOT alone THEN
             EXECUTE format('UPDATE %s SET %I = pg_current_xact_id() WHERE tableoid = $1 AND ctid = $2', target, known.mark) USING place.part, place.id;
             billed := billed + 1;
-        ELSIF place.id IS NULL AND what <> 'changed' THEN
+        ELSIF (CASE WHEN place.id IS NULL THEN what <> 'changed' ELSE what <> 'deleted' OR place.mark = '2' END) THEN
+            IF place.id IS NULL THEN
+                write := format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM %s k', target, array_to_string(fields, ', '), array_to_string(filled, ', '), kept);
+            ELSE
+                write := format('UPDATE %s SET weir_xact = $2 WHERE tableoid = %s AND ctid = %L', target, place.part, place.id);
+            END IF;
             BEGIN
-                EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM %s k', target, array_to_string(fields || others, ', '),
-                               array_to_string(fields || ARRAY(SELECT format('least(coalesce(%s, ''0''), ''2'')', unnest(others))), ', '), kept) USING e.data;
+                IF alone THEN
+                    PERFORM weir.count_alone(substr(view, 8), write, e.data,
+                        format('UPDATE %s t SET %s FROM %s k WHERE t.weir_xact = $2 RETURNING %s', target, coalesce(reset, 'weir_xact = $2'), kept, same),
+                        CASE what WHEN 'changed' THEN e.was END);
+                ELSE
+                    EXECUTE write USING e.data, pg_current_xact_id();
+                END IF;
                 billed := billed + 1;
+                IF what = 'changed' THEN
+                    taken := taken || (place.part::text || place.id::text);
+                END IF;
             EXCEPTION WHEN integrity_constraint_violation THEN
                 barred := barred + 1;
                 reason := SQLERRM;

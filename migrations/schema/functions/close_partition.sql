@@ -7,6 +7,7 @@ AS $function$
 DECLARE
     grantee text;
 BEGIN
+    EXECUTE format('ALTER TABLE weir.%I REPLICA IDENTITY FULL', part);
     FOR grantee IN
         SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
           FROM pg_class c, aclexplode(c.relacl) a

@@ -20,6 +20,7 @@ DECLARE
     shown   text;    -- SQL for a hash of the columns that the view reads
     former  text := 'old_rows t'; -- SQL for the rows as they were before the statement
     escaped text;    -- a query of the rows to note
+    spare   name[];  -- the columns that the notes leave out
     added   bigint;
     passed  bigint;
     hashes  bigint[];
@@ -49,27 +50,38 @@ BEGIN
     oldest := least(oldest, pg_snapshot_xmin(counted));
 
     -- An ordinary statement ends after one test and its tally. Postgres keeps the plan of a test that isn't in EXECUTE.
-    IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
-        SELECT count(*) FILTER (WHERE t.weir_xact = own), bool_or(t.weir_xact NOT IN (own, '1')) INTO added, suspect FROM new_rows t;
-    ELSIF TG_OP = 'INSERT' THEN
-        EXECUTE format('SELECT count(*) FILTER (WHERE %1$I = $1), bool_or(%1$I NOT IN ($1, ''1'')) FROM new_rows', TG_ARGV[1]) INTO added, suspect USING own;
-    ELSIF TG_OP = 'UPDATE' THEN
-        shown := weir.digest(TG_ARGV[0], TG_RELID, false);
-        EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM new_rows)', TG_ARGV[1], shown) INTO suspect;
-    ELSIF TG_OP = 'TRUNCATE' THEN -- it also fires the triggers of the partitions that have one
-        suspect := true;
-        former := format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))', TG_RELID::regclass, TG_ARGV[1]);
-    ELSIF TG_ARGV[1] = 'weir_xact' THEN
-        SELECT bool_or(t.weir_xact >= oldest), count(*) FILTER (WHERE pg_visible_in_snapshot(t.weir_xact, counted)) INTO suspect, passed FROM old_rows t;
-        shown := CASE WHEN passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN weir.digest(TG_ARGV[0], TG_RELID, true) END;
-        IF shown IS NOT NULL THEN -- an array holds a limited number of hashes
-            FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
-                                         shown) USING counted, passed / 1000000 LOOP
-                INSERT INTO weir.tallies (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
-            END LOOP;
+    -- THIS BLOCK ONLY READS, and names every column that the writes below it use. If a block that catches errors wrote,
+    -- it would take a subtransaction's id, and 65 of those in one transaction slow down every snapshot on the server.
+    BEGIN
+        IF TG_OP = 'INSERT' AND TG_ARGV[1] = 'weir_xact' THEN
+            SELECT count(*) FILTER (WHERE t.weir_xact = own), bool_or(t.weir_xact NOT IN (own, '1')) INTO added, suspect FROM new_rows t;
+        ELSIF TG_OP = 'INSERT' THEN
+            EXECUTE format('SELECT count(*) FILTER (WHERE %1$I = $1), bool_or(%1$I NOT IN ($1, ''1'')) FROM new_rows', TG_ARGV[1]) INTO added, suspect USING own;
+        ELSIF TG_OP = 'UPDATE' THEN
+            shown := weir.digest(TG_ARGV[0], TG_RELID, false);
+            EXECUTE format('SELECT (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM old_rows) <> (SELECT sum(hashtextextended(%1$I::text, %2$s)) FROM new_rows)', TG_ARGV[1], shown) INTO suspect;
+        ELSIF TG_OP = 'TRUNCATE' THEN -- it also fires the triggers of the partitions that have one
+            suspect := true;
+            former := format('%s t WHERE %I > ''0'' AND (tableoid = $6 OR tableoid NOT IN (SELECT relation FROM weir.guards($5) WHERE job = ''emptied''))', TG_RELID::regclass, TG_ARGV[1]);
+            EXECUTE format('SELECT t.* FROM %s t WHERE %I > ''0'' LIMIT 0', TG_RELID::regclass, TG_ARGV[1]);
+        ELSIF TG_ARGV[1] = 'weir_xact' THEN
+            SELECT bool_or(t.weir_xact >= oldest), count(*) FILTER (WHERE pg_visible_in_snapshot(t.weir_xact, counted)) INTO suspect, passed FROM old_rows t;
+            shown := CASE WHEN passed > 0 AND moving IS DISTINCT FROM 'on' AND NOT reused THEN weir.digest(TG_ARGV[0], TG_RELID, true) END;
+            IF shown IS NOT NULL THEN
+                EXECUTE format('SELECT %s FROM old_rows LIMIT 0', shown);
+            END IF;
+        ELSE
+            EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
         END IF;
-    ELSE
-        EXECUTE format('SELECT true FROM old_rows WHERE %I >= $1', TG_ARGV[1]) INTO suspect USING oldest;
+    EXCEPTION WHEN undefined_column OR insufficient_privilege THEN -- the mark is gone, or weir may not read a truncated table
+        RAISE WARNING 'weir.%: rows of this statement may go unbilled: %', TG_ARGV[0], SQLERRM;
+        RETURN NULL;
+    END;
+    IF TG_OP = 'DELETE' AND shown IS NOT NULL THEN -- an array holds a limited number of hashes
+        FOR hashes IN EXECUTE format('SELECT array_agg(%1$s) FROM old_rows WHERE weir_xact <> ''1'' AND pg_visible_in_snapshot(weir_xact, $1) ' || CASE WHEN passed > 1000000 THEN 'GROUP BY %1$s %% $2' ELSE '' END,
+                                     shown) USING counted, passed / 1000000 LOOP
+            INSERT INTO weir.tallies (view, mark, rows, removed) VALUES (TG_ARGV[0], own, 0, hashes);
+        END LOOP;
     END IF;
     IF added > 0 AND NOT reused THEN
         INSERT INTO weir.tallies (view, mark, rows) VALUES (TG_ARGV[0], own, added);
@@ -101,14 +113,10 @@ BEGIN
                                                   ELSE (mark > ''2'' OR mark = ''2'' AND earlier = ''2'') AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
-    EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was) SELECT $5, $6, e.* FROM (%s) e', escaped)
-      USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID;
-    RETURN NULL;
-EXCEPTION WHEN undefined_column OR insufficient_privilege THEN -- the mark is gone, or weir may not read a truncated table
-    IF TG_NARGS <> 2 THEN
-        RAISE;
-    END IF;
-    RAISE WARNING 'weir.%: rows of this statement may go unbilled: %', TG_ARGV[0], SQLERRM;
+    spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_OP <> 'UPDATE' OR reused);
+    EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was)
+                    SELECT $5, $6, what, mark, weir.without(data, $7), weir.without(was, $7) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
+      USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID, spare;
     RETURN NULL;
 END
 $function$;

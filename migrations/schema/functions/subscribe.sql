@@ -12,6 +12,13 @@ BEGIN
         RAISE EXCEPTION 'weir.subscribe: there is no view weir.subscription_%', name
             USING ERRCODE = 'undefined_table', HINT = 'Create it first: it says which item each row becomes.';
     END IF;
+    IF has_function_privilege('weir.refuse_published(regclass, name)', 'EXECUTE') THEN
+        BEGIN -- The tables have their marks already, so a refusal would help no subscriber.
+            PERFORM weir.refuse_published(id, 'weir_' || subscribe.name) FROM weir.tables_behind('subscription_' || subscribe.name, 'weir_' || subscribe.name) WHERE top;
+        EXCEPTION WHEN object_not_in_prerequisite_state THEN
+            RAISE WARNING 'weir.subscribe: %', SQLERRM;
+        END;
+    END IF;
     -- A snapshot doesn't list its own transaction as running.
     INSERT INTO weir.subscriptions (name, snapshot)
     SELECT subscribe.name, format('%s:%s:%s', pg_snapshot_xmin(ended), pg_snapshot_xmax(ended), string_agg(id::text, ',' ORDER BY id))::pg_snapshot

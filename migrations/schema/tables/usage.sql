@@ -31,4 +31,8 @@ CREATE TABLE weir.usage (
 -- Rows that no other partition takes: a producer never fails because one is missing.
 CREATE TABLE weir.usage_default PARTITION OF weir.usage DEFAULT;
 
+ALTER TABLE weir.usage REPLICA IDENTITY FULL;
+
+ALTER TABLE weir.usage_default REPLICA IDENTITY FULL;
+
 CREATE INDEX usage_xact_idx ON weir.usage (xact);

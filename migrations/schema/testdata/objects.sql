@@ -38,6 +38,10 @@ WITH t AS (
       FROM t
       JOIN pg_constraint c ON conrelid = t.oid AND NOT convalidated -- CREATE TABLE would ignore NOT VALID
      UNION ALL
+    SELECT file, 3002, 'alter', c.relname, format('ALTER TABLE weir.%I REPLICA IDENTITY FULL;', c.relname)
+      FROM t
+      JOIN pg_class c ON c.oid IN (t.oid, (SELECT partdefid FROM pg_partitioned_table WHERE partrelid = t.oid)) AND c.relreplident = 'f'
+     UNION ALL
     SELECT file, 3003, 'index', i.relname, replace(replace(pg_get_indexdef(indexrelid, 0, true), ' ON ONLY ', ' ON '), ' USING btree', '') || ';'
       FROM t
       JOIN pg_index ON indrelid = t.oid AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype <> 'f')

@@ -1,0 +1,79 @@
+-- Lists the columns of a table in their order, with NULL in place of each that billing needs: those that a view of
+-- weir's reads, and those that identify a row. A restorable row also needs what it takes to insert it again.
+CREATE OR REPLACE FUNCTION weir.spare_columns(view text, relation regclass, restorable boolean)
+ RETURNS name[]
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+ SET enable_seqscan TO 'off'
+AS $function$
+DECLARE
+    readers weir.views[] := ARRAY(SELECT v FROM weir.views v WHERE v.view = spare_columns.view OR v.tables && ARRAY[relation, pg_partition_root(relation)]);
+    behind  oid[] := ARRAY(SELECT unnest(tables) FROM unnest(readers) UNION SELECT relation);
+    needed  name[] := ARRAY(SELECT unnest(columns || mark) FROM unnest(readers));
+    keyed   boolean := EXISTS (SELECT FROM pg_index WHERE indrelid = relation AND indisprimary);
+BEGIN
+    needed := needed || ARRAY( -- weir.views learns of a new or renamed column only with the next pass
+        WITH RECURSIVE reads (id, number) AS (
+            SELECT to_regclass(format('weir.%I', r.view))::oid, 0 FROM unnest(readers) r
+             UNION
+            SELECT d.refobjid, d.refobjsubid
+              FROM reads r
+              JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
+              JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+        )
+        SELECT attname FROM reads JOIN pg_attribute ON attrelid = id AND attnum = number WHERE id = ANY (behind)
+         UNION ALL
+        SELECT attname
+          FROM pg_index
+          JOIN pg_attribute ON attrelid = relation AND attnum = ANY (indkey)
+         WHERE indrelid = relation AND (indisprimary OR indisunique AND NOT keyed)
+         UNION ALL
+        SELECT attname
+          FROM pg_attribute
+          LEFT JOIN pg_attrdef e ON adrelid = relation AND adnum = attnum
+         WHERE attrelid = relation AND NOT keyed -- the ids that a sequence or a default gives out
+           AND (attidentity <> '' OR atthasdef AND atttypid = 'uuid'::regtype OR EXISTS (
+                SELECT FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid AND refclassid = 'pg_class'::regclass AND refobjid <> relation)));
+    IF restorable THEN
+        needed := needed || ARRAY(
+            SELECT attname -- constraints, unique indexes, policies and the condition for final rows
+              FROM pg_depend d
+              JOIN pg_attribute ON attrelid = d.refobjid AND attnum = d.refobjsubid
+             WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid = ANY (behind) AND d.refobjsubid > 0
+               AND CASE d.classid
+                   WHEN 'pg_constraint'::regclass THEN (SELECT contype <> 'n' FROM pg_constraint WHERE oid = d.objid)
+                   WHEN 'pg_class'::regclass THEN (SELECT indisunique FROM pg_index WHERE indexrelid = d.objid)
+                   WHEN 'pg_trigger'::regclass THEN (SELECT tgfoid = 'weir.mark_final'::regproc FROM pg_trigger WHERE oid = d.objid)
+                   ELSE d.classid = 'pg_policy'::regclass END
+             UNION ALL
+            SELECT attname -- partition keys
+              FROM pg_depend d
+              JOIN pg_attribute ON attrelid = d.objid AND attnum = d.objsubid
+             WHERE d.classid = 'pg_class'::regclass AND d.objid = ANY (behind) AND d.objsubid > 0 AND d.deptype = 'i'
+             UNION ALL
+            SELECT attname -- a trigger of the application's may compute the usage from them
+              FROM pg_trigger t
+              JOIN pg_proc p ON p.oid = t.tgfoid AND p.pronamespace <> 'weir'::regnamespace
+              JOIN pg_attribute ON attrelid = relation AND attnum > 0 AND strpos(lower(p.prosrc || encode(t.tgargs, 'escape')), lower(attname)) > 0
+             WHERE t.tgrelid = ANY (behind) AND t.tgtype & 7 = 7 -- BEFORE INSERT FOR EACH ROW
+             UNION ALL
+            SELECT attname
+              FROM pg_attribute
+             WHERE attrelid = relation AND attnum > 0 AND attnotnull AND NOT atthasdef AND weir.blank(atttypid) IS NULL);
+        needed := needed || ARRAY(
+            SELECT base.attname
+              FROM pg_attribute generated
+              JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
+              JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = e.oid AND d.refobjid = relation
+              JOIN pg_attribute base ON base.attrelid = relation AND base.attnum = d.refobjsubid
+             WHERE generated.attrelid = relation AND generated.attgenerated <> '' AND (generated.attname = ANY (needed) OR generated.attnotnull));
+    END IF;
+    RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL
+        SELECT CASE WHEN attname <> ALL (needed) AND NOT (SELECT typnotnull FROM pg_type WHERE oid = atttypid) THEN attname END
+          FROM pg_attribute
+         WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped
+         ORDER BY attnum);
+END
+$function$;

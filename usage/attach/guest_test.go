@@ -1,0 +1,239 @@
+package attach
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// subscribed gives the table calls a subscription too.
+const subscribed = `ALTER TABLE calls ADD weir_s xid8 NOT NULL DEFAULT pg_current_xact_id();
+	CREATE VIEW weir.subscription_s AS SELECT id AS key, weir_s AS xact, tenant_key, id::text AS subject_ref,
+		'test' AS mode, '1' AS mapping_version, '{}'::jsonb AS payload FROM calls;
+	SELECT weir.subscribe('s');`
+
+func bill(source, what string) string {
+	return `SELECT weir.bill_escaped('source_` + source + `', '` + what + `');`
+}
+
+// is checks the one text that a query finds.
+func (a app) is(sql, want string) {
+	a.Helper()
+	if got := text(a.T, a.db, sql); got != want {
+		a.Errorf("want %s, got %s: %s", want, got, sql)
+	}
+}
+
+// before takes the schema back to just before a migration, and returns the function that upgrades it.
+func (a app) before(migration string) (upgrade func()) {
+	steps, err := migrations.Status(a.Context(), a.db.URL())
+	if err != nil {
+		a.Fatal(err)
+	}
+	for range len(steps) - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == migration }) {
+		if err := migrations.Down(a.Context(), a.db.URL()); err != nil {
+			a.Fatal(err)
+		}
+	}
+	return func() {
+		if err := migrations.Up(a.Context(), a.db.URL()); err != nil {
+			a.Fatal(err)
+		}
+	}
+}
+
+// No trigger takes a subtransaction's id, also on a table that was attached before the upgrade. A row
+// that a subtransaction writes has that id as its xmin.
+func TestNoSubtransactions(t *testing.T) {
+	a := attached(t, plain, Options{Final: "value > 0"})
+	a.exec(subscribed + `INSERT INTO calls (id, value) VALUES (-1, 1), (-2, 1)`)
+	a.shows("2", "")
+	a.before("guest")()
+	a.exec(`CREATE TABLE own AS SELECT pg_current_xact_id()::xid AS id;
+		DELETE FROM weir.tallies; UPDATE calls SET value = 2 WHERE id = -1; DELETE FROM calls WHERE id = -2;` +
+		strings.Repeat(`INSERT INTO calls (value) VALUES (1), (0);`, 100) +
+		`UPDATE calls SET value = 3 WHERE id < 9; DELETE FROM calls WHERE id = 1; TRUNCATE calls`)
+	const written = `SELECT (count(*) > 200) || ' ' || count(*) FILTER (WHERE NOT t.xmin = own.id) FROM own, `
+	a.is(written+`weir.tallies t`, "true 0")
+	a.is(written+`weir.escaped_rows t`, "true 0")
+}
+
+// The triggers fail no write if the mark has another name, or if weir may not read the table.
+func TestTriggersOutliveTheMark(t *testing.T) {
+	const writes = `INSERT INTO calls (value) VALUES (1); UPDATE calls SET value = 2;
+		DELETE FROM calls WHERE id = 1; TRUNCATE calls`
+	for _, harm := range []string{
+		`ALTER TABLE calls RENAME weir_xact TO x; ALTER TABLE calls RENAME weir_s TO y;`,
+		`GRANT USAGE ON SCHEMA weir TO pg_signal_backend; GRANT ALL ON ALL TABLES IN SCHEMA weir TO pg_signal_backend;
+		 GRANT ALL ON ALL FUNCTIONS IN SCHEMA weir TO pg_signal_backend;
+		 ALTER FUNCTION weir.note_escape OWNER TO pg_signal_backend;`,
+	} {
+		a := attached(t, plain, Options{})
+		a.exec(subscribed + `INSERT INTO calls (value) VALUES (5)`)
+		a.shows("5", "")
+		a.exec(harm + writes)
+		a.is(`SELECT count(*)::text FROM calls`, "0")
+	}
+}
+
+// An escaped row is kept without the columns that billing doesn't need, and is billed all the same.
+// Notes from before the upgrade lose them too.
+func TestPersonalDataStaysOut(t *testing.T) {
+	const (
+		person = `; CREATE DOMAIN address AS text CHECK (VALUE ~ '@');
+			ALTER TABLE calls ADD email text NOT NULL, ADD name text DEFAULT 'x', ADD other address,
+				ADD profile json NOT NULL, ADD lowered text GENERATED ALWAYS AS (lower(email)) STORED`
+		// This cast makes weir save rows as strings.
+		cast = `; CREATE TYPE mood AS ENUM ('a'); CREATE FUNCTION shown(mood) RETURNS json RETURN '1'::json;
+			CREATE CAST (mood AS json) WITH FUNCTION shown`
+		ann = `INSERT INTO calls (value, email, name, other, profile)
+			VALUES (10, 'ann@example.com', 'ann "a, b" \ (c)', 'ann@example.org', '{"name": "ann"}');`
+		dup = `INSERT INTO calls (value, email, profile, weir_xact) SELECT value, email, profile, weir_xact FROM calls;`
+	)
+	for name, tt := range map[string]struct{ table, does, what, then string }{
+		"anonymised":     {plain + person, `UPDATE calls SET tenant_key = 'gone', email = '', name = NULL`, "changed", "20"},
+		"without a key":  {partitioned + person, `UPDATE calls SET value = 1, email = ''`, "changed", "11"},
+		"deleted":        {plain + person, ann + `DELETE FROM calls`, "deleted", "20"},
+		"truncated":      {partitioned + person, ann + `TRUNCATE calls`, "deleted", "20"},
+		"copied":         {partitioned + person, dup + `UPDATE calls SET email = ''`, "copied", "20"},
+		"renewed":        {plain + person, `UPDATE calls SET weir_xact = (SELECT pg_current_xact_id())`, "renewed", "10"},
+		"as a string":    {plain + person + cast, ann + `DELETE FROM calls`, "deleted", "20"},
+		"changed string": {partitioned + person + cast, `UPDATE calls SET value = 1, email = ''`, "changed", "11"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, stored := range []bool{false, true} {
+				if stored && name != "anonymised" && name != "as a string" { // a migration is slow
+					continue
+				}
+				a := attached(t, tt.table, Options{})
+				a.exec(ann)
+				a.shows("10", "")
+				upgrade := func() {}
+				if stored {
+					upgrade = a.before("guest")
+				}
+				a.exec(tt.does)
+				upgrade()
+				a.is(`SELECT count(*) || ' ' || count(*) FILTER (WHERE e::text ~ 'ann') FROM weir.escaped_rows e`, "1 0")
+				a.exec(bill("calls", tt.what))
+				a.shows(tt.then, "")
+			}
+		})
+	}
+}
+
+// A deleted row keeps whatever its usage is computed from, and what makes it final.
+func TestDeletedRowKeepsItsUsage(t *testing.T) {
+	const base = `CREATE TABLE calls (id serial PRIMARY KEY, tenant_key text DEFAULT 't',
+		at timestamptz DEFAULT '2026-03-10Z', done boolean, prompt text, value int`
+	for name, tt := range map[string]struct{ table, final, first string }{
+		"generated": {base + ` GENERATED ALWAYS AS (length(prompt)) STORED)`, "", ""},
+		"final":     {base + ` DEFAULT 5)`, "done", ""},
+		"renamed":   {base + ` DEFAULT 5)`, "", `ALTER TABLE calls RENAME tenant_key TO account; ALTER TABLE calls ALTER account SET DEFAULT NULL;`},
+		"trigger": {base + `); CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS
+			'BEGIN NEW.value := length(NEW.prompt); RETURN NEW; END';
+			CREATE TRIGGER f BEFORE INSERT ON calls FOR EACH ROW EXECUTE FUNCTION f()`, "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := attached(t, tt.table, Options{Final: tt.final})
+			a.exec(`INSERT INTO calls (done, prompt) VALUES (true, 'hello');` + tt.first + `DELETE FROM calls`)
+			a.exec(bill("calls", "deleted"))
+			a.shows("5", "")
+		})
+	}
+}
+
+// twoSources returns a table whose value is the source calls, and whose output is the source output.
+func twoSources(t *testing.T, table string) app {
+	a := attached(t, table+`; ALTER TABLE calls ADD output int;
+		INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('output', 'sum', 'test', '0')`, Options{})
+	a.exec(`CREATE VIEW output AS SELECT tenant_key, output AS value, at, weir_xact FROM calls`)
+	plan, err := With(t.Context(), fresh(t, a.db), "public.output", Options{})
+	apply(t, a.db, plan, err)
+	return a
+}
+
+// bills cuts, and checks the sums of the meters calls and output, and that the audit agrees.
+func (a app) bills(want string) {
+	a.Helper()
+	cutAll(a.T, a.db, "calls")
+	cutAll(a.T, a.db, "output")
+	a.is(`SELECT string_agg(trim_scale(sum)::text, ' ' ORDER BY meter) FROM (SELECT meter, sum(emitted) FROM weir.windows GROUP BY 1) w`, want)
+}
+
+// Billing an escaped row for one source of a table leaves the other's bill as it is.
+func TestTwoSources(t *testing.T) {
+	const renew = `UPDATE calls SET weir_xact = (SELECT pg_current_xact_id());`
+	for name, tt := range map[string]struct{ does, what, one, both string }{
+		"changed":       {`UPDATE calls SET output = 900`, "changed", "500 900", "500 900"},
+		"changed twice": {`UPDATE calls SET output = 7; UPDATE calls SET output = 900`, "changed", "500 900", "500 900"},
+		"copied":        {`INSERT INTO calls (value, output, weir_xact) SELECT 1, 2, weir_xact FROM calls`, "copied", "500 2", "501 2"},
+		"deleted":       {`INSERT INTO calls (value, output) VALUES (1, 2), (1, 2); DELETE FROM calls WHERE id > 1`, "deleted", "500 4", "502 4"},
+		"renewed":       {renew + `COMMIT;` + renew, "renewed", "", "500 0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, table := range []string{plain, partitioned} {
+				a := twoSources(t, table)
+				a.exec(`INSERT INTO calls (value, output) VALUES (500, 0)`)
+				a.bills("500 0")
+				a.exec(tt.does)
+				a.exec(bill("output", tt.what))
+				if tt.one != "" {
+					a.bills(tt.one)
+				}
+				a.exec(bill("calls", tt.what) + bill("output", tt.what))
+				a.bills(tt.both)
+				a.is(`SELECT count(*)::text FROM weir.escaped_rows`, "0")
+				a.is(`SELECT (sum(rows) = (SELECT sum(rows) FROM weir.windows))::text FROM weir.cursors`, "true")
+				audits, err := count.ReadAudit(t.Context(), a.db.Pool())
+				if err != nil || slices.ContainsFunc(audits, count.Audit.Drift) {
+					t.Errorf("audit: %+v, %v", audits, err)
+				}
+			}
+		})
+	}
+}
+
+// If one view makes a row for each of two meters, billing a change counts only the meter that has changed.
+func TestTwoMetersOfOneView(t *testing.T) {
+	for _, table := range []string{plain, partitioned} {
+		a := unattached(t, table+`; ALTER TABLE calls ADD output int, ADD weir_xact xid8 DEFAULT pg_current_xact_id();
+			CREATE INDEX ON calls (weir_xact);
+			INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('output', 'sum', 'test', '0');
+			CREATE VIEW tokens AS SELECT tenant_key, m.*, at, weir_xact
+			  FROM calls, LATERAL (VALUES ('calls', value), ('output', output)) m (meter, value)`)
+		plan, err := With(t.Context(), fresh(t, a.db), "public.tokens", Options{Source: "calls"})
+		apply(t, a.db, plan, err)
+		a.exec(`INSERT INTO calls (value, output) VALUES (500, 0), (1, 1)`)
+		a.shows("502", "")
+		a.exec(`UPDATE calls SET output = 7 WHERE id = 1; UPDATE calls SET output = 900 WHERE id = 1`)
+		a.exec(bill("calls", "changed"))
+		a.shows("1402", "")
+	}
+}
+
+// Neither --since nor a detachment touches the marks that another source reads.
+func TestSharedMarksStay(t *testing.T) {
+	a := twoSources(t, plain)
+	if _, err := With(t.Context(), fresh(t, a.db), "public.calls", always); err == nil || !strings.Contains(err.Error(), "source output") {
+		t.Errorf("got %v", err)
+	}
+	plan, err := Detach(t.Context(), fresh(t, a.db), "calls", false)
+	apply(t, a.db, plan, err)
+	a.exec(`INSERT INTO calls (value, output) VALUES (1, 2)`)
+	if n := cutAll(t, a.db, "output"); n != 1 {
+		t.Errorf("%d rows are counted", n)
+	}
+}
+
+// unattached returns a database with the meter calls, and whatever sql creates.
+func unattached(t *testing.T, sql string) app {
+	a := app{t, pgtest.Migrated(t)}
+	a.exec(`INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('calls', 'sum', 'test', '0');` +
+		strings.ReplaceAll(sql, "THIS", a.db.Name()))
+	return a
+}

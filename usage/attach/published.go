@@ -1,0 +1,29 @@
+package attach
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// addMark returns the step that gives a table its column weir_xact, or an error if that would stop a
+// subscriber. The step checks again, since it may be kept and run on another database.
+func addMark(ctx context.Context, db Queryer, t table, allowPublished bool) (string, error) {
+	add := "ALTER TABLE " + t.name + " ADD COLUMN weir_xact xid8 NOT NULL DEFAULT '0';"
+	if allowPublished {
+		return transaction(add), nil
+	}
+	check := "SELECT weir.refuse_published(" + quoted(t.name) + ", 'weir_xact');"
+	err := db.QueryRow(ctx, check).Scan(nil)
+	pg, _ := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case err == nil, pg != nil && pg.Code == "42501": // the plan is for a role with more privileges
+		return transaction(check, add), nil
+	case pg != nil && pg.Code == "55000":
+		return "", fmt.Errorf("nothing was changed: %s\nThen repeat this command, with --allow-published "+
+			"if the column is to be published. A consumer that accepts new columns needs only that flag", pg.Message)
+	}
+	return "", fmt.Errorf("publications of %s: %w", t.name, err)
+}

@@ -1,0 +1,84 @@
+package attach
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// knownZoneSQL takes UTC and the zones that are named after a place. AT TIME ZONE would read CET or
+// PST without summer time, and +02 as west of Greenwich.
+const knownZoneSQL = `
+SELECT EXISTS (SELECT FROM pg_timezone_names WHERE lower(name) = lower($1) AND (name ~ '/' OR name = 'UTC'))`
+
+// doubtSQL says why the times of the table $1 may not be in UTC, or returns no reason. $2 is the
+// column that has them, in quotes or not. weir's sessions set their own zone: reset_val is the one
+// that they begin with.
+const doubtSQL = `
+WITH filled AS (
+    SELECT pg_get_expr(adbin, adrelid) AS expression
+      FROM pg_attribute
+      JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+     WHERE attrelid = to_regclass($1) AND $2::text IN (attname::text, '"' || attname || '"')
+), zones (zone, whose) AS (
+    SELECT reset_val, 'this database' FROM pg_settings WHERE name = 'TimeZone'
+     UNION ALL
+    SELECT substr(setting, 10), CASE setrole WHEN 0 THEN 'this database' ELSE 'the role ' || setrole::regrole END
+      FROM pg_db_role_setting, unnest(setconfig) setting
+     WHERE setting ILIKE 'timezone=%'
+       AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+       AND CASE setrole WHEN 0 THEN true ELSE has_any_column_privilege(setrole, to_regclass($1), 'INSERT') END
+)
+SELECT CASE WHEN EXISTS (SELECT FROM filled WHERE expression ~* '''(etc/)?(utc|gmt)''') THEN '' ELSE coalesce(
+       (SELECT 'its default is ' || expression FROM filled WHERE expression ~* 'time ?zone ?\(?'''),
+       (SELECT format('the time zone of %s is %s', whose, zone)
+          FROM zones
+         WHERE zone !~* '^(etc/)?((utc|uct|gmt)[-+]?0?|universal|zulu|greenwich)$'
+         LIMIT 1), '') END`
+
+// zoned returns the SQL of the column at with a time zone. It asks for the zone if the table's times
+// have none, and may not be in UTC: they would be billed hours early or late.
+func zoned(ctx context.Context, db Queryer, t table, at string, o Options) (string, error) {
+	found, err := fields(ctx, db, t, at)
+	if err != nil {
+		return "", fmt.Errorf("at: %w", err)
+	}
+	if found[0].DataTypeOID != pgtype.TimestampOID {
+		if o.TimeZone != "" {
+			return "", fmt.Errorf("at: %s has a time zone already: leave out --time-zone", at)
+		}
+		return at, nil
+	}
+	switch {
+	case o.TimeZone != "":
+		err = checkZone(ctx, db, o.TimeZone)
+	case len(t.attached) == 0 || !o.Since.IsZero(): // else the view stays, and nothing uses this SQL
+		err = checkUTC(ctx, db, t, at)
+	}
+	return at + " AT TIME ZONE " + quoted(cmp.Or(o.TimeZone, "UTC")), err
+}
+
+func checkZone(ctx context.Context, db Queryer, zone string) error {
+	var known bool
+	if err := db.QueryRow(ctx, knownZoneSQL, zone).Scan(&known); err != nil {
+		return fmt.Errorf("look up the time zone: %w", err)
+	}
+	if !known {
+		return fmt.Errorf("--time-zone %s: write UTC, or a place such as America/Los_Angeles", zone)
+	}
+	return nil
+}
+
+func checkUTC(ctx context.Context, db Queryer, t table, at string) error {
+	var doubt string
+	if err := db.QueryRow(ctx, doubtSQL, t.name, at).Scan(&doubt); err != nil {
+		return fmt.Errorf("look for the time zone of %s: %w", t.name, err)
+	}
+	if doubt != "" {
+		return fmt.Errorf("at: %s is a timestamp without a zone, and %s: name the zone in which your "+
+			"application writes it with --time-zone, also if that is UTC", at, doubt)
+	}
+	return nil
+}
