@@ -6,16 +6,17 @@
 -- +goose StatementBegin
 -- Returns a value of a type that says nothing, for a column that needs one. NULL if weir knows none.
 CREATE FUNCTION weir.blank(type regtype) RETURNS text
-LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
-SELECT CASE WHEN typtype <> 'b' THEN NULL
-            WHEN typcategory = 'S' OR type = 'bytea'::regtype THEN ''
-            WHEN typcategory = 'A' OR type IN ('json'::regtype, 'jsonb'::regtype) THEN '{}'
-            WHEN typcategory IN ('N', 'B') THEN '0'
-            WHEN typcategory = 'I' THEN '0.0.0.0'
-            WHEN type = 'uuid'::regtype THEN repeat('0', 32)
-            WHEN type = ANY ('{date, timestamp, timestamptz}'::regtype[]) THEN 'epoch' END
-  FROM pg_type
- WHERE oid = type
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN (SELECT CASE WHEN typcategory = 'S' OR type = 'bytea'::regtype THEN ''
+                        WHEN typcategory = 'A' OR type IN ('json'::regtype, 'jsonb'::regtype) THEN '{}'
+                        WHEN typcategory IN ('N', 'B') THEN '0'
+                        WHEN typcategory = 'I' THEN '0.0.0.0'
+                        WHEN type = 'uuid'::regtype THEN repeat('0', 32)
+                        WHEN type = ANY ('{date, timestamp, timestamptz}'::regtype[]) THEN 'epoch' END
+              FROM pg_type
+             WHERE oid = type AND typtype = 'b');
+END
 $$;
 -- +goose StatementEnd
 
@@ -23,7 +24,7 @@ $$;
 -- Lists the columns of a table in their order, with NULL in place of each that billing needs: those that a view of
 -- weir's reads, and those that identify a row. A restorable row also needs what it takes to insert it again.
 CREATE FUNCTION weir.spare_columns(view text, relation regclass, restorable boolean) RETURNS name[]
-LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off AS $$
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     readers weir.views[] := ARRAY(SELECT v FROM weir.views v WHERE v.view = spare_columns.view OR v.tables && ARRAY[relation, pg_partition_root(relation)]);
     behind  oid[] := ARRAY(SELECT unnest(tables) FROM unnest(readers) UNION SELECT relation);
@@ -34,10 +35,11 @@ BEGIN
         WITH RECURSIVE reads (id, number) AS (
             SELECT to_regclass(format('weir.%I', r.view))::oid, 0 FROM unnest(readers) r
              UNION
-            SELECT d.refobjid, d.refobjsubid
-              FROM reads r
-              JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
-              JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+            SELECT d.refobjid, d.refobjsubid -- OFFSET keeps each look-up one by index, however large the catalogs are
+              FROM reads r,
+                   LATERAL (SELECT oid FROM pg_rewrite WHERE ev_class = r.id AND rulename = '_RETURN' OFFSET 0) w,
+                   LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_rewrite'::regclass AND objid = w.oid OFFSET 0) d
+             WHERE d.refclassid = 'pg_class'::regclass
         )
         SELECT attname FROM reads JOIN pg_attribute ON attrelid = id AND attnum = number WHERE id = ANY (behind)
          UNION ALL
@@ -82,8 +84,8 @@ BEGIN
             SELECT base.attname
               FROM pg_attribute generated
               JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
-              JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = e.oid AND d.refobjid = relation
-              JOIN pg_attribute base ON base.attrelid = relation AND base.attnum = d.refobjsubid
+             CROSS JOIN LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid OFFSET 0) d
+              JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
              WHERE generated.attrelid = relation AND generated.attgenerated <> '' AND (generated.attname = ANY (needed) OR generated.attnotnull));
     END IF;
     RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL

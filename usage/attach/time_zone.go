@@ -47,7 +47,7 @@ func zoned(ctx context.Context, db Queryer, t table, at string, o Options) (stri
 	}
 	if found[0].DataTypeOID != pgtype.TimestampOID {
 		if o.TimeZone != "" {
-			return "", fmt.Errorf("at: %s has a time zone already: leave out --time-zone", at)
+			return "", fmt.Errorf("the time %s has a zone already: leave out --time-zone", at)
 		}
 		return at, nil
 	}
@@ -77,7 +77,7 @@ func checkUTC(ctx context.Context, db Queryer, t table, at string) error {
 		return fmt.Errorf("look for the time zone of %s: %w", t.name, err)
 	}
 	if doubt != "" {
-		return fmt.Errorf("at: %s is a timestamp without a zone, and %s: name the zone in which your "+
+		return fmt.Errorf("the time %s is a timestamp without a zone, and %s: name the zone in which your "+
 			"application writes it with --time-zone, also if that is UTC", at, doubt)
 	}
 	return nil

@@ -6,7 +6,8 @@ CREATE OR REPLACE FUNCTION weir.spare_columns(view text, relation regclass, rest
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
- SET enable_seqscan TO 'off'
+ SET enable_hashjoin TO 'off'
+ SET enable_mergejoin TO 'off'
 AS $function$
 DECLARE
     readers weir.views[] := ARRAY(SELECT v FROM weir.views v WHERE v.view = spare_columns.view OR v.tables && ARRAY[relation, pg_partition_root(relation)]);
@@ -18,10 +19,11 @@ BEGIN
         WITH RECURSIVE reads (id, number) AS (
             SELECT to_regclass(format('weir.%I', r.view))::oid, 0 FROM unnest(readers) r
              UNION
-            SELECT d.refobjid, d.refobjsubid
-              FROM reads r
-              JOIN pg_rewrite w ON w.ev_class = r.id AND w.rulename = '_RETURN'
-              JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+            SELECT d.refobjid, d.refobjsubid -- OFFSET keeps each look-up one by index, however large the catalogs are
+              FROM reads r,
+                   LATERAL (SELECT oid FROM pg_rewrite WHERE ev_class = r.id AND rulename = '_RETURN' OFFSET 0) w,
+                   LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_rewrite'::regclass AND objid = w.oid OFFSET 0) d
+             WHERE d.refclassid = 'pg_class'::regclass
         )
         SELECT attname FROM reads JOIN pg_attribute ON attrelid = id AND attnum = number WHERE id = ANY (behind)
          UNION ALL
@@ -66,8 +68,8 @@ BEGIN
             SELECT base.attname
               FROM pg_attribute generated
               JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
-              JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = e.oid AND d.refobjid = relation
-              JOIN pg_attribute base ON base.attrelid = relation AND base.attnum = d.refobjsubid
+             CROSS JOIN LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid OFFSET 0) d
+              JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
              WHERE generated.attrelid = relation AND generated.attgenerated <> '' AND (generated.attname = ANY (needed) OR generated.attnotnull));
     END IF;
     RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL
