@@ -96,8 +96,13 @@ func (n newest) shift(offsets []time.Duration) time.Duration {
 	return shift
 }
 
-// readShifted returns a warning for each attached table whose fresh rows are dated hours off.
-func readShifted(ctx context.Context, db Queryer) ([]Warning, error) {
+// shiftedView is an attached table whose fresh rows are dated hours off.
+type shiftedView struct {
+	view, meter string
+	by          time.Duration // positive: they are dated too late
+}
+
+func readShifted(ctx context.Context, db Queryer) ([]shiftedView, error) {
 	sources, err := ReadSources(ctx, db)
 	if err != nil || len(sources) < 2 {
 		return nil, err
@@ -106,7 +111,7 @@ func readShifted(ctx context.Context, db Queryer) ([]Warning, error) {
 	if err := db.QueryRow(ctx, offsetsSQL).Scan(&offsets); err != nil {
 		return nil, fmt.Errorf("time zones: %w", err)
 	}
-	var warnings []Warning
+	var all []shiftedView
 	for _, source := range sources {
 		if source == Own {
 			continue
@@ -118,23 +123,8 @@ func readShifted(ctx context.Context, db Queryer) ([]Warning, error) {
 		}
 		n, err := pgx.CollectOneRow(rows, pgx.RowToStructByPos[newest])
 		if shift := n.shift(offsets); err == nil && shift != 0 {
-			warnings = append(warnings, shifted(view, n.Meter, shift))
+			all = append(all, shiftedView{view: view, meter: n.Meter, by: shift})
 		}
 	}
-	return warnings, nil
-}
-
-func shifted(view, meter string, shift time.Duration) Warning {
-	direction := "before"
-	if shift > 0 {
-		direction = "after"
-	}
-	return Warning{
-		Kind:  "time_zone",
-		Meter: meter,
-		Problem: fmt.Sprintf("the newest rows of %s are dated %g hours %s they were written, as by a wrong "+
-			"time zone: usage may be billed in another period, or not at all", view, shift.Abs().Hours(), direction),
-		Fix: "correct the zone of the column at with CREATE OR REPLACE VIEW, or in the application; " +
-			"rows that are counted keep their time: see Corrections in docs/usage.md",
-	}
+	return all, nil
 }

@@ -42,7 +42,10 @@ func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 	if err != nil {
 		return nil, fmt.Errorf("warnings about usage: %w", err)
 	}
-	return append(all, shifted...), nil
+	for _, s := range shifted {
+		all = append(all, timeZoneWarning(s))
+	}
+	return all, nil
 }
 
 // describe words a finding of warnings.sql.
@@ -73,5 +76,20 @@ func (w *Warning) describe(at string, number int64) {
 	case "silent":
 		w.Problem = fmt.Sprintf("meter %s has fallen silent: its latest counted usage is of %s", w.Meter, at)
 		w.Fix = "check that its producers still record usage; for a retired meter, this warning ends after 35 days"
+	}
+}
+
+func timeZoneWarning(s shiftedView) Warning {
+	direction := "before"
+	if s.by > 0 {
+		direction = "after"
+	}
+	return Warning{
+		Kind:  "time_zone",
+		Meter: s.meter,
+		Problem: fmt.Sprintf("the newest rows of %s are dated %g hours %s they were written, as by a wrong "+
+			"time zone: usage may be billed in another period, or not at all", s.view, s.by.Abs().Hours(), direction),
+		Fix: "correct the zone of the column at with CREATE OR REPLACE VIEW, or in the application; " +
+			"rows that are counted keep their time: see Corrections in docs/usage.md",
 	}
 }
