@@ -56,6 +56,9 @@ func UpWith(ctx context.Context, url string, o Options) error {
 			return err
 		}
 		if known == "" {
+			if err := checkPublished(ctx, db, o); err != nil {
+				return err
+			}
 			if err := refuseDependents(ctx, db); err != nil {
 				return err
 			}

@@ -20,6 +20,11 @@ type Options struct {
 	Waiting func(holder string)
 	// Blocked, if set, is called before a migration begins again, with the oldest transaction on weir's tables.
 	Blocked func(holder string)
+	// AllowPublished installs the schema even if a publication, such as one FOR ALL TABLES, would include
+	// its tables. An upgrade doesn't need it.
+	AllowPublished bool
+	// Warning, if set, is called before an upgrade that may stop a subscriber of such a publication.
+	Warning func(text string)
 }
 
 // DefaultLockTimeout is below Postgres's deadlock_timeout, so in a deadlock the migration gives way, not a producer.

@@ -23,6 +23,7 @@ func (a *app) migrateCommand() *cobra.Command {
 
 func (a *app) migrateUpCommand() *cobra.Command {
 	var lockTimeout time.Duration
+	var allowPublished bool
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
@@ -38,7 +39,9 @@ others are migrated all the same: run it again.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onEach(a, c, job[*admin.Upgrade]{
 				do: func(ctx context.Context, db *admin.Database) (*admin.Upgrade, error) {
-					return db.Upgrade(ctx, a.migrating(db.Settings.Label(), lockTimeout))
+					o := a.migrating(db.Settings.Label(), lockTimeout)
+					o.AllowPublished = allowPublished
+					return db.Upgrade(ctx, o)
 				},
 				print:    printUpgrade,
 				findings: func(u *admin.Upgrade) int { return len(u.Lacks) },
@@ -46,6 +49,8 @@ others are migrated all the same: run it again.`,
 		},
 	}
 	c.Flags().DurationVar(&lockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
+	c.Flags().BoolVar(&allowPublished, "allow-published", false,
+		"install although a publication would include weir's tables; its consumers accept new tables")
 	return c
 }
 
@@ -57,6 +62,9 @@ func (a *app) migrating(label string, lockTimeout time.Duration) migrations.Opti
 	}
 	return migrations.Options{
 		LockTimeout: lockTimeout,
+		Warning: func(text string) {
+			fmt.Fprintln(a.stderr, where+sanitize.Line(text))
+		},
 		Waiting: func(holder string) {
 			fmt.Fprintf(a.stderr, "%sWaiting for another session that is migrating: %s\n", where, holder)
 		},
