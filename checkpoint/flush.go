@@ -93,6 +93,10 @@ func (c *Counter) Run(ctx context.Context) error {
 // counter still has counts and a position from commits that were lost.
 const notPromotedSQL = `('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int <= $3::int`
 
+// synchronousSQL has the commit wait for the disk and the synchronous standbys, whatever the role's setting is. The
+// position is confirmed afterwards, and the server may take that for a standby's word.
+const synchronousSQL = `set_config('synchronous_commit', 'on', true)`
+
 func (c *Counter) write(ctx context.Context, v Checkpoint) error {
 	text, err := json.Marshal(v.Counts.Nested())
 	if err != nil {
@@ -104,6 +108,7 @@ UPDATE weir.checkpoints
        counts = $5::text::jsonb,
        inexact = $6,
        updated_at = clock_timestamp()
+  FROM `+synchronousSQL+`
  WHERE slot = $1
    AND system_identifier = $2
    AND timeline = $3
@@ -124,6 +129,7 @@ func (c *Counter) restore(ctx context.Context, v Checkpoint, counts string) erro
 	tag, err := c.db.Exec(ctx, `
 INSERT INTO weir.checkpoints (slot, system_identifier, timeline, lsn, counts, inexact)
 SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb, $6::bool
+  FROM `+synchronousSQL+`
  WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1::text AND confirmed_flush_lsn > $4::text::pg_lsn)
    AND `+notPromotedSQL+`
     ON CONFLICT (slot) DO NOTHING`, v.Source.Slot, v.Source.SystemID, v.Source.Timeline, v.LSN.String(), counts, v.Inexact)

@@ -110,7 +110,8 @@ func (c *Counter) Reset(ctx context.Context, source replication.Source, at repli
 	}
 	_, err = c.db.Exec(ctx, `
 INSERT INTO weir.checkpoints (slot, system_identifier, timeline, lsn, counts)
-VALUES ($1, $2, $3, $4::text::pg_lsn, $5::text::jsonb)
+SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb
+  FROM `+synchronousSQL+`
     ON CONFLICT (slot) DO UPDATE
    SET system_identifier = excluded.system_identifier,
        timeline = excluded.timeline,

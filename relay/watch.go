@@ -107,7 +107,7 @@ func (r *Relay) supervise() {
 	switch s := r.stream.Status(); s.Mode {
 	case replication.Failing:
 		r.trouble.failed(r.log, "", StepStream, "the log can't be read; polling instead", errors.New(s.Reason))
-	case replication.Streaming, replication.Standby, replication.Creating:
+	case replication.Streaming, replication.Standby, replication.Creating, replication.Polling:
 		r.trouble.works(r.log, "", StepStream)
 	}
 }

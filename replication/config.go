@@ -152,7 +152,7 @@ type Source struct {
 
 // PositionStore remembers how far the log has been counted.
 //
-// Invariant: Confirmed never returns a position that isn't durable yet.
+// Invariant: Confirmed never returns a position that isn't durable yet, or that a synchronous standby still lacks.
 type PositionStore interface {
 	// Resume returns the position from which the stream of source goes on, or 0 if the store has none in that log: then
 	// the table has to be counted again.
@@ -182,12 +182,15 @@ type Stream struct {
 	state     state
 	running   atomic.Bool
 
+	application atomic.Pointer[string] // the latest session's application_name; set before it streams
+
 	// What one session leaves for the next. Only Run's goroutine uses it.
 	source      Source    // the log that was streamed last
 	end         LSN       // of the log, when the session had got the slot
 	recreateFor string    // why the slot has to be replaced; "" if it needn't be
 	streamed    time.Time // when the session began to stream; zero if it didn't
 	reading     bool      // the session has begun to read from the slot
+	pollsFor    string    // the latest reason for Polling that was logged; "" once a session has streamed
 	ending      ending    // how the sessions end
 }
 

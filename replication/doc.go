@@ -38,6 +38,8 @@
 //   - One goroutine owns the connection: it reads, decodes, calls the handler and replies to the server.
 //   - A slot is created only under the lock and after a check of its publication. Its counts are taken at exactly the
 //     point at which its stream begins.
+//   - No commit waits for the stream, and the stream releases none. While synchronous_standby_names matches its name, it
+//     has no slot, and is Polling.
 //   - weir drops a slot only if name, plugin and database say that it is weir's.
 //
 // # Failure

@@ -75,6 +75,7 @@ func playOver(t *testing.T, connect func(*testing.T) (client, server net.Conn), 
 // listen writes down what the client says.
 func (f *fake) listen(began time.Time) {
 	backend := pgproto3.NewBackend(f.conn, f.conn)
+	var flushed LSN
 	for {
 		message, err := backend.Receive()
 		if err != nil {
@@ -85,7 +86,12 @@ func (f *fake) listen(began time.Time) {
 		case *pgproto3.CopyData:
 			b := message.Data
 			at := func(i int) LSN { return LSN(binary.BigEndian.Uint64(b[i:])) }
-			f.statuses = append(f.statuses, statusUpdate{time.Since(began), at(1), at(9), at(17), b[33] == 1})
+			if at(9) != 0 { // a status counts once its flushed position is taken back
+				flushed = at(9)
+				break
+			}
+			f.statuses = append(f.statuses, statusUpdate{time.Since(began), at(1), flushed, at(17), b[33] == 1})
+			flushed = 0
 		case *pgproto3.CopyDone:
 			f.rest = append(f.rest, "CopyDone")
 			if !f.mute {

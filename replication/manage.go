@@ -114,6 +114,8 @@ type Rehearsal struct {
 	Full bool
 	// Waited reports that the slot wasn't created in time: the server still waits for running transactions.
 	Waited bool
+	// Standby is set if nothing was tried, since a relay would poll.
+	Standby *StandbyError
 }
 
 // rehearsalWait bounds the wait for running transactions.
@@ -140,6 +142,12 @@ func Rehearse(ctx context.Context, config Config) (r Rehearsal, err error) {
 		return r, classify(err)
 	}
 	if err := checkPublication(ctx, c.pg, config.Publication); err != nil {
+		return r, classify(err)
+	}
+	if err := checkStandbyNames(ctx, c.pg, c.application()); err != nil {
+		if errors.As(err, &r.Standby) {
+			return r, nil
+		}
 		return r, classify(err)
 	}
 	name := fmt.Sprintf("%.40s_try_%d", config.Slot, c.pg.PgConn().PID())

@@ -34,6 +34,11 @@ func (s *Stream) Run(ctx context.Context) error {
 			s.state.enter(Stopped, "shut down")
 			return nil
 		}
+		if why, ok := errors.AsType[*StandbyError](err); ok {
+			s.stayAway(ctx, why)
+			failures = 0
+			continue
+		}
 		if s.permanent(err) {
 			s.state.enter(Stopped, pgerr.Text(err))
 			return err
@@ -94,7 +99,8 @@ func (s *Stream) runSession(ctx context.Context) error {
 }
 
 // watchSlot checks the slot and the publication every StatusInterval, on another connection. It ends the session if the
-// slot retains too much, or if the publication leaves something out, which the stream itself would never show.
+// slot retains too much, if the publication leaves something out, or if synchronous_standby_names matches the stream,
+// which the stream itself would never show.
 func (s *Stream) watchSlot(ctx context.Context, end context.CancelCauseFunc) {
 	tick := time.NewTicker(s.config.StatusInterval)
 	defer tick.Stop()
@@ -114,6 +120,11 @@ func (s *Stream) watchSlot(ctx context.Context, end context.CancelCauseFunc) {
 		if mode == Streaming {
 			if err := checkPublication(ctx, s.config.DB, s.config.Publication); errors.Is(err, errIncomplete) {
 				end(err)
+				return
+			}
+			err := checkStandbyNames(ctx, s.config.DB, *s.application.Load())
+			if why, ok := errors.AsType[*StandbyError](err); ok {
+				end(why)
 				return
 			}
 		}

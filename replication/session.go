@@ -29,6 +29,9 @@ func (s *Stream) session(ctx context.Context) error {
 	if slot, err = s.enforceLimit(ctx, c, slot); err != nil {
 		return err
 	}
+	if err := s.giveWay(ctx, c, slot); err != nil {
+		return err
+	}
 	if err := checkPublication(ctx, c.pg, s.config.Publication); err != nil {
 		return err
 	}
@@ -140,6 +143,7 @@ func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LS
 	undo := w.interruptOn(ctx)
 	defer undo()
 	s.reading = true
+	s.pollsFor = ""
 	if err := w.start(ctx, source.Slot, s.config.Publication, at); err != nil {
 		return fmt.Errorf("start replication at %s: %w", at, err)
 	}

@@ -27,7 +27,7 @@ type wire struct {
 	pace         *pacer        // below conn; nil over a Unix socket
 	writeTimeout time.Duration // for each write
 	until        time.Time     // the read deadline that is set
-	out          [39]byte      // a status update as it goes out
+	out          [2 * 39]byte  // status updates as they go out
 }
 
 func newWire(conn net.Conn, frontend *pgproto3.Frontend, config Config) *wire {
@@ -102,27 +102,34 @@ func (w *wire) start(ctx context.Context, slot, publication string, at LSN) erro
 	}
 }
 
-// sendStatus tells the server that weir no longer needs the log before confirmed. The message has three positions, and
-// confirmed is all of them: what is confirmed has been received, made durable and applied.
+// sendStatus tells the server that weir no longer needs the log before confirmed.
+//
+// That takes two status updates, in one write. The first moves the slot, which only a flushed position does. The second
+// has none, so that the stream can't be a synchronous standby. In between the stream may be one, so the first says that
+// next to nothing is written or applied: 0 would mean that it doesn't know.
 func (w *wire) sendStatus(now time.Time, confirmed LSN, reply bool) error {
-	b := w.out[:0]
-	b = append(b, 'd')
-	b = binary.BigEndian.AppendUint32(b, 4+34)
-	b = append(b, 'r')
-	for range 3 { // written, flushed, applied
-		b = binary.BigEndian.AppendUint64(b, uint64(confirmed))
-	}
-	b = binary.BigEndian.AppendUint64(b, pgoutput.Timestamp(now))
-	if reply {
-		b = append(b, 1)
-	} else {
-		b = append(b, 0)
-	}
+	b := appendStatus(w.out[:0], now, [3]LSN{1, confirmed, 1}, false)
+	b = appendStatus(b, now, [3]LSN{confirmed, 0, confirmed}, reply)
 	if err := w.conn.SetWriteDeadline(now.Add(w.writeTimeout)); err != nil {
 		return err
 	}
 	_, err := w.conn.Write(b)
 	return err
+}
+
+// appendStatus appends a status update with the positions that are written, flushed and applied.
+func appendStatus(b []byte, now time.Time, positions [3]LSN, reply bool) []byte {
+	b = append(b, 'd')
+	b = binary.BigEndian.AppendUint32(b, 4+34)
+	b = append(b, 'r')
+	for _, at := range positions {
+		b = binary.BigEndian.AppendUint64(b, uint64(at))
+	}
+	b = binary.BigEndian.AppendUint64(b, pgoutput.Timestamp(now))
+	if reply {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 // end closes the stream and the session in order. It returns when ctx ends, or when the server has read everything and

@@ -184,6 +184,7 @@ func polling(f *Flow) []Need {
 		}
 		why := map[replication.Mode]string{
 			replication.Creating:   "weir has a new slot when the oldest open transaction has ended.",
+			replication.Polling:    "weir must not stream: " + r.Report.Stream.Reason + ".",
 			replication.Connecting: "weir keeps connecting. " + r.Report.Stream.Reason,
 		}[r.Report.Stream.Mode]
 		if why != "" {

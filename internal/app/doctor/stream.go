@@ -172,6 +172,8 @@ func (d *Doctor) tryStream(ctx context.Context) {
 	switch {
 	case err != nil:
 		d.add(check, Fail, probeFix(err), "the log can't be read: %s", pgerr.Text(err))
+	case tried.Standby != nil:
+		d.add(check, Warn, tried.Standby.Fix()+"; or set replication.enabled to false", "weir polls instead: %v", tried.Standby)
 	case tried.Full:
 		d.add(check, Note, "", "wasn't tried, because the server has no free slot; a running relay needs only the one that it has")
 	case tried.Waited:

@@ -1,0 +1,132 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Postgres takes any stream for a synchronous standby if synchronous_standby_names matches its
+// application_name, and its latest status update has a flushed position. Three rules keep weir out:
+//
+//   - It doesn't stream while the setting matches. That is this file.
+//   - The setting may change at any time, so each flushed position is taken back at once: see
+//     wire.sendStatus. No commit waits for weir, even if the relay is frozen.
+//   - The position store commits synchronously. So the real standbys have what weir confirms, and
+//     no commit that still waits for them is released.
+
+// Polling is the Mode while the server would take the stream for a synchronous standby.
+const Polling Mode = "polling"
+
+// standbyToken matches the names and the opening parenthesis of synchronous_standby_names.
+var standbyToken = regexp.MustCompile(`"(?:[^"]|"")*"|\(|[^\s,()"]+`)
+
+// NamesStandby reports whether a value of synchronous_standby_names matches an application_name.
+func NamesStandby(setting, application string) bool {
+	tokens := standbyToken.FindAllString(setting, -1)
+	names := tokens[slices.Index(tokens, "(")+1:] // FIRST or ANY, and a number, may come before
+	return slices.ContainsFunc(names, func(name string) bool {
+		if strings.HasPrefix(name, `"`) {
+			name = strings.ReplaceAll(name[1:len(name)-1], `""`, `"`)
+		}
+		return name == "*" || strings.EqualFold(name, application)
+	})
+}
+
+// StandbyError reports that the server would take the stream for a synchronous standby. Test with
+// errors.As.
+type StandbyError struct {
+	Setting     string // synchronous_standby_names
+	Application string // the stream's application_name
+}
+
+func (e *StandbyError) Error() string {
+	return fmt.Sprintf("synchronous_standby_names is '%s', so the server would take weir's stream (%s) "+
+		"for a synchronous standby", e.Setting, e.Application)
+}
+
+// Fix returns what to do.
+func (e *StandbyError) Fix() string {
+	if NamesStandby(e.Setting, "") {
+		return "to have weir stream, list your standbys by name in place of *"
+	}
+	return "to have weir stream, take that name off the list, or give the replication URL another application_name"
+}
+
+// checkStandbyNames returns a *StandbyError if the server's setting matches application.
+func checkStandbyNames(ctx context.Context, db DB, application string) error {
+	ctx, cancel := brief(ctx)
+	defer cancel()
+	var setting string
+	err := db.QueryRow(ctx, `SELECT current_setting('synchronous_standby_names')`).Scan(&setting)
+	if err != nil {
+		return fmt.Errorf("read synchronous_standby_names: %w", err)
+	}
+	if NamesStandby(setting, application) {
+		return &StandbyError{Setting: setting, Application: application}
+	}
+	return nil
+}
+
+// application returns the connection's application_name as the server has it: it shortens long ones.
+func (c *connection) application() string {
+	return c.pg.PgConn().ParameterStatus("application_name")
+}
+
+// giveWay returns a *StandbyError if the stream must not begin. It then drops the slot, for which
+// the server would keep WAL that nobody reads.
+func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) error {
+	application := c.application()
+	s.application.Store(&application)
+	err := checkStandbyNames(ctx, c.pg, application)
+	if _, named := errors.AsType[*StandbyError](err); !named {
+		return err
+	}
+	if slot.Exists {
+		if err := c.drop(ctx, s.config.Slot); err != nil {
+			return err
+		}
+	}
+	s.state.sawSlot(SlotInfo{})
+	return err
+}
+
+// stayAway returns when it is time for another session: if the setting no longer matches, if the
+// connection breaks, or if a slot exists that has to be dropped.
+func (s *Stream) stayAway(ctx context.Context, why *StandbyError) {
+	reason := why.Error() + "; " + why.Fix()
+	if s.pollsFor != reason {
+		s.log.Warn("replication: polling instead of streaming", "reason", why.Error(), "hint", why.Fix())
+	}
+	s.pollsFor = reason
+	s.state.enter(Polling, reason)
+	if wait.For(ctx, s.config.BackoffMin) != nil {
+		return
+	}
+	conn, err := connect.Direct(ctx, s.config.URL, nil, nil)
+	if err != nil {
+		return // the next session reports it
+	}
+	defer hangUp(conn)
+	for {
+		slot, err := Inspect(ctx, conn, s.config.Slot)
+		if err != nil || slot.Exists {
+			return
+		}
+		still, named := errors.AsType[*StandbyError](checkStandbyNames(ctx, conn, why.Application))
+		if !named || *still != *why {
+			return
+		}
+		if wait.For(ctx, machine.Jitter(min(s.config.StatusInterval, 5*time.Second))) != nil {
+			return
+		}
+	}
+}
