@@ -51,6 +51,8 @@ type Counter struct {
 	surveyed  time.Time     // when a cut was last followed by a survey
 	extended  time.Time     // when it looked last whether partitions run out
 	short     bool          // they did, and none could be made
+	asking    bool          // they do, and a standby has yet to answer
+	pacer     pacer         // leaves out cuts while an old snapshot is open
 	cuts      chan struct{} // tells retain that a cut has succeeded
 	summed    chan struct{} // tells Run that a sum has ended
 	beside    crash.Group   // retain, and sums
@@ -82,6 +84,8 @@ type Status struct {
 	CountedAt time.Time `json:"counted_at"`
 	// Differences are the meters for which this relay or another one has other settings than those in force.
 	Differences []Difference `json:"differences,omitempty"`
+	// SlowedBy names the transaction whose old snapshot makes the counter cut less often, "" if none does.
+	SlowedBy string `json:"slowed_by,omitempty"`
 	// Error is why cuts fail now, "" if they don't.
 	Error string `json:"error,omitempty"`
 }
@@ -112,11 +116,7 @@ func (c *Counter) Run(ctx context.Context) {
 		if !c.compared.IsZero() {
 			_ = c.compare(ctx) // cuts go on with the settings in force; if the database is away, they say so
 		}
-		if position := c.position(); c.due(position, time.Now()) && !c.quiet(ctx) {
-			c.count(ctx, position)
-		} else {
-			c.change(func(s *Status) { s.CountedAt = time.Now() })
-		}
+		c.tick(ctx)
 		select {
 		case <-ctx.Done():
 			c.beside.Wait() // not deferred: a panic would wait here for ever
@@ -125,6 +125,23 @@ func (c *Counter) Run(ctx context.Context) {
 		case <-c.summed:
 		case <-tick.C:
 		}
+	}
+}
+
+// tick cuts if there may be something to do, and it can't wait.
+func (c *Counter) tick(ctx context.Context) {
+	position := c.position()
+	switch {
+	case !c.due(position, time.Now()) || c.quiet(ctx):
+		c.change(func(s *Status) { s.CountedAt = time.Now() })
+		if c.pacer.holder != "" {
+			c.rests(ctx) // to notice when it ends
+		}
+	case !c.rests(ctx):
+		c.count(ctx, position)
+	}
+	if c.asking {
+		c.extend(ctx)
 	}
 }
 
@@ -160,6 +177,7 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		if ctx.Err() != nil {
 			return
 		}
+		c.pacer.owed = err != nil || done.Large
 		if errors.Is(err, ErrBusy) && c.rivalled(began) {
 			c.add(done, time.Since(began))
 			c.startSum(ctx)

@@ -23,17 +23,22 @@ const (
 )
 
 // extendSQL waits until half of the partitions are used, since Postgres reads the default one whenever it makes any.
+// It returns whether it waits for a standby's answer.
 const extendSQL = `
-SELECT weir.extend_usage()
- WHERE (SELECT count(*) FROM weir.usage_partitions WHERE lo > pg_snapshot_xmax(pg_current_snapshot())) < 12`
+SELECT CASE WHEN count(*) < 12 THEN weir.extend_usage() IS NULL ELSE false END
+  FROM weir.usage_partitions
+ WHERE lo > pg_snapshot_xmax(pg_current_snapshot())`
 
 // extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock. So
 // would a sum.
 func (c *Counter) extend(ctx context.Context) {
-	if time.Since(c.extended) < extendEvery || c.large.busy() {
+	if time.Since(c.extended) < extendEvery && !c.asking || c.large.busy() {
 		return
 	}
-	err := c.run(ctx, extendSQL)
+	c.asking = false
+	err := pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
+		return tx.QueryRow(ctx, extendSQL).Scan(&c.asking)
+	})
 	if err != nil && !c.short && ctx.Err() == nil {
 		c.log().Warn("no partitions of weir.usage were made; rows that have none go into the default one, and are counted all the same",
 			"retry_in", extendEvery, "error", err)

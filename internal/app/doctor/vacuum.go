@@ -1,6 +1,9 @@
 package doctor
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // upkeep checks that vacuum can keep the tables small.
 func (d *Doctor) upkeep(ctx context.Context) {
@@ -26,4 +29,15 @@ SELECT current_setting('autovacuum')::bool,
 		d.add("autovacuum", OK, "", "keeps up: weir.deliveries has %d dead and %d live rows", dead, live)
 	}
 	d.longTransactions(ctx, longTransaction)
+	d.standbyReaders(ctx)
+}
+
+// standbyReaders says if retention and new partitions wait for a reader on a standby.
+func (d *Doctor) standbyReaders(ctx context.Context) {
+	var since time.Time
+	err := d.db.QueryRow(ctx, `SELECT since FROM weir.standby_wait WHERE since < now() - interval '1 minute'`).Scan(&since)
+	if err == nil { // a role needn't be able to read it
+		d.add("standbys", Note, "", "since %s a standby's feedback shows an old reader, so weir removes and adds no partitions "+
+			"of weir.usage, for 12 hours at most", since.UTC().Format(time.RFC3339))
+	}
 }

@@ -37,6 +37,10 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 				"had outcomes in lane `%s` that came too late. Their items are sent again under the same identifiers.", l.Name)
 		}
 	}
+	if s.usage != nil && s.usage.SlowedBy != "" {
+		add(time.Minute, 0, "snapshot", Info, "Thresholds are up to a minute late until that transaction ends. Bills aren't affected.",
+			"aggregates usage less often, because of the old snapshot of %s.", s.usage.SlowedBy)
+	}
 	if s.Stream == nil {
 		return all
 	}

@@ -10,11 +10,12 @@ CREATE OR REPLACE FUNCTION weir.extend_usage()
  SET lock_timeout TO '100ms'
 AS $function$
 DECLARE
-    next   bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
-    lo     bigint;
-    hourly bigint;
-    made   integer := 0;
-    part   text;
+    next    bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
+    lo      bigint;
+    hourly  bigint;
+    made    integer := 0;
+    part    text;
+    allowed boolean;
 BEGIN
     SELECT max(p.hi::text::bigint) INTO lo FROM weir.usage_partitions p;
     -- By the ids since the newest partition that is ten minutes old.
@@ -29,6 +30,10 @@ BEGIN
     lo := greatest(lo, next + hourly / 10);
     IF lo >= next + 24 * hourly THEN
         RETURN 0;
+    END IF;
+    allowed := weir.standbys_allow_locks();
+    IF allowed IS NOT TRUE THEN
+        RETURN CASE WHEN NOT allowed THEN 0 END;
     END IF;
     EXECUTE format('ALTER TABLE weir.usage_default ADD CONSTRAINT vacant CHECK (xact < %L OR xact >= %L)', lo, next + 25 * hourly);
     WHILE lo < next + 24 * hourly LOOP

@@ -20,9 +20,17 @@ DECLARE
     more    boolean;
     part    weir.usage_partitions;
     emptied integer := 0;
+    allowed boolean := false; -- to lock partitions
 BEGIN
+    IF EXISTS (SELECT FROM weir.usage_partitions WHERE name = ANY (closed) AND (newest >= clock_timestamp() - keep) IS NOT TRUE)
+       OR (SELECT inserted_at < clock_timestamp() - keep FROM weir.usage_default ORDER BY xact DESC LIMIT 1) THEN
+        allowed := weir.standbys_allow_locks();
+        IF allowed IS NULL THEN
+            RETURN NULL;
+        END IF;
+    END IF;
     -- Not in the middle of a proof: else partitions that a reader keeps from going would be read in turns, without end.
-    IF NOT EXISTS (SELECT FROM weir.usage_partitions WHERE proof IS NOT NULL AND name = ANY (closed)) THEN
+    IF allowed AND NOT EXISTS (SELECT FROM weir.usage_partitions WHERE proof IS NOT NULL AND name = ANY (closed)) THEN
         UPDATE weir.usage_partitions
            SET newest = NULL, meters = NULL
          WHERE name = ANY (ARRAY(SELECT name FROM weir.usage_partitions
@@ -35,10 +43,12 @@ BEGIN
         UPDATE weir.usage_partitions -- trim_default doesn't compare an empty table
            SET drift = NULL, drift_at = NULL
          WHERE name = 'usage_default' AND drift IS NOT NULL AND rows = 0 AND NOT EXISTS (SELECT FROM weir.usage_default);
-        emptied := weir.trim_default(counted, keep)::int;
+        IF allowed THEN
+            emptied := weir.trim_default(counted, keep)::int;
+        END IF;
     END IF;
     FOR part IN SELECT * FROM weir.usage_partitions
-                 WHERE newest < clock_timestamp() - keep AND name = ANY (closed) AND (name = ANY (unread) OR emptied_at IS NOT NULL)
+                 WHERE allowed AND newest < clock_timestamp() - keep AND name = ANY (closed) AND (name = ANY (unread) OR emptied_at IS NOT NULL)
                  ORDER BY emptied_at NULLS FIRST, made_at
                  LIMIT 100
                    FOR UPDATE SKIP LOCKED LOOP
