@@ -135,11 +135,12 @@ func (c *Counter) tick(ctx context.Context) {
 	case !c.due(position, time.Now()) || c.quiet(ctx):
 		c.change(func(s *Status) { s.CountedAt = time.Now() })
 		if c.pacer.holder != "" {
-			c.rests(ctx) // to notice when it ends
+			c.pacer.rests(ctx, c.DB, c.log()) // to notice when it ends
 		}
-	case !c.rests(ctx):
+	case !c.pacer.rests(ctx, c.DB, c.log()):
 		c.count(ctx, position)
 	}
+	c.change(func(s *Status) { s.SlowedBy = c.pacer.holder })
 	if c.asking {
 		c.extend(ctx)
 	}

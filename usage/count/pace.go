@@ -3,6 +3,7 @@ package count
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -101,15 +102,14 @@ SET LOCAL jit = off;
 SET LOCAL max_parallel_workers_per_gather = 0`
 
 // rests reports whether this tick's cut is left out. If it can't tell, the cut takes place.
-func (c *Counter) rests(ctx context.Context) bool {
-	p := &c.pacer
+func (p *pacer) rests(ctx context.Context, db DB, log *slog.Logger) bool {
 	if p.skip > 0 {
 		p.skip--
 		return false
 	}
 	was := p.holder
 	var rests bool
-	err := pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
+	err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
 		rests, err = p.decide(ctx, tx)
 		return err
 	})
@@ -117,16 +117,15 @@ func (c *Counter) rests(ctx context.Context) bool {
 		p.skip = probeEvery - 1
 	}
 	if p.holder != was {
-		c.change(func(s *Status) { s.SlowedBy = p.holder })
 		if p.holder == "" {
-			c.log().Info("usage is aggregated at its usual interval again")
+			log.Info("usage is aggregated at its usual interval again")
 		} else {
-			c.log().Info("usage is aggregated less often while an old snapshot is open", "held_by", p.holder,
+			log.Info("usage is aggregated less often while an old snapshot is open", "held_by", p.holder,
 				"hint", "thresholds are up to a minute late until that transaction ends")
 		}
 	}
 	if err != nil && ctx.Err() == nil {
-		c.log().Debug("the aggregation pass isn't put off", "error", err)
+		log.Debug("the aggregation pass isn't put off", "error", err)
 		p.rest.sendBy = p.last.at // nobody knows what the rows were
 	}
 	return rests && err == nil

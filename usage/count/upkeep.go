@@ -100,3 +100,13 @@ func thin(ctx context.Context, db DB, keep, pause time.Duration) error {
 		return series == 0, machine.Wrap("remove old levels", err)
 	})
 }
+
+// WaitsForStandby returns since when retention or new partitions wait for a reader on a standby, or
+// zero if they haven't for a minute.
+func WaitsForStandby(ctx context.Context, db Queryer) (since time.Time, err error) {
+	err = db.QueryRow(ctx, `SELECT since FROM weir.standby_wait WHERE since < now() - interval '1 minute'`).Scan(&since)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return time.Time{}, nil
+	}
+	return since, machine.Wrap("look for a standby's readers", err)
+}

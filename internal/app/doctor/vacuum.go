@@ -3,6 +3,8 @@ package doctor
 import (
 	"context"
 	"time"
+
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // upkeep checks that vacuum can keep the tables small.
@@ -34,9 +36,7 @@ SELECT current_setting('autovacuum')::bool,
 
 // standbyReaders says if retention and new partitions wait for a reader on a standby.
 func (d *Doctor) standbyReaders(ctx context.Context) {
-	var since time.Time
-	err := d.db.QueryRow(ctx, `SELECT since FROM weir.standby_wait WHERE since < now() - interval '1 minute'`).Scan(&since)
-	if err == nil { // a role needn't be able to read it
+	if since, err := count.WaitsForStandby(ctx, d.db); err == nil && !since.IsZero() { // a role needn't be able to read it
 		d.add("standbys", Note, "", "since %s a standby's feedback shows an old reader, so weir removes and adds no partitions "+
 			"of weir.usage, for 12 hours at most", since.UTC().Format(time.RFC3339))
 	}
