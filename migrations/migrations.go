@@ -189,6 +189,23 @@ func migrated(ctx context.Context, db *sql.DB) (ever bool, err error) {
 	return ever, err
 }
 
+// dropLeftoverSQL drops the publication that DROP SCHEMA leaves behind, since the first migration creates it. One that
+// has other tables than attached and subscribed ones is somebody else's.
+const dropLeftoverSQL = `
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_publication WHERE pubname = 'weir' AND NOT puballtables)
+       AND NOT EXISTS (SELECT FROM pg_publication_tables t
+                        WHERE t.pubname = 'weir'
+                          AND NOT EXISTS (SELECT FROM pg_attribute a
+                                            JOIN pg_class c ON c.oid = a.attrelid AND c.relname = t.tablename
+                                            JOIN pg_namespace n ON n.oid = c.relnamespace AND n.nspname = t.schemaname
+                                           WHERE starts_with(a.attname, 'weir_') AND a.atttypid = 'xid8'::regtype)) THEN
+        DROP PUBLICATION weir;
+    END IF;
+END
+$$`
+
 // createVersions creates the schema and goose's table in it, so that the table exists before anybody locks it.
 func createVersions(ctx context.Context, db *sql.DB) error {
 	if ever, err := migrated(ctx, db); ever || err != nil {
@@ -212,6 +229,9 @@ func createVersions(ctx context.Context, db *sql.DB) error {
 			return nil
 		}
 		return err
+	}
+	if _, err := tx.ExecContext(ctx, dropLeftoverSQL); err != nil {
+		return fmt.Errorf("drop the publication weir, which is left from an earlier schema: %w", err)
 	}
 	if err := store.Insert(ctx, tx, database.InsertRequest{Version: 0}); err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 
 // migrateCommand returns weir migrate, which updates the schema.
 func (a *app) migrateCommand() *cobra.Command {
-	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateCitusCommand(), a.migrateStatusCommand(), a.migrateDownCommand())
+	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateCitusCommand(), a.migrateStatusCommand(), a.migrateDownCommand(), a.migrateRemoveCommand())
 }
 
 func (a *app) migrateUpCommand() *cobra.Command {
@@ -149,7 +149,8 @@ func (a *app) migrateDownCommand() *cobra.Command {
 		Long: `Undo the latest migration, and delete the data in its tables. Unsent items in those tables are
 never sent.
 
-The preview shows the migration and prints a token. --yes --token undoes exactly that one.`,
+The preview shows the migration and prints a token. --yes --token undoes exactly that one. To
+remove all of weir, use weir migrate remove.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := f.confirmed("migrate down"); err != nil {

@@ -32,6 +32,7 @@ var owners = []struct {
 	{"internal/app/explain", "", "it only reads, to lead from a customer's usage to its invoice"},
 	{"internal/app/bulk/ledger", "", "it compares a file with earlier imports, and records its events"},
 	{"internal/app/bulk/resaved", "", "it looks for the items of a file in other spellings"},
+	{"internal/app/removal", "", "it looks for unsent usage in a schema of any version, and drops that"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},
 	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},
