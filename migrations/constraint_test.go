@@ -70,6 +70,7 @@ var rows = map[string]map[string]string{
 	"views":         {"view": "'source_calls'", "mark": "'weir_xact'"},
 	"tallies":       {"view": "'source_calls'", "mark": "'3'", "rows": "1"},
 	"escaped_rows":  {"view": "'source_calls'", "what": "'copied'", "relation": "'weir.usage'", "mark": "'3'", "data": "'{}'"},
+	"standby_wait":  {"until": "now()"},
 	"usage_memory":  {"since": "now()"},
 	"reports":       {"started_at": "'2026-11-30Z'", "owner": "'w'", "report": "'{}'"},
 	"rollups":       {"minutes": "1", "at": "'2026-11-30Z'", "lane": "'stripe'"},
@@ -237,6 +238,8 @@ var violations = map[string][]string{
 	"usage_events_pkey":                        {twice(insert("usage_events"))},
 	"usage_events_source_has_up_to_255_bytes":  {insert("usage_events", "source = repeat('é', 128)")},
 	"usage_events_event_id_has_1_to_255_bytes": {insert("usage_events", "event_id = ''"), insert("usage_events", "event_id = repeat('é', 128)")},
+	"standby_wait_pkey":                        {insert("standby_wait") + "; " + insert("standby_wait")},
+	"standby_wait_one_check":                   {insert("standby_wait", "one = false")},
 	"usage_memory_pkey":                        {insert("usage_memory") + "; INSERT INTO weir.usage_memory DEFAULT VALUES"},
 	"usage_memory_one_check":                   {insert("usage_memory", "one = false")},
 

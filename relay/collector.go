@@ -43,7 +43,7 @@ var (
 	descSweeping      = desc("lane_sweep_pending", "1 while the lane has a sweep of the table to do, else 0, by exporter.", "exporter")
 	descStreaming     = desc("streaming", "1 while this relay streams, 0 while it stands by or polls.")
 	descLagBytes      = desc("replication_lag_bytes", "Bytes of write-ahead log that the server has written and the relay has not yet read.")
-	descLagSeconds    = desc("replication_lag_seconds", "Age of the oldest position in the write-ahead log that the stream hasn't passed; 0 if there is none, and on a relay that stands by. It keeps growing while the stream is broken.")
+	descLagSeconds    = desc("replication_lag_seconds", "Age of the oldest position in the write-ahead log that the stream hasn't passed; 0 if there is none, and on a relay that stands by or must poll. It keeps growing while the stream is broken.")
 	descReconnects    = desc("replication_reconnects_total", "Replication sessions that have ended.")
 	descRecreations   = desc("slot_recreations_total", "Replication slots created to replace another one, by reason.", "reason")
 	descSlotActive    = desc("slot_active", "1 while somebody streams from the slot, else 0.")

@@ -19,6 +19,9 @@ const (
 	Stopped    Mode = "sweeping" // not retrying: Status.Reason says why
 )
 
+// lags reports whether the process is meant to read the log in this mode.
+func (m Mode) lags() bool { return m != Standby && m != Polling }
+
 // Status is a copy of the stream's state.
 //
 // Invariant: Confirmed <= Received.
@@ -34,7 +37,7 @@ type Status struct {
 	LastMessage time.Time `json:"last_message"` // when the last message of the server came
 	LagBytes    uint64    `json:"lag_bytes"`    // ServerEnd - Received: log that the handler doesn't have yet
 	// LagSeconds is the age of the oldest position in the log that the stream hasn't passed, or 0 if there is none. It is
-	// 0 in Standby. In the other modes without a stream it keeps growing.
+	// 0 in Standby and Polling. In the other modes without a stream it keeps growing.
 	LagSeconds float64 `json:"lag_seconds"`
 
 	Reconnects  int64            `json:"reconnects"`  // sessions that ended before Run's context did
@@ -50,7 +53,7 @@ type state struct {
 	mu        sync.Mutex
 	status    Status
 	lag       lag       // of the latest stream
-	stoppedAt time.Time // how far the stream had come when it ended; zero while it goes on, or another process has it
+	stoppedAt time.Time // how far the stream had come when it ended; zero while it goes on, or in a mode without lag
 }
 
 // change runs f with the lock held.
@@ -68,7 +71,7 @@ func (s *state) enter(mode Mode, reason string) {
 		s.status.Since = now
 	}
 	switch {
-	case mode == Streaming, mode == Standby:
+	case mode == Streaming, !mode.lags():
 		s.stoppedAt = time.Time{}
 	case s.status.Mode == Streaming:
 		s.stoppedAt = now.Add(-s.lag.at(now))
@@ -126,7 +129,7 @@ func (s *state) snapshot() Status {
 	defer s.mu.Unlock()
 	out := s.status
 	out.Recreations = maps.Clone(out.Recreations)
-	if out.ServerEnd > out.Received && out.Received > 0 && out.Mode != Standby {
+	if out.ServerEnd > out.Received && out.Received > 0 && out.Mode.lags() {
 		out.LagBytes = uint64(out.ServerEnd - out.Received)
 	}
 	switch {
