@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,9 +21,18 @@ const maxCounted = 100_000
 
 const nearBound = "the customer's billing period begins or ends within minutes: try again later"
 
+const guessedMeter = "weir has no record of the meter that some of this usage was sent to: " +
+	"if its feature was ever mapped to another meter, check that no invoice has billed it there"
+
 // missed has the causes whose usage the provider has accepted, and bills nowhere. Usage of any other cause may still be
 // sent with another time, or is on a neighbouring invoice.
 var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine}
+
+// carriable reports whether the usage of a cause can be carried forward from the line.
+func (s *Stored) carriable(code Code) bool {
+	dropped := code == NoLine || code == LessAtProvider
+	return slices.Contains(missed, code) && !(dropped && s.facts.Peak) && s.facts.Pricing < priceUnlikely
+}
 
 // within returns the part of an amount that is undecided, and that the line lacks.
 func (s *Stored) within(amount decimal.Decimal) decimal.Decimal {
@@ -40,7 +50,7 @@ func (s *Stored) within(amount decimal.Decimal) decimal.Decimal {
 func (s *Stored) Missed() decimal.Decimal {
 	amount := s.Lacks
 	for _, c := range s.Causes {
-		if !slices.Contains(missed, c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
+		if !s.carriable(c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
 			amount = amount.Add(c.Quantity)
 		}
 	}
@@ -57,7 +67,7 @@ func (s *Stored) certain() decimal.Decimal {
 		return decimal.Zero
 	case s.ReplacedBy != "":
 		return s.Missed()
-	case s.facts.Crossed:
+	case s.facts.Crossed, s.facts.Guessed:
 		return decimal.Zero
 	}
 	return decimal.Max(decimal.Min(s.within(s.facts.Late), s.Missed()), decimal.Zero)
@@ -124,6 +134,10 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 		return refuse("another line bills the same meter in this period")
 	case s.facts.Divided:
 		return refuse("the price divides or rounds the usage, so the line doesn't tell how much it lacks")
+	case amount.IsZero() && s.facts.Peak:
+		return refuse(peakOnce + byHand)
+	case s.facts.Pricing >= priceUnlikely, !onlyCertain && s.pricedLater(subscriptions):
+		return refuse(unshownPrice + byHand)
 	case amount.IsZero():
 		return refuse("the difference isn't accepted usage that missed the invoice")
 	case s.facts.Formula == reconcile.Count && (!amount.IsInteger() || amount.IsNegative() || amount.IntPart() > maxCounted):
@@ -141,7 +155,18 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 	} else if s.facts.Crossed {
 		plan.Warning = "weir didn't know a bound of this line in time, so some of the usage may belong to another period or to none"
 	}
+	if s.facts.Guessed {
+		plan.warn(guessedMeter)
+	}
+	if s.facts.Pricing == priceLikely {
+		plan.warn(unshownPrice + ": check that the customer owes it")
+	}
 	return plan, c.draw(ctx, plan, now)
+}
+
+// warn adds a reason why carrying may bill too much.
+func (d *Decision) warn(why string) {
+	d.Warning = strings.TrimPrefix(d.Warning+"; "+why, "; ")
 }
 
 // refresh compares a line again with what the provider says now. It returns nil if the line is gone.
@@ -217,7 +242,10 @@ func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error
 	} else if err != nil {
 		return machine.Wrap("read an item", err)
 	}
-	if u, readable := c.Records.Usage(it); !readable || !slices.Contains(plan.line.names(), u.Customer) || u.Meter != plan.Meter || !u.Value.Equal(value) {
+	u, readable := c.Records.Usage(it)
+	if readable && u.Meter != plan.Meter {
+		plan.Refused = "the usage's feature is mapped to the meter " + u.Meter + ", which would bill it instead"
+	} else if !readable || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
 		plan.Refused = "the lane couldn't send an item with this amount"
 	}
 	plan.model = it

@@ -64,6 +64,7 @@ func (s Span) has(t time.Time) bool { return !t.Before(s.Start) && t.Before(s.En
 
 // Subscription says which usage a customer can expect on invoices.
 type Subscription struct {
+	ID             string `json:",omitempty"` // as in Line.Subscription; "" if it is unknown
 	Customer       string
 	Aliases        []string  `json:"-"`         // as in Line
 	Started, Ended time.Time `json:",omitzero"` // Ended is zero while it goes on
@@ -77,6 +78,8 @@ type Subscription struct {
 type SubscriptionItem struct {
 	MeterID string // "" if it isn't metered
 	Period  Span   // the current one
+	// Added is when the item was added, perhaps with another price; zero if the provider doesn't tell.
+	Added time.Time `json:",omitzero"`
 }
 
 func (s *Subscription) prices(meterID string) bool {

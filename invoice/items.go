@@ -23,6 +23,7 @@ type item struct {
 	attempted, accepted *time.Time // the first attempt; nil if there was none
 	database            string     // its label; "" unless there are several
 	copied              bool       // another database has an item with its identity
+	guessed             bool       // see machine.GuessedMeterSQL
 	pass                int        // which of the database's queries has found it
 
 	surplus decimal.Decimal // see reconcile.Surpluses
@@ -43,7 +44,8 @@ const itemsSQL = columnsSQL + `
 
 const columnsSQL = `
 SELECT d.id, d.state, d.abandoned_at IS NOT NULL, d.first_attempt_at, d.accepted_at,
-       o.inserted_at, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mapping_version, o.identity, o.payload`
+       o.inserted_at, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mapping_version, o.identity, o.payload,
+       ` + machine.FeatureRuleSQL + `, ` + machine.GuessedMeterSQL
 
 const sinceSQL = `
  WHERE d.exporter = $1
@@ -99,6 +101,7 @@ func (c *Config) eachItem(ctx context.Context, db machine.DB, q selection, since
 	return machine.Each("read items", rows, err, []any{
 		&it.ID, &it.state, &it.abandoned, &it.attempted, &it.accepted,
 		&it.InsertedAt, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.MappingVersion, &identity, (*[]byte)(&it.Payload),
+		(*[]byte)(&it.FeatureRule), &it.guessed,
 	}, func() error {
 		copy(it.Identity[:], identity)
 		do(&it)

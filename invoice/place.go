@@ -27,7 +27,7 @@ var onPurpose = map[place]string{
 	inTrial:      "it is from a trial, and free on purpose",
 	inPause:      "it is from a pause, and free on purpose",
 	inDraft:      "its invoice remains a draft",
-	unpriced:     "the customer has no price for this meter",
+	unpriced:     "the customer had no price for this meter at that time",
 	unsubscribed: "the customer had no subscription at that time",
 }
 

@@ -71,6 +71,8 @@ type Result struct {
 	foreign   bool // the lane has no usage for it
 
 	model      *item           // see facts.Model
+	window     *item           // any item of a window
+	restarted  decimal.Decimal // see account.restarted
 	source     string          // the label of a database that has usage for it
 	spread     bool            // others have some too
 	carried    decimal.Decimal // by the items of all databases

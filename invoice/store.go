@@ -31,6 +31,9 @@ type facts struct {
 	Crossed   bool            `json:",omitempty"` // a window has usage of both sides of a bound, so the difference may be another
 	CarryOpen bool            `json:",omitempty"` // the line is replaced, and what was carried from it may not be billed
 	Divided   bool            `json:",omitempty"` // the amounts are in the price's unit, or rounded
+	Guessed   bool            `json:",omitempty"` // an item of the line may have been sent to another meter
+	Peak      bool            `json:",omitempty"` // it differs, and has items of a maximum or of unique keys
+	Pricing   pricing         `json:",omitempty"` // the least sure of a gap's usage
 }
 
 // lineFacts is a Line whose JSON has all fields.
@@ -59,6 +62,10 @@ type lineFacts struct {
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.
 func (r *Result) offer(it *item) {
+	r.facts.Guessed = r.facts.Guessed || it.guessed
+	if r.window == nil && it.SubjectKind == "window" {
+		r.window = it
+	}
 	if it.lacking == "" {
 		r.source = cmp.Or(r.source, it.database)
 		r.spread = r.spread || it.copied || r.source != it.database
@@ -102,6 +109,9 @@ func Store(ctx context.Context, c Config, report *Report) error {
 }
 
 func (c *Config) store(ctx context.Context, lines []Result) (err error) {
+	if err := c.notePeaks(ctx, lines); err != nil {
+		return err
+	}
 	var waivers []map[[3]string]waiver
 	if c.several() {
 		if waivers, err = c.waivers(ctx, customersOf(lines)); err != nil {

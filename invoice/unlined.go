@@ -130,12 +130,20 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 		if why == billed || why == tooEarly {
 			return
 		}
+		priced := priceShown
+		if why == lost {
+			priced = s.accounts[u.Customer].pricing(unlinedUsage{Usage: u, meterID: m.ID, accepted: it.accepted}, p.From)
+		}
+		if priced == priceAbsent {
+			why = unpriced
+		}
 		key := [2]string{u.Customer, fmt.Sprintf("%s/%s/%d", u.Meter, why, max(after.Unix(), 0))}
 		if s.gaps[key] == nil {
 			g := &gap{Result: Result{Line: Line{Customer: u.Customer, Aliases: aliases[u.Customer], Item: key[1], MeterID: m.ID}, Meter: u.Meter, Why: onPurpose[why]}}
 			g.facts.Meter, g.facts.Formula, s.gaps[key] = u.Meter, m.Formula, g
 		}
 		s.gaps[key].add(it, u)
+		s.gaps[key].facts.Pricing = max(s.gaps[key].facts.Pricing, priced)
 	}, func(*item) {})
 	for _, g := range s.gaps {
 		for _, it := range carries[g.Customer] {
@@ -154,6 +162,7 @@ func (c *Config) keep(ctx context.Context, s *survey) error {
 			delete(s.gaps, key)
 			continue
 		}
+		g.restarted = s.accounts[g.Customer].restarted(g)
 		stored := s.accounts[g.Customer].gaps
 		if i := slices.IndexFunc(stored, func(r *Result) bool { return r.Item == g.Item }); i >= 0 {
 			g.forgotten = !stored[i].Start.After(s.forgotten) || s.precedes(stored[i]) && !g.End.After(stored[i].End)

@@ -3,6 +3,7 @@ package invoice
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"time"
 
@@ -35,6 +36,12 @@ WITH lines AS MATERIALIZED (
             LIMIT 1) e ON true
 )`
 
+// withRuleSQL surrounds such a statement, and adds the rule by which a feature was sent at the time of the usage.
+const withRuleSQL = `
+SELECT f.*, CASE WHEN f.payload ? 'feature' THEN (
+       SELECT rule FROM weir.feature_rule($1, f.payload ->> 'feature', f.version, NULL, to_timestamp((f.payload ->> 'timestamp')::bigint))) END
+  FROM (%s) f (line, tenant, at, flag, amount, account, version, payload)`
+
 // customerTenants has, by customer, the tenants whose raw usage went there.
 type customerTenants map[string]map[string]bool
 
@@ -55,7 +62,7 @@ type finding struct {
 }
 
 // find runs a statement that begins with linesSQL in all databases. Its rows have a line's number, the other fields of a
-// finding, and the account, mapping version and payload of an item. It returns those whose item the lane would send to the
+// finding, and the account, mapping version and payload of an item. It returns those whose item the lane sends to the
 // line's customer and meter.
 func (c *Config) find(ctx context.Context, sql string, lines []*Result, tenants customerTenants) ([]finding, error) {
 	if len(lines) == 0 {
@@ -74,6 +81,7 @@ func (c *Config) find(ctx context.Context, sql string, lines []*Result, tenants 
 			sharp = append(sharp, l.Sharp)
 		}
 	}
+	sql = fmt.Sprintf(withRuleSQL, sql)
 	named, _ := json.Marshal(tenants) // texts: it can't fail
 	found := make([][]finding, len(c.all()))
 	err := c.each(ctx, func(ctx context.Context, i int, d *Database) error {
@@ -84,7 +92,8 @@ func (c *Config) find(ctx context.Context, sql string, lines []*Result, tenants 
 		it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: "window"}
 		var f finding
 		rows, err := d.DB.Query(ctx, sql, it.Exporter, it.Mode, customers, starts, ends, whole, string(named), sharp)
-		columns := []any{&f.line, &f.tenant, &f.at, &f.flag, &f.amount, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}
+		columns := []any{&f.line, &f.tenant, &f.at, &f.flag, &f.amount, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload),
+			(*[]byte)(&it.FeatureRule)}
 		return machine.Each("read the windows of invoice lines", rows, err, columns, func() error {
 			name := customers[f.line-1]
 			f.line = index[f.line-1]

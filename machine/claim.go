@@ -148,6 +148,12 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, most int, whic
 			return nil, fmt.Errorf("claim: %w", err)
 		}
 	}
+	if m := c.Scope.Mapping; m != nil && most > 0 { // a relay that stands aside tests its claims without items
+		if err := s.keepMapping(ctx, &c); err != nil {
+			return nil, err
+		}
+		sql, args = m.noting(sql, args)
+	}
 	rows, err := s.db.Query(ctx, sql, args...)
 	if err != nil {
 		return nil, fmt.Errorf("claim: %w", err)
@@ -182,6 +188,9 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, most int, whic
 	}
 	if err := rows.Err(); err != nil {
 		return nil, fmt.Errorf("claim: %w", err)
+	}
+	if err := s.recallRules(ctx, items); err != nil {
+		return nil, err
 	}
 	return items, nil
 }

@@ -56,6 +56,9 @@ type Item struct {
 	Source         string // "" if there is none
 	Traceparent    string // "" if there is none
 	InsertedAt     time.Time
+
+	// FeatureRule is the rule under which an earlier attempt may have sent the item's feature, or nil: see Mapping.
+	FeatureRule json.RawMessage
 }
 
 // Exhausted returns why the item must not be sent any more, but becomes uncertain: horizon or attempts. It returns ""

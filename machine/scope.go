@@ -21,6 +21,8 @@ type Scope struct {
 	// Rules is a digest of everything else that decides whether an item can be sent, or "". Only the exporter knows what
 	// these rules allow, so an item is in the scope until it is refused by them: see RefusedBy. Equal ignores it.
 	Rules string `json:"rules,omitempty"`
+	// Mapping is what claims note for the items, or nil. Other relays don't see it, and Equal ignores it.
+	Mapping *Mapping `json:"-"`
 }
 
 // Home is the history of the database in which a store works. Every failover, restore and copy begins a new history,

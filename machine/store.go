@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -24,6 +25,7 @@ type Store struct {
 	home     Home
 	unlocked bool         // settles skip locked rows
 	step     func() int64 // returns by how much a claim raises lease_token
+	mappings *sync.Map    // has each keptMapping; the copies of a store share it
 }
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.
@@ -34,7 +36,7 @@ type DB interface {
 
 // NewStore returns a store that works on db.
 func NewStore(db DB, policy Policy) *Store {
-	return &Store{db: db, policy: policy.current(), step: randomStep}
+	return &Store{db: db, policy: policy.current(), step: randomStep, mappings: &sync.Map{}}
 }
 
 // Policy returns the policy that NewStore got.

@@ -58,6 +58,7 @@ var rows = map[string]map[string]string{
 	"tenants":      {"tenant_key": "'t'"},
 	"flushes":      {"tenant_key": "'t'"},
 	"handovers":    {"tenant_key": "'t'", "meter": "'m'", "at": "'2026-11-30T10:00:00Z'", "since": "now()", "begun": "true"},
+	"mappings":     {"exporter": "'stripe'", "feature": "'chat'", "id": "1", "versions": "'{1}'", "rule": "'{}'"},
 	"cutovers":     {"meter": "'m'", "tenant_key": "''", "at": "'2026-11-30T10:00:00Z'"},
 	"strays": {"source": "'usage'", "tenant_key": "'t'", "meter": "'m'", "from_at": "'2026-11-30T10:00:00Z'", "to_at": "'2026-11-30T11:00:00Z'",
 		"dimensions": "'{}'", "key": "''", "rows": "1", "value": "1", "count": "1", "max": "1", "last": "1", "last_at": "'2026-11-30T10:20:30Z'"},
@@ -323,6 +324,7 @@ var violations = map[string][]string{
 	"combinations_pkey":          {twice(insert("combinations"))},
 
 	"holds_pkey":                       {twice(insert("holds"))},
+	"mappings_pkey":                    {twice(insert("mappings"))},
 	"handovers_pkey":                   {twice(insert("handovers"))},
 	"cutovers_pkey":                    {twice(insert("cutovers"))},
 	"cutovers_at_is_a_full_hour":       {insert("cutovers", "at = '2026-11-30T10:30:00Z'"), insert("cutovers", "at = 'infinity'")},

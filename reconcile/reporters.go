@@ -162,11 +162,12 @@ func (s *SeriesSums) compareShadow(hours []owned, found map[int64]decimal.Decima
 
 // sentSQL returns what is confirmed of a series' hours, and the customer's other items. One snapshot has each item once.
 const sentSQL = `
-SELECT hour, events, value::text, last_value::text, '', '', '', '', '{}'::jsonb
+SELECT hour, events, value::text, last_value::text, '', '', '', '', '{}'::jsonb, NULL::jsonb
   FROM weir.buckets
  WHERE (exporter, mode, meter) = ($1, $2, $3) AND customer = ANY ($4) AND hour >= $5
  UNION ALL
-SELECT NULL, 0, '0', NULL, o.tenant_key, o.subject_kind, o.destination_account, o.mapping_version, o.payload
+SELECT NULL, 0, '0', NULL, o.tenant_key, o.subject_kind, o.destination_account, o.mapping_version, o.payload,
+       (SELECT ` + machine.FeatureRuleSQL + ` FROM weir.deliveries d WHERE d.id = o.id AND o.payload ? 'feature')
   FROM weir.outbox o
  WHERE (o.subject_kind = 'adjustment' OR o.payload ? 'customer')
    AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END) = ANY (ARRAY(SELECT hashtext(c) FROM unnest($4::text[]) c))
@@ -187,7 +188,8 @@ func (all sites) findDoubled(ctx context.Context, h *handed, names []string, s *
 		var value decimal.Decimal
 		var level decimal.NullDecimal
 		rows, err := d.DB.Query(ctx, sentSQL, it.Exporter, h.mode, h.meter, names, time.Unix(hours[0].at, 0))
-		columns := []any{&hour, &events, &value, &level, &it.TenantKey, &it.SubjectKind, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}
+		columns := []any{&hour, &events, &value, &level, &it.TenantKey, &it.SubjectKind, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload),
+			(*[]byte)(&it.FeatureRule)}
 		return machine.Each("read a customer's items", rows, err, columns, func() error {
 			if hour == nil {
 				u, ok := d.config.Records.Usage(&it)

@@ -26,7 +26,7 @@ const (
 	place = `d.id, d.state, d.lease_token, d.accepted_at, greatest(d.next_attempt_at, (SELECT h.since FROM weir.home h WHERE h.one)),
        d.state = 'rejected' AND d.from_state = 'leased' AND d.attempts <= 1`
 	intent = `d.first_attempt_at IS NULL, d.cleared_at, o.inserted_at, o.tenant_key, o.exporter, o.subject_kind, o.subject_ref,
-       o.destination_account, o.mode, o.mapping_version, o.identity, o.payload`
+       o.destination_account, o.mode, o.mapping_version, o.identity, o.payload, ` + machine.FeatureRuleSQL
 	// A provider recognises a resend for a day. Only a person's decision sends an item later than that, and nothing
 	// else can make an item count twice.
 	repeated = `(coalesce(d.accepted_at - d.first_attempt_at > interval '23 hours', false)
@@ -95,7 +95,7 @@ func (r *site) each(ctx context.Context, do func(*row) error, sql string, args .
 		it := &v.item
 		err := rows.Scan(&it.ID, &v.state, &it.Token, &accepted, &v.since, &v.refused, &v.repeated,
 			&it.Untried, &cleared, &it.InsertedAt, &it.TenantKey, &it.Exporter, &it.SubjectKind, &it.SubjectRef,
-			&it.Account, &it.Mode, &it.MappingVersion, &identity, (*[]byte)(&it.Payload))
+			&it.Account, &it.Mode, &it.MappingVersion, &identity, (*[]byte)(&it.Payload), (*[]byte)(&it.FeatureRule))
 		if err != nil {
 			return err
 		}

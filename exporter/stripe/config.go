@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -207,8 +206,8 @@ func (e *Exporter) Scope() machine.Scope {
 		s.Accounts = append(s.Accounts, e.cfg.Account)
 	}
 	if len(e.cfg.Mapping.Features) > 0 {
-		s.Mappings = append([]string{e.cfg.Mapping.Version}, e.cfg.Mapping.AcceptedVersions...)
-		slices.Sort(s.Mappings)
+		s.Mappings = e.cfg.versions()
+		s.Mapping = e.mapping
 	}
 	if len(e.cfg.Mapping.Features)+len(e.cfg.Meters) > 0 {
 		rules, _ := json.Marshal([]any{e.cfg.Mapping, e.cfg.Meters}) // plain data, with sorted keys

@@ -84,7 +84,7 @@
 //
 // A requeued item is read again, with the mapping, the meters and the clock of that moment. It keeps its
 // mapping_version, which decides as before (mapping_changed). If the payload names a meter, the mapping version doesn't
-// matter.
+// matter. An item that may have reached Stripe stays with the meter of its first attempt: see machine.Mapping.
 //
 // Usage of the next 24 hours waits until Stripe takes it: producers often stamp a window with its end, and clocks
 // differ.

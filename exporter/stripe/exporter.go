@@ -23,6 +23,7 @@ type Exporter struct {
 	account     *account.Account
 	records     *evidence.Records
 	reader      payload.Reader
+	mapping     *machine.Mapping // nil if no feature is sent
 	mode        payload.Mode
 	api         *api.Client
 	rotation    *rotation
@@ -70,6 +71,9 @@ func New(cfg Config) (*Exporter, error) {
 		generations: newGenerations(), cancels: rate.NewLimiter(cancelRate, cancelRate),
 		reading: make(chan struct{}, 1), now: time.Now, wrongMode: new(atomic.Bool),
 	}
+	if e.mapping, err = cfg.storedMapping(); err != nil {
+		return nil, err
+	}
 	e.account = account.New(e.api, account.Config{
 		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(), Usage: cfg.Usage,
 		Sparing: cfg.Sparing, Stream: e.checkStream, Now: func() time.Time { return e.now() },
@@ -113,16 +117,9 @@ func (e *Exporter) Limits() exporter.Limits {
 // Stretches implements exporter.Elastic.
 func (e *Exporter) Stretches() bool { return e.stretches }
 
-// read returns the event that an item stands for, by this configuration.
 // Read returns the event that the lane's settings make of an item, or why they make none. It doesn't call Stripe.
 func (e *Exporter) Read(item payload.Item) (*payload.Event, *payload.Problem) {
 	return e.reader.Read(item)
-}
-
-func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
-	return e.reader.Read(payload.Item{
-		Kind: item.SubjectKind, Mode: item.Mode, Account: item.Account, MappingVersion: item.MappingVersion, Payload: item.Payload,
-	})
 }
 
 // Key returns the item's customer and meter: Stripe refuses a second call for both while one is in flight. A

@@ -123,7 +123,7 @@ func (a *accounts) Account(ctx context.Context, name string, from time.Time, b *
 // expectations returns what a contract says about the customer's invoices. It goes on for as long as it has a draft. Any usage from
 // a draft's start on may still get a line.
 func (a *accounts) expectations(c contractJSON, invoices []*invoiceJSON) invoice.Subscription {
-	s := invoice.Subscription{Started: c.Start, KeepsRemoved: true}
+	s := invoice.Subscription{ID: c.ID, Started: c.Start, KeepsRemoved: true}
 	invoiced := c.Start
 	for _, in := range invoices {
 		switch {

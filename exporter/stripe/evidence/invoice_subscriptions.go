@@ -45,7 +45,7 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 // expectations returns what a subscription says about the customer's invoices.
 func expectations(s *sdk.Subscription) invoice.Subscription {
 	out := invoice.Subscription{
-		Customer: s.Customer.ID, Started: time.Unix(s.StartDate, 0),
+		ID: s.ID, Customer: s.Customer.ID, Started: time.Unix(s.StartDate, 0),
 		KeepsRemoved: s.BillingMode != nil && s.BillingMode.Type == sdk.SubscriptionBillingModeTypeFlexible,
 	}
 	if s.EndedAt > 0 {
@@ -57,6 +57,9 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 	latest := s.TrialEnd
 	for _, it := range s.Items.Data {
 		item := invoice.SubscriptionItem{Period: invoice.Span{Start: time.Unix(it.CurrentPeriodStart, 0), End: time.Unix(it.CurrentPeriodEnd, 0)}}
+		if it.Created > 0 {
+			item.Added = time.Unix(it.Created, 0)
+		}
 		if it.Price != nil && it.Price.Recurring != nil {
 			item.MeterID = it.Price.Recurring.Meter
 		}

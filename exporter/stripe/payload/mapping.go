@@ -11,7 +11,7 @@ import (
 )
 
 // Mapping turns features, the producer's words, into meters, Stripe's, for payloads that name a feature and no meter.
-// It is applied when an item is claimed.
+// It is applied at an item's first attempt.
 type Mapping struct {
 	// Name of this set of rules. An item that names a feature must have it in the column mapping_version; otherwise it
 	// is quarantined as mapping_changed. Required with features.

@@ -27,6 +27,8 @@ type Item struct {
 	Account        string // "" if it names none
 	MappingVersion string // under which it was staged
 	Payload        []byte
+	// Feature replaces the mapping for this item, unless it is nil: it is the rule of an earlier attempt.
+	Feature *Feature
 }
 
 // Read returns the item's event, or why it can't be sent.
@@ -41,7 +43,7 @@ func (r *Reader) Read(item Item) (*Event, *Problem) {
 	if p := f.Verdict(); p != nil {
 		return nil, p
 	}
-	to, p := r.route(f, item.MappingVersion)
+	to, p := r.route(f, item.MappingVersion, item.Feature)
 	if p == nil {
 		p = r.address(item, to.feature)
 	}
@@ -104,8 +106,8 @@ type route struct {
 	feature *Feature // nil if the payload names the meter itself
 }
 
-// route finds the meter for a payload with the mapping version.
-func (r *Reader) route(f Fields, version string) (route, *Problem) {
+// route finds the meter for a payload with the mapping version. earlier is Item.Feature.
+func (r *Reader) route(f Fields, version string, earlier *Feature) (route, *Problem) {
 	if f.Get("meter") != nil || f.Get("feature") == nil {
 		meter, p := f.Text("meter")
 		return route{meter: meter, keys: r.Meters[meter].WithDefaults()}, p
@@ -113,6 +115,9 @@ func (r *Reader) route(f Fields, version string) (route, *Problem) {
 	name, p := f.Text("feature")
 	if p != nil {
 		return route{}, p
+	}
+	if earlier != nil {
+		return route{meter: earlier.Meter, keys: earlier.Keys(r.Meters), feature: earlier}, nil
 	}
 	m := &r.Mapping
 	feature, ok := m.Features[name]

@@ -75,12 +75,16 @@ SELECT n.object || ' ' || n.privilege
                ('weir.drifts', 'SELECT'), ('weir.suspects', 'SELECT'), ('weir.removals', 'SELECT'),
                ('weir.buckets', 'SELECT'), ('weir.reconcilers', 'SELECT'), ('weir.reconcilers', 'INSERT'), ('weir.reconcilers', 'UPDATE'),
                ('weir.invoice_lines', 'SELECT'), ('weir.invoice_lines', 'INSERT'), ('weir.invoice_lines', 'UPDATE'), ('weir.invoice_lines', 'DELETE'),
+               ('weir.mappings', 'SELECT'), ('weir.mappings', 'INSERT'),
                ('weir.removed_items', 'SELECT'), ('weir.usage_events', 'SELECT'), ('weir.usage_events', 'DELETE'),
                ('weir.usage_memory', 'SELECT'), ('weir.usage_memory', 'UPDATE')) n (object, privilege)
  WHERE CASE WHEN to_regclass(n.object) IS NOT NULL THEN NOT has_table_privilege(n.object, n.privilege) END
  UNION ALL
 SELECT 'EXECUTE ON FUNCTION weir.copied'
- WHERE NOT has_function_privilege(to_regprocedure('weir.copied(timestamptz)'), 'EXECUTE')`
+ WHERE NOT has_function_privilege(to_regprocedure('weir.copied(timestamptz)'), 'EXECUTE')
+ UNION ALL
+SELECT 'EXECUTE ON FUNCTION weir.feature_rule'
+ WHERE NOT has_function_privilege(to_regproc('weir.feature_rule'), 'EXECUTE')`
 
 // commandNeeds returns the missing privileges that only single commands use. A relay's role need not have them.
 const commandNeeds = `

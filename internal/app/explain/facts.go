@@ -119,7 +119,41 @@ func (d *source) readWindows(ctx context.Context, db machine.DB, tenants []strin
 		}
 		d.windows = append(d.windows, found...)
 	}
-	return nil
+	return d.resolveFeatures(ctx, db)
+}
+
+const featureMetersSQL = `
+SELECT w.n, r.rule ->> 'meter'
+  FROM unnest($1::text[], $2::text[], $3::timestamptz[]) WITH ORDINALITY w (lane, feature, at, n),
+       weir.feature_rule(w.lane, w.feature, NULL, NULL, w.at) r
+ WHERE r.rule IS NOT NULL`
+
+// resolveFeatures gives each window that has sent a feature the meter that the feature had at the time of its usage.
+func (d *source) resolveFeatures(ctx context.Context, db machine.DB) error {
+	var sent []*window
+	var lanes, features []string
+	var times []time.Time
+	for _, w := range d.windows {
+		lane, _ := w.destination.Lane.(string)
+		feature, _ := w.destination.Feature.(string)
+		if feature == "" || w.destination.Meter != nil || w.due && w.items == 0 {
+			continue
+		}
+		sent = append(sent, w)
+		lanes = append(lanes, lane)
+		features = append(features, feature)
+		times = append(times, w.last)
+	}
+	if len(sent) == 0 {
+		return nil
+	}
+	var n int
+	var meter string
+	rows, err := db.Query(ctx, featureMetersSQL, lanes, features, times)
+	return machine.Each("read the meters of features", rows, err, []any{&n, &meter}, func() error {
+		sent[n-1].destination.Meter = meter
+		return nil
+	})
 }
 
 // The kinds of items.
@@ -134,7 +168,7 @@ const (
 // items are those that item_sums.sql has added up in one row.
 type items struct {
 	in         *source
-	account    account // without a meter, if it has a feature
+	account    account // without a meter, if it has a feature that the settings decide
 	feature    string
 	kind       string
 	at         time.Time

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+)
+
+// carriesNothing confirms whatever weir invoices carry offers, and checks that it has enqueued nothing.
+func (d *invoicedDay) carriesNothing() {
+	d.t.Helper()
+	var preview struct{ Token string }
+	if out := d.run("invoices", "carry", "--json"); out.code == exitOK {
+		out.json(&preview)
+		d.run("invoices", "carry", "--yes", "--token", preview.Token, "--reason", "a test", "--actor", "ann")
+	}
+	d.has("", `SELECT coalesce(string_agg(payload ->> 'value', ' '), '') FROM weir.outbox WHERE subject_kind = 'carry'`)
+}
+
+// In classic mode Stripe drops the usage before a change of price, and a maximum starts again.
+func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
+	for name, tt := range map[string]struct {
+		aggregate     string
+		before, after int
+		readings      sandbox.Readings
+		differs       bool
+	}{
+		"the same seats":               {aggregate: "max", before: 10, after: 10},
+		"fewer seats":                  {aggregate: "max", before: 15, after: 10, differs: true},
+		"the same users":               {aggregate: "unique", before: 1, after: 1},
+		"a line with the whole period": {aggregate: "max", before: 10, after: 10, readings: sandbox.Readings{WholePeriodLines: true}, differs: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newInvoicedDay(t, tt.readings)
+			d.configure("usage: {meters: {seats: {aggregate: " + tt.aggregate + "}}}")
+			use := func(at time.Duration, value int) {
+				d.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, key, at) VALUES ('cus_c', 'seats', $1, 'ann', $2)`, value, d.zero.Add(at))
+			}
+			sub := d.subscribe(0, "c", "classic", "seats")
+			d.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) SELECT 'cus_c', $1::timestamptz + h * interval '1 hour' FROM unnest('{0,3,24}'::int[]) h`, d.zero)
+			use(time.Hour, tt.before)
+			d.sendAt(2 * time.Hour)
+			d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+			use(4*time.Hour, tt.after)
+			d.sendAt(5 * time.Hour)
+			d.compareNow()
+			if tt.differs {
+				d.run("invoices", "late").wants(exitFindings)
+				d.run("invoices", "carry").wants(exitFailed, "billed once for each period")
+			} else {
+				d.run("invoices", "late").wants(exitOK, "No difference")
+				d.run("invoices").wants(exitOK, "started again")
+			}
+			d.carriesNothing()
+		})
+	}
+}

@@ -1,0 +1,78 @@
+package invoice
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
+)
+
+// A peak is a maximum, or a number of unique keys. The provider sums its items, but it is owed once for each period. If the
+// provider drops a part of a period, the peak starts again, so the next line has the same seats or keys once more.
+
+const peakOnce = "a maximum or a number of unique keys is billed once for each period, and another line may have the same"
+
+// peaksSQL returns the numbers of those items of windows whose meters had such an aggregate at some time between $2 and $3.
+// A subject_ref begins with the window's source, meter and start.
+const peaksSQL = `
+SELECT DISTINCT w.n
+  FROM unnest($1::text[], $2::timestamptz[], $3::timestamptz[]) WITH ORDINALITY w (ref, begins, ends, n)
+  JOIN (SELECT meter, aggregate, tstzrange(valid_from, lead(valid_from) OVER (PARTITION BY meter ORDER BY valid_from)) AS valid
+          FROM weir.meters) m ON starts_with(substr(w.ref, strpos(w.ref, '/') + 1), m.meter || '/2')
+ WHERE m.aggregate IN ('max', 'unique') AND m.valid && tstzrange(w.begins, w.ends)`
+
+// notePeaks sets facts.Peak in the results that differ, and excuses the gaps whose peak a line has billed.
+func (c *Config) notePeaks(ctx context.Context, results []Result) error {
+	err := c.each(ctx, func(ctx context.Context, _ int, d *Database) error {
+		var asked []*Result
+		var refs []string
+		var starts, ends []time.Time
+		for i := range results {
+			if r := &results[i]; r.window != nil && r.window.database == d.Label && r.Status == Differs {
+				asked = append(asked, r)
+				refs = append(refs, r.window.SubjectRef)
+				starts = append(starts, r.Start)
+				ends = append(ends, r.End)
+			}
+		}
+		if len(asked) == 0 {
+			return nil
+		}
+		rows, err := d.DB.Query(ctx, peaksSQL, refs, starts, ends)
+		peaks, err := machine.Collect("read the aggregates of meters", rows, err, pgx.RowTo[int])
+		if pgerr.Missing(err) { // a role that counts no raw usage need not read them
+			return nil
+		}
+		for _, n := range peaks {
+			asked[n-1].facts.Peak = true
+		}
+		return err
+	})
+	for i := range results {
+		if r := &results[i]; r.facts.Peak && r.restarted.IsPositive() && !r.restarted.LessThan(r.Expected.Decimal) {
+			r.Why = fmt.Sprintf("%s of usage is on no line: the period's maximum or unique keys started again "+
+				"at a new price, whose line bills %s", r.Expected.Decimal, r.restarted)
+			r.Status = NotCompared
+			r.Expected = decimal.NullDecimal{}
+			r.Difference = decimal.NullDecimal{}
+			r.Causes = nil
+		}
+	}
+	return err
+}
+
+// restarted returns the quantity of the line that follows a gap within the period of one invoice, or 0.
+func (a account) restarted(g *gap) decimal.Decimal {
+	for _, r := range a.lines {
+		within := !r.InvoiceStart.IsZero() && Span{r.InvoiceStart, r.Start}.has(g.Start)
+		if r.Meter == g.Meter && within && r.covers() != (Span{}) {
+			return r.Quantity
+		}
+	}
+	return decimal.Zero
+}

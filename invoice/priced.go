@@ -1,0 +1,131 @@
+package invoice
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// pricing is how sure it is that usage without a line had a price at its time. Only such usage is owed. A provider shows
+// today's prices, and when their items were added, but not which meter an item had before. Only invoices show that.
+type pricing int
+
+// The pricings, from the surest to the least sure. They are stored as numbers.
+const (
+	priceShown    pricing = iota // the invoice that opened the usage's period has a line for the meter
+	priceLikely                  // the item was there, and no invoice could have shown its meter
+	priceUnlikely                // an invoice should have shown the price, and doesn't
+	priceAbsent                  // the subscription got its first price for the meter later, or never
+)
+
+const (
+	unshownPrice = "no invoice shows that the subscription had a price for this meter at the time of the usage"
+	byHand       = ": if the customer owes it, bill it by hand; then write it off"
+)
+
+// unlinedUsage is usage that no line covers.
+type unlinedUsage struct {
+	reconcile.Usage
+	meterID  string
+	accepted *time.Time // nil if it isn't
+}
+
+// pricing returns the surest pricing that one of the customer's subscriptions gives. Invoices are known from a time on.
+func (a account) pricing(u unlinedUsage, known time.Time) pricing {
+	surest := priceAbsent
+	for i := range a.subscriptions {
+		s := &a.subscriptions[i]
+		if !u.At.Before(s.Started) && (s.Ended.IsZero() || u.At.Before(s.Ended)) {
+			surest = min(surest, a.pricingBy(s, u, known))
+		}
+	}
+	return surest
+}
+
+func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pricing {
+	period := s.longestPeriod()
+	earlier := false   // a line of the meter begins before the usage
+	var next time.Time // when the first invoice's period with a later line begins
+	for _, r := range a.lines {
+		switch {
+		case r.Meter != u.Meter && r.Meter != "" || !s.has(&r.Line):
+		case !r.Start.After(u.At):
+			if u.At.Before(r.showsPriceUntil(period)) {
+				return priceShown
+			}
+			earlier = true
+		case next.IsZero() || r.Start.Before(next):
+			next = r.Start
+		}
+	}
+	added, priced := s.added(u.meterID)
+	there := priced && !added.After(u.At)
+	seen := !s.Started.Before(known) || u.At.Sub(known) >= period // the invoice that opened its period
+	switch {
+	case !priced && !earlier && next.IsZero():
+		return priceAbsent
+	case !s.dated(): // Such a provider may leave out a line that had no usage in time.
+		if u.accepted != nil && u.accepted.After(cmp.Or(next, u.At.Add(period))) {
+			return priceLikely
+		}
+	case !there && !earlier && seen:
+		return priceAbsent
+	case !there:
+	case !seen, !s.Ended.IsZero(), u.At.Sub(s.Trial.End) < period:
+		return priceLikely
+	case added.Sub(s.Started) > time.Minute && u.At.Sub(added) < period:
+		return priceLikely
+	}
+	return priceUnlikely
+}
+
+// showsPriceUntil returns the end of the period that the line's invoice opens, with some room for longer months.
+func (r *Result) showsPriceUntil(period time.Duration) time.Time {
+	if r.End.After(r.Fixed.Add(time.Minute)) { // it announces the period ahead
+		return r.End
+	}
+	period = max(period, r.End.Sub(cmp.Or(r.InvoiceStart, r.Start)))
+	return r.End.Add(period + period/8)
+}
+
+// has reports whether a line may be the subscription's.
+func (s *Subscription) has(l *Line) bool {
+	return s.ID == "" || l.Subscription == "" || l.Subscription == s.ID
+}
+
+func (s *Subscription) longestPeriod() (longest time.Duration) {
+	for _, it := range s.Items {
+		longest = max(longest, it.Period.End.Sub(it.Period.Start))
+	}
+	return longest
+}
+
+// dated reports whether the provider tells when items were added.
+func (s *Subscription) dated() bool {
+	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return !it.Added.IsZero() })
+}
+
+// added returns when the oldest item with a price for the meter was added, and whether there is one.
+func (s *Subscription) added(meterID string) (first time.Time, priced bool) {
+	for _, it := range s.Items {
+		if it.MeterID == meterID && (!priced || it.Added.Before(first)) {
+			first = it.Added
+			priced = true
+		}
+	}
+	return first, priced
+}
+
+// pricedLater reports whether a line lacks timely usage, and shows a period that began before its item was added.
+func (s *Stored) pricedLater(subscriptions []Subscription) bool {
+	if !slices.ContainsFunc(s.Causes, func(c Cause) bool { return c.Code == LessAtProvider }) {
+		return false
+	}
+	line := Line(s.facts.Line)
+	return slices.ContainsFunc(subscriptions, func(sub Subscription) bool {
+		added, _ := sub.added(line.MeterID)
+		return sub.has(&line) && Span{s.Start.Add(time.Minute), s.End}.has(added)
+	})
+}
