@@ -60,6 +60,20 @@ func (a Age) Exposed(it *Item, used func() time.Time) time.Time {
 // Old reports whether the provider may have forgotten, at now, an item that is exposed since a time.
 func (a Age) Old(exposed, now time.Time) bool { return !now.Before(exposed.Add(a.Memory)) }
 
+const mayHaveOldSQL = `
+SELECT EXISTS (
+       SELECT FROM weir.deliveries d
+        WHERE d.open
+          AND d.exporter = $1
+          AND coalesce(d.cleared_at, (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = d.id)) < now() - $2 * interval '1 second')`
+
+// MayHaveOld reports whether an exporter has open items that may be old by their own times, whatever those of their usage.
+func (s *Store) MayHaveOld(ctx context.Context, exporter string, a Age) (found bool, err error) {
+	rows, err := s.db.Query(ctx, mayHaveOldSQL, exporter, toSeconds(a.Memory-time.Hour)) // Exposed rounds down
+	err = One("look for old items", rows, err, &found)
+	return found, err
+}
+
 // Finding is what a reading of the provider's sums says about old pending items.
 type Finding struct {
 	IDs []int64

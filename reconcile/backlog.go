@@ -26,6 +26,8 @@ type oldBucket struct {
 	open    values // what else it may contain, of weir's items
 	moving  bool   // some of that is on its way, or has only just arrived
 	twin    string // the label of a database that has sent one of the old items too
+	shared  bool   // it also has a younger item that is unsent; only findOld sets it
+	leased  bool   // one of the old items is; likewise
 }
 
 const openSQL = `
@@ -52,16 +54,23 @@ func (r *site) eachOpen(ctx context.Context, age machine.Age, now time.Time, do 
 // findOld returns the items that are old at now, by bucket.
 func (r *site) findOld(ctx context.Context, age machine.Age, now time.Time) (backlog, error) {
 	found := backlog{}
-	return found, r.eachOpen(ctx, age, now, func(v *row, u Usage, exposed time.Time) {
+	unsent := map[Key]bool{}
+	err := r.eachOpen(ctx, age, now, func(v *row, u Usage, exposed time.Time) {
+		k := keyOf(v.item.Mode, u)
 		if exposed.IsZero() {
+			unsent[k] = unsent[k] || v.item.Untried
 			return
 		}
-		k := keyOf(v.item.Mode, u)
 		if found[k] == nil {
 			found[k] = &oldBucket{}
 		}
 		found[k].add(&v.item, u, exposed)
+		found[k].leased = found[k].leased || v.state == machine.Leased
 	})
+	for k, b := range found {
+		b.shared = unsent[k]
+	}
+	return found, err
 }
 
 func (b *oldBucket) add(it *machine.Item, u Usage, exposed time.Time) {

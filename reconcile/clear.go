@@ -32,7 +32,17 @@ type Cleared struct {
 // One call makes requests for a few seconds. It must not be called concurrently. store is bound to the current history.
 //
 // ORDER: the time is read, then the provider is asked, then weir's own rows are read.
-func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machine.Age) (done Cleared, err error) {
+func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machine.Age) (Cleared, error) {
+	return r.clearHours(ctx, store, age, func(*oldBucket) bool { return true })
+}
+
+// ClearShared is Clear for the hours in which a customer's meter also has younger items that are unsent. Call it before those
+// are sent: until the provider has surely processed them, its sum can't tell them from the old ones.
+func (r *Reconciler) ClearShared(ctx context.Context, store *machine.Store, age machine.Age) (Cleared, error) {
+	return r.clearHours(ctx, store, age, func(b *oldBucket) bool { return b.shared && !b.leased })
+}
+
+func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age machine.Age, wanted func(*oldBucket) bool) (done Cleared, err error) {
 	done.Again = time.Second
 	if time.Now().Before(r.clearing.resumes) {
 		return done, r.clearing.why
@@ -59,6 +69,7 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 		r.clearing = clearing{rests: map[Key]rest{}, failing: map[series]time.Time{}}
 	}
 	maps.DeleteFunc(r.clearing.rests, func(k Key, _ rest) bool { return old[k] == nil })
+	maps.DeleteFunc(old, func(_ Key, b *oldBucket) bool { return !wanted(b) })
 	c := &clearance{site: own, age: age, found: old, old: maps.Clone(old)}
 	requests := r.requests(ctx, old, now)
 	if len(requests) > left {

@@ -90,6 +90,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 
 // rounds sweeps until a whole sweep finds nothing. It returns an error if the lane stands still then.
 func (d *drain) rounds(ctx, sending context.Context) (err error) {
+	d.clearSharedNow(ctx)
 	var old error
 	for before := -1; d.items > before; {
 		before, d.deferred = d.items, 0

@@ -131,6 +131,18 @@ func (c *cli) relay() (stop func()) {
 
 func ago(d time.Duration) time.Time { return time.Now().Add(-d) }
 
+// Once the young item is sent, the hour's sum could be either's. The next run may come after the invoice.
+func TestOneRunSendsAnOldItemBesideAYoungOne(t *testing.T) {
+	t.Parallel()
+	stripe := newAccount(t)
+	hour := ago(31 * time.Hour).Truncate(time.Hour)
+	v := stripe.volume(t, "WEIR_RECONCILE_GRACE=2m")
+	v.holds("cus_1", 1, hour, ago(30*time.Hour))
+	v.holds("cus_1", 1, hour.Add(time.Minute), time.Now())
+	v.run("run", "--once").wants(exitOK, "accepted=2")
+	stripe.wantBilled(t, 2)
+}
+
 // A copy that nothing tells from its original bills nothing that the original has billed, and all that it hasn't.
 func TestCopyThatLooksLikeTheOriginal(t *testing.T) {
 	t.Parallel()
