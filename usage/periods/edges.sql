@@ -54,11 +54,19 @@ WITH meters AS MATERIALIZED (
        AND (m.name IS NULL -- another lane's
             OR k.at <= now()
            AND NOT EXISTS (SELECT FROM spans s WHERE (s.tenant_key, s.meter, s.customer) = (k.tenant_key, k.meter, k.customer) AND s.begins < k.at AND k.at < s.ends)
-           AND (NOT m.periodic OR k.at < now() - interval '1 day'
+           AND NOT EXISTS (SELECT FROM weir.periods p -- A customer who has left disproves it too, unless that would take something back.
+                            WHERE NOT m.periodic AND (p.customer, p.meter, p.exporter) = (k.customer, m.id, $1) AND p.begins < k.at AND k.at < p.ends
+                           OFFSET 0)
+           AND (k.at < now() - interval '1 day'
                 OR k.customer = coalesce((SELECT c.customer FROM weir.customers c WHERE c.tenant_key = k.tenant_key AND c.exporter = $1), k.tenant_key COLLATE "default")
                 OR EXISTS (SELECT FROM weir.windows w, weir.address(w) a
                             WHERE (w.tenant_key, w.meter) = (k.tenant_key, k.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= k.at
                               AND a.address ->> 'customer' = k.customer
+                           OFFSET 0)
+                OR NOT m.periodic
+               AND EXISTS (SELECT FROM weir.windows w, weir.address(w) a
+                            WHERE w.source = ANY (ARRAY(SELECT source FROM weir.cursors)) AND (w.tenant_key, w.meter) = (k.tenant_key, k.meter)
+                              AND w.from_at > k.at - interval '1 hour' AND w.last_at >= k.at AND a.address ->> 'customer' = k.customer
                            OFFSET 0)))
 
 -- A tenant has one edge for a second. Its kind matters only to meters that are billed by the period, and if one of

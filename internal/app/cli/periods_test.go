@@ -183,6 +183,22 @@ func TestEdgesFollowTheCustomer(t *testing.T) {
 	s.invoiced("a[{50}] b[{20}]")
 }
 
+// The edge of a customer who had left the tenant begins no period, even if it has passed before a relay notices.
+func TestEdgeOfAnEarlierCustomerRestartsNoTotal(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.subscribe(0, "a", "classic", "tokens")
+	s.subscribe(time.Hour, "b", "classic", "tokens")
+	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_t', 'cus_a'), ('cus_a', 'cus_nobody'), ('cus_b', 'cus_nobody')`)
+	s.work()
+	s.db.Exec(t, `UPDATE weir.periods SET ends = $1 WHERE customer = 'cus_a'`, s.zero.Add(5*time.Hour))
+	s.db.Exec(t, `UPDATE weir.edges SET at = $1 WHERE at > now()`, s.zero.Add(5*time.Hour))
+	s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_b' WHERE tenant_key = 'cus_t'`)
+	s.use(3*time.Hour, "t", "tokens", 4)
+	s.use(6*time.Hour, "t", "tokens", 3)
+	s.work()
+	s.has("7", `SELECT trim_scale(total)::text FROM weir.usage_so_far('cus_t', 'tokens')`)
+}
+
 func TestLevelsAreRepeated(t *testing.T) {
 	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
