@@ -89,6 +89,7 @@ type window struct {
 	names    string    // of the meter's dimensions
 	repriced bool      // it is after a change of price within its period
 	begins   time.Time // that period
+	lowered  bool      // a person has corrected its maximum
 
 	ignored decimal.Decimal // of corrected, what the provider didn't count: it kept other values from before a failover
 }
@@ -111,7 +112,7 @@ func (d *source) readWindows(ctx context.Context, db machine.DB, tenants []strin
 		found, err := machine.Collect("read windows", rows, err, func(row pgx.CollectableRow) (*window, error) {
 			w := &window{in: d}
 			columns := []any{&w.meter, &w.aggregate, &w.destination, &w.at, &w.dimensions, &w.source, &w.tenant, &w.first, &w.last, &w.rows,
-				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held, &w.names, &w.repriced, &w.begins, &w.ignored}
+				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held, &w.names, &w.repriced, &w.begins, &w.ignored, &w.lowered}
 			return w, row.Scan(columns[:len(row.FieldDescriptions())]...)
 		})
 		if err != nil {

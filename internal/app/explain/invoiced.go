@@ -50,14 +50,14 @@ func (b *book) invoiced(t *tally) *Invoice {
 			steps.add(code, "", l.caused(stored...))
 		}
 		// The comparison also knows of items that were first sent in time, and accepted too late.
-		if stored := l.caused(invoice.Late); late.IsZero() || !l.facts.Divided && !b.levelled() && stored.Abs().GreaterThan(late.Abs()) {
+		if stored := l.caused(invoice.Late); late.IsZero() || !l.facts.Divided && b.knowsLater(t, stored, late) {
 			steps.add(Late, "", stored.Sub(late))
 		}
 	}
 	if usage := steps.after(t.Sent); usage.IsNegative() && l.Quantity.IsZero() {
 		steps.add(BelowZero, "", usage.Neg())
 	}
-	if rest().Equal(doubtful) || b.levelled() && slices.ContainsFunc(b.items, b.mayBeTheLevel) {
+	if b.mayHaveArrived(rest(), doubtful) || b.levelled() && slices.ContainsFunc(b.items, b.mayBeTheLevel) {
 		steps.add(Arrived, "", rest())
 	}
 	if gone := l.Expected.Decimal.Sub(t.Total); l.Expected.Valid && gone.IsPositive() && rest().IsPositive() && b.lostItems() {
@@ -68,6 +68,8 @@ func (b *book) invoiced(t *tally) *Invoice {
 		steps.add(Rounded, "", open)
 	case open.LessThan(l.facts.Line.Less) && open.Neg().LessThan(l.facts.Line.More):
 		steps.add(Rounded, "", open)
+	case l.Status == invoice.Differs && isPart(open, l.perhaps(invoice.Late, invoice.JustBefore, invoice.DuringGrace)):
+		steps.add(Late, "", open)
 	case l.Status == invoice.Equal && open.Equal(steps.of(Late).Neg()): // they correct usage that the line lacks too
 		steps.add(Late, "", open)
 	case !left.IsZero() && !b.partial && (b.levelled() || !open.Add(left).IsNegative()):
@@ -82,6 +84,27 @@ func (b *book) invoiced(t *tally) *Invoice {
 		steps.add(b.nameless(), "", open)
 	}
 	return &Invoice{l.Invoice, steps.worded(b.provider), l.Quantity, l.Status, l.Carried, l.WrittenOff, l.Open(), l.ComparedAt.UTC()}
+}
+
+// knowsLater reports whether the comparison has found late items besides those that were first sent too late. Levels don't add
+// up, so there it has if only its amount leads to the line.
+func (b *book) knowsLater(t *tally, stored, late decimal.Decimal) bool {
+	if b.levelled() {
+		return !stored.IsZero() && t.Sent.Add(stored).Equal(b.line.Quantity)
+	}
+	return stored.Abs().GreaterThan(late.Abs())
+}
+
+// isPart reports whether an amount lies between 0 and a whole, which it may equal.
+func isPart(amount, whole decimal.Decimal) bool {
+	return amount.Sign() == whole.Sign() && !amount.Abs().GreaterThan(whole.Abs())
+}
+
+// mayHaveArrived reports whether the items that were sent in time and aren't accepted account for an amount. Only a part of
+// them does if the comparison has found no better cause.
+func (b *book) mayHaveArrived(amount, doubtful decimal.Decimal) bool {
+	partly := !b.line.perhaps(invoice.Uncertain, invoice.Unsent, invoice.Quarantined, invoice.Abandoned).IsZero()
+	return amount.Equal(doubtful) || partly && isPart(amount, doubtful)
 }
 
 func (b *book) levelled() bool { return b.aggregate() == "last" }

@@ -2,6 +2,7 @@ package explain
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -95,6 +96,16 @@ func (l *line) caused(codes ...invoice.Code) (sum decimal.Decimal) {
 			if c.Code == code && !c.Possible {
 				sum = sum.Add(c.Quantity)
 			}
+		}
+	}
+	return sum
+}
+
+// perhaps returns the sum of the causes with any of the codes that may account for any part of their amounts.
+func (l *line) perhaps(codes ...invoice.Code) (sum decimal.Decimal) {
+	for _, c := range l.Causes {
+		if c.Possible && slices.Contains(codes, c.Code) {
+			sum = sum.Add(c.Quantity)
 		}
 	}
 	return sum

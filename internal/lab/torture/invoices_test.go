@@ -10,17 +10,29 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// A few seeds of the invoice simulation; make invoices runs more.
+// A few seeds of the invoice simulation, among them each that has ever failed; make invoices runs more. Each arena has a clock
+// of its own, so they run beside each other.
 func TestInvoiceSeeds(t *testing.T) {
 	pgtest.Long(t)
 	program := build(t)
-	t.Run("stripe", func(t *testing.T) { playSeeds(t, invoices.Options{Program: program}, 4) })
-	t.Run("metronome", func(t *testing.T) { playSeeds(t, invoices.Options{Program: program, Provider: invoices.Metronome}, 2) })
+	for name, tt := range map[string]struct {
+		provider invoices.Provider
+		seeds    []uint64
+	}{
+		"stripe":       {provider: invoices.Stripe, seeds: []uint64{7006, 7008, 7027}},
+		"stripe again": {provider: invoices.Stripe, seeds: []uint64{18, 7013, 7020, 7028}},
+		"metronome":    {provider: invoices.Metronome, seeds: []uint64{1, 7110}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			playSeeds(t, invoices.Options{Program: program, Provider: tt.provider}, tt.seeds...)
+		})
+	}
 }
 
-func playSeeds(t *testing.T, o invoices.Options, seeds uint64) {
+func playSeeds(t *testing.T, o invoices.Options, seeds ...uint64) {
 	arena, strict, covered := simulate(t, o), 0, map[string]int{}
-	for seed := uint64(1); seed <= seeds; seed++ {
+	for _, seed := range seeds {
 		result, err := arena.Run(t.Context(), seed)
 		if strict += result.Strict; err != nil {
 			t.Error(err)

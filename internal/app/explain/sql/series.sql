@@ -13,7 +13,9 @@ WITH RECURSIVE steps (tenant_key, meter, dimensions) AS (
             LIMIT 1) n
 )
 SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir.address(w) a), '{}'),
-       coalesce(w.billed_at, greatest(w.from_at, w.first_at - interval '1 minute')), -- as in sums.sql
+       -- As in sums.sql. A level that another series has sent belongs before an edge in its minute, like that item.
+       coalesce(w.billed_at, least(greatest(w.from_at, w.first_at - interval '1 minute'),
+                CASE WHEN w.aggregate = 'last' AND w.rows > 0 AND w.from_at = date_trunc('minute', w.to_at) THEN w.from_at - interval '1 second' END)),
        w.dimensions, w.source, w.tenant_key, coalesce(w.first_at, w.from_at), w.last_at, w.rows,
        -- Keys that several windows of a period have seen count once.
        coalesce(CASE WHEN w.aggregate = 'unique' THEN (
@@ -27,7 +29,7 @@ SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir
        (w.emitted - b.billed)::text, (w.corrected + b.billed)::text, coalesce(w.written_off, 0)::text,
        CASE WHEN w.brought IS NULL THEN w.revision % 1000000 ELSE 0 END::bigint, w.next_at IS NOT NULL, coalesce(w.held, ''),
        coalesce(w.names::text, ''),
-       coalesce(p.since > p.begins, false), coalesce(p.begins, w.from_at)
+       coalesce(p.since > p.begins, false), coalesce(p.begins, w.from_at), '0', w.lowered IS TRUE
   FROM steps s, weir.windows w
  CROSS JOIN LATERAL (
        SELECT CASE WHEN w.brought IS NULL THEN 0 ELSE (SELECT coalesce(sum((value ->> 'billed')::numeric), 0) FROM jsonb_each(w.brought)) END AS billed) b

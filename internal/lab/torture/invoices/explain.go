@@ -9,7 +9,8 @@ import (
 )
 
 const explainSQL = `
-SELECT format('item %s %s, enqueued %s, %s %s %s', o.subject_ref, o.payload, o.inserted_at, d.state, d.accepted_at, d.last_error)
+SELECT format('item %s %s, enqueued %s, %s %s %s, after %s', o.subject_ref, o.payload, o.inserted_at, d.state, d.accepted_at, d.last_error,
+              ARRAY(SELECT concat_ws(' ', a.at, a.code, a.detail) FROM weir.attempts a WHERE a.item_id = o.id AND a.outcome <> 'accepted' ORDER BY a.at))
   FROM weir.outbox o JOIN weir.deliveries d USING (id)
  WHERE o.tenant_key = $1 AND o.payload ->> 'meter' = $2
  UNION ALL
