@@ -119,11 +119,16 @@ func position(t testing.TB, pool *connect.Pool) (bytes int64) {
 
 // A claim rewrites a row on its page and touches no index, also where sweeps claim all rows of their pages.
 func TestClaimIsHOT(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { claimIsHOT(t, Claimer{Exporter: "stripe", Owner: owner}) })
+	t.Run("with a mapping", func(t *testing.T) { claimIsHOT(t, mappedTo(t, "tokens")) })
+}
+
+func claimIsHOT(t *testing.T, c Claimer) {
 	f := newFixture(t, DefaultPolicy())
 	const n, batch = 2000, 100
 	f.backlog(n)
 	for range n / batch {
-		items, err := f.Sweep(t.Context(), Claimer{Exporter: "stripe", Owner: owner}, 0, batch)
+		items, err := f.Sweep(t.Context(), c, 0, batch)
 		if err != nil || len(items) != batch {
 			t.Fatalf("sweep: %d of %d, %v", len(items), batch, err)
 		}
@@ -137,6 +142,7 @@ SELECT n_tup_upd, n_tup_hot_upd FROM pg_stat_user_tables WHERE relid = 'weir.del
 		}
 		return err
 	})
+	t.Logf("%d of %d claims are HOT", hot, updates)
 	if hot < updates*95/100 {
 		t.Errorf("want claims to be HOT, got %d of %d", hot, updates)
 	}
