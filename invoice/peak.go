@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -43,11 +42,12 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		if len(asked) == 0 {
 			return nil
 		}
+		var may bool // a role that counts no raw usage need not read its meters
+		if err := d.DB.QueryRow(ctx, `SELECT has_table_privilege('weir.meters', 'SELECT')`).Scan(&may); err != nil || !may {
+			return machine.Wrap("read the aggregates of meters", err)
+		}
 		rows, err := d.DB.Query(ctx, peaksSQL, refs, starts, ends)
 		peaks, err := machine.Collect("read the aggregates of meters", rows, err, pgx.RowTo[int])
-		if pgerr.Missing(err) { // a role that counts no raw usage need not read them
-			return nil
-		}
 		for _, n := range peaks {
 			asked[n-1].facts.Peak = true
 		}

@@ -132,7 +132,10 @@ func TestEachDifferenceToTheLineHasItsName(t *testing.T) {
 	says(t, tokens(lineOf("tokens", 1500), "late-8 = 1500").Invoice.Outcome(), "5 was carried over to a later invoice, and 3 was written off.")
 	tokens(lineOf("tokens", 1600), "late-8 somebody_else+100 = 1600")
 	tokens(lineOf("tokens", 1400), "late-8 missing-100 = 1400")
-	l := lineOf("tokens", 2)
+	l := lineOf("tokens", 1400)
+	l.Drafted = begins // so any part of the items may have come when the draft took no more
+	tokens(l, "late-108 = 1400")
+	l = lineOf("tokens", 2)
 	l.DivideBy, l.RoundUp = 1000, true
 	tokens(l, "late-8 divided-1,498 = 2")
 	l = lineOf("tokens", 7)
