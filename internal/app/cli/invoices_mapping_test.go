@@ -110,7 +110,7 @@ func TestRemappedFeatureIsBilledOnce(t *testing.T) {
 func (d *invoicedDay) explains(meter, amount string) {
 	d.t.Helper()
 	var invoice string
-	must(d.db.Pool().QueryRow(d.t.Context(), `SELECT max(invoice) FROM weir.invoice_lines WHERE status = 'equal'`).Scan(&invoice))
+	must(d.db.Pool().QueryRow(d.t.Context(), `SELECT coalesce(max(invoice), '') FROM weir.invoice_lines WHERE status = 'equal'`).Scan(&invoice))
 	var report struct {
 		Bills []struct {
 			Meter, Total string
