@@ -149,7 +149,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, sql string, most int, whic
 		}
 	}
 	if m := c.Scope.Mapping; m != nil && most > 0 { // a relay that stands aside tests its claims without items
-		if err := s.keepMapping(ctx, &c); err != nil {
+		if err := s.keepMapping(ctx, c.Exporter, m); err != nil {
 			return nil, err
 		}
 		sql, args = m.noting(sql, args)

@@ -62,14 +62,13 @@ type keptMapping struct {
 	id       int64
 }
 
-// keepMapping stores the claimer's mapping, unless the store has done so.
-func (s *Store) keepMapping(ctx context.Context, c *Claimer) error {
-	m := c.Scope.Mapping
-	key := keptMapping{history: s.home.History, exporter: c.Exporter, id: m.id}
+// keepMapping stores an exporter's mapping, unless the store has done so.
+func (s *Store) keepMapping(ctx context.Context, exporter string, m *Mapping) error {
+	key := keptMapping{history: s.home.History, exporter: exporter, id: m.id}
 	if _, kept := s.mappings.Load(key); kept {
 		return nil
 	}
-	if _, err := s.db.Exec(ctx, keepMappingSQL, c.Exporter, m.id, m.versions, m.rules); err != nil {
+	if _, err := s.db.Exec(ctx, keepMappingSQL, exporter, m.id, m.versions, m.rules); err != nil {
 		return Wrap("store the lane's mapping", err)
 	}
 	if _, mayRollBack := s.db.(pgx.Tx); !mayRollBack {

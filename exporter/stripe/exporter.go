@@ -122,6 +122,10 @@ func (e *Exporter) Read(item payload.Item) (*payload.Event, *payload.Problem) {
 	return e.reader.Read(item)
 }
 
+func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
+	return readItem(&e.reader, item)
+}
+
 // Key returns the item's customer and meter: Stripe refuses a second call for both while one is in flight. A
 // cancellation's key is the event's identifier. An item that can't be read has no key, since it isn't sent.
 func (e *Exporter) Key(item *machine.Item) string {

@@ -58,9 +58,9 @@ func (c *Config) storedMapping() (*machine.Mapping, error) {
 	return machine.NewMapping(c.versions(), rules)
 }
 
-// read returns the event that an item stands for. An item that may have been sent stays with the meter of its first
+// readItem returns the event that an item stands for. An item that may have been sent stays with the meter of its first
 // attempt. If the settings still send it there, they decide the rest, so that a person can correct them.
-func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
+func readItem(reader *payload.Reader, item *machine.Item) (*payload.Event, *payload.Problem) {
 	in := payload.Item{
 		Kind:           item.SubjectKind,
 		Mode:           item.Mode,
@@ -68,7 +68,7 @@ func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
 		MappingVersion: item.MappingVersion,
 		Payload:        item.Payload,
 	}
-	ev, p := e.reader.Read(in)
+	ev, p := reader.Read(in)
 	if item.FeatureRule == nil {
 		return ev, p
 	}
@@ -90,5 +90,5 @@ func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
 		Mode:        rule.Mode,
 		Cutover:     rule.Cutover,
 	}
-	return e.reader.Read(in)
+	return reader.Read(in)
 }
