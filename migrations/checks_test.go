@@ -23,7 +23,7 @@ func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
 	db := pgtest.Migrated(t)
 	const replica = `SET LOCAL session_replication_role = replica;`
 	statements := []string{
-		outbox() + ";" + outbox("traceparent = ''") + " ON CONFLICT DO NOTHING",
+		outbox() + ";" + outbox("source = ''") + " ON CONFLICT DO NOTHING",
 		outbox("order_key = ''", "tenant_key = ''"),
 		outbox("mode = 'x'", "source = ''"),
 		outbox() + `; ALTER TABLE weir.outbox DISABLE TRIGGER immutable; UPDATE weir.outbox SET mode = 'x'`,

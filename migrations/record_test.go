@@ -150,7 +150,7 @@ SELECT weir.record_events(jsonb_agg(jsonb_build_object('n', i, 'event_id', `+fmt
 	}
 }
 
-// An event that is forgotten while a transaction runs isn't counted by it again.
+// An event that is forgotten while a transaction runs isn't counted by it again, and a new one is recorded.
 func TestForgottenMeanwhile(t *testing.T) {
 	const again = `SELECT weir.record_usage('t', 'm', 1, 'a', '2026-03-01Z')`
 	for _, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
@@ -163,11 +163,25 @@ func TestForgottenMeanwhile(t *testing.T) {
 			}
 			db.Exec(t, `UPDATE weir.usage_memory SET since = '2026-04-01Z'`)
 			db.Exec(t, `DELETE FROM weir.usage_events`)
-			_, err := tx.Exec(t.Context(), again)
-			var pg *pgconn.PgError
-			want := map[bool]string{true: "WE002", false: "40001"}[level == pgx.ReadCommitted]
-			if !errors.As(err, &pg) || pg.Code != want {
-				t.Errorf("want %s, got %v", want, err)
+			var refused string
+			err := tx.QueryRow(t.Context(), `SELECT string_agg(n || ' ' || reason, ', ') FROM weir.record_events('[
+				{"n": 0, "tenant_key": "t", "meter": "m", "event_id": "a", "at": "2026-03-01Z"},
+				{"n": 1, "tenant_key": "t", "meter": "m", "event_id": "b", "at": "2026-04-01Z"},
+				{"n": 2, "tenant_key": "t", "meter": "m", "event_id": "c"}]')`).Scan(&refused)
+			want := "0 existing" // in its snapshot
+			if level == pgx.ReadCommitted {
+				want = "0 forgotten"
+			}
+			if err != nil || refused != want {
+				t.Fatalf("want %s, got %s, %v", want, refused, err)
+			}
+			if _, err := tx.Exec(t.Context(), `COMMIT`); err != nil {
+				t.Fatal(err)
+			}
+			got := one[string](t, db, `SELECT (SELECT count(*) FROM weir.usage) || ' ' || string_agg(event_id, ' ' ORDER BY event_id)
+				FROM weir.usage_events`)
+			if got != "3 b c" {
+				t.Errorf("want 3 rows and the ids b and c, got %s", got)
 			}
 		})
 	}
@@ -189,8 +203,8 @@ func TestForgottenMeanwhile(t *testing.T) {
 			t.Fatal(err)
 		}
 		var pg *pgconn.PgError
-		if err := <-done; !errors.As(err, &pg) || pg.Code != "40001" {
-			t.Errorf("want a serialization failure, got %v", err)
+		if err := <-done; !errors.As(err, &pg) || pg.Code != "WE002" {
+			t.Errorf("want it refused as too old, got %v", err)
 		}
 	})
 }

@@ -70,6 +70,9 @@ type runner func(query, given string, each func(scan) error) error
 const (
 	// insert adds the new items, in their order. It leaves out existing ones: if the payload of one differs, weir.outbox
 	// would raise an error and end the transaction, and the caller should learn of it without that.
+	//
+	// Under SERIALIZABLE, looking for them would conflict with other producers. There the schema is asked to take such
+	// rows back instead, if it can. The last column says so.
 	insert = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
@@ -80,9 +83,14 @@ SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mod
        destination_account text, mode text, mapping_version text, payload jsonb,
        order_key text, source text, traceparent text, quarantine_reason text)
  WHERE first
-   AND NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0)
+   AND CASE WHEN current_setting('transaction_isolation') = 'serializable' AND to_regproc('weir.stage_item') IS NOT NULL
+            THEN set_config('weir.twins', 'skip', true) IS NOT NULL
+            ELSE NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0) END
     ON CONFLICT DO NOTHING
-RETURNING id, identity`
+RETURNING id, identity, current_setting('weir.twins', true) IS NOT DISTINCT FROM 'skip'`
+
+	// skipped returns the ids of the rows that the schema has taken back.
+	skipped = `SELECT unnest(current_setting($1::text)::bigint[])`
 
 	// find returns the existing items, also those of a transaction that has committed while insert waited for it.
 	find = `
@@ -129,11 +137,12 @@ func enqueue(ctx context.Context, items []Item, run runner) (receipts []Receipt,
 // write runs the statements until each item has its id.
 func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
 	var mismatched []Mismatch
+	var skipping bool
 	receipts := make([]Receipt, len(lines))
 	inserted := func(scan scan) error {
 		var id int64
 		var identity []byte
-		if err := scan(&id, &identity); err != nil {
+		if err := scan(&id, &identity, &skipping); err != nil {
 			return err
 		}
 		n, ok := firsts[hex.EncodeToString(identity)]
@@ -169,6 +178,12 @@ func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
 		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))
 		}
+		if skipping {
+			if err := voidSkipped(receipts, run); err != nil {
+				return nil, fmt.Errorf("enqueue: %w", err)
+			}
+			skipping = false
+		}
 		missing = slices.DeleteFunc(slices.Clone(missing), func(l line) bool { return receipts[l.N].ID != 0 })
 	}
 	if len(missing) > 0 {
@@ -180,6 +195,23 @@ func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
 		return receipts, fmt.Errorf("enqueue: %w", &PayloadMismatchError{mismatched})
 	}
 	return receipts, nil
+}
+
+// voidSkipped empties the receipts of the rows that the schema has taken back.
+func voidSkipped(receipts []Receipt, run runner) error {
+	gone := map[int64]bool{}
+	err := run(skipped, "weir.skipped", func(scan scan) error {
+		var id int64
+		err := scan(&id)
+		gone[id] = true
+		return err
+	})
+	for n, r := range receipts {
+		if gone[r.ID] {
+			receipts[n] = Receipt{}
+		}
+	}
+	return err
 }
 
 // mismatchAtOnce recognises the error that weir.outbox raises if another transaction has enqueued the identity with

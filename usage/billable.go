@@ -54,7 +54,7 @@ const itemDigits, itemDecimals = 15, 12
 // checkQuantity checks the part of a valid event that the aggregate reads.
 func (r *Rules) checkQuantity(e Event) error {
 	n, _ := parseNumber(e.Value)
-	switch before, after := n.digits(); {
+	switch before, after := n.rounded().digits(); {
 	case r.Aggregate == "unique" && e.Key == "":
 		return &FieldError{"key", "is missing: the meter counts unique keys"}
 	case r.Aggregate == "unique", r.Aggregate == "count":

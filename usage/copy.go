@@ -71,6 +71,7 @@ func (e Event) row(now time.Time) []any {
 // numeric converts a valid value for the driver, which can't read exponents.
 func numeric(value string) pgtype.Numeric {
 	n, _ := parseNumber(value)
+	n = n.rounded()
 	digits, _ := new(big.Int).SetString(n.sign+n.whole+n.decimals, 10)
 	return pgtype.Numeric{Int: digits, Exp: int32(n.exponent - len(n.decimals)), Valid: true}
 }

@@ -15,8 +15,8 @@ type Event struct {
 	TenantKey string `json:"tenant_key"`
 	// Meter says what is measured, such as "api_requests". 1 to 100 bytes.
 	Meter string `json:"meter"`
-	// Value is how much was used: a decimal number such as "12.5", with up to 30 digits before the point and 20 after
-	// it. It is text since a float64 loses digits. A negative value takes usage back. "" is 1.
+	// Value is how much was used: a decimal number such as "12.5", with up to 30 digits before the point. weir rounds
+	// it to 20 decimals. It is text since a float64 loses digits. A negative value takes usage back. "" is 1.
 	Value string `json:"value,omitempty"`
 	// At is when it happened. The zero time is the start of the transaction.
 	At time.Time `json:"at,omitzero"`

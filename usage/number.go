@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"math/big"
 	"strconv"
 	"strings"
 )
@@ -39,6 +40,22 @@ func cutDigits(text string) (digits, rest string) {
 		n++
 	}
 	return text[:n], text[n:]
+}
+
+// A value is rounded to keptDecimals. Postgres reads no number with more than mostDecimals.
+const keptDecimals, mostDecimals = 20, 16383
+
+// scale returns how many decimals the number has, with its trailing zeros.
+func (n number) scale() int { return len(n.decimals) - n.exponent }
+
+// rounded returns the number as weir stores it. Halves are rounded away from zero.
+func (n number) rounded() number {
+	if n.scale() <= keptDecimals {
+		return n
+	}
+	exact, _ := new(big.Rat).SetString(n.sign + n.whole + n.decimals + "e" + strconv.Itoa(-n.scale()))
+	n, _ = parseNumber(exact.FloatString(keptDecimals))
+	return n
 }
 
 // digits returns how many digits the number has before and after its point, without leading and trailing zeros.

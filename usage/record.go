@@ -17,7 +17,8 @@ const (
 	// insertSQL records events without IDs. It returns no rows, since each counts.
 	insertSQL = `
 INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
-SELECT tenant_key, meter, coalesce(value, 1), coalesce(at, now()), coalesce(dimensions, '{}'), key
+SELECT tenant_key, meter, coalesce(round(value, least(scale(value), 20)), 1), coalesce(at, now()),
+       coalesce(dimensions, '{}'), key
   FROM json_to_recordset($1::text::json) AS e (
        tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text)`
 

@@ -57,10 +57,10 @@ func checkValue(value string) string {
 	case !ok:
 		return fmt.Sprintf("is %.40q: need a decimal number such as 12.5", value)
 	}
-	if decimals := len(n.decimals) - n.exponent; decimals > 20 {
-		return fmt.Sprintf("has %d decimals, at most 20 fit: round it", decimals)
+	if n.scale() > mostDecimals {
+		return fmt.Sprintf("has %d decimals, at most %d fit: round it", n.scale(), mostDecimals)
 	}
-	if before, _ := n.digits(); before > 30 {
+	if before, _ := n.rounded().digits(); before > 30 {
 		return fmt.Sprintf("has %d digits before the point, at most 30 fit", before)
 	}
 	return ""

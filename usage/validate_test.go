@@ -36,7 +36,8 @@ func TestValidateIsTheSchemas(t *testing.T) {
 	}
 	nines, zeros := strings.Repeat("9", 30), strings.Repeat("0", 20)
 	for _, value := range []string{"0", "-0", "+5", ".5", "5.", ".", "-", "+", "1e5", "1E+5", "1e-20", "1e-21", "1.5e-19", "1.5e-20", "1e29", "1e30", "0e99", "0.1e30", "0.1e31",
-		nines, nines + "9", "-" + nines + "." + zeros, "0." + zeros + "1", "1." + zeros + "0", "00000000000" + nines, "1e", "1e5.5", "1 000", "1,5", "NaN", "Infinity", "-inf", "1e99999", "٣", "1\x00"} {
+		nines, nines + "9", "-" + nines + "." + zeros, "0." + zeros + "1", "1." + zeros + "0",
+		nines + "." + nines, nines + "." + nines[:20] + "4", "1e-9999", "0." + strings.Repeat("1", 16384), "00000000000" + nines, "1e", "1e5.5", "1 000", "1,5", "NaN", "Infinity", "-inf", "1e99999", "٣", "1\x00"} {
 		with(func(e *Event) { e.Value = value })
 	}
 	for _, at := range []time.Time{earliest, latest, earliest.Add(-1), latest.Add(-1), time.Unix(0, 0), time.Date(12000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(-5, 1, 1, 0, 0, 0, 0, time.UTC)} {

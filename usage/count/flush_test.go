@@ -58,6 +58,40 @@ func TestFlush(t *testing.T) {
 	}
 }
 
+// A flush of a tenant that weir doesn't know has flushed nothing, and says so.
+func TestFlushWarnsOfAnUnknownTenant(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
+	db.Exec(t, `INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ('idle', 'stripe', 'cus_1')`)
+	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('acme', 'api', 40)`)
+	c := &Counter{Cutter: Cutter{DB: cutter(t, db.URL()).DB}, Interval: time.Millisecond}
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(ctx) })
+	defer running.Wait()
+	defer stop()
+
+	config, err := pgconn.ParseConfig(db.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var said []*pgconn.Notice
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { said = append(said, n) }
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(ctx)
+	for _, tenant := range []string{"acme", "idle", "ACME"} {
+		if err := conn.Exec(ctx, `CALL weir.flush_usage('`+tenant+`')`).Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(said) != 1 || said[0].SeverityUnlocalized != "WARNING" || !strings.Contains(said[0].Message, `"ACME"`) {
+		t.Errorf("want one warning, about ACME, got %d: %+v", len(said), said)
+	}
+}
+
 // Without a relay it gives up, and says so.
 func TestFlushWithoutRelay(t *testing.T) {
 	db := pgtest.Migrated(t)

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // first is the first release. Its commands have no tokens, and its relays remove no items.
 const first = "77ac999"
 
-var commits = []string{first, "df61312"}
+var commits = []string{first, "df61312", "1404872d"}
 
 // build is the source of a release or of the working tree, and its program.
 type build struct{ commit, source, program string }

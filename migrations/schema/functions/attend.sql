@@ -14,6 +14,8 @@ BEGIN
     ELSIF TG_OP = 'TRUNCATE' THEN
         DELETE FROM weir.attention;
         RETURN NULL;
+    ELSIF current_setting('weir.attended', true) = NEW.id::text THEN -- by weir.quarantine_item()
+        RETURN NULL;
     END IF;
     DELETE FROM weir.attention WHERE id = coalesce(NEW.id, OLD.id);
     IF NEW.attention THEN

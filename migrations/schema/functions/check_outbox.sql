@@ -50,7 +50,7 @@ BEGIN
         THEN 'outbox_quarantine_reason_is_a_lowercase_word'
         WHEN NEW.source OPERATOR(pg_catalog.=) '' OR pg_catalog.length(NEW.source) OPERATOR(pg_catalog.>) 255
         THEN 'outbox_source_has_1_to_255_characters'
-        WHEN NEW.traceparent OPERATOR(pg_catalog.!~) '^[^[:cntrl:]]+$' OR pg_catalog.length(NEW.traceparent) OPERATOR(pg_catalog.>) 255
+        WHEN NEW.traceparent OPERATOR(pg_catalog.!~) '^[^[:cntrl:]]*$' OR pg_catalog.length(NEW.traceparent) OPERATOR(pg_catalog.>) 255
         THEN 'outbox_traceparent_check'
     END);
     IF broken IS NULL THEN

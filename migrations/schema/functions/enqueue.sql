@@ -14,19 +14,25 @@ DECLARE
     unfit  text; -- an assignment, unlike PERFORM, runs no query
 BEGIN
     unfit := set_config('weir.unfit', 'refuse', true); -- an error takes it back too
-    INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
-                             mapping_version, payload, order_key, source, traceparent, quarantine_reason)
-    VALUES (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
-            mapping_version, payload, order_key, source, traceparent, quarantine_reason)
-    ON CONFLICT DO NOTHING
-    RETURNING id INTO item;
-    unfit := set_config('weir.unfit', before, true);
-    IF item IS NULL THEN
-        SELECT o.id INTO STRICT item
+    FOR run IN 1..10 LOOP -- retention may remove the existing item between the two statements
+        INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
+                                 mapping_version, payload, order_key, source, traceparent, quarantine_reason)
+        VALUES (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
+                mapping_version, payload, order_key, source, traceparent, quarantine_reason)
+        ON CONFLICT DO NOTHING
+        RETURNING id INTO item;
+        EXIT WHEN FOUND;
+        SELECT o.id INTO item
           FROM weir.outbox o
          WHERE o.identity = weir.identity(tenant_key, subject_kind, subject_ref, exporter,
                                           destination_account, mode, mapping_version);
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF item IS NULL THEN
+        RAISE EXCEPTION 'weir.enqueue: item % is neither new nor visible', subject_ref
+            USING ERRCODE = 'no_data_found', HINT = 'Check the triggers and policies on weir.outbox.';
     END IF;
+    unfit := set_config('weir.unfit', before, true);
     RETURN item;
 END
 $function$;

@@ -7,37 +7,10 @@ CREATE OR REPLACE FUNCTION weir.fit(item_id bigint, at timestamp with time zone)
  SET jit TO 'off'
 AS $function$
 DECLARE
-    caller name := coalesce(nullif(current_setting('role'), 'none'), session_user);
-    item   weir.outbox;
-    flaw   record;
+    item weir.outbox;
 BEGIN
-    -- Ids and times are the database's. Only who owns the schema may bring others, to restore rows.
-    IF (item_id > (SELECT last_value FROM weir.outbox_id_seq)
-        OR at NOT BETWEEN statement_timestamp() - interval '1 minute' AND clock_timestamp() + interval '1 minute')
-       AND NOT pg_has_role(caller, (SELECT relowner FROM pg_class WHERE oid = 'weir.outbox'::regclass), 'MEMBER') THEN
-        RAISE EXCEPTION 'weir.outbox: id and inserted_at are given by the database'
-            USING ERRCODE = 'insufficient_privilege', HINT = 'Leave both columns out.';
-    END IF;
     SELECT * INTO STRICT item FROM weir.outbox o WHERE o.id = item_id AND o.inserted_at = at;
-    SELECT name, weir.flaw(value) AS why
-      INTO flaw
-      FROM (VALUES ('tenant_key', item.tenant_key), ('subject_kind', item.subject_kind), ('subject_ref', item.subject_ref),
-                   ('destination_account', item.destination_account), ('mapping_version', item.mapping_version),
-                   ('order_key', item.order_key), ('source', item.source)) t (name, value)
-     WHERE weir.flaw(value) IS NOT NULL
-     LIMIT 1;
-    IF FOUND THEN
-        RAISE EXCEPTION 'weir.outbox: % %', flaw.name, flaw.why
-            USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = flaw.name,
-                  DETAIL = format('%s is %s.', flaw.name, to_json(left(to_jsonb(item) ->> flaw.name, 100))),
-                  HINT = 'Names of items are compared byte by byte: clean the text where it comes from.';
-    END IF;
-    IF octet_length(item.payload::text) > 1048576 THEN
-        RAISE EXCEPTION 'weir.outbox: payload has % bytes as text, at most 1048576 fit', octet_length(item.payload::text)
-            USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = 'payload',
-                  DETAIL = format('subject_ref is %s.', to_json(left(item.subject_ref, 100))),
-                  HINT = 'Keep in it what the provider is told, and nothing else.';
-    END IF;
+    PERFORM weir.check_item(item);
     RETURN true;
 END
 $function$;

@@ -1,6 +1,6 @@
 -- Returns when all usage of the tenant that was committed before the call is in the outbox. Call it before a
 -- subscription is cancelled or a price changes. It commits, so it can't be called in a transaction: usage of that
--- transaction couldn't be seen by others.
+-- transaction couldn't be seen by others. It warns if weir doesn't know the tenant.
 --
 -- A procedure that commits has no search_path of its own, so each name has its schema.
 CREATE OR REPLACE PROCEDURE weir.flush_usage(IN tenant text, IN patience interval DEFAULT '00:01:00'::interval)
@@ -27,6 +27,13 @@ BEGIN
     IF held OPERATOR(pg_catalog.>) 0 THEN
         RAISE EXCEPTION 'weir.flush_usage: % of the tenant''s windows are held', held
             USING ERRCODE = 'WE003', HINT = 'weir usage status says why.';
+    ELSIF NOT pg_catalog.has_function_privilege('weir.knows_tenant(pg_catalog.text)', 'EXECUTE') THEN
+        RAISE NOTICE 'weir.flush_usage: this role may not check that tenant % exists', pg_catalog.to_json(tenant)
+            USING HINT = 'Run weir migrate roles.';
+    ELSIF NOT weir.knows_tenant(tenant) THEN
+        RAISE WARNING 'weir.flush_usage: nothing was flushed: tenant % has no usage, no customer and no edge',
+                      pg_catalog.to_json(tenant)
+            USING HINT = 'Check its tenant_key, also for upper and lower case, with weir usage series.';
     END IF;
 END
 $procedure$;

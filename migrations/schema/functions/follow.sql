@@ -1,5 +1,8 @@
--- Before a statement's first row: after a cutover or a restore the sequence may stand behind the ids that are there.
--- It goes well past them, since rows may still be on their way from the old home.
+-- Before a statement's first row: moves the sequence if it stands behind the ids that are there.
+--
+-- Under SERIALIZABLE, reading the highest id conflicts with every other producer. So it is read only if the sequence is
+-- unused, as after a subscription. Otherwise the item that a relay sent last stands in for it, and weir.stage_item()
+-- notices an id that is taken.
 CREATE OR REPLACE FUNCTION weir.follow()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -14,14 +17,22 @@ BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'BEFORE' THEN
         RAISE EXCEPTION 'weir.follow() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
-    SELECT id INTO highest FROM weir.outbox ORDER BY id DESC LIMIT 1;
+    IF current_setting('transaction_isolation') <> 'serializable' THEN
+        SELECT id INTO highest FROM weir.outbox ORDER BY id DESC LIMIT 1;
+    ELSIF pg_relation_size('weir.outbox') > 0 AND pg_sequence_last_value('weir.outbox_id_seq') IS NULL THEN
+        SELECT id INTO highest FROM weir.outbox ORDER BY id DESC LIMIT 1;
+    ELSE
+        SELECT id
+          INTO highest
+          FROM weir.deliveries
+         WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL
+         ORDER BY accepted_at DESC
+         LIMIT 1;
+    END IF;
     IF highest <= pg_sequence_last_value('weir.outbox_id_seq') THEN -- needs no query, but is NULL before the first draw
         RETURN NULL;
     ELSIF highest > (SELECT last_value - (NOT is_called)::int FROM weir.outbox_id_seq) THEN
-        LOCK TABLE weir.outbox IN SHARE UPDATE EXCLUSIVE MODE; -- keeps out others who are here, and nobody else
-        PERFORM setval('weir.outbox_id_seq', last + 1000000)
-           FROM (SELECT max(id) AS last FROM weir.outbox) o
-          WHERE last > (SELECT last_value - (NOT is_called)::int FROM weir.outbox_id_seq);
+        PERFORM weir.pass_ids();
     END IF;
     RETURN NULL;
 END

@@ -20,6 +20,7 @@ DECLARE
     own      CONSTANT text := 'import/' || name;
     outlasts CONSTANT interval := '9600 hours'; -- how much longer a name is remembered than its events
     complete timestamptz;
+    latest   timestamptz;
     stored   boolean := false;
     highest  text COLLATE "C";
     places   integer[]; -- of the events that aren't recorded
@@ -29,6 +30,10 @@ BEGIN
         RAISE EXCEPTION 'weir.import_events: the isolation level must be read committed';
     END IF;
     SELECT since INTO STRICT complete FROM weir.usage_memory;
+
+    IF EXISTS (SELECT FROM unnest(amounts) a WHERE scale(a) > 20) THEN
+        amounts := ARRAY(SELECT round(a, least(scale(a), 20)) FROM unnest(amounts) a);
+    END IF;
 
     IF run IS NOT NULL THEN
         PERFORM pg_advisory_xact_lock(hashtextextended('weir.' || own, 0));
@@ -104,7 +109,8 @@ BEGIN
           LEFT JOIN weir.usage_events e ON (e.source, e.event_id) = (g.source, g.event_id)
          ORDER BY r.n;
     END IF;
-    IF complete <> (SELECT since FROM weir.usage_memory) THEN
+    SELECT since INTO STRICT latest FROM weir.usage_memory;
+    IF latest <> complete AND latest > ANY (times) THEN -- one of the ids may have been free only because it was removed
         RAISE EXCEPTION 'weir.usage_events: old events were forgotten meanwhile'
             USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
     END IF;

@@ -1,6 +1,7 @@
 -- Mends what Compare of package machine finds among ids. Outbox rows without a delivery came in past the trigger: by a
 -- subscription, or as a replica. They get one; those that an earlier home may have sent so long ago that the provider
--- has forgotten it are held. Deliveries without an outbox row have nothing to send, and go.
+-- has forgotten it are held, and so are those whose identity has a delivery. Deliveries without an outbox row have
+-- nothing to send, and go.
 CREATE OR REPLACE FUNCTION weir.mend(ids bigint[], OUT staged bigint, OUT removed bigint)
  RETURNS record
  LANGUAGE plpgsql
@@ -16,12 +17,14 @@ BEGIN
               HINT = 'What is missing may be on its way: wait until it has come.';
     END IF;
     INSERT INTO weir.deliveries (id, identity_hash, exporter, state, quarantine_reason, order_key, source)
-    SELECT o.id, hashtextextended(encode(o.identity, 'hex'), 0), o.exporter,
+    SELECT o.id, hashtextextended(encode(o.identity, 'hex'), CASE WHEN o.taken THEN o.id ELSE 0 END), o.exporter,
            CASE WHEN o.reason IS NULL THEN 'pending' ELSE 'quarantined' END, o.reason,
            o.order_key, CASE WHEN o.order_key IS NULL THEN o.source ELSE coalesce(o.source, '') END
-      FROM (SELECT *, CASE WHEN inserted_at < clock_timestamp() - interval '23 hours'
+      FROM (SELECT *, CASE WHEN taken OR inserted_at < clock_timestamp() - interval '23 hours'
                            THEN coalesce(quarantine_reason, 'unstaged') ELSE quarantine_reason END AS reason
-              FROM weir.outbox
+              FROM weir.outbox,
+                   LATERAL (SELECT EXISTS (SELECT FROM weir.deliveries
+                                            WHERE identity_hash = hashtextextended(encode(identity, 'hex'), 0)) AS taken) t
              WHERE id = ANY (ids)) o
      WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = o.id)
      ORDER BY o.id

@@ -4,6 +4,9 @@
 --
 -- An event without a time is remembered for ever: if it comes again after a year, nothing else tells that it isn't new.
 --
+-- Retention moves the limit of age before it removes an id, and the limit is read again after an id is added. So an id
+-- that was free only because it has just been removed never counts.
+--
 -- If another transaction is recording one of these events, this one waits until it has ended.
 CREATE OR REPLACE FUNCTION weir.record_events(events jsonb)
  RETURNS TABLE(n integer, reason text)
@@ -18,17 +21,13 @@ DECLARE
     complete timestamptz;
     rest     record;
 BEGIN
-    IF current_setting('transaction_isolation') = 'read committed' THEN
-        SELECT since INTO STRICT complete FROM weir.usage_memory;
-    ELSE
-        SELECT since INTO STRICT complete FROM weir.usage_memory FOR SHARE; -- fails if it has changed since the snapshot
-    END IF;
+    SELECT since INTO STRICT complete FROM weir.usage_memory;
 
     WITH given AS MATERIALIZED (
         SELECT *, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content,
                row_number() OVER (PARTITION BY source, event_id ORDER BY n) = 1 AS first
-          FROM (SELECT n, coalesce(source, '') AS source, event_id, tenant_key, meter, coalesce(value, 1) AS value, at,
-                       coalesce(dimensions, '{}') AS dimensions, key
+          FROM (SELECT n, coalesce(source, '') AS source, event_id, tenant_key, meter,
+                       coalesce(round(value, least(scale(value), 20)), 1) AS value, at, coalesce(dimensions, '{}') AS dimensions, key
                   FROM jsonb_to_recordset(events) AS e (
                        n integer, source text, event_id text, tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text)) e
     ), added AS (
@@ -40,9 +39,11 @@ BEGIN
            AND (at >= complete) IS NOT FALSE
          ORDER BY source, event_id -- so that two calls with the same events don't wait for each other
             ON CONFLICT DO NOTHING
-     RETURNING source, event_id
+     RETURNING source, event_id, ctid AS place, pg_sequence_last_value('weir.usage_memory_since') AS since
     ), judged AS MATERIALIZED (
-        SELECT g.*, g.event_id IS NULL OR g.first AND a.event_id IS NOT NULL AS fresh
+        SELECT g.*, CASE WHEN g.first THEN a.place END AS place,
+               g.event_id IS NULL
+               OR g.first AND a.event_id IS NOT NULL AND (extract(epoch FROM g.at) * 1e6 >= nullif(a.since, 1)) IS NOT FALSE AS fresh
           FROM given g
           LEFT JOIN added a USING (source, event_id)
     ), recorded AS (
@@ -51,11 +52,15 @@ BEGIN
           FROM judged
          WHERE fresh
     )
-    SELECT array_agg(n) AS n, array_agg(source) AS source, array_agg(event_id) AS event_id, array_agg(content) AS content, array_agg(at) AS at
+    SELECT array_agg(n) AS n, array_agg(source) AS source, array_agg(event_id) AS event_id, array_agg(content) AS content, array_agg(at) AS at,
+           array_agg(place) FILTER (WHERE place IS NOT NULL) AS too_old
       INTO rest
       FROM judged
      WHERE NOT fresh;
 
+    IF rest.too_old IS NOT NULL THEN
+        DELETE FROM weir.usage_events WHERE ctid = ANY (rest.too_old);
+    END IF;
     -- This statement sees what the first one has waited for.
     IF rest.n IS NOT NULL THEN
         RETURN QUERY
@@ -63,10 +68,6 @@ BEGIN
           FROM unnest(rest.n, rest.source, rest.event_id, rest.content, rest.at) r (n, source, event_id, content, at)
           LEFT JOIN weir.usage_events e USING (source, event_id)
          ORDER BY r.n;
-    END IF;
-    IF complete <> (SELECT since FROM weir.usage_memory) THEN
-        RAISE EXCEPTION 'weir.usage_events: old events were forgotten meanwhile'
-            USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
     END IF;
 END
 $function$;

@@ -16,6 +16,14 @@ DECLARE
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.stage() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
+    ELSIF current_setting('transaction_isolation') = 'serializable' THEN
+        -- Package outbox sets weir.twins for one statement, and reads weir.skipped after it.
+        PERFORM set_config('weir.skipped', ARRAY(
+                SELECT i.id
+                  FROM (SELECT * FROM inserted) i
+                 WHERE NOT weir.stage_item(i, current_setting('weir.twins', true) IS NOT DISTINCT FROM 'skip'))::text, true);
+        PERFORM set_config('weir.twins', '', true);
+        RETURN NEW;
     END IF;
 
     INSERT INTO weir.deliveries (id, identity_hash, exporter, state, quarantine_reason, order_key, source)
@@ -33,7 +41,7 @@ BEGIN
                   OR i.inserted_at < statement_timestamp() - interval '1 minute'
                   OR i.inserted_at > clock_timestamp() + interval '1 minute'
                 THEN weir.fit(i.id, i.inserted_at) ELSE true END
-        ON CONFLICT (identity_hash) WHERE open OR attention DO NOTHING;
+        ON CONFLICT (identity_hash) DO NOTHING;
     GET DIAGNOSTICS staged = ROW_COUNT;
 
     -- After the insert, which has waited for others: now their rows can be seen. Nearly all items are staged and unknown,
@@ -51,7 +59,7 @@ BEGIN
     SELECT o.id, i.subject_ref
       INTO twin
       FROM inserted i
-     CROSS JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id LIMIT 1) o
+     CROSS JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.payload <> i.payload LIMIT 1) o
      ORDER BY o.id
      LIMIT 1;
     IF FOUND THEN
@@ -59,7 +67,7 @@ BEGIN
             USING ERRCODE = 'WE001',
                   HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
     END IF;
-    -- An item that was removed may have been billed.
+    -- An item that was removed may have been billed. An old snapshot still shows its row instead of its identity.
     UPDATE weir.deliveries d
        SET state = 'quarantined',
            from_state = d.state,
@@ -67,7 +75,8 @@ BEGIN
      WHERE d.id = ANY (ARRAY(
            SELECT i.id
              FROM inserted i
-            WHERE EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)));
+            WHERE EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
+               OR EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)));
     UPDATE weir.deliveries d
        SET state = 'quarantined',
            from_state = d.state,
@@ -79,9 +88,9 @@ BEGIN
                           LIMIT 1) h
      WHERE d.id = i.id
        AND d.state = 'pending';
-    IF staged < (SELECT count(*) FROM inserted) THEN
-        RAISE EXCEPTION 'weir.outbox: another transaction has enqueued one of these items, which this one can''t see'
-            USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
+    IF staged < (SELECT count(*) FROM inserted) THEN -- another identity has the hash, or the twin is gone by now
+        PERFORM weir.stage_item(i, false)
+           FROM (SELECT * FROM inserted i WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = i.id OFFSET 0) OFFSET 0) i;
     END IF;
     RETURN NEW;
 END

@@ -63,6 +63,14 @@ BEGIN
                     USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = 'payload',
                           DETAIL = 'The relay would quarantine it as ' || split_part(unfit.problem, ': ', 1) || '.',
                           HINT = 'Correct the payload where it is made. Nothing was enqueued.';
+            ELSIF FOUND AND current_setting('transaction_isolation') = 'serializable' THEN -- see weir.stage_item()
+                PERFORM weir.quarantine_item(u, split_part(u.problem, ': ', 1), u.problem)
+                   FROM (SELECT *, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem
+                           FROM inserted i
+                          WHERE i.exporter = lane
+                            AND (i.id = ANY (nullif(current_setting('weir.skipped', true), '')::bigint[])) IS NOT TRUE
+                         OFFSET 0) u
+                  WHERE u.problem IS NOT NULL;
             ELSIF FOUND THEN -- an UPDATE is dear even if it finds nothing
                 WITH unfit AS MATERIALIZED (
                     SELECT i.id, weir.payload_problem(i.subject_kind, i.payload, now()) AS problem

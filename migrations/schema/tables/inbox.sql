@@ -9,6 +9,3 @@ CREATE TABLE weir.inbox (
     CONSTRAINT inbox_consumer_check CHECK (consumer <> ''),
     CONSTRAINT inbox_message_id_check CHECK (message_id <> '')
 );
-
-ALTER TABLE weir.inbox ADD CONSTRAINT inbox_length_check CHECK (length(consumer) <= 255
-        AND length(message_id) <= 1024) NOT VALID;

@@ -56,9 +56,9 @@ func object(dimensions map[string]string) string {
 	return string(append(text, '}'))
 }
 
-// contentsSQL computes weir.usage_events.content.
+// contentsSQL computes weir.usage_events.content. Zeros behind the decimals don't change a hash.
 const contentsSQL = `
-SELECT ARRAY(SELECT hash_record_extended(ROW (unnest($1::text[]), unnest($2::text[]), unnest($3::text[])::numeric,
+SELECT ARRAY(SELECT hash_record_extended(ROW (unnest($1::text[]), unnest($2::text[]), round(unnest($3::text[])::numeric, 20),
                                               unnest($4::timestamptz[]), unnest($5::text[])::jsonb, unnest($6::text[])), 0))`
 
 // Contents returns the content of each event, for Take.

@@ -1,0 +1,214 @@
+package migrations_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+var levels = []string{"READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"}
+
+const (
+	acceptAll = `
+UPDATE weir.deliveries
+   SET state = 'leased', from_state = state, lease_owner = 'w', lease_expires_at = now(), lease_token = 1
+ WHERE state = 'pending';
+UPDATE weir.deliveries
+   SET state = 'accepted', from_state = state, lease_owner = NULL, lease_expires_at = NULL, accepted_at = now()
+ WHERE state = 'leased'`
+
+	removeAll = `WITH d AS (DELETE FROM weir.deliveries) DELETE FROM weir.outbox`
+)
+
+// snapshot is a session whose transaction has taken its snapshot.
+func snapshot(t *testing.T, db *pgtest.DB, level string) *pgx.Conn {
+	t.Helper()
+	conn := session(t, db, level)
+	if _, err := conn.Exec(t.Context(), `SELECT 1`); err != nil {
+		t.Fatal(err)
+	}
+	return conn
+}
+
+// commit runs statements, ends the session's transaction, and returns the SQLSTATE of a failure.
+func commit(t *testing.T, conn *pgx.Conn, statements string) string {
+	t.Helper()
+	defer conn.Close(t.Context())
+	_, err := conn.Exec(t.Context(), statements+`; COMMIT`)
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return pg.Code
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ""
+}
+
+// SERIALIZABLE has its own way of staging an item. It must end as the others do.
+func TestEveryLevelStagesAlike(t *testing.T) {
+	const outcome = `
+SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_error, d.order_key, d.source,
+                            to_jsonb(a) - 'id' - 'since', a.since = inserted_at), E'\n' ORDER BY id)
+  FROM (SELECT id, subject_ref, state, quarantine_reason, last_error, inserted_at FROM weir.items) i
+  JOIN (SELECT id, order_key, source FROM weir.deliveries) d USING (id)
+  LEFT JOIN weir.attention a USING (id)`
+	const fit = `payload = jsonb_build_object('customer', 'c', 'meter', 'm', 'value', 1, 'timestamp', now())`
+	var first string
+	for _, level := range levels {
+		db := pgtest.Migrated(t)
+		db.Vet(t)
+		db.Exec(t, outbox("subject_ref = 'removed'")+";"+removeAll)
+		db.Exec(t, `INSERT INTO weir.holds (tenant_key, exporter, actor, reason) VALUES ('held', '', 'a', 'dispute')`)
+		db.Exec(t, outbox("subject_ref = 'sent'", fit)+";"+acceptAll+";"+outbox("subject_ref = 'open'", fit))
+		for _, tt := range [][2]string{
+			{outbox("subject_ref = 'plain é'", "order_key = 'k'", fit), ""},
+			{outbox("subject_ref = 'unfit'", "source = 's'"), ""},
+			{outbox("subject_ref = 'waits'", "quarantine_reason = 'unknown_customer'"), ""},
+			{outbox("subject_ref = 'held'", "tenant_key = 'held'", fit), ""},
+			{outbox("subject_ref = 'restored'", "inserted_at = now() - interval '2 days'", fit), ""},
+			{outbox("subject_ref = 'removed'", fit), ""},
+			{outbox("subject_ref = 'sent'"), "WE001"},
+			{outbox("subject_ref = 'open'"), "WE001"},
+			{outbox("subject_ref = 'space '"), "23514"},
+			{`SELECT weir.enqueue('t', 'refused', 'test', '1', '{}')`, "23514"},
+		} {
+			if code := commit(t, session(t, db, level), tt[0]); code != tt[1] {
+				t.Errorf("%s: want %q, got %q:\n%s", level, tt[1], code, tt[0])
+			}
+		}
+		if n := one[int](t, db, `SELECT count(*) FROM weir.removed_items`); n != 1 {
+			t.Errorf("%s: %d identities count as removed, want 1", level, n)
+		}
+		if n := one[int](t, db, `SELECT count(*) FROM weir.attention`); n != 5 {
+			t.Errorf("%s: %d items wait for a person, want 5", level, n)
+		}
+		if got := one[string](t, db, outcome); first == "" {
+			first = got
+		} else if got != first {
+			t.Errorf("%s: want\n%s\ngot\n%s", level, first, got)
+		}
+	}
+}
+
+// What happens to an item after a producer's snapshot never has the producer bill it again.
+func TestTwinBehindTheSnapshot(t *testing.T) {
+	for _, level := range levels[1:] {
+		for name, tt := range map[string]struct{ before, after string }{
+			"sent":              {usage("a", "1"), acceptAll},
+			"enqueued and sent": {`SELECT`, usage("a", "1") + ";" + acceptAll},
+			"removed":           {usage("a", "1") + ";" + acceptAll, removeAll},
+		} {
+			db := pgtest.Migrated(t)
+			db.Exec(t, tt.before)
+			conn := snapshot(t, db, level)
+			db.Exec(t, tt.after)
+			if code := commit(t, conn, usage("a", "2")); code != "40001" && code != "WE001" {
+				t.Errorf("%s, %s: want the producer to be told, got %q", level, name, code)
+			}
+		}
+	}
+}
+
+// A producer repeats an item that retention has just removed. The item is held, as if the producer had come later.
+func TestRepeatOfARemovedItem(t *testing.T) {
+	for _, level := range levels {
+		db := pgtest.Migrated(t)
+		db.Exec(t, usage("a", "1")+";"+acceptAll)
+		conn := snapshot(t, db, level)
+		db.Exec(t, removeAll)
+		code := commit(t, conn, usage("a", "1"))
+		if level == "SERIALIZABLE" && code == "40001" { // both have written this one item
+			code = commit(t, session(t, db, level), usage("a", "1"))
+		}
+		got := one[string](t, db, `SELECT coalesce(string_agg(state || ' ' || quarantine_reason, ''), '') FROM weir.items`)
+		if code != "" || got != "quarantined removed" {
+			t.Errorf("%s: got %q and the error %q", level, got, code)
+		}
+	}
+}
+
+// The hash of an identity only says where to look: an item is staged if another has its hash, and refused if its twin
+// has none, as those of release 77ac999.
+func TestHashesDontDecide(t *testing.T) {
+	const rehash = `
+ALTER TABLE weir.deliveries DISABLE TRIGGER transition;
+UPDATE weir.deliveries SET identity_hash = %s;
+ALTER TABLE weir.deliveries ENABLE TRIGGER transition`
+	const ofB = `hashtextextended(encode(weir.identity('t', 'usage', 'b', 'stripe', '', 'test', '1'), 'hex'), 0)`
+	for _, level := range levels {
+		db := pgtest.Migrated(t)
+		db.Exec(t, usage("a", "1")+";"+acceptAll+";"+fmt.Sprintf(rehash, "NULL"))
+		if code := commit(t, session(t, db, level), usage("a", "2")); code != "WE001" {
+			t.Errorf("%s: the twin of an item without a hash: got %q", level, code)
+		}
+		db.Exec(t, fmt.Sprintf(rehash, ofB))
+		if code := commit(t, session(t, db, level), usage("b", "1")); code != "" {
+			t.Errorf("%s: an item with the hash of another: got %q", level, code)
+		}
+		if code := commit(t, session(t, db, level), usage("b", "2")); code != "WE001" || pending(t, db) != "b=1" {
+			t.Errorf("%s: its twin: got %q and %s", level, code, pending(t, db))
+		}
+	}
+}
+
+// Two items at rest may have one identity. The upgrade keeps both.
+func TestUpgradeWithTwins(t *testing.T) {
+	db := pgtest.New(t)
+	upTo(t, db, 62)
+	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
+	conn := snapshot(t, db, "REPEATABLE READ")
+	db.Exec(t, usage("a", "1")+";"+acceptAll)
+	if code := commit(t, conn, usage("a", "2")); code != "" {
+		t.Fatal(code)
+	}
+	db.Exec(t, acceptAll)
+	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
+		t.Fatal(err)
+	}
+	if n := one[int](t, db, `SELECT count(DISTINCT identity_hash) FROM weir.deliveries WHERE state = 'accepted'`); n != 2 {
+		t.Errorf("want both items, got %d", n)
+	}
+}
+
+// A SERIALIZABLE producer doesn't read the highest id, and still gets past a sequence that stands behind.
+func TestSequenceBehindWhenSerializable(t *testing.T) {
+	for name, tt := range map[string]struct {
+		setUp    string
+		failures int
+	}{
+		"unused":                 {`SELECT setval('weir.outbox_id_seq', 1, false)`, 0},
+		"behind sent items":      {acceptAll + `; SELECT setval('weir.outbox_id_seq', 1)`, 0},
+		"among the unsent items": {`SELECT setval('weir.outbox_id_seq', 50)`, 1},
+	} {
+		db := pgtest.Migrated(t)
+		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+			SELECT 't', 'old' || i, 'test', '1', '{}' FROM generate_series(1, 100) i`)
+		db.Exec(t, tt.setUp)
+		for range tt.failures {
+			if code := commit(t, session(t, db, "SERIALIZABLE"), usage("new", "1")); code != "40001" {
+				t.Errorf("%s: want to be told to repeat, got %q", name, code)
+			}
+		}
+		code := commit(t, session(t, db, "SERIALIZABLE"), usage("new", "1"))
+		if code != "" || !one[bool](t, db, `SELECT EXISTS (SELECT FROM weir.items WHERE subject_ref = 'new' AND id > 100)`) {
+			t.Errorf("%s: want the item behind all others, got the error %q", name, code)
+		}
+	}
+}
+
+// A row that came past the trigger is held if its identity has a delivery.
+func TestMendHoldsATwin(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, usage("a", "1")+";"+acceptAll)
+	db.Exec(t, `SET LOCAL session_replication_role = replica;`+usage("a", "2")+";"+usage("b", "1"))
+	db.Exec(t, `SELECT weir.mend(ARRAY(SELECT id FROM weir.outbox))`)
+	got := one[string](t, db, `SELECT string_agg(concat_ws(':', state, quarantine_reason), ' ' ORDER BY id) FROM weir.items`)
+	if got != "accepted quarantined:unstaged pending" {
+		t.Errorf("got %s", got)
+	}
+}
