@@ -35,6 +35,12 @@ const setUpSQL = `
 CREATE TABLE public.outbox (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, ref text UNIQUE, payload jsonb);
 CREATE TABLE public.requests (id text PRIMARY KEY, tenant_key text DEFAULT 'acme', meter text DEFAULT 'tokens',
                               value numeric DEFAULT 1, at timestamptz DEFAULT now());
+CREATE TABLE public.orders (id text PRIMARY KEY, weir_orders xid8 DEFAULT pg_current_xact_id());
+CREATE VIEW weir.subscription_orders AS
+SELECT id AS key, weir_orders AS xact, 'acme' AS tenant_key, id AS subject_ref, 'test' AS mode, '1' AS mapping_version,
+       '{}'::jsonb AS payload
+  FROM public.orders;
+SELECT weir.subscribe('orders');
 INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('tokens', 'sum', 'test');
 INSERT INTO weir.holds (tenant_key, exporter, actor, reason) VALUES ('held', '', 'somebody', 'a dispute');
 DO $$

@@ -50,6 +50,7 @@ var ways = []struct {
 		return err
 	}},
 	{"attached table", statement(`INSERT INTO public.requests (id) VALUES ($1)`)},
+	{"subscribed table", statement(`INSERT INTO public.orders (id) VALUES ($1)`)},
 	{"inbox", statement(`SELECT weir.receive('billing', $1, 'content')`)},
 }
 
