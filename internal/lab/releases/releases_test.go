@@ -22,7 +22,10 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // first is the first release. Its commands have no tokens, and its relays remove no items.
 const first = "77ac999"
 
-var commits = []string{first, "df61312", "1404872d"}
+// second is the first release that counts usage. It learns no billing periods, and gives its database no name.
+const second = "df61312"
+
+var commits = []string{first, second, "1404872d"}
 
 // build is the source of a release or of the working tree, and its program.
 type build struct{ commit, source, program string }
@@ -50,8 +53,10 @@ func TestReleases(t *testing.T) {
 			check("flag", func(t *testing.T) []string { return flagBreaks(t, old, now) })
 			check("setting", func(t *testing.T) []string { return settingBreaks(t, old, now) })
 			check("tag", func(t *testing.T) []string { return tagBreaks(t, old, now) })
-			if commit != first {
+			if commit == second {
 				t.Run("periods", func(t *testing.T) { creditsWhatWasSent(t, old, now) })
+			}
+			if commit != first {
 				t.Run("names", func(t *testing.T) { countsBesideNames(t, old, now) })
 			}
 			check("output", func(t *testing.T) []string {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// countsBesideNames lets a release that knows no names count in today's schema. Each row is billed once, and today's
+// countsBesideNames lets a release count in today's schema. Each row is billed once, and today's
 // program finds the window of each item.
 func countsBesideNames(t *testing.T, old, now build) {
 	for name, counts := range map[string]build{"old": old, "new": now} {
@@ -27,7 +27,7 @@ func countsBesideNames(t *testing.T, old, now build) {
 			if n := s.count(`SELECT sum((payload ->> 'value')::numeric)::bigint FROM weir.items WHERE state IN ('accepted', 'confirmed')`); n != 7 {
 				t.Errorf("sent %d, want 7", n)
 			}
-			if named := s.count(`SELECT count(*) FROM weir.cursors WHERE database_name <> ''`) == 1; named != (name == "new") {
+			if named := s.count(`SELECT count(*) FROM weir.cursors WHERE database_name <> ''`) == 1; named != (name == "new" || old.commit != second) {
 				t.Errorf("the database has a name: %v", named)
 			}
 			for _, end := range []string{"min", "max"} {
