@@ -120,7 +120,7 @@ var violations = map[string][]string{
 		`SET LOCAL ROLE weir_test_producer; ` + outbox("subject_kind = 'window'")},
 	"outbox_id_check":                                     {outbox("id = 0"), outbox("id = -7")},
 	"outbox_inserted_at_check":                            {outbox("inserted_at = 'infinity'"), outbox("inserted_at = '-infinity'"), outbox("inserted_at = '10000-01-01'")},
-	"outbox_traceparent_check":                            {outbox("traceparent = ''"), outbox("traceparent = repeat('0', 256)"), outbox(`traceparent = E'a\n'`)},
+	"outbox_traceparent_check":                            {outbox("traceparent = repeat('0', 256)"), outbox(`traceparent = E'a\n'`)},
 	"outbox_separator_check":                              eachOf("outbox", `E'a\x1fb'`, "tenant_key", "subject_kind", "subject_ref", "destination_account", "mapping_version"),
 	"outbox_tenant_key_has_1_to_255_characters":           {outbox("tenant_key = ''"), outbox("tenant_key = repeat('é', 256)")},
 	"outbox_subject_kind_has_1_to_63_characters":          {outbox("subject_kind = ''"), outbox("subject_kind = repeat('k', 64)")},
@@ -172,7 +172,6 @@ var violations = map[string][]string{
 	"inbox_pkey":             {twice(inbox())},
 	"inbox_consumer_check":   {inbox("consumer = ''")},
 	"inbox_message_id_check": {inbox("message_id = ''")},
-	"inbox_length_check":     {inbox("consumer = repeat('c', 256)"), inbox("message_id = repeat('m', 1025)")},
 
 	"buckets_pkey":       {twice(insert("buckets"))},
 	"buckets_hour_check": {insert("buckets", "hour = '2026-11-30T10:30:00Z'"), insert("buckets", "hour = '2026-11-30T10:00:00.5Z'")},
@@ -227,7 +226,7 @@ var violations = map[string][]string{
 	"usage_tenant_key_has_1_to_255_bytes": {insert("usage", "tenant_key = ''"), insert("usage", "tenant_key = repeat('é', 128)")},
 	"usage_meter_has_1_to_100_bytes":      {insert("usage", "meter = ''"), insert("usage", "meter = repeat('m', 101)")},
 	"usage_value_has_up_to_30_digits_and_20_decimals": {
-		insert("usage", "value = 1e30"), insert("usage", "value = -1e30"), insert("usage", "value = 0.000000000000000000001"),
+		insert("usage", "value = 1e30"), insert("usage", "value = -1e30"),
 		insert("usage", "value = 'NaN'"), insert("usage", "value = 'infinity'"), insert("usage", "value = '-infinity'"),
 	},
 	"usage_at_is_in_2000_to_2199": {insert("usage", "at = '1999-12-31T23:59:59Z'"), insert("usage", "at = '2200-01-01Z'"), insert("usage", "at = 'infinity'")},

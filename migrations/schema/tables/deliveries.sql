@@ -34,8 +34,8 @@ CREATE TABLE weir.deliveries (
     abandoned_by      text,
     abandon_reason    text,
 
-    -- Two transactions that enqueue one identity at once don't see each other's rows, but wait for each other here. An
-    -- item leaves this index when it has come to rest: by then its outbox row is visible, and weir.stage() finds it there.
+    -- Two transactions that enqueue one identity at once don't see each other's rows, but wait for each other here. The
+    -- index also tells a producer of an item that its snapshot hides, or that it may not read: see weir.stage_item().
     identity_hash     bigint,
 
     -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
@@ -57,7 +57,9 @@ CREATE INDEX deliveries_awaiting_idx ON weir.deliveries (accepted_at) WHERE acce
 CREATE INDEX deliveries_duplicate_idx ON weir.deliveries (exporter, id) WHERE starts_with(provider_ref, 'duplicate')
         AND confirmed_at IS NULL;
 
-CREATE UNIQUE INDEX deliveries_identity_idx ON weir.deliveries (identity_hash) WHERE open OR attention;
+CREATE UNIQUE INDEX deliveries_identity_idx ON weir.deliveries (identity_hash);
+
+CREATE INDEX deliveries_inherited_idx ON weir.deliveries (id) WHERE identity_hash IS NULL;
 
 -- Sweeps: the open items of one exporter, in id order. Each stays as long as its item is open.
 CREATE INDEX deliveries_open_idx ON weir.deliveries (exporter, id) WHERE open;

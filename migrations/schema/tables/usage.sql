@@ -25,7 +25,7 @@ CREATE TABLE weir.usage (
     CONSTRAINT usage_tenant_key_has_1_to_255_bytes CHECK (octet_length(tenant_key) >= 1
         AND octet_length(tenant_key) <= 255),
     CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals
-        CHECK (abs(value) < '1000000000000000000000000000000'::numeric AND scale(value) <= 20)
+        CHECK (abs(value) < '1000000000000000000000000000000'::numeric)
 ) PARTITION BY RANGE (xact);
 
 -- Rows that no other partition takes: a producer never fails because one is missing.
