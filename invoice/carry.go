@@ -158,7 +158,10 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 	if s.facts.Guessed {
 		plan.warn(guessedMeter)
 	}
-	if s.facts.Pricing == priceLikely {
+	switch s.facts.Pricing {
+	case priceReplaced:
+		plan.warn(replacedItem)
+	case priceLikely:
 		plan.warn(unshownPrice + ": check that the customer owes it")
 	}
 	return plan, c.draw(ctx, plan, now)

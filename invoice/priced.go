@@ -15,6 +15,7 @@ type pricing int
 // The pricings, from the surest to the least sure. They are stored as numbers.
 const (
 	priceShown    pricing = iota // the invoice that opened the usage's period has a line for the meter
+	priceReplaced                // the same, but its item was added after the usage, and nothing tells when the one before it went
 	priceLikely                  // the item was there, and no invoice could have shown its meter
 	priceUnlikely                // an invoice should have shown the price, and doesn't
 	priceAbsent                  // the subscription got its first price for the meter later, or never
@@ -22,7 +23,9 @@ const (
 
 const (
 	unshownPrice = "no invoice shows that the subscription had a price for this meter at the time of the usage"
-	byHand       = ": if the customer owes it, bill it by hand; then write it off"
+	replacedItem = "the subscription got a new item for this meter after some of the usage: " +
+		"if it had none for a while before that, the usage of that time isn't owed"
+	byHand = ": if the customer owes it, bill it by hand; then write it off"
 )
 
 // unlinedUsage is usage that no line covers.
@@ -46,6 +49,7 @@ func (a account) pricing(u unlinedUsage, known time.Time) pricing {
 
 func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pricing {
 	period := s.longestPeriod()
+	added, priced := s.added(u.meterID)
 	earlier := false   // a line of the meter begins before the usage
 	var next time.Time // when the first invoice's period with a later line begins
 	for _, r := range a.lines {
@@ -53,6 +57,9 @@ func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pri
 		case r.Meter != u.Meter && r.Meter != "" || !s.has(&r.Line):
 		case !r.Start.After(u.At):
 			if u.At.Before(r.showsPriceUntil(period)) {
+				if added.After(u.At) {
+					return priceReplaced
+				}
 				return priceShown
 			}
 			earlier = true
@@ -60,7 +67,6 @@ func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pri
 			next = r.Start
 		}
 	}
-	added, priced := s.added(u.meterID)
 	there := priced && !added.After(u.At)
 	seen := !s.Started.Before(known) || u.At.Sub(known) >= period // the invoice that opened its period
 	switch {

@@ -64,7 +64,8 @@ func TestPriceOfAnotherSubscriptionIsNoPrice(t *testing.T) {
 	r.unsettled()
 }
 
-// Usage that a change of price has dropped is owed, also in later periods, and if the item was replaced.
+// Usage that a change of price has dropped is owed, also in later periods, and if the item was replaced. The
+// provider doesn't tell whether the new item came at once, so the preview says that.
 func TestDroppedUsageWithAPriceIsCarried(t *testing.T) {
 	r := newKept(t)
 	sub := r.subscribe("tokens", plain, "billing_mode[type]=classic")
@@ -72,7 +73,7 @@ func TestDroppedUsageWithAPriceIsCarried(t *testing.T) {
 	r.send("500", day+2*hour, day+2*hour)
 	r.post(day+3*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][deleted]=true&items[1][price]="+price)
 	r.round(r.keeper("sk_test_weir", 0))
-	if plan := r.planCarry(&r.unsettled("500 no_line")[0]); plan.Refused != "" || plan.Warning != "" || plan.Amount.String() != "500" {
+	if plan := r.planCarry(&r.unsettled("500 no_line")[0]); plan.Refused != "" || !strings.Contains(plan.Warning, "new item") || plan.Amount.String() != "500" {
 		t.Errorf("%+v", plan.Decision)
 	}
 }

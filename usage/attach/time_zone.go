@@ -4,7 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
+	"slices"
+	"strings"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
@@ -49,7 +53,10 @@ func zoned(ctx context.Context, db Queryer, t table, at string, o Options) (stri
 		if o.TimeZone != "" {
 			return "", fmt.Errorf("the time %s has a zone already: leave out --time-zone", at)
 		}
-		return at, nil
+		if len(t.attached) == 0 || !o.Since.IsZero() {
+			err = checkCast(ctx, db, t, at)
+		}
+		return at, err
 	}
 	switch {
 	case o.TimeZone != "":
@@ -58,6 +65,35 @@ func zoned(ctx context.Context, db Queryer, t table, at string, o Options) (stri
 		err = checkUTC(ctx, db, t, at)
 	}
 	return at + " AT TIME ZONE " + quoted(cmp.Or(o.TimeZone, "UTC")), err
+}
+
+// castColumn matches a column that gets its zone from the session, as a plan shows it.
+var castColumn = regexp.MustCompile(`\((?:[^()"]+\.)?("[^"]+"|[\pL\d_]+)\)::timestamp(?:\(\d\))? with time zone`)
+
+// checkCast refuses SQL that casts a timestamp without a zone to one with a zone, where UTC is doubtful. Relays would
+// read it as UTC, whatever the application's zone is.
+func checkCast(ctx context.Context, db Queryer, t table, at string) error {
+	rows, err := db.Query(ctx, "EXPLAIN (VERBOSE) SELECT "+at+" FROM "+t.name)
+	if err != nil {
+		return fmt.Errorf("at: %w", err)
+	}
+	plan, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return fmt.Errorf("at: %w", err)
+	}
+	own, err := fields(ctx, db, t, "*")
+	if err != nil {
+		return err
+	}
+	for _, cast := range castColumn.FindAllStringSubmatch(strings.Join(plan, "\n"), -1) {
+		if !slices.Contains(own, field{strings.Trim(cast[1], `"`), pgtype.TimestampOID}) {
+			continue
+		}
+		if err := checkUTC(ctx, db, t, cast[1]); err != nil {
+			return fmt.Errorf("%w. Leave out the cast, or write %s AT TIME ZONE '…' in its place", err, cast[1])
+		}
+	}
+	return nil
 }
 
 func checkZone(ctx context.Context, db Queryer, zone string) error {

@@ -39,6 +39,22 @@ func TestAsksForTheTimeZone(t *testing.T) {
 	}
 }
 
+// A cast takes the zone of the relay's session, which isn't the application's.
+func TestAsksForTheZoneOfACast(t *testing.T) {
+	a := unattached(t, naive+phoenix)
+	for at, asks := range map[string]bool{
+		"at::timestamptz":                   true,
+		"coalesce(at, now())":               true,
+		"at AT TIME ZONE 'America/Phoenix'": false,
+		"to_timestamp(value)":               false,
+	} {
+		_, err := With(t.Context(), fresh(t, a.db), "public.calls", Options{Mapping: map[string]string{"at": at}})
+		if asks != strings.Contains(fmt.Sprint(err), "Leave out the cast") || !asks && err != nil {
+			t.Errorf("%s: got %v", at, err)
+		}
+	}
+}
+
 // With its zone, a row counts at the time when it was written. Repeating the command needs no zone.
 func TestTimeZone(t *testing.T) {
 	a := unattached(t, naive+`ALTER DATABASE THIS SET timezone = 'America/Los_Angeles'`)
