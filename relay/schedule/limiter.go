@@ -21,6 +21,7 @@ const (
 	slowRatio      = 2.0 // responses are slow if they take this many times the baseline, plus slowAllowance
 	slowAllowance  = 20 * time.Millisecond
 	baselineMemory = 10 * time.Minute // in which the baseline is forgotten
+	noFaster       = 0.7              // of the slowest responses; half as many calls in a queue take 0.5 of their time, and a little more while it empties
 	meanOf         = 16               // responses
 	stretchSpare   = 1.25             // times rate × latency, so that the rate limits the calls and not the slots
 	stretchMost    = 1024
@@ -41,7 +42,8 @@ type limiter struct {
 
 	mu         sync.Mutex
 	current    float64
-	slowStart  bool          // nothing has gone wrong since restart
+	slowStart  bool // nothing has gone wrong since restart
+	retreat    retreat
 	cutAt      time.Time     // when it last shrank
 	mean       time.Duration // of about the last 16 responses
 	responses  int           // in the first baseline: one isn't enough, since the first response of a burst is its fastest
@@ -84,12 +86,13 @@ func (l *limiter) record(health exporter.Health, took time.Duration, inFlight in
 	switch health {
 	case exporter.RateLimited:
 		l.shrink(limitedFactor, now)
+		l.retreat = retreat{}
 	case exporter.Healthy:
 		l.time(took, inFlight, now)
 		if 2*inFlight < int(l.current) {
 			return // the limit isn't used, so the response says nothing about it
 		}
-		if l.mean > time.Duration(slowRatio*float64(l.baseline))+slowAllowance {
+		if l.queues() {
 			l.shrink(slowFactor, now)
 			return
 		}
@@ -100,6 +103,36 @@ func (l *limiter) record(health exporter.Health, took time.Duration, inFlight in
 		}
 		l.current = min(ceiling, l.current+step)
 	}
+}
+
+// queues reports whether responses are slow because of the calls in flight. If half as many are no faster, the provider
+// has become slower by itself: that is the new baseline, and the limit is as it was. mu must be held.
+func (l *limiter) queues() bool {
+	slow := l.mean > time.Duration(slowRatio*float64(l.baseline))+slowAllowance
+	if slow && l.retreat.from == 0 {
+		l.retreat.from = l.current
+	}
+	l.retreat.slowest = max(l.retreat.slowest, l.mean)
+	switch {
+	case l.retreat.from == 0, !slow && l.current >= l.retreat.from:
+		l.retreat = retreat{}
+	case l.current > max(l.retreat.from/2, limiterLeast):
+	case float64(l.mean) > noFaster*float64(l.retreat.slowest):
+		l.baseline = l.mean
+		l.current = l.retreat.from
+		l.slowStart = true
+		l.retreat = retreat{}
+		return false
+	default:
+		l.retreat = retreat{}
+	}
+	return slow
+}
+
+// retreat is how a limiter has shrunk for slow responses.
+type retreat struct {
+	from    float64       // the limit when they became slow; 0 if they aren't
+	slowest time.Duration // the highest mean since
 }
 
 // ceiling returns how far the limit may grow. mu must be held.

@@ -159,3 +159,29 @@ func TestStretchedLimiterBacksOff(t *testing.T) {
 		}
 	}
 }
+
+// A provider that becomes slower whatever its load gets the calls that the rate needs, after a short retreat.
+func TestLimiterAcceptsASlowerProvider(t *testing.T) {
+	for _, took := range []time.Duration{125 * time.Millisecond, 300 * time.Millisecond, time.Second} {
+		for seed := range uint64(20) {
+			f := NewFlow(exporter.Limits{Concurrency: 64, Batch: 1, Rate: 950})
+			f.Stretch()
+			r := rand.New(rand.NewPCG(seed, 2))
+			now := time.Unix(0, 0)
+			for round := range 60 {
+				mean := took
+				if round < 20 {
+					mean = 50 * time.Millisecond
+				}
+				n := f.Limit()
+				for range n {
+					now = now.Add(mean / time.Duration(n))
+					f.limiter.record(exporter.Healthy, mean/2+time.Duration(r.Int64N(int64(mean))), n, now)
+				}
+			}
+			if n, needed := f.Limit(), 0.85*950*took.Seconds(); float64(n) < needed {
+				t.Errorf("calls of %v, seed %d: %d at once, want %.0f", took, seed, n, needed)
+			}
+		}
+	}
+}
