@@ -18,6 +18,10 @@ import (
 // Counter counts the items in each state, and remembers the position of the counts. It is the stream's PositionStore,
 // and one of its Handlers.
 type Counter struct {
+	// Lag, if set before Run, returns how far the stream is behind. The row is dated back by that, so its time is when its
+	// counts were right, and tells the next stream how old its position is.
+	Lag func() time.Duration
+
 	db  DB
 	log *slog.Logger
 
@@ -101,7 +105,7 @@ type Checkpoint struct {
 	Counts    machine.Counts
 	Inexact   bool      // some changes couldn't be counted: Counts may be wrong
 	Drift     int64     // found by the last audit; 0: exact, or no audit yet
-	WrittenAt time.Time // when the row was last written; zero: not yet
+	WrittenAt time.Time // when this counter last wrote the row, or else the row's own time; zero: not yet
 	// Deprecated: use LSN.
 	At replication.LSN
 	// Deprecated: use WrittenAt.

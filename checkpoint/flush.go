@@ -102,18 +102,22 @@ func (c *Counter) write(ctx context.Context, v Checkpoint) error {
 	if err != nil {
 		return fmt.Errorf("checkpoint: write: %w", err)
 	}
+	var lag time.Duration
+	if c.Lag != nil {
+		lag = c.Lag()
+	}
 	tag, err := c.db.Exec(ctx, `
 UPDATE weir.checkpoints
    SET lsn = $4::text::pg_lsn,
        counts = $5::text::jsonb,
        inexact = $6,
-       updated_at = clock_timestamp()
+       updated_at = clock_timestamp() - $7 * interval '1 second'
   FROM `+synchronousSQL+`
  WHERE slot = $1
    AND system_identifier = $2
    AND timeline = $3
    AND lsn <= $4::text::pg_lsn
-   AND `+notPromotedSQL, v.Source.Slot, v.Source.SystemID, v.Source.Timeline, v.LSN.String(), string(text), v.Inexact)
+   AND `+notPromotedSQL, v.Source.Slot, v.Source.SystemID, v.Source.Timeline, v.LSN.String(), string(text), v.Inexact, lag.Seconds())
 	if err != nil {
 		return fmt.Errorf("checkpoint: write: %w", err)
 	}

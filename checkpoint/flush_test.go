@@ -175,3 +175,26 @@ func TestIdleNeverCrossesAnUnreadCommit(t *testing.T) {
 	r.counted()
 	s.verify(w, 3)
 }
+
+// A row that is written while the stream is behind has the age of its position, also for the relay that resumes from it.
+func TestRowIsAsOldAsItsPosition(t *testing.T) {
+	r := setUp(t)
+	source := replication.Source{Slot: "weir", SystemID: "1", Timeline: 1}
+	r.exec(`INSERT INTO weir.checkpoints (slot, system_identifier, timeline, lsn, counts) VALUES ('weir', '1', 1, '0/1', '{}')`)
+	resumed := func() *Counter {
+		c := NewCounter(r.pool, r.logger())
+		if _, err := c.Resume(t.Context(), source); err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	first := resumed()
+	first.Lag = func() time.Duration { return time.Hour }
+	first.Idle(2)
+	if err := first.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if v, _ := resumed().Checkpoint(); v.LSN != 2 || time.Since(v.WrittenAt).Round(10*time.Minute) != time.Hour {
+		t.Errorf("resumed at %s, from %v ago", v.LSN, time.Since(v.WrittenAt))
+	}
+}

@@ -44,7 +44,7 @@ type Config struct {
 	// check.
 	Missing func(ctx context.Context) (string, error)
 	// LeaderLag returns how far the relay that streams is behind, so that the others can say how old its counts are. If
-	// it is nil, they assume that it is current.
+	// it fails, they count the table. If it is nil, they assume that the other relay is current.
 	LeaderLag func(ctx context.Context) (time.Duration, error)
 	// Owner is the relay's name in lease_owner, for people. Defaults to host:pid.
 	Owner string

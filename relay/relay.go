@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
@@ -77,6 +78,10 @@ func New(c Config) (*Relay, error) {
 		rc.DB, rc.Logger = c.Pool, c.Logger
 		f := follower{r.counter, r.waker}
 		r.stream = replication.New(rc, f, f)
+		r.counter.Lag = func() time.Duration {
+			lag, _ := r.stream.Lag()
+			return lag
+		}
 	}
 	if err := c.Registerer.Register(&collector{r}); err != nil {
 		return nil, fmt.Errorf("relay: register metrics: %w", err)

@@ -170,7 +170,7 @@ type Flusher interface {
 	Flush(ctx context.Context) error
 }
 
-// dated is a PositionStore that knows when it made its position durable. The log from there on is no older.
+// dated is a PositionStore that knows when the log ended at its position.
 type dated interface{ WrittenAt() time.Time }
 
 // Stream reads one slot, over as many connections as it takes.

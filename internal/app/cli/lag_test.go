@@ -168,8 +168,14 @@ func TestLagGaugesAgreeWithTheServer(t *testing.T) {
 	}
 	l.current(leader, standby)
 
-	must(standby.Kill())
+	// A dead relay's walsender keeps the slot, so its checkpoint stands still. The other relay counts for itself.
+	resume = l.stopWalsender()
+	l.deliver()
 	must(leader.Kill())
+	l.gauge(standby, "weir_items", `state="accepted"`, exactly(float64(l.items)))
+	must(standby.Kill())
+	resume()
+
 	l.bulk(2_000_000)
 	written := time.Now()
 	next := l.start()

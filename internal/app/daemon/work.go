@@ -37,20 +37,17 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		stream = &config
 	}
 	r, err := relay.New(relay.Config{
-		Pool:        pool,
-		Replication: stream,
-		Policy:      c.Policy,
-		Lanes:       sending,
-		Home:        c.Home,
-		Version:     s.with.Version,
-		Meters:      accounts.meters(c, laneModes(sending)),
-		Missing:     func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
-		Owner:       c.Relay.Owner,
-		Servers:     s.servers,
-		LeaderLag: func(ctx context.Context) (time.Duration, error) {
-			fleet, err := monitor.ReadFleet(ctx, pool)
-			return fleet.Lag(), err
-		},
+		Pool:          pool,
+		Replication:   stream,
+		Policy:        c.Policy,
+		Lanes:         sending,
+		Home:          c.Home,
+		Version:       s.with.Version,
+		Meters:        accounts.meters(c, laneModes(sending)),
+		Missing:       func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
+		Owner:         c.Relay.Owner,
+		Servers:       s.servers,
+		LeaderLag:     func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
 		PollInterval:  c.Relay.PollInterval,
 		SweepInterval: c.Relay.SweepInterval,
 		Databases:     len(s.with.Settings.Served()),

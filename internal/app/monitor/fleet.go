@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/weir-relay/weir/home"
@@ -96,6 +97,15 @@ func (f *Fleet) Leader() (leader *Relay) {
 		}
 	}
 	return leader
+}
+
+// LeaderLag returns Fleet.Lag. It fails if no relay says that it streams, although a dead one may still have the slot.
+func LeaderLag(ctx context.Context, db machine.DB) (time.Duration, error) {
+	f, err := ReadFleet(ctx, db)
+	if err == nil && f.Leader() == nil {
+		err = errors.New("no relay reports that it streams")
+	}
+	return f.Lag(), err
 }
 
 // Lag returns how far the leader is behind the log, as of its last report. Up to a second is 0.

@@ -13,7 +13,7 @@ import (
 
 // Report is what a relay does now. Nothing in it changes while the relay is idle.
 type Report struct {
-	// Busy reports that a rate is above zero, so that the relay will write again within seconds.
+	// Busy reports that a rate is above zero, or the stream is late, so that the relay will write again within seconds.
 	Busy bool `json:"busy"`
 	// Away is why the relay sends nothing from this copy of the database, or "".
 	Away     string                `json:"away,omitempty"`
@@ -123,7 +123,8 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 	}
 	if s.streams() {
 		r.Stream.Since = s.Stream.Since
-		if r.Busy || s.Stream.LagSeconds > lateSeconds {
+		r.Busy = r.Busy || s.Stream.LagSeconds > lateSeconds // so a relay that dies meanwhile is soon missed
+		if r.Busy {
 			r.Stream.LagBytes, r.Stream.LagSeconds = new(int64(s.Stream.LagBytes)), s.Stream.LagSeconds
 		}
 		if s.Checkpoint != nil {
