@@ -18,8 +18,9 @@ import (
 
 const (
 	// freeCuts is how many cuts a snapshot may outlast before any is left out. Each further one
-	// makes the rest two ticks longer.
-	freeCuts = 20
+	// makes the rest longer by restStep ticks.
+	freeCuts = 12
+	restStep = 6
 	// A rest ends after restTicks or restMost, so that a threshold is less than a minute late.
 	restTicks = 45
 	restMost  = 45 * time.Second
@@ -201,7 +202,7 @@ func (r rest) over(versions int64, now probe) bool {
 	switch {
 	case !r.sendBy.IsZero() && r.sendBy.Before(now.at.Add(restMost)):
 		return true
-	case ticks >= min(2*(versions-freeCuts), restTicks), now.at.Sub(now.cutAt) >= restMost:
+	case ticks >= min(restStep*(versions-freeCuts), restTicks), now.at.Sub(now.cutAt) >= restMost:
 		return true
 	}
 	// However many rows come, a minute's cuts must not cost more and more.
