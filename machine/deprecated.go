@@ -94,3 +94,10 @@ func (s *Store) Newest(ctx context.Context, exporter string, after, bulk int64, 
 	slices.Reverse(due)
 	return due, highest, err
 }
+
+// StillOpen returns those of the ids whose items are pending or leased.
+//
+// Deprecated: use StillOld.
+func (s *Store) StillOpen(ctx context.Context, ids []int64) ([]int64, error) {
+	return s.changed(ctx, "find open items", `SELECT id FROM weir.deliveries WHERE id = ANY ($1::bigint[]) AND open`, ids)
+}

@@ -80,6 +80,8 @@ type Finding struct {
 	// At is when the reading began. It says nothing about items that were inserted or cleared later, such as one that
 	// has another item's id after a restore.
 	At time.Time
+	// Memory is Age.Memory. An item that another relay has cleared within that time before At is no longer old.
+	Memory time.Duration
 	// Exposed is the earliest time at which another copy may have sent one of the items. Only for Distrust.
 	Exposed time.Time
 	// Cause is why they aren't cleared. Only for Distrust.
@@ -93,7 +95,9 @@ WITH found AS MATERIALIZED (
       FROM weir.deliveries c
      WHERE c.id = ANY ($1::bigint[])
        AND c.state = 'pending'
-       AND coalesce(c.cleared_at, (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = c.id)) < $2
+       AND (SELECT coalesce(c.cleared_at, o.inserted_at) < $2
+                   AND (c.cleared_at > greatest(o.inserted_at, $2 - $4 * interval '1 second')) IS NOT TRUE
+              FROM (SELECT) one LEFT JOIN weir.outbox o ON o.id = c.id)
        AND ` + atHome("$3") + `
      ORDER BY c.id
        FOR UPDATE OF c SKIP LOCKED
@@ -125,9 +129,9 @@ UPDATE weir.deliveries d
    SET state = 'uncertain',
        from_state = 'pending',
        lease_token = greatest(d.lease_token, 1),
-       first_attempt_at = least(d.first_attempt_at, $4),
-       next_attempt_at = CASE WHEN d.first_attempt_at IS NULL THEN $4 ELSE clock_timestamp() END,
-       last_error = $5
+       first_attempt_at = least(d.first_attempt_at, $5),
+       next_attempt_at = CASE WHEN d.first_attempt_at IS NULL THEN $5 ELSE clock_timestamp() END,
+       last_error = $6
   FROM found
  WHERE d.id = found.id
    AND d.state = 'pending'
@@ -143,14 +147,21 @@ func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
 // find writes a finding.
 func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
 	parts, err := Apart(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
-		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History}, more...)...)
+		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History, toSeconds(f.Memory)}, more...)...)
 	})
 	return slices.Concat(parts...), err
 }
 
-// StillOpen returns those of the ids whose items are pending or leased.
-func (s *Store) StillOpen(ctx context.Context, ids []int64) ([]int64, error) {
-	return s.changed(ctx, "find open items", `SELECT id FROM weir.deliveries WHERE id = ANY ($1::bigint[]) AND open`, ids)
+// StillOld returns those of a finding's items that are open, and that no other relay has cleared meanwhile.
+func (s *Store) StillOld(ctx context.Context, f Finding) ([]int64, error) {
+	return s.changed(ctx, "find old items", `
+SELECT d.id
+  FROM weir.deliveries d
+  LEFT JOIN weir.outbox o ON o.id = d.id
+ WHERE d.id = ANY ($1::bigint[])
+   AND d.open
+   AND (d.cleared_at > greatest(o.inserted_at, $2::timestamptz - $3 * interval '1 second')) IS NOT TRUE`,
+		f.IDs, f.At, toSeconds(f.Memory))
 }
 
 // OldItems are the old items of a lane that have the same code.

@@ -82,8 +82,8 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 		return done, r.clearing.waste(err)
 	}
 	var refused machine.RowErrors
-	if done.Cleared, err = apply(ctx, store, store.Clear, c.clear); refused.Keep(err) == nil {
-		done.Uncertain, err = apply(ctx, store, store.Distrust, c.distrust)
+	if done.Cleared, err = apply(ctx, store, age, store.Clear, c.clear); refused.Keep(err) == nil {
+		done.Uncertain, err = apply(ctx, store, age, store.Distrust, c.distrust)
 	}
 	if refused.Keep(err) != nil {
 		return done, r.clearing.waste(err)
@@ -106,7 +106,7 @@ const (
 // apply writes findings, and returns how many items it changed.
 //
 // Errors: machine.RowErrors, after all other items are done.
-func apply(ctx context.Context, store *machine.Store, write func(context.Context, machine.Finding) ([]int64, error), findings []machine.Finding) (changed int, err error) {
+func apply(ctx context.Context, store *machine.Store, age machine.Age, write func(context.Context, machine.Finding) ([]int64, error), findings []machine.Finding) (changed int, err error) {
 	var refused machine.RowErrors
 	for try := 0; len(findings) > 0 && try < applyTries; try++ {
 		if try > 0 && wait.For(ctx, applyPause) != nil {
@@ -116,6 +116,7 @@ func apply(ctx context.Context, store *machine.Store, write func(context.Context
 		for _, f := range findings {
 			for ids := range slices.Chunk(f.IDs, portionSize) {
 				f.IDs = ids
+				f.Memory = age.Memory
 				written, err := write(ctx, f)
 				if changed += len(written); refused.Keep(err) != nil {
 					return changed, err
@@ -126,7 +127,8 @@ func apply(ctx context.Context, store *machine.Store, write func(context.Context
 				if len(rest) == 0 {
 					continue
 				}
-				if f.IDs, err = store.StillOpen(ctx, rest); err != nil {
+				f.IDs = rest
+				if f.IDs, err = store.StillOld(ctx, f); err != nil {
 					return changed, err
 				} else if len(f.IDs) > 0 {
 					missed = append(missed, f)
