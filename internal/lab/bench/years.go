@@ -176,6 +176,13 @@ func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b By
 // quietFor is how long a relay must have sent no statement to be finished. Its jobs pause for up to a second.
 const quietFor = 2500 * time.Millisecond
 
+// worksSQL reports whether a relay has sent a statement since $2, other than its question for the end of the WAL. That
+// one comes every second, and hides the statement before it, so ask often.
+const worksSQL = `
+SELECT EXISTS (SELECT FROM pg_stat_activity
+                WHERE backend_type = 'client backend' AND application_name <> $1
+                  AND query NOT LIKE '%pg_current_wal_flush_lsn%' AND (state <> 'idle' OR state_change > $2))`
+
 // fire runs a relay until the timers have fired, and returns the pages that it has read of each table and its indexes.
 // A backend reports them at the latest when it ends, so the relay is stopped.
 func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, error) {
@@ -198,15 +205,22 @@ func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, er
 	}
 	err = wait.For(ctx, t.lasts)
 	if err == nil {
-		err = wait.Until(ctx, 250*time.Millisecond, func() (done bool, err error) {
+		worked := time.Now()
+		err = wait.Until(ctx, 20*time.Millisecond, func() (done bool, err error) {
 			if err := relay.Ended(); err != nil {
 				return false, err
 			}
-			err = r.pool.QueryRow(ctx, `
-SELECT (`+restedSQL+`) AND `+t.done+` AND NOT EXISTS (
-       SELECT FROM pg_stat_activity
-        WHERE backend_type = 'client backend' AND application_name <> $2 AND (state <> 'idle' OR state_change > now() - $3::interval))`,
-				began, applicationName, quietFor).Scan(&done)
+			var works bool
+			if err := r.pool.QueryRow(ctx, worksSQL, applicationName, worked).Scan(&works); err != nil {
+				return false, err
+			}
+			if works {
+				worked = time.Now()
+			}
+			if time.Since(worked) < quietFor {
+				return false, nil
+			}
+			err = r.pool.QueryRow(ctx, `SELECT (`+restedSQL+`) AND `+t.done, began).Scan(&done)
 			return done, err
 		})
 	}
