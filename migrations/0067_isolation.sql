@@ -3,6 +3,11 @@
 -- Producers fail neither each other under SERIALIZABLE, nor for retention, nor for the decimals of a value. A mistyped
 -- tenant or meter is noticed. An empty traceparent and a long id in the inbox are allowed.
 
+-- These indexes grow at their ends, so full pages save splits, and a part of the WAL that the index of identities adds.
+ALTER INDEX weir.outbox_pkey SET (fillfactor = 100);
+ALTER INDEX weir.deliveries_pkey SET (fillfactor = 100);
+ALTER INDEX weir.deliveries_awaiting_idx SET (fillfactor = 100);
+
 CREATE SEQUENCE weir.usage_memory_since OWNED BY weir.usage_memory.since;
 
 -- Moves the outbox's sequence if it stands behind the ids that are there, as after a cutover or a restore. It goes well
@@ -1004,6 +1009,9 @@ ALTER INDEX weir.deliveries_hash_idx RENAME TO deliveries_identity_idx;
 
 -- +goose Down
 
+ALTER INDEX weir.outbox_pkey RESET (fillfactor);
+ALTER INDEX weir.deliveries_pkey RESET (fillfactor);
+ALTER INDEX weir.deliveries_awaiting_idx RESET (fillfactor);
 ALTER INDEX weir.deliveries_identity_idx RENAME TO deliveries_hash_idx;
 CREATE UNIQUE INDEX deliveries_identity_idx ON weir.deliveries (identity_hash) WHERE open OR attention;
 ALTER TABLE weir.inbox

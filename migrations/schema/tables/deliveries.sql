@@ -51,8 +51,8 @@ CREATE INDEX deliveries_attention_idx ON weir.deliveries (id) WHERE attention;
 -- The accepted items that wait for evidence, and how long each has waited. A claim changes neither column, so it
 -- stays HOT, and accepting an item, which is never HOT, writes one entry of 16 bytes more. A generated column
 -- would do the same, but adding one rewrites the table.
-CREATE INDEX deliveries_awaiting_idx ON weir.deliveries (accepted_at) WHERE accepted_at IS NOT NULL
-        AND confirmed_at IS NULL;
+CREATE INDEX deliveries_awaiting_idx ON weir.deliveries (accepted_at) WITH (fillfactor='100')
+        WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL;
 
 CREATE INDEX deliveries_duplicate_idx ON weir.deliveries (exporter, id) WHERE starts_with(provider_ref, 'duplicate')
         AND confirmed_at IS NULL;
