@@ -14,12 +14,6 @@ import (
 // censusFor is how long a relay keeps counts after a scrape. One that nobody scrapes asks the database for none.
 const censusFor = 10 * time.Minute
 
-// census is the counts of a relay that doesn't stream.
-type census struct {
-	counts machine.Counts
-	at     time.Time // when they were right
-}
-
 // takeCensus gives the metrics of a relay that doesn't stream the counts of the one that does. If none does, it reports
 // that the audit has to count.
 func (r *Relay) takeCensus(ctx context.Context) (count bool) {

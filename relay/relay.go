@@ -38,6 +38,12 @@ type Relay struct {
 	forgotten []checkpoint.ForgottenSlot
 }
 
+// census is the counts of a relay that doesn't stream.
+type census struct {
+	counts machine.Counts
+	at     time.Time // when they were right
+}
+
 // New returns a relay. It does nothing before Run, Drain or Pass.
 func New(c Config) (*Relay, error) {
 	c = c.withDefaults()

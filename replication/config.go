@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pglogrepl"
-
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
@@ -119,9 +117,6 @@ func (c Config) statusEvery() time.Duration { return min(c.StatusInterval, c.Wal
 
 // silence returns how long the server may be silent, although every status update asks for a reply.
 func (c Config) silence() time.Duration { return 2 * c.WalSenderTimeout }
-
-// LSN is a position in the write-ahead log: an unsigned 64-bit byte offset, printed as X/X.
-type LSN = pglogrepl.LSN
 
 // Handler receives what the stream reads, in the log's order. The stream's own goroutine calls it, so every method must
 // return at once.

@@ -1,24 +1,16 @@
 package replication
 
-import "time"
+import (
+	"time"
+
+	"github.com/jackc/pglogrepl"
+)
 
 // The lag is the age of the oldest position in the log that the stream hasn't passed. The log has no time for most of
 // its positions, so the stream keeps marks: where the log ended at some times.
 
-// Compare tells the stream that the server had flushed its log up to end, at a time by this process's clock. The lag
-// is too low by at most the time between two calls. With Config.DB, the stream finds that out every StatusInterval.
-func (s *Stream) Compare(end LSN, at time.Time) {
-	s.state.mu.Lock()
-	defer s.state.mu.Unlock()
-	s.state.compare(end, at)
-}
-
-// Lag returns Status.LagSeconds while the stream is streaming, and a time up to which it has passed all of the log.
-func (s *Stream) Lag() (lag time.Duration, current time.Time) {
-	s.state.mu.Lock()
-	defer s.state.mu.Unlock()
-	return s.state.lag.at(time.Now()), s.state.lag.current
-}
+// LSN is a position in the write-ahead log: an unsigned 64-bit byte offset, printed as X/X.
+type LSN = pglogrepl.LSN
 
 // mark says that the log had reached end at a time.
 type mark struct {

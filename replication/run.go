@@ -144,3 +144,18 @@ func (c Config) backoff(failures int) time.Duration {
 	}
 	return machine.Jitter(min(delay, c.BackoffMax))
 }
+
+// Compare tells the stream that the server had flushed its log up to end, at a time by this process's clock. The lag
+// is too low by at most the time between two calls. With Config.DB, the stream finds that out every StatusInterval.
+func (s *Stream) Compare(end LSN, at time.Time) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	s.state.compare(end, at)
+}
+
+// Lag returns Status.LagSeconds while the stream is streaming, and a time up to which it has passed all of the log.
+func (s *Stream) Lag() (lag time.Duration, current time.Time) {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return s.state.lag.at(time.Now()), s.state.lag.current
+}

@@ -15,6 +15,7 @@ const (
 	Standby    Mode = "standby"    // another process has the slot; this one takes over when that one ends
 	Creating   Mode = "creating"   // a slot, which waits for every transaction that is running now
 	Streaming  Mode = "streaming"
+	Polling    Mode = "polling"  // the server would take the stream for a synchronous standby
 	Failing    Mode = "failing"  // still retrying, but sessions keep ending with the same error: Status.Reason
 	Stopped    Mode = "sweeping" // not retrying: Status.Reason says why
 )

@@ -23,9 +23,6 @@ import (
 //   - The position store commits synchronously. So the real standbys have what weir confirms, and
 //     no commit that still waits for them is released.
 
-// Polling is the Mode while the server would take the stream for a synchronous standby.
-const Polling Mode = "polling"
-
 // standbyToken matches the names and the opening parenthesis of synchronous_standby_names.
 var standbyToken = regexp.MustCompile(`"(?:[^"]|"")*"|\(|[^\s,()"]+`)
 

@@ -9,28 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Busy is how long items wait while the application fills a table of its own with one statement.
-type Busy struct {
-	Rows   int          `json:"rows"`
-	Rate   float64      `json:"rate"`
-	Insert float64      `json:"insert_ms"` // the median of the rounds
-	Weir   Distribution `json:"weir"`      // from the commit to the request, over all rounds
-	Ratio  float64      `json:"ratio"`     // p99 over the INSERT's time: the median of the rounds
-}
-
-// Started is how long another customer's item waits that commits when a relay starts on one customer's backlog.
-type Started struct {
-	Backlog int     `json:"backlog"`
-	Insert  float64 `json:"insert_ms"`
-	Wait    float64 `json:"wait_ms"`
-	Ratio   float64 `json:"ratio"`
-}
-
-const (
-	busyRate = 100  // items a second
-	busyGoal = 0.02 // of both ratios
-)
-
 // busy measures the latency beside the application's bulk.
 func (m *latencies) busy(ctx context.Context) (*Busy, error) {
 	all := newHistogram()
@@ -126,18 +104,4 @@ func (m *latencies) started(ctx context.Context) (_ *Started, err error) {
 	}
 	waited, err := m.waitOfLast(ctx, m.provider, lane)
 	return &Started{Backlog: m.options.Backlog, Insert: ms(insert), Wait: ms(waited), Ratio: ratio(ms(waited), ms(insert))}, err
-}
-
-func (b *Busy) rows() [][]string {
-	return [][]string{
-		b.Weir.row(fmt.Sprintf("%.0f items/s beside an INSERT of %d rows", b.Rate, b.Rows)),
-		{"  p99 over the INSERT", fmt.Sprintf("%.3f", b.Ratio), goal("≤", busyGoal, b.Ratio <= busyGoal), fmt.Sprintf("the INSERT took %.0f ms", b.Insert)},
-	}
-}
-
-func (s *Started) rows() [][]string {
-	return [][]string{
-		{fmt.Sprintf("one item after a start on %d", s.Backlog), fmt.Sprintf("%.0f ms", s.Wait)},
-		{"  over their INSERT", fmt.Sprintf("%.3f", s.Ratio), goal("≤", busyGoal, s.Ratio <= busyGoal), fmt.Sprintf("the INSERT took %.0f ms", s.Insert)},
-	}
 }

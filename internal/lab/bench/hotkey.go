@@ -30,7 +30,7 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 	if k.Behind, err = m.behind(ctx); err != nil {
 		return nil, err
 	}
-	if k.Slow, err = m.slowCalls(ctx); err != nil {
+	if k.Slow, err = m.slowCalls(ctx, o.Slow); err != nil {
 		return nil, err
 	}
 	for _, s := range k.Slow {
@@ -191,16 +191,6 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	}
 	h.p99 = append(h.p99, others.summary().P99)
 	return nil
-}
-
-// bulks commits the items of all hot customers at once.
-func (r *rig) bulks(ctx context.Context, lane, name string, hot, each int) error {
-	_, err := r.pool.Exec(ctx, `
-INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 'bulk', $2::text || ':' || c || ':' || g, $1, 'test', '1',
-       jsonb_build_object('customer', 'cus_hot' || c, 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)
-  FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, r.run+name, hot, each)
-	return machine.Wrap("enqueue bulks", err)
 }
 
 // sentOf returns how many items of a lane's hot customers are accepted, and when that was measured.

@@ -11,43 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
-// MeasureLatency measures the time from the commit to the request, in turns with weir and with a minimal loop (the
-// floor).
-func MeasureLatency(ctx context.Context, o LatencyOptions) (_ *Latency, err error) {
-	r, err := setUp(ctx, o.Options)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	m := &latencies{rig: r, options: o, floor: newTurns(r.server), weir: newTurns(r.server)}
-	if m.provider, err = serve(0); err != nil {
-		return nil, err
-	}
-	defer m.provider.close()
-	for round := range o.Rounds {
-		turns := []func(context.Context, string) error{m.floorTurn, m.weirTurn}
-		first := round % 2 // they alternate, so that a drift of the machine affects both
-		for i := range turns {
-			name := fmt.Sprintf("%d.%d", round, i)
-			if err := turns[(first+i)%2](ctx, name); err != nil {
-				return nil, err
-			}
-		}
-	}
-	l := m.report()
-	if o.Busy > 0 {
-		if l.Busy, err = m.busy(ctx); err != nil {
-			return nil, err
-		}
-	}
-	if o.Backlog > 0 {
-		if l.Started, err = m.started(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return l, r.dropSlot(ctx)
-}
-
 // LatencyOptions set the load.
 type LatencyOptions struct {
 	Options
@@ -88,6 +51,28 @@ type Latency struct {
 	Busy    *Busy    `json:"busy,omitempty"`
 	Started *Started `json:"started,omitempty"`
 }
+
+// Busy is how long items wait while the application fills a table of its own with one statement.
+type Busy struct {
+	Rows   int          `json:"rows"`
+	Rate   float64      `json:"rate"`
+	Insert float64      `json:"insert_ms"` // the median of the rounds
+	Weir   Distribution `json:"weir"`      // from the commit to the request, over all rounds
+	Ratio  float64      `json:"ratio"`     // p99 over the INSERT's time: the median of the rounds
+}
+
+// Started is how long another customer's item waits that commits when a relay starts on one customer's backlog.
+type Started struct {
+	Backlog int     `json:"backlog"`
+	Insert  float64 `json:"insert_ms"`
+	Wait    float64 `json:"wait_ms"`
+	Ratio   float64 `json:"ratio"`
+}
+
+const (
+	busyRate = 100  // items a second
+	busyGoal = 0.02 // of both ratios
+)
 
 // Slowest is how long the slowest hundredth of the items takes on average, in milliseconds.
 type Slowest struct {

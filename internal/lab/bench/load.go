@@ -187,3 +187,13 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_versio
 SELECT 'bench', $1::text || ':' || i, $2, 'test', '1',
        jsonb_build_object('customer', 'cus_' || lpad((i * 617 % $6::bigint)::text, 3, '0'), 'meter', 'requests', 'value', '1', 'timestamp', $5::bigint)
   FROM generate_series($3::bigint, $4::bigint - 1) i`
+
+// bulks commits the items of all hot customers at once.
+func (r *rig) bulks(ctx context.Context, lane, name string, hot, each int) error {
+	_, err := r.pool.Exec(ctx, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+SELECT 'bulk', $2::text || ':' || c || ':' || g, $1, 'test', '1',
+       jsonb_build_object('customer', 'cus_hot' || c, 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)
+  FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, r.run+name, hot, each)
+	return machine.Wrap("enqueue bulks", err)
+}

@@ -22,35 +22,35 @@ const (
 	slowGoal  = 0.85
 )
 
-func (m *heating) slowCalls(ctx context.Context) (all []SlowCalls, err error) {
-	if m.options.Slow == 0 {
+func (r *rig) slowCalls(ctx context.Context, items int) (all []SlowCalls, err error) {
+	if items == 0 {
 		return nil, nil
 	}
 	for _, latency := range []time.Duration{200 * time.Millisecond, 300 * time.Millisecond} {
-		m.step(fmt.Sprintf("a backlog of %d calls of %v", m.options.Slow, latency))
-		took, err := m.slowBacklog(ctx, latency)
+		r.step(fmt.Sprintf("a backlog of %d calls of %v", items, latency))
+		took, err := r.slowBacklog(ctx, items, latency)
 		if err != nil {
 			return nil, err
 		}
-		rate := float64(m.options.Slow) / took.Seconds()
+		rate := float64(items) / took.Seconds()
 		all = append(all, SlowCalls{Latency: ms(latency), Limit: slowLimit, Rate: rate, Ratio: rate / slowLimit})
 	}
 	return all, nil
 }
 
 // slowBacklog returns the time from the first request that is billed to the last.
-func (m *heating) slowBacklog(ctx context.Context, latency time.Duration) (took time.Duration, err error) {
+func (r *rig) slowBacklog(ctx context.Context, items int, latency time.Duration) (took time.Duration, err error) {
 	p, err := serve(latency)
 	if err != nil {
 		return 0, err
 	}
 	defer p.close()
 	lane := fmt.Sprint("slow_", latency.Milliseconds())
-	if err := m.enqueue(ctx, lane, lane, m.options.Slow); err != nil {
+	if err := r.enqueue(ctx, lane, lane, items); err != nil {
 		return 0, err
 	}
 	settings := fmt.Sprintf("type: stripe\nstripe: {key: %s, url: 'http://%s', rate: %d}", secretKey, p.address, slowLimit)
-	relay, err := m.launch(relay{name: lane, lane: settings})
+	relay, err := r.launch(relay{name: lane, lane: settings})
 	if err != nil {
 		return 0, err
 	}
@@ -61,14 +61,7 @@ func (m *heating) slowBacklog(ctx context.Context, latency time.Duration) (took 
 		if billed == 0 {
 			first = time.Now()
 		}
-		return billed >= m.options.Slow, relay.Ended()
+		return billed >= items, relay.Ended()
 	})
 	return time.Since(first), err
-}
-
-func (s *SlowCalls) row() []string {
-	return []string{
-		fmt.Sprintf("calls of %.0f ms, over the rate limit", s.Latency), fmt.Sprintf("%.2f", s.Ratio),
-		goal("≥", slowGoal, s.Ratio >= slowGoal), fmt.Sprintf("%.0f of %.0f calls/s", s.Rate, s.Limit),
-	}
 }

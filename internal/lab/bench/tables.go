@@ -283,3 +283,24 @@ func (u *Usage) soFarRows() (rows [][]string) {
 	}
 	return rows
 }
+
+func (b *Busy) rows() [][]string {
+	return [][]string{
+		b.Weir.row(fmt.Sprintf("%.0f items/s beside an INSERT of %d rows", b.Rate, b.Rows)),
+		{"  p99 over the INSERT", fmt.Sprintf("%.3f", b.Ratio), goal("≤", busyGoal, b.Ratio <= busyGoal), fmt.Sprintf("the INSERT took %.0f ms", b.Insert)},
+	}
+}
+
+func (s *Started) rows() [][]string {
+	return [][]string{
+		{fmt.Sprintf("one item after a start on %d", s.Backlog), fmt.Sprintf("%.0f ms", s.Wait)},
+		{"  over their INSERT", fmt.Sprintf("%.3f", s.Ratio), goal("≤", busyGoal, s.Ratio <= busyGoal), fmt.Sprintf("the INSERT took %.0f ms", s.Insert)},
+	}
+}
+
+func (s *SlowCalls) row() []string {
+	return []string{
+		fmt.Sprintf("calls of %.0f ms, over the rate limit", s.Latency), fmt.Sprintf("%.2f", s.Ratio),
+		goal("≥", slowGoal, s.Ratio >= slowGoal), fmt.Sprintf("%.0f of %.0f calls/s", s.Rate, s.Limit),
+	}
+}
