@@ -191,7 +191,8 @@ func (w *world) turnMoody() {
 	for _, mood := range w.plan.Moods {
 		w.journal.note("the provider: %s, probability %v", mood.Name, mood.Match.Probability)
 	}
-	if err := w.addFaults(slices.Concat(w.plan.Moods, w.plan.poison())); err != nil {
+	// The first rule that matches applies. No mood may bill an item that its customer's failures then keep open.
+	if err := w.addFaults(slices.Concat(w.plan.poison(), w.plan.Moods)); err != nil {
 		w.fail("harness: %w", err)
 	}
 }
