@@ -3,6 +3,7 @@
 GO          ?= go
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
+ACTIONLINT  ?= github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
 APIDIFF     ?= golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 CYCLONEDX   ?= github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
@@ -51,13 +52,18 @@ GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413d
 # The version comes from the commit, if git knows it.
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
 
+# Go compiles each package once for each set of flags. So all targets, and the builds that tests start, use one of two
+# sets: that of the released binary, or the race detector's. With -trimpath, checkouts share their builds too.
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null)) -trimpath
+export CGO_ENABLED := 0
+
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-consumers model peers fuzz cover bench cost gobench torture invoices shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-workflows lint-consumers model peers fuzz cover bench cost gobench torture invoices shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-COMPILE = CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=$(BUILDVCS) -ldflags '-s -w'
+COMPILE = $(GO) build -buildvcs=$(BUILDVCS) -ldflags '-s -w'
 
 build: need-go ## Build the static binary bin/weir
 	$(COMPILE) -o bin/weir ./cmd/weir
@@ -68,7 +74,7 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 
 # make lint runs go vet. Without GORACE, each program that has the race detector would sleep for a second before it ends.
 SUITE = mkdir -p bin && $(GO) build -buildvcs=false -o bin/suite ./internal/lab/suite && \
-	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt -allow .ci/skips
+	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" GORACE="atexit_sleep_ms=0 $$GORACE" bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt -allow .ci/skips
 
 test: need-tests ## Run the tests that need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
 	@$(SUITE) -leave bin/left-out.txt -- -short -race -timeout 20m $(TESTFLAGS) $(PKG)
@@ -91,19 +97,22 @@ poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once i
 
 MODULES = $(patsubst %/go.mod,%,$(shell find . -name go.mod -not -path './bin/*' -not -path '*/testdata/*'))
 
-lint: lint-format lint-consumers $(addprefix lint/,$(MODULES)) ## Check format, go vet and staticcheck, in every module
+lint: lint-format lint-workflows lint-consumers $(addprefix lint/,$(MODULES)) ## Check format, workflows, go vet and staticcheck, in every module
 
 lint-format: need-go
 	@files=$$(gofmt -l .); test -z "$$files" || { echo "gofmt -w these:"; echo "$$files"; exit 1; } >&2
 
-lint-consumers: need-staticcheck # each file is a program of its own, which ./... leaves out
-	for file in examples/consumers/*.go; do $(GO) vet $$file && CGO_ENABLED=0 bin/tools/staticcheck $$file || exit; done
+lint-workflows: need-go # without micromamba, Go builds actionlint
+	@test -x $(TOOLS)/actionlint/bin/actionlint || if command -v micromamba >/dev/null; then .ci/conda $(TOOLS)/actionlint actionlint; \
+		else GOBIN=$(TOOLS)/actionlint/bin $(GO) install $(ACTIONLINT); fi
+	PATH="$(TOOLS)/actionlint/bin:$$PATH" actionlint .github/workflows/*.yml
 
-lint/./deploy/helm: export GOFLAGS += -trimpath # as make chart does, so that Helm is compiled once
-lint/./deploy/helm: export CGO_ENABLED = 0
+lint-consumers: need-staticcheck # each file is a program of its own, which ./... leaves out
+	for file in examples/consumers/*.go; do $(GO) vet $$file && bin/tools/staticcheck $$file || exit; done
+
 lint/%: need-staticcheck
 	cd $* && $(GO) vet ./...
-	cd $* && CGO_ENABLED=0 $(CURDIR)/bin/tools/staticcheck ./...
+	cd $* && $(CURDIR)/bin/tools/staticcheck ./...
 
 model: ## Check the formal model, and that the checks find its mutants (minutes; installs spin)
 	docs/model/run.sh
@@ -125,10 +134,11 @@ cost: build need-tests ## Print what an item costs each process, next to the rec
 	bin/weir bench cost --baseline .ci/cost.json
 
 gobench: need-tests ## Run the Go benchmarks, each for BENCHTIME
-	$(GO) test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -p 1 $(PKG)
+	$(GO) test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -vet=off -p 1 $(TESTFLAGS) \
+		$$(for dir in $$($(GO) list -f '{{.Dir}}' $(PKG)); do ! grep -qs '^func Benchmark' $$dir/*_test.go || echo $$dir; done)
 
 torture: need-tests ## Kill, cut and freeze everything around weir, and check the result, for SEEDS seeds from START on
-	CGO_ENABLED=1 $(GO) run ./internal/lab/torture/cmd -start $(START) -seeds $(SEEDS)
+	$(GO) run ./internal/lab/torture/cmd -start $(START) -seeds $(SEEDS)
 
 invoices: need-tests ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
@@ -159,7 +169,7 @@ releases: need-tests ## Check that programs and data of each release still work 
 
 screenshots: need-tests ## Take the pictures of docs/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
-	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
+	CGO_ENABLED=1 WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
 
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -dir $(PEERSDIR) && $(GO) run . -counters
@@ -175,7 +185,7 @@ docker: ## Build the image
 	docker $(DOCKERBUILD) --build-arg GO_IMAGE=$(GO_IMAGE) -t $(IMAGE) .
 
 chart: build ## Lint and render the Helm chart, and let weir check its configuration (a module of its own)
-	cd deploy/helm && CGO_ENABLED=0 WEIR_TEST_BIN=$(abspath $(WEIR_BIN)) $(GO) test -trimpath -vet=off -count=1 .
+	cd deploy/helm && WEIR_TEST_BIN=$(abspath $(WEIR_BIN)) $(GO) test -vet=off -count=1 .
 
 vuln: need-go ## Check for known vulnerabilities in the code that weir calls
 	.ci/vulnerabilities $(GOVULNCHECK)
@@ -205,4 +215,4 @@ need-tools: need-tests
 	@.ci/tools $(TOOLS)
 
 need-staticcheck: need-go
-	@CGO_ENABLED=0 GOBIN=$(CURDIR)/bin/tools $(GO) install $(STATICCHECK)
+	@GOBIN=$(CURDIR)/bin/tools $(GO) install $(STATICCHECK)

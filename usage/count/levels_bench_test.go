@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // BenchmarkAccrue measures how long an hour's windows take to accrue, if each tenant has a level. pass-s is the longest pass,
 // for which other usage waits, and first-s the time to count the levels.
 func BenchmarkAccrue(b *testing.B) {
-	for _, series := range []int{10_000, 100_000} {
+	for _, series := range []int{pgtest.Size(10_000), pgtest.Size(100_000)} {
 		b.Run(fmt.Sprint(series), func(b *testing.B) {
 			db := clocked(b)
 			c := &Cutter{DB: db}

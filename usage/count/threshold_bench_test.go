@@ -24,9 +24,9 @@ func BenchmarkThresholdPass(b *testing.B) {
 					more = done.More
 				}
 			}
-			const rows = `INSERT INTO weir.usage (tenant_key, meter, at) SELECT n, 'sum', (TABLE public.began) FROM generate_series(1, 100000, $1::int) n`
+			const rows = `INSERT INTO weir.usage (tenant_key, meter, at) SELECT n, 'sum', (TABLE public.began) FROM generate_series(1, $2::int, $1::int) n`
 			db.Exec(b, everyAggregate+`; CREATE TABLE public.began AS SELECT now()`)
-			db.Exec(b, rows, 1)
+			db.Exec(b, rows, 1, pgtest.Size(100_000))
 			count()
 			began := time.Now()
 			if name == "all" {
@@ -36,7 +36,7 @@ func BenchmarkThresholdPass(b *testing.B) {
 			first := time.Since(began)
 			for b.Loop() {
 				b.StopTimer()
-				db.Exec(b, rows, 10)
+				db.Exec(b, rows, 10, pgtest.Size(100_000))
 				b.StartTimer()
 				count()
 			}

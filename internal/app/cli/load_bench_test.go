@@ -20,7 +20,7 @@ import (
 // BenchmarkFiles loads a file into an empty database, and then copies the resulting rows into another with a bare COPY.
 // It reports the ratio of their times, and that of their CPU times with Postgres'.
 func BenchmarkFiles(b *testing.B) {
-	const lines = 200_000
+	lines := pgtest.Size(200_000)
 	events := []string{"weir.usage (tenant_key, meter, value, at, dimensions, key)", "weir.usage_events"}
 	items := []string{"weir.outbox (tenant_key, subject_kind, subject_ref, exporter, mode, mapping_version, payload)"}
 	const columns, event = "tenant_key,meter,value,at,dimensions.model\n", "t%[2]d,tokens,%[1]d.5,%[3]s,large\n"

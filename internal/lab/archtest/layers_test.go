@@ -26,7 +26,7 @@ const mostUp = 9
 func TestLayers(t *testing.T) {
 	pgtest.Long(t) // it compiles everything once more, without the race detector
 	exports := map[string]string{}
-	for _, p := range list(t, nil, "-deps", "-export", "./...") { // as go vet has just compiled them
+	for _, p := range packages(t, "-deps", "-export", "./...") { // as go vet has just compiled them
 		exports[p.ImportPath] = p.Export
 	}
 	for _, p := range packages(t, "./...") {

@@ -10,3 +10,11 @@ func Long(t testing.TB) {
 		t.Skip("a long test: make test-all runs it")
 	}
 }
+
+// Size returns the size of a benchmark's data: full, or a hundredth with -short, which only shows that it works.
+func Size(full int) int {
+	if testing.Short() {
+		return full / 100
+	}
+	return full
+}

@@ -42,6 +42,10 @@ var shared struct {
 // Main runs the tests on loopback only, calls after, and stops the server. Call it from TestMain.
 func Main(m *testing.M, after ...func()) {
 	loopback.Only()
+	// The programs that tests build then share their compiled packages with make build.
+	if err := os.Setenv("CGO_ENABLED", "0"); err != nil {
+		panic(err)
+	}
 	code := m.Run()
 	for _, f := range after {
 		f()

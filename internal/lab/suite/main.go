@@ -75,6 +75,9 @@ func finishTests(r *report, file string, parallel int, args []string) error {
 func goTest(r *report, args []string) error {
 	command := exec.Command("go", append([]string{"test", "-json", "-vet=off"}, args...)...)
 	command.Dir, command.Stderr = r.module, os.Stderr
+	if slices.Contains(args, "-race") {
+		command.Env = append(command.Environ(), "CGO_ENABLED=1")
+	}
 	events, err := command.StdoutPipe()
 	if err != nil {
 		return err

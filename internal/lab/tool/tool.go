@@ -86,6 +86,7 @@ func goCommand(dir string, args ...string) (string, error) {
 	command := exec.Command("go", args...)
 	var said strings.Builder
 	command.Dir, command.Stderr = dir, &said
+	command.Env = append(command.Environ(), "CGO_ENABLED=0") // as make lint compiles them
 	out, err := command.Output()
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w: %s", strings.Join(args, " "), err, &said)

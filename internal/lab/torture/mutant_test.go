@@ -165,6 +165,9 @@ func build(t *testing.T, flags ...string) string {
 	program := filepath.Join(t.TempDir(), "weir")
 	command := exec.Command("go", append(append([]string{"build", "-o", program}, flags...), "./cmd/weir")...)
 	command.Dir = root(t)
+	if slices.Contains(flags, "-race") {
+		command.Env = append(command.Environ(), "CGO_ENABLED=1")
+	}
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("build weir: %v\n%s", err, out)
 	}

@@ -137,6 +137,9 @@ func run(ctx context.Context, k kind, start, seeds, step uint64, o torture.Optio
 		defer os.RemoveAll(folder)
 		o.Program = filepath.Join(folder, "weir")
 		build := exec.Command("go", slices.Concat([]string{"build"}, k.build, []string{"-o", o.Program, "./cmd/weir"})...)
+		if slices.Contains(k.build, "-race") {
+			build.Env = append(build.Environ(), "CGO_ENABLED=1")
+		}
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {
 			return 0, fmt.Errorf("build weir: %w", err)
