@@ -57,11 +57,12 @@ type progress struct {
 	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
 }
 
+// takeTurnSQL takes a turn that is due. So is one beyond the longest rest ($3): the interval has been lowered.
 const takeTurnSQL = `
 UPDATE weir.reconcilers
    SET invoices_next_at = now() + $2 * interval '1 second'
  WHERE exporter = $1
-   AND (invoices_next_at IS NULL OR invoices_next_at <= now())
+   AND (invoices_next_at IS NULL OR invoices_next_at <= now() OR invoices_next_at > clock_timestamp() + $3 * interval '1 second')
 RETURNING now(), invoices_next_at, coalesce(invoices_progress, '{}')`
 
 // endTurnSQL keeps the progress only if $4 isn't null.
@@ -91,7 +92,8 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	feed := k.Feed()
 	r := &round{Keeper: k, config: Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: feed}, feed: feed, budget: &Budget{Max: left}}
 	var turn time.Time
-	err = k.DB.QueryRow(ctx, takeTurnSQL, k.Lane, lease.Seconds()).Scan(&r.now, &turn, &r.progress)
+	longest := max(lease, roundsIfDenied*k.Interval)
+	err = k.DB.QueryRow(ctx, takeTurnSQL, k.Lane, lease.Seconds(), longest.Seconds()).Scan(&r.now, &turn, &r.progress)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return Outcome{}, nil
 	} else if err != nil {

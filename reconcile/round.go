@@ -259,13 +259,13 @@ VALUES ($1, $2, clock_timestamp() + $3 * interval '1 second', greatest(1, $4 * $
        next_pass_at = excluded.next_pass_at,
        reads = least($4, r.reads + least($4, ` + leftSQL + ` / $6::float8) * extract(epoch FROM clock_timestamp() - r.reads_at) / 3600),
        reads_at = clock_timestamp()
- WHERE r.next_pass_at <= clock_timestamp()
+ WHERE least(r.next_pass_at, r.reads_at + $3 * interval '1 second') <= clock_timestamp() -- the interval may have been lowered
 RETURNING passes, least(floor(reads), ` + leftSQL + `, 1000000)::integer`
 
 const leftSQL = `greatest(0, $5::bigint - ` + spentSQL + `)`
 
 const waitSQL = `
-SELECT extract(epoch FROM next_pass_at - clock_timestamp())::float8
+SELECT extract(epoch FROM least(next_pass_at, reads_at + $2 * interval '1 second') - clock_timestamp())::float8
   FROM weir.reconcilers
  WHERE exporter = $1`
 
@@ -284,7 +284,7 @@ func (r *Reconciler) elect(ctx context.Context) (t election, err error) {
 		Scan(&t.number, &t.budget)
 	if errors.Is(err, pgx.ErrNoRows) {
 		var seconds float64
-		err = r.config.DB.QueryRow(ctx, waitSQL, r.config.Exporter).Scan(&seconds)
+		err = r.config.DB.QueryRow(ctx, waitSQL, r.config.Exporter, r.config.Interval.Seconds()).Scan(&seconds)
 		t.mine, t.wait = false, min(max(time.Duration(seconds*float64(time.Second)), 0), r.config.Interval)
 	}
 	return t, machine.Wrap("start a round", err)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -94,7 +95,7 @@ func (r *Relay) auditCounts(ctx context.Context) (checkpoint.AuditResult, error)
 }
 
 // recount calls auditCounts every AuditInterval, and soon after the counts have become inexact. It checks every so often.
-func (r *Relay) recount(ctx context.Context, every time.Duration) {
+func (r *Relay) recount(every time.Duration) job.Job {
 	rest := r.config.AuditInterval
 	scan := machine.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
 		f, err := r.auditCounts(ctx)
@@ -106,19 +107,26 @@ func (r *Relay) recount(ctx context.Context, every time.Duration) {
 		return map[string]int64{"drift": f.Drift}, err
 	}}
 	var err error
-	for wait(ctx, every); ctx.Err() == nil; wait(ctx, every) {
-		view, ok := r.counter.Checkpoint()
-		if !ok || r.streaming() != nil {
-			continue
-		}
-		bounded, cancel := context.WithTimeout(ctx, auditWait+statementTimeout)
-		if view.Inexact || errors.Is(err, checkpoint.ErrInterrupted) {
-			err = scan.Make(bounded, r.config.Pool)
-		} else {
-			_, err = scan.Try(bounded, r.config.Pool, time.Now(), 0)
-		}
-		if cancel(); err != nil && ctx.Err() == nil && !errors.Is(err, checkpoint.ErrInterrupted) {
-			r.log.Warn("state counts not audited", "error", err)
-		}
+	return job.Job{
+		Failure: "state counts not audited",
+		First:   every,
+		Every:   every,
+		Within:  auditWait + statementTimeout,
+		Run: func(ctx context.Context) error {
+			view, ok := r.counter.Checkpoint()
+			if !ok || r.streaming() != nil {
+				return job.ErrNotDue
+			}
+			made := true
+			if view.Inexact || errors.Is(err, checkpoint.ErrInterrupted) {
+				err = scan.Make(ctx, r.config.Pool)
+			} else {
+				made, err = scan.Try(ctx, r.config.Pool, time.Now(), 0)
+			}
+			if err == nil && !made || errors.Is(err, checkpoint.ErrInterrupted) {
+				return job.ErrNotDue
+			}
+			return err
+		},
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -101,7 +102,7 @@ func TestRecountIsDueAfterARestart(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { r.recount(ctx, 10*time.Millisecond) })
+		running.Go(func() { job.Run(ctx, r.log, r.recount(10*time.Millisecond)) })
 		defer running.Wait()
 		defer cancel()
 		pgtest.Eventually(t, patience, func() error {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 )
@@ -40,7 +41,7 @@ func (r *Relay) Run(ctx context.Context) error {
 				stopClaims(err)
 			}
 		})
-		lanes.Go(func() { r.recount(claiming, time.Minute) })
+		lanes.Go(func() { job.Run(claiming, r.log, r.recount(time.Minute)) })
 	} else {
 		r.log.Warn("not streaming; polling instead", "every", r.config.PollInterval)
 	}

@@ -462,3 +462,17 @@ groups:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionholdsrows
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}subscriptions` names them, with the reason. Correct the rows or the view.'
+
+  - name: weir-problems
+    rules:
+      - alert: WeirProblem
+        # Those that no other alert reports.
+        expr: |
+          max by (database, code) (weir_problems{level!="note", code=~"(usage|thresholds|cutover|combinations|twice)[.].*",
+            code!~"usage.(no_meters|drift|source|uncounted|unwatched|max_series)|cutover.two_reporters"}) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir has found the problem {{ $labels.code }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirproblem
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` says whom it concerns, and what to do.'

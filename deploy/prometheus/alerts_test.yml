@@ -520,6 +520,19 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirSubscriptionHoldsRows",alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
 
+  - name: WeirProblem
+    interval: 1m
+    input_series:
+      - {series: 'weir_problems{code="usage.shared_level",level="fail"}', values: _x5 1x16 stale}
+      - {series: 'weir_problems{code="usage.silent",level="warn"}', values: _x5 1x16 stale}
+      - {series: 'weir_problems{code="usage.drift",level="fail"}', values: 1x30}
+      - {series: 'weir_problems{code="cutover.shadow",level="note"}', values: 1x30}
+    alert_rule_test:
+      - {alertname: WeirProblem, eval_time: 19m}
+      - {alertname: WeirProblem, eval_time: 23m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirProblem",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 2}]}
+
   - name: those that wait for a day, with a restart in it
     interval: 1m
     input_series:

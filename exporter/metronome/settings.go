@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // Type makes lanes of type metronome.
@@ -72,7 +73,7 @@ func (s *Settings) Warnings() error {
 }
 
 // Remembers implements exporter.Forgetful.
-func (*Settings) Remembers() time.Duration { return 34 * 24 * time.Hour }
+func (*Settings) Remembers() time.Duration { return provider.Metronome.Remembers }
 
 // New implements exporter.Settings.
 func (s *Settings) New(exporter.Lane) (exporter.Exporter, error) { return New(*s) }

@@ -69,11 +69,12 @@ const (
 )
 
 // turnSQL takes the lane's turn if it is due. If the relay dies, another has it a minute later. Two rounds at once only
-// waste requests.
+// waste requests. A rest that is longer than any of these settings ($3) ends: the interval has been lowered.
 const turnSQL = `
 WITH taken AS (
     INSERT INTO weir.audits AS a (kind, next_at) VALUES ($1, now() + $2 * interval '1 second')
-        ON CONFLICT (kind) DO UPDATE SET next_at = excluded.next_at WHERE a.next_at <= now()
+        ON CONFLICT (kind) DO UPDATE SET next_at = excluded.next_at
+     WHERE a.next_at <= now() OR a.at IS NOT NULL AND a.next_at > clock_timestamp() + $3 * interval '1 second'
  RETURNING coalesce(result::text, '{}') AS state
 )
 SELECT date_trunc('second', now()), (SELECT state FROM taken),
@@ -88,7 +89,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	r := round{Learner: l, state: &State{}}
 	var stored *string
 	var seconds float64
-	rows, err := l.DB.Query(ctx, turnSQL, kind+l.Lane, retry.Seconds())
+	rows, err := l.DB.Query(ctx, turnSQL, kind+l.Lane, retry.Seconds(), (deniedFor * l.Interval).Seconds())
 	if err := machine.One("take the turn to learn billing periods", rows, err, &r.now, &stored, &seconds); err != nil {
 		return retry, err
 	}

@@ -68,7 +68,7 @@ func TestCauseOfAPause(t *testing.T) {
 		f.add(l)
 		switch got := standstills(f); {
 		case tt.want == "" && len(got) == 0:
-		case tt.want == "", len(got) != 1, !strings.Contains(got[0].Text, tt.cause), !strings.Contains(got[0].Text+got[0].More, tt.want):
+		case tt.want == "", len(got) != 1, !strings.Contains(got[0].Text, tt.cause), !strings.Contains(got[0].Text+got[0].More(), tt.want):
 			t.Errorf("%s: got %+v, want %q", tt.cause, got, tt.want)
 		}
 	}

@@ -43,10 +43,8 @@ func (d *draft) check(ctx context.Context) error {
 
 func (d *draft) twice() Answer {
 	a := Answer{Question: "Can it bill twice?", Answer: "No. The provider has taken none of them."}
-	provider, memory := d.provider(), "24 hours"
-	if provider == "Metronome" {
-		memory = "34 days"
-	}
+	provider := d.provider().Name
+	memory := d.provider().Memory()
 	switch s := &d.sends; {
 	case s.risky > 0 && d.request.Action == Recover:
 		a.Warn, a.Answer = true, fmt.Sprintf("Only if %s's sums still change. They lack %s, for which the %s in which %[1]s recognises an identifier are over, or nearly.", provider, units.Plural(s.risky, "item"), memory)
@@ -64,14 +62,6 @@ func (d *draft) twice() Answer {
 	return a
 }
 
-// invoiceOpen returns how long after the end of a period the provider usually adds usage to its invoice.
-func (d *draft) invoiceOpen() time.Duration {
-	if d.provider() == "Metronome" {
-		return 24 * time.Hour
-	}
-	return time.Hour
-}
-
 func (d *draft) inTime(ctx context.Context) error {
 	var tenants []string
 	var times []time.Time
@@ -82,7 +72,7 @@ func (d *draft) inTime(ctx context.Context) error {
 		return nil
 	}
 	end, err := count.FirstPeriodEnd(ctx, d.db, tenants, times)
-	closes := end.Add(d.invoiceOpen()).UTC()
+	closes := end.Add(d.provider().InvoiceGrace).UTC()
 	const basis = "By weir.edges, or else the calendar month,"
 	a := Answer{Question: "Is it in time?", Warn: true}
 	switch {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -14,13 +15,14 @@ const (
 	behindAfter = 5 * time.Minute
 	// outageAfter is how long several keys may fail while nothing is accepted. Too few keys never open the breaker.
 	outageAfter = time.Minute
+	// keysOfAPause is how many failing keys open the breaker.
+	keysOfAPause = 5
 )
 
-// Delay says why a lane's items wait. Its fields are those of a Need; Brief is for a table.
+// Delay says why a lane's items wait.
 type Delay struct {
-	Level             monitor.Level
-	Brief, Text, More string
-	By                *time.Time
+	health.Problem
+	Brief string // for a table
 }
 
 // progress is how the relays of a lane get on with its open items.
@@ -48,26 +50,42 @@ func (p *progress) add(r *monitor.LaneReport) {
 // delay returns nil if the items flow.
 func (p progress) delay(now time.Time) *Delay {
 	age := now.Sub(*p.Since)
-	d := &Delay{Level: monitor.Warn, By: p.Closes, Brief: "behind",
-		Text: fmt.Sprintf("Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age)),
-		More: "See what holds that item up, and whether the provider is slow or the lane at its rate limit."}
+	d := &Delay{Brief: "behind"}
+	d.Problem = health.New("delayed.behind", health.Warn,
+		"See what holds that item up, and whether the provider is slow or the lane at its rate limit.",
+		"Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age))
+	d.Subject = health.Subject{Lane: p.Lane, Customer: p.longest.Key}
+	d.Item = p.First
+	d.By = p.Closes
 	if p.failing > 0 {
+		d.Code = "delayed.failing"
+		d.Broken = min(age, now.Sub(p.longest.Since)) > longPause
 		d.Brief = "failing for " + units.Plural(p.failing, "key")
-		d.More = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.longest.Code)
+		d.Fix = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.longest.Code)
 	}
 	switch {
 	case !p.alive:
+		d.Code = "delayed.no_relay"
 		d.Brief, d.Text = "its relay may have died", fmt.Sprintf("The relay of lane `%s` may have died. Items wait.", p.Lane)
-		d.More = "It has stopped reading the log, and hasn't said why. Check that `weir run` runs."
+		d.Fix = "It has stopped reading the log, and hasn't said why. Check that `weir run` runs."
 	case p.failing > 1 && min(now.Sub(p.longest.Since), now.Sub(p.success)) > outageAfter:
 		d.Brief, d.Text = "every send fails", fmt.Sprintf("Lane `%s` gets nothing through.", p.Lane)
-		d.More += " `weir doctor` tries the provider."
+		d.Fix += " `weir doctor` tries the provider."
 	case age <= behindAfter && p.failing == 0:
 		return nil
 	case age <= behindAfter:
-		d.Level, d.By, d.Text = monitor.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
+		d.Level, d.By, d.Text = health.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
 	case p.failing == 0 && p.catchUp > 0:
-		d.More = "At the present rate, the backlog takes about " + units.Age(p.catchUp) + ". " + d.More
+		d.Fix = "At the present rate, the backlog takes about " + units.Age(p.catchUp) + ". " + d.Fix
 	}
 	return d
+}
+
+// failsForSome reports whether a pause is no outage. The breaker also opens if only the items of failing keys are left,
+// but then the provider has taken other items while those keys failed.
+func failsForSome(r *monitor.LaneReport) bool {
+	if r.Paused != schedule.Unreachable || r.LastSuccess == nil || len(r.Longest) < keysOfAPause {
+		return false
+	}
+	return r.LastSuccess.Sub(r.Longest[keysOfAPause-1].Since) > time.Second // not a call that was under way
 }

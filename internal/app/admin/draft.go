@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -101,7 +101,7 @@ func (d *draft) sum() {
 	}
 	d.Matched, d.Ready, d.Risky, d.Customers = len(d.Items), len(d.shown), d.sends.risky, len(customers)
 	if d.onWord() && d.Ready > 0 {
-		d.Checks = append(d.Checks, d.word.answer(d.provider()))
+		d.Checks = append(d.Checks, d.word.answer(d.provider().Name))
 	}
 	slices.SortStableFunc(d.Moves, func(a, b Move) int { return cmp.Compare(a.Lane, b.Lane) })
 	slices.SortStableFunc(d.Bills, func(a, b Bill) int { return b.Value.Cmp(a.Value) })
@@ -118,14 +118,14 @@ func entry[T comparable](all *[]T, index map[T]int, key T) *T {
 }
 
 // provider names the billing providers of the items that would be moved.
-func (d *draft) provider() string {
+func (d *draft) provider() provider.Provider {
 	var types []string
 	for _, m := range d.Moves {
 		if l := d.db.Settings.Lanes[m.Lane]; l != nil {
 			types = append(types, l.Type)
 		}
 	}
-	return cmp.Or(config.Providers(types...), d.db.Settings.Provider(d.Lane))
+	return cmp.Or(provider.Of(types...), d.db.Settings.Billing(d.Lane))
 }
 
 // remembers returns how long the billing provider of a lane recognises an identifier, or 0 if the lane has none.

@@ -7,10 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/internal/app/config"
 	explained "github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // Explain says why a customer is billed what it is billed, by all databases. One of several may take patience for each step.
@@ -23,13 +22,8 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 		c.Databases = append(c.Databases, explained.Database{Label: d.Label, Pool: d.Pool})
 	}
 	for name, l := range all[0].Settings.Lanes {
-		lane := explained.Lane{Provider: config.Providers(l.Type), Features: map[string]string{}}
-		if s, isStripe := l.Settings.(*stripe.Settings); isStripe {
-			for feature, f := range s.Mapping.Features {
-				lane.Features[feature] = f.Meter
-			}
-		}
-		c.Lanes[name] = lane
+		p := provider.Of(l.Type)
+		c.Lanes[name] = explained.Lane{Provider: p.Name, Features: all[0].Settings.Features(name)}
 	}
 	r, err := explained.Read(ctx, c, q)
 	if errors.Is(err, explained.ErrQuery) {

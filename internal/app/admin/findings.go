@@ -8,14 +8,14 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // checks has the check of weir doctor for each kind of need. The others belong to "lanes".
 var checks = map[string]string{
 	"stopped": "relays", "polling": "relays", "copy": "copy", "old": "old items", "meters": "meters", "slot": "slots",
-	"subscription": "subscriptions", "retention": "retention", "account": "accounts",
+	"subscription": "subscriptions", "retention": "retention", "account": "accounts", "thresholds": "thresholds",
 	"periods": "periods", "usage": "usage", "held": "usage", "lost": "audits", "counts": "audits", "unverified": "verification", "unchecked": "health",
 	"twice": "bills", "doubt": "bills", "reason": "bills", "queue": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
 }
@@ -23,15 +23,12 @@ var checks = map[string]string{
 // Findings returns the Overview as findings of weir doctor, after a new inspection.
 func (db *Database) Findings(ctx context.Context) (found []doctor.Finding) {
 	o, err := db.overview(ctx, inspectAlways)
-	var needs []Need
+	var needs []health.Problem
 	plain := strings.NewReplacer("`", "")
 	if err != nil {
-		needs = problems(append(db.inspect(ctx, db.Settings.Replication.Slot), monitor.Unchecked("Relays and lanes", err)))
+		needs = append(db.inspect(ctx, db.Settings.Replication.Slot), health.Unchecked("Relays and lanes", err))
 	} else {
-		needs = o.Needs
-		if err := o.Err(); err != nil {
-			needs = append(needs, problems([]monitor.Problem{monitor.Unchecked("A part of weir's state", err)})...)
-		}
+		needs = o.Problems()
 		for _, r := range o.Relays {
 			found = append(found, doctor.Finding{Check: "relays", Level: doctor.OK, What: fmt.Sprintf("%s runs version %s, seen %s ago", r.Owner, r.Version, units.Age(o.Age(r.Heard)))})
 		}
@@ -42,23 +39,22 @@ func (db *Database) Findings(ctx context.Context) (found []doctor.Finding) {
 			}
 			found = append(found, f)
 		}
-		if o.BacklogErr == nil && !slices.ContainsFunc(needs, func(n Need) bool { return n.Kind == "unserved" }) {
+		if o.BacklogErr == nil && !slices.ContainsFunc(needs, func(n health.Problem) bool { return n.Kind() == "unserved" }) {
 			found = append(found, doctor.Finding{Check: "lanes", Level: doctor.OK, What: "every waiting item has a lane"})
 		}
 	}
 	for _, n := range needs {
-		level := doctor.Warn
-		switch {
-		case n.Fails:
-			level = doctor.Fail
-		case n.Level == monitor.Info, n.Kind == "stopped" && n.Since == nil: // no relay has ever run
-			level = doctor.Note
+		f := doctor.Finding{
+			Check: cmp.Or(checks[n.Kind()], "lanes"),
+			Code:  n.Code,
+			Level: doctor.Level(n.Verdict()),
+			What:  plain.Replace(strings.TrimSpace(n.Text + " " + n.Cause)),
+			Fix:   plain.Replace(n.Fix),
 		}
-		what, fix := n.Text, n.More
-		if i := strings.LastIndex(fix, " → "); i >= 0 { // an error, and what to do about it
-			what, fix = what+" "+fix[:i], fix[i+len(" → "):]
+		if n.Kind() == "stopped" && n.Since == nil { // no relay has ever run
+			f.Level = doctor.Note
 		}
-		found = append(found, doctor.Finding{Check: cmp.Or(checks[n.Kind], "lanes"), Level: level, What: plain.Replace(what), Fix: plain.Replace(fix)})
+		found = append(found, f)
 	}
 	return found
 }

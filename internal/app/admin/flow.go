@@ -10,8 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
@@ -29,7 +30,8 @@ type Flow struct {
 	// BacklogErr is why the lanes' open items aren't known.
 	BacklogErr error `json:"-"`
 
-	configured string // the providers of the settings
+	billing provider.Provider // of the lanes that relays run, or else of the settings
+	bills   map[string]bool   // by lane, as either says
 }
 
 // Lane is a lane that has a relay or items; if no relay runs, also one that is only configured.
@@ -60,7 +62,7 @@ type LaneRelay struct {
 
 // Flow reads the relays, the slot and the lanes, in four statements.
 func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
-	f = &Flow{configured: db.Settings.Provider("")}
+	f = &Flow{bills: map[string]bool{}}
 	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
 		return nil, err
 	}
@@ -103,14 +105,21 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name)
 		}
 	}
+	var types []string
+	for _, l := range all {
+		types = append(types, l.Settings.Type)
+		f.bills[l.Lane] = provider.Of(l.Settings.Type).Bills()
+	}
+	f.billing = cmp.Or(provider.Of(types...), db.Settings.Billing(""))
 	var backlogs []monitor.Backlog
 	var ordered []string
 	for name, l := range db.Settings.Lanes {
+		f.bills[name] = f.bills[name] || db.Settings.Bills(name)
 		if l.Order == machine.StopTheLine {
 			ordered = append(ordered, name)
 		}
 	}
-	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.Relays, ordered...)
+	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.billing, f.Relays, ordered...)
 	for _, b := range backlogs {
 		lane(b.Lane).Backlog = b
 	}
@@ -163,6 +172,9 @@ func (f *Flow) add(l *Lane) {
 	if p := l.Paused; p != nil && f.BacklogErr == nil && l.Since == nil && p.Paused != schedule.Unauthorized && (p.Paused == schedule.RateLimited || !l.MendsItself()) {
 		l.Paused = nil
 	}
+	if l.Paused != nil && l.Since != nil && l.MendsItself() && failsForSome(l.Paused) {
+		l.Paused = nil
+	}
 	if l.Since != nil && l.Standstill() == "" {
 		l.Delay = l.progress().delay(f.Now)
 	}
@@ -201,17 +213,11 @@ func (l *Lane) Unknown() bool { return len(l.Relays) == 0 && !l.Configured }
 
 // Provider names where the lane sends to.
 func (l *Lane) Provider() string {
-	return cmp.Or(config.Providers(l.Settings.Type), "the provider")
+	return cmp.Or(provider.Of(l.Settings.Type).Name, "the provider")
 }
 
 // Provider names the billing providers of the lanes that relays run, or else of the settings.
-func (f *Flow) Provider() string {
-	var types []string
-	for _, l := range f.Lanes {
-		types = append(types, l.Settings.Type)
-	}
-	return cmp.Or(config.Providers(types...), f.configured, "Stripe")
-}
+func (f *Flow) Provider() string { return cmp.Or(f.billing, provider.Default).Name }
 
 // Standstill says in a few words why the lane's items wait, or is "".
 func (l *Lane) Standstill() string {
@@ -229,16 +235,16 @@ func (l *Lane) Standstill() string {
 }
 
 // Level returns how much the lane's standstill matters.
-func (l *Lane) Level() monitor.Level {
+func (l *Lane) Level() health.Level {
 	switch {
 	case !l.Runs() && l.Since != nil, l.Paused != nil && !l.MendsItself():
-		return monitor.Bad
+		return health.Bad
 	case l.HaltedBy != 0 || l.Paused != nil:
-		return monitor.Warn
+		return health.Warn
 	case l.Delay != nil:
 		return l.Delay.Level
 	}
-	return monitor.Info
+	return health.Info
 }
 
 // failure returns the last error of a paused lane that doesn't bill, or "". Such lanes pause for many more causes than the
@@ -246,7 +252,7 @@ func (l *Lane) Level() monitor.Level {
 func (l *Lane) failure() string {
 	pause := deref(l.Paused.Pause)
 	calls := slices.Concat(pause.Causes, pause.Latest)
-	if len(calls) == 0 || config.Bills(l.Settings.Type) {
+	if len(calls) == 0 || provider.Of(l.Settings.Type).Bills() {
 		return ""
 	}
 	return strings.TrimSuffix(calls[len(calls)-1].Cause, ".")

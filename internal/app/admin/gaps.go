@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // Link is a step of the proof: recorded = aggregated = sent = counted by the provider = invoiced.
@@ -83,10 +84,10 @@ func verifiedLanes(f *Flow, settings *config.Config) map[string]verifiedLane {
 				}
 			}
 		}
-		v.provider = config.Providers(l.Settings.Type)
+		v.provider = provider.Of(l.Settings.Type).Name
 		switch own := settings.Lanes[l.Lane]; {
 		case own != nil && !reported:
-			if v.provider = config.Providers(own.Type); settings.Confirms(l.Lane) {
+			if v.provider = provider.Of(own.Type).Name; settings.Confirms(l.Lane) {
 				v.Verifying = &monitor.Verifying{}
 			}
 		case len(l.Relays) == 0:

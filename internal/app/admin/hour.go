@@ -45,7 +45,7 @@ func (d *draft) ofHour(ctx context.Context) error {
 		err = h.Acknowledgeable()
 		d.Matched, d.Ready = 1, 1
 		d.Checks = []Answer{
-			{"What is billed?", fmt.Sprintf("Nothing changes at %s: the customer is billed for %s, which is %s more than weir has sent.", d.provider(), h.Found, h.Found.Sub(h.Expected)), false},
+			{"What is billed?", fmt.Sprintf("Nothing changes at %s: the customer is billed for %s, which is %s more than weir has sent.", d.provider().Name, h.Found, h.Found.Sub(h.Expected)), false},
 			{"What follows?", fmt.Sprintf("From now on, weir expects that sum. The next comparison confirms %s.", units.Plural(h.Items, "item")), false},
 			{"Can it be undone?", "Yes, with weir reconcile --undo.", false},
 		}
@@ -60,7 +60,7 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		return err
 	}
 	if d.Dropped = f.IDs; d.Dropped == nil {
-		return inputf("missing: name the items that %s lacks", d.provider())
+		return inputf("missing: name the items that %s lacks", d.provider().Name)
 	}
 	reconciler, err := d.db.reconciler(d.db.Pool, d.Lane)
 	if err != nil {
@@ -75,15 +75,15 @@ func (d *draft) ofMissing(ctx context.Context) error {
 	}
 	d.sum()
 	d.Checks = []Answer{
-		{"Does it add up?", fmt.Sprintf("Yes. They make exactly the %s that %s lacks.", d.Hour.Expected.Sub(d.Hour.Found), d.provider()), false},
+		{"Does it add up?", fmt.Sprintf("Yes. They make exactly the %s that %s lacks.", d.Hour.Expected.Sub(d.Hour.Found), d.provider().Name), false},
 		{"Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.", true},
-		{"Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from " + d.provider() + ", or an answer from its support.", true},
+		{"Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from " + d.provider().Name + ", or an answer from its support.", true},
 	}
 	if !rest.IsZero() {
-		d.Checks[0].Answer, d.Checks[0].Warn = fmt.Sprintf("Only with items of other databases: %s lacks %s more. Take those as missing there.", d.provider(), rest), true
+		d.Checks[0].Answer, d.Checks[0].Warn = fmt.Sprintf("Only with items of other databases: %s lacks %s more. Take those as missing there.", d.provider().Name, rest), true
 	}
 	if d.Hour.Status == reconcile.Unclear {
-		d.Checks[0].Answer, d.Checks[0].Warn = "Only if "+d.provider()+" has counted none of them. It gives no sum: "+d.Hour.Why, true
+		d.Checks[0].Answer, d.Checks[0].Warn = "Only if "+d.provider().Name+" has counted none of them. It gives no sum: "+d.Hour.Why, true
 	}
 	return nil
 }

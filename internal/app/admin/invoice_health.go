@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -41,9 +41,9 @@ func (lanes InvoiceLanes) differ() string {
 	return ""
 }
 
-func (lanes InvoiceLanes) needs() []Need {
+func (lanes InvoiceLanes) needs() []health.Problem {
 	if text := lanes.differ(); text != "" {
-		return []Need{{Kind: "invoice", Level: monitor.Bad, Fails: true, Text: text, More: "`weir invoices late` shows the customers, amounts and causes. `weir invoices carry` or `weir invoices write-off` settles them."}}
+		return []health.Problem{{Code: "invoice.differs", Level: health.Bad, Unbilled: true, Text: text, Fix: "`weir invoices late` shows the customers, amounts and causes. `weir invoices carry` or `weir invoices write-off` settles them."}}
 	}
 	return nil
 }

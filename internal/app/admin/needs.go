@@ -9,28 +9,29 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
 
 // needsOf returns the open problems, the most urgent first.
-func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices InvoiceLanes) []Need {
-	all := append([]Need{}, slices.Concat(unserved(f), losses(f, s), invoices.needs(),
-		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), problems(s.Problems), reported(f), slotAtRisk(f), unverifiable(f), polling(f))...)
+func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices InvoiceLanes) []health.Problem {
+	all := append([]health.Problem{}, slices.Concat(unserved(f), losses(f, s), invoices.needs(),
+		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }
 
 // byDeadline puts first what must be fixed at once, then what has a deadline, earliest first, then warnings that have
 // none, and last what recovers by itself.
-func byDeadline(a, b Need) int {
-	rank := func(n Need) int {
+func byDeadline(a, b health.Problem) int {
+	rank := func(n health.Problem) int {
 		switch {
-		case n.Level == monitor.Info:
+		case n.Level == health.Info:
 			return 3
 		case n.By != nil:
 			return 1
-		case n.Level == monitor.Bad:
+		case n.Level == health.Bad:
 			return 0
 		}
 		return 2
@@ -49,11 +50,11 @@ func openItems(l *Lane, one, many string) string {
 	return agreeing(*l.Waiting, "item "+one, "items "+many)
 }
 
-func unserved(f *Flow) (all []Need) {
+func unserved(f *Flow) (all []health.Problem) {
 	if !f.Runs() {
-		n := Need{Kind: "stopped", Level: monitor.Bad, Text: "No relay runs. Nothing is lost; nothing is sent either.", More: "Start `weir run`: it continues where it stopped."}
+		n := health.Problem{Code: "stopped.relays", Level: health.Bad, Text: "No relay runs. Nothing is lost; nothing is sent either.", Fix: "Start `weir run`: it continues where it stopped."}
 		if f.Last != nil {
-			n.Since, n.More = &f.Last.At, fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.More)
+			n.Since, n.Fix = &f.Last.At, fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.Fix)
 		}
 		all = append(all, n)
 	}
@@ -61,11 +62,11 @@ func unserved(f *Flow) (all []Need) {
 		if l.Runs() || l.Since == nil || !f.Runs() && !l.Unknown() {
 			continue
 		}
-		n := Need{Kind: "unserved", Level: monitor.Bad, Fails: l.Unknown(), Lane: l.Lane, Since: l.Since, By: l.Closes,
+		n := health.Problem{Code: "unserved.lane", Level: health.Bad, Broken: l.Unknown(), Subject: health.Subject{Lane: l.Lane}, Since: l.Since, By: l.Closes,
 			Text: fmt.Sprintf("%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane),
-			More: "Configure the lane, or correct the producer's `exporter`."}
+			Fix:  "Configure the lane, or correct the producer's `exporter`."}
 		if l.Source != "" {
-			n.More = fmt.Sprintf("The first is from source `%s`. %s", l.Source, n.More)
+			n.Fix = fmt.Sprintf("The first is from source `%s`. %s", l.Source, n.Fix)
 		}
 		all = append(all, n)
 	}
@@ -85,37 +86,37 @@ func usageDrift(f *Flow) bool {
 	return slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil && r.Report.Usage.Drift })
 }
 
-func losses(f *Flow, s *monitor.Safety) (all []Need) {
-	lost := func(text, more string) {
-		all = append(all, Need{Kind: "lost", Level: monitor.Bad, Text: text, More: more})
+func losses(f *Flow, s *monitor.Safety) (all []health.Problem) {
+	lost := func(code, text, more string) {
+		all = append(all, health.Problem{Code: code, Level: health.Bad, Text: text, Fix: more})
 	}
 	if s.Unstaged > 0 {
-		lost(agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")+" never sent.",
+		lost("lost.unstaged", agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")+" never sent.",
 			"The outbox's triggers didn't run. Run `weir mend`.")
 	}
 	if s.Orphaned > 0 {
-		lost(agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")+", so there is nothing to send.",
+		lost("lost.orphaned", agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")+", so there is nothing to send.",
 			"Find out who deletes rows of `weir.outbox`, and run `weir mend`. Enqueue the items again that weren't sent.")
 	}
 	if n := countDrift(f); n > 0 {
-		all = append(all, Need{Kind: "counts", Level: monitor.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",
-			More: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this notice disappears after the next audit."})
+		all = append(all, health.Problem{Code: "counts.drift", Level: health.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",
+			Fix: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this notice disappears after the next audit."})
 	}
 	if s.Unplaced != 0 || usageDrift(f) {
-		lost("The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
+		lost("lost.usage", "The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
 	}
 	if len(s.Twice) > 0 {
-		all = append(all, Need{Kind: "twice", Level: monitor.Bad, Item: s.Twice[0],
+		all = append(all, health.Problem{Code: "twice.resent", Level: health.Bad, Item: s.Twice[0],
 			Text: agreeing(int64(len(s.Twice)), "item was", "items were") + " sent again when the provider may have forgotten the first time.",
-			More: "This notice disappears when the provider's sums agree. If they are too high, correct the bill there, and acknowledge the hour."})
+			Fix:  "This notice disappears when the provider's sums agree. If they are too high, correct the bill there, and acknowledge the hour."})
 	}
 	return all
 }
 
 // troubles returns what keeps relays from their work, each problem once.
-func troubles(f *Flow) (all []Need) {
-	add := func(n Need) {
-		if n.Kind = "trouble"; !slices.ContainsFunc(all, func(k Need) bool { return k.More == n.More }) {
+func troubles(f *Flow) (all []health.Problem) {
+	add := func(n health.Problem) {
+		if !slices.ContainsFunc(all, func(k health.Problem) bool { return k.More() == n.More() }) {
 			all = append(all, n)
 		}
 	}
@@ -124,19 +125,19 @@ func troubles(f *Flow) (all []Need) {
 			continue
 		}
 		if r.Report.Away != "" {
-			add(Need{Level: monitor.Bad, Text: fmt.Sprintf("`%s` sends nothing from this copy of the database.", r.Owner), More: r.Report.Away + "."})
+			add(health.Problem{Code: "trouble.copy", Level: health.Bad, Text: fmt.Sprintf("`%s` sends nothing from this copy of the database.", r.Owner), Fix: r.Report.Away + "."})
 		}
 		for _, t := range r.Report.Troubles {
-			n := Need{Level: monitor.Warn, Lane: t.Lane, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
-				More: strings.TrimSuffix(t.Error, ": run weir doctor") + " → " + cmp.Or(t.Fix, "run `weir doctor`")}
+			n := health.Problem{Code: "trouble." + string(t.Step), Level: health.Warn, Subject: health.Subject{Lane: t.Lane}, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
+				Cause: strings.TrimSuffix(t.Error, ": run weir doctor"), Fix: cmp.Or(t.Fix, "run `weir doctor`")}
 			if t.Blocks() {
-				n.Level, n.Text = monitor.Bad, n.Text+" Items wait."
+				n.Level, n.Text = health.Bad, n.Text+" Items wait."
 			}
-			n.Fails = t.Blocks() && t.Lasts(f.Now) || t.Step == relay.StepRow
+			n.Broken = t.Blocks() && t.Lasts(f.Now) || t.Step == relay.StepRow
 			add(n)
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {
-			add(Need{Level: monitor.Bad, Fails: true, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner), More: u.Error})
+			add(health.Problem{Code: "trouble.counting", Level: health.Bad, Broken: true, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner), Fix: u.Error})
 		}
 	}
 	return all
@@ -145,39 +146,39 @@ func troubles(f *Flow) (all []Need) {
 // longPause is how long a paused lane is left to recover by itself.
 const longPause = time.Hour
 
-func standstills(f *Flow) (all []Need) {
+func standstills(f *Flow) (all []health.Problem) {
 	for _, l := range f.Lanes {
 		switch {
 		case l.HaltedBy != 0:
-			all = append(all, Need{Kind: "halted", Level: monitor.Warn, Fails: true, Lane: l.Lane, Item: l.HaltedBy, By: l.Closes,
+			all = append(all, health.Problem{Code: "halted.lane", Level: health.Warn, Broken: true, Subject: health.Subject{Lane: l.Lane}, Item: l.HaltedBy, By: l.Closes,
 				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
-				More: "The lane keeps its order, and continues when that item is settled."})
+				Fix:  "The lane keeps its order, and continues when that item is settled."})
 		case l.Paused != nil:
-			n := Need{Kind: "paused", Lane: l.Lane, Since: &l.Paused.Pause.Since}
+			n := health.Problem{Code: "paused.lane", Subject: health.Subject{Lane: l.Lane}, Since: &l.Paused.Pause.Since}
 			text := fmt.Sprintf("`%s` is paused, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
-			n.Text, n.More = "No action needed: lane "+text, "No attempts are used up, and nothing is lost. It tries again by itself"
+			n.Text, n.Fix = "No action needed: lane "+text, "No attempts are used up, and nothing is lost. It tries again by itself"
 			if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
-				n.More += " in " + units.Age(next.Sub(f.Now))
+				n.Fix += " in " + units.Age(next.Sub(f.Now))
 			}
 			if d := l.CatchUp(); d > 0 {
-				n.More += "; the backlog then takes about " + units.Age(d)
+				n.Fix += "; the backlog then takes about " + units.Age(d)
 			}
-			if n.More += "."; !l.MendsItself() {
-				n.Level, n.By, n.Text, n.More = monitor.Bad, l.Closes, "Lane "+text, l.Mend()+". "+n.More
+			if n.Fix += "."; !l.MendsItself() {
+				n.Level, n.By, n.Text, n.Fix = health.Bad, l.Closes, "Lane "+text, l.Mend()+". "+n.Fix
 			} else if f.Age(*n.Since) > longPause && l.Since != nil {
-				n.Level, n.By, n.Text, n.More = monitor.Warn, l.Closes, "Lane "+text, "The pause has lasted over an hour: `weir doctor` tells whether the cause is on your side. "+n.More
+				n.Level, n.By, n.Text, n.Fix = health.Warn, l.Closes, "Lane "+text, "The pause has lasted over an hour: `weir doctor` tells whether the cause is on your side. "+n.Fix
 			}
-			n.Fails = n.Level != monitor.Info
+			n.Broken = n.Level != health.Info
 			all = append(all, n)
 		case l.Delay != nil:
-			all = append(all, Need{Kind: "delayed", Level: l.Delay.Level, Lane: l.Lane, Item: l.First, By: l.Delay.By, Text: l.Delay.Text, More: l.Delay.More})
+			all = append(all, l.Delay.Problem)
 		}
 	}
 	return all
 }
 
 // polling returns why no relay reads the WAL, if one is about to. What keeps them from it for good is a trouble.
-func polling(f *Flow) []Need {
+func polling(f *Flow) []health.Problem {
 	for _, r := range f.Relays {
 		if r.Report == nil || f.Leader() != nil {
 			continue
@@ -188,7 +189,7 @@ func polling(f *Flow) []Need {
 			replication.Connecting: "weir keeps connecting. " + r.Report.Stream.Reason,
 		}[r.Report.Stream.Mode]
 		if why != "" {
-			return []Need{{Kind: "polling", Text: "No action needed: no relay reads the WAL. Items are found by polling.", More: "That is slower by up to `relay.poll_interval`, and just as safe. " + why}}
+			return []health.Problem{{Code: "polling.stream", Text: "No action needed: no relay reads the WAL. Items are found by polling.", Fix: "That is slower by up to `relay.poll_interval`, and just as safe. " + why}}
 		}
 	}
 	return nil

@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
 // that is embedded in another program.
-func announced(f *Flow) (all []Need) {
+func announced(f *Flow) (all []health.Problem) {
 	for _, r := range f.Relays {
 		for _, name := range slices.Sorted(maps.Keys(r.Lanes)) {
 			l := r.Lanes[name]
@@ -26,18 +26,18 @@ func announced(f *Flow) (all []Need) {
 				if i := strings.LastIndex(waits, " → "); i >= 0 {
 					waits, fix = waits[:i], waits[i+len(" → "):]
 				}
-				all = append(all, Need{Kind: "trouble", Level: monitor.Bad, Fails: true, Lane: name, More: fix,
+				all = append(all, health.Problem{Code: "trouble.lane", Level: health.Bad, Broken: true, Subject: health.Subject{Lane: name}, Fix: fix,
 					Text: fmt.Sprintf("`%s` reports that lane `%s` %s.", r.Owner, name, waits)})
 			}
 			if l.Aside != "" {
-				all = append(all, Need{Kind: "trouble", Level: monitor.Bad, Fails: true, Lane: name,
+				all = append(all, health.Problem{Code: "trouble.destination", Level: health.Bad, Broken: true, Subject: health.Subject{Lane: name},
 					Text: fmt.Sprintf("`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside),
-					More: "Correct the settings of the relay that is wrong. If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)})
+					Fix:  "Correct the settings of the relay that is wrong. If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)})
 			}
 			if l.Elsewhere > 0 {
-				all = append(all, Need{Kind: "copy", Level: monitor.Bad, Lane: name,
+				all = append(all, health.Problem{Code: "copy.identities", Level: health.Bad, Subject: health.Subject{Lane: name},
 					Text: fmt.Sprintf("Another database sends items with the same identities: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
-					More: "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
+					Fix: "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
 						"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."})
 			}
 		}
@@ -46,8 +46,8 @@ func announced(f *Flow) (all []Need) {
 }
 
 // reported returns the problems in the relays' reports, each once.
-func reported(f *Flow) []Need {
-	var all []monitor.Problem
+func reported(f *Flow) []health.Problem {
+	var all []health.Problem
 	for _, r := range f.Relays {
 		for _, p := range deref(r.Report).Problems {
 			if !slices.Contains(all, p) {
@@ -55,34 +55,26 @@ func reported(f *Flow) []Need {
 			}
 		}
 	}
-	return problems(all)
+	return all
 }
 
 // mostRetained is how much WAL a slot may keep before that needs a person, as in the alert WeirSlotRetainsLog.
 const mostRetained = 4 << 30
 
 // slotAtRisk asks the server, not the relays: a slot keeps most WAL when none of them runs.
-func slotAtRisk(f *Flow) []Need {
-	n := Need{Kind: "slot", Level: monitor.Warn}
+func slotAtRisk(f *Flow) []health.Problem {
+	n := health.Problem{Code: "slot.at_risk", Level: health.Warn}
 	switch s := deref(f.Slot); {
 	case s.Lost:
-		n.Text, n.More = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name), "A running relay creates a new slot. Raise `max_slot_wal_keep_size` if that was the cause."
+		n.Text, n.Fix = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name), "A running relay creates a new slot. Raise `max_slot_wal_keep_size` if that was the cause."
 	case s.WALStatus == "unreserved":
 		n.Text = fmt.Sprintf("The server is about to invalidate slot `%s`. That would delay items, and lose none.", s.Name)
-		n.More = "Check that a relay reads the slot, or raise `max_slot_wal_keep_size`."
+		n.Fix = "Check that a relay reads the slot, or raise `max_slot_wal_keep_size`."
 	case s.RetainedBytes > mostRetained:
 		n.Text = fmt.Sprintf("The server keeps %s of WAL for slot `%s`, which may fill its disk.", units.Bytes(s.RetainedBytes), s.Name)
-		n.More = "Check that a relay reads the slot, and end transactions that have been open for long. `weir slot status` shows the slot."
+		n.Fix = "Check that a relay reads the slot, and end transactions that have been open for long. `weir slot status` shows the slot."
 	default:
 		return nil
 	}
-	return []Need{n}
-}
-
-// problems returns the results of an inspection.
-func problems(found []monitor.Problem) (all []Need) {
-	for _, p := range found {
-		all = append(all, Need{Kind: p.Kind, Level: p.Level, Fails: p.Level == monitor.Bad, Text: p.Text, More: p.Fix})
-	}
-	return all
+	return []health.Problem{n}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -23,7 +24,7 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 	}
 	var kinds []string
 	for _, n := range needsOf(f, s, &Waiting{Groups: []Group{{}}}, nil) {
-		kinds = append(kinds, n.Kind)
+		kinds = append(kinds, n.Kind())
 	}
 	if want := []string{"stopped", "held", "reason", "held"}; !slices.Equal(kinds, want) {
 		t.Errorf("got %v, want %v", kinds, want)
@@ -32,11 +33,11 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 
 func TestNeedsWithoutADeadline(t *testing.T) {
 	by := new(time.Unix(1e9, 0))
-	want := []Need{
-		{Kind: "lost", Level: monitor.Bad},
-		{Kind: "reason", Level: monitor.Warn, By: by},
-		{Kind: "counts", Level: monitor.Warn},
-		{Kind: "delayed", Level: monitor.Info, By: by},
+	want := []health.Problem{
+		{Code: "lost", Level: health.Bad},
+		{Code: "reason", Level: health.Warn, By: by},
+		{Code: "counts", Level: health.Warn},
+		{Code: "delayed", Level: health.Info, By: by},
 	}
 	got := slices.Clone(want)
 	slices.Reverse(got)
@@ -51,7 +52,7 @@ func TestOnlyLastingTroublesFail(t *testing.T) {
 	for age, fails := range map[time.Duration]bool{2 * time.Second: false, time.Minute: true} {
 		report := &monitor.Report{Troubles: []relay.Trouble{{Step: relay.StepSweep, Since: now.Add(-age)}}}
 		found := troubles(&Flow{Fleet: monitor.Fleet{Now: now, Relays: []monitor.Relay{{Report: report}}}})
-		if len(found) != 1 || found[0].Fails != fails {
+		if len(found) != 1 || found[0].Fails() != fails {
 			t.Errorf("after %v: %+v", age, found)
 		}
 	}
@@ -64,7 +65,7 @@ func TestSlotAtRisk(t *testing.T) {
 		"about to invalidate":  {WALStatus: "unreserved"},
 		"has invalidated":      {WALStatus: "lost", Lost: true},
 	} {
-		if got := needsOf(&Flow{Slot: &slot}, &monitor.Safety{}, &Waiting{}, nil); len(got) != 2 || !strings.Contains(got[1].Text, want) || got[1].Fails {
+		if got := needsOf(&Flow{Slot: &slot}, &monitor.Safety{}, &Waiting{}, nil); len(got) != 2 || !strings.Contains(got[1].Text, want) || got[1].Fails() {
 			t.Errorf("want a warning with %q, got %+v", want, got)
 		}
 	}

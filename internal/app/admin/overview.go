@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
-// Overview is the one model of weir's health: the console, weir top, weir status and weir doctor all show its Needs. What
-// isn't known is nil.
+// Overview is the one model of weir's health: the console, weir top, weir status, weir doctor and the relay's log and
+// metrics all show its Needs. What isn't known is nil.
 type Overview struct {
 	// Title answers whether the money is safe, and how much needs a person.
 	Title string `json:"title"`
@@ -22,9 +23,9 @@ type Overview struct {
 	Lost  *int64 `json:"lost"`
 	Twice *int64 `json:"billed_twice"`
 	// Unbilled are the items of the queue, and the Unserved ones, whose lane no relay has.
-	Unbilled *int64 `json:"not_billed"`
-	Unserved int64  `json:"without_a_lane"`
-	Needs    []Need `json:"needs"`
+	Unbilled *int64           `json:"not_billed"`
+	Unserved int64            `json:"without_a_lane"`
+	Needs    []health.Problem `json:"needs"`
 	*Flow
 	Safety      *monitor.Safety `json:"safety"`
 	Queue       *Waiting        `json:"queue"`
@@ -50,8 +51,9 @@ const (
 
 const quick = 3 * time.Second
 
-func (db *Database) inspect(ctx context.Context, slot string) []monitor.Problem {
-	return monitor.Inspection{DB: db, Slot: slot, Counts: len(db.Settings.Usage.Meters) > 0}.Problems(ctx)
+func (db *Database) inspect(ctx context.Context, slot string) []health.Problem {
+	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot}
+	return append(in.Problems(ctx), in.MeterProblems(ctx)...)
 }
 
 func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, error) {
@@ -60,7 +62,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		return nil, fmt.Errorf("overview: %w", err)
 	}
 	o := &Overview{Flow: f}
-	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db)
+	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db, f.billing)
 	o.Queue, o.QueueErr = Queue(ctx, db)
 	o.Invoices, o.InvoicesErr = db.invoiceLanes(ctx)
 	for _, l := range f.Lanes {
@@ -93,7 +95,6 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	}
 	queue := cmp.Or(o.Queue, &Waiting{})
 	o.Needs = needsOf(f, s, queue, o.Invoices)
-	failUnbilled(o.Needs, f, queue, db.Settings)
 	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil
@@ -101,6 +102,21 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 
 // Err returns why a part couldn't be read, or nil.
 func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr, o.InvoicesErr) }
+
+// Problems returns the Needs, and Err as one more.
+func (o *Overview) Problems() []health.Problem {
+	if err := o.Err(); err != nil {
+		return append(slices.Clip(o.Needs), health.Unchecked("A part of weir's state", err))
+	}
+	return o.Needs
+}
+
+// UnbilledUsage returns the problems that leave usage unbilled, besides the items that Unbilled counts.
+func (o *Overview) UnbilledUsage() []health.Problem {
+	return slices.DeleteFunc(slices.Clone(o.Needs), func(p health.Problem) bool {
+		return !p.Unbilled || p.Kind() == "reason" || p.Kind() == "queue"
+	})
+}
 
 // safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
 func (o *Overview) safe() string {
@@ -136,7 +152,7 @@ func (o *Overview) safe() string {
 func (o *Overview) needed() string {
 	n := 0
 	for _, need := range o.Needs {
-		if need.Level != monitor.Info {
+		if need.Level != health.Info {
 			n++
 		}
 	}

@@ -114,7 +114,7 @@ func (db *Database) Noted(ctx context.Context, l reconcile.Listing) (*Noted, err
 // NotCompared returns why a relay's latest comparison with the provider's sums has failed, or "" if none has.
 func (f *Flow) NotCompared() string {
 	if needs := unverifiable(f); len(needs) > 0 {
-		return needs[0].More
+		return needs[0].More()
 	}
 	return ""
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -125,7 +126,7 @@ type Removal struct {
 func (db *Database) handled(ctx context.Context, before time.Time) (found []Handled, err error) {
 	var consumers []string
 	for name, lane := range db.Settings.Lanes {
-		if lane.Type == "stripe" {
+		if provider.Of(lane.Type).Reports {
 			consumers = append(consumers, reports.Consumer(name))
 		}
 	}

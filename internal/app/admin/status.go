@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/relay"
@@ -25,9 +26,9 @@ import (
 // Status is what weir status prints: an overview of items, slot and relays.
 type Status struct {
 	// Title, Unverified and Needs are those of the Overview.
-	Title      string `json:"title"`
-	Unverified []Gap  `json:"unverified"`
-	Needs      []Need `json:"needs"`
+	Title      string           `json:"title"`
+	Unverified []Gap            `json:"unverified"`
+	Needs      []health.Problem `json:"needs"`
 
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
@@ -114,16 +115,13 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 	o, err := db.overview(ctx, inspectIfQuick)
 	if pgerr.Missing(err) {
 		s.Title, s.Unverified = "Nothing is verified.", []Gap{}
-		s.Needs = problems([]monitor.Problem{monitor.Unchecked("Relays and lanes", err)})
+		s.Needs = []health.Problem{health.Unchecked("Relays and lanes", err)}
 		return nil
 	} else if err != nil {
 		return err
 	}
-	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Needs, map[string]int64{}
+	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Problems(), map[string]int64{}
 	s.Lag = o.Lag().Seconds()
-	if err := o.Err(); err != nil {
-		s.Needs = append(s.Needs, problems([]monitor.Problem{monitor.Unchecked("A part of weir's state", err)})...)
-	}
 	for _, l := range o.Lanes {
 		if l.HaltedBy != 0 {
 			s.Halted[l.Lane] = l.HaltedBy

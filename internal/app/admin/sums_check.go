@@ -14,12 +14,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// readRights says what a key needs to read the sums, by the type of its lane.
-var readRights = map[string]string{
-	"stripe":    "let the key read billing meters and meter events",
-	"metronome": "let the token read billable metrics, customers and usage",
-}
-
 // TrySums is the check of weir doctor whether the key of a lane may read its provider's sums. A key that may not is a
 // warning, unless reconciling was asked for, or the lane is strict and the key may not read meters either.
 func TrySums(ctx context.Context, settings *config.Config, lane string, log *slog.Logger) []doctor.Finding {
@@ -38,7 +32,7 @@ func TrySums(ctx context.Context, settings *config.Config, lane string, log *slo
 	switch {
 	case errors.Is(err, reconcile.ErrDenied):
 		f.Level, f.What = doctor.Warn, fmt.Sprintf("what %s counts in lane %s isn't verified: %v", provider, lane, err)
-		f.Fix = readRights[settings.Lanes[lane].Type]
+		f.Fix = settings.Billing(lane).ReadRights
 		if meters, ok := records.(reconcile.Pinger); settings.ReconcileRequired() || strict && ok && meters.Ping(ctx) != nil {
 			f.Level = doctor.Fail
 		} else if settings.Confirms(lane) {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,7 +32,7 @@ func printStatuses(w io.Writer, all []outcome[*admin.Status]) {
 		}
 		for _, n := range s.Needs {
 			var text strings.Builder
-			printNeeds(&text, []admin.Need{n}, s.Now)
+			printNeeds(&text, []health.Problem{n}, s.Now)
 			needs.add(shape(o.Database, text.String()), o.Database, o.settings.Advise(strings.Replace(text.String(), sanitize.Line(n.Text), "["+o.Database+"] "+sanitize.Line(n.Text), 1)))
 		}
 	}
@@ -111,7 +111,7 @@ func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (r
 		}
 	}
 	for _, n := range s.Needs {
-		if n.Level != monitor.Info {
+		if n.Level != health.Info {
 			needs++
 		}
 	}

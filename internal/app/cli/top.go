@@ -13,10 +13,10 @@ import (
 	"golang.org/x/term"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // topCommand returns weir top, the console's overview for a terminal.
@@ -150,10 +150,10 @@ func printTop(w io.Writer, t *admin.Top) {
 }
 
 // printNeeds prints what weir knows to be wrong.
-func printNeeds(w io.Writer, needs []admin.Need, now time.Time) {
+func printNeeds(w io.Writer, needs []health.Problem, now time.Time) {
 	for _, n := range needs {
-		mark := map[monitor.Level]string{monitor.Bad: "!!", monitor.Warn: "!"}[n.Level]
-		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More))
+		mark := map[health.Level]string{health.Bad: "!!", health.Warn: "!"}[n.Level]
+		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More()))
 		if n.By != nil {
 			fmt.Fprintf(w, "   %s\n", deadlineOf(n, now))
 		}
@@ -171,11 +171,11 @@ func printGaps(w io.Writer, gaps []admin.Gap) {
 }
 
 // deadlineOf says how long a problem can wait.
-func deadlineOf(n admin.Need, now time.Time) string {
+func deadlineOf(n health.Problem, now time.Time) string {
 	switch left := n.By.Sub(now); {
 	case left <= 0:
 		return "The invoice closed " + units.Age(-left) + " ago."
-	case n.Resend || n.Kind == "drift" || n.Kind == "held":
+	case n.Resend || n.Kind() == "drift" || n.Kind() == "held":
 		return "Act within " + units.Age(left) + "."
 	default: // it counts from the items' insertion
 		return "Act within " + units.Age(left) + "; at once if the usage is of an earlier billing period."
@@ -183,7 +183,7 @@ func deadlineOf(n admin.Need, now time.Time) string {
 }
 
 // commandFor returns the command that shows more of a problem, or "".
-func commandFor(n admin.Need) string {
+func commandFor(n health.Problem) string {
 	if n.Item != 0 {
 		return fmt.Sprint("weir show ", n.Item)
 	}
@@ -194,5 +194,5 @@ func commandFor(n admin.Need) string {
 		"drift":    "weir reconcile list",
 		"invoice":  "weir invoices late",
 		"held":     "weir usage status",
-	}[n.Kind]
+	}[n.Kind()]
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -75,8 +75,8 @@ func TestTopsWords(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for want, got := range map[string]string{
 		"connect: EOF":           errorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
-		"closed 1h0m ago":        deadlineOf(admin.Need{By: new(now.Add(-time.Hour))}, now),
-		"earlier billing period": deadlineOf(admin.Need{Kind: "reason", By: new(now.Add(time.Hour))}, now),
+		"closed 1h0m ago":        deadlineOf(health.Problem{By: new(now.Add(-time.Hour))}, now),
+		"earlier billing period": deadlineOf(health.Problem{Code: "reason", By: new(now.Add(time.Hour))}, now),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in %q", want, got)

@@ -2,37 +2,42 @@ package config
 
 import (
 	"cmp"
-	"slices"
-	"strings"
+
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
-// providers has the billing providers' names, by the type of their lanes. weir can read their sums.
-var providers = map[string]string{"stripe": "Stripe", "metronome": "Metronome"}
-
-// Bills reports whether lanes of a type send to a billing provider.
-func Bills(laneType string) bool { return providers[laneType] != "" }
-
-// Providers names the billing providers of some types of lanes, for a sentence. It returns "" if they have none.
-func Providers(laneTypes ...string) string {
-	var names []string
-	for _, t := range []string{"stripe", "metronome"} {
-		if slices.Contains(laneTypes, t) {
-			names = append(names, providers[t])
-		}
-	}
-	return strings.Join(names, " or ")
+// Bills reports whether a lane sends to a billing provider.
+func (c *Config) Bills(lane string) bool {
+	return c.Lanes[lane] != nil && provider.Of(c.Lanes[lane].Type).Bills()
 }
 
-// Bills reports whether a lane sends to a billing provider.
-func (c *Config) Bills(lane string) bool { return c.Lanes[lane] != nil && Bills(c.Lanes[lane].Type) }
-
-// Provider names the billing provider of a lane, for a sentence. For any other name, such as "", it names those of all lanes.
-func (c *Config) Provider(lane string) string {
+// Billing returns the billing provider of a lane. For any other name, such as "", it returns those of all lanes.
+func (c *Config) Billing(lane string) provider.Provider {
 	var types []string
 	for name, l := range c.Lanes {
 		if name == lane || !c.Bills(lane) {
 			types = append(types, l.Type)
 		}
 	}
-	return cmp.Or(Providers(types...), providers["stripe"])
+	return cmp.Or(provider.Of(types...), provider.Default)
+}
+
+// Provider returns the name of Billing, for a sentence.
+func (c *Config) Provider(lane string) string { return c.Billing(lane).Name }
+
+// Features returns the event name of each feature in a lane's mapping.
+func (c *Config) Features(lane string) map[string]string {
+	events := map[string]string{}
+	if s := c.stripe(lane); s != nil {
+		for name, feature := range s.Mapping.Features {
+			events[name] = feature.Meter
+		}
+	}
+	return events
+}
+
+// Event returns the name under which a meter of raw usage is sent.
+func (c *Config) Event(meter string) string {
+	m := c.Usage.Meters[meter]
+	return cmp.Or(c.Features(m.Lane)[m.Feature], m.Event, meter)
 }

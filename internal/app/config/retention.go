@@ -73,7 +73,7 @@ func (c *Config) validateRetention(wrong *setting.Problems) {
 	for _, rule := range c.Removals() {
 		l, at := c.Lanes[rule.Lane], setting.Path("lanes."+rule.Lane)
 		least := 24 * time.Hour
-		if Bills(l.Type) {
+		if c.Bills(rule.Lane) {
 			least = LeastKeep
 		}
 		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal is sent again: use %v or more", l.Keep, least)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // databasesPage answers which of several databases needs a person.
@@ -58,13 +58,13 @@ func (p *databasesPage) add() {
 			p.Failed++
 		case s.Overview == nil:
 			p.Unread++
-		case s.Level() != monitor.Info:
+		case s.Level() != health.Info:
 			p.Needy++
 		}
 		o := cmp.Or(s.Overview, &admin.Overview{Flow: &admin.Flow{}})
 		p.Lost, p.Twice, p.Unbilled, p.Sent = plus(p.Lost, o.Lost), plus(p.Twice, o.Twice), plus(p.Unbilled, o.Unbilled), plus(p.Sent, o.Sent)
 	}
-	order := []monitor.Level{monitor.Bad, monitor.Warn, monitor.Info}
+	order := []health.Level{health.Bad, health.Warn, health.Info}
 	slices.SortStableFunc(p.Rows, func(a, b *summary) int { return slices.Index(order, a.Level()) - slices.Index(order, b.Level()) })
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -44,7 +45,7 @@ func (c *Console) firstLane(r *http.Request) (*view, error) {
 	if len(f.Lanes) == 0 {
 		return nil, notFound("There is no lane yet: configure one, and start weir run.")
 	}
-	i := slices.IndexFunc(f.Lanes, func(l *admin.Lane) bool { return l.Level() != monitor.Info })
+	i := slices.IndexFunc(f.Lanes, func(l *admin.Lane) bool { return l.Level() != health.Info })
 	return &view{Redirect: c.link(below("/lanes", f.Lanes[max(0, i)].Lane))}, nil
 }
 

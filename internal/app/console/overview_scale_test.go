@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -84,9 +85,9 @@ SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE rel
 	for range 7 { // from the sixth time on, the server may use a generic plan
 		before := fetched()
 		var errs [5]error
-		_, errs[0] = monitor.ReadBacklogs(ctx, tx, relays)
-		_, errs[1] = monitor.ReadSafety(ctx, tx)
-		_, errs[2] = monitor.ReadCounting(ctx, tx)
+		_, errs[0] = monitor.ReadBacklogs(ctx, tx, provider.Stripe, relays)
+		_, errs[1] = monitor.ReadSafety(ctx, tx, provider.Stripe)
+		_, errs[2] = monitor.ReadCounting(ctx, tx, provider.Stripe)
 		_, errs[3] = monitor.ReadHour(ctx, tx, "t7", "tokens", hour)
 		_, errs[4] = monitor.ReadWindows(ctx, tx, count.Filter{TenantKey: "t7", From: hour, To: began}, 10)
 		p.ok(errors.Join(errs[:]...))

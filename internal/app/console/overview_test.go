@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -215,10 +216,10 @@ func TestOverviewShowsWhatRelaysHaveInspected(t *testing.T) {
 func TestPhoneShowsWhatToDoFirstByDeadline(t *testing.T) {
 	p := newPlant(t)
 	tab := p.tab()
-	p.reports(monitor.Report{Problems: []monitor.Problem{
-		{Kind: "slot", Level: monitor.Info, Text: "It ends by itself."},
-		{Kind: "stale", Level: monitor.Warn, Text: "It has no deadline."},
-		{Kind: "progress", Level: monitor.Bad, Text: "It can't wait."},
+	p.reports(monitor.Report{Problems: []health.Problem{
+		{Code: "slot", Level: health.Info, Text: "It ends by itself."},
+		{Code: "stale", Level: health.Warn, Text: "It has no deadline."},
+		{Code: "progress", Level: health.Bad, Text: "It can't wait."},
 	}})
 	p.commit(3, "stripe", "late", "meter_inactive")
 	p.commit(1, "strpie", "latest", "")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -20,6 +21,9 @@ type queuePage struct {
 	*admin.Waiting
 	Now     time.Time
 	LastAct *machine.Act // if nothing waits
+
+	Usage    []health.Problem // what isn't billed, and is no item
+	UsageErr error
 
 	Filter  url.Values // without the position in the list
 	Words   string     // the same for people
@@ -61,7 +65,7 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 		p.Fresh = p.Matched - seen
 		return v, nil
 	}
-	if p.Waiting, err = admin.Queue(ctx, c.read); err != nil {
+	if err := p.read(ctx, c.read); err != nil {
 		return nil, err
 	}
 	if p.Items == 0 {
@@ -79,6 +83,20 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 		p.Rows, p.Offers = itemRows(p.Page.Items), offersFor(p.Page.Items...)
 	}
 	return v, nil
+}
+
+// read reads what waits. The items can be settled even if the rest of the overview can't be read.
+func (p *queuePage) read(ctx context.Context, db *admin.Database) error {
+	o, err := db.Overview(ctx)
+	if err != nil {
+		p.UsageErr = err
+		p.Waiting, err = admin.Queue(ctx, db)
+		return err
+	}
+	p.Waiting = o.Queue
+	p.Usage = o.UnbilledUsage()
+	p.UsageErr = o.Err()
+	return o.QueueErr
 }
 
 func (p *queuePage) Gone() int64 { return -p.Fresh }

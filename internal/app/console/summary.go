@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // summary is what the first page knows of one of several databases. It has neither Overview nor Err before the first answer.
@@ -16,27 +16,27 @@ type summary struct {
 }
 
 // Level returns how urgently the database needs a person.
-func (s *summary) Level() monitor.Level {
+func (s *summary) Level() health.Level {
 	switch {
 	case s.Err != nil:
-		return monitor.Bad
+		return health.Bad
 	case s.Overview == nil:
-		return monitor.Info
+		return health.Info
 	case s.Need() != nil:
 		return s.Need().Level
 	case s.Overview.Err() != nil:
-		return monitor.Warn
+		return health.Warn
 	}
-	return monitor.Info
+	return health.Info
 }
 
 // Need returns the first of the worst problems that need a person, or nil.
-func (s *summary) Need() (worst *admin.Need) {
+func (s *summary) Need() (worst *health.Problem) {
 	for _, n := range s.Overview.Needs {
-		if n.Level == monitor.Bad {
+		if n.Level == health.Bad {
 			return &n
 		}
-		if n.Level == monitor.Warn && worst == nil {
+		if n.Level == health.Warn && worst == nil {
 			worst = &n
 		}
 	}

@@ -42,7 +42,7 @@ func (c *Console) usage(r *http.Request) (*view, error) {
 		return nil, err
 	}
 	p.Provider = c.config.Provider("")
-	if p.Counting, err = monitor.ReadCounting(ctx, c.read); err != nil {
+	if p.Counting, err = monitor.ReadCounting(ctx, c.read, c.read.Settings.Billing("")); err != nil {
 		return nil, err
 	}
 	fleet, err := monitor.ReadFleet(ctx, c.read)

@@ -20,9 +20,10 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/combinations"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -196,7 +197,7 @@ func (s *stripeLanes) watch(ctx context.Context) {
 	}
 	for _, l := range s.metronomes {
 		if l.exporter.SendsUsage() {
-			all.Go(func() { l.watch(ctx, time.Hour*time.Duration(sparing(s.config))) })
+			all.Go(func() { job.Run(ctx, l.log, l.job(time.Hour*time.Duration(sparing(s.config)))) })
 		}
 	}
 	all.Wait()
@@ -240,7 +241,7 @@ func (l *checkedLane) report(found []account.Issue, err error) {
 }
 
 // problems returns the errors of the latest checks. They may be an hour old, so they don't fail weir doctor.
-func (s *stripeLanes) problems() (all []monitor.Problem) {
+func (s *stripeLanes) problems() (all []health.Problem) {
 	for _, l := range s.billing() {
 		for _, f := range *cmp.Or(l.issues.Load(), new([]account.Issue)) {
 			if f.Severity == account.Error {
@@ -248,7 +249,7 @@ func (s *stripeLanes) problems() (all []monitor.Problem) {
 				if f.Meter != "" {
 					detail = "meter " + f.Meter + ": " + detail
 				}
-				all = append(all, monitor.Problem{Kind: "account", Level: monitor.Warn, Fix: f.Hint + "; weir doctor checks again at once",
+				all = append(all, health.Problem{Code: "account." + f.Code, Level: health.Warn, Fix: f.Hint + "; weir doctor checks again at once",
 					Text: fmt.Sprintf("The hourly check of the %s account of lane `%s` has found an error: %s", l.provider, l.name, detail)})
 			}
 		}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -36,25 +36,29 @@ func newBrokers(sending []relay.LaneConfig, log *slog.Logger) (all brokers) {
 	return all
 }
 
-// watch checks each broker now and every hour, or every minute while it has an error, until ctx ends. With once, it
-// returns after a brief first check.
-func (all brokers) watch(ctx context.Context, once bool) {
-	var checking crash.Group
-	defer checking.Wait()
+// jobs check each broker now and every hour, or every minute while it has an error.
+func (all brokers) jobs() (jobs []job.Job) {
 	for _, b := range all {
-		checking.Go(func() {
-			if once {
-				b.check(ctx, firstLook)
-				return
-			}
-			for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
-				b.check(ctx, time.Minute)
-				if pause = time.Hour; len(b.problems()) > 0 {
-					pause = time.Minute
-				}
-			}
-		})
+		check := func(ctx context.Context) { b.check(ctx, time.Minute) }
+		jobs = append(jobs, job.Job{Pause: b.pause, Run: job.Infallible(check)})
 	}
+	return jobs
+}
+
+// once checks all brokers briefly.
+func (all brokers) once(ctx context.Context) {
+	var checking crash.Group
+	for _, b := range all {
+		checking.Go(func() { b.check(ctx, firstLook) })
+	}
+	checking.Wait()
+}
+
+func (b *broker) pause() time.Duration {
+	if len(b.problems()) > 0 {
+		return time.Minute
+	}
+	return time.Hour
 }
 
 // logLevels are those of findings.
@@ -83,17 +87,17 @@ func (b *broker) check(ctx context.Context, patience time.Duration) {
 }
 
 // problems returns the errors of the latest checks. They may be out of date, so they don't fail weir doctor.
-func (all brokers) problems() (found []monitor.Problem) {
+func (all brokers) problems() (found []health.Problem) {
 	for _, b := range all {
 		found = append(found, b.problems()...)
 	}
 	return found
 }
 
-func (b *broker) problems() (found []monitor.Problem) {
+func (b *broker) problems() (found []health.Problem) {
 	for _, f := range *cmp.Or(b.found.Load(), new([]exporter.Finding)) {
 		if f.Severity == exporter.Error {
-			found = append(found, monitor.Problem{Kind: "account", Level: monitor.Warn, Fix: f.Fix + "; weir doctor checks again at once",
+			found = append(found, health.Problem{Code: "account.broker", Level: health.Warn, Fix: f.Fix + "; weir doctor checks again at once",
 				Text: fmt.Sprintf("The check of the broker of lane `%s` has found an error: %s", b.lane, f.What)})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -38,7 +39,7 @@ func TestBrokersAreWatched(t *testing.T) {
 		all := newBrokers([]relay.LaneConfig{{Name: "events", Exporter: e}, {Name: "plain", Exporter: e.Func}}, slog.New(slog.NewTextHandler(&log, nil)))
 		ctx, cancel := context.WithCancel(t.Context())
 		var watching sync.WaitGroup
-		watching.Go(func() { all.watch(ctx, false) })
+		watching.Go(func() { job.Run(ctx, slog.Default(), all.jobs()...) })
 		synctest.Wait()
 		if got := all.problems(); len(got) != 1 || !strings.Contains(got[0].Text, "`events` has found an error: compacted") {
 			t.Errorf("at the start: got %+v", got)

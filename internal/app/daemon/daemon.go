@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/job"
 )
 
 // Config holds what Run needs.
@@ -74,9 +75,9 @@ func Run(ctx context.Context, with Config) error {
 	defer beside.Wait()
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
-	beside.Go(func() { rates.keep(watching) })
+	beside.Go(func() { job.Run(watching, log, rates.jobs()...) })
 	if with.Once {
-		brokers.watch(ctx, true)
+		brokers.once(ctx)
 		return served.each(func(s *site) error { return s.once(ctx) })
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -106,7 +107,7 @@ func Run(ctx context.Context, with Config) error {
 	}
 	defer events.close()
 	beside.Go(func() { accounts.watch(watching) })
-	beside.Go(func() { brokers.watch(watching, false) })
+	beside.Go(func() { job.Run(watching, log, brokers.jobs()...) })
 	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })
 	beside.Go(func() { serve(webhooks, c.HTTP.Webhooks, stop) })
 	beside.Go(func() { serve(&events.listener, c.Usage.Ingest.Listen, stop) })

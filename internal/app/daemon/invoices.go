@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -11,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -26,6 +27,7 @@ type invoiceKeepers struct {
 	atHome  func() bool // a copy of the database must carry nothing forward
 	log     *slog.Logger
 
+	carried           bool   // a round has enqueued items
 	measured          string // what invoice.Version was at the latest count
 	lines, incomplete *prometheus.GaugeVec
 }
@@ -56,37 +58,42 @@ func (s *stripeLanes) invoices(pool *connect.Pool, atHome func() bool, registry 
 	return k, nil
 }
 
-// run keeps asking the database whether a round is due, until ctx ends.
-func (k *invoiceKeepers) run(ctx context.Context) {
-	if len(k.keepers) == 0 || wait.Until(ctx, 250*time.Millisecond, func() (bool, error) { return k.atHome(), nil }) != nil {
-		return
+// jobs keep asking the database whether a round is due. The summaries of the lanes report failed rounds.
+func (k *invoiceKeepers) jobs() []job.Job {
+	if len(k.keepers) == 0 {
+		return nil
 	}
-	every(ctx, min(k.keepers[0].Interval/invoiceRounds, time.Minute), func(ctx context.Context) {
-		k.round(ctx)
-		k.measure(ctx)
-	})
+	return []job.Job{{
+		Failure: "invoices couldn't be compared",
+		Every:   min(k.keepers[0].Interval/invoiceRounds, time.Minute),
+		Ready:   k.atHome,
+		Run:     k.round,
+	}}
 }
 
-// round runs the rounds that are due, and reports whether they have enqueued items. A failure never stops delivery.
-func (k *invoiceKeepers) round(ctx context.Context) (enqueued bool) {
+// round runs the rounds that are due.
+func (k *invoiceKeepers) round(ctx context.Context) (failed error) {
+	defer k.measure(ctx)
+	idle := job.ErrNotDue
 	for _, keeper := range k.keepers {
 		if !k.atHome() {
 			break
 		}
 		out, err := keeper.RunIfDue(ctx)
+		if out.Ran {
+			idle = nil
+		}
 		for _, d := range out.Carried {
-			enqueued = true
+			k.carried = true
 			k.log.Info("carried late usage forward", "lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 		}
-		switch {
-		case ctx.Err() != nil:
-		case err != nil:
-			k.log.Warn("invoices couldn't be compared", "lane", keeper.Lane, "error", err)
-		case out.Problem != "":
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("lane %s: %w", keeper.Lane, err))
+		} else if out.Problem != "" {
 			k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
 		}
 	}
-	return enqueued
+	return cmp.Or(failed, idle)
 }
 
 // measure sets the gauges from the database, so that all relays agree. If that fails, they keep their values.

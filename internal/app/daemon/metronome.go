@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe/account"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -28,18 +28,17 @@ func (l *metronomeLane) inspect(ctx context.Context) (issues []account.Issue, er
 	return issues, err
 }
 
-// watch checks the metrics again and again until ctx ends: sooner while they aren't known to be right.
-func (l *metronomeLane) watch(ctx context.Context, every time.Duration) {
-	for {
-		pause := every
+// job checks the metrics every so often: sooner while they aren't known to be right.
+func (l *metronomeLane) job(every time.Duration) job.Job {
+	pause := func() time.Duration {
 		if found := l.issues.Load(); found == nil || l.unknown.Load() || len(broken(*found)) > 0 {
-			pause /= 12
+			return every / 12
 		}
-		if wait.For(ctx, pause) != nil {
-			return
-		}
+		return every
+	}
+	return job.Job{First: pause(), Pause: pause, Run: job.Infallible(func(ctx context.Context) {
 		if found, err := l.inspect(ctx); ctx.Err() == nil {
 			l.report(found, err)
 		}
-	}
+	})}
 }

@@ -1,23 +1,22 @@
 package daemon
 
 import (
-	"cmp"
-	"context"
-	"log/slog"
+	"sync"
 
-	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// record keeps in the database what the console and weir top show of a relay, until ctx ends.
-func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.Relay, usage worker, reconcilers map[string]*reconcile.Reconciler, problems func() []monitor.Problem, log *slog.Logger) {
-	recorder := &monitor.Recorder{DB: pool, Status: r.Status, Problems: problems, Redact: c.Redact, Logger: log}
+// recorder returns what keeps in the database what the console and weir top show of a relay.
+func (s *site) recorder(r *relay.Relay, usage worker, reconcilers map[string]*reconcile.Reconciler) *monitor.Recorder {
+	c := s.Settings
+	recorder := &monitor.Recorder{DB: s.Pool, Status: r.Status, Redact: c.Redact, Logger: s.accounts.log}
 	recorder.Verifying = func(lane string) *monitor.Verifying {
 		if !c.Confirms(lane) {
 			return nil
@@ -27,15 +26,18 @@ func record(ctx context.Context, c *config.Config, pool *connect.Pool, r *relay.
 	if counter, counts := usage.(interface{ Status() count.Status }); counts {
 		recorder.Usage = counter.Status
 	}
-	auditor := &monitor.Auditor{DB: pool, Changes: recorder.Changes, Events: map[string]string{}, Slot: c.Replication.Slot, Logger: log}
-	for name, m := range c.Usage.Meters {
-		auditor.Events[name] = cmp.Or(m.Event, name)
-		if s, ok := c.Lanes[m.Lane].Settings.(*stripe.Settings); ok && m.Feature != "" {
-			auditor.Events[name] = s.Mapping.Features[m.Feature].Meter
-		}
+	return recorder
+}
+
+// watchJobs returns the jobs that look for problems, and publish them. They share one connection.
+func (s *site) watchJobs(changes func() int64, registry prometheus.Registerer) []job.Job {
+	auditor := &monitor.Auditor{DB: s.Pool, Changes: changes, Events: map[string]string{}, Settings: s.Settings}
+	for name := range s.Settings.Usage.Meters {
+		auditor.Events[name] = s.Settings.Event(name)
 	}
-	var both crash.Group
-	both.Go(func() { recorder.Run(ctx) })
-	both.Go(func() { auditor.Run(ctx) })
-	both.Wait()
+	log := s.accounts.log
+	watch := &healthWatch{read: admin.Of(s.with.All, s.Database, log).Overview, changes: changes, log: log}
+	registry.MustRegister(watch)
+	var lock sync.Mutex
+	return append(auditor.Jobs(&lock), watch.job(&lock))
 }

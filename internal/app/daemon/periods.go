@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -31,8 +31,8 @@ type calendar struct {
 	log      *slog.Logger
 
 	failing, conflicts *prometheus.GaugeVec
-	given              time.Time       // when the latest periods that it has seen came from another database
-	said               map[string]bool // messages that have been logged
+	given              time.Time // when the latest periods that it has seen came from another database
+	learnAt, repeatAt  time.Time // when each is due
 }
 
 // learnWithin is how long weir run --once lets counting wait for the provider's subscriptions.
@@ -40,7 +40,7 @@ const learnWithin = 10 * time.Second
 
 func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func() []home.Relay, registry prometheus.Registerer) (*calendar, error) {
 	k := &calendar{
-		db: pool, relays: relays, interval: c.Reconcile.Interval, keep: c.Usage.Keep, log: s.log, said: map[string]bool{},
+		db: pool, relays: relays, interval: c.Reconcile.Interval, keep: c.Usage.Keep, log: s.log,
 		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "usage", Name: "periods_failing",
 			Help: "Whether the latest try to learn billing periods has failed, by exporter: 1 or 0. A key that may not read subscriptions is no failure.",
@@ -71,53 +71,60 @@ func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func
 	return k, nil
 }
 
-// Run works until ctx ends.
-func (k *calendar) Run(ctx context.Context) {
-	var repeated time.Time
-	for len(k.learners)+len(k.repeated) > 0 {
-		next := k.learn(ctx)
-		if next > time.Second || time.Since(repeated) >= k.interval {
-			k.warn(ctx, "levels aren't repeated", k.repeat(ctx))
-			repeated = time.Now()
-		}
-		if k.rest(ctx, next) != nil {
-			return
-		}
+func (k *calendar) jobs() []job.Job {
+	if len(k.learners)+len(k.repeated) == 0 {
+		return nil
 	}
+	return []job.Job{{
+		Failure: "billing periods aren't kept up to date",
+		Code:    "periods.upkeep",
+		Pause:   func() time.Duration { return min(time.Until(k.learnAt), time.Minute) },
+		Run:     k.round,
+	}}
 }
 
-// rest waits for a time, or until another database has given this one its edges.
-func (k *calendar) rest(ctx context.Context, d time.Duration) error {
+// round learns periods, and then repeats levels: when that is due, or another database has given this one its edges.
+func (k *calendar) round(ctx context.Context) error {
+	if time.Now().Before(k.learnAt) && !k.gotEdges(ctx) {
+		return job.ErrNotDue
+	}
+	next, err := k.learn(ctx)
+	if next > time.Second || time.Now().After(k.repeatAt) {
+		err = errors.Join(err, k.repeat(ctx))
+		k.repeatAt = time.Now().Add(k.interval)
+	}
+	if err != nil {
+		next = min(next, time.Minute)
+	}
+	k.learnAt = time.Now().Add(next)
+	return err
+}
+
+func (k *calendar) gotEdges(ctx context.Context) bool {
 	if k.from == "" || len(k.learners) == 0 {
-		return wait.For(ctx, d)
+		return false
 	}
-	for step := min(d, time.Minute); d > 0; d -= step {
-		if err := wait.For(ctx, step); err != nil {
-			return err
-		}
-		states, _ := periods.States(ctx, k.db) // the next round says if the database fails
-		if slices.ContainsFunc(states, func(s periods.State) bool { return s.Given.After(k.given) }) {
-			break
-		}
-	}
-	return nil
+	states, _ := periods.States(ctx, k.db) // the next round says if the database fails
+	return slices.ContainsFunc(states, func(s periods.State) bool { return s.Given.After(k.given) })
 }
 
 // learnOnce learns what is due. Usage is counted whatever comes of it.
 func (k *calendar) learnOnce(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, learnWithin)
 	defer cancel()
-	k.learn(ctx)
+	if _, err := k.learn(ctx); err != nil && ctx.Err() == nil {
+		k.log.Warn("billing periods aren't learnt", "error", err)
+	}
 	return nil
 }
 
 // learn makes the rounds that are due, and returns the time until the next.
-func (k *calendar) learn(ctx context.Context) time.Duration {
-	next := k.interval
+func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error) {
+	next = k.interval
 	ran := false
 	for _, l := range k.learners {
 		if k.from != "" {
-			k.warn(ctx, "billing periods aren't learnt", periods.Await(ctx, k.db, l.Lane, k.from, k.interval))
+			failed = errors.Join(failed, periods.Await(ctx, k.db, l.Lane, k.from, k.interval))
 			ran = true
 			continue
 		}
@@ -126,7 +133,7 @@ func (k *calendar) learn(ctx context.Context) time.Duration {
 			continue
 		}
 		due, err := l.RunIfDue(ctx)
-		k.warn(ctx, "billing periods aren't learnt", err)
+		failed = errors.Join(failed, err)
 		next, ran = min(next, due), true
 	}
 	if ran {
@@ -138,9 +145,9 @@ func (k *calendar) learn(ctx context.Context) time.Duration {
 				k.given = s.Given
 			}
 		}
-		k.warn(ctx, "periods that were learnt late aren't recounted", count.Recount(ctx, k.db, k.keep))
+		failed = errors.Join(failed, count.Recount(ctx, k.db, k.keep))
 	}
-	return max(next, min(k.interval, time.Second))
+	return max(next, min(k.interval, time.Second)), failed
 }
 
 // besideOldRelay reports whether a relay that misreads learnt edges counts usage, or whether that isn't known.
@@ -154,12 +161,4 @@ func (k *calendar) repeat(ctx context.Context) (err error) {
 		err = errors.Join(err, count.RepeatLevels(ctx, k.db, meter))
 	}
 	return err
-}
-
-// warn logs an error, unless the previous call with this message has.
-func (k *calendar) warn(ctx context.Context, message string, err error) {
-	if err != nil && !k.said[message] && ctx.Err() == nil {
-		k.log.Warn(message, "error", err)
-	}
-	k.said[message] = err != nil
 }

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -54,15 +52,6 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 // servesFirst reports whether a process with these settings is the comparing relay. No other reads the provider's sums.
 func servesFirst(c *config.Config) bool {
 	return !c.Several() || slices.Contains(c.Served(), c.Labels()[0])
-}
-
-// reconcileAll runs the reconcilers until ctx ends.
-func reconcileAll(ctx context.Context, all map[string]*reconcile.Reconciler) {
-	var running crash.Group
-	for _, r := range all {
-		running.Go(func() { r.Run(ctx) })
-	}
-	running.Wait()
 }
 
 // webhooks listens for Stripe's webhooks, if http.webhooks is set.

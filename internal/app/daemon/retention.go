@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -19,7 +19,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -33,7 +35,7 @@ type remover struct {
 	atHome   func() bool // false in a copy, which somebody may have restored for the sake of its old rows
 	log      *slog.Logger
 
-	problems atomic.Pointer[[]monitor.Problem] // of the latest round
+	stuck atomic.Pointer[[]health.Problem] // lanes whose old items the latest round has left
 
 	removed              *prometheus.CounterVec
 	failing, unconfirmed *prometheus.GaugeVec
@@ -49,7 +51,7 @@ func newRemover(c *config.Config, pool *connect.Pool, atHome func() bool, log *s
 		unconfirmed: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "unconfirmed_items",
 			Help: "Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted 10,000 items at a time."}, []string{"exporter"}),
 	}
-	r.problems.Store(new([]monitor.Problem))
+	r.stuck.Store(new([]health.Problem))
 	registry.MustRegister(r.removed, r.failing, r.unconfirmed)
 	for _, rule := range c.Removals() {
 		r.lanes = append(r.lanes, retention.Lane{Store: r.store, Rule: rule})
@@ -57,50 +59,56 @@ func newRemover(c *config.Config, pool *connect.Pool, atHome func() bool, log *s
 	return r
 }
 
-// run removes rows as soon as the relay knows its database, and then at every interval, until ctx ends.
-func (r *remover) run(ctx context.Context) {
-	if wait.Until(ctx, 250*time.Millisecond, func() (bool, error) { return r.atHome(), nil }) == nil {
-		every(ctx, r.settings.Retention.Interval, r.round)
+// jobs returns a job for each table, so that one that fails doesn't hold up the others.
+func (r *remover) jobs() []job.Job {
+	var lock sync.Mutex
+	from := func(table string, remove func(context.Context) (int64, error)) job.Job {
+		return job.Job{
+			Failure: "old rows of " + table + " aren't removed",
+			Code:    "retention.failing",
+			Every:   r.settings.Retention.Interval,
+			Ready:   r.ready,
+			Lock:    &lock,
+			Run: func(ctx context.Context) error {
+				n, err := remove(ctx)
+				r.failing.WithLabelValues(table).Set(oneIf(err != nil && ctx.Err() == nil))
+				r.note(ctx, table, n)
+				return err
+			},
+		}
+	}
+	return []job.Job{
+		from("inbox", r.messages),
+		from("usage_events", func(ctx context.Context) (int64, error) {
+			return ingest.Forget(ctx, r.pool, r.settings.Usage.DedupeWindow)
+		}),
+		from("attempts", func(ctx context.Context) (int64, error) {
+			return retention.Attempts(ctx, r.store, r.settings.Retention.History)
+		}),
+		from("items", r.items),
 	}
 }
 
-// round removes what is due. A table that fails doesn't hold up the others.
-func (r *remover) round(ctx context.Context) {
-	var problems []monitor.Problem
-	defer r.problems.Store(&problems)
-	if !r.atHome() {
-		r.unconfirmed.Reset()
-		return
+// ready reports whether rows may be removed. In a copy, what earlier rounds have found is forgotten.
+func (r *remover) ready() bool {
+	if r.atHome() {
+		return true
 	}
-	from := func(table string, remove func() (int64, error)) {
-		n, err := remove()
-		r.removed.WithLabelValues(table).Add(float64(n))
-		if n > 0 {
-			r.log.Info("removed old rows", "table", table, "rows", n)
-			text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, n)
-			_ = monitor.Note(ctx, r.pool, monitor.Event{Kind: "retention", Text: text, By: r.settings.Relay.Owner}) // the log has it too
-		}
-		switch {
-		case err == nil:
-			r.failing.WithLabelValues(table).Set(0)
-		case ctx.Err() == nil:
-			r.failing.WithLabelValues(table).Set(1)
-			problems = append(problems, monitor.Problem{Kind: "retention", Level: monitor.Warn,
-				Text: fmt.Sprintf("old rows of %s aren't removed: %v", table, err), Fix: "the relay tries again by itself; weir migrate roles grants what it lacks"})
-			r.log.Warn("old rows are not removed; trying again later", "table", table, "error", err, "hint", "run weir doctor")
-		}
-	}
-	from("inbox", func() (int64, error) { return r.messages(ctx) })
-	from("usage_events", func() (int64, error) { return ingest.Forget(ctx, r.pool, r.settings.Usage.DedupeWindow) })
-	from("attempts", func() (int64, error) { return retention.Attempts(ctx, r.store, r.settings.Retention.History) })
-	from("items", func() (int64, error) { return r.items(ctx) })
-	for _, l := range r.lanes {
-		if l.Unconfirmed > 0 {
-			problems = append(problems, monitor.Problem{Kind: "retention", Level: monitor.Warn, Fix: "`weir retention` shows the lane's rule",
-				Text: fmt.Sprintf("old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane)})
-		}
+	r.unconfirmed.Reset()
+	r.stuck.Store(new([]health.Problem))
+	return false
+}
+
+func (r *remover) note(ctx context.Context, table string, removed int64) {
+	r.removed.WithLabelValues(table).Add(float64(removed))
+	if removed > 0 {
+		r.log.Info("removed old rows", "table", table, "rows", removed)
+		text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, removed)
+		_ = monitor.Note(ctx, r.pool, monitor.Event{Kind: "retention", Text: text, By: r.settings.Relay.Owner}) // the log has it too
 	}
 }
+
+func (r *remover) problems() []health.Problem { return *r.stuck.Load() }
 
 func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if len(r.lanes) == 0 {
@@ -110,6 +118,8 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if err != nil {
 		return 0, err
 	}
+	var stuck []health.Problem
+	defer r.stuck.Store(&stuck)
 	for i := range r.lanes {
 		l := &r.lanes[i]
 		if slices.Contains(unasked, l.Rule.Lane) {
@@ -121,6 +131,10 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		} else {
 			r.unconfirmed.WithLabelValues(l.Rule.Lane).Set(float64(l.Unconfirmed))
 		}
+		if l.Unconfirmed > 0 {
+			stuck = append(stuck, health.New("retention.unconfirmed", health.Warn, "`weir retention` shows the lane's rule",
+				"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane))
+		}
 	}
 	return removed, failed
 }
@@ -131,7 +145,7 @@ func (r *remover) messages(ctx context.Context) (removed int64, failed error) {
 	own.SetDefaults()
 	consumers := map[string]config.Consumer{}
 	for name, lane := range r.settings.Lanes {
-		if lane.Type == "stripe" && lanes.Afterwards(r.settings) {
+		if provider.Of(lane.Type).Reports && lanes.Afterwards(r.settings) {
 			consumers[reports.Consumer(name)] = own
 		}
 	}
@@ -141,18 +155,4 @@ func (r *remover) messages(ctx context.Context) (removed int64, failed error) {
 		removed, failed = removed+n, errors.Join(failed, err)
 	}
 	return removed, failed
-}
-
-// every calls do now and at every interval, until ctx ends.
-func every(ctx context.Context, interval time.Duration, do func(context.Context)) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		do(ctx)
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
 }

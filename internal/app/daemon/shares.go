@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -16,6 +16,9 @@ type shares struct {
 	served sites
 	part   float64 // of all databases, those that this process serves
 	lanes  []share
+
+	turn int
+	read int // how many relays keep has found itself
 }
 
 type share struct {
@@ -42,31 +45,35 @@ func shareRates(served sites, databases int) *shares {
 	return s
 }
 
-// keep adjusts the rates to the number of relays, until ctx ends. A relay reads the list of relays only twice a minute. So
-// while a rate is used up, keep reads it too, in one database after the other.
+func (s *shares) jobs() []job.Job {
+	const every = 500 * time.Millisecond
+	if len(s.lanes) == 0 {
+		return nil
+	}
+	return []job.Job{{First: every, Every: every, Within: time.Second, Run: job.Infallible(s.keep)}}
+}
+
+// keep adjusts the rates to the number of relays. A relay reads the list of relays only twice a minute. So while a rate
+// is used up, keep reads it too, in one database after the other.
 func (s *shares) keep(ctx context.Context) {
-	read := 0 // how many relays that showed
-	for turn := 0; len(s.lanes) > 0 && wait.For(ctx, 500*time.Millisecond) == nil; turn++ {
-		if slices.ContainsFunc(s.lanes, share.Spent) {
-			reading, cancel := context.WithTimeout(ctx, time.Second)
-			if relays, err := home.Relays(reading, s.served[turn%len(s.served)].Pool); err == nil {
-				read = max(read, len(relays))
-			}
-			cancel()
+	if slices.ContainsFunc(s.lanes, share.Spent) {
+		if relays, err := home.Relays(ctx, s.served[s.turn%len(s.served)].Pool); err == nil {
+			s.read = max(s.read, len(relays))
 		}
-		relays := read
-		for _, one := range s.served {
-			if r := one.now.Load().relay; r != nil {
-				relays = max(relays, len(r.Relays()))
-			}
+	}
+	relays := s.read
+	for _, one := range s.served {
+		if r := one.now.Load().relay; r != nil {
+			relays = max(relays, len(r.Relays()))
 		}
-		if turn%readLasts == readLasts-1 {
-			read = 0
-		}
-		for _, l := range s.lanes {
-			if relays > 0 {
-				l.Set(l.whole * s.part / float64(relays))
-			}
+	}
+	s.turn++
+	if s.turn%readLasts == 0 {
+		s.read = 0
+	}
+	for _, l := range s.lanes {
+		if relays > 0 {
+			l.Set(l.whole * s.part / float64(relays))
 		}
 	}
 }

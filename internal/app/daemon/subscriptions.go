@@ -9,8 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/subscription"
 )
 
@@ -39,18 +38,12 @@ func (s *subscriptions) wake() {
 	}
 }
 
-// run follows and watches until ctx ends. position is how far the server has written its log.
-func (s *subscriptions) run(ctx context.Context, position func() uint64) {
-	var following crash.Group
-	defer following.Wait()
+func (s *subscriptions) jobs() []job.Job {
 	every := 5 * time.Minute
-	for _, f := range s.followers {
-		following.Go(func() { f.Run(ctx, position) })
+	if len(s.followers) > 0 {
 		every = 30 * time.Second
 	}
-	for wait.For(ctx, every) == nil {
-		s.look(ctx)
-	}
+	return []job.Job{{First: every, Every: every, Run: job.Infallible(s.look)}}
 }
 
 // once enqueues the items of the rows that are there.

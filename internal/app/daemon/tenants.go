@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -45,29 +45,29 @@ func (s *stripeLanes) listed(counter *count.Counter) *listedCounter {
 // Run counts and compares until ctx ends.
 func (c *listedCounter) Run(ctx context.Context) {
 	var beside crash.Group
-	beside.Go(func() { c.compare(ctx) })
+	if c.every > 0 {
+		beside.Go(func() { job.Run(ctx, c.Logger, c.comparison()) })
+	}
 	c.Counter.Run(ctx)
 	beside.Wait()
 }
 
-// compare compares the databases until ctx ends.
-func (c *listedCounter) compare(ctx context.Context) {
+// comparison returns the job that compares the databases.
+func (c *listedCounter) comparison() job.Job {
 	spread := &count.Spread{All: c.all, Patience: checkWithin}
-	for failed := false; c.every > 0; {
-		thresholds, err := spread.Check(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil && !failed:
-			c.Logger.Warn("not all databases can be compared, so new tenants wait with their meters of max, unique, last and time_weighted, and thresholds see only their own database", "error", err)
-		case err == nil && failed:
-			c.Logger.Info("all databases are compared again")
-		}
-		pause := c.every
-		if failed = err != nil; failed || thresholds {
-			pause = tenantsEvery
-		}
-		_ = wait.For(ctx, max(pause, time.Duration(len(c.all))*perDatabase)) // the next Check notices the end
+	var pause time.Duration
+	return job.Job{
+		Failure: "not all databases can be compared, so new tenants wait with their meters of max, unique, last and " +
+			"time_weighted, and thresholds see only their own database",
+		Pause: func() time.Duration { return max(pause, time.Duration(len(c.all))*perDatabase) },
+		Run: func(ctx context.Context) error {
+			thresholds, err := spread.Check(ctx)
+			pause = c.every
+			if err != nil || thresholds {
+				pause = tenantsEvery
+			}
+			return err
+		},
 	}
 }
 

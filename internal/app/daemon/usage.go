@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -61,9 +61,7 @@ const (
 
 // Run looks until ctx ends.
 func (u *uncounted) Run(ctx context.Context) {
-	if wait.For(ctx, uncountedFirst) == nil {
-		every(ctx, uncountedEvery, u.look)
-	}
+	job.Run(ctx, u.log, job.Job{First: uncountedFirst, Every: uncountedEvery, Run: job.Infallible(u.look)})
 }
 
 // Once looks now, and returns an error if it finds any.

@@ -12,6 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -80,10 +82,20 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if err != nil {
 		return nil, err
 	}
+	runner := &job.Runner{Logger: log}
+	recorder := s.recorder(r, countUsage, reconcilers)
+	recorder.Problems = func() []health.Problem {
+		return slices.Concat(accounts.problems(), s.brokers.problems(), old.problems(), runner.Problems())
+	}
+	jobs := slices.Concat(s.watchJobs(recorder.Changes, registry), billing.jobs(), invoices.jobs(), old.jobs(), subscribed.jobs())
 	w := &work{relay: r}
 	w.once = func(ctx context.Context) error {
-		defer old.round(ctx)
-		return once(ctx, r, pool, log, invoices.round, billing.learnOnce, billing.repeat, countUsage.Once, subscribed.once)
+		defer runner.Once(ctx, old.jobs()...)
+		compare := func(ctx context.Context) (enqueued bool) {
+			runner.Once(ctx, invoices.jobs()...)
+			return invoices.carried
+		}
+		return once(ctx, r, pool, log, compare, billing.learnOnce, billing.repeat, countUsage.Once, subscribed.once)
 	}
 	w.run = func(ctx context.Context) error {
 		ctx = connect.Patient(ctx, c.Several())
@@ -91,16 +103,15 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		defer beside.Wait()
 		watching, endWatch := context.WithCancel(ctx)
 		defer endWatch()
-		problems := func() []monitor.Problem {
-			return slices.Concat(accounts.problems(), s.brokers.problems(), *old.problems.Load())
-		}
-		beside.Go(func() { record(watching, c, pool, r, countUsage, reconcilers, problems, log) })
-		beside.Go(func() { reconcileAll(watching, reconcilers) })
-		beside.Go(func() { billing.Run(watching) })
-		beside.Go(func() { invoices.run(watching) })
-		beside.Go(func() { old.run(watching) })
+		beside.Go(func() { runner.Run(watching, jobs...) })
+		beside.Go(func() { recorder.Run(watching) })
 		beside.Go(func() { countUsage.Run(watching) })
-		beside.Go(func() { subscribed.run(watching, r.Position) })
+		for _, reconciler := range reconcilers {
+			beside.Go(func() { reconciler.Run(watching) })
+		}
+		for _, follower := range subscribed.followers {
+			beside.Go(func() { follower.Run(watching, r.Position) })
+		}
 		return r.Run(ctx)
 	}
 	return w, nil

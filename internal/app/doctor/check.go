@@ -56,6 +56,7 @@ const (
 type Finding struct {
 	Database string `json:"database,omitempty"` // its label, if several were examined
 	Check    string `json:"check"`
+	Code     string `json:"code,omitempty"` // of a health.Problem
 	Level    Level  `json:"level"`
 	What     string `json:"what"`
 	Fix      string `json:"fix,omitempty"`

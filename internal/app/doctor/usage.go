@@ -25,9 +25,6 @@ func (d *Doctor) usage(ctx context.Context) {
 		return
 	}
 	d.series()
-	d.customers(ctx)
-	d.usageWarnings(ctx)
-	d.thresholds(ctx)
 	if d.Config.Several() {
 		d.tenants(ctx)
 	}
@@ -37,7 +34,7 @@ func (d *Doctor) usage(ctx context.Context) {
 func (d *Doctor) series() {
 	for _, name := range slices.Sorted(maps.Keys(d.Config.Usage.Meters)) {
 		m := d.Config.Usage.Meters[name]
-		if lane := d.Config.Lanes[m.Lane]; lane != nil && lane.Type == "stripe" && m.MaxSeries > count.StripeSeries && len(m.Dimensions) > 0 && m.Aggregate != "last" {
+		if d.Config.Bills(m.Lane) && d.Config.Billing(m.Lane).LimitsSeries && m.MaxSeries > count.StripeSeries && len(m.Dimensions) > 0 && m.Aggregate != "last" {
 			d.add("usage", Warn, "remove max_series, and use fewer dimensions or split the meter",
 				"usage.meters.%s.max_series is %d, but Stripe takes only %d combinations of dimensions for a customer and meter", name, m.MaxSeries, count.StripeSeries)
 		}

@@ -1,7 +1,6 @@
 package lanes
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -13,11 +12,8 @@ func events(c *config.Config, lane string) map[string]string {
 	all := map[string]string{}
 	for name, m := range c.Usage.Meters {
 		if m.Lane == lane {
-			all[name] = cmp.Or(m.Event, name)
+			all[name] = c.Event(name)
 		}
-	}
-	for _, use := range Uses(c, lane) { // a Stripe lane may map a feature to it
-		all[use.Name] = use.Event
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -55,6 +56,6 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 func MisreadEdges(relays []home.Relay, lane string) bool {
 	return slices.ContainsFunc(relays, func(r home.Relay) bool {
 		l, sends := r.Lanes[lane]
-		return sends && config.Bills(l.Type) && len(l.Keys) == 0 && len(r.Meters) > len("[]")
+		return sends && provider.Of(l.Type).Bills() && len(l.Keys) == 0 && len(r.Meters) > len("[]")
 	})
 }

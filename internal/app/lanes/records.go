@@ -1,7 +1,6 @@
 package lanes
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -58,7 +57,7 @@ func Metronome(c *config.Config, lane string, log *slog.Logger) (*metronome.Expo
 	var uses []metronome.Use
 	for _, name := range slices.Sorted(maps.Keys(c.Usage.Meters)) {
 		if m := c.Usage.Meters[name]; m.Lane == lane {
-			uses = append(uses, metronome.Use{Name: name, Aggregate: m.Aggregate, Event: cmp.Or(m.Event, name), Dimensions: m.Dimensions})
+			uses = append(uses, metronome.Use{Name: name, Aggregate: m.Aggregate, Event: c.Event(name), Dimensions: m.Dimensions})
 		}
 	}
 	return open(c, lane, log, func(exporter.Lane) (*metronome.Exporter, error) { return metronome.NewFor(*s, uses) })

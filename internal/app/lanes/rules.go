@@ -1,10 +1,8 @@
 package lanes
 
 import (
-	"time"
-
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -12,14 +10,8 @@ import (
 func Rules(c *config.Config) map[string]*usage.Rules {
 	all := map[string]*usage.Rules{}
 	for name, m := range c.Usage.Meters {
-		rules := &usage.Rules{Aggregate: m.Aggregate, Dimensions: m.Dimensions}
-		switch c.Lanes[m.Lane].Type {
-		case "stripe":
-			rules.Provider, rules.MaxAge = true, payload.Past
-		case "metronome":
-			rules.Provider, rules.MaxAge = true, 34*24*time.Hour
-		}
-		all[name] = rules
+		p := provider.Of(c.Lanes[m.Lane].Type)
+		all[name] = &usage.Rules{Aggregate: m.Aggregate, Dimensions: m.Dimensions, Provider: p.Bills(), MaxAge: p.OldestUsage}
 	}
 	return all
 }

@@ -2,13 +2,13 @@ package monitor
 
 import (
 	"context"
-	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -23,53 +23,72 @@ type Auditor struct {
 	// Changes is Recorder.Changes. While it stands still, audits are rare.
 	Changes func() int64
 	// Events has the provider's event name of each meter of raw usage. If it is empty, usage isn't audited.
-	Events map[string]string
-	// Slot is the name of the relays' slot.
-	Slot   string
-	Logger *slog.Logger
+	Events   map[string]string
+	Settings *config.Config
 }
 
 const (
 	longestRest = 12 * time.Hour
 	auditWithin = 30 * time.Minute
+	// askEvery is how often a scan is asked whether it is due. Most times it knows without the database.
+	askEvery = 2 * time.Second
+)
+
+// A relay looks for problems every LookBusy while items or usage move, and otherwise every LookIdle.
+const (
+	LookBusy = 15 * time.Second
+	LookIdle = 90 * time.Second
 )
 
 func (a *Auditor) scans() []*machine.Scan {
-	all := []*machine.Scan{{Kind: "problems", Least: 15 * time.Second, Most: longestRest, Idle: time.Minute, Run: func(ctx context.Context) (any, error) {
-		return Inspection{DB: a.DB, Slot: a.Slot, Counts: len(a.Events) > 0}.Problems(ctx), ctx.Err()
-	}}}
-	if len(a.Events) > 0 {
-		all = append(all, &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: 10 * time.Minute, Run: func(ctx context.Context) (result any, err error) {
-			err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
-				result, err = auditUsage(ctx, tx, a.Events)
-				return err
-			})
-			return result, err
-		}})
+	in := Inspection{DB: a.DB, Settings: a.Settings, Slot: a.Settings.Replication.Slot}
+	problems := &machine.Scan{Kind: "problems", Least: LookBusy, Most: longestRest, Idle: LookIdle}
+	problems.Run = func(ctx context.Context) (any, error) { return in.Problems(ctx), ctx.Err() }
+	if len(a.Events) == 0 {
+		return []*machine.Scan{problems}
 	}
-	return all
+	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: 10 * time.Minute}
+	meters.Run = func(ctx context.Context) (any, error) { return in.MeterProblems(ctx), ctx.Err() }
+	usage := &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: 10 * time.Minute}
+	usage.Run = func(ctx context.Context) (result any, err error) {
+		err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
+			result, err = auditUsage(ctx, tx, a.Events)
+			return err
+		})
+		return result, err
+	}
+	return []*machine.Scan{problems, meters, usage}
 }
 
-// Run audits until ctx ends, and removes old rollups every hour.
-func (a *Auditor) Run(ctx context.Context) {
-	scans, failing := a.scans(), map[string]bool{}
-	var pruned time.Time
-	for wait.For(ctx, 2*time.Second) == nil {
-		for _, s := range scans {
-			bounded, cancel := context.WithTimeout(ctx, auditWithin)
-			made, err := s.Try(bounded, a.DB, time.Now(), a.Changes())
-			if cancel(); err != nil && !failing[s.Kind] && ctx.Err() == nil {
-				a.Logger.Warn("the console's audit wasn't made; delivery doesn't need it", append(pgerr.Attrs(err), "audit", s.Kind, "error", err)...)
-			}
-			failing[s.Kind] = err != nil || failing[s.Kind] && !made
-		}
-		if time.Since(pruned) > time.Hour {
-			pruned = time.Now()
-			if _, err := Prune(ctx, a.DB); err != nil && ctx.Err() == nil {
-				a.Logger.Warn("old rollups not removed", "error", err)
-			}
-		}
+// Jobs returns the audits, and the removal of old rollups. They all hold lock.
+func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
+	all := []job.Job{{
+		Failure: "old rollups aren't removed",
+		Code:    "retention.failing",
+		First:   askEvery,
+		Every:   time.Hour,
+		Lock:    lock,
+		Run: func(ctx context.Context) error {
+			_, err := Prune(ctx, a.DB)
+			return err
+		},
+	}}
+	for _, s := range a.scans() {
+		all = append(all, job.Job{
+			Failure: "the audit of " + s.Kind + " isn't made; delivery doesn't need it",
+			First:   askEvery,
+			Every:   askEvery,
+			Within:  auditWithin,
+			Lock:    lock,
+			Run: func(ctx context.Context) error {
+				if made, err := s.Try(ctx, a.DB, time.Now(), a.Changes()); made || err != nil {
+					return err
+				}
+				return job.ErrNotDue
+			},
+		})
 	}
+	return all
 }
 
 // Once makes the next audits now, whoever's turn it is.

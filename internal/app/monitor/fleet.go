@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -150,11 +151,11 @@ WITH RECURSIVE waiting (lane, n) AS (
 SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
-       CASE WHEN l.lane = ANY ($2::text[])
+       CASE WHEN l.lane = ANY ($4::text[])
             THEN (SELECT a.id FROM weir.attention a
                    WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
                    ORDER BY a.id LIMIT 1) END AS halted_by
-  FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[] || $2::text[])) l
+  FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[] || $4::text[])) l
   LEFT JOIN LATERAL (
        SELECT o.id, o.inserted_at AS since, o.tenant_key AS tenant, o.source
          FROM weir.outbox o
@@ -163,7 +164,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
 
 // ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items. ordered are
 // further lanes with machine.StopTheLine.
-func ReadBacklogs(ctx context.Context, db machine.DB, relays []Relay, ordered ...string) ([]Backlog, error) {
+func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relays []Relay, ordered ...string) ([]Backlog, error) {
 	served, stopping := []string{}, append([]string{}, ordered...)
 	for _, r := range relays {
 		for name, l := range r.Lanes {
@@ -173,5 +174,5 @@ func ReadBacklogs(ctx context.Context, db machine.DB, relays []Relay, ordered ..
 			}
 		}
 	}
-	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, stopping, MostOpen)
+	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping)
 }

@@ -6,45 +6,39 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// Problem is something wrong that only a relay knows, or that takes too long to find for a page.
-type Problem struct {
-	// Kind is row, old, doubt, combinations, meters, usage, periods, cutover, subscription, unverified, slot, account,
-	// retention, progress, stale or unchecked.
-	Kind  string `json:"kind"`
-	Level Level  `json:"level"`
-	Text  string `json:"text"`
-	Fix   string `json:"fix"`
-}
-
-// Inspection looks for problems. Relays make one about every minute, and keep its result as an audit.
+// Inspection looks for the problems that take too long to find for a page. Relays make one regularly, and keep its result
+// as an audit.
 type Inspection struct {
 	DB interface {
 		machine.DB
 		count.Queryer
 		subscription.DB
 	}
-	// Slot is the relays' slot, and Counts reports whether the settings have meters of raw usage.
-	Slot   string
-	Counts bool
+	Settings *config.Config
+	// Slot is the relays' slot.
+	Slot string
 
-	found []Problem
+	found []*health.Problem
 }
 
-// Problems returns what it finds, never nil. A check that fails is a problem too.
-func (in Inspection) Problems(ctx context.Context) []Problem {
-	in.found = []Problem{}
-	for _, check := range []struct {
-		of  string
-		run func(context.Context) error
-	}{
+// check is a part of an inspection.
+type check struct {
+	of  string
+	run func(context.Context) error
+}
+
+// Problems returns what the quick checks find, never nil.
+func (in Inspection) Problems(ctx context.Context) []health.Problem {
+	return in.run(ctx, []check{
 		{"Locked items", in.locked},
 		{"Refused items", in.refused},
 		{"Old items", in.oldItems},
@@ -58,35 +52,50 @@ func (in Inspection) Problems(ctx context.Context) []Problem {
 		{"Subscriptions", in.subscriptions},
 		{"Accepted items", in.unconfirmable},
 		{"Unused slots", in.slots},
-	} {
-		if err := check.run(ctx); err != nil {
-			in.found = append(in.found, Unchecked(check.of, err))
+	})
+}
+
+// MeterProblems is Problems for the checks that read all tenants or many windows. Relays make these less often.
+func (in Inspection) MeterProblems(ctx context.Context) []health.Problem {
+	if !in.counts() {
+		return []health.Problem{}
+	}
+	return in.run(ctx, []check{
+		{"Customers", in.strayCustomers},
+		{"Counted usage", in.oddUsage},
+		{"Thresholds", in.thresholds},
+	})
+}
+
+// run runs checks. One that fails is a problem too.
+func (in *Inspection) run(ctx context.Context, checks []check) []health.Problem {
+	for _, c := range checks {
+		if err := c.run(ctx); err != nil {
+			in.found = append(in.found, new(health.Unchecked(c.of, err)))
 		}
 	}
-	return in.found
+	all := []health.Problem{}
+	for _, p := range in.found {
+		all = append(all, *p)
+	}
+	return all
 }
 
-// Unchecked is the problem that something can't be read. A role need not have the right to read everything.
-func Unchecked(what string, err error) Problem {
-	p := Problem{"unchecked", Bad, sanitize.Line(what + " can't be checked: " + pgerr.Text(err)), pgerr.Fix(err)}
-	if pgerr.Missing(err) {
-		p.Level, p.Fix = Warn, "run weir migrate roles, or see docs/roles.md"
-	}
-	if p.Fix == "" {
-		p.Fix = "the other checks of weir doctor may name the cause"
-	}
-	return p
-}
+// counts reports whether the settings have meters of raw usage.
+func (in *Inspection) counts() bool { return len(in.Settings.Usage.Meters) > 0 }
 
-func (in *Inspection) add(kind string, l Level, fix, format string, args ...any) {
-	in.found = append(in.found, Problem{kind, l, sanitize.Line(fmt.Sprintf(format, args...)), sanitize.Line(fix)})
+// add adds a problem, which the caller may complete.
+func (in *Inspection) add(code string, l health.Level, fix, format string, args ...any) *health.Problem {
+	p := health.New(code, l, fix, format, args...)
+	in.found = append(in.found, &p)
+	return &p
 }
 
 // locked and refused look for single items that can't be changed. The relays report those that they can't claim or settle.
 func (in *Inspection) locked(ctx context.Context) error {
 	locked, err := machine.LockedRows(ctx, in.DB)
 	for _, row := range locked {
-		in.add("row", Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
+		in.add("row.locked", health.Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
 	}
 	return err
 }
@@ -94,7 +103,7 @@ func (in *Inspection) locked(ctx context.Context) error {
 func (in *Inspection) refused(ctx context.Context) error {
 	refused, err := machine.Refused(ctx, in.DB)
 	for _, text := range refused {
-		in.add("row", Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
+		in.add("row.refused", health.Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
 	}
 	return err
 }
@@ -106,13 +115,13 @@ func (in *Inspection) oldItems(ctx context.Context) error {
 		items, recoverAll := units.Plural(int(o.Items), "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
 		switch o.Code {
 		case machine.CodeAwaitingSums:
-			in.add("old", Warn, "a running relay asks the provider, and then sends them",
+			in.add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them",
 				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
 		case machine.CodeAlreadyCounted:
-			in.add("old", Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
+			in.add("old.already_counted", health.Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
 				"this database may be a copy: the provider's sums seem to contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
 		default:
-			in.add("old", Bad, "if no other copy of this database has run, release them all, which may bill twice otherwise: "+recoverAll+" --as pending",
+			in.add("old.unclear", health.Bad, "if no other copy of this database has run, release them all, which may bill twice otherwise: "+recoverAll+" --as pending",
 				"lane %s holds %s, since the provider's sums can't tell whether another copy of this database has billed them (%s)", o.Lane, items, o.Example)
 		}
 	}
@@ -122,7 +131,7 @@ func (in *Inspection) oldItems(ctx context.Context) error {
 func (in *Inspection) combinations(ctx context.Context) error {
 	waits, err := machine.Unrecorded(ctx, in.DB)
 	for _, text := range waits {
-		in.add("combinations", Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
+		in.add("combinations.unrecorded", health.Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
 	}
 	return err
 }
@@ -138,7 +147,7 @@ SELECT exporter, sum(cardinality(a.items))
  GROUP BY 1
  ORDER BY 1`)
 	err = machine.Each("count unreadable items", rows, err, []any{&lane, &n}, func() error {
-		in.add("unverified", Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
+		in.add("unverified.unmapped", health.Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
 		return nil
 	})
@@ -151,7 +160,7 @@ SELECT exporter, sum(cardinality(a.items))
 func (in *Inspection) slots(ctx context.Context) error {
 	found, err := checkpoint.Forgotten(ctx, in.DB, in.Slot)
 	for _, s := range found {
-		in.add("slot", Warn, s.Fix(), "%s", ForgottenText(s))
+		in.add("slot.unused", health.Warn, s.Fix(), "%s", ForgottenText(s))
 	}
 	return err
 }

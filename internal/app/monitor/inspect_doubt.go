@@ -10,6 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -38,11 +40,11 @@ func (in *Inspection) itemsInDoubt(ctx context.Context) error {
 		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
 		if !slices.ContainsFunc(relays, func(r home.Relay) bool {
 			t := r.Lanes[d.Lane].Type
-			return t != "" && t != "stripe" && t != "metronome"
+			return t != "" && !provider.Of(t).Bills()
 		}) {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
 		}
-		in.add("doubt", Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
+		in.add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
 	}
 	return err
 }
@@ -62,11 +64,11 @@ func (in *Inspection) lostTimes(ctx context.Context) error {
 	var harmless bool
 	rows, err := in.DB.Query(ctx, lostTimesSQL)
 	return machine.Each("read lost times", rows, err, []any{&from, &to, &harmless}, func() error {
-		level := Warn
+		level := health.Warn
 		if harmless {
-			level = Info
+			level = health.Info
 		}
-		in.add("doubt", level, "relays compare the provider's sums for the hours around then, of customers with other usage; for late usage of older hours, and any other customer or lane, "+
+		in.add("doubt.lost_commits", level, "relays compare the provider's sums for the hours around then, of customers with other usage; for late usage of older hours, and any other customer or lane, "+
 			"look at what the destination received in that time (docs/failover.md). This notice ends after 3 days",
 			"if commits were lost between %s and %s, items may have been sent that this database doesn't know",
 			from.UTC().Format(time.RFC3339), to.UTC().Format(time.RFC3339))
@@ -79,11 +81,13 @@ func (in *Inspection) refunds(ctx context.Context) error {
 	all, total, err := reconcile.Refunds(ctx, in.DB, 7*24*time.Hour, 5)
 	const fix = "report the lost usage again, and weir bills it. This notice ends after 7 days"
 	for _, r := range all {
-		in.add("doubt", Warn, fix, "usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
+		found := in.add("doubt.refund", health.Warn, fix, "usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
 			r.Lane, r.Amount, r.Customer, r.Meter, r.Hour.UTC().Format(time.RFC3339))
+		found.Subject = health.Subject{Meter: r.Meter, Customer: r.Customer}
+		found.Amount = fmt.Sprint(r.Amount)
 	}
 	if more := total - len(all); more > 0 {
-		in.add("doubt", Warn, "weir reconcile list --resolved shows them", "weir takes back usage in %s after a failover", units.Plural(more, "more hour"))
+		in.add("doubt.refund", health.Warn, "weir reconcile list --resolved shows them", "weir takes back usage in %s after a failover", units.Plural(more, "more hour"))
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,8 +32,10 @@ func (in *Inspection) sharedLevels(ctx context.Context) error {
 	var customer, meter, one, other string
 	rows, err := in.DB.Query(ctx, sharedLevelsSQL)
 	err = machine.Each("look for shared levels", rows, err, []any{&customer, &meter, &one, &other}, func() error {
-		in.add("usage", Bad, MendSharedLevels,
+		found := in.add("usage.shared_level", health.Bad, MendSharedLevels,
 			"the tenants %s and %s both send a level of %s to customer %s, who is billed only the later one", one, other, meter, customer)
+		found.Subject = health.Subject{Meter: meter, Tenant: one, Customer: customer}
+		found.Unbilled = true
 		return nil
 	})
 	if pgerr.Missing(err) { // a relay that counts no usage need not read them

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/usage/periods"
 )
 
@@ -17,34 +18,35 @@ func (in *Inspection) periods(ctx context.Context) error {
 	for _, s := range states {
 		switch age := s.Unheard(); {
 		case age > 0:
-			level := Warn
+			level := health.Warn
 			if age > max(unlearntFor, 3*s.Every) {
-				level = Bad
+				level = health.Bad
 			}
-			in.add("periods", level, "run a relay for database "+s.From+", and let it reach this one; until then, usage is billed by the periods that are known",
+			in.add("periods.not_received", level, "run a relay for database "+s.From+", and let it reach this one; until then, usage is billed by the periods that are known",
 				"lane %s has got no billing periods from database %s for %s", s.Lane, s.From, units.Age(age))
 		case s.Denied != "":
-			in.add("periods", Info, periods.MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
+			in.add("periods.denied", health.Info, periods.MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
 		case s.Error != "":
-			level, age := Warn, s.Now.Sub(s.Failing)
+			level, age := health.Warn, s.Now.Sub(s.Failing)
 			if age > unlearntFor {
-				level = Bad
+				level = health.Bad
 			}
-			in.add("periods", level, "remove the cause; until then, usage is billed by the periods that are known",
+			in.add("periods.failing", level, "remove the cause; until then, usage is billed by the periods that are known",
 				"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
 		case s.Blind != "":
-			in.add("periods", Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
+			in.add("periods.no_events", health.Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
 		}
 		for _, why := range s.Behind {
-			in.add("periods", Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
+			in.add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
 		}
 		for _, c := range s.Conflicts {
 			mend := "the customer has two items on this meter with different periods: remove one"
 			if c.ByHand {
 				mend = "delete that row of weir.edges, unless the subscription will change then"
 			}
-			in.add("periods", Bad, mend, "%s of %s will be billed twice in the period of %s: another period begins at %s",
+			found := in.add("periods.conflict", health.Bad, mend, "%s of %s will be billed twice in the period of %s: another period begins at %s",
 				c.Meter, c.Tenant, c.Subscription, c.Edge.UTC().Format(time.RFC3339))
+			found.Subject = health.Subject{Meter: c.Meter, Tenant: c.Tenant}
 		}
 	}
 	return err

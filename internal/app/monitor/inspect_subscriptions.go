@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/subscription"
 )
 
@@ -18,11 +19,12 @@ func (in *Inspection) subscriptions(ctx context.Context) error {
 	}
 	for _, s := range all {
 		if problem, fix, _ := strings.Cut(s.Problem, ": "); problem != "" {
-			in.add("subscription", Bad, cmp.Or(fix, "see docs/subscriptions.md"), "subscription %s: %s", s.Name, problem)
+			in.add("subscription.failing", health.Bad, cmp.Or(fix, "see docs/subscriptions.md"), "subscription %s: %s", s.Name, problem)
 		}
 		if s.Held > 0 {
-			in.add("subscription", Warn, "correct the rows or the view; weir subscriptions lists them",
+			found := in.add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(int(s.Held), "row"))
+			found.Unbilled = true
 		}
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // tables warns of writes to attached and subscribed tables that can escape unnoticed.
@@ -20,7 +21,7 @@ func (in *Inspection) tables(ctx context.Context) error {
 		}
 		for _, unwatched := range all {
 			text, fix, _ := strings.Cut(unwatched, ": ")
-			in.add("usage", Warn, fix, "%s", text)
+			in.add("usage.unwatched", health.Warn, fix, "%s", text)
 		}
 	}
 	return nil

@@ -2,6 +2,8 @@ package monitor
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -29,10 +32,11 @@ func (in *Inspection) usage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !in.Counts && !slices.ContainsFunc(relays, func(r home.Relay) bool { return len(r.Meters) > len("[]") }) {
+	if !in.counts() && !slices.ContainsFunc(relays, func(r home.Relay) bool { return len(r.Meters) > len("[]") }) {
 		uncounted, err := count.Uncounted(ctx, in.DB, nil)
 		if uncounted {
-			in.add("usage", Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
+			found := in.add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
+			found.Unbilled = true
 		}
 		if pgerr.Missing(err) { // without meters, the role need not read usage
 			return nil
@@ -44,27 +48,58 @@ func (in *Inspection) usage(ctx context.Context) error {
 		return err
 	}
 	for _, d := range differences {
-		level := Warn
+		level := health.Warn
 		if d.Mode() || d.Shadow() {
-			level = Bad
+			level = health.Bad
 		}
-		in.add("meters", level, d.Mend(), "%v", d)
+		in.add("meters.differ", level, d.Mend(), "%v", d)
 	}
 	p, err := count.ReadProgress(ctx, in.DB)
 	if err != nil {
 		return err
 	}
 	for _, drift := range p.Drift {
-		in.add("usage", Bad, count.MendDrift, "%s", drift)
+		found := in.add("usage.drift", health.Bad, count.MendDrift, "%s", drift)
+		found.Unbilled = true
 	}
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
 			problem, mend, _ := strings.Cut(s.Problem, ": ")
-			in.add("usage", Bad, mend, "%s: %s", s.Relation(), problem)
+			found := in.add("usage.source", health.Bad, mend, "%s: %s", s.Relation(), problem)
+			found.Unbilled = true
 		case s.Uncounted && age > uncountedFor:
-			in.add("usage", Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
+			in.add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 		}
 	}
 	return nil
+}
+
+// strayCustomers looks for rows of weir.customers that were probably meant for a meter's lane.
+func (in *Inspection) strayCustomers(ctx context.Context) error {
+	var billing []string
+	for _, m := range in.Settings.Usage.Meters {
+		billing = append(billing, m.Lane)
+	}
+	strays, err := count.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Settings.Lanes)))
+	for _, s := range strays {
+		found := in.add("usage.unknown_lane", health.Bad,
+			fmt.Sprintf("set exporter in weir.customers to '%s', or delete the rows for '%s' if they are obsolete", s.Lane, s.Unknown),
+			"weir.customers has rows for the lane %s, which isn't configured, so tenants such as %q have no customer in the lane %s",
+			s.Unknown, s.Tenant, s.Lane)
+		found.Tenant = s.Tenant
+	}
+	return err
+}
+
+// oddUsage looks for usage that is counted and looks wrong.
+func (in *Inspection) oddUsage(ctx context.Context) error {
+	warnings, err := count.ReadWarnings(ctx, in.DB)
+	for _, w := range warnings {
+		if _, configured := in.Settings.Usage.Meters[w.Meter]; configured || w.Kind != "silent" {
+			found := in.add("usage."+w.Kind, health.Warn, w.Fix, "%s", w.Problem)
+			found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
+		}
+	}
+	return err
 }

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
@@ -27,7 +27,7 @@ type Recorder struct {
 	// Verifying returns nil for a lane that isn't compared with its provider. It may be nil itself.
 	Verifying func(lane string) *Verifying
 	// Problems returns those of the Report. It may be nil.
-	Problems func() []Problem
+	Problems func() []health.Problem
 	// Redact removes secrets from the texts of errors.
 	Redact func(string) string
 	// Interval is the time between two looks at the status. Defaults to 2 s.
@@ -58,16 +58,17 @@ func (r *Recorder) Changes() int64 { return r.changes.Load() }
 // Run records until ctx ends, and then writes what is left.
 func (r *Recorder) Run(ctx context.Context) {
 	r.begin(r.sample())
-	failing := false
-	for wait.For(ctx, cmp.Or(r.Interval, 2*time.Second)) == nil {
-		s := r.sample()
-		r.take(s)
-		err := r.write(ctx, s, writeWithin)
-		if err != nil && !failing && ctx.Err() == nil {
-			r.Logger.Warn("the console's figures aren't recorded; delivery doesn't need them", append(pgerr.Attrs(err), "error", err)...)
-		}
-		failing = err != nil
-	}
+	every := cmp.Or(r.Interval, 2*time.Second)
+	job.Run(ctx, r.Logger, job.Job{
+		Failure: "the console's figures aren't recorded; delivery doesn't need them",
+		First:   every,
+		Every:   every,
+		Run: func(ctx context.Context) error {
+			s := r.sample()
+			r.take(s)
+			return r.write(ctx, s, writeWithin)
+		},
+	})
 	s := r.sample()
 	r.add(s.rollups(r.samples[len(r.samples)-1]))
 	r.journal.add(s, Event{Kind: "stopped"}, "`%s` stopped.", s.Owner)
@@ -112,7 +113,7 @@ func (r *Recorder) take(s *sample) {
 		r.report.Problems = append(r.report.Problems, p)
 	}
 	for _, p := range fresh { // the event outlasts the relay
-		r.journal.tell(s, Event{Kind: p.Kind, Level: p.Level}, "%s", r.Redact(p.Text))
+		r.journal.tell(s, Event{Kind: p.Kind(), Level: p.Level}, "%s", r.Redact(p.Text))
 	}
 	r.samples = append(r.samples, s)
 	r.journal.follow(before, s, &r.report)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
@@ -21,7 +22,7 @@ type Report struct {
 	Lanes    map[string]LaneReport `json:"lanes"`
 	Troubles []relay.Trouble       `json:"troubles,omitempty"`
 	// Problems are what only the relay's process knows, besides its Troubles.
-	Problems []Problem `json:"problems,omitempty"`
+	Problems []health.Problem `json:"problems,omitempty"`
 	// Usage is nil if the relay has no meters.
 	Usage *count.Status `json:"usage,omitempty"`
 }

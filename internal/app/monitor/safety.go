@@ -6,6 +6,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -39,15 +41,16 @@ type Safety struct {
 	Unconfirmed *time.Time `json:"unconfirmed"`
 	Held        []Held     `json:"held"`
 	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
-	Problems []Problem `json:"problems"`
+	Problems []health.Problem `json:"problems"`
 }
 
 // Difference is what the provider has more in an hour; negative if it has less.
 type Difference struct {
-	Meter   string          `json:"meter"`
-	Surplus decimal.Decimal `json:"surplus"`
-	Refusal string          `json:"refusal,omitempty"` // why it gives no sum at all
-	Closes  time.Time       `json:"closes"`
+	Meter    string          `json:"meter"`
+	Customer string          `json:"customer"`
+	Surplus  decimal.Decimal `json:"surplus"`
+	Refusal  string          `json:"refusal,omitempty"` // why it gives no sum at all
+	Closes   time.Time       `json:"closes"`
 }
 
 // Held is a meter's usage that isn't billed until a person mends the reason.
@@ -83,7 +86,7 @@ SELECT json_agg(h ORDER BY since, meter)
 
 const safetySQL = `
 WITH audits AS (
-    SELECT * FROM weir.audits WHERE kind IN ('usage', 'problems') AND at > now() - interval '26 hours'
+    SELECT * FROM weir.audits WHERE kind IN ('usage', 'problems', 'meters') AND at > now() - interval '26 hours'
 ), latest AS ( -- what a round has found counts before the round ends
     SELECT at, result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
 ), drifts AS (
@@ -94,7 +97,8 @@ SELECT (SELECT at FROM latest) AS audited,
        (SELECT result -> 'orphaned' FROM latest) AS orphaned,
        (SELECT (result ->> 'rows')::bigint - (result ->> 'placed')::bigint FROM audits WHERE kind = 'usage') AS unplaced,
        EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
-       (SELECT result FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes') AS problems,
+       (SELECT result::jsonb FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes')
+       || coalesce((SELECT result::jsonb FROM audits WHERE kind = 'meters' AND next_at > now() - interval '20 minutes'), '[]') AS problems,
        (SELECT min(accepted_at) FROM weir.deliveries WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted') AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
@@ -105,11 +109,11 @@ SELECT (SELECT at FROM latest) AS audited,
               WHERE side = 'provider' AND formula <> 'last' AND c ->> 'state' = 'accepted' AND (c ->> 'value')::numeric > 0
               ORDER BY 1) AS twice,
        (SELECT min(` + closesSQL + `) FROM (SELECT tenant, since FROM weir.attention ORDER BY id LIMIT 200) u) AS closes,
-       (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + interval '24 hours'
+       (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + $3 * interval '1 second'
           FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
        (SELECT count(*) FROM drifts) AS differ,
-       (SELECT json_agg(json_build_object('meter', meter, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closesSQL + `))
-          FROM (SELECT meter, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
+       (SELECT json_agg(json_build_object('meter', meter, 'customer', customer, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closesSQL + `))
+          FROM (SELECT meter, customer, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
                        coalesce((SELECT tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(d.customer) AND c.customer = d.customer LIMIT 1), customer) AS tenant
                   FROM drifts d
                  ORDER BY hour, meter, customer
@@ -126,6 +130,6 @@ SELECT (SELECT at FROM latest) AS audited,
        (` + heldSQL + `) AS held`
 
 // ReadSafety reads whether the money is safe.
-func ReadSafety(ctx context.Context, db machine.DB) (*Safety, error) {
-	return read[*Safety](ctx, db, "read audits and drifts", safetySQL, Most)
+func ReadSafety(ctx context.Context, db machine.DB, p provider.Provider) (*Safety, error) {
+	return read[*Safety](ctx, db, "read audits and drifts", safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds())
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -13,14 +14,15 @@ import (
 // symptom is a problem that only a relay's status shows, and that isn't a failing step. As with an alert of Prometheus,
 // it is reported when it has lasted for after, and until it has been gone for fades.
 type symptom struct {
-	Problem
+	health.Problem
 	after, fades time.Duration
 }
 
 // symptoms returns those that s has. What the relay counts is a symptom if it has risen since the sample before.
 func (s *sample) symptoms(before *sample) (all []symptom) {
-	add := func(after, fades time.Duration, kind string, level Level, fix, format string, args ...any) {
-		all = append(all, symptom{Problem{kind, level, "`" + s.Owner + "` " + fmt.Sprintf(format, args...), fix}, after, fades})
+	add := func(after, fades time.Duration, code string, level health.Level, fix, format string, args ...any) {
+		p := health.New(code, level, fix, "`%s` %s", s.Owner, fmt.Sprintf(format, args...))
+		all = append(all, symptom{Problem: p, after: after, fades: fades})
 	}
 	// A cause that is reported anyway explains more than its symptom.
 	fails := func(step relay.Step) bool {
@@ -29,16 +31,16 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 	for i, l := range s.Lanes {
 		blocked := slices.ContainsFunc(s.Troubles, func(t relay.Trouble) bool { return t.Blocks() && (t.Lane == "" || t.Lane == l.Name) })
 		if l.Stuck(s.at) && !blocked && !s.Home.Away {
-			add(10*time.Second, 0, "progress", Bad, "See the relay's log, and restart the relay if the log names no cause.",
+			add(10*time.Second, 0, "progress.stalled", health.Bad, "See the relay's log, and restart the relay if the log names no cause.",
 				"makes no progress in lane `%s`. Items wait.", l.Name)
 		}
 		if l.Activity.Stale > before.Lanes[i].Activity.Stale {
-			add(0, 15*time.Minute, "stale", Warn, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after 15 minutes.",
+			add(0, 15*time.Minute, "stale.outcomes", health.Warn, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after 15 minutes.",
 				"had outcomes in lane `%s` that came too late. Their items are sent again under the same identifiers.", l.Name)
 		}
 	}
 	if s.usage != nil && s.usage.SlowedBy != "" {
-		add(time.Minute, 0, "snapshot", Info, "Thresholds are up to a minute late until that transaction ends. Bills aren't affected.",
+		add(time.Minute, 0, "snapshot.old", health.Info, "Thresholds are up to a minute late until that transaction ends. Bills aren't affected.",
 			"aggregates usage less often, because of the old snapshot of %s.", s.usage.SlowedBy)
 	}
 	if s.Stream == nil {
@@ -49,20 +51,20 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		if before.Stream != nil {
 			was = before.Stream.Recreations[reason]
 		}
-		level, fix := Warn, "That is expected after a failover or a restore. Otherwise the relay's log says what happened to the old slot."
+		level, fix := health.Warn, "That is expected after a failover or a restore. Otherwise the relay's log says what happened to the old slot."
 		if reason == replication.ReasonTimeline || reason == replication.ReasonSystem {
-			level, fix = Info, "The database has moved to another server."
+			level, fix = health.Info, "The database has moved to another server."
 		}
 		if s.Stream.Recreations[reason] > was {
-			add(0, time.Hour, "slot", level, fix+" This notice disappears after an hour.", "has created a new slot (%s). No item is lost.", reason)
+			add(0, time.Hour, "slot.recreated", level, fix+" This notice disappears after an hour.", "has created a new slot (%s). No item is lost.", reason)
 		}
 	}
 	if s.Stream.Mode == replication.Stopped && !fails(relay.StepStream) {
-		add(10*time.Second, 0, "slot", Warn, "Items are found by polling until the relay has a new slot.", "doesn't read the WAL: %s.", s.Stream.Reason)
+		add(10*time.Second, 0, "slot.stopped", health.Warn, "Items are found by polling until the relay has a new slot.", "doesn't read the WAL: %s.", s.Stream.Reason)
 	}
 	// With nothing to count, a relay saves its position once in 16 MiB.
 	if c := s.Checkpoint; s.streams() && c != nil && c.LSN > c.Confirmed+32<<20 && s.at.Sub(c.WrittenAt) > time.Minute && !fails(relay.StepCheckpoint) {
-		add(10*time.Second, 0, "slot", Warn, "The relay's log says why.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
+		add(10*time.Second, 0, "slot.unsaved", health.Warn, "The relay's log says why.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
 	}
 	return all
 }
@@ -78,7 +80,7 @@ type episode struct {
 type episodes map[string]*episode
 
 // follow takes the symptoms of a sample. It returns all problems to report, and those of them that are new.
-func (m episodes) follow(now time.Time, found []symptom) (all, fresh []Problem) {
+func (m episodes) follow(now time.Time, found []symptom) (all, fresh []health.Problem) {
 	for _, s := range found {
 		if m[s.Text] == nil {
 			m[s.Text] = &episode{symptom: s, first: now}

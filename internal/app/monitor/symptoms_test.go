@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -25,15 +26,15 @@ func TestSymptomsLastAndFade(t *testing.T) {
 		after, fades time.Duration
 		set          func(*relay.Status)
 	}{
-		{"makes no progress in lane `stripe`", Bad, 10 * time.Second, 0, stuck},
-		{"", Info, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
-		{"", Info, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
-		{"came too late", Warn, 0, 15 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
-		{"new slot (slot_lost)", Warn, 0, time.Hour, recreated(replication.ReasonLost)},
-		{"new slot (other_timeline)", Info, 0, time.Hour, recreated(replication.ReasonTimeline)},
-		{"doesn't read the WAL: too much", Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
-		{"hasn't saved its WAL position", Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
-		{"", Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
+		{"makes no progress in lane `stripe`", health.Bad, 10 * time.Second, 0, stuck},
+		{"", health.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
+		{"", health.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
+		{"came too late", health.Warn, 0, 15 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
+		{"new slot (slot_lost)", health.Warn, 0, time.Hour, recreated(replication.ReasonLost)},
+		{"new slot (other_timeline)", health.Info, 0, time.Hour, recreated(replication.ReasonTimeline)},
+		{"doesn't read the WAL: too much", health.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
+		{"hasn't saved its WAL position", health.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
+		{"", health.Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
 	} {
 		r, began := &Recorder{DB: db.Pool(), Redact: strings.Clone}, time.Unix(1e9, 0)
 		at := func(d time.Duration, set func(*relay.Status)) *sample {

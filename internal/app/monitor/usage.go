@@ -7,6 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -56,8 +57,8 @@ SELECT ARRAY(SELECT DISTINCT meter FROM weir.meters ORDER BY meter) AS meters, c
  WHERE c.source = 'usage'`
 
 // ReadCounting reads how the counting stands.
-func ReadCounting(ctx context.Context, db machine.DB) (Counting, error) {
-	return read[Counting](ctx, db, "read the counting of usage", countingSQL, Most)
+func ReadCounting(ctx context.Context, db machine.DB, p provider.Provider) (Counting, error) {
+	return read[Counting](ctx, db, "read the counting of usage", countingSQL, Most, p.InvoiceGrace.Seconds())
 }
 
 // Window is a row of weir.windows.

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -23,7 +25,7 @@ INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at,
 SELECT 'usage', 't', 'm', at, '{}', at + interval '1 hour', 'sum', 1, 1, 1, at
   FROM generate_series(0, 2499) n, LATERAL (SELECT '2020-01-01Z'::timestamptz + n * interval '1 hour' AS at) h;
 UPDATE weir.cursors SET rows = 2500`)
-	a := &audited{T: t, db: db, auditor: &Auditor{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Events: map[string]string{"m": "m"}}}
+	a := &audited{T: t, db: db, auditor: &Auditor{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Settings: &config.Config{}, Events: map[string]string{"m": "m"}}}
 	a.finds("the first audit", "", 2500, 0, true)
 	return a
 }
@@ -37,7 +39,7 @@ func (a *audited) finds(what, change string, total, lost int64, whole bool) Bala
 	if err := a.auditor.Once(a.Context()); err != nil {
 		a.Fatal(err)
 	}
-	c, err := ReadCounting(a.Context(), a.auditor.DB)
+	c, err := ReadCounting(a.Context(), a.auditor.DB, provider.Stripe)
 	if err != nil {
 		a.Fatal(err)
 	}

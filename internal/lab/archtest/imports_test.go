@@ -45,7 +45,7 @@ var siblings = []struct {
 	{"exporter/metronome/internal/api", []string{"exporter/stripe/payload", "internal/base/sanitize", "internal/base/transmit"}, "it reads from Metronome, and knows no items"},
 	{"exporter/metronome/billing", []string{"exporter/metronome/internal/api", "invoice", "usage/periods"}, "it shows contracts and invoices, and sends nothing"},
 	{"exporter/sqs", []string{"exporter", "exporter/internal/risk", "exporter/internal/route", "internal/base/sanitize", "internal/base/setting", "internal/base/transmit", "internal/base/units", "machine"}, "an exporter sees the contract only"},
-	{"exporter/metronome", []string{"exporter/metronome/billing", "invoice", "usage/periods", "exporter", "exporter/metronome/internal/api", "reconcile", "exporter/stripe/payload", "internal/base/sanitize", "internal/base/setting", "internal/base/transmit", "machine"}, "an exporter sees the contract only, and usage has one payload wherever it is billed"},
+	{"exporter/metronome", []string{"internal/core/provider", "exporter/metronome/billing", "invoice", "usage/periods", "exporter", "exporter/metronome/internal/api", "reconcile", "exporter/stripe/payload", "internal/base/sanitize", "internal/base/setting", "internal/base/transmit", "machine"}, "an exporter sees the contract only, and usage has one payload wherever it is billed"},
 	{"exporter/stripe", []string{"exporter", "exporter/stripe/account", "exporter/stripe/evidence", "exporter/stripe/internal/api", "exporter/stripe/payload", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/transmit", "machine", "reconcile"}, "an exporter sees the contract only"},
 	{"exporter/stripe/account", []string{"exporter/stripe/internal/api", "exporter/stripe/payload", "internal/base/sanitize"}, "it knows meters, not items: whether an item is sent is the exporter's decision"},
 	{"exporter/stripe/combinations", []string{"exporter/stripe/payload", "machine"}, "it counts for the exporter, which knows no database"},
@@ -73,37 +73,40 @@ var siblings = []struct {
 	{"usage/count", []string{"internal/base/catalog", "internal/base/cursor", "internal/base/crash", "internal/base/setting", "internal/base/wait", "machine", "internal/base/pgerr"}, "usage becomes items of the outbox: it knows nothing of how those are sent"},
 	{"relay/internal/arrivals", []string{"machine"}, "it finds new rows, and knows neither the stream nor who is woken"},
 	{"internal/base/walend", nil, "it asks servers, and knows no stream"},
-	{"relay", []string{"internal/base/walend", "relay/internal/arrivals", "internal/base/connect", "internal/base/crash", "internal/base/pgerr", "machine", "home", "replication", "replication/pgoutput", "checkpoint", "exporter", "reconcile", "relay/schedule"}, "it joins the parts; which exporters there are is the program's business"},
+	{"relay", []string{"internal/core/job", "internal/base/walend", "relay/internal/arrivals", "internal/base/connect", "internal/base/crash", "internal/base/pgerr", "machine", "home", "replication", "replication/pgoutput", "checkpoint", "exporter", "reconcile", "relay/schedule"}, "it joins the parts; which exporters there are is the program's business"},
 	{"relay/schedule", []string{"exporter", "machine"}, "it decides by what it is told, and asks nobody"},
 	{"internal/lab/sample", nil, "they are data"},
 	{"internal/lab/sample/generate", []string{"outbox"}, "it makes what a producer makes"},
-	{"internal/app/config", []string{"exporter", "exporter/stripe", "internal/base/redact", "internal/base/setting", "internal/base/units", "machine", "reconcile", "replication", "subscription", "usage/count", "usage/ingest"},
+	{"internal/app/config", []string{"internal/core/provider", "exporter", "exporter/stripe", "internal/base/redact", "internal/base/setting", "internal/base/units", "machine", "reconcile", "replication", "subscription", "usage/count", "usage/ingest"},
 		"each part says what can be set of it, and what is wrong with that; settings are read without starting anything"},
 	{"internal/base/setting", []string{"internal/base/redact", "internal/base/units"}, "whoever has settings checks them by it"},
 	{"internal/base/connect", []string{"internal/base/crash"}, "every part reaches Postgres by it, whatever it does there"},
 	{"internal/base/deprecated", nil, "it edits JSON, whoever has made it"},
 	{"examples", []string{"internal/lab/sample"}, "it is a deprecated name of the sample"},
+	{"internal/core/health", []string{"internal/base/pgerr", "internal/base/sanitize"}, "every part may have a problem"},
+	{"internal/core/job", []string{"internal/base/crash", "internal/base/pgerr", "internal/base/wait", "internal/core/health"}, "it runs any job, so it knows none"},
+	{"internal/core/provider", []string{"exporter/stripe/payload"}, "it holds facts, and asks nobody"},
 	{"internal/base/crash", nil, "whatever runs may panic"},
 	{"internal/base/wait", nil, "whatever runs may wait"},
 	{"internal/base/pgerr", nil, "it explains errors of Postgres, whoever met them"},
-	{"internal/app/daemon", []string{"internal/base/walend", "exporter/metronome", "relay/schedule", "internal/app/shards", "home", "usage/periods", "checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/combinations", "exporter/stripe/reports", "inbox", "internal/app/config", "internal/base/connect", "internal/app/console", "internal/base/crash", "internal/app/doctor", "internal/app/lanes", "internal/app/monitor", "internal/app/otlp", "internal/app/retention", "internal/base/sanitize", "internal/base/wait", "machine", "migrations", "reconcile", "relay", "replication", "subscription", "tracing", "usage/count", "usage/ingest", "internal/base/deprecated", "invoice"},
+	{"internal/app/daemon", []string{"internal/core/health", "internal/core/job", "internal/core/provider", "internal/app/admin", "internal/base/walend", "exporter/metronome", "relay/schedule", "internal/app/shards", "home", "usage/periods", "checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/combinations", "exporter/stripe/reports", "inbox", "internal/app/config", "internal/base/connect", "internal/app/console", "internal/base/crash", "internal/app/doctor", "internal/app/lanes", "internal/app/monitor", "internal/app/otlp", "internal/app/retention", "internal/base/sanitize", "internal/base/wait", "machine", "migrations", "reconcile", "relay", "replication", "subscription", "tracing", "usage/count", "usage/ingest", "internal/base/deprecated", "invoice"},
 		"it joins what runs together, and knows no command line"},
 	{"internal/app/shards", []string{"internal/app/config", "internal/base/connect", "internal/base/crash"}, "it reaches all databases, whatever is done there"},
 	{"internal/app/explain", []string{"exporter/stripe/payload", "internal/base/connect", "internal/base/crash", "internal/base/pgerr", "invoice", "machine", "usage/count"}, "it computes one report from what the databases have, and knows neither a provider nor who renders it"},
 	{"internal/app/tokens", nil, "it digests what was shown, whatever that is"},
 	{"internal/app/removal", []string{"internal/base/connect", "internal/base/pgerr", "internal/base/wait", "machine", "migrations", "replication"}, "it reads the catalog, and knows no version of the schema"},
-	{"internal/app/admin", []string{"internal/app/removal", "internal/base/wait", "internal/app/explain", "internal/app/shards", "internal/app/tokens", "checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/payload", "exporter/stripe/reports", "home", "inbox", "internal/app/config", "internal/base/connect", "internal/app/doctor", "internal/app/lanes", "internal/app/monitor", "internal/base/pgerr", "internal/app/retention", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/units", "invoice", "machine", "migrations", "outbox", "reconcile", "relay", "relay/schedule", "replication", "subscription", "usage/attach", "usage/count"},
+	{"internal/app/admin", []string{"internal/core/health", "internal/core/provider", "internal/app/removal", "internal/base/wait", "internal/app/explain", "internal/app/shards", "internal/app/tokens", "checkpoint", "exporter", "exporter/stripe", "exporter/stripe/account", "exporter/stripe/payload", "exporter/stripe/reports", "home", "inbox", "internal/app/config", "internal/base/connect", "internal/app/doctor", "internal/app/lanes", "internal/app/monitor", "internal/base/pgerr", "internal/app/retention", "internal/base/sanitize", "internal/base/setting", "internal/base/strict", "internal/base/units", "invoice", "machine", "migrations", "outbox", "reconcile", "relay", "relay/schedule", "replication", "subscription", "usage/attach", "usage/count"},
 		"it does what operators ask for, whoever asks: it knows no command line and no page"},
 	{"internal/app/citus", []string{"internal/base/connect"}, "it knows the catalogs of Citus, and nothing of what relays do on the workers"},
 	{"internal/app/doctor", []string{"internal/app/citus", "checkpoint", "exporter", "home", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/app/retention", "internal/base/sanitize", "internal/base/units", "machine", "migrations", "relay", "replication", "subscription", "usage/count", "invoice"},
 		"it tries what a relay does, and runs none; who asks prints what it finds"},
-	{"internal/app/lanes", []string{"home", "invoice", "usage/periods", "internal/base/connect", "exporter", "exporter/kafka", "exporter/metronome", "exporter/nats", "exporter/null", "exporter/rabbitmq", "exporter/sqs", "exporter/stripe", "exporter/webhook", "internal/app/config", "machine", "reconcile", "replication", "usage/count", "exporter/stripe/account", "usage", "exporter/stripe/payload", "internal/app/shards"}, "it turns settings into what the parts take, and starts none of them"},
-	{"internal/app/console", []string{"internal/app/explain", "internal/app/shards", "internal/app/admin", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "usage/count", "invoice"},
+	{"internal/app/lanes", []string{"internal/core/provider", "home", "invoice", "usage/periods", "internal/base/connect", "exporter", "exporter/kafka", "exporter/metronome", "exporter/nats", "exporter/null", "exporter/rabbitmq", "exporter/sqs", "exporter/stripe", "exporter/webhook", "internal/app/config", "machine", "reconcile", "replication", "usage/count", "exporter/stripe/account", "usage", "exporter/stripe/payload", "internal/app/shards"}, "it turns settings into what the parts take, and starts none of them"},
+	{"internal/app/console", []string{"internal/core/health", "internal/app/explain", "internal/app/shards", "internal/app/admin", "internal/app/config", "internal/base/connect", "internal/base/crash", "internal/app/monitor", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "usage/count", "invoice"},
 		"it shows what the database knows, and acts as the commands do: it knows no running relay"},
 	{"internal/app/bulk", []string{"internal/base/connect", "internal/base/setting", "internal/base/strict", "internal/base/units", "outbox", "usage", "exporter/stripe/payload", "internal/app/bulk/ledger", "internal/app/bulk/resaved", "internal/base/times", "internal/base/crash"}, "it reads files and does what producers do: it knows no relay, and no command line"},
 	{"internal/app/bulk/ledger", []string{"internal/base/connect", "internal/base/strict", "usage"}, "it knows what was imported, and no format of files"},
 	{"internal/app/bulk/resaved", []string{"outbox"}, "it knows items, and no format of files"},
-	{"internal/app/monitor", []string{"subscription", "usage/periods", "exporter", "home", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "relay/schedule", "replication", "usage/count", "checkpoint"},
+	{"internal/app/monitor", []string{"internal/core/health", "internal/core/job", "internal/core/provider", "internal/app/config", "subscription", "usage/periods", "exporter", "home", "internal/base/pgerr", "internal/base/sanitize", "internal/base/units", "internal/base/wait", "machine", "reconcile", "relay", "relay/schedule", "replication", "usage/count", "checkpoint"},
 		"it looks at the parts, and none of them knows of it"},
 	{"internal/base/units", []string{"internal/base/redact"}, "whoever writes to people uses them"},
 	{"tracing", []string{"exporter", "internal/base/sanitize", "machine", "relay"}, "it sees attempts that have ended, as any hook does"},
@@ -264,14 +267,9 @@ type listed struct {
 // packages lists packages as the program is built: without cgo.
 func packages(t *testing.T, args ...string) []listed {
 	t.Helper()
-	return list(t, []string{"CGO_ENABLED=0"}, args...)
-}
-
-func list(t *testing.T, environment []string, args ...string) []listed {
-	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list", "-json=ImportPath,Dir,GoFiles,Imports,Export"}, args...)...)
 	cmd.Dir = "../../.."
-	cmd.Env = append(cmd.Environ(), environment...)
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.Output()
 	if err != nil {
 		var exit *exec.ExitError

@@ -1,0 +1,48 @@
+package monitor
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// thresholds looks for rows of weir.thresholds whose items nobody will get.
+func (in *Inspection) thresholds(ctx context.Context) error {
+	all, err := count.ReadThresholds(ctx, in.DB)
+	if err != nil {
+		return err
+	}
+	for _, t := range all {
+		if lane := in.Settings.Lanes[t.Lane]; lane != nil {
+			t.Type = lane.Type
+		}
+		switch _, configured := in.Settings.Usage.Meters[t.Meter]; {
+		case !configured && !t.Known:
+			in.add("thresholds.unknown_meter", health.Bad, "correct the meter in weir.thresholds, or add it to usage.meters",
+				"there is no meter %q, so its thresholds are never reached", t.Meter)
+		case provider.Of(t.Type).Bills():
+			in.add("thresholds.billing_lane", health.Bad, "set exporter in weir.thresholds to a lane of a webhook or a broker",
+				"thresholds of %q name the lane %s, which takes only usage, so they enqueue nothing", t.Meter, t.Lane)
+		case t.Type == "":
+			in.add("thresholds.unknown_lane", health.Bad, "add the lane to the configuration, or correct exporter in weir.thresholds",
+				"thresholds of %q name the lane %s, which no relay has, so their items wait", t.Meter, t.Lane)
+		}
+	}
+	unjudged, err := count.ReadUnjudged(ctx, in.DB)
+	for _, u := range unjudged {
+		var found *health.Problem
+		if u.Problem != "" {
+			found = in.add("thresholds.refused", health.Bad, "correct what refuses them; weir tries again every minute",
+				"the database refuses the items for thresholds of %q, as for the tenant %q, %d in all: %s",
+				u.Meter, u.Tenant, u.Tenants, u.Problem)
+		} else {
+			found = in.add("thresholds.overdue", health.Warn, "start a relay of this release, or end the transaction that has locked weir.gauges",
+				"the usage of %q hasn't been compared with its thresholds for half an hour, as for the tenant %q, %d in all",
+				u.Meter, u.Tenant, u.Tenants)
+		}
+		found.Subject = health.Subject{Meter: u.Meter, Tenant: u.Tenant}
+	}
+	return err
+}

@@ -1,0 +1,135 @@
+// Package health has the one description of something that is wrong.
+//
+// Checks, jobs and relays return Problems. The overview of package admin gathers them, and weir status, weir doctor, the
+// console, the relay's log and the metric weir_problems all show that list. So a new check only has to return one.
+//
+// Problems are stored as JSON in weir.audits and weir.reports, which relays of earlier releases read and write too.
+package health
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
+
+// Level is how urgent something is.
+type Level string
+
+// The levels.
+const (
+	Info Level = ""     // it ends by itself, or is only worth knowing
+	Warn Level = "warn" // it waits for somebody
+	Bad  Level = "bad"  // it is wrong, or gets worse
+)
+
+// Problem is something that is wrong. Its texts are for people, with names and commands in back quotes.
+type Problem struct {
+	// Code is a kind, a dot and a case, as in usage.shared_level. Programs rely on it, so it never changes.
+	Code  string `json:"code"`
+	Level Level  `json:"level"`
+	// Broken reports that a bill is or will be wrong, or that items can't be sent.
+	Broken bool `json:"-"`
+	// Unbilled reports that usage is owed, and isn't billed until somebody acts.
+	Unbilled bool `json:"unbilled,omitempty"`
+
+	Text  string `json:"text"`
+	Cause string `json:"cause,omitempty"` // the error behind it
+	Fix   string `json:"fix"`
+
+	Subject
+	Amount string `json:"amount,omitempty"` // of Meter
+	Item   int64  `json:"item,omitempty"`
+
+	Since *time.Time `json:"since,omitempty"`
+	// By is when the invoice closes; with Resend, when the provider may forget an uncertain item.
+	By     *time.Time `json:"by,omitempty"`
+	Resend bool       `json:"resend,omitempty"`
+}
+
+// Subject is what a problem is about. If that is several tenants or customers, it names the first.
+type Subject struct {
+	Lane     string `json:"lane,omitempty"`
+	Meter    string `json:"meter,omitempty"`
+	Tenant   string `json:"tenant,omitempty"`
+	Customer string `json:"customer,omitempty"`
+}
+
+// New returns a problem, which is Broken if its level is Bad.
+func New(code string, level Level, fix, format string, args ...any) Problem {
+	text := sanitize.Line(fmt.Sprintf(format, args...))
+	return Problem{Code: code, Level: level, Broken: level == Bad, Text: text, Fix: sanitize.Line(fix)}
+}
+
+// Unchecked is the problem that something can't be read. A role need not have the right to read everything.
+func Unchecked(what string, err error) Problem {
+	const format = "%s can't be checked: %s"
+	if pgerr.Missing(err) {
+		return New("unchecked.denied", Warn, "run weir migrate roles, or see docs/roles.md", format, what, pgerr.Text(err))
+	}
+	fix := pgerr.Fix(err)
+	if fix == "" {
+		fix = "the other checks of weir doctor may name the cause"
+	}
+	return New("unchecked.failed", Bad, fix, format, what, pgerr.Text(err))
+}
+
+// Kind returns the first part of the code.
+func (p Problem) Kind() string {
+	kind, _, _ := strings.Cut(p.Code, ".")
+	return kind
+}
+
+// Fails reports whether the problem fails weir doctor.
+func (p Problem) Fails() bool { return p.Broken || p.Unbilled }
+
+// Verdict returns the problem's level in weir doctor and in weir_problems: fail, warn or note.
+func (p Problem) Verdict() string {
+	switch {
+	case p.Fails():
+		return "fail"
+	case p.Level == Info:
+		return "note"
+	}
+	return "warn"
+}
+
+// More returns the cause and the fix in one line.
+func (p Problem) More() string {
+	if p.Cause == "" {
+		return p.Fix
+	}
+	return p.Cause + " → " + p.Fix
+}
+
+// fields is a Problem without its methods.
+type fields Problem
+
+// encoded is a Problem in JSON.
+type encoded struct {
+	fields
+	Kind  string `json:"kind"`
+	Fails bool   `json:"fails_doctor"`
+	More  string `json:"more"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (p Problem) MarshalJSON() ([]byte, error) {
+	return json.Marshal(encoded{fields: fields(p), Kind: p.Kind(), Fails: p.Fails(), More: p.More()})
+}
+
+// UnmarshalJSON implements json.Unmarshaler. A relay of an earlier release writes only a kind and a level.
+func (p *Problem) UnmarshalJSON(text []byte) error {
+	var e encoded
+	err := json.Unmarshal(text, &e)
+	*p = Problem(e.fields)
+	p.Broken = e.Fails
+	if p.Code == "" {
+		p.Code = e.Kind
+		p.Broken = p.Level == Bad
+	}
+	return err
+}
