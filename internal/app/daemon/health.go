@@ -32,9 +32,9 @@ type healthWatch struct {
 // problemKey tells a problem from others. Its text may change, as with an age or a count.
 type problemKey struct{ code, verdict, lane, meter string }
 
-var problemsDesc = prometheus.NewDesc("weir_problems",
+var problemsDesc = desc("problems",
 	"Open problems, as weir status and weir doctor list them, by code and level: fail, warn, note. Take the maximum over relays.",
-	[]string{"code", "level"}, nil)
+	"code", "level")
 
 func (w *healthWatch) job(lock *sync.Mutex) job.Job {
 	return job.Job{

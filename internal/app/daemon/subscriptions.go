@@ -70,14 +70,14 @@ func (s *subscriptions) look(ctx context.Context) {
 }
 
 var (
-	subscriptionItems   = desc("subscription_items_total", "Items that this relay has enqueued for rows of a subscription.")
-	subscriptionSkipped = desc("subscription_skipped_rows_total", "Rows of a subscription that this relay has skipped, since they map to nothing.")
-	subscriptionHeld    = desc("subscription_held_rows", "Rows of a subscription that can't become items. weir subscriptions says why.")
-	subscriptionFailing = desc("subscription_failing", "Whether a subscription fails, is set up wrongly, or is followed by no relay: 1 or 0.")
+	subscriptionItems   = desc("subscription_items_total", "Items that this relay has enqueued for rows of a subscription.", "subscription")
+	subscriptionSkipped = desc("subscription_skipped_rows_total", "Rows of a subscription that this relay has skipped, since they map to nothing.", "subscription")
+	subscriptionHeld    = desc("subscription_held_rows", "Rows of a subscription that can't become items. weir subscriptions says why.", "subscription")
+	subscriptionFailing = desc("subscription_failing", "Whether a subscription fails, is set up wrongly, or is followed by no relay: 1 or 0.", "subscription")
 )
 
-func desc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("weir_"+name, help, []string{"subscription"}, nil)
+func desc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("weir_"+name, help, labels, nil)
 }
 
 // Describe implements prometheus.Collector.
