@@ -79,7 +79,9 @@ func (p *plant) audit() {
 	p.t.Helper()
 	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Audit(p.t.Context(), 0, false)
 	p.ok(err)
-	p.ok((&monitor.Auditor{DB: p.pool, Settings: p.admin.Settings, Events: map[string]string{"tokens": "tokens"}}).Once(p.t.Context()))
+	settings := *p.admin.Settings
+	settings.Usage.Meters = map[string]count.Meter{"tokens": {}}
+	p.ok((&monitor.Auditor{DB: p.pool, Settings: &settings}).Once(p.t.Context()))
 }
 
 // commit enqueues n items, quarantined if there is a reason, and returns the id of the first.

@@ -31,10 +31,7 @@ func (s *site) recorder(r *relay.Relay, usage worker, reconcilers map[string]*re
 
 // watchJobs returns the jobs that look for problems, and publish them. They share one connection.
 func (s *site) watchJobs(changes func() int64, registry prometheus.Registerer) []job.Job {
-	auditor := &monitor.Auditor{DB: s.Pool, Changes: changes, Events: map[string]string{}, Settings: s.Settings}
-	for name := range s.Settings.Usage.Meters {
-		auditor.Events[name] = s.Settings.Event(name)
-	}
+	auditor := &monitor.Auditor{DB: s.Pool, Changes: changes, Settings: s.Settings}
 	log := s.accounts.log
 	watch := &healthWatch{read: admin.Of(s.with.All, s.Database, log).Overview, changes: changes, log: log}
 	registry.MustRegister(watch)

@@ -22,8 +22,7 @@ type Auditor struct {
 	}
 	// Changes is Recorder.Changes. While it stands still, audits are rare.
 	Changes func() int64
-	// Events has the provider's event name of each meter of raw usage. If it is empty, usage isn't audited.
-	Events   map[string]string
+	// Settings has the slot, and the meters of raw usage. Without any, usage isn't audited.
 	Settings *config.Config
 }
 
@@ -44,15 +43,19 @@ func (a *Auditor) scans() []*machine.Scan {
 	in := Inspection{DB: a.DB, Settings: a.Settings, Slot: a.Settings.Replication.Slot}
 	problems := &machine.Scan{Kind: "problems", Least: LookBusy, Most: longestRest, Idle: LookIdle}
 	problems.Run = func(ctx context.Context) (any, error) { return in.Problems(ctx), ctx.Err() }
-	if len(a.Events) == 0 {
+	if !in.counts() {
 		return []*machine.Scan{problems}
 	}
 	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: 10 * time.Minute}
 	meters.Run = func(ctx context.Context) (any, error) { return in.MeterProblems(ctx), ctx.Err() }
+	events := map[string]string{}
+	for name := range a.Settings.Usage.Meters {
+		events[name] = a.Settings.Event(name)
+	}
 	usage := &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: 10 * time.Minute}
 	usage.Run = func(ctx context.Context) (result any, err error) {
 		err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
-			result, err = auditUsage(ctx, tx, a.Events)
+			result, err = auditUsage(ctx, tx, events)
 			return err
 		})
 		return result, err

@@ -22,7 +22,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 	}
 	for _, c := range []struct {
 		want         string // "": nothing is reported
-		level        Level
+		level        health.Level
 		after, fades time.Duration
 		set          func(*relay.Status)
 	}{

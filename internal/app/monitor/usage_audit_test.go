@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // audited is a database with a window of one row and the value 1 in each of 2,500 hours of 2020.
@@ -25,7 +26,9 @@ INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at,
 SELECT 'usage', 't', 'm', at, '{}', at + interval '1 hour', 'sum', 1, 1, 1, at
   FROM generate_series(0, 2499) n, LATERAL (SELECT '2020-01-01Z'::timestamptz + n * interval '1 hour' AS at) h;
 UPDATE weir.cursors SET rows = 2500`)
-	a := &audited{T: t, db: db, auditor: &Auditor{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Settings: &config.Config{}, Events: map[string]string{"m": "m"}}}
+	settings := &config.Config{}
+	settings.Usage.Meters = map[string]count.Meter{"m": {}}
+	a := &audited{T: t, db: db, auditor: &Auditor{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Settings: settings}}
 	a.finds("the first audit", "", 2500, 0, true)
 	return a
 }

@@ -123,7 +123,8 @@ const (
 )
 
 // awaitSlot waits until the standby keeps no WAL for the slot: it has none, or one that follows the primary's.
-// That one must come as far as the position that upTo selects on the primary.
+// That one must come as far as the position that upTo selects on the primary. Postgres invalidates a copy if the
+// catalogs are pruned before the standby's feedback arrives, so this does what the manual says about that.
 func (s *scene) awaitSlot(upTo string) {
 	condition := `NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical')`
 	if s.copied {
@@ -132,6 +133,11 @@ func (s *scene) awaitSlot(upTo string) {
 		condition = `SELECT restart_lsn >= '` + end + `' FROM pg_replication_slots WHERE slot_name = 'weir'`
 	}
 	await(s.t, "the standby keeps no old WAL for the slot", func() error {
+		if s.copied {
+			if err := s.query(s.standby, "app", documented(s.t, "SELECT")); err != nil {
+				return err
+			}
+		}
 		return errors.Join(s.query(s.primary, "app", `CHECKPOINT`), s.holds(s.standby, condition)) // a slot lets go of WAL at a checkpoint
 	})
 }
