@@ -29,7 +29,11 @@ DECLARE
     readers weir.views[] := ARRAY(SELECT v FROM weir.views v WHERE v.view = spare_columns.view OR v.tables && ARRAY[relation, pg_partition_root(relation)]);
     behind  oid[] := ARRAY(SELECT unnest(tables) FROM unnest(readers) UNION SELECT relation);
     needed  name[] := ARRAY(SELECT unnest(columns || mark) FROM unnest(readers));
-    keyed   boolean := EXISTS (SELECT FROM pg_index WHERE indrelid = relation AND indisprimary);
+    key     oid := (SELECT indexrelid FROM pg_index -- the primary key, or one as good that holds no text
+                     WHERE indrelid = relation AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
+                           SELECT FROM pg_attribute WHERE attrelid = relation AND attnum = ANY (indkey) AND (NOT attnotnull OR attcollation <> 0)))
+                     ORDER BY indisprimary DESC, indexrelid LIMIT 1);
+    keyed   boolean := key IS NOT NULL;
 BEGIN
     needed := needed || ARRAY( -- weir.views learns of a new or renamed column only with the next pass
         WITH RECURSIVE reads (id, number) AS (
@@ -46,7 +50,7 @@ BEGIN
         SELECT attname
           FROM pg_index
           JOIN pg_attribute ON attrelid = relation AND attnum = ANY (indkey)
-         WHERE indrelid = relation AND (indisprimary OR indisunique AND NOT keyed)
+         WHERE indrelid = relation AND (indexrelid = key OR indisunique AND NOT keyed AND indpred IS NULL AND indexprs IS NULL)
          UNION ALL
         SELECT attname
           FROM pg_attribute
@@ -80,14 +84,15 @@ BEGIN
             SELECT attname
               FROM pg_attribute
              WHERE attrelid = relation AND attnum > 0 AND attnotnull AND NOT atthasdef AND weir.blank(atttypid) IS NULL);
-        needed := needed || ARRAY(
-            SELECT base.attname
-              FROM pg_attribute generated
-              JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
-             CROSS JOIN LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid OFFSET 0) d
-              JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
-             WHERE generated.attrelid = relation AND generated.attgenerated <> '' AND (generated.attname = ANY (needed) OR generated.attnotnull));
     END IF;
+    needed := needed || ARRAY(
+        SELECT base.attname
+          FROM pg_attribute generated
+          JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
+         CROSS JOIN LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid OFFSET 0) d
+          JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
+         WHERE generated.attrelid = relation AND (generated.attgenerated = 'v' OR restorable AND generated.attgenerated = 's')
+           AND (generated.attname = ANY (needed) OR restorable AND generated.attnotnull));
     RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL
         SELECT CASE WHEN attname <> ALL (needed) AND NOT (SELECT typnotnull FROM pg_type WHERE oid = atttypid) THEN attname END
           FROM pg_attribute
@@ -125,34 +130,74 @@ $$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Returns the query of a view, in which the query instead takes the place of a table, also in the views that it reads.
+-- NULL if the view doesn't read the table.
+CREATE FUNCTION weir.view_over(view regclass, relation regclass, instead text) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on AS $$
+DECLARE
+    query   text := rtrim(pg_get_viewdef(view), ';');
+    used    record;
+    shadow  text;
+    shadows text;
+BEGIN
+    FOR used IN SELECT DISTINCT c.oid::regclass AS id, quote_ident(c.relname) AS name
+                  FROM pg_rewrite w
+                  JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid AND d.refclassid = 'pg_class'::regclass
+                  JOIN pg_class c ON c.oid = d.refobjid AND c.oid <> view AND (c.oid = relation OR c.relkind = 'v')
+                 WHERE w.ev_class = view AND w.rulename = '_RETURN' LOOP
+        shadow := CASE used.id WHEN relation THEN instead ELSE weir.view_over(used.id, relation, instead) END;
+        CONTINUE WHEN shadow IS NULL;
+        shadows := concat_ws(', ', shadows, format('%s AS NOT MATERIALIZED (%s)', used.name, shadow));
+        -- Without its schema, the name means the WITH query.
+        query := regexp_replace(query, '((?:FROM|JOIN|ONLY|,\n) +\(*)' || regexp_replace(used.id::text, '\W', '\\\&', 'g') || '(?=[\s),]|$)',
+                                '\1' || replace(used.name, '\', '\\'), 'g');
+    END LOOP;
+    RETURN 'WITH ' || shadows || ' SELECT * FROM (' || query || ') v';
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 -- Counts a row for one source, and leaves its table as it is. The statement write updates or inserts the row with the
 -- mark $2, and may read saved as $1. It is undone once the view has shown the row. The usage waits in weir.strays, from
 -- where the next pass takes it to its windows. The caller has locked the source's cursor.
 --
 -- If the view makes several rows of a changed one, only those count that differ from before. To show those, the
 -- statement revert gives the row the values of was, and returns whether it has them.
-CREATE FUNCTION weir.count_alone(source text, write text, saved jsonb, revert text, was jsonb) RETURNS void
+--
+-- A row that can't be inserted has no write. The query unwritten, with the same parameters, then stands for the view.
+CREATE FUNCTION weir.count_alone(source text, write text, saved jsonb, revert text, was jsonb, unwritten text DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
     unused CONSTANT xid8 := '9223372036854775807';
     query  CONSTANT text := format('SELECT ARRAY(SELECT ROW(tenant_key, meter, round(value, least(scale(value), 20)), at, coalesce(dimensions, ''{}''), coalesce(key, ''''),
-                                                            xact, now())::weir.usage FROM weir.%I WHERE xact = $1)', 'source_' || source);
+                                                            xact, now())::weir.usage FROM (%s) v WHERE xact = $2)',
+                                   coalesce(unwritten, format('TABLE weir.%I', 'source_' || source)));
     shown  weir.usage[];
     former weir.usage[];
     exact  boolean;
+    series text;
     u      weir.usage;
 BEGIN
     BEGIN
-        EXECUTE write USING saved, unused;
-        EXECUTE query INTO shown USING unused;
+        IF write IS NOT NULL THEN
+            EXECUTE write USING saved, unused;
+        ELSE
+            SET LOCAL row_security = off; -- the caller reads the tables, and a policy must not hide a part of the usage
+        END IF;
+        EXECUTE query INTO shown USING saved, unused;
+        IF write IS NULL AND shown = '{}' THEN
+            RAISE EXCEPTION 'weir.source_% shows no usage for a saved row: the view leaves it out, or joins a row that is gone', count_alone.source
+                USING ERRCODE = 'check_violation';
+        END IF;
         IF was IS NOT NULL AND cardinality(shown) > 1 THEN
             EXECUTE revert INTO exact USING was, unused;
             IF exact IS NOT TRUE THEN
                 RAISE EXCEPTION 'weir.source_% makes several rows of a changed one, and weir can''t tell which are billed', count_alone.source
                     USING ERRCODE = 'check_violation';
             END IF;
-            EXECUTE query INTO former USING unused;
+            EXECUTE query INTO former USING saved, unused;
             shown := ARRAY(SELECT r::weir.usage FROM (SELECT * FROM unnest(shown) EXCEPT ALL SELECT * FROM unnest(former)) r);
         END IF;
         RAISE SQLSTATE 'WEUND';
@@ -166,10 +211,17 @@ BEGIN
             RAISE EXCEPTION 'weir.source_% shows a row without a valid tenant, meter, value, time, key or dimensions', count_alone.source
                 USING ERRCODE = 'check_violation';
         END IF;
+        series := u.dimensions::text;
+        IF u.meter IN (SELECT meter FROM weir.weighted_meters) THEN -- a stray has one level, so spaces keep them apart
+            SELECT coalesce(max(dimensions) || ' ', series) INTO series
+              FROM weir.strays
+             WHERE (source, meter, tenant_key, rtrim(dimensions), key) = (count_alone.source, u.meter, u.tenant_key, series, u.key)
+               AND from_at BETWEEN date_bin('1 hour', u.at, '2000-01-01Z') AND u.at;
+        END IF;
         INSERT INTO weir.strays AS s (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
         SELECT count_alone.source, u.tenant_key, u.meter,
                greatest(began, p.since, (SELECT max(moved_at) FROM weir.windows WHERE (tenant_key, meter) = (u.tenant_key, u.meter) AND moved_at <= u.at)),
-               u.dimensions::text, u.key, least(began + width, p.until), 1, u.value, CASE WHEN u.value < 0 THEN -1 ELSE 1 END, u.value, u.value, u.at
+               series, u.key, least(began + width, p.until), 1, u.value, CASE WHEN u.value < 0 THEN -1 ELSE 1 END, u.value, u.value, u.at
           FROM coalesce((SELECT m.width FROM weir.meters m WHERE meter = u.meter AND valid_from <= u.at ORDER BY valid_from DESC LIMIT 1), '1 hour') width,
                date_bin(width, u.at, '2000-01-01Z') began,
                weir.period(u.tenant_key, u.meter, u.at) p
@@ -228,7 +280,7 @@ END
 $$;
 -- +goose StatementEnd
 
-REVOKE ALL ON FUNCTION weir.blank, weir.spare_columns, weir.without, weir.sharers, weir.count_alone, weir.refuse_published FROM PUBLIC;
+REVOKE ALL ON FUNCTION weir.blank, weir.spare_columns, weir.without, weir.sharers, weir.view_over, weir.count_alone, weir.refuse_published FROM PUBLIC;
 
 -- +goose StatementBegin
 -- The trigger on an application's table that fills weir.escaped_rows. Its arguments are the view and the mark's column.
@@ -346,7 +398,7 @@ BEGIN
                                                   ELSE (mark > ''2'' OR mark = ''2'' AND earlier = ''2'') AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
-    spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_OP <> 'UPDATE' OR reused);
+    spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_ARGV[1] <> 'weir_xact' AND (TG_OP <> 'UPDATE' OR reused));
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was)
                     SELECT $5, $6, what, mark, weir.without(data, $7), weir.without(was, $7) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID, spare;
@@ -358,7 +410,8 @@ $function$;
 -- +goose StatementBegin
 -- Has the escaped rows of one kind counted, and returns their number. A deleted row is inserted again. Any other row gets
 -- a new mark, and so counts with its whole present value. If the mark stands for other usage too, that of another
--- source or of another row of the view, weir.count_alone counts the row instead.
+-- source or of another row of the view, weir.count_alone counts the row instead. It also counts a deleted row whose note
+-- lacks a column that the table's constraints, partitioning or triggers need.
 CREATE OR REPLACE FUNCTION weir.bill_escaped(view text, what text)
  RETURNS bigint
  LANGUAGE plpgsql
@@ -375,6 +428,9 @@ DECLARE
     filled text[]; -- SQL for their values
     same   text;
     spare  name[];
+    unused name[]; -- the columns that an INSERT into an attached table can do without
+    scant  boolean; -- the note lacks another one
+    listed text;   -- SQL for all columns of the saved row
     write  text;
     reset  text;   -- SQL that sets a row's columns to the saved ones
     fanned xid8;   -- the mark that alone was found for
@@ -392,6 +448,8 @@ DECLARE
     reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
     shared boolean := EXISTS (SELECT FROM weir.sharers(view));
     alone  boolean := shared;
+    twins  bigint[] := ARRAY(SELECT unnest(array_agg(r.id)) FROM weir.escaped_rows r -- one row may have been put back, and deleted again
+                              WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what GROUP BY r.data HAVING count(*) > 1);
 BEGIN
     IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
         RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
@@ -418,7 +476,8 @@ BEGIN
             EXECUTE format('SELECT (SELECT count(*) FROM weir.%I WHERE xact = $1) > (SELECT count(*) FROM (%s) t)', view,
                            (SELECT string_agg(format('SELECT FROM %s WHERE weir_xact = $1', t), ' UNION ALL ') FROM unnest(tops) t)) INTO alone USING e.mark;
         END IF;
-        spare := weir.spare_columns(view, target, restorable => what IN ('copied', 'deleted'));
+        spare := weir.spare_columns(view, target, restorable => known.mark <> 'weir_xact' AND what IN ('copied', 'deleted'));
+        unused := CASE WHEN known.mark = 'weir_xact' AND what IN ('copied', 'deleted') THEN weir.spare_columns(view, target, restorable => true) END;
         SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.key)),
                array_agg(quote_ident(attname) ORDER BY attnum) FILTER (WHERE value IS NOT NULL),
                array_agg(value ORDER BY attnum) FILTER (WHERE value IS NOT NULL),
@@ -428,9 +487,14 @@ BEGIN
                    OR attname = ANY (reads) AND (p.key IS NULL OR what IN ('copied', 'deleted'))
                    OR attname <> ALL (array_remove(spare, NULL)) AND EXISTS ( -- a column that billing needs may have had this name
                       SELECT FROM jsonb_each(CASE WHEN jsonb_typeof(e.data) = 'object' THEN e.data END) j
-                       WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target))))
-          INTO keys, fields, filled, reset, same, lost
+                       WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target)))),
+               bool_or(NOT saved AND NOT marking AND attname <> ALL (array_remove(unused, NULL))),
+               string_agg(CASE WHEN attname = known.mark THEN '$2'
+                               WHEN attgenerated = 'v' THEN format('(%s)::%s', pg_get_expr(adbin, adrelid), format_type(atttypid, atttypmod))
+                               ELSE quote_ident(attname) END, ', ' ORDER BY attnum)
+          INTO keys, fields, filled, reset, same, lost, scant, listed
           FROM pg_attribute
+          LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
           LEFT JOIN (SELECT indkey::int2[] AS key FROM pg_index -- the primary key, or else a unique key that the row has values for
                       WHERE indrelid = target AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
                             SELECT FROM pg_attribute a WHERE a.attrelid = target AND a.attnum = ANY (indkey) AND e.data ->> a.attname IS NULL))
@@ -488,7 +552,14 @@ BEGIN
                 write := format('UPDATE %s SET weir_xact = $2 WHERE tableoid = %s AND ctid = %L', target, place.part, place.id);
             END IF;
             BEGIN
-                IF alone THEN
+                IF scant AND place.id IS NULL THEN
+                    EXECUTE format('SELECT true FROM %s t, %s k WHERE %s', target, kept, coalesce(keys, 'false')) INTO unsure USING e.data;
+                    IF unsure OR keys IS NOT NULL AND e.id = ANY (twins) THEN
+                        RAISE EXCEPTION 'a row of %, or an equal note, has the key of the saved row %', target, e.id USING ERRCODE = 'unique_violation';
+                    END IF;
+                    PERFORM weir.count_alone(substr(view, 8), NULL, e.data, NULL, NULL,
+                        weir.view_over(format('weir.%I', view)::regclass, target, format('TABLE %s UNION ALL SELECT %s FROM %s k', target, listed, kept)));
+                ELSIF alone THEN
                     PERFORM weir.count_alone(substr(view, 8), write, e.data,
                         format('UPDATE %s t SET %s FROM %s k WHERE t.weir_xact = $2 RETURNING %s', target, coalesce(reset, 'weir_xact = $2'), kept, same),
                         CASE what WHEN 'changed' THEN e.was END);
@@ -584,14 +655,14 @@ $function$;
 -- The notes that are stored lose those columns too. The table of a note may be gone: then one of its view stands in.
 WITH noted AS MATERIALIZED (
     SELECT n.*, weir.spare_columns(n.view, (SELECT oid FROM pg_class WHERE oid = ANY (v.tables || n.relation) ORDER BY oid <> n.relation, relispartition LIMIT 1), restorable) AS spare
-      FROM (SELECT DISTINCT view, relation, what IN ('copied', 'deleted') AS restorable FROM weir.escaped_rows WHERE what <> 'lost') n
+      FROM (SELECT DISTINCT view, relation, starts_with(view, 'subscription_') AND what IN ('copied', 'deleted') AS restorable FROM weir.escaped_rows WHERE what <> 'lost') n
       JOIN weir.views v USING (view)
 )
 UPDATE weir.escaped_rows e
    SET data = weir.without(data, spare),
        was = weir.without(was, spare)
   FROM noted n
- WHERE (e.view, e.relation, e.what IN ('copied', 'deleted')) = (n.view, n.relation, n.restorable)
+ WHERE (e.view, e.relation, starts_with(e.view, 'subscription_') AND e.what IN ('copied', 'deleted')) = (n.view, n.relation, n.restorable)
    AND e.what <> 'lost';
 
 -- This comes last, since producers wait from here until the commit. Rows with another server's transaction ids lie in
@@ -903,7 +974,7 @@ END
 $function$;
 -- +goose StatementEnd
 
-DROP FUNCTION weir.blank, weir.spare_columns, weir.without, weir.sharers, weir.count_alone, weir.refuse_published;
+DROP FUNCTION weir.blank, weir.spare_columns, weir.without, weir.sharers, weir.view_over, weir.count_alone, weir.refuse_published;
 
 -- +goose StatementBegin
 DO $$

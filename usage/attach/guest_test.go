@@ -126,12 +126,71 @@ func TestPersonalDataStaysOut(t *testing.T) {
 	}
 }
 
-// A deleted row keeps whatever its usage is computed from, and what makes it final.
+// A constraint is no reason to keep a column. The deleted rows are billed once, and stay deleted.
+func TestConstrainedColumnsStayOut(t *testing.T) {
+	const email = `; ALTER TABLE calls ADD email text NOT NULL `
+	for name, table := range map[string]string{
+		"unique":         plain + email + `UNIQUE CHECK (email ~ '@')`,
+		"expression":     calls + `)` + email + `; CREATE UNIQUE INDEX ON calls (lower(email))`,
+		"no primary key": calls + `, email text UNIQUE, UNIQUE (id))`,
+		"foreign key": plain + `; CREATE TABLE users (email text PRIMARY KEY);
+			INSERT INTO users VALUES ('ann@a'), ('ann@b')` + email + `REFERENCES users`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := attached(t, table, Options{})
+			upgrade := func() {}
+			if name == "unique" {
+				upgrade = a.before("guest")
+			}
+			a.exec(`INSERT INTO calls (value, email) VALUES (1, 'ann@a'), (2, 'ann@b'); DELETE FROM calls WHERE id = 1`)
+			upgrade()
+			a.exec(`DELETE FROM calls`)
+			a.is(`SELECT count(*) || ' ' || count(*) FILTER (WHERE e::text ~ 'ann') FROM weir.escaped_rows e`, "2 0")
+			a.exec(bill("calls", "deleted") + bill("calls", "deleted"))
+			a.shows("3", "")
+			a.is(`SELECT count(*)::text FROM calls`, "0")
+		})
+	}
+}
+
+// A row that can't be inserted again counts through the application's views. It stays noted while
+// its key is taken, it is noted twice, or a row that it joins is gone.
+func TestBilledFromItsNote(t *testing.T) {
+	a := unattached(t, plain+`; ALTER TABLE calls ADD UNIQUE (note), ADD weir_xact xid8 DEFAULT pg_current_xact_id();
+		CREATE INDEX ON calls (weir_xact);
+		CREATE TABLE rates AS SELECT 't' AS tenant_key, 10 AS rate;
+		CREATE VIEW "Rated (1)" AS
+		SELECT tenant_key, c.value * rate AS value, at, weir_xact FROM rates JOIN calls c USING (tenant_key);
+		CREATE VIEW billed AS SELECT 'calls' AS meter, * FROM "Rated (1)"`)
+	plan, err := With(t.Context(), fresh(t, a.db), "public.billed", Options{Source: "calls"})
+	apply(t, a.db, plan, err)
+	a.exec(`INSERT INTO calls (tenant_key, value) VALUES ('t', 1), ('gone', 2), ('t', 4), ('t', 8); DELETE FROM calls;
+		INSERT INTO calls (id, value) VALUES (4, 8); DELETE FROM calls`)
+	a.exec(`INSERT INTO calls (id, value) VALUES (3, 4)`)
+	a.exec(bill("calls", "deleted"))
+	a.shows("50", "(4 deleted)")
+	a.exec(`INSERT INTO rates VALUES ('gone', 1);` + bill("calls", "deleted"))
+	a.shows("52", "(3 deleted)")
+}
+
+// Each deleted level of one hour counts.
+func TestDeletedLevels(t *testing.T) {
+	a := attached(t, plain+`; ALTER TABLE calls ADD UNIQUE (note);
+		UPDATE weir.meters SET aggregate = 'time_weighted'`, Options{})
+	a.exec(`INSERT INTO calls (value, at)
+		SELECT n, date_trunc('hour', now()) - n * interval '1 minute' FROM generate_series(1, 3) n; DELETE FROM calls`)
+	a.exec(bill("calls", "deleted"))
+	cutAll(t, a.db, "calls")
+	a.is(`SELECT string_agg(level::text, ' ' ORDER BY at) FROM weir.levels`, "3 2 1")
+}
+
+// A deleted row counts as it was, whatever its usage is computed from, and whatever made it final.
 func TestDeletedRowKeepsItsUsage(t *testing.T) {
 	const base = `CREATE TABLE calls (id serial PRIMARY KEY, tenant_key text DEFAULT 't',
 		at timestamptz DEFAULT '2026-03-10Z', done boolean, prompt text, value int`
 	for name, tt := range map[string]struct{ table, final, first string }{
 		"generated": {base + ` GENERATED ALWAYS AS (length(prompt)) STORED)`, "", ""},
+		"virtual":   {base + ` GENERATED ALWAYS AS (length(prompt)) VIRTUAL, UNIQUE (done))`, "", ""},
 		"final":     {base + ` DEFAULT 5)`, "done", ""},
 		"renamed":   {base + ` DEFAULT 5)`, "", `ALTER TABLE calls RENAME tenant_key TO account; ALTER TABLE calls ALTER account SET DEFAULT NULL;`},
 		"trigger": {base + `); CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS
@@ -139,6 +198,9 @@ func TestDeletedRowKeepsItsUsage(t *testing.T) {
 			CREATE TRIGGER f BEFORE INSERT ON calls FOR EACH ROW EXECUTE FUNCTION f()`, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "virtual" && text(t, pgtest.New(t), `SHOW server_version_num`) < "18" {
+				tt.table = strings.Replace(tt.table, "VIRTUAL", "STORED", 1)
+			}
 			a := attached(t, tt.table, Options{Final: tt.final})
 			a.exec(`INSERT INTO calls (done, prompt) VALUES (true, 'hello');` + tt.first + `DELETE FROM calls`)
 			a.exec(bill("calls", "deleted"))

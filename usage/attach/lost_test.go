@@ -112,8 +112,8 @@ func TestReplacedTableWithWaitingRows(t *testing.T) {
 func TestRefusedByAConstraint(t *testing.T) {
 	for _, when := range []string{"IMMEDIATE", "DEFERRED"} {
 		a := attached(t, plain+`; CREATE TABLE notes (note text PRIMARY KEY); INSERT INTO notes VALUES ('a'), ('b');
-			ALTER TABLE calls ADD FOREIGN KEY (note) REFERENCES notes ON DELETE CASCADE INITIALLY `+when, Options{})
-		a.exec(`INSERT INTO calls (value, note) VALUES (1, 'a'), (2, 'b'); DELETE FROM notes; INSERT INTO notes VALUES ('b')`)
+			ALTER TABLE calls ADD FOREIGN KEY (tenant_key) REFERENCES notes ON DELETE CASCADE INITIALLY `+when, Options{})
+		a.exec(`INSERT INTO calls (value, tenant_key) VALUES (1, 'a'), (2, 'b'); DELETE FROM notes; INSERT INTO notes VALUES ('b')`)
 		a.exec(`SELECT weir.bill_escaped('source_calls', 'deleted')`)
 		a.shows("2", "(1 deleted)")
 	}

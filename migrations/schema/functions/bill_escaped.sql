@@ -1,5 +1,7 @@
 -- Has the escaped rows of one kind counted, and returns their number. A deleted row is inserted again. Any other row gets
--- a new mark, and so counts with its whole present value.
+-- a new mark, and so counts with its whole present value. If the mark stands for other usage too, that of another
+-- source or of another row of the view, weir.count_alone counts the row instead. It also counts a deleted row whose note
+-- lacks a column that the table's constraints, partitioning or triggers need.
 CREATE OR REPLACE FUNCTION weir.bill_escaped(view text, what text)
  RETURNS bigint
  LANGUAGE plpgsql
@@ -16,6 +18,9 @@ DECLARE
     filled text[]; -- SQL for their values
     same   text;
     spare  name[];
+    unused name[]; -- the columns that an INSERT into an attached table can do without
+    scant  boolean; -- the note lacks another one
+    listed text;   -- SQL for all columns of the saved row
     write  text;
     reset  text;   -- SQL that sets a row's columns to the saved ones
     fanned xid8;   -- the mark that alone was found for
@@ -33,6 +38,8 @@ DECLARE
     reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
     shared boolean := EXISTS (SELECT FROM weir.sharers(view));
     alone  boolean := shared;
+    twins  bigint[] := ARRAY(SELECT unnest(array_agg(r.id)) FROM weir.escaped_rows r -- one row may have been put back, and deleted again
+                              WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what GROUP BY r.data HAVING count(*) > 1);
 BEGIN
     IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
         RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
@@ -59,7 +66,8 @@ BEGIN
             EXECUTE format('SELECT (SELECT count(*) FROM weir.%I WHERE xact = $1) > (SELECT count(*) FROM (%s) t)', view,
                            (SELECT string_agg(format('SELECT FROM %s WHERE weir_xact = $1', t), ' UNION ALL ') FROM unnest(tops) t)) INTO alone USING e.mark;
         END IF;
-        spare := weir.spare_columns(view, target, restorable => what IN ('copied', 'deleted'));
+        spare := weir.spare_columns(view, target, restorable => known.mark <> 'weir_xact' AND what IN ('copied', 'deleted'));
+        unused := CASE WHEN known.mark = 'weir_xact' AND what IN ('copied', 'deleted') THEN weir.spare_columns(view, target, restorable => true) END;
         SELECT string_agg(format('t.%1$I = k.%1$I', attname), ' AND ') FILTER (WHERE attnum = ANY (p.key)),
                array_agg(quote_ident(attname) ORDER BY attnum) FILTER (WHERE value IS NOT NULL),
                array_agg(value ORDER BY attnum) FILTER (WHERE value IS NOT NULL),
@@ -69,9 +77,14 @@ BEGIN
                    OR attname = ANY (reads) AND (p.key IS NULL OR what IN ('copied', 'deleted'))
                    OR attname <> ALL (array_remove(spare, NULL)) AND EXISTS ( -- a column that billing needs may have had this name
                       SELECT FROM jsonb_each(CASE WHEN jsonb_typeof(e.data) = 'object' THEN e.data END) j
-                       WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target))))
-          INTO keys, fields, filled, reset, same, lost
+                       WHERE j.key::name NOT IN (SELECT a.attname FROM pg_attribute a WHERE a.attrelid = target)))),
+               bool_or(NOT saved AND NOT marking AND attname <> ALL (array_remove(unused, NULL))),
+               string_agg(CASE WHEN attname = known.mark THEN '$2'
+                               WHEN attgenerated = 'v' THEN format('(%s)::%s', pg_get_expr(adbin, adrelid), format_type(atttypid, atttypmod))
+                               ELSE quote_ident(attname) END, ', ' ORDER BY attnum)
+          INTO keys, fields, filled, reset, same, lost, scant, listed
           FROM pg_attribute
+          LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
           LEFT JOIN (SELECT indkey::int2[] AS key FROM pg_index -- the primary key, or else a unique key that the row has values for
                       WHERE indrelid = target AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
                             SELECT FROM pg_attribute a WHERE a.attrelid = target AND a.attnum = ANY (indkey) AND e.data ->> a.attname IS NULL))
@@ -129,7 +142,14 @@ BEGIN
                 write := format('UPDATE %s SET weir_xact = $2 WHERE tableoid = %s AND ctid = %L', target, place.part, place.id);
             END IF;
             BEGIN
-                IF alone THEN
+                IF scant AND place.id IS NULL THEN
+                    EXECUTE format('SELECT true FROM %s t, %s k WHERE %s', target, kept, coalesce(keys, 'false')) INTO unsure USING e.data;
+                    IF unsure OR keys IS NOT NULL AND e.id = ANY (twins) THEN
+                        RAISE EXCEPTION 'a row of %, or an equal note, has the key of the saved row %', target, e.id USING ERRCODE = 'unique_violation';
+                    END IF;
+                    PERFORM weir.count_alone(substr(view, 8), NULL, e.data, NULL, NULL,
+                        weir.view_over(format('weir.%I', view)::regclass, target, format('TABLE %s UNION ALL SELECT %s FROM %s k', target, listed, kept)));
+                ELSIF alone THEN
                     PERFORM weir.count_alone(substr(view, 8), write, e.data,
                         format('UPDATE %s t SET %s FROM %s k WHERE t.weir_xact = $2 RETURNING %s', target, coalesce(reset, 'weir_xact = $2'), kept, same),
                         CASE what WHEN 'changed' THEN e.was END);

@@ -1,7 +1,12 @@
 -- Counts a row for one source, and leaves its table as it is. The statement write updates or inserts the row with the
 -- mark $2, and may read saved as $1. It is undone once the view has shown the row. The usage waits in weir.strays, from
 -- where the next pass takes it to its windows. The caller has locked the source's cursor.
-CREATE OR REPLACE FUNCTION weir.count_alone(source text, write text, saved jsonb, revert text, was jsonb)
+--
+-- If the view makes several rows of a changed one, only those count that differ from before. To show those, the
+-- statement revert gives the row the values of was, and returns whether it has them.
+--
+-- A row that can't be inserted has no write. The query unwritten, with the same parameters, then stands for the view.
+CREATE OR REPLACE FUNCTION weir.count_alone(source text, write text, saved jsonb, revert text, was jsonb, unwritten text DEFAULT NULL::text)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -10,22 +15,32 @@ AS $function$
 DECLARE
     unused CONSTANT xid8 := '9223372036854775807';
     query  CONSTANT text := format('SELECT ARRAY(SELECT ROW(tenant_key, meter, round(value, least(scale(value), 20)), at, coalesce(dimensions, ''{}''), coalesce(key, ''''),
-                                                            xact, now())::weir.usage FROM weir.%I WHERE xact = $1)', 'source_' || source);
+                                                            xact, now())::weir.usage FROM (%s) v WHERE xact = $2)',
+                                   coalesce(unwritten, format('TABLE weir.%I', 'source_' || source)));
     shown  weir.usage[];
     former weir.usage[];
     exact  boolean;
+    series text;
     u      weir.usage;
 BEGIN
     BEGIN
-        EXECUTE write USING saved, unused;
-        EXECUTE query INTO shown USING unused;
+        IF write IS NOT NULL THEN
+            EXECUTE write USING saved, unused;
+        ELSE
+            SET LOCAL row_security = off; -- the caller reads the tables, and a policy must not hide a part of the usage
+        END IF;
+        EXECUTE query INTO shown USING saved, unused;
+        IF write IS NULL AND shown = '{}' THEN
+            RAISE EXCEPTION 'weir.source_% shows no usage for a saved row: the view leaves it out, or joins a row that is gone', count_alone.source
+                USING ERRCODE = 'check_violation';
+        END IF;
         IF was IS NOT NULL AND cardinality(shown) > 1 THEN
             EXECUTE revert INTO exact USING was, unused;
             IF exact IS NOT TRUE THEN
                 RAISE EXCEPTION 'weir.source_% makes several rows of a changed one, and weir can''t tell which are billed', count_alone.source
                     USING ERRCODE = 'check_violation';
             END IF;
-            EXECUTE query INTO former USING unused;
+            EXECUTE query INTO former USING saved, unused;
             shown := ARRAY(SELECT r::weir.usage FROM (SELECT * FROM unnest(shown) EXCEPT ALL SELECT * FROM unnest(former)) r);
         END IF;
         RAISE SQLSTATE 'WEUND';
@@ -39,10 +54,17 @@ BEGIN
             RAISE EXCEPTION 'weir.source_% shows a row without a valid tenant, meter, value, time, key or dimensions', count_alone.source
                 USING ERRCODE = 'check_violation';
         END IF;
+        series := u.dimensions::text;
+        IF u.meter IN (SELECT meter FROM weir.weighted_meters) THEN -- a stray has one level, so spaces keep them apart
+            SELECT coalesce(max(dimensions) || ' ', series) INTO series
+              FROM weir.strays
+             WHERE (source, meter, tenant_key, rtrim(dimensions), key) = (count_alone.source, u.meter, u.tenant_key, series, u.key)
+               AND from_at BETWEEN date_bin('1 hour', u.at, '2000-01-01Z') AND u.at;
+        END IF;
         INSERT INTO weir.strays AS s (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
         SELECT count_alone.source, u.tenant_key, u.meter,
                greatest(began, p.since, (SELECT max(moved_at) FROM weir.windows WHERE (tenant_key, meter) = (u.tenant_key, u.meter) AND moved_at <= u.at)),
-               u.dimensions::text, u.key, least(began + width, p.until), 1, u.value, CASE WHEN u.value < 0 THEN -1 ELSE 1 END, u.value, u.value, u.at
+               series, u.key, least(began + width, p.until), 1, u.value, CASE WHEN u.value < 0 THEN -1 ELSE 1 END, u.value, u.value, u.at
           FROM coalesce((SELECT m.width FROM weir.meters m WHERE meter = u.meter AND valid_from <= u.at ORDER BY valid_from DESC LIMIT 1), '1 hour') width,
                date_bin(width, u.at, '2000-01-01Z') began,
                weir.period(u.tenant_key, u.meter, u.at) p

@@ -113,7 +113,7 @@ BEGIN
                                                   ELSE (mark > ''2'' OR mark = ''2'' AND earlier = ''2'') AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
-    spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_OP <> 'UPDATE' OR reused);
+    spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_ARGV[1] <> 'weir_xact' AND (TG_OP <> 'UPDATE' OR reused));
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was)
                     SELECT $5, $6, what, mark, weir.without(data, $7), weir.without(was, $7) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID, spare;

@@ -13,7 +13,11 @@ DECLARE
     readers weir.views[] := ARRAY(SELECT v FROM weir.views v WHERE v.view = spare_columns.view OR v.tables && ARRAY[relation, pg_partition_root(relation)]);
     behind  oid[] := ARRAY(SELECT unnest(tables) FROM unnest(readers) UNION SELECT relation);
     needed  name[] := ARRAY(SELECT unnest(columns || mark) FROM unnest(readers));
-    keyed   boolean := EXISTS (SELECT FROM pg_index WHERE indrelid = relation AND indisprimary);
+    key     oid := (SELECT indexrelid FROM pg_index -- the primary key, or one as good that holds no text
+                     WHERE indrelid = relation AND (indisprimary OR indisunique AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (
+                           SELECT FROM pg_attribute WHERE attrelid = relation AND attnum = ANY (indkey) AND (NOT attnotnull OR attcollation <> 0)))
+                     ORDER BY indisprimary DESC, indexrelid LIMIT 1);
+    keyed   boolean := key IS NOT NULL;
 BEGIN
     needed := needed || ARRAY( -- weir.views learns of a new or renamed column only with the next pass
         WITH RECURSIVE reads (id, number) AS (
@@ -30,7 +34,7 @@ BEGIN
         SELECT attname
           FROM pg_index
           JOIN pg_attribute ON attrelid = relation AND attnum = ANY (indkey)
-         WHERE indrelid = relation AND (indisprimary OR indisunique AND NOT keyed)
+         WHERE indrelid = relation AND (indexrelid = key OR indisunique AND NOT keyed AND indpred IS NULL AND indexprs IS NULL)
          UNION ALL
         SELECT attname
           FROM pg_attribute
@@ -64,14 +68,15 @@ BEGIN
             SELECT attname
               FROM pg_attribute
              WHERE attrelid = relation AND attnum > 0 AND attnotnull AND NOT atthasdef AND weir.blank(atttypid) IS NULL);
-        needed := needed || ARRAY(
-            SELECT base.attname
-              FROM pg_attribute generated
-              JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
-             CROSS JOIN LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid OFFSET 0) d
-              JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
-             WHERE generated.attrelid = relation AND generated.attgenerated <> '' AND (generated.attname = ANY (needed) OR generated.attnotnull));
     END IF;
+    needed := needed || ARRAY(
+        SELECT base.attname
+          FROM pg_attribute generated
+          JOIN pg_attrdef e ON e.adrelid = relation AND e.adnum = generated.attnum
+         CROSS JOIN LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = e.oid OFFSET 0) d
+          JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
+         WHERE generated.attrelid = relation AND (generated.attgenerated = 'v' OR restorable AND generated.attgenerated = 's')
+           AND (generated.attname = ANY (needed) OR restorable AND generated.attnotnull));
     RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL
         SELECT CASE WHEN attname <> ALL (needed) AND NOT (SELECT typnotnull FROM pg_type WHERE oid = atttypid) THEN attname END
           FROM pg_attribute
