@@ -43,7 +43,7 @@ func TestSchemaIsWhatTheMigrationsMake(t *testing.T) {
 		}
 	}
 	if was, err := os.ReadFile(file); err != nil || !bytes.Equal(was, text.Bytes()) {
-		t.Errorf("the migrations make another schema than %s says: go test ./migrations -update accepts it, %v", file, err)
+		t.Errorf("the migrations make another schema than %s says: go run ./internal/lab/migration rewrites it, %v", file, err)
 	}
 }
 

@@ -1,11 +1,10 @@
-// Package schema holds the current schema for reading: one file for each table (with its constraints and indexes), view,
-// function and trigger. weir never runs these files. The migrations create the schema, and ../grants.txt has the
-// privileges. Left out are weir.migrations and the partitions of weir.usage that relays create.
+// Package schema is the source of weir's schema: one file for each table (with its constraints and indexes), view,
+// function and trigger. weir runs only the migrations. So edit these files and ../grants.txt, and generate one:
 //
-// A test compares the files with a migrated database. After adding a migration, rewrite them:
+//	go run ./internal/lab/migration NAME
 //
-//	go test ./migrations/schema -update
+// That also formats the files, and keeps the comments above an object and beside a column. The command's documentation
+// says which changes need a migration by hand. A test fails while the files and the migrations differ.
 //
-// That keeps the comments above an object and beside a column, so edit those here. An object without a comment gets the
-// one from its migration.
+// Left out are sequences, weir.migrations and the partitions of weir.usage that relays create.
 package schema

@@ -1,12 +1,14 @@
-package schema_test
+package schemafile
 
 import (
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 )
 
-// source is what SQL files say and the catalog doesn't. Its keys are a kind and a name, as in "column outbox.id".
-type source struct {
+// Source is what SQL files say and the catalog doesn't. Its keys are a kind and a name, as in "column outbox.id".
+type Source struct {
 	above, beside map[string]string // comments
 	views         map[string]string // their queries, which each version of Postgres prints in its own way
 }
@@ -33,7 +35,7 @@ var (
 )
 
 // read adds the comments of a file, or of a migration's Up section. They replace those that were read earlier.
-func (s source) read(sql string) {
+func (s Source) read(sql string) {
 	var table, above string
 	for line := range strings.Lines(bodies.ReplaceAllString(sql, "")) {
 		if text := strings.TrimSpace(line); strings.HasPrefix(text, "--") {
@@ -61,11 +63,26 @@ func (s source) read(sql string) {
 	}
 }
 
-// readMigration adds the comments and views of a migration.
-func (s source) readMigration(sql string) {
-	up, _, _ := strings.Cut(sql, "-- +goose Down")
-	s.read(up)
-	for _, found := range createView.FindAllStringSubmatch(up, -1) {
+// NewSource reads the comments and views of the migrations, and then the comments of the files.
+func NewSource(migrations, files map[string]string) Source {
+	s := Source{above: map[string]string{}, beside: map[string]string{}, views: map[string]string{}}
+	for _, path := range slices.Sorted(maps.Keys(migrations)) {
+		up, _, _ := strings.Cut(migrations[path], "-- +goose Down")
+		s.read(up)
+		s.ReadViews(up)
+	}
+	for _, text := range files {
+		s.read(text)
+	}
+	return s
+}
+
+// ReadViews adds the views that sql creates. They replace those that were read earlier.
+func (s Source) ReadViews(sql string) {
+	for _, found := range createView.FindAllStringSubmatch(sql, -1) {
 		s.views["view "+found[1]] = "CREATE VIEW weir." + found[1] + found[2]
 	}
 }
+
+// View returns the statement that creates a view.
+func (s Source) View(name string) string { return s.views["view "+name] }

@@ -71,4 +71,10 @@ WITH t AS (
       FROM pg_publication_tables
      GROUP BY pubname
 )
-SELECT file, kind, name, sql FROM objects ORDER BY file COLLATE "C", place, name COLLATE "C", sql COLLATE "C";
+SELECT file, kind, name, sql, coalesce(CASE kind
+       WHEN 'function' THEN (SELECT oid::regprocedure::text FROM pg_proc
+                              WHERE proname = name AND CASE WHEN pronamespace = 'weir'::regnamespace THEN starts_with(pg_get_functiondef(oid), left(sql, -1)) END)
+       WHEN 'view' THEN (SELECT relnatts::text FROM pg_class WHERE oid = format('weir.%I', name)::regclass)
+       WHEN 'constraint' THEN pg_get_indexdef(to_regclass(format('weir.%I', name))) END, '')
+  FROM objects
+ ORDER BY file COLLATE "C", place, name COLLATE "C", sql COLLATE "C";

@@ -1,4 +1,4 @@
-package schema_test
+package schemafile
 
 import (
 	"fmt"
@@ -7,16 +7,13 @@ import (
 	"unicode"
 )
 
-// object is a row of testdata/objects.sql.
-type object struct{ File, Kind, Name, SQL string }
-
 const (
 	width      = 120
 	commentsAt = 76 // the column of comments beside a table's columns
 )
 
-// render returns the text of each file.
-func render(objects []object, s source) map[string]string {
+// Render returns the text of each file.
+func (s Source) Render(objects ...Object) map[string]string {
 	files, longest := map[string]string{}, map[string]int{}
 	for _, o := range objects {
 		if _, name, _ := strings.Cut(o.Name, "."); o.Kind == "column" {
