@@ -93,8 +93,8 @@ BEGIN
           JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
          WHERE generated.attrelid = relation AND (generated.attgenerated = 'v' OR restorable AND generated.attgenerated = 's')
            AND (generated.attname = ANY (needed) OR restorable AND generated.attnotnull));
-    RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL
-        SELECT CASE WHEN attname <> ALL (needed) AND NOT (SELECT typnotnull FROM pg_type WHERE oid = atttypid) THEN attname END
+    RETURN ARRAY(
+        SELECT CASE WHEN attname <> ALL (needed) AND NOT (restorable AND (SELECT typnotnull FROM pg_type WHERE oid = atttypid)) THEN attname END
           FROM pg_attribute
          WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped
          ORDER BY attnum);
@@ -104,15 +104,17 @@ $$;
 
 -- +goose StatementBegin
 -- Removes the columns of weir.spare_columns from a result of weir.row_json. In a row that is one string they become
--- NULL, if the row has as many columns as the list.
-CREATE FUNCTION weir.without(data jsonb, spare name[]) RETURNS jsonb
-LANGUAGE plpgsql IMMUTABLE STRICT SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on AS $$
+-- NULL, if the row has as many columns as the list. Such a row can't be read without the value of a NOT NULL domain.
+CREATE FUNCTION weir.without(data jsonb, spare name[], relation regclass) RETURNS jsonb
+LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on AS $$
 BEGIN
     IF jsonb_typeof(data) = 'object' THEN
         RETURN data - spare::text[];
     END IF;
-    RETURN coalesce((SELECT to_jsonb('(' || string_agg(CASE WHEN spare[place] IS NULL THEN field[1] ELSE '' END, ',' ORDER BY place) || ')')
+    RETURN coalesce((SELECT to_jsonb('(' || string_agg(CASE WHEN spare[place] IS NULL OR typnotnull THEN field[1] ELSE '' END, ',' ORDER BY place) || ')')
                        FROM regexp_matches(substr(data #>> '{}', 2), '((?:"[^"]*")+|[^",)]*)[,)]', 'g') WITH ORDINALITY f (field, place)
+                       LEFT JOIN pg_attribute ON attrelid = relation AND attname = spare[place]
+                       LEFT JOIN pg_type t ON t.oid = atttypid
                      HAVING count(*) = cardinality(spare)), data);
 END
 $$;
@@ -400,7 +402,7 @@ BEGIN
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
     spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_ARGV[1] <> 'weir_xact' AND (TG_OP <> 'UPDATE' OR reused));
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was)
-                    SELECT $5, $6, what, mark, weir.without(data, $7), weir.without(was, $7) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
+                    SELECT $5, $6, what, mark, weir.without(data, $7, $6), weir.without(was, $7, $6) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID, spare;
     RETURN NULL;
 END
@@ -470,7 +472,8 @@ BEGIN
               ORDER BY CASE r.what WHEN 'renewed' THEN -r.id ELSE r.id END
                 FOR UPDATE LOOP
         target := CASE WHEN cardinality(tops) = 1 THEN tops[1] ELSE coalesce(pg_partition_root(e.relation), e.relation) END;
-        kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(NULL::%s, $1)' END, target);
+        -- Starting from a row of NULLs, no domain checks a column that the note lacks.
+        kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(ROW((NULL::%1$s).*)::%1$s, $1)' END, target);
         IF what = 'changed' AND starts_with(view, 'source_') AND NOT shared AND e.mark IS DISTINCT FROM fanned THEN
             fanned := e.mark;
             EXECUTE format('SELECT (SELECT count(*) FROM weir.%I WHERE xact = $1) > (SELECT count(*) FROM (%s) t)', view,
@@ -538,7 +541,7 @@ BEGIN
                 DELETE FROM weir.escaped_rows r WHERE r.view = e.view AND r.what = 'deleted' AND r.mark = e.mark AND r.data = latest AND pg_visible_in_snapshot(r.mark, weir.counted(r.view));
             END IF;
             -- What remains is a change, if the row differs from the one that was counted. Only so can the note be deleted.
-            UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(weir.without(latest, spare), r.data) WHERE r.view = e.view AND r.id = e.id;
+            UPDATE weir.escaped_rows r SET what = 'changed', certain = true, data = coalesce(weir.without(latest, spare, target), r.data) WHERE r.view = e.view AND r.id = e.id;
             billed := billed + (latest IS NOT NULL)::int;
             CONTINUE WHEN e.mark > '0' AND e.was IS NOT NULL AND pg_visible_in_snapshot(e.mark, weir.counted(view))
                       AND (latest IS NULL OR jsonb_typeof(latest) = 'string' OR EXISTS (SELECT FROM unnest(reads) c WHERE latest -> c::text IS DISTINCT FROM e.was -> c::text));
@@ -654,13 +657,14 @@ $function$;
 
 -- The notes that are stored lose those columns too. The table of a note may be gone: then one of its view stands in.
 WITH noted AS MATERIALIZED (
-    SELECT n.*, weir.spare_columns(n.view, (SELECT oid FROM pg_class WHERE oid = ANY (v.tables || n.relation) ORDER BY oid <> n.relation, relispartition LIMIT 1), restorable) AS spare
+    SELECT n.*, present, weir.spare_columns(n.view, present, restorable) AS spare
       FROM (SELECT DISTINCT view, relation, starts_with(view, 'subscription_') AND what IN ('copied', 'deleted') AS restorable FROM weir.escaped_rows WHERE what <> 'lost') n
       JOIN weir.views v USING (view)
+     CROSS JOIN LATERAL (SELECT oid FROM pg_class WHERE oid = ANY (v.tables || n.relation) ORDER BY oid <> n.relation, relispartition LIMIT 1) c (present)
 )
 UPDATE weir.escaped_rows e
-   SET data = weir.without(data, spare),
-       was = weir.without(was, spare)
+   SET data = weir.without(data, spare, present),
+       was = weir.without(was, spare, present)
   FROM noted n
  WHERE (e.view, e.relation, starts_with(e.view, 'subscription_') AND e.what IN ('copied', 'deleted')) = (n.view, n.relation, n.restorable)
    AND e.what <> 'lost';

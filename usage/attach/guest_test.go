@@ -89,7 +89,8 @@ func TestPersonalDataStaysOut(t *testing.T) {
 				ADD profile json NOT NULL, ADD lowered text GENERATED ALWAYS AS (lower(email)) STORED`
 		// This cast makes weir save rows as strings.
 		cast = `; CREATE TYPE mood AS ENUM ('a'); CREATE FUNCTION shown(mood) RETURNS json RETURN '1'::json;
-			CREATE CAST (mood AS json) WITH FUNCTION shown`
+			CREATE CAST (mood AS json) WITH FUNCTION shown;
+			CREATE DOMAIN flag AS int NOT NULL; ALTER TABLE calls ADD flag flag DEFAULT 0`
 		ann = `INSERT INTO calls (value, email, name, other, profile)
 			VALUES (10, 'ann@example.com', 'ann "a, b" \ (c)', 'ann@example.org', '{"name": "ann"}');`
 		dup = `INSERT INTO calls (value, email, profile, weir_xact) SELECT value, email, profile, weir_xact FROM calls;`
@@ -132,6 +133,7 @@ func TestConstrainedColumnsStayOut(t *testing.T) {
 	for name, table := range map[string]string{
 		"unique":         plain + email + `UNIQUE CHECK (email ~ '@')`,
 		"expression":     calls + `)` + email + `; CREATE UNIQUE INDEX ON calls (lower(email))`,
+		"domain":         `CREATE DOMAIN address AS varchar(99) NOT NULL CHECK (VALUE ~ '@');` + calls + `, email address)`,
 		"no primary key": calls + `, email text UNIQUE, UNIQUE (id))`,
 		"foreign key": plain + `; CREATE TABLE users (email text PRIMARY KEY);
 			INSERT INTO users VALUES ('ann@a'), ('ann@b')` + email + `REFERENCES users`,

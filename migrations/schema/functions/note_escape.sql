@@ -115,7 +115,7 @@ BEGIN
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
     spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_ARGV[1] <> 'weir_xact' AND (TG_OP <> 'UPDATE' OR reused));
     EXECUTE format('INSERT INTO weir.escaped_rows (view, relation, what, mark, data, was)
-                    SELECT $5, $6, what, mark, weir.without(data, $7), weir.without(was, $7) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
+                    SELECT $5, $6, what, mark, weir.without(data, $7, $6), weir.without(was, $7, $6) FROM (%s OFFSET 0) e (what, mark, data, was)', escaped)
       USING own, reused, oldest, counted, TG_ARGV[0], TG_RELID, spare;
     RETURN NULL;
 END

@@ -77,8 +77,8 @@ BEGIN
           JOIN pg_attribute base ON base.attrelid = relation AND d.refobjid = relation AND base.attnum = d.refobjsubid
          WHERE generated.attrelid = relation AND (generated.attgenerated = 'v' OR restorable AND generated.attgenerated = 's')
            AND (generated.attname = ANY (needed) OR restorable AND generated.attnotnull));
-    RETURN ARRAY( -- a saved row can't be read without the value of a domain that is NOT NULL
-        SELECT CASE WHEN attname <> ALL (needed) AND NOT (SELECT typnotnull FROM pg_type WHERE oid = atttypid) THEN attname END
+    RETURN ARRAY(
+        SELECT CASE WHEN attname <> ALL (needed) AND NOT (restorable AND (SELECT typnotnull FROM pg_type WHERE oid = atttypid)) THEN attname END
           FROM pg_attribute
          WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped
          ORDER BY attnum);
