@@ -637,7 +637,8 @@ $function$;
 -- Rounds the value of a new row of weir.usage to 20 decimals. It runs after the insert, since any BEFORE trigger would
 -- make COPY insert row by row.
 --
--- A row that is published keeps its decimals, and they count: a subscriber would read its whole table to apply the UPDATE.
+-- A row that is published keeps its decimals: a subscriber would read its whole table to apply the UPDATE. SO WHATEVER
+-- COUNTS OR COMPARES THE VALUES OF weir.usage ROUNDS THEM TOO.
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION weir.round_usage()
  RETURNS trigger

@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION weir.equal_usage(contents bigint[], earliest timestam
  SET jit TO 'off'
 AS $function$
 SELECT u.content, count(*)
-  FROM (SELECT hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content
+  FROM (SELECT hash_record_extended(ROW (tenant_key, meter, round(value, least(scale(value), 20)), at, dimensions, key), 0) AS content
           FROM weir.usage
          WHERE at BETWEEN earliest AND latest
            AND (at <@ named OR inserted_at < (SELECT greatest(since, unnamed_until) FROM weir.usage_memory))) u

@@ -20,7 +20,7 @@ WITH unchecked AS MATERIALIZED (
            OFFSET 0) w
 ), found AS MATERIALIZED (
     SELECT c.tenant_key, c.meter, c.edge, c.dimensions, c.until, c.aggregate, c.names, coalesce(u.key, '') COLLATE "C" AS key,
-           max(u.value) AS max, min(u.at) AS first_at, max(u.at) AS last_at
+           max(round(u.value, least(scale(u.value), 20))) AS max, min(u.at) AS first_at, max(u.at) AS last_at
       FROM crossing c
       JOIN weir.usage u ON (u.tenant_key, u.meter) = (c.tenant_key, c.meter) AND u.at >= c.edge AND u.at < c.until AND u.at <= c.last_at
      WHERE EXISTS (SELECT FROM crossing WHERE readable) AND c.readable

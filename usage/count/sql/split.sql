@@ -43,7 +43,8 @@ WITH crossing AS MATERIALIZED (
            max(u.at) FILTER (WHERE u.at < c.edge) AS last_at,
            min(u.at) FILTER (WHERE u.at >= c.edge) AS next_at
       FROM clear c
-      JOIN weir.usage u ON (u.tenant_key, u.meter) = (c.tenant_key, c.meter) AND u.at BETWEEN c.from_at AND c.both_until
+      JOIN (SELECT tenant_key, meter, round(value, least(scale(value), 20)) AS value, at, dimensions, xact FROM weir.usage) u
+        ON (u.tenant_key, u.meter) = (c.tenant_key, c.meter) AND u.at BETWEEN c.from_at AND c.both_until
      WHERE EXISTS (SELECT FROM clear)
        AND u.xact >= (SELECT coalesce(max(hi), '0') FROM weir.usage_partitions WHERE rows > 0 AND newest < (SELECT min(from_at) FROM clear) - interval '1 hour')
        AND pg_visible_in_snapshot(u.xact, (SELECT snapshot FROM weir.cursors WHERE source = 'usage'))
