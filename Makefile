@@ -58,7 +58,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-workflows lint-consumers model peers fuzz cover bench cost gobench torture invoices shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -113,6 +113,9 @@ lint-consumers: need-staticcheck # each file is a program of its own, which ./..
 lint/%: need-staticcheck
 	cd $* && $(GO) vet ./...
 	cd $* && $(CURDIR)/bin/tools/staticcheck ./...
+
+migration: need-tests ## Write the migration NAME from your edits of migrations/schema
+	$(GO) run ./internal/lab/migration $(NAME)
 
 model: ## Check the formal model, and that the checks find its mutants (minutes; installs spin)
 	docs/model/run.sh

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 )
@@ -28,6 +29,7 @@ func TestMetricValues(t *testing.T) {
 			t.Errorf("%s: want %v, got %v, %v", when, want, got, err)
 		}
 	}
+	r.config.Interval = 24 * time.Hour
 	c := r.reconciler()
 	check("nothing is read yet", nil)
 
@@ -45,7 +47,7 @@ func TestMetricValues(t *testing.T) {
 	counters["rounds_total failed"] = 1
 	check("the tables can't be read", nil)
 
-	r.db.Exec(t, `ALTER TABLE weir.gone RENAME TO awaiting; UPDATE weir.reconcilers SET next_pass_at = clock_timestamp() + interval '1 day'`)
+	r.db.Exec(t, `ALTER TABLE weir.gone RENAME TO awaiting`)
 	r.db.Exec(t, `INSERT INTO weir.suspects (exporter, event_id, code, detail, events) VALUES ('stripe', 'evt_1', 'c', 'd', 1)`)
 	if _, err := c.RunIfDue(t.Context()); err != nil {
 		t.Fatal(err)
