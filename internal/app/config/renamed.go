@@ -43,7 +43,10 @@ func currentKey(at, key string, known []string) string {
 
 // deprecatedVariables returns the variables of the deprecated path of a setting, if it has one.
 func deprecatedVariables(at string) []string {
-	for old := range renamed {
+	for old, now := range renamed {
+		if now != lastKey(at) {
+			continue
+		}
 		if was := withLastKey(at, lastKey(old)); was != at && currentPath(was) == at {
 			return variables(was)
 		}

@@ -78,7 +78,7 @@ func (c *Cluster) create(ctx context.Context) error {
 
 func (c *Cluster) initdb(ctx context.Context, more ...string) error {
 	// In a file, since other users can read arguments.
-	if err := c.folder.hand(passwordName, c.password+"\n"); err != nil {
+	if err := c.folder.hand(passwordName, verifier(c.password)+"\n"); err != nil {
 		return err
 	}
 	err := run(ctx, c.as, c.folder.path, nil, c.bin.Path("initdb"),
