@@ -115,6 +115,7 @@ type Event struct {
 	ID, Type     string
 	Created      time.Time
 	Subscription *Subscription
+	Previous     *Subscription // before an update of its items; otherwise nil
 	Invoice      *Invoice
 
 	listed time.Time

@@ -70,6 +70,7 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 	}
 	reset := c.ResetAnchor || s.Status == Trialing && c.EndTrial ||
 		s.Status == Active && !s.Flexible && (otherInterval || free(s.Items) && !free(items))
+	previous := *s
 	b.replaceItems(s, items, c.Proration != "none")
 	b.settings(s, c)
 	switch {
@@ -80,6 +81,9 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 	}
 	s.plan()
 	b.tellSubscription("updated", s)
+	if len(c.Items) > 0 {
+		b.events[len(b.events)-1].Previous = &previous
+	}
 	return nil
 }
 

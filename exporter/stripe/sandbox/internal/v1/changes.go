@@ -48,9 +48,17 @@ func showChange(c *wire.Call, e invoicing.Event) object {
 	if c.Books.OldEvents {
 		downgrade(c, e, o)
 	}
+	data := object{"object": o}
+	if e.Previous != nil {
+		previous := showSubscription(c, e.Previous)
+		if c.Books.OldEvents {
+			downgrade(c, e, previous)
+		}
+		data["previous_attributes"] = object{"items": previous["items"]}
+	}
 	return object{
 		"id": e.ID, "object": "event", "type": e.Type, "created": e.Created.Unix(), "livemode": c.World.Live, "pending_webhooks": 0,
-		"api_version": choose(c.Books.OldEvents, "2025-02-24.acacia", "2025-08-27.basil"), "data": object{"object": o},
+		"api_version": choose(c.Books.OldEvents, "2025-02-24.acacia", "2025-08-27.basil"), "data": data,
 	}
 }
 
