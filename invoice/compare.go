@@ -56,6 +56,9 @@ func (c *Config) judgeAll(ctx context.Context, report *Report, items selection, 
 		err = c.addLevels(ctx, open, tenants)
 	}
 	if err == nil {
+		err = c.moveSurpluses(ctx, open, tenants)
+	}
+	if err == nil {
 		err = c.addReported(ctx, open, tenants)
 	}
 	if err != nil {

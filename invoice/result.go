@@ -146,6 +146,8 @@ const (
 	AcrossBound    Code = "across_bound"
 	Swallowed      Code = "swallowed"
 	Regenerated    Code = "regenerated"
+
+	correctedMax Code = "corrected_max"
 )
 
 var meanings = map[Code]string{
@@ -165,6 +167,7 @@ var meanings = map[Code]string{
 	AcrossBound:    "counted across the bound of a period, so the line may be too low or too high",
 	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
 	Regenerated:    "carried forward from an invoice that was then regenerated, so it is billed twice",
+	correctedMax:   "of a maximum that was lowered, but stays billed at the price before a change: correct the invoice by hand",
 	Held:           "in windows that are held, and have no item yet",
 	MissedLevel:    "the period's level was never sent, since weir didn't know the period in time",
 	SharedLevel:    "several tenants have sent their levels to this customer, and the provider keeps only the latest",

@@ -43,7 +43,7 @@ func (lanes InvoiceLanes) differ() string {
 
 func (lanes InvoiceLanes) needs() []health.Problem {
 	if text := lanes.differ(); text != "" {
-		return []health.Problem{{Code: "invoice.differs", Level: health.Bad, Unbilled: true, Text: text, Fix: "`weir invoices late` shows the customers, amounts and causes. `weir invoices carry` or `weir invoices write-off` settles them."}}
+		return []health.Problem{{Code: "invoice.differs", Level: health.Bad, Unbilled: true, Text: text, Fix: "`weir invoices late` shows the customers, amounts and causes, and how to settle them."}}
 	}
 	return nil
 }

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"net/http"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,6 +54,51 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 			} else {
 				d.run("invoices", "late").wants(exitOK, "No difference")
 				d.run("invoices").wants(exitOK, "started again")
+			}
+			d.carriesNothing()
+		})
+	}
+}
+
+// A maximum of 1000 is billed at a price that then changes, and is lowered to 10. Each line shows its own difference.
+func TestMaximumLoweredAfterAPriceChange(t *testing.T) {
+	for name, tt := range map[string]struct {
+		after    int // seats at the new price
+		readings sandbox.Readings
+		unbilled []string // by line
+	}{
+		"fewer seats":                  {after: 4, unbilled: []string{"-990"}},
+		"more seats":                   {after: 25, unbilled: []string{"-990", "15"}},
+		"more than the wrong maximum":  {after: 1200, unbilled: []string{"-990", "990"}},
+		"a line with the whole period": {after: 4, readings: sandbox.Readings{WholePeriodLines: true}, unbilled: []string{"-990"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newInvoicedDay(t, tt.readings)
+			d.configure("usage: {meters: {seats: {aggregate: max}}}")
+			use := func(at time.Duration, value int) {
+				d.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_c', 'seats', $1, $2)`, value, d.zero.Add(at))
+			}
+			sub := d.subscribe(0, "c", "flexible", "seats")
+			d.db.Exec(t, `
+				INSERT INTO weir.edges (tenant_key, at, kind)
+				SELECT 'cus_c', $1::timestamptz + h * interval '1 hour', kind
+				  FROM (VALUES (0, 'period'), (3, 'price'), (24, 'period')) e (h, kind)`, d.zero)
+			use(time.Hour, 1000)
+			d.sendAt(2 * time.Hour)
+			d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+			use(4*time.Hour, tt.after)
+			d.db.Exec(t, `SELECT weir.lower_maximum('cus_c', 'seats', '{}', $1, 10, 0)`, d.zero.Add(time.Hour))
+			d.sendAt(5 * time.Hour)
+			d.compareNow()
+
+			var late struct{ Lines []struct{ Amount string } }
+			d.run("invoices", "late", "--json").wants(exitFindings, "corrected_max").json(&late)
+			var unbilled []string
+			for _, l := range late.Lines {
+				unbilled = append(unbilled, l.Amount)
+			}
+			if out := d.run("invoices", "late").stdout; !slices.Equal(unbilled, tt.unbilled) || strings.Contains(out, "invoices carry") {
+				t.Errorf("want %v, and no advice to carry:\n%s", tt.unbilled, out)
 			}
 			d.carriesNothing()
 		})

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -58,7 +59,11 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 						return
 					}
 					printLate(w, lines)
-					fmt.Fprintln(w, "Settle them with weir invoices carry or weir invoices write-off.")
+					if slices.ContainsFunc(lines, func(l admin.LateLine) bool { return !l.Missed.IsZero() }) {
+						fmt.Fprintln(w, "Settle them with weir invoices carry or weir invoices write-off.")
+					} else {
+						fmt.Fprintln(w, "None of this can be carried forward now. Fix its cause, or correct the bill if need be and use weir invoices write-off.")
+					}
 				}), findings(len(lines)), absent)
 			})
 		},

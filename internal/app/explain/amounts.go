@@ -103,7 +103,7 @@ func (b *book) addPeaks(t *tally, peaks map[[4]string][]*window) {
 		if cause.repriced && !cause.due {
 			t.Steps.add(EarlierPrice, "", rest.Neg())
 		} else if cause.lowered && !cause.due && rest.IsNegative() {
-			t.Steps.add(Corrected, "the maximum was lowered, and the line of the period's next price takes this back", rest.Neg())
+			t.Steps.add(Corrected, "the maximum was lowered, but this stays on the line of the period's earlier price", rest.Neg())
 		} else {
 			b.leave(t, cause, rest)
 		}

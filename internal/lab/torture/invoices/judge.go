@@ -98,7 +98,10 @@ func (p *plan) verdict(o, before outcome) string {
 	}
 	switch {
 	case o.removed && (o.meter.name == maximum || o.meter.name == unique) && !p.allTimely(o.line):
-		return "" // judged with the next line
+		// A late gain may be at either price, so what the line lacks is judged with the next one. What it has too much isn't.
+		if o.billed.quantity <= o.owed {
+			return ""
+		}
 	case o.shares() && !p.settled(o.line):
 		return p.unreported(before, o)
 	}
