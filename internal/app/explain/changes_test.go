@@ -79,3 +79,19 @@ func TestWhatHasArrivedIsNamed(t *testing.T) {
 	w.invoice(lineOf("stored", 8), tokens)
 	bills(t, w.read(Query{Name: "in_1"}), "stored 8 unsent-3 = 5 arrived+3 = 8", "tokens 2 unsent-2 = 0 arrived+2 = 2")
 }
+
+// A window has sent an item on each side of a bound that weir didn't know.
+func TestAWindowWithItemsInTwoPeriods(t *testing.T) {
+	w := newWorld(t)
+	bound := 2*day + 30*time.Minute
+	w.use("acme", "tokens", bound-10*time.Minute, 33, "a")
+	w.sendInTime()
+	w.use("acme", "tokens", bound+10*time.Minute, 10, "a")
+	w.sendInTime()
+	before := lineOf("tokens", 33)
+	before.End = begins.Add(bound)
+	after := lineOf("tokens", 10)
+	after.Start = before.End
+	w.invoice(before, after)
+	bills(t, w.read(Query{Name: "in_1"}), "tokens 33 = 33 = 33", "tokens 10 = 10 = 10")
+}

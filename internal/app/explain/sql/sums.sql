@@ -1,6 +1,24 @@
 -- Follows meters.sql. Adds up the windows whose totals add up, by hour and by dimensions. $2 are the bounds of the periods.
 -- A window belongs where its latest item does. Usage of a meter that isn't configured counts as a window that is held.
-, windows AS NOT MATERIALIZED (
+--
+-- If weir learnt of a bound late, a window may have sent earlier items in the period before. Their usage is moved there.
+, earlier AS MATERIALIZED (
+    SELECT DISTINCT o.id, w.source, w.tenant_key, w.meter, w.aggregate, w.dimensions, w.destination, w.from_at, w.billed_at, o.at, o.value
+      FROM meters m, unnest($2::timestamptz[]) bound, LATERAL (
+           SELECT w.*, w AS whole
+             FROM weir.windows w
+            WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter)
+              AND w.from_at > bound - interval '1 hour' AND w.from_at < bound AND w.billed_at >= bound
+              AND w.aggregate NOT IN ('last', 'max', 'unique') AND w.brought IS NULL AND w.revision BETWEEN 2 AND 999999
+           OFFSET 0) w, weir.address(w.whole) a, LATERAL (
+           SELECT o.id, (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
+             FROM weir.outbox o
+            WHERE o.identity = ANY (ARRAY(
+                  SELECT weir.identity(w.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
+                    FROM generate_series(1, w.revision - 1) n))
+           OFFSET 0) o
+     WHERE o.at < bound
+), windows AS NOT MATERIALIZED (
     SELECT w.*
       FROM meters m, LATERAL (
            SELECT w.source, w.tenant_key, w.meter, w.aggregate, w.dimensions, w.destination, w.from_at,
@@ -16,6 +34,9 @@
               AND w.from_at >= ($2::timestamptz[])[1] - interval '1 hour' AND w.from_at < $2[cardinality($2)] + interval '1 minute'
               AND w.aggregate NOT IN ('last', 'max', 'unique') AND w.brought IS NULL
            OFFSET 0) w
+     UNION ALL
+    SELECT source, tenant_key, meter, aggregate, dimensions, destination, from_at, s.at, s.at, 0, s.at, s.sign * value, s.sign * value, 0, 0, s.sign, false, NULL, false
+      FROM earlier e, LATERAL (VALUES (e.at, 1), (e.billed_at, -1)) s (at, sign)
      UNION ALL
     SELECT source, tenant_key, meter, 'sum', rtrim(dimensions), '{}', from_at, from_at, from_at, rows, last_at, value, 0, 0, 0, 0, true, 'unknown_meter', false
       FROM weir.strays t
