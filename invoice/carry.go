@@ -31,7 +31,7 @@ var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine}
 // carriable reports whether the usage of a cause can be carried forward from the line.
 func (s *Stored) carriable(code Code) bool {
 	dropped := code == NoLine || code == LessAtProvider
-	return slices.Contains(missed, code) && !(dropped && s.facts.Peak) && s.facts.Pricing < priceUnlikely
+	return slices.Contains(missed, code) && !(dropped && s.facts.Peak) && s.facts.Pricing < priceUnproven
 }
 
 // within returns the part of an amount that is undecided, and that the line lacks.
@@ -49,6 +49,9 @@ func (s *Stored) within(amount decimal.Decimal) decimal.Decimal {
 // Missed returns the part of Open that can be carried forward. It is negative if a correction has missed the invoice.
 func (s *Stored) Missed() decimal.Decimal {
 	amount := s.Lacks
+	if s.carriable(NoLine) {
+		amount = amount.Sub(s.facts.Unowed)
+	}
 	for _, c := range s.Causes {
 		if !s.carriable(c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
 			amount = amount.Add(c.Quantity)
@@ -136,7 +139,9 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 		return refuse("the price divides or rounds the usage, so the line doesn't tell how much it lacks")
 	case amount.IsZero() && s.facts.Peak:
 		return refuse(peakOnce + byHand)
-	case s.facts.Pricing >= priceUnlikely, !onlyCertain && s.pricedLater(subscriptions):
+	case s.facts.Pricing >= priceUnproven && s.Invoice == "":
+		return refuse(unowed[s.facts.Pricing])
+	case s.facts.Pricing >= priceUnproven, amount.IsZero() && !s.facts.Unowed.IsZero(), !onlyCertain && s.pricedLater(subscriptions):
 		return refuse(unshownPrice + byHand)
 	case amount.IsZero():
 		return refuse("the difference isn't accepted usage that missed the invoice")
@@ -158,10 +163,7 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 	if s.facts.Guessed {
 		plan.warn(guessedMeter)
 	}
-	switch s.facts.Pricing {
-	case priceReplaced:
-		plan.warn(replacedItem)
-	case priceLikely:
+	if s.facts.Pricing == priceLikely {
 		plan.warn(unshownPrice + ": check that the customer owes it")
 	}
 	return plan, c.draw(ctx, plan, now)
@@ -172,6 +174,8 @@ func (d *Decision) warn(why string) {
 	d.Warning = strings.TrimPrefix(d.Warning+"; "+why, "; ")
 }
 
+const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.reconcilers WHERE exporter = $1), '{}')`
+
 // refresh compares a line again with what the provider says now. It returns nil if the line is gone.
 func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscription, b *Budget) (*Stored, error) {
 	report, err := Compare(ctx, *c, Query{Invoice: s.Invoice, Customer: s.Customer, Since: s.Start, MaxRequests: b.Max - b.Used})
@@ -181,15 +185,20 @@ func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscri
 	if b.Used += report.Requests; report.Incomplete != "" {
 		return nil, errors.New(report.Incomplete)
 	}
-	if err := c.store(ctx, report.Lines); err != nil {
+	var p progress
+	var now time.Time
+	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&now, &p); err != nil {
+		return nil, machine.Wrap("read how far invoices are compared", err)
+	}
+	if s.Invoice == "" || s.lacksTimely() {
+		if err := p.Prices.follow(ctx, c.Provider, now, b); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.store(ctx, report.Lines, &p.Prices); err != nil {
 		return nil, err
 	}
 	if s.Invoice == "" {
-		var p progress
-		var now time.Time
-		if err := c.DB.QueryRow(ctx, `SELECT now(), invoices_progress FROM weir.reconcilers WHERE exporter = $1`, c.Lane).Scan(&now, &p); err != nil {
-			return nil, machine.Wrap("read how far invoices are compared", err)
-		}
 		if _, err := c.unlined(ctx, []string{s.Customer}, subscriptions, &p, now); err != nil {
 			return nil, err
 		}

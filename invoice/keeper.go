@@ -42,9 +42,10 @@ const (
 
 // progress is weir.reconcilers.invoices_progress.
 type progress struct {
-	Mode     string    `json:"mode"`
-	From     time.Time `json:"from"` // all invoices that were created since then are read
-	Position Position  `json:"position"`
+	Mode     string       `json:"mode"`
+	From     time.Time    `json:"from"` // all invoices that were created since then are read
+	Position Position     `json:"position"`
+	Prices   priceHistory `json:"price_history,omitzero"`
 	// Seen has the highest item id at the last two rounds. Each item is looked at twice, since ids commit in any order.
 	// The sweep finds what commits later still.
 	Seen     [2]int64            `json:"seen"`

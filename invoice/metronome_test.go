@@ -340,3 +340,16 @@ func TestMetronomeWindowAtABound(t *testing.T) {
 		t.Error("the line isn't equal")
 	}
 }
+
+func TestMetronomeUsageWithoutARateIsNotCarried(t *testing.T) {
+	r := newContracted(t, sandbox.Invoicing{})
+	rates := []sandbox.Rate{{From: r.zero.Add(day)}, {From: r.zero.Add(3 * day), Entitled: true, Price: 3}}
+	r.contract(sandbox.Contract{}, rates, sandbox.Product{})
+	r.send(r.customer, "200", "a", 2*day, 2*day)
+	r.send(r.customer, "5", "a", 2*day, week+2*day)
+	r.round(r.keeper(0))
+	line := &r.unsettled("205 no_line")[0]
+	if plan := ok(invoice.PlanCarry(t.Context(), r.config(), line, &invoice.Budget{Max: 20})); plan.Refused == "" || !line.Missed().IsZero() {
+		t.Errorf("%s is advised: %+v", line.Missed(), plan.Decision)
+	}
+}

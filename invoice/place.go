@@ -41,9 +41,10 @@ type account struct {
 	lines, gaps   []*Result
 	subscriptions []Subscription
 	drafts        []Draft
+	prices        *priceHistory // nil without subscriptions
 }
 
-func newAccounts(stored []Result, subscriptions []Subscription, drafts map[string]Draft) map[string]account {
+func newAccounts(stored []Result, subscriptions []Subscription, drafts map[string]Draft, prices *priceHistory) map[string]account {
 	accounts := map[string]account{}
 	for i := range stored {
 		r := &stored[i]
@@ -58,6 +59,7 @@ func newAccounts(stored []Result, subscriptions []Subscription, drafts map[strin
 	for _, s := range subscriptions {
 		a := accounts[s.Customer]
 		a.subscriptions = append(a.subscriptions, s)
+		a.prices = prices
 		accounts[s.Customer] = a
 	}
 	for _, d := range drafts {
@@ -108,6 +110,19 @@ func (r *Result) covers() Span {
 	return Span{r.Start, r.End}
 }
 
+// misses reports whether the price's removal keeps usage off the invoices of the periods that end and begin at a bound.
+func (p priceState) misses(s *Subscription, at, bound, now time.Time) bool {
+	switch {
+	case !p.known || !p.once:
+		return false
+	case s.KeepsRemoved: // the removed price's line comes first: a gap is named after the line before it
+		return !p.priced && p.since.Before(bound) && now.Sub(bound) >= draftLag
+	case !p.priced:
+		return true
+	}
+	return !p.until.IsZero() && (p.until.Before(bound) || !at.Before(bound))
+}
+
 // place returns the place of usage, and the end of the latest line before it.
 func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p place, after time.Time) {
 	priced, last := false, time.Time{} // last is the end of the meter's latest line
@@ -138,23 +153,27 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 		if s.Pause.has(u.At) && s.prices(meterID) {
 			return inPause, after
 		}
-		goesOn = goesOn || live && s.prices(meterID)
+		price := a.prices.at(&s, meterID, u.At)
 		for _, it := range s.Items {
 			bound := s.Ended
 			if live {
 				bound = it.Period.Start
 			}
 			bound = bound.Truncate(time.Minute)
+			if price.misses(&s, u.At, bound, now) {
+				continue
+			}
+			goesOn = goesOn || live && it.MeterID == meterID
 			if live && !u.At.Before(bound) && (it.MeterID == meterID || s.KeepsRemoved) {
 				return billed, after
 			}
 			waits = waits || now.Sub(bound) < draftLag && last.Before(bound) && (!live || u.At.Before(bound))
 		}
 		switch {
-		case s.Trial.has(u.At) && s.prices(meterID):
+		case s.Trial.has(u.At) && (price.once || s.prices(meterID)):
 			p = inTrial
 		case p == inTrial:
-		case priced || s.prices(meterID):
+		case priced || price.once || s.prices(meterID):
 			p = lost
 		case p == unsubscribed:
 			p = unpriced

@@ -8,25 +8,29 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// pricing is how sure it is that usage without a line had a price at its time. Only such usage is owed. A provider shows
-// today's prices, and when their items were added, but not which meter an item had before. Only invoices show that.
+// pricing is how sure it is that usage without a line had a price at its time. Only such usage is owed. So usage is carried
+// only if the provider shows a price, and excused only if it shows that there had been none yet. A person decides the rest.
 type pricing int
 
 // The pricings, from the surest to the least sure. They are stored as numbers.
 const (
-	priceShown    pricing = iota // the invoice that opened the usage's period has a line for the meter
-	priceReplaced                // the same, but its item was added after the usage, and nothing tells when the one before it went
+	priceShown    pricing = iota // by the provider's events
 	priceLikely                  // the item was there, and no invoice could have shown its meter
-	priceUnlikely                // an invoice should have shown the price, and doesn't
-	priceAbsent                  // the subscription got its first price for the meter later, or never
+	priceUnproven                // the provider should show the price, and doesn't
+	priceRemoved                 // the subscription had lost its price for the meter
+	priceAbsent                  // it got its first one later, or never
 )
 
 const (
-	unshownPrice = "no invoice shows that the subscription had a price for this meter at the time of the usage"
-	replacedItem = "the subscription got a new item for this meter after some of the usage: " +
-		"if it had none for a while before that, the usage of that time isn't owed"
-	byHand = ": if the customer owes it, bill it by hand; then write it off"
+	unshownPrice = "the provider doesn't show that the subscription had a price for this meter at the time of the usage"
+	byHand       = ": if the customer owes it, bill it by hand; then write it off"
 )
+
+// unowed says why usage isn't carried.
+var unowed = map[pricing]string{
+	priceUnproven: unshownPrice + " (at Stripe, a relay must read its events within 30 days, with the permission event_read)" + byHand,
+	priceRemoved:  "the subscription no longer had a price for this meter at the time of the usage: write it off",
+}
 
 // unlinedUsage is usage that no line covers.
 type unlinedUsage struct {
@@ -48,6 +52,26 @@ func (a account) pricing(u unlinedUsage, known time.Time) pricing {
 }
 
 func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pricing {
+	invoiced := a.pricingByInvoices(s, u, known)
+	if !s.dated() {
+		return invoiced
+	}
+	state := a.prices.at(s, u.meterID, u.At)
+	switch {
+	case invoiced == priceAbsent && !state.once:
+		return priceAbsent
+	case !state.known, !state.priced && !state.once:
+		return priceUnproven
+	case !state.priced:
+		return priceRemoved
+	case s.KeepsRemoved: // an invoice item that names no price may have billed the usage
+		return min(invoiced, priceUnproven)
+	}
+	return priceShown
+}
+
+// pricingByInvoices assumes that a price stays throughout the period that an invoice with its line opens.
+func (a account) pricingByInvoices(s *Subscription, u unlinedUsage, known time.Time) pricing {
 	period := s.longestPeriod()
 	added, priced := s.added(u.meterID)
 	earlier := false   // a line of the meter begins before the usage
@@ -56,10 +80,7 @@ func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pri
 		switch {
 		case r.Meter != u.Meter && r.Meter != "" || !s.has(&r.Line):
 		case !r.Start.After(u.At):
-			if u.At.Before(r.showsPriceUntil(period)) {
-				if added.After(u.At) {
-					return priceReplaced
-				}
+			if s.dated() && u.At.Before(r.showsPriceUntil(period)) {
 				return priceShown
 			}
 			earlier = true
@@ -72,8 +93,8 @@ func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pri
 	switch {
 	case !priced && !earlier && next.IsZero():
 		return priceAbsent
-	case !s.dated(): // Such a provider may leave out a line that had no usage in time.
-		if u.accepted != nil && u.accepted.After(cmp.Or(next, u.At.Add(period))) {
+	case !s.dated(): // Such a provider may leave out a line that had no usage in time. A removed price looks the same.
+		if !earlier && u.accepted != nil && u.accepted.After(cmp.Or(next, u.At.Add(period))) {
 			return priceLikely
 		}
 	case !there && !earlier && seen:
@@ -84,7 +105,7 @@ func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pri
 	case added.Sub(s.Started) > time.Minute && u.At.Sub(added) < period:
 		return priceLikely
 	}
-	return priceUnlikely
+	return priceUnproven
 }
 
 // showsPriceUntil returns the end of the period that the line's invoice opens, with some room for longer months.
@@ -126,7 +147,7 @@ func (s *Subscription) added(meterID string) (first time.Time, priced bool) {
 
 // pricedLater reports whether a line lacks timely usage, and shows a period that began before its item was added.
 func (s *Stored) pricedLater(subscriptions []Subscription) bool {
-	if !slices.ContainsFunc(s.Causes, func(c Cause) bool { return c.Code == LessAtProvider }) {
+	if !s.lacksTimely() {
 		return false
 	}
 	line := Line(s.facts.Line)
@@ -134,4 +155,25 @@ func (s *Stored) pricedLater(subscriptions []Subscription) bool {
 		added, _ := sub.added(line.MeterID)
 		return sub.has(&line) && Span{s.Start.Add(time.Minute), s.End}.has(added)
 	})
+}
+
+// lacksTimely reports whether the line lacks usage that the provider had accepted in time.
+func (r *Result) lacksTimely() bool {
+	return slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.Code == LessAtProvider })
+}
+
+// notePricing keeps a line's usage from being carried if the line shows some time in which its meter had no price.
+// Where events are missing, timely usage may lack for that reason.
+func (r *Result) notePricing(h *priceHistory) {
+	for _, c := range h.of(r.Subscription, r.MeterID) {
+		if c.Priced && (Span{r.Start.Add(time.Minute), r.End}).has(c.At) {
+			r.facts.Pricing = priceUnproven
+		}
+	}
+	known := h.knows(r.Subscription, r.Start) && h.knows(r.Subscription, r.End.Add(-lag))
+	for _, c := range r.Causes {
+		if c.Code == LessAtProvider && !known {
+			r.facts.Unowed = c.Quantity.Neg()
+		}
+	}
 }

@@ -1,10 +1,12 @@
 package invoice_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 )
 
@@ -64,8 +66,7 @@ func TestPriceOfAnotherSubscriptionIsNoPrice(t *testing.T) {
 	r.unsettled()
 }
 
-// Usage that a change of price has dropped is owed, also in later periods, and if the item was replaced. The
-// provider doesn't tell whether the new item came at once, so the preview says that.
+// Usage that a change of price has dropped is owed, also in later periods, and if the item was replaced.
 func TestDroppedUsageWithAPriceIsCarried(t *testing.T) {
 	r := newKept(t)
 	sub := r.subscribe("tokens", plain, "billing_mode[type]=classic")
@@ -73,7 +74,185 @@ func TestDroppedUsageWithAPriceIsCarried(t *testing.T) {
 	r.send("500", day+2*hour, day+2*hour)
 	r.post(day+3*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][deleted]=true&items[1][price]="+price)
 	r.round(r.keeper("sk_test_weir", 0))
-	if plan := r.planCarry(&r.unsettled("500 no_line")[0]); plan.Refused != "" || !strings.Contains(plan.Warning, "new item") || plan.Amount.String() != "500" {
+	if plan := r.planCarry(&r.unsettled("500 no_line")[0]); plan.Refused != "" || plan.Warning != "" || plan.Amount.String() != "500" {
 		t.Errorf("%+v", plan.Decision)
+	}
+}
+
+// interruption is a subscription that uses 100 tokens, loses their price, uses 200, gets the price again, and uses 7.
+type interruption struct {
+	form              string // of the subscription
+	removal           string // further fields of the request
+	sameItem          bool   // the item has another meter's price in between
+	removed, restored time.Duration
+}
+
+func (i interruption) play(r *rig) {
+	tokens := r.price("tokens", plain)
+	seats := r.price("seats", plain)
+	sub := r.subscribe("tokens", plain, "items[1][price]="+r.price("calls", plain)+"&"+i.form)
+	item := "items[0][id]=" + sub.Items.Data[0].ID
+	remove := item + "&items[0][deleted]=true&" + i.removal
+	restore := "items[0][price]=" + tokens
+	if i.sameItem {
+		remove = item + "&items[0][price]=" + seats
+		restore += "&" + item
+	}
+	r.send("100", i.removed-hour, i.removed-hour)
+	r.post(i.removed, "/v1/subscriptions/"+sub.ID, remove)
+	r.send("200", i.restored-hour, i.restored-hour)
+	r.post(i.restored, "/v1/subscriptions/"+sub.ID, restore)
+	r.send("7", i.restored+hour, i.restored+hour)
+}
+
+const classicMode = "billing_mode[type]=classic"
+
+// carriesOnly checks what is advised for the one unsettled line, and what two carries enqueue.
+func (r *rig) carriesOnly(listed, carried string) {
+	r.Helper()
+	line := &r.unsettled(listed)[0]
+	if missed := line.Missed().String(); missed != cmp.Or(carried, "0") {
+		r.Errorf("%s is advised, want %q", missed, carried)
+	}
+	for range 2 {
+		if err := r.apply(r.planCarry(line)); err != nil {
+			r.Fatal(err)
+		}
+	}
+	r.carried(carried)
+}
+
+// All usage that a removed price leaves unbilled is listed, and only what had a price is carried.
+func TestRemovedAndRestoredPrice(t *testing.T) {
+	const both = "300 no_line no_line"
+	early := interruption{form: classicMode, removed: 2 * hour, restored: 4 * hour}
+	sameItem := early
+	sameItem.sameItem = true
+	for name, tt := range map[string]struct {
+		story           interruption
+		readings        sandbox.Readings
+		listed, carried string
+	}{
+		"in one period": {story: early, listed: both, carried: "100"},
+		"on one item":   {story: sameItem, listed: both, carried: "100"},
+		"old events":    {story: early, readings: sandbox.Readings{OldEvents: true}, listed: both, carried: "100"},
+		"the line shows the whole period": {
+			story: sameItem, readings: sandbox.Readings{WholePeriodLines: true}, listed: "300 less_at_provider",
+		},
+		"in the next period": {
+			story: interruption{form: classicMode, removed: 2 * hour, restored: day + 4*hour}, listed: both, carried: "100",
+		},
+		"in the current period": {
+			story: interruption{form: classicMode, removed: 2*day + 3*hour, restored: 3*day + 4*hour}, listed: both, carried: "100",
+		},
+		"flexible": {story: interruption{removed: 2 * hour, restored: 4 * hour}, listed: "200 no_line"},
+		"flexible, in the current period": {
+			story: interruption{removed: 2*day + 3*hour, restored: 3*day + 4*hour}, listed: "200 no_line",
+		},
+		"flexible, and no invoice has shown the price": {
+			story: interruption{removal: "proration_behavior=none", removed: 2 * hour, restored: day + 4*hour}, listed: both,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRigAt(t, tt.readings, present)
+			tt.story.play(r)
+			for range 2 {
+				r.round(r.keeper("sk_test_weir", 0, "tokens"))
+			}
+			r.carriesOnly(tt.listed, tt.carried)
+		})
+	}
+}
+
+// The invoice of a renewal has no line for a removed price, so nothing waits for one.
+func TestRestoredPriceJustAfterARenewal(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{}, day+110*time.Minute)
+	interruption{form: classicMode, removed: 2 * hour, restored: day + 10*time.Minute}.play(r)
+	r.round(r.keeper("sk_test_weir", 0))
+	r.carriesOnly("300 no_line no_line", "100")
+}
+
+func TestNothingIsGuessedWithoutEvents(t *testing.T) {
+	for listed, readings := range map[string]sandbox.Readings{"300 no_line": {}, "300 less_at_provider": {WholePeriodLines: true}} {
+		t.Run(listed, func(t *testing.T) {
+			r := newRigAt(t, readings, present)
+			interruption{form: classicMode, sameItem: true, removed: 2 * hour, restored: 4 * hour}.play(r)
+			r.exporter = ok(stripe.New(stripe.Config{Key: "rk_test_subscriptions", URL: r.url}))
+			if out, _ := r.round(r.keeper("rk_test_subscriptions", 0)); out.Problem != "" {
+				t.Error(out.Problem)
+			}
+			r.carriesOnly(listed, "")
+		})
+	}
+}
+
+func TestSwapOnALineWithTheWholePeriodIsCarried(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{WholePeriodLines: true}, present)
+	sub := r.subscribe("tokens", plain, classicMode)
+	r.send("100", hour, hour)
+	r.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))
+	r.round(r.keeper("sk_test_weir", 0))
+	r.carriesOnly("100 less_at_provider", "100")
+}
+
+// Events expire after 30 days. What a round has read by then still counts, and nothing else does.
+func TestExpiredEvents(t *testing.T) {
+	for name, read := range map[string]bool{"read in time": true, "never read": false} {
+		t.Run(name, func(t *testing.T) {
+			r := newRigAt(t, sandbox.Readings{}, 32*day+6*hour)
+			interruption{form: classicMode, removed: 2 * hour, restored: 4 * hour}.play(r)
+			k := r.keeper("sk_test_weir", 0)
+			if !read {
+				r.round(k)
+				r.carriesOnly("300 no_line", "")
+				return
+			}
+			ok(k.RunIfDue(t.Context())) // the sandbox is still in its first day
+			r.db.Exec(t, `
+				UPDATE weir.reconcilers
+				   SET invoices_progress = jsonb_set(invoices_progress, '{price_history,known,Start}', to_jsonb($1::timestamptz))`, r.zero)
+			ok(k.RunIfDue(t.Context()))
+			r.round(k)
+			r.carriesOnly("300 no_line no_line", "100")
+		})
+	}
+}
+
+// A listing of events that runs out of requests proves nothing until a later round has finished it.
+func TestEventsAreReadOverSeveralRounds(t *testing.T) {
+	r := newKept(t)
+	busy := r.subscribe("calls", plain, "")
+	interruption{form: classicMode, removed: 2 * hour, restored: 4 * hour}.play(r)
+	for range 120 {
+		r.post(6*hour, "/v1/subscriptions/"+busy.ID, "metadata[a]=b")
+	}
+	k := r.keeper("sk_test_weir", 60)
+	out, _ := r.round(k)
+	if missed := r.unsettled("300 no_line")[0].Missed(); out.Problem == "" || !missed.IsZero() {
+		t.Errorf("%s is advised: %+v", missed, out)
+	}
+	r.round(k)
+	r.carriesOnly("300 no_line no_line", "100")
+}
+
+// Usage is no difference while its line is still to come, whatever has happened to the price before or afterwards.
+func TestChangedPricesRaiseNoFalseAlarm(t *testing.T) {
+	for _, mode := range []string{"classic", "flexible"} {
+		t.Run(mode, func(t *testing.T) {
+			r := newRigAt(t, sandbox.Readings{}, day+40*time.Minute)
+			add := "items[0][price]=" + r.price("tokens", plain)
+			sub := r.subscribe("calls", plain, "billing_mode[type]="+mode)
+			path := "/v1/subscriptions/" + sub.ID
+			r.meter = "tokens"
+			for _, at := range []time.Duration{day - 10*time.Minute, day + 15*time.Minute} {
+				item := r.post(at, path, add).Items.Data[1].ID
+				r.send("5", at+5*time.Minute, at+5*time.Minute)
+				if at < day || mode == "flexible" {
+					r.post(at+20*time.Minute, path, "items[0][deleted]=true&items[0][id]="+item)
+				}
+			}
+			r.round(r.keeper("sk_test_weir", 0))
+			r.unsettled()
+		})
 	}
 }

@@ -17,6 +17,9 @@ type Provider interface {
 	Terms(ctx context.Context, l *Line, b *Budget) (Terms, error)
 }
 
+// lag is how long a provider may take to process an event, plus a margin for the clocks.
+const lag = 2 * time.Minute
+
 // Query selects invoices.
 type Query struct {
 	Since       time.Time // created then or later; ignored with Invoice

@@ -54,6 +54,7 @@ func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 			{Secret: "rk_test_meters", Allow: []string{"/v1/billing"}},
 			{Secret: "rk_test_invoices", Allow: []string{"/v1/billing", "/v1/invoices"}},
 			{Secret: "rk_test_prices", Allow: []string{"/v1/billing", "/v1/invoices", "/v1/prices"}},
+			{Secret: "rk_test_subscriptions", Allow: []string{"/v1/billing", "/v1/invoices", "/v1/prices", "/v1/subscriptions"}},
 		},
 	})
 	server := httptest.NewServer(r.sandbox.Handler())

@@ -25,6 +25,7 @@ type round struct {
 	carried []Decision
 
 	unchecked bool // a database was missing from the start
+	followed  bool // it has asked for the changes of prices
 }
 
 func (r *round) run(ctx context.Context) error {
@@ -50,6 +51,9 @@ func (r *round) run(ctx context.Context) error {
 		news = r.news(ctx)
 	}
 	current := r.ReadAt.Equal(r.now)
+	if sweep && current && !r.ActiveAt.IsZero() {
+		r.followPrices(ctx)
+	}
 	if sweep || all {
 		touched = nil
 	}
@@ -143,11 +147,14 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 		r.unread = cmp.Or(r.unread, unread)
 		for i := range lines {
 			l := &lines[i]
+			if l.lacksTimely() && isNew[[2]string{l.Invoice, l.part()}] {
+				r.followPrices(ctx)
+			}
 			if isNew[[2]string{l.Invoice, l.part()}] && (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
 				r.Watched = append(r.Watched, l.Customer)
 			}
 		}
-		if err := r.config.store(ctx, lines); err != nil {
+		if err := r.config.store(ctx, lines, &r.Prices); err != nil {
 			return err
 		}
 	}
@@ -170,11 +177,26 @@ func byAge(lines []Result, now time.Time) (groups [][]Result) {
 	return slices.DeleteFunc(groups, func(g []Result) bool { return g == nil })
 }
 
+// share returns the requests for one listing. What is left must last for a month of sweeps.
+func (r *round) share() *Budget {
+	return &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
+}
+
+// followPrices brings the history of prices up to date, once a round.
+func (r *round) followPrices(ctx context.Context) {
+	if r.followed {
+		return
+	}
+	r.followed = true
+	share := r.share()
+	r.unread = cmp.Or(r.unread, r.Prices.follow(ctx, r.feed, r.now, share))
+	r.budget.Used += share.Used
+}
+
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 	if sweep && !r.ActiveAt.IsZero() {
-		// What is left must last for a month of sweeps.
-		share := &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
+		share := r.share()
 		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
 		r.budget.Used += share.Used
 		if r.Unswept = ""; unread == nil {
@@ -199,6 +221,7 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 		}
 	}
 	if asked != nil {
+		r.followPrices(ctx)
 		asked, err = r.config.unlined(ctx, asked, subscriptions, &r.progress, r.now)
 	}
 	r.Watched = append(later, asked...)

@@ -33,7 +33,8 @@ type facts struct {
 	Divided   bool            `json:",omitempty"` // the amounts are in the price's unit, or rounded
 	Guessed   bool            `json:",omitempty"` // an item of the line may have been sent to another meter
 	Peak      bool            `json:",omitempty"` // it differs, and has items of a maximum or of unique keys
-	Pricing   pricing         `json:",omitempty"` // the least sure of a gap's usage
+	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
+	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
 }
 
 // lineFacts is a Line whose JSON has all fields.
@@ -105,10 +106,18 @@ func Store(ctx context.Context, c Config, report *Report) error {
 	if report.Incomplete != "" {
 		return nil
 	}
-	return c.store(ctx, report.Lines)
+	var prices priceHistory
+	if err := c.DB.QueryRow(ctx, priceHistorySQL, c.Lane).Scan(&prices); err != nil {
+		return machine.Wrap("read the history of prices", err)
+	}
+	return c.store(ctx, report.Lines, &prices)
 }
 
-func (c *Config) store(ctx context.Context, lines []Result) (err error) {
+const priceHistorySQL = `
+SELECT coalesce((SELECT invoices_progress -> 'price_history' FROM weir.reconcilers WHERE exporter = $1), '{}')`
+
+// store keeps results. prices may be nil if all of them are gaps.
+func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory) (err error) {
 	if err := c.notePeaks(ctx, lines); err != nil {
 		return err
 	}
@@ -122,6 +131,9 @@ func (c *Config) store(ctx context.Context, lines []Result) (err error) {
 		if r.foreign && r.Status == Differs {
 			r.Status, r.Why = NotCompared, "this lane has no usage for the line: another sender has reported it"
 			r.Expected, r.Difference, r.Causes = decimal.NullDecimal{}, decimal.NullDecimal{}, nil
+		}
+		if _, lists := c.Provider.(updateFeed); lists && r.Status == Differs && r.Invoice != "" {
+			r.notePricing(prices)
 		}
 		var own *string
 		var more decimal.Decimal

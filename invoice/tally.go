@@ -10,9 +10,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// lag is how long a provider may take to process an event, plus a margin for the clocks.
-const lag = 2 * time.Minute
-
 // group is a reason for which items may be on a line although weir doesn't count them, or the reverse. The zero value
 // is no such reason.
 type group struct {

@@ -111,7 +111,7 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 		items = ofCustomers(names)
 	}
 	asked := slices.Sorted(slices.Values(customers))
-	s := &survey{since: since, accounts: newAccounts(stored, subscriptions, p.Position.Drafts), gaps: map[[2]string]*gap{}}
+	s := &survey{since: since, accounts: newAccounts(stored, subscriptions, p.Position.Drafts, &p.Prices), gaps: map[[2]string]*gap{}}
 	carries := map[string][]*item{} // by customer
 	s.forgotten, err = c.eachUsage(ctx, since, items, func(it, cancel *item, u reconcile.Usage) {
 		u.Customer = cmp.Or(known[u.Customer], u.Customer)
@@ -142,8 +142,7 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 			g := &gap{Result: Result{Line: Line{Customer: u.Customer, Aliases: aliases[u.Customer], Item: key[1], MeterID: m.ID}, Meter: u.Meter, Why: onPurpose[why]}}
 			g.facts.Meter, g.facts.Formula, s.gaps[key] = u.Meter, m.Formula, g
 		}
-		s.gaps[key].add(it, u)
-		s.gaps[key].facts.Pricing = max(s.gaps[key].facts.Pricing, priced)
+		s.gaps[key].add(it, u, priced)
 	}, func(*item) {})
 	for _, g := range s.gaps {
 		for _, it := range carries[g.Customer] {
@@ -169,7 +168,7 @@ func (c *Config) keep(ctx context.Context, s *survey) error {
 		}
 		found = append(found, g.Result)
 	}
-	if err := c.store(ctx, found); err != nil {
+	if err := c.store(ctx, found, nil); err != nil {
 		return err
 	}
 	var names, parts []string

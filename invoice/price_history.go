@@ -1,0 +1,153 @@
+package invoice
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+)
+
+// Invoices and subscriptions look the same whether a price was swapped, or removed and added again later. Only the
+// provider's events tell, and they expire before a month is invoiced. So rounds keep what they say. weir.periods can't
+// serve instead: it exists only for raw usage, and estimates the time of a change whose event it lacks.
+
+const (
+	eventsStay  = 30*24*time.Hour - time.Hour // at least so long, an event is listed
+	eventLag    = time.Hour                   // how late it may appear
+	changesStay = 400 * 24 * time.Hour        // more than a yearly period
+)
+
+// updateFeed is a Feed that lists the updates of subscriptions.
+type updateFeed interface {
+	// Updates reads a page of the updates since a time, and returns the next page, or "". It calls note for each, with the
+	// ids of the meters that got a price (true) or lost their last one (false). The id "" means that any meter may have.
+	Updates(ctx context.Context, since time.Time, page string, b *Budget,
+		note func(event, subscription string, at time.Time, priced map[string]bool)) (next string, err error)
+}
+
+// priceChange says that a subscription got a price for a meter, or lost its last one. A swap is none.
+type priceChange struct {
+	Event   string    `json:"event"`
+	At      time.Time `json:"at"`
+	MeterID string    `json:"meter"`
+	Priced  bool      `json:"priced,omitempty"`
+}
+
+// priceHistory is what an updateFeed has told.
+type priceHistory struct {
+	Changes map[string][]priceChange `json:"changes,omitempty"` // by subscription, oldest first
+	Known   Span                     `json:"known"`             // no change of this time is missing
+	Since   time.Time                `json:"since"`             // where the next listing begins
+	Newest  time.Time                `json:"newest"`            // of all updates
+	Began   time.Time                `json:"began"`             // when the latest listing did
+	Page    string                   `json:"page,omitempty"`    // where it continues, unless it is finished
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// follow reads the new updates, if the provider lists them and the key may read them.
+func (h *priceHistory) follow(ctx context.Context, p Provider, now time.Time, b *Budget) error {
+	feed, lists := p.(updateFeed)
+	if !lists {
+		return nil
+	}
+	h.forget(now)
+	if h.Page == "" {
+		h.Began = now
+	}
+	for more := true; more; more = h.Page != "" {
+		next, err := feed.Updates(ctx, latest(h.Since, h.Known.Start), h.Page, b, h.note)
+		if errors.Is(err, ErrPermission) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		h.Page = next
+	}
+	h.Known.End = latest(h.Began, h.Newest).Add(-lag)
+	// Both clocks must agree that no earlier update can appear.
+	h.Since = h.Began.Add(-eventLag)
+	if h.Newest.Before(h.Since) {
+		h.Since = h.Newest
+	}
+	return nil
+}
+
+// forget removes old changes, and gives up the time whose events may have expired unread.
+func (h *priceHistory) forget(now time.Time) {
+	if listed := now.Add(-eventsStay); h.Known.End.Before(listed) {
+		h.Known.Start = listed
+	}
+	oldest := now.Add(-changesStay)
+	h.Known.Start = latest(h.Known.Start, oldest)
+	for id, changes := range h.Changes {
+		h.Changes[id] = slices.DeleteFunc(changes, func(c priceChange) bool { return c.At.Before(oldest) })
+		if len(h.Changes[id]) == 0 {
+			delete(h.Changes, id)
+		}
+	}
+}
+
+func (h *priceHistory) note(event, subscription string, at time.Time, priced map[string]bool) {
+	h.Newest = latest(h.Newest, at)
+	changes := h.Changes[subscription]
+	if len(priced) == 0 || slices.ContainsFunc(changes, func(c priceChange) bool { return c.Event == event }) {
+		return
+	}
+	for id, has := range priced {
+		changes = append(changes, priceChange{Event: event, At: at, MeterID: id, Priced: has})
+	}
+	slices.SortFunc(changes, func(a, b priceChange) int { return a.At.Compare(b.At) })
+	if h.Changes == nil {
+		h.Changes = map[string][]priceChange{}
+	}
+	h.Changes[subscription] = changes
+}
+
+// of returns the changes of a subscription's meter. Opposite ones in the same second have no order, and cancel out.
+func (h *priceHistory) of(subscription, meterID string) (changes []priceChange) {
+	for _, c := range h.Changes[subscription] {
+		switch last := len(changes) - 1; {
+		case c.MeterID != meterID:
+		case last >= 0 && changes[last].At.Equal(c.At) && changes[last].Priced != c.Priced:
+			changes = changes[:last]
+		default:
+			changes = append(changes, c)
+		}
+	}
+	return changes
+}
+
+// priceState is what the history says about a subscription's price for a meter at some time.
+type priceState struct {
+	known  bool      // the other fields are certain
+	priced bool      // it had one
+	once   bool      // a change shows that it had one then or earlier
+	since  time.Time // the change before; zero for none
+	until  time.Time // the next change; zero for none
+}
+
+func (h *priceHistory) at(s *Subscription, meterID string, t time.Time) priceState {
+	state := priceState{known: h.knows(s.ID, t), priced: s.prices(meterID)}
+	var before priceChange
+	for _, c := range h.of(s.ID, meterID) {
+		if c.At.After(t) {
+			state.priced = !c.Priced
+			state.once = state.once || state.priced
+			state.until = c.At
+			break
+		}
+		before = c
+		state.since = c.At
+		state.once = true
+	}
+	if h.Known.has(before.At) && before.Priced != state.priced { // an event isn't listed yet
+		state.known = false
+	}
+	return state
+}
+
+// knows reports whether the history has all changes of a subscription around a time.
+func (h *priceHistory) knows(subscription string, t time.Time) bool {
+	return h.Known.has(t) && h.Page == "" && h.of(subscription, "") == nil
+}
