@@ -37,6 +37,8 @@ func (p *plan) timely(r *row, l *line) bool {
 		case u.fault != healthy:
 			tried = earliest(tried, u.at)
 			continue
+		case !tried.IsZero() && p.agesUnanswered(r, tried, u.at) && l.sharesHour(r):
+			return false
 		}
 		ending := l.end.Sub(u.at) <= 2*time.Minute
 		if ending && (!u.at.Before(known) || l.closes.flushed && u.at.Before(l.end)) || !counted.IsZero() && u.at.Sub(counted) > longestWait {
@@ -45,6 +47,23 @@ func (p *plan) timely(r *row, l *line) bool {
 		counted, tried = earliest(counted, u.at), time.Time{}
 	}
 	return false
+}
+
+// agesUnanswered reports whether a row's item may lose Stripe's answer from one time on, and then grow old before another.
+// After a time without a relay, its age counts from its usage: see "Old items" in docs/failover.md. If the hour's sum
+// doesn't tell which of its old items have arrived, they wait for a person.
+func (p *plan) agesUnanswered(r *row, from, until time.Time) bool {
+	old := r.at.Truncate(time.Hour).Add(horizon + time.Hour)
+	return p.provider == Stripe && until.Add(spread).After(old) && slices.ContainsFunc(p.runs, func(u run) bool {
+		return (u.fault == unanswered || u.fault == killedAfter) && !u.at.Before(from) && u.at.Before(old)
+	})
+}
+
+// sharesHour reports whether another row adds to the provider's sum for a row's hour.
+func (l *line) sharesHour(r *row) bool {
+	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(other *row) bool {
+		return other != r && other.at.Truncate(time.Hour).Equal(r.at.Truncate(time.Hour))
+	})
 }
 
 // earliest returns the first time, unless it is zero.
