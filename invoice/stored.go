@@ -27,6 +27,9 @@ type Summary struct {
 // aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
 const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`
 
+// uncomparedSQL holds for a line that should have been compared, and wasn't.
+const uncomparedSQL = `status = 'not_compared' AND lacks = 0 AND NOT result ? 'replaced_by' AND (` + aheadSQL + `) IS NOT TRUE`
+
 const summarySQL = `
 SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.settled, 0), coalesce(l.not_compared, 0),
        r.invoices_at, coalesce(r.invoices_problem, '')
@@ -34,7 +37,7 @@ SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.sett
                count(*) FILTER (WHERE status = 'equal' AND NOT unsettled) AS equal,
                count(*) FILTER (WHERE unsettled) AS unsettled,
                count(*) FILTER (WHERE (status = 'differs' OR lacks <> 0) AND NOT unsettled) AS settled,
-               count(*) FILTER (WHERE status = 'not_compared' AND lacks = 0 AND NOT result ? 'replaced_by' AND NOT (` + aheadSQL + `)) AS not_compared
+               count(*) FILTER (WHERE ` + uncomparedSQL + `) AS not_compared
           FROM weir.invoice_lines
          GROUP BY exporter) l
   FULL JOIN (SELECT * FROM weir.reconcilers WHERE invoices_next_at IS NOT NULL) r USING (exporter)
@@ -70,6 +73,8 @@ type Stored struct {
 	WrittenOff decimal.Decimal `json:"written_off"`
 	Unsettled  bool            `json:"unsettled"`
 	ComparedAt time.Time       `json:"compared_at"` // when the result last changed
+	// Uncompared reports that Summary.NotCompared counts the line. It leaves out one that bills no usage, or is replaced.
+	Uncompared bool `json:"-"`
 
 	mode    string
 	carries int
@@ -93,7 +98,8 @@ type Filter struct {
 }
 
 const listSQL = `
-SELECT id, exporter, mode, result, facts, carries, lacks::text, carried::text, written_off::text, unsettled, compared_at
+SELECT id, exporter, mode, result, facts, carries, lacks::text, carried::text, written_off::text, unsettled, compared_at,
+       ` + uncomparedSQL + `
   FROM weir.invoice_lines
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
    AND (unsettled OR NOT $6)
@@ -110,7 +116,7 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	rows, err := db.Query(ctx, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
 		var f facts
-		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt)
+		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt, &s.Uncompared)
 		s.Item, s.facts, s.Settled = f.Line.Item, f, s.flawed() && !s.Unsettled
 		return s, err
 	})

@@ -326,3 +326,12 @@ func strongest(outcomes []exporter.Outcome) *exporter.Outcome {
 	}
 	return telling
 }
+
+// Isolated returns for how many keys the provider fails at now, and up to most of those for which it has failed longest.
+// An open breaker lets too few calls pass to isolate many keys. Those count then that failed while other keys worked.
+func (f *Flow) Isolated(most int, now time.Time) (n int, longest []Isolated) {
+	if !f.isOpen() {
+		return f.isolation.Isolated(most, now)
+	}
+	return f.failingSince(f.Succeeded().Add(-failureWindow), most, now)
+}

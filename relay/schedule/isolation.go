@@ -257,11 +257,20 @@ type Isolated struct {
 
 // Isolated returns how many keys are isolated at now, and up to most of those that have been so longest.
 func (s *isolation) Isolated(most int, now time.Time) (n int, longest []Isolated) {
+	return s.failingSince(time.Time{}, most, now)
+}
+
+// failingSince is Isolated, and also counts the keys whose failures began before a time.
+func (s *isolation) failingSince(before time.Time, most int, now time.Time) (n int, longest []Isolated) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, k := range s.keys {
-		if !k.retryAt.IsZero() || now.Before(k.pausedUntil) {
-			longest = append(longest, Isolated{strings.ToValidUTF8(strings.ReplaceAll(key, "\x00", " "), "�"), max(k.failures, 1), k.since, latest(k.retryAt, k.pausedUntil), k.last})
+		probe := latest(k.retryAt, k.pausedUntil)
+		if probe.IsZero() {
+			probe = now
+		}
+		if !k.retryAt.IsZero() || now.Before(k.pausedUntil) || k.failures > 0 && k.since.Before(before) {
+			longest = append(longest, Isolated{strings.ToValidUTF8(strings.ReplaceAll(key, "\x00", " "), "�"), max(k.failures, 1), k.since, probe, k.last})
 		}
 	}
 	slices.SortFunc(longest, func(a, b Isolated) int { return a.Since.Compare(b.Since) })

@@ -14,7 +14,7 @@ var statements embed.FS
 type variables map[string]string
 
 var (
-	setLine  = regexp.MustCompile(`(?m)^\\set .*\n`)
+	setLine  = regexp.MustCompile(`\\set .*\n`)
 	variable = regexp.MustCompile(`::?\w+`) // also matches casts, so that their types aren't taken for variables
 )
 

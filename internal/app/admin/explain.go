@@ -23,7 +23,7 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 	}
 	for name, l := range all[0].Settings.Lanes {
 		p := provider.Of(l.Type)
-		c.Lanes[name] = explained.Lane{Provider: p.Name, Features: all[0].Settings.Features(name)}
+		c.Lanes[name] = explained.Lane{Provider: p.Name, Aliases: p.Aliases, Features: all[0].Settings.Features(name)}
 	}
 	r, err := explained.Read(ctx, c, q)
 	if errors.Is(err, explained.ErrQuery) {

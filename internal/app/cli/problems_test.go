@@ -182,7 +182,7 @@ func TestFailingCustomersAreNoOutage(t *testing.T) {
 			return b.db.Pool().QueryRow(t.Context(), `SELECT FROM (SELECT report #> '{lanes,stripe}' AS lane FROM weir.reports) r WHERE `+condition).Scan()
 		})
 	}
-	holds(`lane ->> 'paused' = 'unreachable'`)
+	holds(`lane ->> 'paused' = 'unreachable' AND (lane #>> '{pause,since}')::timestamptz < now() - interval '2 seconds'`)
 	b.run("status").wants(exitOK, "Stripe doesn't answer")
 	b.enqueue("cus_good")
 	holds(`lane ->> 'paused' = 'unreachable' AND lane ->> 'last_success' IS NOT NULL`)

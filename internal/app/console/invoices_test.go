@@ -55,3 +55,13 @@ func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 		Causes: []invoice.Cause{{Code: invoice.Late, Quantity: decimal.NewFromInt(-7), Items: 1, Examples: []int64{43}, Databases: []string{"us"}}}})
 	p.get("/invoices").has("us/43")
 }
+
+// The count and the list agree about a line that only announces the period ahead.
+func TestInvoicesCountWhatTheyList(t *testing.T) {
+	p := newPlant(t)
+	p.line("in_1", "cus_1", 0, invoice.Result{Status: invoice.NotCompared, Why: "its period lies ahead"})
+	p.db.Exec(t, `UPDATE weir.invoice_lines SET facts = jsonb_build_object('Line', jsonb_build_object('Fixed', period_start))`)
+	p.get("/invoices").has("0 not compared", "nothing to compare: its period lies ahead")
+	p.line("in_2", "cus_2", 9, invoice.Result{Status: invoice.NotCompared, Why: "its price couldn't be fetched"})
+	p.get("/invoices").has("1 not compared").lacks("nothing to compare: its price")
+}

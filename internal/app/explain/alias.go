@@ -11,7 +11,7 @@ type aliases map[[2]string][]string // by lane and any of the names
 func (c *Config) aliasedLanes() []string {
 	lanes := []string{}
 	for name, l := range c.Lanes {
-		if l.Provider == "Metronome" {
+		if l.Aliases {
 			lanes = append(lanes, name)
 		}
 	}

@@ -22,7 +22,7 @@ func TestAliasesShareTheirLine(t *testing.T) {
 	void.Invoice, void.ReplacedBy, void.Quantity = "in_0", l.Invoice, decimal.NewFromInt(100)
 	w.invoice(l, void)
 	c := configOf(Database{Pool: w.pool})
-	c.Lanes = map[string]Lane{"stripe": {Provider: "Metronome"}}
+	c.Lanes = map[string]Lane{"stripe": {Provider: "Metronome", Aliases: true}}
 	for name, customer := range map[string]string{"acme": "cus_1", "cus_2": "cus_2", "id_1": "cus_1", "in_1": "cus_1"} {
 		r := read(t, c, Query{Name: name, Hour: begins.Add(day)})
 		bills(t, r, "tokens 120 = 120 rounded+80 = 200")

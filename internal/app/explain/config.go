@@ -32,6 +32,7 @@ type Database struct {
 // Lane is what a report needs to know of a lane.
 type Lane struct {
 	Provider string            // what people call its destination; "" if it has no name of its own
+	Aliases  bool              // a customer may have several names
 	Features map[string]string // the provider's meter for each feature
 }
 

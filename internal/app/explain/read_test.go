@@ -68,12 +68,14 @@ func TestEachDifferenceHasItsName(t *testing.T) {
 	w.exec(`INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
 		SELECT 'own', 'adjustment', 'a', 'test', '1', jsonb_build_object('meter', 'tokens', 'cancel', identifier) FROM weir.items WHERE subject_ref = 'taken back'`)
 	w.enqueue("carry", "from before", day, 2, `{}`, "")
-	w.enqueue("usage", "wrong", day, 3, `{}`, "review")
+	w.enqueue("usage", "order~2", day, 3, `{}`, "review")
 	w.enqueue("usage", "disputed", day, 4, `{}`, "held")
 	w.enqueue("usage", "the old job's", day, 5, `{}`, "period_buffered")
 	w.enqueue("usage", "replaced", day, 6, `{}`, "review")
 	w.force(`UPDATE weir.deliveries SET abandoned_at = now(), abandoned_by = 'ada', abandon_reason = 'a test' WHERE id = (SELECT max(id) FROM weir.outbox)`)
-	w.enqueue("usage", "replaced~7", day, 7, `{}`, "")
+	w.enqueue("usage", "its successor", day, 7, `{}`, "")
+	w.exec(`INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
+		SELECT 'ada', 'replace', max(id), 'quarantined', 'pending', 'a test' FROM weir.outbox`)
 	for i, fields := range []string{`{"value": "many"}`, `{"timestamp": "2026-02-30T00:00:00Z"}`, `{"value": "1e999999"}`, `{"timestamp": 1e30}`} {
 		w.enqueue("usage", fmt.Sprint("unreadable ", i), day, 1, fields, "review")
 	}

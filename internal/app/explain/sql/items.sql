@@ -27,7 +27,7 @@ WITH read AS (
                                            OR o.payload ->> 'value' COLLATE "C" ~ '^-?[0-9]{1,30}(?:[.][0-9]{1,30})?(?:[eE][-+]?[0-9]{1,2})?$')
                 THEN (o.payload ->> 'value')::numeric END AS value,
            o.payload -> 'dimensions' AS dimensions,
-           CASE WHEN strpos(o.subject_ref COLLATE "C", '~') > 0 AND o.subject_ref COLLATE "C" ~ '~[0-9]+$' THEN 'replacement'
+           CASE WHEN (SELECT true FROM weir.operations p WHERE p.item_id = o.id AND p.action = 'replace' AND p.to_state = 'pending' LIMIT 1) THEN 'replacement'
                 WHEN o.subject_kind IN ('window', 'window_copy', 'carry') THEN o.subject_kind ELSE 'own' END AS kind,
            d.state, d.first_attempt_at,
            CASE WHEN d.abandoned_at IS NOT NULL THEN 'abandoned'
