@@ -466,10 +466,10 @@ groups:
   - name: weir-problems
     rules:
       - alert: WeirProblem
-        # Those that no other alert reports.
+        # Those that no other alert reports, and that end when they are fixed.
         expr: |
           max by (database, code) (weir_problems{level!="note", code=~"(usage|thresholds|cutover|combinations|twice)[.].*",
-            code!~"usage.(no_meters|drift|source|uncounted|unwatched|max_series)|cutover.two_reporters"}) > 0
+            code!~"usage.(no_meters|drift|source|uncounted|unwatched|max_series|(ended|negative|old)_level)|cutover.(two_reporters|late_usage)"}) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
