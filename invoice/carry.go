@@ -141,6 +141,8 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 		return refuse(peakOnce + byHand)
 	case s.facts.Pricing >= priceUnproven && s.Invoice == "":
 		return refuse(unowed[s.facts.Pricing])
+	case amount.IsZero() && !s.facts.Unowed.IsZero() && s.Invoice == "":
+		return refuse("the usage that had a price is settled: weir invoices late says what to do about the rest")
 	case s.facts.Pricing >= priceUnproven, amount.IsZero() && !s.facts.Unowed.IsZero(), !onlyCertain && s.pricedLater(subscriptions):
 		return refuse(unshownPrice + byHand)
 	case amount.IsZero():

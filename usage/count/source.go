@@ -72,10 +72,8 @@ const attachedSQL = `
 
 // ownSQL is the rows of weir.usage that meet the condition after it. A published row is stored unrounded.
 const ownSQL = `
-    SELECT tableoid AS part, tenant_key, meter,
-           CASE WHEN scale(value) > 20 THEN round(value, 20) ELSE value END AS value, at, dimensions, key
-      FROM weir.usage
-     WHERE `
+    SELECT tableoid AS part, tenant_key, meter, CASE WHEN scale(value) > 20 THEN round(value, 20) ELSE value END AS value,
+           at, dimensions, key FROM weir.usage WHERE `
 
 // rowsSQL returns a query of a source's rows that meet a condition on xact.
 func rowsSQL(source, condition string) string {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -155,4 +156,25 @@ func TestTenantsThatShareALevelAreReported(t *testing.T) {
 	s.run("doctor").wants(exitFindings, "cus_a and cus_b both send a level of disk to customer cus_c")
 	s.invoiced("c[{3}]")
 	s.run("invoices").wants(exitFindings, "-500 several tenants have sent their levels")
+}
+
+// The level 0 replaces another tenant's level too, so the problem lasts until the bill will be right.
+func TestAdviceForASharedLevel(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.subscribe(0, "c", "classic", "disk")
+	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_c'), ('cus_b', 'cus_c')`)
+	s.use(time.Hour, "b", "disk", 3)
+	s.use(2*time.Hour, "a", "disk", 503)
+	s.use(2*time.Hour+time.Minute, "b", "disk", 0)
+	s.work()
+	s.run("doctor").wants(exitFindings, "both send a level")
+	s.use(2*time.Hour+2*time.Minute, "a", "disk", 503) // a window doesn't send the same level twice
+	s.work()
+	s.run("doctor").wants(exitFindings, "both send a level")
+	s.use(3*time.Hour+2*time.Minute, "a", "disk", 503)
+	s.work()
+	if said := s.run("doctor").stdout; strings.Contains(said, "both send a level") {
+		t.Error(said)
+	}
+	s.invoiced("c[{503}]")
 }
