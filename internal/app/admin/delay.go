@@ -15,6 +15,8 @@ const (
 	behindAfter = 5 * time.Minute
 	// outageAfter is how long several keys may fail while nothing is accepted. Too few keys never open the breaker.
 	outageAfter = time.Minute
+	// longPause is how long a paused lane or a failing key is left to recover by itself.
+	longPause = time.Hour
 	// keysOfAPause is how many failing keys open the breaker.
 	keysOfAPause = 5
 )

@@ -143,9 +143,6 @@ func troubles(f *Flow) (all []health.Problem) {
 	return all
 }
 
-// longPause is how long a paused lane is left to recover by itself.
-const longPause = time.Hour
-
 func standstills(f *Flow) (all []health.Problem) {
 	for _, l := range f.Lanes {
 		switch {

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -40,4 +41,13 @@ func (c *Config) Features(lane string) map[string]string {
 func (c *Config) Event(meter string) string {
 	m := c.Usage.Meters[meter]
 	return cmp.Or(c.Features(m.Lane)[m.Feature], m.Event, meter)
+}
+
+// stripe returns the settings of a Stripe lane, or nil. Reconciling, http.webhooks and the features of usage are only for these.
+func (c *Config) stripe(lane string) *stripe.Settings {
+	if l, ok := c.Lanes[lane]; ok {
+		s, _ := l.Settings.(*stripe.Settings)
+		return s
+	}
+	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
@@ -95,15 +94,6 @@ func (c *Config) timeout(lane string) time.Duration {
 		}
 	}
 	return 0
-}
-
-// stripe returns the settings of a Stripe lane, or nil. Reconciling, http.webhooks and the features of usage are only for these.
-func (c *Config) stripe(lane string) *stripe.Settings {
-	if l, ok := c.Lanes[lane]; ok {
-		s, _ := l.Settings.(*stripe.Settings)
-		return s
-	}
-	return nil
 }
 
 func (c *Config) validateUsage(wrong *setting.Problems) {

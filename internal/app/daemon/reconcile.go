@@ -3,7 +3,6 @@ package daemon
 import (
 	"fmt"
 	"net"
-	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -47,11 +46,6 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 		out[l.name] = made
 	}
 	return out, nil
-}
-
-// servesFirst reports whether a process with these settings is the comparing relay. No other reads the provider's sums.
-func servesFirst(c *config.Config) bool {
-	return !c.Several() || slices.Contains(c.Served(), c.Labels()[0])
 }
 
 // webhooks listens for Stripe's webhooks, if http.webhooks is set.

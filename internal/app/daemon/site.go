@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
@@ -171,4 +172,9 @@ func (served sites) each(do func(*site) error) error {
 
 func (served sites) close() {
 	served.each(func(s *site) error { closeLanes(s.sending, s.accounts.log); return nil }) //nolint:errcheck // there is none
+}
+
+// servesFirst reports whether a process with these settings is the comparing relay. No other reads the provider's sums.
+func servesFirst(c *config.Config) bool {
+	return !c.Several() || slices.Contains(c.Served(), c.Labels()[0])
 }
