@@ -1,0 +1,124 @@
+// Package action has the one protocol by which a person changes something: preview, confirm, record.
+//
+//	weir mend                  Show(items) ─▶ token 7F3K-9QXM
+//	weir mend --yes --token …  Show(items) ─▶ the same token? ─▶ Do, Commit or Try ─▶ weir.acts
+//
+// A token is a digest of an action and of what its preview has shown. It is no secret, and gives no rights. Both runs
+// look at the database in the same way, so a confirmation does what the preview has shown, or nothing. Only the record
+// needs a table.
+//
+// Actions on items may be too large for one transaction. Package admin stores their previews under TokenOfJSON, and
+// calls Record for each portion.
+package action
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Action is one run of a command that changes something: a preview, or its confirmation.
+type Action struct {
+	Name string // in the token and in the record, such as "usage mode"
+	// Database is the label of the only database in which the token is valid. It is "" for an action on several.
+	Database string
+	Answer
+	Outcome
+
+	at time.Time // of the preview, if that matters
+}
+
+// Outcome is what the JSON of a result says about its action.
+type Outcome struct {
+	Done  bool   `json:"done"`
+	Token string `json:"token"`
+}
+
+// Changes is the result of an action that shows a list.
+type Changes[T any] struct {
+	Outcome
+	Changes []T `json:"changes"`
+}
+
+// InputError is returned if a person's input is invalid. Nothing was done.
+type InputError struct{ error }
+
+// Inputf returns an InputError.
+func Inputf(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
+
+// Time returns the time of the preview, for an action on whatever is old enough. Its token then begins with that time.
+func (a *Action) Time(ctx context.Context, db machine.DB) (_ time.Time, err error) {
+	if a.Given == "" {
+		a.at, err = machine.Now(ctx, db)
+		return a.at, err
+	}
+	text, rest, _ := strings.Cut(a.Given, "-")
+	micros, err := strconv.ParseInt(text, 36, 64)
+	if err != nil || rest == "" {
+		return a.at, Inputf("--token %q: must be a token that the preview has printed", a.Given)
+	}
+	a.at = time.UnixMicro(micros)
+	return a.at, nil
+}
+
+// Show makes the token stand for some values. Unexported fields count. The values must contain no pointers, since
+// their addresses would count too.
+func (a *Action) Show(shown ...any) {
+	name := a.Name
+	if a.Database != "" {
+		name += " in " + a.Database
+	}
+	prefix := ""
+	if !a.at.IsZero() {
+		prefix = strconv.FormatInt(a.at.UnixMicro(), 36) + "-"
+		shown = []any{a.at.UnixMicro(), shown}
+	}
+	a.Token = prefix + digest(fmt.Sprintf("%q %+v", name, shown))
+}
+
+// Stale returns an error if this is the confirmation of something else than Show was given.
+func (a *Action) Stale() error {
+	if a.Yes && !a.Unseen && (a.Given == "" || !strings.EqualFold(a.Given, a.Token)) {
+		return Changed(a.Given)
+	}
+	return nil
+}
+
+// Do calls change if the person has confirmed what Show was given. In a preview, it does nothing.
+func (a *Action) Do(change func() error) error {
+	if err := a.Stale(); err != nil || !a.Yes {
+		return err
+	}
+	err := change()
+	a.Done = err == nil
+	return err
+}
+
+// Commit is Do for a change that is recorded in its transaction. selection says what it concerns, in words.
+func (a *Action) Commit(ctx context.Context, db DB, selection string, change func(pgx.Tx) error) error {
+	return a.Do(func() error { return a.record(ctx, db, selection, change) })
+}
+
+// Try is Commit for a change whose effect is known only once it is made, so change itself calls Show. It is rolled
+// back in a preview, and if the token doesn't fit.
+func (a *Action) Try(ctx context.Context, db DB, selection string, change func(pgx.Tx) error) error {
+	if !a.Yes {
+		return Rehearse(ctx, db, change)
+	}
+	err := a.record(ctx, db, selection, func(tx pgx.Tx) error { return cmp.Or(change(tx), a.Stale()) })
+	a.Done = err == nil
+	return err
+}
+
+func (a *Action) record(ctx context.Context, db DB, selection string, change func(pgx.Tx) error) error {
+	act := machine.Act{Action: a.Name, Selection: selection}
+	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, _ *machine.Act) error { return change(tx) })
+	return err
+}
