@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -102,11 +103,11 @@ func ActionNamed(name, as string) (*Action, error) {
 	i := slices.IndexFunc(all, func(act *Action) bool { return act.Name == name })
 	switch {
 	case i < 0:
-		return nil, inputf("there is no action %q", name)
+		return nil, action.Inputf("there is no action %q", name)
 	case as == "":
 		return all[i], nil
 	case all[i] != Recover || !slices.Contains([]string{"accepted", "pending", "rejected"}, as):
-		return nil, inputf("%s as %q: items can be recovered as accepted, pending or rejected", name, as)
+		return nil, action.Inputf("%s as %q: items can be recovered as accepted, pending or rejected", name, as)
 	}
 	return RecoverAs(machine.State(as)), nil
 }
@@ -195,3 +196,6 @@ var Vouch = &Action{
 	to:      always(machine.Confirmed),
 	perform: asSeen((*machine.Store).Vouch),
 }
+
+// MoveAction is the action in the audit log that has given a lane a new destination.
+const MoveAction = "move"

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -37,13 +38,13 @@ var ErrLapsed = errors.New("this preview has lapsed, so nothing more was done: r
 
 // riskRefused returns the error for a confirmation that lacks MayBillTwice.
 func riskRefused(items int) error {
-	return inputf("%s may be billed twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"))
+	return action.Inputf("%s may be billed twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"))
 }
 
 // CheckReason returns an InputError unless reason is fit for the record.
 func CheckReason(reason string) error {
-	if _, err := text(reason); err != nil || utf8.RuneCountInString(strings.TrimSpace(reason)) < 3 || utf8.RuneCountInString(reason) > 500 {
-		return inputf("give a reason of 3 to 500 characters, for those who look later")
+	if _, err := CheckText(reason); err != nil || utf8.RuneCountInString(strings.TrimSpace(reason)) < 3 || utf8.RuneCountInString(reason) > 500 {
+		return action.Inputf("give a reason of 3 to 500 characters, for those who look later")
 	}
 	return nil
 }
@@ -65,7 +66,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	case p.Lapsed:
 		return nil, ErrLapsed
 	case !p.Changes():
-		return nil, inputf("this preview has nothing to do")
+		return nil, action.Inputf("this preview has nothing to do")
 	case p.Risky > 0 && !c.MayBillTwice && p.Act == nil:
 		return nil, riskRefused(p.Risky)
 	}
@@ -85,7 +86,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	}
 	applied := &Applied{Standing: p.Standing}
 	for {
-		done, err := db.record(ctx, act, c.By, func(tx pgx.Tx, a *machine.Act) (err error) {
+		done, err := action.Record(ctx, db, act, c.By, func(tx pgx.Tx, a *machine.Act) (err error) {
 			if p.Ready > 0 {
 				err = next(tx, a)
 			}
@@ -110,11 +111,11 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 }
 
 // portion returns the step that moves the next items of a preview.
-func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator) (step, error) {
-	action, err := ActionNamed(p.Action, "")
+func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator) (action.Step, error) {
+	act, err := ActionNamed(p.Action, "")
 	return func(tx pgx.Tx, a *machine.Act) error {
 		same, left, err := machine.MoveShown(ctx, tx, p.Token, p.digests, func(part machine.DB, items []machine.Recovery) ([]int64, error) {
-			return action.perform(machine.NewStore(part, db.Settings.Policy), ctx, items, by)
+			return act.perform(machine.NewStore(part, db.Settings.Policy), ctx, items, by)
 		})
 		if err != nil {
 			return err

@@ -2,15 +2,14 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -31,19 +30,7 @@ func Of(all shards.Set, d *shards.Database, log *slog.Logger) *Database {
 }
 
 // InputError is returned if the operator's input is invalid. Nothing was done.
-type InputError struct{ error }
-
-func inputf(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
-
-// Home says whether the database is the original or a copy.
-type Home struct {
-	Kind    home.Kind `json:"kind"`
-	Sends   bool      `json:"sends"` // relays send from here
-	History string    `json:"history"`
-	Known   string    `json:"known_history"`
-	SeenAt  time.Time `json:"seen_at,omitzero"`
-	Adopted bool      `json:"adopted"` // just now
-}
+type InputError = action.InputError
 
 // Looker returns a home.Looker that judges the database as its relays do.
 func Looker(c *config.Config, log *slog.Logger, db machine.DB) home.Looker {
@@ -54,33 +41,6 @@ func Looker(c *config.Config, log *slog.Logger, db machine.DB) home.Looker {
 		}
 	}
 	return l
-}
-
-// Home returns whether this database is the original or a copy. If history is the one that an earlier call has returned, it
-// adopts the database: relays then send from it.
-func (db *Database) Home(ctx context.Context, history string, by machine.Operator) (*Home, error) {
-	looker := Looker(db.Settings, db.Logger, db)
-	f, err := looker.Look(ctx)
-	if err != nil {
-		return nil, err
-	}
-	h := &Home{Kind: f.Kind, Sends: f.Kind.Goes(), History: f.Server.History.String(), Known: f.Record.History.String(), SeenAt: f.Record.SeenAt}
-	if history == "" {
-		return h, nil
-	}
-	if history != h.History {
-		return nil, inputf("this database has another history: run weir adopt without arguments to see it")
-	}
-	h.Sends, h.Adopted = true, true
-	return h, looker.Adopt(ctx, f, by)
-}
-
-// here returns an action's name for its token, which then confirms nothing in another database.
-func (db *Database) here(action string) string {
-	if label := db.Settings.Label(); label != "" {
-		return action + " in " + label
-	}
-	return action
 }
 
 func (db *Database) isStripe(lane string) bool {

@@ -9,6 +9,7 @@ import (
 
 	explained "github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -27,7 +28,7 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 	}
 	r, err := explained.Read(ctx, c, q)
 	if errors.Is(err, explained.ErrQuery) {
-		err = InputError{err}
+		err = action.Inputf("%w", err)
 	}
 	return r, err
 }

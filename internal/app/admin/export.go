@@ -11,6 +11,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -81,7 +82,7 @@ func writer[T any](w io.Writer, format, header string, row func(T) []any) (func(
 			return out.WriteAll([][]string{cells})
 		}, err
 	}
-	return nil, inputf("format %q: must be csv or ndjson", format)
+	return nil, action.Inputf("format %q: must be csv or ndjson", format)
 }
 
 // cell returns a value for CSV. Text that a spreadsheet would run as a formula gets an apostrophe; numbers stay numbers.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -40,23 +41,23 @@ func Fields(f *machine.Filter) []Field {
 	return []Field{
 		{"id", "", "", list(&f.IDs, positive[int64])},
 		{"state", "", "", list(&f.States, state)},
-		{"lane", "lane", "only items of this `lane`", list(&f.Lanes, text)},
-		{"reason", "reason-code", "only items whose reason has this `code`, as weir queue shows it", list(&f.Reasons, text)},
-		{"error", "error", "only items whose last error begins with this `text`, such as http_500", list(&f.Errors, text)},
-		{"tenant", "tenant", "only items with this `tenant_key`", list(&f.Tenants, text)},
-		{"kind", "subject-kind", "only items with this `subject_kind`", list(&f.Kinds, text)},
-		{"ref", "subject", "only items with this `subject_ref`", list(&f.Subjects, text)},
-		{"subject", "subject-contains", "only items whose subject_ref contains this `text`", list(&f.SubjectParts, text)},
-		{"source", "source", "only items of this `source`", list(&f.Sources, text)},
-		{"key", "order-key", "only items with this `order_key`", list(&f.OrderKeys, text)},
-		{"mapping", "mapping-version", "only items with this mapping `version`", list(&f.Mappings, text)},
-		{"customer", "customer", "only items for this `customer` of the provider", list(&f.Customers, text)},
-		{"meter", "meter", "only items whose payload names this `meter` or feature", list(&f.Meters, text)},
+		{"lane", "lane", "only items of this `lane`", list(&f.Lanes, CheckText)},
+		{"reason", "reason-code", "only items whose reason has this `code`, as weir queue shows it", list(&f.Reasons, CheckText)},
+		{"error", "error", "only items whose last error begins with this `text`, such as http_500", list(&f.Errors, CheckText)},
+		{"tenant", "tenant", "only items with this `tenant_key`", list(&f.Tenants, CheckText)},
+		{"kind", "subject-kind", "only items with this `subject_kind`", list(&f.Kinds, CheckText)},
+		{"ref", "subject", "only items with this `subject_ref`", list(&f.Subjects, CheckText)},
+		{"subject", "subject-contains", "only items whose subject_ref contains this `text`", list(&f.SubjectParts, CheckText)},
+		{"source", "source", "only items of this `source`", list(&f.Sources, CheckText)},
+		{"key", "order-key", "only items with this `order_key`", list(&f.OrderKeys, CheckText)},
+		{"mapping", "mapping-version", "only items with this mapping `version`", list(&f.Mappings, CheckText)},
+		{"customer", "customer", "only items for this `customer` of the provider", list(&f.Customers, CheckText)},
+		{"meter", "meter", "only items whose payload names this `meter` or feature", list(&f.Meters, CheckText)},
 		{"payload", "payload-has", "only items whose payload has this `key=value`", list(&f.Payload, pair)},
 		{"contains", "payload-contains", "only items whose payload contains this `JSON` object", single(&f.Contains, object)},
 		{"age", "age", "only items enqueued at least this `duration` ago, such as 90m or 2d", single(&f.Age, age)},
 		{"operation", "operation", "only items that the operation with this `number` has changed", single(&f.Act, positive[int64])},
-		{"preview", "preview", "only items that the preview with this `token` would change", single(&f.Preview, text)},
+		{"preview", "preview", "only items that the preview with this `token` would change", single(&f.Preview, CheckText)},
 		{"after", "", "", single(&f.After, positive[int64])},
 		{"before", "", "", single(&f.Before, positive[int64])},
 		{"n", "", "", single(&f.Limit, positive[int])},
@@ -71,7 +72,7 @@ func ParseFilter(query url.Values) (f machine.Filter, err error) {
 		return f, err
 	}
 	if f.Limit > pageMost {
-		return f, inputf("n: a page has at most %d items", pageMost)
+		return f, action.Inputf("n: a page has at most %d items", pageMost)
 	}
 	return f, nil
 }
@@ -86,17 +87,17 @@ func AddFilter(f *machine.Filter, query url.Values) error {
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		i := slices.Index(names, name)
 		if name == "q" {
-			return inputf("q is the console's search, and no filter: use --customer, --tenant or --subject")
+			return action.Inputf("q is the console's search, and no filter: use --customer, --tenant or --subject")
 		}
 		if i < 0 {
-			return inputf("there is no filter %q%s", name, setting.DidYouMean(name, names))
+			return action.Inputf("there is no filter %q%s", name, setting.DidYouMean(name, names))
 		}
 		for _, value := range query[name] {
 			if value == "" {
 				continue
 			}
 			if err := fields[i].Add(value); err != nil {
-				return inputf("%s %q: %w", name, value, err)
+				return action.Inputf("%s %q: %w", name, value, err)
 			}
 		}
 	}
@@ -172,8 +173,8 @@ func single[T comparable](to *T, parse func(string) (T, error)) Value {
 	}
 }
 
-// text refuses an empty value, as from a variable that isn't set.
-func text(s string) (string, error) {
+// CheckText refuses an empty value, as from a variable that isn't set.
+func CheckText(s string) (string, error) {
 	switch {
 	case s == "":
 		return "", errors.New("it is empty: give it a value, or leave it out")
@@ -202,7 +203,7 @@ func pair(s string) (string, error) {
 	if strings.Index(s, "=") < 1 {
 		return "", errors.New("write key=value, such as meter=tokens")
 	}
-	return text(s)
+	return CheckText(s)
 }
 
 func object(s string) (string, error) {
@@ -210,7 +211,7 @@ func object(s string) (string, error) {
 	if json.Unmarshal([]byte(s), &keys) != nil || len(keys) == 0 {
 		return "", errors.New(`write a JSON object with at least one key, such as {"meter": "tokens"}`)
 	}
-	return text(s)
+	return CheckText(s)
 }
 
 func age(s string) (time.Duration, error) {

@@ -70,7 +70,7 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	if r := f.Leader(); r != nil { // whoever looks need not have the relays' settings
 		name = cmp.Or(r.Report.Stream.Slot, name)
 	}
-	if f.Slot, err = db.slotNamed(ctx, name); err != nil {
+	if f.Slot, err = db.SlotNamed(ctx, name); err != nil {
 		return nil, err
 	}
 	counted, found, err := checkpoint.Load(ctx, db, name)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -30,7 +30,7 @@ func (d *draft) ofHour(ctx context.Context) error {
 				continue
 			}
 			if d.Hour != nil {
-				return inputf("more than one hour differs: select one with --lane, --customer, --meter, --from and --to")
+				return action.Inputf("more than one hour differs: select one with --lane, --customer, --meter, --from and --to")
 			}
 			d.Lane, d.Hour = l.Lane, &l.Comparisons[i]
 		}
@@ -60,7 +60,7 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		return err
 	}
 	if d.Dropped = f.IDs; d.Dropped == nil {
-		return inputf("missing: name the items that %s lacks", d.provider().Name)
+		return action.Inputf("missing: name the items that %s lacks", d.provider().Name)
 	}
 	reconciler, err := d.db.reconciler(d.db.Pool, d.Lane)
 	if err != nil {
@@ -97,14 +97,14 @@ type ChangedError struct {
 
 func (e *ChangedError) Error() string {
 	if e.Hour == nil {
-		return tokens.Changed(e.Token).Error()
+		return action.Changed(e.Token).Error()
 	}
 	return fmt.Sprintf("the hour has changed since this preview, so nothing was done: now weir has sent %s, and %s has %s: run the preview again", e.Hour.Expected, e.Provider, e.Hour.Found)
 }
 
 // decision asks the provider for the previewed hour again. It returns the step that performs the action, or that fails if the
 // hour has changed.
-func (db *Database) decision(ctx context.Context, p *Preview, by machine.Operator) (step, error) {
+func (db *Database) decision(ctx context.Context, p *Preview, by machine.Operator) (action.Step, error) {
 	k := p.Hour.Key
 	found, err := db.Compare(ctx, p.Lane, reconcile.Query{Meter: k.Meter, Customer: k.Customer, From: k.Hour, To: k.Hour.Add(time.Hour), MaxRequests: 2}, false)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -53,7 +54,7 @@ func (db *Database) Invoices(ctx context.Context, lane string, age time.Duration
 		found = append(found, LaneInvoices{name, report})
 	}
 	if len(found) == 0 {
-		return nil, inputf("there is no %s lane %s: weir config show lists the lanes", db.Settings.Provider(""), lane)
+		return nil, action.Inputf("there is no %s lane %s: weir config show lists the lanes", db.Settings.Provider(""), lane)
 	}
 	return found, nil
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -61,42 +60,4 @@ func (it *Item) LastFailure() string {
 		return a.Code + ": " + a.Detail + "; then " + last
 	}
 	return last
-}
-
-// Mending says how many items have lost one of their rows, or how many were fixed.
-type Mending struct {
-	Performed bool   `json:"performed"`
-	Unstaged  int64  `json:"unstaged"` // rows of weir.outbox that are never sent
-	Orphaned  int64  `json:"orphaned"` // rows of weir.deliveries with nothing to send
-	Token     string `json:"token"`
-}
-
-// Mend counts the items that have lost one of their two rows. With the token of such a count, it fixes them if they are still
-// the same.
-func (db *Database) Mend(ctx context.Context, token string) (*Mending, error) {
-	store := machine.NewStore(db, db.Settings.Policy)
-	m := &Mending{}
-	var torn []int64
-	_, err := store.Mismatches(ctx, func(found machine.Mismatch) {
-		m.Unstaged += int64(len(found.Unstaged))
-		m.Orphaned += int64(len(found.Orphaned))
-		torn = append(append(torn, found.Unstaged...), found.Orphaned...)
-	})
-	if err != nil {
-		return nil, err
-	}
-	m.Token = tokens.Of(db.here("mend"), torn)
-	if yes, err := tokens.Confirms(token, m.Token); !yes {
-		return m, err
-	}
-	m.Performed, m.Unstaged, m.Orphaned = true, 0, 0
-	for part := range slices.Chunk(torn, machine.ComparePage) {
-		unstaged, orphaned, err := store.Mend(ctx, part)
-		if err != nil {
-			return nil, err
-		}
-		m.Unstaged += unstaged
-		m.Orphaned += orphaned
-	}
-	return m, nil
 }

@@ -5,11 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -35,8 +34,8 @@ func LateLines(stored []invoice.Stored) []LateLine {
 // LateUsage returns the unsettled lines that a filter selects.
 func (db *Database) LateUsage(ctx context.Context, f invoice.Filter) ([]LateLine, error) {
 	for _, given := range []string{f.Lane, f.Customer, f.Invoice, f.Meter} {
-		if _, err := text(given); given != "" && err != nil {
-			return nil, InputError{err}
+		if _, err := CheckText(given); given != "" && err != nil {
+			return nil, action.Inputf("%w", err)
 		}
 	}
 	f.Unsettled = true
@@ -44,20 +43,17 @@ func (db *Database) LateUsage(ctx context.Context, f invoice.Filter) ([]LateLine
 	return LateLines(stored), err
 }
 
-// WriteOffLate previews which differences a filter selects. With the preview's token, it accepts them as they are.
-func (db *Database) WriteOffLate(ctx context.Context, f invoice.Filter, yes Confirmation) (*UsageFix[invoice.Decision], error) {
-	return db.settleLate(ctx, "invoices write-off", f, yes, func(s *invoice.Stored) (*invoice.Settlement, error) { return invoice.PlanWriteOff(s), nil })
-}
+// Planner says how a line is settled.
+type Planner func(*invoice.Stored) (*invoice.Settlement, error)
 
-// CarryLate asks the provider about the selected lines again, and previews which usage can be billed in the current period.
-// With the preview's token, it enqueues that usage.
-func (db *Database) CarryLate(ctx context.Context, f invoice.Filter, maxRequests int, yes Confirmation) (*UsageFix[invoice.Decision], error) {
+// Carrier returns a Planner that asks the provider about a line again, and bills what it lacks in the current period.
+func (db *Database) Carrier(ctx context.Context, maxRequests int) Planner {
 	type lane struct {
 		config invoice.Config
 		spend  func(context.Context, int) error
 	}
 	opened, budget := map[string]lane{}, &invoice.Budget{Max: maxRequests}
-	return db.settleLate(ctx, "invoices carry", f, yes, func(s *invoice.Stored) (_ *invoice.Settlement, err error) {
+	return func(s *invoice.Stored) (_ *invoice.Settlement, err error) {
 		l, known := opened[s.Lane]
 		if !known {
 			if l.config, l.spend, err = db.invoiceLane(s.Lane); err != nil {
@@ -71,42 +67,5 @@ func (db *Database) CarryLate(ctx context.Context, f invoice.Filter, maxRequests
 			err = fmt.Errorf("%w: raise --max-requests, or select fewer lines", err)
 		}
 		return plan, cmp.Or(err, l.spend(ctx, budget.Used-before))
-	})
-}
-
-func (db *Database) settleLate(ctx context.Context, action string, f invoice.Filter, yes Confirmation, plan func(*invoice.Stored) (*invoice.Settlement, error)) (*UsageFix[invoice.Decision], error) {
-	lines, err := db.LateUsage(ctx, f)
-	if err != nil {
-		return nil, err
 	}
-	if err := db.Comparable(ctx); err != nil {
-		return nil, fmt.Errorf("%s: the lines are not compared, so nothing was done: %w", action, err)
-	}
-	plans, decisions := make([]*invoice.Settlement, len(lines)), make([]invoice.Decision, len(lines))
-	for i := range lines {
-		if plans[i], err = plan(&lines[i].Stored); err != nil {
-			return nil, fmt.Errorf("%s: %w", action, err)
-		}
-		decisions[i] = plans[i].Decision
-	}
-	if !slices.ContainsFunc(decisions, func(d invoice.Decision) bool { return d.Refused == "" }) {
-		return &UsageFix[invoice.Decision]{Changes: decisions}, nil
-	}
-	words := []string{"unsettled invoice lines"}
-	for _, part := range [][2]string{{"lane", f.Lane}, {"customer", f.Customer}, {"invoice", f.Invoice}, {"meter", f.Meter}} {
-		if part[1] != "" {
-			words = append(words, part[0]+" "+part[1])
-		}
-	}
-	return fixUsage(ctx, db, action, strings.Join(words, ", "), yes, func(tx pgx.Tx) ([]invoice.Decision, error) {
-		if yes.Token == "" {
-			return decisions, nil
-		}
-		for _, p := range plans {
-			if err := p.Apply(ctx, tx, yes.By); err != nil {
-				return nil, err
-			}
-		}
-		return decisions, nil
-	})
 }

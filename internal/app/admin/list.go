@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -137,7 +138,7 @@ func (db *Database) choose(ctx context.Context, act *Action, names []string, f m
 		f.States = slices.DeleteFunc(slices.Clone(act.From), func(s machine.State) bool { return s == act.unasked })
 	}
 	if f.Attention && slices.ContainsFunc(f.States, machine.State.Open) {
-		return f, inputf("%s: the queue has no items that are %s", act.Name, either(f.States))
+		return f, action.Inputf("%s: the queue has no items that are %s", act.Name, either(f.States))
 	}
 	f.OldestFirst, f.Attention = true, false // an act goes by weir.deliveries alone
 	return f, nil

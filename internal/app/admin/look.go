@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/app/tokens"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -31,7 +31,7 @@ func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.Token, err = tokens.OfJSON(text); err != nil {
+	if p.Token, err = action.TokenOfJSON(text); err != nil {
 		return nil, err
 	}
 	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/tokens"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -115,7 +115,7 @@ func (p *Preview) abridged() Preview {
 //
 // Errors: machine.ErrNoPreview, machine.ErrAltered.
 func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, error) {
-	if !tokens.Is(token) {
+	if !action.IsToken(token) {
 		return nil, machine.ErrNoPreview
 	}
 	token = strings.ToUpper(token)
@@ -125,7 +125,7 @@ func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, erro
 		return nil, err
 	}
 	var kept stored
-	if is, err := tokens.OfJSON(text); err != nil || is != token || json.Unmarshal(text, &kept) != nil {
+	if is, err := action.TokenOfJSON(text); err != nil || is != token || json.Unmarshal(text, &kept) != nil {
 		return nil, machine.ErrAltered
 	}
 	p := &kept.Preview

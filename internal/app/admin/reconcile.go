@@ -7,12 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -37,7 +34,7 @@ func (db *Database) Compare(ctx context.Context, lane string, q reconcile.Query,
 		found = append(found, l)
 	}
 	if len(found) == 0 {
-		return nil, inputf("there is no Stripe or Metronome lane %s: weir config show lists the lanes", lane)
+		return nil, action.Inputf("there is no Stripe or Metronome lane %s: weir config show lists the lanes", lane)
 	}
 	return found, nil
 }
@@ -61,32 +58,6 @@ func (db *Database) reconciler(on reconcile.DB, lane string) (*reconcile.Reconci
 		return nil, fmt.Errorf("lane %s: %w", lane, err)
 	}
 	return made, nil
-}
-
-// Undone is an acknowledgement that was taken back, or would be.
-type Undone struct {
-	Acknowledgement int64                      `json:"acknowledgement"`
-	Hour            *reconcile.Acknowledgement `json:"bucket,omitempty"`
-	Token           string                     `json:"token,omitempty"`
-	Undone          bool                       `json:"undone"`
-}
-
-// Undo shows an acknowledgement. With the preview's token, it takes the acknowledgement back. The preview protects against a
-// mistyped number, and against a copy of the database in which the number means another one.
-func (db *Database) Undo(ctx context.Context, acknowledgement int64, token string, by machine.Operator) (*Undone, error) {
-	k, err := reconcile.Acknowledged(ctx, db, acknowledgement)
-	if err != nil {
-		return nil, err
-	}
-	now := tokens.Of(db.here("undo"), acknowledgement, k)
-	if yes, err := tokens.Confirms(token, now); !yes {
-		return &Undone{Acknowledgement: acknowledgement, Hour: &k, Token: now}, err
-	}
-	_, err = db.record(ctx, machine.Act{Action: "undo", Selection: Place(k.Key), Asked: 1}, by, func(tx pgx.Tx, a *machine.Act) error {
-		a.Acknowledgement = acknowledgement
-		return reconcile.Undo(ctx, tx, acknowledgement, by)
-	})
-	return &Undone{Acknowledgement: acknowledgement, Undone: true}, err
 }
 
 // Noted holds what earlier comparisons and Stripe's reports have left for a person to settle.

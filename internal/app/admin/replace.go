@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/app/tokens"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/usage/count"
@@ -23,8 +23,8 @@ import (
 
 // Replace does what weir replace asks for: it shows the items that would replace quarantined ones. With the preview's
 // token, it abandons these and enqueues the others: all that have no problem, or none. A replacement has a new
-// identifier, so an item that may be billed already needs yes.MayBillTwice.
-func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, yes Confirmation) (*Replacements, error) {
+// identifier, so an item that may be billed already needs c.MayBillTwice.
+func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, act *action.Action) (*Replacements, error) {
 	f, err := db.choose(ctx, Replace, names, f)
 	if err != nil {
 		return nil, err
@@ -47,41 +47,41 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	for _, id := range missing {
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
 	}
-	out.Ready, out.Token = len(ready), tokens.Of(db.here("replace"), ready)
-	if confirmed, err := tokens.Confirms(yes.Token, out.Token); !confirmed {
-		return out, err
-	}
-	if out.Risky > 0 && !yes.MayBillTwice {
-		return nil, riskRefused(out.Risky)
-	}
-	out.Items, out.Performed = ready, true
-	act := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
-	_, err = db.record(ctx, act, yes.By, func(tx pgx.Tx, a *machine.Act) error {
-		a.Moved[machine.Quarantined] = len(ready)
-		var old []int64
-		for _, s := range ready {
-			if s.New.SubjectKind == count.Kind {
-				old = append(old, s.Old)
-			}
+	act.Show(ready)
+	out.Ready = len(ready)
+	out.Token = act.Token
+	return out, act.Do(func() error {
+		if out.Risky > 0 && !c.MayBillTwice {
+			return riskRefused(out.Risky)
 		}
-		if len(old) > 0 {
-			if err := count.Replaced(ctx, tx, old); err != nil {
-				return err
+		out.Items = ready
+		out.Performed = true
+		entry := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
+		_, err := action.Record(ctx, db, entry, act.By, func(tx pgx.Tx, a *machine.Act) error {
+			a.Moved[machine.Quarantined] = len(ready)
+			var old []int64
+			for _, s := range ready {
+				if s.New.SubjectKind == count.Kind {
+					old = append(old, s.Old)
+				}
 			}
-		}
-		return replaceAll(ctx, tx, ready, yes.By)
+			if len(old) > 0 {
+				if err := count.Replaced(ctx, tx, old); err != nil {
+					return err
+				}
+			}
+			return replaceAll(ctx, tx, ready, act.By)
+		})
+		return machine.Wrap("replace: nothing was done", err)
 	})
-	if err != nil {
-		return nil, fmt.Errorf("replace: nothing was done: %w", err)
-	}
-	return out, nil
 }
 
 // Correction says how replacements differ from the items that they replace.
 type Correction struct {
-	Payload string // the payload keys to change, as a JSON object; "" for none
-	Mode    string // "" to keep it
-	Account string // "" to keep it
+	Payload      string // the payload keys to change, as a JSON object; "" for none
+	Mode         string // "" to keep it
+	Account      string // "" to keep it
+	MayBillTwice bool   // also replace items that may be billed already
 	// Edited holds whole items that a person has edited, by id.
 	Edited map[int64]*machine.Record
 }

@@ -119,8 +119,8 @@ func (db *Database) releaseLeft(ctx context.Context, applied *Applied, by machin
 	return machine.Wrap("the hold has ended, but may have left items: run weir release again", err)
 }
 
-// carryHolds gives another database the standing holds of a tenant who moves there.
-func (db *Database) carryHolds(ctx context.Context, tenant string, to machine.DB) error {
+// CarryHolds gives another database the standing holds of a tenant who moves there.
+func (db *Database) CarryHolds(ctx context.Context, tenant string, to machine.DB) error {
 	holds, err := machine.StandingHolds(ctx, db, tenant)
 	for i := 0; i < len(holds) && err == nil; i++ {
 		_, err = machine.NewStore(to, db.Settings.Policy).BeginHolds(ctx, holds[i:i+1], machine.Operator{Actor: holds[i].Actor, Reason: holds[i].Reason})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -38,7 +39,7 @@ func (r *Reporters) Differing() (n int) {
 // CompareReporters compares the meters that have cutovers with the provider's sums, in one lane or in all.
 func (db *Database) CompareReporters(ctx context.Context, lane string, q reconcile.Query) (*Reporters, error) {
 	if lane != "" && !db.Settings.Bills(lane) {
-		return nil, inputf("there is no lane %s whose provider has sums: weir config show lists the lanes", lane)
+		return nil, action.Inputf("there is no lane %s whose provider has sums: weir config show lists the lanes", lane)
 	}
 	found := &Reporters{Lanes: []LaneReporters{}, Late: []count.Overdue{}}
 	for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
@@ -57,10 +58,10 @@ func (db *Database) CompareReporters(ctx context.Context, lane string, q reconci
 			found.Lanes = append(found.Lanes, LaneReporters{name, compared})
 		}
 	}
-	for i, d := range db.All {
+	for _, d := range db.All {
 		late, err := count.ReadOverdue(ctx, d.Pool, 35*24*time.Hour, 100)
 		if err != nil {
-			return nil, db.inDatabase(i, err)
+			return nil, d.Wrap(err)
 		}
 		if found.Late = append(found.Late, late...); len(late) > 0 {
 			found.LateWindows += late[0].Of

@@ -16,8 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/tokens"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -31,18 +30,18 @@ type CutoverRequest struct {
 	Lane, Event, Customers string
 	// CopyLane also gets each item, as CopyEvent. The operator has confirmed that it doesn't invoice.
 	CopyLane, CopyEvent string
+	MayBillTwice        bool // the operator accepts the risks
 }
 
 // Cutovers are the schedules of meters after a cutover, and what that has changed, or would.
 type Cutovers struct {
-	Done      bool             `json:"done"`
+	action.Outcome
 	Schedules []count.Schedule `json:"meters"`
 	Changes   []CutoverChange  `json:"changes"`
-	// Risks say why usage may be billed twice. They need Confirmation.MayBillTwice.
+	// Risks say why usage may be billed twice. They need MayBillTwice.
 	Risks []string `json:"risks"`
 	// Warnings say what looks like a mistake. Only a preview has them.
 	Warnings []string `json:"warnings,omitempty"`
-	Token    string   `json:"token"`
 }
 
 // CutoverChange is the effect on a meter in one database.
@@ -73,8 +72,7 @@ func (db *Database) ReadCutovers(ctx context.Context, meters []string) (*Cutover
 
 // CutOver previews a cutover in all databases. With the preview's token, it makes it in one after the other. The token depends
 // only on the resulting schedules, so a cutover that was interrupted is repeated with the same one.
-func (db *Database) CutOver(ctx context.Context, r CutoverRequest, yes Confirmation) (*Cutovers, error) {
-	const action = "usage cutover"
+func (db *Database) CutOver(ctx context.Context, r CutoverRequest, act *action.Action) (*Cutovers, error) {
 	stored, names, err := db.schedules(ctx, r.Meters)
 	if err != nil {
 		return nil, err
@@ -91,7 +89,7 @@ func (db *Database) CutOver(ctx context.Context, r CutoverRequest, yes Confirmat
 			}
 		}
 		c.Schedules, fresh[name] = append(c.Schedules, next), !next.Same(was)
-		if fresh[name] && yes.Token == "" {
+		if fresh[name] && !act.Yes {
 			c.Warnings = append(c.Warnings, db.doubts(ctx, was, next, r.At, r.Tenants)...)
 		}
 		for _, row := range next.Cutovers {
@@ -99,14 +97,15 @@ func (db *Database) CutOver(ctx context.Context, r CutoverRequest, yes Confirmat
 			shown = append(shown, string(text))
 		}
 	}
-	if yes.Token == "" {
+	if !act.Yes {
 		unknown, err := db.strangers(ctx, r.Tenants)
 		if err != nil {
 			return nil, err
 		}
 		c.Warnings = append(c.Warnings, unknown...)
 	}
-	c.Token = tokens.Of(action, shown)
+	act.Database = ""
+	act.Show(shown)
 	set := func(tx pgx.Tx, i int) (changes []CutoverChange, risks []string, err error) {
 		for _, s := range c.Schedules {
 			e, err := s.Set(ctx, tx, stored[s.Meter][i])
@@ -125,58 +124,45 @@ func (db *Database) CutOver(ctx context.Context, r CutoverRequest, yes Confirmat
 	}
 	var behind []int
 	for i := range db.All {
-		changes, risks, err := tried(ctx, db.All[i].Pool, func(tx pgx.Tx) ([]CutoverChange, []string, error) { return set(tx, i) })
+		err := action.Rehearse(ctx, db.All[i].Pool, func(tx pgx.Tx) error {
+			changes, risks, err := set(tx, i)
+			c.Changes = append(c.Changes, changes...)
+			c.Risks = append(c.Risks, risks...)
+			if len(changes) > 0 {
+				behind = append(behind, i)
+			}
+			return err
+		})
 		if err != nil {
-			return nil, db.inDatabase(i, err)
+			return nil, db.All[i].Wrap(err)
 		}
-		if c.Changes, c.Risks = append(c.Changes, changes...), append(c.Risks, risks...); len(changes) > 0 {
-			behind = append(behind, i)
-		}
-	}
-	if sure, err := tokens.Confirms(yes.Token, c.Token); !sure {
-		return c, err
 	}
 	refuse := func(risks []string) error {
-		if len(risks) == 0 || yes.MayBillTwice {
+		if len(risks) == 0 || r.MayBillTwice {
 			return nil
 		}
 		return fmt.Errorf("%s. Choose an hour that is still to come, or accept that with --may-bill-twice", risks[0])
 	}
-	if err := refuse(c.Risks); err != nil {
-		return nil, err
-	}
-	for n, i := range behind {
-		act := machine.Act{Action: action, Selection: r.words(names), From: []machine.State{}}
-		_, err := Of(db.All, db.All[i], db.Logger).record(ctx, act, yes.By, func(tx pgx.Tx, _ *machine.Act) error {
-			_, risks, err := set(tx, i)
-			return cmp.Or(err, refuse(risks))
-		})
-		if err != nil && n > 0 {
-			err = fmt.Errorf("%w; other databases have the cutover already, so repeat this command", err)
+	err = act.Do(func() error {
+		if err := refuse(c.Risks); err != nil {
+			return err
 		}
-		if err != nil {
-			return nil, db.inDatabase(i, err)
+		for n, i := range behind {
+			err := act.Commit(ctx, db.All[i].Pool, r.words(names), func(tx pgx.Tx) error {
+				_, risks, err := set(tx, i)
+				return cmp.Or(err, refuse(risks))
+			})
+			if err != nil && n > 0 {
+				err = fmt.Errorf("%w; other databases have the cutover already, so repeat this command", err)
+			}
+			if err != nil {
+				return db.All[i].Wrap(err)
+			}
 		}
-	}
-	c.Done = true
-	return c, nil
-}
-
-// tried returns what do finds in a transaction that keeps nothing.
-func tried[A, B any](ctx context.Context, db count.DB, do func(pgx.Tx) (A, B, error)) (a A, b B, err error) {
-	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
-	if err != nil {
-		return a, b, err
-	}
-	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // a preview keeps nothing
-	return do(tx)
-}
-
-func (db *Database) inDatabase(i int, err error) error {
-	if label := db.All[i].Label; label != "" {
-		return machine.Wrap("database "+label, err)
-	}
-	return err
+		return nil
+	})
+	c.Outcome = act.Outcome
+	return c, err
 }
 
 func (c CutoverChange) risks() (all []string) {
@@ -196,10 +182,10 @@ func (c CutoverChange) risks() (all []string) {
 // schedules returns each meter's schedule in each database, and the names of the chosen meters.
 func (db *Database) schedules(ctx context.Context, meters []string) (stored map[string][]count.Schedule, names []string, err error) {
 	stored, names = map[string][]count.Schedule{}, slices.Clone(meters)
-	for i, d := range db.All {
+	for _, d := range db.All {
 		all, err := count.ReadSchedules(ctx, d.Pool)
 		if err != nil {
-			return nil, nil, db.inDatabase(i, err)
+			return nil, nil, d.Wrap(err)
 		}
 		for _, s := range all {
 			if stored[s.Meter] = append(stored[s.Meter], s); len(meters) == 0 && len(s.Cutovers) > 0 {
@@ -224,7 +210,7 @@ func (db *Database) reschedule(ctx context.Context, s count.Schedule, r CutoverR
 	}
 	c := count.Cutover{At: r.At.UTC(), DecidedAt: now}
 	if hour := c.At.Truncate(time.Hour); !hour.Equal(c.At) {
-		return s, inputf("a cutover is at a full hour of UTC, since the provider's sums can't divide one: choose %s", hour.Add(time.Hour).Format(time.RFC3339))
+		return s, action.Inputf("a cutover is at a full hour of UTC, since the provider's sums can't divide one: choose %s", hour.Add(time.Hour).Format(time.RFC3339))
 	}
 	if !r.Back {
 		if c.Route, err = db.route(s, cmp.Or(r.Lane, s.Own.Lane), r.Event, r.Customers); err != nil {
@@ -233,7 +219,7 @@ func (db *Database) reschedule(ctx context.Context, s count.Schedule, r CutoverR
 	}
 	if r.CopyLane != "" {
 		if c.Route == nil || r.CopyLane == c.Route.Lane {
-			return s, inputf("--copy-to needs another lane that bills")
+			return s, action.Inputf("--copy-to needs another lane that bills")
 		}
 		if c.Copy, err = db.route(s, r.CopyLane, r.CopyEvent, ""); err != nil {
 			return s, err
@@ -241,7 +227,7 @@ func (db *Database) reschedule(ctx context.Context, s count.Schedule, r CutoverR
 	}
 	next := s.With(c, r.Tenants)
 	if now.Sub(c.At) > oldestCutover && !next.Same(s) {
-		return s, inputf("--at is more than 30 days ago, and providers refuse usage that is so old: choose a later hour")
+		return s, action.Inputf("--at is more than 30 days ago, and providers refuse usage that is so old: choose a later hour")
 	}
 	return next, db.wholeSums(ctx, s, r)
 }
@@ -258,16 +244,16 @@ func (db *Database) wholeSums(ctx context.Context, s count.Schedule, r CutoverRe
 			return fmt.Errorf("the meters %s and %s are one meter at the provider: name both", s.Meter, other)
 		}
 	}
-	for i, d := range db.All {
+	for _, d := range db.All {
 		if len(r.Tenants) == 0 {
 			break
 		}
 		others, err := count.Fellows(ctx, d.Pool, s.Own.Lane, r.Tenants)
 		if err != nil {
-			return db.inDatabase(i, err)
+			return d.Wrap(err)
 		}
 		if len(others) > 0 {
-			return inputf("a customer's tenants change together: add --tenant for %s", config.Some(others))
+			return action.Inputf("a customer's tenants change together: add --tenant for %s", config.Some(others))
 		}
 	}
 	return nil
@@ -277,11 +263,11 @@ func (db *Database) wholeSums(ctx context.Context, s count.Schedule, r CutoverRe
 func (db *Database) route(s count.Schedule, lane, event, customers string) (*count.Route, error) {
 	settings := db.Settings.Lanes[lane]
 	if settings == nil {
-		return nil, inputf("there is no lane %s: add it to the configuration of this command and of the relays", lane)
+		return nil, action.Inputf("there is no lane %s: add it to the configuration of this command and of the relays", lane)
 	}
 	if lane == s.Own.Lane {
 		if event != "" || customers != "" {
-			return nil, inputf("for the meter's own lane, usage.meters has the event and the customers: leave those flags out")
+			return nil, action.Inputf("for the meter's own lane, usage.meters has the event and the customers: leave those flags out")
 		}
 		return &s.Own, nil
 	}
@@ -336,12 +322,12 @@ func (r CutoverRequest) words(meters []string) string {
 
 // strangers warns of tenants that no database knows.
 func (db *Database) strangers(ctx context.Context, tenants []string) (warnings []string, err error) {
-	for i, d := range db.All {
+	for _, d := range db.All {
 		if len(tenants) == 0 {
 			break
 		}
 		if tenants, err = count.Strangers(ctx, d.Pool, tenants); err != nil {
-			return nil, db.inDatabase(i, err)
+			return nil, d.Wrap(err)
 		}
 	}
 	if len(tenants) > 0 {

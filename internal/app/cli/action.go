@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -11,13 +10,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
 // actionCommands returns the commands that move items from one state to another.
-func (a *app) actionCommands() []*cobra.Command {
-	return []*cobra.Command{
-		a.actionCommand(admin.Requeue, &cobra.Command{
+func actionCommands() []*Command {
+	return []*Command{
+		actionCommand(admin.Requeue, &Command{
 			Short: "Send quarantined items after you have fixed the cause",
 			Long: `Send quarantined items after you have fixed the cause, for example by creating a missing meter.
 The items are sent unchanged. To send them with changes, use weir replace.
@@ -27,7 +27,7 @@ The preview lists the items and prints a token. --yes --token sends exactly thes
   weir requeue --reason-code meter_unknown
   weir requeue --yes --token 7F3K-9QXM --reason "meter api_calls created"`,
 		}),
-		a.actionCommand(admin.Hold, &cobra.Command{
+		actionCommand(admin.Hold, &Command{
 			Short: "Hold back items, or a tenant, until you release them",
 			Long: `Hold back pending items until you run weir release. They are quarantined with the reason
 held. Items that a relay is sending at the moment are listed, but stay as they are.
@@ -40,7 +40,7 @@ that were sent in the meantime.`,
 			Example: `  weir hold --tenant t_42
   weir hold --yes --token 7F3K-9QXM --reason "t_42 disputes its usage"`,
 		}),
-		a.actionCommand(admin.Release, &cobra.Command{
+		actionCommand(admin.Release, &Command{
 			Short: "Send the items that weir hold has held back",
 			Long: `Send the items that weir hold has held back: all of them, or those that you name or filter.
 With no other filter than --tenant and --lane, their standing holds end.
@@ -50,7 +50,7 @@ these items, and those that the ending holds have held since.`,
 			Example: `  weir release
   weir release --yes --token 7F3K-9QXM --reason "t_42 agrees"`,
 		}),
-		a.actionCommand(admin.Abandon, &cobra.Command{
+		actionCommand(admin.Abandon, &Command{
 			Short: "Record that items will never be sent",
 			Long: `Record that rejected or quarantined items will never be sent. They keep their state, but
 weir list --attention no longer shows them. You can't undo this.
@@ -66,16 +66,18 @@ The preview lists the items and prints a token. --yes --token abandons exactly t
 	}
 }
 
-func (a *app) actionCommand(act *admin.Action, c *cobra.Command) *cobra.Command {
+func actionCommand(act *admin.Action, c *Command) *Command {
 	s := &selection{act: act}
 	c.Use = act.Name + " [ID|IDENTIFIER…]"
-	c.RunE = func(c *cobra.Command, names []string) error { return a.act(c, s, names) }
+	c.TokenOptional = act == admin.Requeue || act == admin.Abandon
+	c.Check = s.checkAnswer
+	c.Run = s.run
 	s.flags(c)
 	s.guardFlags(c)
 	return c
 }
 
-// selection holds the flags of an action: which items it takes, and whether to perform it.
+// selection holds the flags of an action that say which items it takes.
 type selection struct {
 	act      *admin.Action
 	filter   machine.Filter
@@ -83,23 +85,21 @@ type selection struct {
 	count    int  // --count
 	twice    bool // --may-bill-twice
 	requests int  // --max-requests
-	fence
 }
 
-func (s *selection) flags(c *cobra.Command) {
-	flags := c.Flags()
+func (s *selection) flags(c *Command) {
 	filterFlags(c, &s.filter)
-	flags.StringSliceVar(&s.states, "state", nil, "only items in these `states`, separated by commas")
-	flags.IntVar(&s.filter.Limit, "limit", 0, "maximum number of items, oldest first (0: all)")
-	s.fence.flags(flags)
-	s.byFlags(flags)
+	c.StringSliceVar(&s.states, "state", nil, "only items in these `states`, separated by commas")
+	c.IntVar(&s.filter.Limit, "limit", 0, "maximum number of items, oldest first (0: all)")
+	c.Args = cobra.ArbitraryArgs
+	c.Confirm = action.Signed
 }
 
 // guardFlags adds what a person says besides --yes.
-func (s *selection) guardFlags(c *cobra.Command) {
-	c.Flags().IntVar(&s.count, "count", 0, "do nothing unless the preview would change exactly this `number` of items")
+func (s *selection) guardFlags(c *Command) {
+	c.IntVar(&s.count, "count", 0, "do nothing unless the preview would change exactly this `number` of items")
 	if s.act == admin.Requeue || s.act == admin.Recover {
-		c.Flags().BoolVar(&s.twice, "may-bill-twice", false, "also send items that the provider may already have, and may no longer recognise as repeats")
+		c.BoolVar(&s.twice, "may-bill-twice", false, "also send items that the provider may already have, and may no longer recognise as repeats")
 	}
 }
 
@@ -108,14 +108,16 @@ func (s *selection) filtered() bool {
 }
 
 // check refuses a command line that selects no items, or selects them in two ways.
-func (s *selection) check(names []string) error {
+func (s *selection) check(a *app) error {
+	names := a.Args
+	reason := a.Action.By.Reason
 	narrowed := s.filtered()
 	switch {
 	case len(names) == 0 && !narrowed && s.act != admin.Recover && s.act != admin.Vouch:
 		return usagef("%s: no items are selected: name ids or identifiers, or add a filter such as --tenant; weir list --attention shows the items that need you", s.act.Name)
 	case len(names) > 0 && narrowed:
 		return usagef("%s: use either ids or filters, not both", s.act.Name)
-	case !s.yes && s.filter.Reasons == nil && len(names) == 0 && strings.Contains(s.by.Reason, "_") && slices.Contains(admin.Codes(), s.by.Reason):
+	case a.Action.Given == "" && s.filter.Reasons == nil && len(names) == 0 && strings.Contains(reason, "_") && slices.Contains(admin.Codes(), reason):
 		return usagef("--reason says why you act, and selects nothing: use --reason-code")
 	case s.filter.Limit < 0:
 		return usagef("--limit %d: must not be negative", s.filter.Limit)
@@ -130,52 +132,59 @@ func (s *selection) check(names []string) error {
 	return nil
 }
 
-// act shows what would happen to the items. With --yes it does what the preview has shown.
-func (a *app) act(c *cobra.Command, s *selection, names []string) error {
-	names = s.takeToken(names)
-	if err := s.confirmed(s.act.Name); err != nil {
+// checkAnswer checks the command line of a preview, or of its confirmation.
+func (s *selection) checkAnswer(a *app) error {
+	a.Args = a.Action.TakeToken(a.Args)
+	switch err := a.Action.Check(); {
+	case err != nil:
 		return err
+	case a.Action.Given == "":
+		if s.act == admin.Release && len(a.Args) == 0 && s.filter.Reasons == nil {
+			s.filter.Reasons = []string{machine.Held}
+		}
+		return s.check(a)
+	case len(a.Args) > 0 || s.filtered() || s.filter.Limit != 0:
+		return usagef("--token already selects the items of its preview: remove the ids and filters")
 	}
+	return nil
+}
+
+// run shows what would happen to the items. With --yes it does what the preview has shown.
+func (s *selection) run(ctx context.Context, a *app) error {
 	counted := func(p *admin.Preview) error {
-		if c.Flags().Changed("count") && p.Ready != s.count {
-			return fmt.Errorf("the preview would change %s, not %d, so nothing was done: look at it without --count", units.Plural(p.Ready, "item"), s.count)
+		if a.Changed("count") && p.Ready != s.count {
+			return fmt.Errorf("the preview would change %s, not %d, so nothing was done: look at it without --count",
+				units.Plural(p.Ready, "item"), s.count)
 		}
 		return nil
 	}
-	if s.yes {
-		if len(names) > 0 || s.filtered() || s.filter.Limit != 0 {
-			return usagef("--token already selects the items of its preview: remove the ids and filters")
-		}
-		return a.apply(c, admin.Confirmation{Token: s.token, By: s.by, MayBillTwice: s.twice}, counted)
+	if a.Action.Given != "" {
+		return apply(ctx, a, s.twice, counted)
 	}
-	if s.act == admin.Release && len(names) == 0 && s.filter.Reasons == nil {
-		s.filter.Reasons = []string{machine.Held}
+	p, err := a.DB.Preview(ctx, admin.Request{
+		Action: s.act, Actor: a.Action.By.Actor, Names: a.Args, Filter: s.filter, MaxRequests: s.requests,
+	})
+	if err == nil {
+		err = counted(p)
 	}
-	if err := s.check(names); err != nil {
+	if err != nil {
 		return err
 	}
-	return a.on(c, func(ctx context.Context, db *admin.Database) error {
-		p, err := db.Preview(ctx, admin.Request{Action: s.act, Actor: whoActs(s.by), Names: names, Filter: s.filter, MaxRequests: s.requests})
-		if err == nil {
-			err = counted(p)
-		}
-		if err != nil {
-			return err
-		}
-		if !p.Changes() {
-			p.Token = "" // tells scripts that there is nothing to confirm
-		}
-		for lane, err := range p.Broken {
-			fmt.Fprintf(a.stderr, "lane %s: only some results are shown, because a request to %s failed: %v\n", lane, db.Settings.Provider(lane), err)
-		}
-		show := a.printPreview
-		if s.act == admin.Recover {
-			show = a.printFindings
-		}
-		if err := a.emit(p, func(w io.Writer) { show(w, p, s.by.Reason) }); err != nil {
-			return err
-		}
-		// That the sums prove nothing is an answer, and no finding.
-		return findings(len(slices.DeleteFunc(p.LeftOut(), func(r admin.Result) bool { return r.Verdict != "" })))
-	})
+	if !p.Changes() {
+		p.Token = "" // tells scripts that there is nothing to confirm
+	}
+	for lane, err := range p.Broken {
+		a.stderr.Say("lane %s: only some results are shown, because a request to %s failed: %v",
+			lane, a.loaded.Provider(lane), err)
+	}
+	if a.Action.Unseen {
+		return applyUnseen(ctx, a, p, s.twice)
+	}
+	if w := a.result(p); s.act == admin.Recover {
+		a.printFindings(w, p)
+	} else if !a.json {
+		a.printPreview(w, p)
+	}
+	// That the sums prove nothing is an answer, and no finding.
+	return findings(len(slices.DeleteFunc(p.LeftOut(), func(r admin.Result) bool { return r.Verdict != "" })))
 }

@@ -2,22 +2,25 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
 )
 
 // adoptCommand returns weir adopt, which lets relays send from a copy of a database.
-func (a *app) adoptCommand() *cobra.Command {
+func adoptCommand() *Command {
 	var by machine.Operator
 	var lane string
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "adopt [HISTORY | --lane LANE [TOKEN]]",
 		Short: "Let weir send from a copy of the database, or to a new destination",
 		Long: `Show whether this database is the original or a copy: restored, cloned, loaded from a dump, or
@@ -34,68 +37,140 @@ With --lane, show where a lane has sent live items so far, and where this config
 send them. If the two differ, the relay sends nothing in that lane. To move the lane, run
 weir adopt --lane with the new configuration, and confirm with the token that it prints.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			history := ""
-			if len(args) > 0 {
-				history = args[0]
-				if err := operator(&by); err != nil {
-					return err
-				}
+		Check: func(a *app) error {
+			if len(a.Args) > 0 && a.Args[0] != "" {
+				a.Action.Answer = action.Answer{Kind: action.Signed, Yes: true, Given: a.Args[0], By: by}
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				if lane != "" {
-					m, err := db.MoveLane(ctx, lane, history, by)
-					if err != nil {
-						return err
-					}
-					return a.emit(m, func(w io.Writer) { printLaneMove(w, m, by.Actor) })
-				}
-				h, err := db.Home(ctx, history, by)
-				if err != nil {
-					return err
-				}
-				return a.emit(h, func(w io.Writer) { printHome(w, h, by.Actor) })
-			})
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			if lane != "" {
+				return moveLane(ctx, a, lane)
+			}
+			return adopt(ctx, a)
 		},
 	}
-	c.Flags().StringVar(&lane, "lane", "", "`name` of a lane to move to the destination in this configuration")
-	c.Flags().StringVar(&by.Actor, "actor", "", "your `name` for the audit log (default: the operating system's user)")
-	c.Flags().StringVar(&by.Reason, "reason", "", "`reason` for the audit log; required with HISTORY or TOKEN")
+	c.StringVar(&lane, "lane", "", "`name` of a lane to move to the destination in this configuration")
+	c.StringVar(&by.Actor, "actor", "", action.ActorUsage)
+	c.StringVar(&by.Reason, "reason", "", "`reason` for the audit log; required with HISTORY or TOKEN")
 	return c
 }
 
-func printHome(w io.Writer, h *admin.Home, actor string) {
-	if h.Adopted {
-		fmt.Fprintf(w, "%s adopted this database. Relays start to send from it within seconds.\n"+
-			"Items that the original may have sent too long ago may become uncertain: settle them with weir recover.\n", actor)
-		return
-	}
-	fmt.Fprintf(w, "This database %s.\n\nhistory here   %s\nhistory known  %s\n", h.Kind, h.History, h.Known)
-	if !h.SeenAt.IsZero() {
-		fmt.Fprintf(w, "relay seen     %s\n", h.SeenAt.UTC().Format(time.RFC3339))
-	}
-	if h.Sends {
-		fmt.Fprintln(w, "\nRelays send from here; there is nothing to adopt.")
-		return
-	}
-	fmt.Fprintf(w, "\nRelays send nothing from here. If this copy is to take the place of the original:\n\n  weir adopt %s --reason …\n", h.History)
+// Home says whether the database is the original or a copy.
+type Home struct {
+	Kind    home.Kind `json:"kind"`
+	Sends   bool      `json:"sends"` // relays send from here
+	History string    `json:"history"`
+	Known   string    `json:"known_history"`
+	SeenAt  time.Time `json:"seen_at,omitzero"`
+	Adopted bool      `json:"adopted"` // just now
 }
 
-func printLaneMove(w io.Writer, m *admin.LaneMove, actor string) {
+// adopt shows whether the database is a copy, or adopts it. The id of the copy is the token.
+func adopt(ctx context.Context, a *app) error {
+	looker := admin.Looker(a.loaded, a.DB.Logger, a.DB)
+	f, err := looker.Look(ctx)
+	if err != nil {
+		return err
+	}
+	h := Home{Kind: f.Kind, History: f.Server.History.String(), Known: f.Record.History.String(), SeenAt: f.Record.SeenAt}
+	a.Action.Token = h.History
+	if a.Action.Stale() != nil {
+		return usagef("this database has another history: run weir adopt without arguments to see it")
+	}
+	if err := a.Action.Do(func() error { return looker.Adopt(ctx, f, a.Action.By) }); err != nil {
+		return err
+	}
+	h.Adopted = a.Action.Done
+	h.Sends = h.Adopted || f.Kind.Goes()
+	w := a.result(h)
+	if h.Adopted {
+		w.Say("%s adopted this database. Relays start to send from it within seconds.\n"+
+			"Items that the original may have sent too long ago may become uncertain: settle them with weir recover.", a.Action.By.Actor)
+		return nil
+	}
+	w.Say("This database %s.\n\nhistory here   %s\nhistory known  %s", h.Kind, h.History, h.Known)
+	if !h.SeenAt.IsZero() {
+		w.Say("relay seen     %s", h.SeenAt)
+	}
+	if h.Sends {
+		w.Say("\nRelays send from here; there is nothing to adopt.")
+		return nil
+	}
+	w.Say("\nRelays send nothing from here. If this copy is to take the place of the original:\n\n  weir adopt %s --reason …", h.History)
+	return nil
+}
+
+// LaneMove is a change of the destination to which a lane sends its live items.
+type LaneMove struct {
+	Lane string   `json:"lane"`
+	From []string `json:"from"` // where it has sent them; empty if it has sent none
+	To   string   `json:"to"`   // where this configuration sends them
+	// Token confirms the move. It is "" if there is nothing to confirm.
+	Token string `json:"token"`
+	Moved bool   `json:"moved"`
+}
+
+// moveLane compares a lane's destination with that of this configuration, or moves the lane there.
+func moveLane(ctx context.Context, a *app, name string) error {
+	here, err := describe(ctx, a.DB, name)
+	if err != nil {
+		return err
+	}
+	known, err := home.ReadDestinations(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	m := LaneMove{Lane: name, From: []string{}, To: here.Where()}
+	for _, l := range known[name] {
+		m.From = append(m.From, l.Where())
+	}
+	act := &a.Action
+	act.Name = admin.MoveAction
+	if known.Forbids(name, here) != "" || len(known.Beyond(name, here)) > 0 {
+		act.Show(name, m.From, m.To)
+	}
+	err = act.Commit(ctx, a.DB, "lane "+name+" to "+m.To, func(tx pgx.Tx) error { return home.Move(ctx, tx, name, here) })
+	if err != nil {
+		return err
+	}
+	if m.Moved = act.Done; !m.Moved {
+		m.Token = act.Token
+	}
+	w := a.result(m)
 	if m.Moved {
-		fmt.Fprintf(w, "%s moved lane %s to: %s\nRelays with the old destination stop sending within half a minute, and then the new ones start.\n", actor, m.Lane, sanitize.Line(m.To))
-		return
+		w.Say("%s moved lane %s to: %s\nRelays with the old destination stop sending within half a minute, and then the new ones start.", act.By.Actor, m.Lane, m.To)
+		return nil
 	}
 	for _, from := range m.From {
-		fmt.Fprintf(w, "live items went to   %s\n", sanitize.Line(from))
+		w.Say("live items went to   %s", from)
 	}
-	fmt.Fprintf(w, "this configuration   %s\n\n", sanitize.Line(m.To))
+	w.Say("this configuration   %s\n", m.To)
 	if m.Token == "" {
-		fmt.Fprintf(w, "Relays with this configuration may send in lane %s; there is nothing to adopt.\n", m.Lane)
-		return
+		w.Say("Relays with this configuration may send in lane %s; there is nothing to adopt.", m.Lane)
+		return nil
 	}
-	fmt.Fprintf(w, "Relays with this configuration send no live items in lane %s. If you move the lane, all its open items go\n"+
+	w.Say("Relays with this configuration send no live items in lane %s. If you move the lane, all its open items go\n"+
 		"to the new destination, which doesn't know what the old one has received. A lane of type null drops them.\n"+
 		"Relays with the old destination go on for up to half a minute: stop them first if that matters.\n\n"+
-		"  weir adopt --lane %[1]s %s --reason …\n", m.Lane, m.Token)
+		"  weir adopt --lane %[1]s %s --reason …", m.Lane, m.Token)
+	return nil
+}
+
+// describe returns a lane of this configuration as a relay would report it.
+func describe(ctx context.Context, db *admin.Database, name string) (_ home.Lane, err error) {
+	settings := db.Settings.Lanes[name]
+	if settings == nil {
+		return home.Lane{}, usagef("this configuration has no lane %q: weir config show lists the lanes", name)
+	}
+	e, err := lanes.New(db.Settings, name, db.Logger)
+	if err != nil {
+		return home.Lane{}, err
+	}
+	if asked, ok := e.(exporter.Checked); ok { // some facts, such as the key's account, only the provider knows
+		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+		defer cancel()
+		asked.Check(ctx)
+	}
+	return relay.Describe(settings.Type, e), exporter.Close(e)
 }

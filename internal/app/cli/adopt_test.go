@@ -22,7 +22,7 @@ func TestAdopt(t *testing.T) {
 
 	db.Exec(t, `UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', '1'), seen_at = clock_timestamp()`)
 	check(doctor.Fail, "a copy of another one on the same server", exitFindings)
-	var found admin.Home
+	var found Home
 	c.run("adopt", "--json").wants(exitOK).json(&found)
 	if found.Sends || found.Kind != "template" || found.Known == found.History {
 		t.Errorf("found %+v", found)
@@ -43,7 +43,7 @@ func TestLivingCopyIsNamed(t *testing.T) {
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('a:1', 'dev', now(), '{"stripe": {"sent_elsewhere": 3}}')`)
 	expect(t, diagnose(c, exitOK, "--offline"), "copy", doctor.Warn, "Another database sends items with the same identities: the provider already had 3 items of lane stripe before a:1 sent them")
 	var said strings.Builder
-	printRelay(&said, &admin.RelayReport{Lanes: []relay.LaneStatus{{Name: "stripe", Elsewhere: 3}}})
+	printRelay(Text{Writer: &said}, &admin.RelayReport{Lanes: []relay.LaneStatus{{Name: "stripe", Elsewhere: 3}}})
 	if want := "ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had 3 items of lane stripe"; !strings.Contains(said.String(), want) {
 		t.Errorf("want %q in\n%s", want, said.String())
 	}

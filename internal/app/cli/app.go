@@ -23,13 +23,14 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/relay"
 )
 
 // app holds what the commands share: the streams, the global flags, and the settings, which are loaded when first needed.
 type app struct {
 	stdin          io.Reader
-	stdout, stderr io.Writer // a redact.Writer and a console, which remove secrets
+	stdout, stderr Text      // a redact.Writer and a console, which remove secrets
 	terminal       bool      // standard output is a terminal
 	screen         io.Writer // standard error itself, for progress and for credentials that weir has generated
 	env            []string
@@ -51,6 +52,12 @@ type app struct {
 	began   bool           // the command line is valid
 	command string         // its command, such as "weir slot drop"
 	loaded  *config.Config // set by config
+
+	Cobra     *cobra.Command  // the command that runs
+	Args      []string        // its arguments
+	Action    action.Action   // its preview or confirmation
+	DB        *admin.Database // the database of its Scope
+	unprinted error           // why its result couldn't be printed
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, env []string) *app {
@@ -59,7 +66,8 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer, env []string) *app {
 		stdin: stdin, screen: stderr, env: env, types: lanes.Types(),
 		secrets: secrets, output: secrets.DataWriter(stdout), console: &console{lines: secrets.Writer(stderr)},
 	}
-	a.stdout, a.stderr = a.output, a.console
+	a.stdout.Writer = a.output
+	a.stderr.Writer = a.console
 	if file, ok := stdout.(*os.File); ok {
 		a.terminal = term.IsTerminal(int(file.Fd()))
 	}
@@ -145,13 +153,17 @@ func (a *app) url() (config.DSN, error) {
 // lockWait limits how long a command waits for a lock. Its holder may keep it for hours, and a person wants to know that.
 const lockWait = 5 * time.Second
 
+func open(ctx context.Context, url config.DSN) (*connect.Pool, error) {
+	return connect.Open(ctx, url.Reveal(), 2, map[string]string{"lock_timeout": lockWait.String()})
+}
+
 // pool connects to the database for a command that a person waits for. The caller closes it.
 func (a *app) pool(ctx context.Context) (*connect.Pool, error) {
 	url, err := a.url()
 	if err != nil {
 		return nil, err
 	}
-	pool, err := connect.Open(ctx, url.Reveal(), 2, map[string]string{"lock_timeout": lockWait.String()})
+	pool, err := open(ctx, url)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %v: %w", url, err)
 	}
@@ -164,9 +176,7 @@ func (a *app) pool(ctx context.Context) (*connect.Pool, error) {
 
 // databases returns all databases of the configuration, even if --database picks one, without connecting. The caller closes them.
 func (a *app) databases(ctx context.Context) (shards.Set, error) {
-	return a.openAll(func(c *config.Config) (*connect.Pool, error) {
-		return connect.Open(ctx, c.Database.URL.Reveal(), 2, map[string]string{"lock_timeout": lockWait.String()})
-	})
+	return a.openAll(func(c *config.Config) (*connect.Pool, error) { return open(ctx, c.Database.URL) })
 }
 
 func (a *app) openAll(pool func(*config.Config) (*connect.Pool, error)) (shards.Set, error) {
@@ -191,22 +201,4 @@ func reach(ctx context.Context, url config.DSN, pool *connect.Pool) error {
 		return &doctor.UnreachableError{URL: url, Err: err}
 	}
 	return nil
-}
-
-// on calls do with a connection to the database.
-func (a *app) on(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
-	url, err := a.url()
-	if err != nil {
-		return err
-	}
-	all, err := a.databases(c.Context())
-	if err != nil {
-		return fmt.Errorf("connect to %v: %w", url, err)
-	}
-	defer all.Close()
-	db := admin.Of(all, all.Get(a.loaded.Label()), a.logger(a.loaded))
-	if err := reach(c.Context(), url, db.Pool); err != nil {
-		return err
-	}
-	return do(c.Context(), db)
 }

@@ -1,10 +1,9 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
-	"io"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -13,17 +12,17 @@ import (
 )
 
 // configCommand returns weir config, which checks and shows the settings.
-func (a *app) configCommand() *cobra.Command {
-	return group("config", "Check, show and explain the settings", a.configCheckCommand(), a.configShowCommand(), a.configReferenceCommand())
+func configCommand() *Command {
+	return group("config", "Check, show and explain the settings", configCheckCommand(), configShowCommand(), configReferenceCommand())
 }
 
-func (a *app) configCheckCommand() *cobra.Command {
-	return &cobra.Command{
+func configCheckCommand() *Command {
+	return &Command{
 		Use:   "check",
 		Short: "Check the settings without connecting to anything",
 		Long:  "Check that the settings are valid and complete. To test the connections too, run weir doctor.",
-		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		On:    NoDatabase,
+		Run: func(_ context.Context, a *app) error {
 			c, err := a.config()
 			if err != nil {
 				return err
@@ -41,50 +40,45 @@ func (a *app) configCheckCommand() *cobra.Command {
 				}
 			}
 			warnings := append([]string{}, c.Warnings()...)
-			return a.emit(map[string]any{"file": c.File(), "warnings": warnings}, func(w io.Writer) {
-				for _, warning := range warnings {
-					fmt.Fprintf(w, "warning: %s\n", warning)
-				}
-				from := "no file"
-				if c.File() != "" {
-					from = c.File()
-				}
-				fmt.Fprintf(w, "The settings are valid (%s, environment and flags; %s).\n", from, units.Plural(len(warnings), "warning"))
-			})
-		},
-	}
-}
-
-func (a *app) configShowCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "show",
-		Short: "Print the settings in effect, and where each one comes from",
-		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			c, err := a.config()
-			if err != nil {
-				return err
+			w := a.result(map[string]any{"file": c.File(), "warnings": warnings})
+			for _, warning := range warnings {
+				w.Say("warning: %s", warning)
 			}
-			settings := c.Settings()
-			if a.json {
-				return a.emit(settings, nil)
-			}
-			var rows [][]string
-			for _, s := range settings {
-				rows = append(rows, []string{s.Path, s.Value, s.Origin})
-			}
-			table(a.stdout, []string{"KEY", "VALUE", "FROM"}, rows) // not by emit: these keys are no advice
+			from := cmp.Or(c.File(), "no file")
+			w.Say("The settings are valid (%s, environment and flags; %s).", from, units.Plural(len(warnings), "warning"))
 			return nil
 		},
 	}
 }
 
-func (a *app) configReferenceCommand() *cobra.Command {
-	return &cobra.Command{
+func configShowCommand() *Command {
+	return &Command{
+		Use:   "show",
+		Short: "Print the settings in effect, and where each one comes from",
+		On:    NoDatabase,
+		Run: func(_ context.Context, a *app) error {
+			c, err := a.config()
+			if err != nil {
+				return err
+			}
+			settings := c.Settings()
+			w := a.result(settings)
+			t := Text{Writer: w.Writer}.Table("KEY", "VALUE", "FROM") // these keys are no advice
+			for _, s := range settings {
+				t.Row(s.Path, s.Value, s.Origin)
+			}
+			t.Print()
+			return nil
+		},
+	}
+}
+
+func configReferenceCommand() *Command {
+	return &Command{
 		Use:   "reference",
 		Short: "Print a reference of all settings in Markdown",
-		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		On:    NoDatabase,
+		Run: func(_ context.Context, a *app) error {
 			_, err := fmt.Fprint(a.stdout, config.Reference())
 			return err
 		},

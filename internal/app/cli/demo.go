@@ -10,17 +10,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"github.com/weir-relay/weir/internal/lab/demo"
 )
 
 // demoCommand returns weir demo.
-func (a *app) demoCommand() *cobra.Command {
+func demoCommand() *Command {
 	var keep bool
 	var rate int
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "demo",
 		Short: "See weir work: a private Postgres, a Stripe sandbox, and a relay that is killed",
 		Long: `Add up raw usage, and then relay a few thousand records of made-up usage. The demo touches
@@ -34,18 +33,15 @@ records: items that Stripe's sums confirm, usage that somebody else reported, a 
 correction, and an uncertain item. Then come the finalized invoices for the raw usage, the
 explanation of one, and a threshold's message. The exit code is 0 only if every eligible record was
 billed once, each invoice equals its rows, and the threshold has fired once.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.demo(c.Context(), keep, rate) },
+		On:  NoDatabase,
+		Run: func(ctx context.Context, a *app) error { return a.demo(ctx, keep, rate) },
 	}
-	c.Flags().BoolVar(&keep, "keep", false, "keep everything running at the end until you press Ctrl-C")
-	c.Flags().IntVar(&rate, "rate", 500, "number of records to enqueue a `second`")
+	c.BoolVar(&keep, "keep", false, "keep everything running at the end until you press Ctrl-C")
+	c.PositiveVar(&rate, "rate", 500, "number of records to enqueue a `second`")
 	return c
 }
 
 func (a *app) demo(ctx context.Context, keep bool, rate int) error {
-	if err := atLeast1("--rate", rate); err != nil {
-		return err
-	}
 	program, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find weir's own executable: %w", err)
@@ -60,7 +56,7 @@ func (a *app) demo(ctx context.Context, keep bool, rate int) error {
 	report, err := d.Run(ctx)
 	screen.end()
 	if err == nil {
-		err = a.emit(report, func(w io.Writer) { printReport(w, report) })
+		printReport(a.result(report), report)
 	}
 	if err == nil && keep {
 		printKept(a.screen, program, d)
@@ -71,75 +67,70 @@ func (a *app) demo(ctx context.Context, keep bool, rate int) error {
 	}
 	closing := d.Close() // until then, the relay writes to log
 	if err != nil {
-		fmt.Fprintf(a.stderr, "The relay's log:\n%s\n", log.String())
+		a.stderr.Say("The relay's log:\n%s", &log)
 	}
 	return errors.Join(err, closing)
 }
 
 // printReport prints the tables at the end.
-func printReport(w io.Writer, r *demo.Report) {
+func printReport(w Text, r *demo.Report) {
 	printUsage(w, r.Usage)
-	row := func(name string, value any, remark string) []string { return []string{name, fmt.Sprint(value), remark} }
 	ms := func(v float64) string { return fmt.Sprintf("%.2f ms", v) }
-	fmt.Fprintln(w, "\nA few thousand records, with a relay that was killed halfway:")
-	rows := [][]string{
-		row("enqueued", r.Enqueued, "committed by the producer"),
-		row("billed once", r.BilledOnce, fmt.Sprintf("of %d eligible records, according to the sandbox's ledger", r.Eligible)),
-		row("billed twice", r.BilledTwice, "must be 0"),
-		row("lost", r.Lost, "must be 0"),
-		row("quarantined", r.Quarantined, "waiting for a person: an ineligible record, an unknown meter"),
-		row("other states", r.Rejected+r.Uncertain, "rejected or uncertain"),
-		row("commit → Stripe p50", ms(r.CommitToSend.P50), fmt.Sprintf("%d records, while the relay ran", r.CommitToSend.Items)),
-		row("commit → Stripe p99", ms(r.CommitToSend.P99), ""),
-		row("  during the crash", ms(r.Interrupted.Max), fmt.Sprintf("at most, for %d records; the relay was down for %.0f ms", r.Interrupted.Items, r.Outage)),
-		row("replication lag", fmt.Sprintf("%d B", r.ReplicationLagBytes), "at the end"),
-	}
+	w.Say("\nA few thousand records, with a relay that was killed halfway:")
+	t := w.Table()
+	t.Row("enqueued", r.Enqueued, "committed by the producer")
+	t.Row("billed once", r.BilledOnce, fmt.Sprintf("of %d eligible records, according to the sandbox's ledger", r.Eligible))
+	t.Row("billed twice", r.BilledTwice, "must be 0")
+	t.Row("lost", r.Lost, "must be 0")
+	t.Row("quarantined", r.Quarantined, "waiting for a person: an ineligible record, an unknown meter")
+	t.Row("other states", r.Rejected+r.Uncertain, "rejected or uncertain")
+	t.Row("commit → Stripe p50", ms(r.CommitToSend.P50), fmt.Sprintf("%d records, while the relay ran", r.CommitToSend.Items))
+	t.Row("commit → Stripe p99", ms(r.CommitToSend.P99), "")
+	t.Row("  during the crash", ms(r.Interrupted.Max), fmt.Sprintf("at most, for %d records; the relay was down for %.0f ms", r.Interrupted.Items, r.Outage))
+	t.Row("replication lag", fmt.Sprintf("%d B", r.ReplicationLagBytes), "at the end")
 	for name, n := range r.Faults {
-		rows = append(rows, row("fault", n, name))
+		t.Row("fault", n, name)
 	}
-	rows = append(rows, row("requests", r.Requests, fmt.Sprintf("to the sandbox, in %.1f s", r.Seconds)))
-	table(w, nil, rows)
+	t.Row("requests", r.Requests, fmt.Sprintf("to the sandbox, in %.1f s", r.Seconds))
+	t.Print()
 	printEvidence(w, r.Evidence)
-	fmt.Fprintln(w, "\nThe finalized invoices for the raw usage. Each line must equal the customer's rows:")
-	rows = nil
+	w.Say("\nThe finalized invoices for the raw usage. Each line must equal the customer's rows:")
+	t = w.Table("INVOICE", "CUSTOMER", "METER", "ROWS", "INVOICED", "WEIR INVOICES")
 	for _, l := range r.Invoices {
-		rows = append(rows, []string{l.Invoice, l.Customer, l.Meter, l.Rows, l.Invoiced, l.Status})
+		t.Row(l.Invoice, l.Customer, l.Meter, l.Rows, l.Invoiced, l.Status)
 	}
-	table(w, []string{"INVOICE", "CUSTOMER", "METER", "ROWS", "INVOICED", "WEIR INVOICES"}, rows)
+	t.Print()
 	fmt.Fprintf(w, "\nWhat weir explain tells the customer's support agent:\n%s", r.Explained)
-	fmt.Fprintln(w, "\nWhat the application's webhook has heard from a threshold. It must be one message:")
+	w.Say("\nWhat the application's webhook has heard from a threshold. It must be one message:")
 	for _, c := range r.Crossings {
-		fmt.Fprintf(w, "%s has used %s %% of its limit of %s %s.\n", c.Tenant, c.Step, c.Limit, c.Meter)
+		w.Say("%s has used %s %% of its limit of %s %s.", c.Tenant, c.Step, c.Limit, c.Meter)
 	}
 }
 
 // printUsage prints what became of the raw usage.
-func printUsage(w io.Writer, u *demo.Usage) {
-	fmt.Fprintln(w, "Raw usage, with a relay that was killed while it counted. The values must be equal:")
-	table(w, nil, [][]string{
-		{"rows", u.Committed, fmt.Sprintf("committed in %d rows; %d others were rolled back", u.Rows, u.Undone)},
-		{"windows", u.Counted, "counted by weir"},
-		{"items", u.Emitted, fmt.Sprintf("in %d items, with late usage and a correction", u.Items)},
-		{"billed", u.Billed, "according to the sandbox's ledger"},
-	})
+func printUsage(w Text, u *demo.Usage) {
+	w.Say("Raw usage, with a relay that was killed while it counted. The values must be equal:")
+	t := w.Table()
+	t.Row("rows", u.Committed, fmt.Sprintf("committed in %d rows; %d others were rolled back", u.Rows, u.Undone))
+	t.Row("windows", u.Counted, "counted by weir")
+	t.Row("items", u.Emitted, fmt.Sprintf("in %d items, with late usage and a correction", u.Items))
+	t.Row("billed", u.Billed, "according to the sandbox's ledger")
+	t.Print()
 }
 
 // printEvidence prints what happened to items after Stripe had accepted them.
-func printEvidence(w io.Writer, e *demo.Evidence) {
-	fmt.Fprintln(w, "\nAfter reconciling, with a few more items that go wrong on purpose:")
-	rows := [][]string{
-		{"confirmed", fmt.Sprint(e.Confirmed), "by Stripe's own sums of past hours"},
-		{"drift", fmt.Sprint(len(e.Drifts)), "one is intended: somebody else reported usage"},
-	}
+func printEvidence(w Text, e *demo.Evidence) {
+	w.Say("\nAfter reconciling, with a few more items that go wrong on purpose:")
+	t := w.Table()
+	t.Row("confirmed", e.Confirmed, "by Stripe's own sums of past hours")
+	t.Row("drift", len(e.Drifts), "one is intended: somebody else reported usage")
 	for _, d := range e.Drifts {
-		rows = append(rows, []string{"", "", fmt.Sprintf("%s on %s: weir has %s, Stripe %s", d.Customer, d.Meter, d.Weir, d.Stripe)})
+		t.Row("", "", fmt.Sprintf("%s on %s: weir has %s, Stripe %s", d.Customer, d.Meter, d.Weir, d.Stripe))
 	}
-	rows = append(rows,
-		[]string{"refused late", e.Rejected, "Stripe accepted it, then reported an error: no such customer"},
-		[]string{"correction", e.Cancelled, "cancelled an earlier event"},
-		[]string{"uncertain", e.Recovered, "Stripe never responded; its sum shows that the event arrived"},
-	)
-	table(w, nil, rows)
+	t.Row("refused late", e.Rejected, "Stripe accepted it, then reported an error: no such customer")
+	t.Row("correction", e.Cancelled, "cancelled an earlier event")
+	t.Row("uncertain", e.Recovered, "Stripe never responded; its sum shows that the event arrived")
+	t.Print()
 }
 
 // printKept prints what is running, and how to use it.

@@ -59,7 +59,7 @@ func TestDownWithoutAToken(t *testing.T) {
 	b.accepted("cus_1", "5", true)
 	b.run("gc", "--keep", "0s", "--force", "--accepted", "--yes").wants(exitOK, "Removed 1 item")
 	for !t.Failed() {
-		var d admin.Downgrade
+		var d Downgrade
 		if b.run("migrate", "down", "--json").json(&d); d.Migration.Name == "removed" {
 			break
 		}

@@ -1,23 +1,18 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // coversAll reports whether the settings list several databases, and --database picks none.
@@ -26,14 +21,14 @@ func (a *app) coversAll() bool {
 	return err == nil && c.Label() == "" && c.Several()
 }
 
-// job is what a command does in each database.
+// job is what a command with the scope AllDatabases does in each.
 type job[T any] struct {
 	do       func(context.Context, *admin.Database) (T, error)
-	print    func(io.Writer, T)
+	print    func(Text, T)
 	findings func(T) int   // nil: there are none
 	patience time.Duration // for each of several databases; 0: no limit
 	// printAll prints the results of several databases. nil: with print, and equal texts once.
-	printAll func(io.Writer, []outcome[T])
+	printAll func(Text, []outcome[T])
 }
 
 // outcome is what has come of a job in one of several databases.
@@ -47,28 +42,23 @@ type outcome[T any] struct {
 	settings *config.Config
 }
 
-// onEach does a job in the only database, in the one that --database picks, or else in all. A failure in one of several
+// Run does a job in the only database, in the one that --database picks, or else in all. A failure in one of several
 // is reported in its place, and outweighs the findings in others.
-func onEach[T any](a *app, c *cobra.Command, j job[T]) error {
+func (j job[T]) Run(ctx context.Context, a *app) error {
 	if j.findings == nil {
 		j.findings = func(T) int { return 0 }
 	}
 	if !a.coversAll() {
-		return a.on(c, func(ctx context.Context, db *admin.Database) error {
-			result, err := j.do(ctx, db)
-			if err != nil {
-				return err
-			}
-			return cmp.Or(a.emit(result, func(w io.Writer) { j.print(w, result) }), findings(j.findings(result)))
-		})
+		result, err := j.do(ctx, a.DB)
+		if err != nil {
+			return err
+		}
+		j.print(a.result(result), result)
+		return findings(j.findings(result))
 	}
-	all, err := a.databases(c.Context())
-	if err != nil {
-		return err
-	}
-	defer all.Close()
+	all := a.DB.All
 	outcomes := make([]outcome[T], len(all))
-	a.visit(c.Context(), all, j.patience, func(ctx context.Context, i int, err error) {
+	a.visit(ctx, all, j.patience, func(ctx context.Context, i int, err error) {
 		o := outcome[T]{Database: all[i].Label, settings: all[i].Settings}
 		if err == nil {
 			o.result, err = j.do(ctx, admin.Of(all, all[i], a.logger(a.loaded).With("database", o.Database)))
@@ -90,18 +80,17 @@ func onEach[T any](a *app, c *cobra.Command, j job[T]) error {
 			found += j.findings(o.result)
 		}
 	}
-	err = a.emit(map[string]any{"databases": outcomes}, func(w io.Writer) {
-		if j.printAll != nil {
-			j.printAll(w, outcomes)
-		} else {
-			printAlike(w, outcomes, j.print)
-		}
-		printFailed(w, outcomes)
-	})
-	if err == nil && failed != nil {
-		err = fmt.Errorf("failed in %d of %d databases: %s", len(failed), len(all), config.Some(failed))
+	w := a.result(map[string]any{"databases": outcomes})
+	if j.printAll != nil {
+		j.printAll(w, outcomes)
+	} else {
+		printAlike(w, outcomes, j.print)
 	}
-	return cmp.Or(err, findings(found))
+	printFailed(w, outcomes)
+	if failed != nil {
+		return fmt.Errorf("failed in %d of %d databases: %s", len(failed), len(all), config.Some(failed))
+	}
+	return findings(found)
 }
 
 // visit is Set.Visit with a limit for each database, and says from time to time which ones aren't done.
@@ -123,7 +112,7 @@ func (a *app) visit(ctx context.Context, all shards.Set, patience time.Duration,
 					open = append(open, d.Label)
 				}
 			}
-			fmt.Fprintf(a.stderr, "Done with %d of %d databases. Waiting for %s.\n", len(all)-len(open), len(all), config.Some(open))
+			a.stderr.Say("Done with %d of %d databases. Waiting for %s.", len(all)-len(open), len(all), config.Some(open))
 		}
 	})
 	all.Visit(ctx, func(i int, err error) {
@@ -141,24 +130,24 @@ func (a *app) visit(ctx context.Context, all shards.Set, patience time.Duration,
 }
 
 // printAlike prints each different result once, below the databases that have it.
-func printAlike[T any](w io.Writer, outcomes []outcome[T], print func(io.Writer, T)) {
+func printAlike[T any](w Text, outcomes []outcome[T], print func(Text, T)) {
 	var texts alike[string]
 	for _, o := range outcomes {
 		if o.Error == "" {
 			var text strings.Builder
-			print(&text, o.result)
+			print(Text{Writer: &text}, o.result)
 			texts.add(text.String(), o.Database, o.settings.Advise(text.String()))
 		}
 	}
 	for _, t := range texts.groups {
-		fmt.Fprintf(w, "%s:\n", which(t.labels, len(outcomes)))
+		w.Say("%s:", which(t.labels, len(outcomes)))
 		for line := range strings.Lines(t.first) {
 			fmt.Fprintln(w, strings.TrimRight("  "+line, " \n"))
 		}
 	}
 }
 
-func printFailed[T any](w io.Writer, outcomes []outcome[T]) {
+func printFailed[T any](w Text, outcomes []outcome[T]) {
 	var failures alike[outcome[T]]
 	for _, o := range outcomes {
 		if o.Error != "" {
@@ -166,9 +155,9 @@ func printFailed[T any](w io.Writer, outcomes []outcome[T]) {
 		}
 	}
 	for _, f := range failures.groups {
-		fmt.Fprintf(w, "\nFAILED in %s: %s\n", f.first.Database, f.first.Error)
+		w.Say("\nFAILED in %s: %s", f.first.Database, f.first.Error)
 		if f.first.Fix != "" {
-			fmt.Fprintf(w, "  → %s\n", sanitize.Line(f.first.Fix))
+			w.Say("  → %s", f.first.Fix)
 		}
 		f.printOthers(w, "  ")
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 // enqueueCommand returns weir enqueue, which loads items from a file into the outbox.
-func (a *app) enqueueCommand() *cobra.Command {
+func enqueueCommand() *Command {
 	var o enqueueOptions
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "enqueue [FILE|-]",
 		Short: "Enqueue items from an NDJSON or CSV file",
 		Long: `Enqueue items from NDJSON, a JSON array, or CSV with a header. weir detects how the file is
@@ -34,28 +34,28 @@ To send existing items somewhere else, you can also enqueue the output of weir l
   weir enqueue usage.csv --mode live --mapping-version 2025-01 --errors bad.ndjson
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir enqueue - --dry-run`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
+		On:   NoDatabase,
+		Run: func(ctx context.Context, a *app) error {
 			name := "-"
-			if len(args) > 0 {
-				name = args[0]
+			if len(a.Args) > 0 {
+				name = a.Args[0]
 			}
-			if o.example && (len(args) > 0 || o.Format != "") {
+			if o.example && (len(a.Args) > 0 || o.Format != "") {
 				return usagef("--example generates the items: remove the file and --format")
 			}
-			return a.enqueue(c.Context(), name, o)
+			return a.enqueue(ctx, name, o)
 		},
 	}
-	flags := c.Flags()
-	o.loading.flags(flags, wording{things: "items", done: "enqueued", kept: "in the outbox", other: "another payload"})
-	flags.BoolVar(&o.example, "example", false, "enqueue made-up usage of 50 customers instead of a file")
+	o.loading.flags(c, wording{things: "items", done: "enqueued", kept: "in the outbox", other: "another payload"})
+	c.BoolVar(&o.example, "example", false, "enqueue made-up usage of 50 customers instead of a file")
 	d := &o.defaults
-	flags.StringVar(&d.TenantKey, "tenant-key", "", "tenant_key for lines without one")
-	flags.StringVar(&d.SubjectKind, "subject-kind", "", "subject_kind for lines without one (default: usage)")
-	flags.StringVar(&d.Exporter, "exporter", "", "exporter for lines without one (default: stripe)")
-	flags.StringVar(&d.DestinationAccount, "destination-account", "", "destination_account for lines without one")
-	flags.StringVar(&d.Mode, "mode", "", "mode for lines without one: live or test")
-	flags.StringVar(&d.MappingVersion, "mapping-version", "", "mapping_version for lines without one")
-	flags.StringVar(&d.Source, "source", "", "source for lines without one")
+	c.StringVar(&d.TenantKey, "tenant-key", "", "tenant_key for lines without one")
+	c.StringVar(&d.SubjectKind, "subject-kind", "", "subject_kind for lines without one (default: usage)")
+	c.StringVar(&d.Exporter, "exporter", "", "exporter for lines without one (default: stripe)")
+	c.StringVar(&d.DestinationAccount, "destination-account", "", "destination_account for lines without one")
+	c.StringVar(&d.Mode, "mode", "", "mode for lines without one: live or test")
+	c.StringVar(&d.MappingVersion, "mapping-version", "", "mapping_version for lines without one")
+	c.StringVar(&d.Source, "source", "", "source for lines without one")
 	return c
 }
 

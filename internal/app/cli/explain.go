@@ -2,9 +2,9 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -17,11 +17,11 @@ import (
 )
 
 // explainCommand returns weir explain, which prints the customer's page of the console.
-func (a *app) explainCommand() *cobra.Command {
+func explainCommand() *Command {
 	var q explain.Query
 	var at, hour string
 	var days, hours, csv bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "explain TENANT|CUSTOMER|INVOICE",
 		Short: "Explain what a customer is billed, and why",
 		Long: `Show, for each meter, what a customer has used in a billing period, what the provider has
@@ -33,27 +33,28 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
   weir explain acme --at 2026-03-15 --days
   weir explain acme --meter tokens --hour 2026-03-15T14 --rows`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) (err error) {
+		On:   NoDatabase,
+		Run: func(ctx context.Context, a *app) (err error) {
 			if q.At, err = explain.ParseTime(at); err != nil {
 				return usagef("--at %v", err)
 			}
 			if q.Hour, err = explain.ParseTime(hour); err != nil {
 				return usagef("--hour %v", err)
 			}
-			if q.Name = args[0]; csv && a.json {
+			if q.Name = a.Args[0]; csv && a.json {
 				return usagef("choose either --csv or --json")
 			}
-			all, err := a.databases(c.Context())
+			all, err := a.databases(ctx)
 			if err != nil {
 				return err
 			}
 			defer all.Close()
 			if len(all) == 1 {
-				if err := reach(c.Context(), all[0].Settings.Database.URL, all[0].Pool); err != nil {
+				if err := reach(ctx, all[0].Settings.Database.URL, all[0].Pool); err != nil {
 					return err
 				}
 			}
-			r, err := admin.Explain(c.Context(), all, 30*time.Second, q)
+			r, err := admin.Explain(ctx, all, 30*time.Second, q)
 			if err != nil {
 				return err
 			}
@@ -63,7 +64,7 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			if csv {
 				err = admin.ExportReport(a.stdout, r)
 			} else {
-				err = a.emit(r, func(w io.Writer) { printBills(w, r, days, hours) })
+				printBills(a.result(r), r, days, hours)
 			}
 			var unread error
 			for _, u := range r.Unread {
@@ -72,22 +73,20 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			return cmp.Or(err, findings(r.Unexplained()), unread)
 		},
 	}
-	flags := c.Flags()
-	flags.StringVar(&at, "at", "", "the billing period that has this `time`, such as 2026-03-15 (default: the latest with usage)")
-	flags.StringVar(&q.Meter, "meter", "", "only this `meter`")
-	flags.StringVar(&q.Lane, "lane", "", "only this `lane`")
-	flags.BoolVar(&days, "days", false, "list the days")
-	flags.BoolVar(&hours, "hours", false, "list the days and their hours")
-	flags.StringVar(&hour, "hour", "", "list the items of this `hour`, such as 2026-03-15T14")
-	flags.IntVar(&q.Skip, "skip", 0, "leave out this `number` of the hour's items")
-	flags.BoolVar(&q.Rows, "rows", false, "also list the hour's rows of raw usage")
-	flags.StringVar(&q.Next, "next", "", "continue the rows at this `place`, which the previous page has printed")
-	flags.BoolVar(&csv, "csv", false, "print CSV instead of text")
+	c.StringVar(&at, "at", "", "the billing period that has this `time`, such as 2026-03-15 (default: the latest with usage)")
+	c.StringVar(&q.Meter, "meter", "", "only this `meter`")
+	c.StringVar(&q.Lane, "lane", "", "only this `lane`")
+	c.BoolVar(&days, "days", false, "list the days")
+	c.BoolVar(&hours, "hours", false, "list the days and their hours")
+	c.StringVar(&hour, "hour", "", "list the items of this `hour`, such as 2026-03-15T14")
+	c.IntVar(&q.Skip, "skip", 0, "leave out this `number` of the hour's items")
+	c.BoolVar(&q.Rows, "rows", false, "also list the hour's rows of raw usage")
+	c.StringVar(&q.Next, "next", "", "continue the rows at this `place`, which the previous page has printed")
+	c.BoolVar(&csv, "csv", false, "print CSV instead of text")
 	return c
 }
 
-func printBills(w io.Writer, r *explain.Report, days, hours bool) {
-	say := func(format string, args ...any) { fmt.Fprintln(w, sanitize.Line(fmt.Sprintf(format, args...))) }
+func printBills(w Text, r *explain.Report, days, hours bool) {
 	who := "Customer " + cmp.Or(strings.Join(r.Customers, ", "), "(none yet)")
 	if r.Kind == "invoice" {
 		who = "Invoice " + r.Name + " of customer " + strings.Join(r.Customers, ", ")
@@ -95,12 +94,12 @@ func printBills(w io.Writer, r *explain.Report, days, hours bool) {
 	if tenants := strings.Join(r.Tenants, ", "); tenants != "" && tenants != strings.Join(r.Customers, ", ") {
 		who += " (tenant " + short(tenants, 60) + ")"
 	}
-	say("%s", who)
+	w.Say("%s", who)
 	for _, u := range r.Unread {
-		say("INCOMPLETE: database %s can't be read, so every figure may be too low.", u.Database)
+		w.Say("INCOMPLETE: database %s can't be read, so every figure may be too low.", u.Database)
 	}
 	for _, note := range r.Notes {
-		say("%s", note)
+		w.Say("%s", note)
 	}
 	for _, b := range r.Bills {
 		title := cmp.Or(b.Meter, "An unknown meter")
@@ -110,15 +109,15 @@ func printBills(w io.Writer, r *explain.Report, days, hours bool) {
 		if r.Twin(b) {
 			title += fmt.Sprintf(" (%s, %s)", b.Lane, b.Mode)
 		}
-		fmt.Fprintln(w)
-		say("%s, %s: %s", title, b.Period(), b.Summary)
+		w.Say("")
+		w.Say("%s, %s: %s", title, b.Period(), b.Summary)
 		printBill(w, b, days, hours)
 		if b.Detail != nil {
 			printDetail(w, b)
 		}
 	}
 	if len(r.Bills) == 0 {
-		say("Nothing was used or invoiced in this period. --at chooses another one.")
+		w.Say("Nothing was used or invoiced in this period. --at chooses another one.")
 	}
 }
 
@@ -136,7 +135,7 @@ func (f *figures) steps(steps explain.Steps) {
 }
 
 // print aligns the numbers at the right.
-func (f figures) print(w io.Writer) {
+func (f figures) print(w Text) {
 	var names, numbers int
 	for i := range f {
 		f[i][0] = f[i][0][:len(f[i][0])-len(strings.TrimLeft(f[i][0], " "))] + sanitize.Line(strings.TrimLeft(f[i][0], " "))
@@ -150,7 +149,7 @@ func (f figures) print(w io.Writer) {
 // mostShares is how many parts of a total weir explain prints as text.
 const mostShares = 6
 
-func printBill(w io.Writer, b *explain.Bill, days, hours bool) {
+func printBill(w Text, b *explain.Bill, days, hours bool) {
 	var f figures
 	f.add("Used", b.Total, sparkline(b))
 	for i, shares := range [][]explain.Share{b.Dimensions, b.Tenants, b.Databases} {
@@ -168,12 +167,12 @@ func printBill(w io.Writer, b *explain.Bill, days, hours bool) {
 	}
 	f.print(w)
 	for _, note := range b.Notes {
-		fmt.Fprintln(w, " ", sanitize.Line(note))
+		w.Say("  %s", note)
 	}
 	if !days && !hours {
 		return
 	}
-	fmt.Fprintf(w, "\n  %s\n", b.Reading)
+	w.Say("\n  %s", b.Reading)
 	f = nil
 	for _, d := range b.Days {
 		f.add(d.Day.Format(time.DateOnly), d.Quantity, "")
@@ -202,36 +201,32 @@ func sparkline(b *explain.Bill) string {
 	return line
 }
 
-func printDetail(w io.Writer, b *explain.Bill) {
+func printDetail(w Text, b *explain.Bill) {
 	d := b.Detail
-	fmt.Fprintf(w, "\nThe hour from %s:\n", d.Hour.Format("2 Jan 2006 15:04"))
+	w.Say("\nThe hour from %s:", d.Hour.Format("2 Jan 2006 15:04"))
 	var f figures
 	f.add("Used", d.Total, "")
 	f.steps(d.Steps)
 	f.add("Accepted by "+b.Provider, d.Sent, "")
 	f.print(w)
-	var rows [][]string
+	t := w.Table("ITEM", "AT", "TENANT", "QUANTITY", "STATUS", "DIMENSIONS")
 	for _, i := range d.Items {
-		rows = append(rows, []string{i.Name(), i.At.Format(time.TimeOnly), i.Tenant, i.Quantity.String(), i.Status, i.Dimensions})
+		t.Row(i.Name(), i.At.Format(time.TimeOnly), i.Tenant, i.Quantity, i.Status, i.Dimensions)
 	}
-	if rows != nil {
-		fmt.Fprintln(w)
-		table(w, []string{"ITEM", "AT", "TENANT", "QUANTITY", "STATUS", "DIMENSIONS"}, rows)
-	}
+	t.PrintBetween("\n", "")
 	if d.More {
-		fmt.Fprintf(w, "There are more items: add --skip %d.\n", d.Skipped+len(d.Items))
+		w.Say("There are more items: add --skip %d.", d.Skipped+len(d.Items))
 	}
 	if d.Rows == nil {
 		return
 	}
-	rows = nil
+	t = w.Table("AT", "TENANT", "VALUE", "DIMENSIONS", "KEY")
 	for _, r := range d.Rows.Rows {
-		rows = append(rows, []string{r.At.Format("15:04:05.000"), r.Tenant, r.Value.String(), r.Dimensions, r.Key})
+		t.Row(r.At.Format("15:04:05.000"), r.Tenant, r.Value, r.Dimensions, r.Key)
 	}
-	if fmt.Fprintln(w); rows != nil {
-		table(w, []string{"AT", "TENANT", "VALUE", "DIMENSIONS", "KEY"}, rows)
-	}
+	w.Say("")
+	t.PrintBetween("", "")
 	if fmt.Fprintln(w, d.Rows.Summary); d.Rows.Next != "" {
-		fmt.Fprintf(w, "To go on, add --next %s.\n", d.Rows.Next)
+		w.Say("To go on, add --next %s.", d.Rows.Next)
 	}
 }

@@ -6,31 +6,21 @@ import (
 	"path"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/machine"
 )
 
 // filterFlags adds the filters that list shares with the commands that change items, and with the console.
-func filterFlags(c *cobra.Command, f *machine.Filter) {
-	flags := c.Flags()
+func filterFlags(c *Command, f *machine.Filter) {
 	for _, field := range admin.Fields(f) {
 		if field.Flag != "" {
-			flags.Func(field.Flag, field.Usage, field.Add)
+			c.Func(field.Flag, field.Usage, field.Add)
 		}
 	}
-	flags.Func("filter", "take the filters from this `address` of the console's queue, or from its query string", func(text string) error { return addAddress(f, text) })
-	alias(c, "exporter", "lane")
-	alias(c, "quarantine-reason", "reason-code")
-}
-
-// alias gives a flag a second name, which the help doesn't list.
-func alias(c *cobra.Command, name, of string) {
-	flag := *c.Flags().Lookup(of)
-	flag.Name, flag.Hidden = name, true
-	c.Flags().AddFlag(&flag)
+	c.Func("filter", "take the filters from this `address` of the console's queue, or from its query string", func(text string) error { return addAddress(f, text) })
+	alias(&c.FlagSet, "exporter", "lane")
+	alias(&c.FlagSet, "quarantine-reason", "reason-code")
 }
 
 func addAddress(f *machine.Filter, text string) error {

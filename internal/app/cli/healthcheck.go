@@ -15,8 +15,8 @@ import (
 )
 
 // healthcheckCommand returns weir healthcheck, which asks a relay whether it is ready and making progress.
-func (a *app) healthcheckCommand() *cobra.Command {
-	return &cobra.Command{
+func healthcheckCommand() *Command {
+	return &Command{
 		Use:   "healthcheck [URL]",
 		Short: "Check that the relay on this machine is ready and making progress",
 		Long: `Ask the relay on http.listen whether it is ready and making progress, or check URL instead.
@@ -24,7 +24,9 @@ Use it in container images, which have neither a shell nor curl. A relay with se
 databases passes as long as one of them works; --database asks about one.`,
 		Example: `  HEALTHCHECK CMD ["/weir", "healthcheck"]`,
 		Args:    cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, urls []string) error {
+		On:      NoDatabase,
+		Run: func(ctx context.Context, a *app) error {
+			urls := a.Args
 			if len(urls) == 0 {
 				settings, err := a.config()
 				if err != nil {
@@ -41,11 +43,12 @@ databases passes as long as one of them works; --database asks about one.`,
 				urls = []string{"http://" + host + "/readyz" + query, "http://" + host + "/healthz" + query}
 			}
 			for _, url := range urls {
-				if err := ask(c.Context(), url); err != nil {
+				if err := ask(ctx, url); err != nil {
 					return err
 				}
 			}
-			return a.emit(map[string]any{"healthy": true}, func(w io.Writer) { fmt.Fprintln(w, "ok") })
+			a.result(map[string]any{"healthy": true}).Say("ok")
+			return nil
 		},
 	}
 }

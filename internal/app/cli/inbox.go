@@ -5,54 +5,60 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 )
 
 // inboxCommand returns weir inbox, which shows and removes the records of handled messages.
-func (a *app) inboxCommand() *cobra.Command {
-	return group("inbox", "Show or prune the records of messages that consumers have handled", a.inboxStatusCommand(), a.inboxPruneCommand())
+func inboxCommand() *Command {
+	return group("inbox", "Show or prune the records of messages that consumers have handled", inboxStatusCommand(), inboxPruneCommand())
 }
 
-func (a *app) inboxStatusCommand() *cobra.Command {
-	return &cobra.Command{
+func inboxStatusCommand() *Command {
+	return &Command{
 		Use:   "status",
 		Short: "Count the records of each consumer",
-		Args:  cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				all, err := db.Consumers(ctx)
-				if err != nil {
-					return err
-				}
-				return a.emit(all, func(w io.Writer) { printConsumers(w, all) })
-			})
-		},
+		Run:   listConsumers,
 	}
 }
 
-func printConsumers(w io.Writer, all []admin.Consumer) {
-	if len(all) == 0 {
-		fmt.Fprintln(w, "The inbox is empty.")
-		return
+// Consumer is a line of weir inbox status.
+type Consumer struct {
+	inbox.Consumer
+	Keep string `json:"keep,omitempty"` // from the settings; "" if relays don't prune it
+}
+
+func listConsumers(ctx context.Context, a *app) error {
+	found, err := inbox.Consumers(ctx, a.DB)
+	if err != nil {
+		return err
 	}
-	var rows [][]string
+	all := make([]Consumer, len(found))
+	for i, c := range found {
+		all[i].Consumer = c
+		if set, ok := a.loaded.Inbox.Consumers[c.Name]; ok {
+			all[i].Keep = units.Duration(set.Keep)
+		}
+	}
+	t := a.result(all).Table("CONSUMER", "MESSAGES", "OLDEST", "NEWEST", "KEEP")
 	for _, c := range all {
-		rows = append(rows, []string{c.Name, fmt.Sprint(c.Messages), c.Oldest.UTC().Format(time.RFC3339), c.Newest.UTC().Format(time.RFC3339), cmp.Or(c.Keep, "–")})
+		t.Row(c.Name, c.Messages, c.Oldest, c.Newest, cmp.Or(c.Keep, "–"))
 	}
-	table(w, []string{"CONSUMER", "MESSAGES", "OLDEST", "NEWEST", "KEEP"}, rows)
+	t.PrintOr("The inbox is empty.")
+	return nil
 }
 
-func (a *app) inboxPruneCommand() *cobra.Command {
+func inboxPruneCommand() *Command {
 	var keep time.Duration
-	var f fence
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "prune [CONSUMER…]",
 		Short: "Remove old records of handled messages",
 		Long: `Remove old records of the consumers that you name, or of those in inbox.consumers. Relays prune
@@ -64,38 +70,90 @@ for longer than a sender, a broker or a person who replays a topic may repeat a 
 The preview counts the records and prints a token. --yes --token removes these, and none that
 have become old enough since.`,
 		Example: `  weir inbox prune billing --keep 40d`,
-		RunE: func(c *cobra.Command, consumers []string) error {
-			if err := f.confirmed("inbox prune"); err != nil {
-				return err
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				p, err := db.Prune(ctx, consumers, keep, f.token)
-				if err != nil {
-					return err
-				}
-				return a.emit(p, func(w io.Writer) { printPruning(w, p, a.again(p.Token, &f)) })
-			})
-		},
+		Args:    cobra.ArbitraryArgs,
+		Confirm: action.Unsigned,
+		Run:     func(ctx context.Context, a *app) error { return prune(ctx, a, keep) },
 	}
-	c.Flags().Func("keep", "`duration` for which records stay (default: as in inbox.consumers)", func(text string) (err error) {
+	c.Func("keep", "`duration` for which records stay (default: as in inbox.consumers)", func(text string) (err error) {
 		if keep, err = units.ParseDuration(text); err == nil && keep <= 0 {
 			return errors.New("must be above zero")
 		}
 		return err
 	})
-	f.flags(c.Flags())
 	return c
 }
 
-func printPruning(w io.Writer, p *admin.Pruning, again string) {
+// Pruning says which records of weir.inbox are old enough to be removed, or which were.
+type Pruning struct {
+	Consumers []Pruned `json:"consumers"`
+	Performed bool     `json:"performed"`
+	Token     string   `json:"token"`
+}
+
+// Pruned counts a consumer's records from before a time.
+type Pruned struct {
+	Handled
+	Before time.Time `json:"before"`
+}
+
+// prune removes the consumers' records that are older than keep, or if that is 0, than the settings allow.
+func prune(ctx context.Context, a *app, keep time.Duration) error {
+	keeps, err := keepsOf(a.DB, a.Args, keep)
+	if err != nil {
+		return err
+	}
+	at, err := a.Action.Time(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	a.Action.Show(keeps) // not the counts: a relay may have removed some of these records since
+	if err := a.Action.Stale(); err != nil {
+		return err
+	}
+	p := Pruning{Performed: a.Action.Yes, Token: a.Action.Token}
+	do := inbox.CountBefore
 	verb := "Would remove"
 	if p.Performed {
+		do = inbox.ForgetBefore
 		verb = "Removed"
 	}
+	for _, name := range slices.Sorted(maps.Keys(keeps)) {
+		before := at.Add(-keeps[name]).UTC()
+		n, err := do(ctx, a.DB, name, before)
+		if err != nil {
+			return fmt.Errorf("prune: %w", err)
+		}
+		p.Consumers = append(p.Consumers, Pruned{Handled{name, n}, before})
+	}
+	w := a.result(p)
 	for _, c := range p.Consumers {
-		fmt.Fprintf(w, "%s %s of %s from before %s.\n", verb, units.Plural(int(c.Messages), "handled message"), sanitize.Line(c.Consumer), c.Before.Format(time.RFC3339))
+		w.Say("%s %s of %s from before %s.", verb, units.Plural(int(c.Messages), "handled message"), c.Consumer, c.Before)
 	}
 	if !p.Performed {
-		fmt.Fprintf(w, "\nNothing was changed. To do exactly this:\n  %s\n", again)
+		a.offer(w, "\nNothing was changed. To do exactly this:")
 	}
+	return nil
+}
+
+// keepsOf returns how long the records of each consumer stay.
+func keepsOf(db *admin.Database, consumers []string, keep time.Duration) (map[string]time.Duration, error) {
+	set := db.Settings.Inbox.Consumers
+	if len(consumers) == 0 {
+		consumers = slices.Sorted(maps.Keys(set))
+	}
+	if len(consumers) == 0 {
+		return nil, usagef("no consumer is selected: name one, or set inbox.consumers; weir inbox status lists them")
+	}
+	keeps := map[string]time.Duration{}
+	for _, name := range consumers {
+		keeps[name] = cmp.Or(keep, set[name].Keep)
+		if keeps[name] == 0 {
+			return nil, usagef("consumer %q is not in inbox.consumers: add --keep", name)
+		}
+		if repeats := db.Settings.Repeats(name); keeps[name] <= repeats {
+			return nil, usagef("--keep %s: a message of %q may come again for %s, and would take effect twice: lengthen it",
+				units.Duration(keep), name, units.Duration(repeats))
+		}
+	}
+	return keeps, nil
 }

@@ -5,31 +5,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/invoice"
 )
 
 const periodBound = "2006-01-02T15:04Z"
 
-func lineFlags(flags *pflag.FlagSet, f *invoice.Filter) {
-	flags.StringVar(&f.Lane, "lane", "", "only this `lane`")
-	flags.StringVar(&f.Customer, "customer", "", "only this `customer`, by id or ingest alias")
-	flags.StringVar(&f.Invoice, "invoice", "", "only the invoice with this `id`")
-	flags.StringVar(&f.Meter, "meter", "", "only the meter with this `event_name`")
+func lineFlags(c *Command, f *invoice.Filter) {
+	c.StringVar(&f.Lane, "lane", "", "only this `lane`")
+	c.StringVar(&f.Customer, "customer", "", "only this `customer`, by id or ingest alias")
+	c.StringVar(&f.Invoice, "invoice", "", "only the invoice with this `id`")
+	c.StringVar(&f.Meter, "meter", "", "only the meter with this `event_name`")
 }
 
-func (a *app) invoicesLateCommand() *cobra.Command {
+func invoicesLateCommand() *Command {
 	var filter invoice.Filter
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "late",
 		Short: "List usage that missed its invoice, and other unsettled differences",
 		Long: `List usage that missed its invoice or is on no line, and all other differences that nobody
@@ -38,42 +36,40 @@ has settled, by customer. It shows what the latest comparison has stored, and ma
 UNBILLED is negative if the customer was billed too much. MISSED is the part that the provider
 has accepted, which weir invoices carry can bill. The exit code is 3 if anything is listed.`,
 		Example: "  weir invoices late --customer cus_42 --json",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.onFirst(c, func(ctx context.Context, db *admin.Database) error {
-				lines, err := db.LateUsage(ctx, filter)
-				if err != nil {
-					return err
-				}
-				out, absent := map[string]any{"lines": lines}, db.Comparable(ctx)
-				if absent != nil {
-					absent = fmt.Errorf("the lines are not compared now, so this list may be out of date: %w", absent)
-					out["incomplete"] = absent.Error()
-				}
-				return cmp.Or(a.emit(out, func(w io.Writer) {
-					if absent != nil && len(lines) > 0 {
-						fmt.Fprintf(w, "Warning: %s.\n", sanitize.Line(absent.Error()))
-					}
-					if len(lines) == 0 {
-						fmt.Fprintln(w, "No difference is unsettled among the lines that were compared.")
-						return
-					}
-					printLate(w, lines)
-					if slices.ContainsFunc(lines, func(l admin.LateLine) bool { return !l.Missed.IsZero() }) {
-						fmt.Fprintln(w, "Settle them with weir invoices carry or weir invoices write-off.")
-					} else {
-						fmt.Fprintln(w, "None of this can be carried forward now. Fix its cause, or correct the bill if need be and use weir invoices write-off.")
-					}
-				}), findings(len(lines)), absent)
-			})
+		On:      FirstDatabase,
+		Run: func(ctx context.Context, a *app) error {
+			lines, err := a.DB.LateUsage(ctx, filter)
+			if err != nil {
+				return err
+			}
+			out, absent := map[string]any{"lines": lines}, a.DB.Comparable(ctx)
+			if absent != nil {
+				absent = fmt.Errorf("the lines are not compared now, so this list may be out of date: %w", absent)
+				out["incomplete"] = absent.Error()
+			}
+			w := a.result(out)
+			if absent != nil && len(lines) > 0 {
+				w.Say("Warning: %s.", absent.Error())
+			}
+			if len(lines) == 0 {
+				w.Say("No difference is unsettled among the lines that were compared.")
+				return absent
+			}
+			printLate(w, lines)
+			if slices.ContainsFunc(lines, func(l admin.LateLine) bool { return !l.Missed.IsZero() }) {
+				w.Say("Settle them with weir invoices carry or weir invoices write-off.")
+			} else {
+				w.Say("None of this can be carried forward now. Fix its cause, or correct the bill if need be and use weir invoices write-off.")
+			}
+			return cmp.Or(findings(len(lines)), absent)
 		},
 	}
-	lineFlags(c.Flags(), &filter)
+	lineFlags(c, &filter)
 	return c
 }
 
-func printLate(w io.Writer, lines []admin.LateLine) {
-	var rows [][]string
+func printLate(w Text, lines []admin.LateLine) {
+	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "UNBILLED", "MISSED", "WHY")
 	for i := range lines {
 		l := &lines[i]
 		var why []string
@@ -86,19 +82,16 @@ func printLate(w io.Writer, lines []admin.LateLine) {
 		if !l.WrittenOff.IsZero() {
 			why = append(why, l.WrittenOff.String()+" written off")
 		}
-		rows = append(rows, []string{customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start.Format(periodBound), l.End.Format(periodBound),
-			l.Amount.String(), l.Missed.String(), strings.Join(why, "; ")})
+		t.Row(customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start.Format(periodBound), l.End.Format(periodBound),
+			l.Amount, l.Missed, strings.Join(why, "; "))
 	}
-	table(w, []string{"CUSTOMER", "METER", "INVOICE", "FROM", "TO", "UNBILLED", "MISSED", "WHY"}, rows)
+	t.Print()
 }
 
-func (a *app) invoicesCarryCommand() *cobra.Command {
+func invoicesCarryCommand() *Command {
 	var maxRequests int
-	c := a.settleCommand("carry", "carried forward", func(ctx context.Context, db *admin.Database, f invoice.Filter, yes admin.Confirmation) (*admin.UsageFix[invoice.Decision], error) {
-		if err := atLeast1("--max-requests", maxRequests); err != nil {
-			return nil, err
-		}
-		return db.CarryLate(ctx, f, maxRequests, yes)
+	c := settleCommand("carry", "carried forward", func(ctx context.Context, db *admin.Database) admin.Planner {
+		return db.Carrier(ctx, maxRequests)
 	})
 	c.Short = "Bill usage that missed its invoice in the current period"
 	c.Long = `Bill usage that missed its invoice in the customer's current period, once, and at that period's
@@ -107,13 +100,13 @@ regenerated after usage was carried from it, this takes that usage back.
 
 It reads each line's invoice again, shows what it would do, and prints a token:
 --yes --token --reason does it.`
-	c.Flags().IntVar(&maxRequests, "max-requests", 1000, "maximum number of requests to the provider")
+	c.PositiveVar(&maxRequests, "max-requests", 1000, "maximum number of requests to the provider")
 	return c
 }
 
-func (a *app) invoicesWriteOffCommand() *cobra.Command {
-	c := a.settleCommand("write-off", "written off", func(ctx context.Context, db *admin.Database, f invoice.Filter, yes admin.Confirmation) (*admin.UsageFix[invoice.Decision], error) {
-		return db.WriteOffLate(ctx, f, yes)
+func invoicesWriteOffCommand() *Command {
+	c := settleCommand("write-off", "written off", func(context.Context, *admin.Database) admin.Planner {
+		return func(s *invoice.Stored) (*invoice.Settlement, error) { return invoice.PlanWriteOff(s), nil }
 	})
 	c.Short = "Accept that an invoice differs from the usage"
 	c.Long = `Accept a difference that you waive, or have corrected by hand. Nothing is sent. This can't be
@@ -123,50 +116,71 @@ It shows what it would do, and prints a token: --yes --token --reason does it.`
 	return c
 }
 
-type settler func(context.Context, *admin.Database, invoice.Filter, admin.Confirmation) (*admin.UsageFix[invoice.Decision], error)
-
-func (a *app) settleCommand(verb, done string, settle settler) *cobra.Command {
-	var f fence
+func settleCommand(verb, done string, planner func(context.Context, *admin.Database) admin.Planner) *Command {
 	var filter invoice.Filter
-	c := &cobra.Command{
+	c := &Command{
 		Use:     verb,
 		Example: "  weir invoices " + verb + " --customer cus_42",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := f.confirmed("invoices " + verb); err != nil {
-				return err
-			}
-			return a.onFirst(c, func(ctx context.Context, db *admin.Database) error {
-				fix, err := settle(ctx, db, filter, admin.Confirmation{Token: f.token, By: f.by})
-				if err != nil {
-					return err
-				}
-				if len(fix.Changes) == 0 {
-					return errors.New("no unsettled line fits, so nothing was done: weir invoices late lists them")
-				}
-				err = a.emit(fix, func(w io.Writer) {
-					printDecisions(w, fix.Changes, done)
-					if fix.Done {
-						fmt.Fprintf(w, "This usage is %s.\n", done)
-					} else if fix.Token != "" {
-						fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(fix.Token, &f))
-					}
-				})
-				if err == nil && fix.Token == "" {
-					err = errors.New("none of this usage can be carried forward: correct the bill by hand, and use weir invoices write-off")
-				}
-				return err
-			})
+		Confirm: action.Signed,
+		On:      FirstDatabase,
+		Run: func(ctx context.Context, a *app) error {
+			return settle(ctx, a, filter, planner(ctx, a.DB), done)
 		},
 	}
-	f.flags(c.Flags())
-	f.byFlags(c.Flags())
-	lineFlags(c.Flags(), &filter)
+	lineFlags(c, &filter)
 	return c
 }
 
-func printDecisions(w io.Writer, decisions []invoice.Decision, done string) {
-	var rows [][]string
+// settle settles the lines that a filter selects. done says how.
+func settle(ctx context.Context, a *app, f invoice.Filter, plan admin.Planner, done string) error {
+	act := &a.Action
+	lines, err := a.DB.LateUsage(ctx, f)
+	if err != nil {
+		return err
+	}
+	if err := a.DB.Comparable(ctx); err != nil {
+		return fmt.Errorf("%s: the lines are not compared, so nothing was done: %w", act.Name, err)
+	}
+	if len(lines) == 0 {
+		return errors.New("no unsettled line fits, so nothing was done: weir invoices late lists them")
+	}
+	var plans []*invoice.Settlement
+	var result action.Changes[invoice.Decision]
+	for _, l := range lines {
+		p, err := plan(&l.Stored)
+		if err != nil {
+			return fmt.Errorf("%s: %w", act.Name, err)
+		}
+		plans = append(plans, p)
+		result.Changes = append(result.Changes, p.Decision)
+	}
+	if !slices.ContainsFunc(result.Changes, func(d invoice.Decision) bool { return d.Refused == "" }) {
+		printDecisions(a.result(result), result.Changes, done)
+		return errors.New("none of this usage can be carried forward: correct the bill by hand, and use weir invoices write-off")
+	}
+	words := action.Selection("unsettled", "invoice lines",
+		"lane", f.Lane, "customer", f.Customer, "invoice", f.Invoice, "meter", f.Meter)
+	act.Show(words, result.Changes)
+	err = act.Commit(ctx, a.DB, words, func(tx pgx.Tx) error {
+		for _, p := range plans {
+			if err := p.Apply(ctx, tx, act.By); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	result.Outcome = act.Outcome
+	w := a.result(result)
+	printDecisions(w, result.Changes, done)
+	a.conclude(w, "This usage is %s.", done)
+	return nil
+}
+
+func printDecisions(w Text, decisions []invoice.Decision, done string) {
+	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "AMOUNT", "RESULT")
 	for _, d := range decisions {
 		result := done
 		if d.Refused != "" {
@@ -174,9 +188,9 @@ func printDecisions(w io.Writer, decisions []invoice.Decision, done string) {
 		} else if d.Warning != "" {
 			result += "; MAY BILL TOO MUCH: " + d.Warning
 		}
-		rows = append(rows, []string{d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount.String(), result})
+		t.Row(d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount, result)
 	}
-	table(w, []string{"CUSTOMER", "METER", "INVOICE", "FROM", "TO", "AMOUNT", "RESULT"}, rows)
+	t.Print()
 }
 
 // customerText returns a line's customer, with the first alias if the provider's id isn't the only name.

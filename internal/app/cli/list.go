@@ -5,21 +5,19 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
 
 // listCommand returns weir list, which lists items.
-func (a *app) listCommand() *cobra.Command {
+func listCommand() *Command {
 	var f machine.Filter
 	var l listing
 	var states []string
 	var watch bool
 	var every time.Duration
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "list",
 		Short: "List, watch or export items, newest first",
 		Long: `List the items that match all filters, newest first. Repeat a filter for several values.
@@ -35,47 +33,46 @@ prints a line for each new or changed item. Changes that don't last until the ne
   weir list --payload-has meter=tokens
   weir list --filter 'https://weir.example.com/queue?state=quarantined&tenant=t_42'
   weir list --attention --format csv > queue.csv`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) (err error) {
+		Check: func(a *app) (err error) {
 			if err := addStates(&f, states); err != nil {
 				return err
 			}
-			if f.Limit, err = l.resolve(c, a.json); err != nil {
+			if f.Limit, err = l.resolve(a); err != nil {
 				return err
 			}
 			if every <= 0 {
 				return usagef("--interval must be above 0")
 			}
 			f.Brief = l.format == ""
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				switch {
-				case watch:
-					return a.watchItems(ctx, db, f, l.format, every)
-				case l.format != "":
-					return admin.Export(ctx, db, a.stdout, l.format, f)
-				}
-				page, err := admin.List(ctx, db, f)
-				if err == nil {
-					a.printPage(page, f)
-				}
-				return err
-			})
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			switch {
+			case watch:
+				return a.watchItems(ctx, f, l.format, every)
+			case l.format != "":
+				return admin.Export(ctx, a.DB, a.stdout, l.format, f)
+			}
+			page, err := admin.List(ctx, a.DB, f)
+			if err == nil {
+				a.printPage(page, f)
+			}
+			return err
 		},
 	}
-	flags := c.Flags()
-	flags.StringSliceVar(&states, "state", nil, "only items in these `states`, separated by commas")
-	flags.BoolVar(&f.Attention, "attention", false, "only items that wait for a person")
-	flags.BoolVar(&f.InDoubt, "in-doubt", false, "only accepted items that the destination may have from before a failover, with other content")
-	flags.BoolVar(&f.Expired, "expired", false, "only items whose lease has expired, which a relay will take over")
-	flags.BoolVar(&f.Abandoned, "include-abandoned", false, "also list abandoned items")
+	c.StringSliceVar(&states, "state", nil, "only items in these `states`, separated by commas")
+	c.BoolVar(&f.Attention, "attention", false, "only items that wait for a person")
+	c.BoolVar(&f.InDoubt, "in-doubt", false, "only accepted items that the destination may have from before a failover, with other content")
+	c.BoolVar(&f.Expired, "expired", false, "only items whose lease has expired, which a relay will take over")
+	c.BoolVar(&f.Abandoned, "include-abandoned", false, "also list abandoned items")
 	filterFlags(c, &f)
-	alias(c, "reason", "reason-code") // the commands that act have other uses for these two names
-	alias(c, "payload", "payload-has")
-	flags.Int64Var(&f.After, "after", 0, "only items with an `id` above this one")
-	flags.Int64Var(&f.Before, "before", 0, "only items with an `id` below this one")
-	flags.BoolVar(&f.OldestFirst, "oldest-first", false, "list the oldest items first")
-	flags.BoolVar(&watch, "watch", false, "keep the list up to date until you interrupt it")
-	flags.DurationVar(&every, "interval", 2*time.Second, "how often --watch rereads the list")
+	alias(&c.FlagSet, "reason", "reason-code") // the commands that act have other uses for these two names
+	alias(&c.FlagSet, "payload", "payload-has")
+	c.Int64Var(&f.After, "after", 0, "only items with an `id` above this one")
+	c.Int64Var(&f.Before, "before", 0, "only items with an `id` below this one")
+	c.BoolVar(&f.OldestFirst, "oldest-first", false, "list the oldest items first")
+	c.BoolVar(&watch, "watch", false, "keep the list up to date until you interrupt it")
+	c.DurationVar(&every, "interval", 2*time.Second, "how often --watch rereads the list")
 	l.flags(c)
 	return c
 }
@@ -86,21 +83,21 @@ type listing struct {
 	format string // "" for text
 }
 
-func (l *listing) flags(c *cobra.Command) {
-	c.Flags().IntVar(&l.limit, "limit", 50, "maximum number of rows")
-	c.Flags().StringVar(&l.format, "format", "", "export in this `format`, csv or ndjson: all rows, unless you set --limit")
+func (l *listing) flags(c *Command) {
+	c.IntVar(&l.limit, "limit", 50, "maximum number of rows")
+	c.StringVar(&l.format, "format", "", "export in this `format`, csv or ndjson: all rows, unless you set --limit")
 }
 
 // resolve settles the format, and returns the limit: 0 for none.
-func (l *listing) resolve(c *cobra.Command, json bool) (int, error) {
+func (l *listing) resolve(a *app) (int, error) {
 	switch {
 	case l.format != "" && l.format != "csv" && l.format != "ndjson":
 		return 0, usagef("--format %q: must be csv or ndjson", l.format)
-	case l.format != "" && json:
+	case l.format != "" && a.json:
 		return 0, usagef("use either --format or --json, not both")
-	case l.format != "" && !c.Flags().Changed("limit"):
+	case l.format != "" && !a.Changed("limit"):
 		return 0, nil
-	case json:
+	case a.json:
 		l.format = "ndjson"
 	}
 	return l.limit, atLeast1("--limit", l.limit)
@@ -114,11 +111,11 @@ func (a *app) printPage(p *admin.Page, f machine.Filter) {
 	}
 	switch {
 	case p.Searched > 0:
-		fmt.Fprintf(a.stderr, "Looked through the payloads of %d items. To go on, add %s.\n", p.Searched, next)
+		a.stderr.Say("Looked through the payloads of %d items. To go on, add %s.", p.Searched, next)
 	case len(p.Items) == 0:
-		fmt.Fprintln(a.stderr, "No items match.")
+		a.stderr.Say("No items match.")
 	case p.Next != 0:
-		fmt.Fprintf(a.stderr, "There are more items: add %s, or raise --limit.\n", next)
+		a.stderr.Say("There are more items: add %s, or raise --limit.", next)
 	}
 }
 
@@ -133,12 +130,12 @@ func (a *app) printItems(found []*machine.Record) {
 		}
 		return short(s, n)
 	}
-	var rows [][]string
+	t := a.stdout.Table("ID", "STATE", "EXPORTER", "TENANT", "SUBJECT", "MODE", "ATTEMPTS", "AGE", "REASON")
 	for _, r := range found {
-		rows = append(rows, []string{
-			fmt.Sprint(r.ID), string(r.State), r.Exporter, cut(r.TenantKey, 24), cut(r.SubjectRef, 32), r.Mode,
-			fmt.Sprint(r.Attempts), units.Age(r.Now.Sub(r.InsertedAt)), cut(r.Reason(), 60),
-		})
+		t.Row(
+			r.ID, r.State, r.Exporter, cut(r.TenantKey, 24), cut(r.SubjectRef, 32), r.Mode,
+			r.Attempts, units.Age(r.Now.Sub(r.InsertedAt)), cut(r.Reason(), 60),
+		)
 	}
-	table(a.stdout, []string{"ID", "STATE", "EXPORTER", "TENANT", "SUBJECT", "MODE", "ATTEMPTS", "AGE", "REASON"}, rows)
+	t.Print()
 }

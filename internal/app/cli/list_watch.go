@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -12,7 +11,7 @@ import (
 
 // watchItems reads a page of items again and again, until ctx ends. A terminal shows the page; anything else gets the
 // items that have come or changed. Once it has begun, it outlasts a database that is away.
-func (a *app) watchItems(ctx context.Context, db *admin.Database, f machine.Filter, format string, every time.Duration) (err error) {
+func (a *app) watchItems(ctx context.Context, f machine.Filter, format string, every time.Duration) (err error) {
 	var write func(*machine.Record) error
 	if format != "" {
 		if write, err = admin.ItemWriter(a.stdout, format); err != nil {
@@ -21,13 +20,13 @@ func (a *app) watchItems(ctx context.Context, db *admin.Database, f machine.Filt
 	}
 	watch := admin.ItemWatch{Filter: f}
 	for first := true; ; first = false {
-		page, changed, err := watch.Next(ctx, db)
+		page, changed, err := watch.Next(ctx, a.DB)
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && first:
 			return err
 		case err != nil:
-			fmt.Fprintf(a.stderr, "The list is out of date, and weir tries again: %v\n", err)
+			a.stderr.Say("The list is out of date, and weir tries again: %v", err)
 		case write != nil:
 			for _, r := range changed {
 				if err := write(r); err != nil {
@@ -35,7 +34,7 @@ func (a *app) watchItems(ctx context.Context, db *admin.Database, f machine.Filt
 				}
 			}
 		case a.terminal:
-			fmt.Fprintf(a.stdout, "\x1b[H\x1b[2JAs of %s UTC. Ctrl-C ends it.\n\n", time.Now().UTC().Format(time.TimeOnly))
+			a.stdout.Say("\x1b[H\x1b[2JAs of %s UTC. Ctrl-C ends it.\n", time.Now().UTC().Format(time.TimeOnly))
 			a.printPage(page, f)
 		case first:
 			a.printPage(page, f)

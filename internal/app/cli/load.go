@@ -11,8 +11,6 @@ import (
 	"os"
 	"runtime"
 
-	"github.com/spf13/pflag"
-
 	"github.com/weir-relay/weir/internal/app/bulk"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -35,21 +33,21 @@ type wording struct {
 	other  string // what an item that is there already may have: another payload, other content
 }
 
-func (o *loading) flags(flags *pflag.FlagSet, words wording) {
+func (o *loading) flags(c *Command, words wording) {
 	o.words = words
-	flags.StringVar(&o.Format, "format", "", "`format` of the file: ndjson, csv or copy (default: detected)")
-	flags.StringVar(&o.Delimiter, "delimiter", "", "`character` between the columns of CSV, or tab (default: detected)")
-	flags.StringVar(&o.Encoding, "encoding", "", "`name` of the file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)")
-	flags.IntVar(&o.HeaderLine, "header-line", 0, "`number` of the line that names the columns (default: detected)")
-	flags.StringVar(&o.Decimal, "decimal", "", "`sign` before the decimals: point or comma (default: detected)")
-	flags.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy, mdy or ymd (default: detected)")
-	flags.StringVar(&o.Zone, "zone", "", "time `zone` of times that name none, such as UTC or Europe/Berlin")
-	flags.StringArrayVar(&o.Null, "null", nil, "`text` that stands for a missing value, such as NULL, or '' for none; repeatable")
-	flags.StringArrayVar(&o.Columns, "column", nil, "read a column or key under another name, as `FROM=TO`; repeatable")
-	flags.StringArrayVar(&o.Ignore, "ignore", nil, "leave out this `column` or key; repeatable")
-	flags.StringVar(&o.errors, "errors", "", "write the refused lines to this `file`, which you can correct and load")
-	flags.BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and load nothing")
-	flags.IntVar(&o.batch, "batch", 1000, "number of "+words.things+" in one transaction")
+	c.StringVar(&o.Format, "format", "", "`format` of the file: ndjson, csv or copy (default: detected)")
+	c.StringVar(&o.Delimiter, "delimiter", "", "`character` between the columns of CSV, or tab (default: detected)")
+	c.StringVar(&o.Encoding, "encoding", "", "`name` of the file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)")
+	c.IntVar(&o.HeaderLine, "header-line", 0, "`number` of the line that names the columns (default: detected)")
+	c.StringVar(&o.Decimal, "decimal", "", "`sign` before the decimals: point or comma (default: detected)")
+	c.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy, mdy or ymd (default: detected)")
+	c.StringVar(&o.Zone, "zone", "", "time `zone` of times that name none, such as UTC or Europe/Berlin")
+	c.StringArrayVar(&o.Null, "null", nil, "`text` that stands for a missing value, such as NULL, or '' for none; repeatable")
+	c.StringArrayVar(&o.Columns, "column", nil, "read a column or key under another name, as `FROM=TO`; repeatable")
+	c.StringArrayVar(&o.Ignore, "ignore", nil, "leave out this `column` or key; repeatable")
+	c.StringVar(&o.errors, "errors", "", "write the refused lines to this `file`, which you can correct and load")
+	c.BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and load nothing")
+	c.IntVar(&o.batch, "batch", 1000, "number of "+words.things+" in one transaction")
 }
 
 // open opens a file, or standard input if its name is -.
@@ -160,9 +158,7 @@ func load[T any](ctx context.Context, a *app, o loading, path string, input io.R
 	if err != nil {
 		return o.refusal(a.stderr, err)
 	}
-	if err := a.emit(t, func(w io.Writer) { o.summary(w, t, pool != nil) }); err != nil {
-		return err
-	}
+	o.summary(a.result(t), t, pool != nil)
 	return findings(int(t.Mismatched + t.Bad))
 }
 
@@ -173,7 +169,7 @@ func (a *app) loadingPool(ctx context.Context, dryRun bool) (*connect.Pool, erro
 	}
 	pool, err := a.pool(ctx)
 	if dryRun && ctx.Err() == nil && errors.As(err, new(*doctor.UnreachableError)) {
-		fmt.Fprintln(a.stderr, "The database doesn't answer, so the file isn't compared with it. weir doctor says why.")
+		a.stderr.Say("The database doesn't answer, so the file isn't compared with it. weir doctor says why.")
 		return nil, nil
 	}
 	return pool, err

@@ -12,54 +12,53 @@ import (
 	"golang.org/x/term"
 
 	"github.com/weir-relay/weir/internal/app/bulk"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // complaints reports the lines of a file that a command doesn't load.
 type complaints struct {
 	bar    *progressbar.ProgressBar
-	stderr io.Writer
+	stderr Text
 	file   *json.Encoder // nil without --errors
 	failed error         // the first error from writing to file
 }
 
 func (c *complaints) report(r bulk.Refused) {
 	c.bar.Clear() //nolint:errcheck // it only draws
-	fmt.Fprintf(c.stderr, "line %d: %s\n", r.Line, sanitize.Line(r.Error))
+	c.stderr.Say("line %d: %s", r.Line, r.Error)
 	if c.file != nil && c.failed == nil {
 		c.failed = c.file.Encode(r)
 	}
 }
 
 // refusal gives an error about a whole file its exit code.
-func (o loading) refusal(stderr io.Writer, err error) error {
+func (o loading) refusal(stderr Text, err error) error {
 	switch {
 	case errors.As(err, new(bulk.InputError)):
 		return usageError{err}
 	case errors.As(err, new(bulk.Doubt)):
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			fmt.Fprintln(stderr, sanitize.Line(line))
+			stderr.Say("%s", line)
 		}
-		fmt.Fprintf(stderr, "Nothing was %s.\n", o.words.done)
+		stderr.Say("Nothing was %s.", o.words.done)
 		return findings(1)
 	}
 	return err
 }
 
 // summary prints the counts. compared is false for a dry run without a database.
-func (o loading) summary(w io.Writer, s bulk.Summary, compared bool) {
+func (o loading) summary(w Text, s bulk.Summary, compared bool) {
 	read := units.Plural(int(s.Read), "record") + " read"
 	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
 	if !o.dryRun {
-		fmt.Fprintf(w, "%s: %s\n", read, result)
+		w.Say("%s: %s", read, result)
 		return
 	}
-	fmt.Fprintf(w, "%s: %d valid, %d invalid. Nothing was %s.\n", read, s.Valid, s.Bad+s.Mismatched, o.words.done)
+	w.Say("%s: %d valid, %d invalid. Nothing was %s.", read, s.Valid, s.Bad+s.Mismatched, o.words.done)
 	if compared {
-		fmt.Fprintf(w, "Without --dry-run: %s\n", result)
+		w.Say("Without --dry-run: %s", result)
 	} else {
-		fmt.Fprintln(w, "Without a database, each line was only checked by itself.")
+		w.Say("Without a database, each line was only checked by itself.")
 	}
 }
 

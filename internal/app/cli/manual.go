@@ -2,8 +2,8 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -15,27 +15,29 @@ import (
 )
 
 // manCommand returns weir man, which writes manual pages.
-func (a *app) manCommand() *cobra.Command {
-	return &cobra.Command{
+func manCommand() *Command {
+	return &Command{
 		Use:     "man FOLDER",
 		Short:   "Write a manual page for each command",
 		Long:    "Write a manual page for each command into a folder, such as /usr/local/share/man/man1.",
 		Example: `  weir man man1`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			root := c.Root()
+		On:      NoDatabase,
+		Run: func(_ context.Context, a *app) error {
+			root := a.Cobra.Root()
 			eachCommand(root, func(c *cobra.Command) {
 				c.DisableAutoGenTag = true
 				c.Long = "```\n" + cmp.Or(c.Long, c.Short) + "\n```" // it is laid out already, and isn't Markdown
 			})
-			err := os.MkdirAll(args[0], 0o755)
+			err := os.MkdirAll(a.Args[0], 0o755)
 			if err == nil {
-				err = doc.GenManTree(root, &doc.GenManHeader{Source: "weir " + root.Version, Manual: "weir"}, args[0])
+				err = doc.GenManTree(root, &doc.GenManHeader{Source: "weir " + root.Version, Manual: "weir"}, a.Args[0])
 			}
 			if err != nil {
 				return fmt.Errorf("write manual pages: %w: name a folder to which you may write", err)
 			}
-			return a.emit(map[string]string{"folder": args[0]}, func(w io.Writer) { fmt.Fprintf(w, "Wrote the manual pages to %s.\n", args[0]) })
+			a.result(map[string]string{"folder": a.Args[0]}).Say("Wrote the manual pages to %s.", a.Args[0])
+			return nil
 		},
 	}
 }

@@ -2,19 +2,16 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"io"
+	"slices"
 
-	"github.com/spf13/cobra"
-
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/machine"
 )
 
 // mendCommand returns weir mend, which completes items that have lost one of their two rows.
-func (a *app) mendCommand() *cobra.Command {
-	var f fence
-	c := &cobra.Command{
+func mendCommand() *Command {
+	return &Command{
 		Use:   "mend",
 		Short: "Find and fix items that have lost one of their two rows",
 		Long: `Find and fix items that have lost one of their two rows. Every item has a row in weir.outbox and
@@ -28,32 +25,58 @@ without an item has nothing to send, so mend removes it.
 
 The preview counts the items and prints a token. --yes --token fixes them, unless they have changed.`,
 		Example: `  weir mend`,
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := f.confirmed("mend"); err != nil {
-				return err
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				m, err := db.Mend(ctx, f.token)
-				if err != nil {
-					return err
-				}
-				return a.emit(m, func(w io.Writer) { printMending(w, m, a.again(m.Token, &f)) })
-			})
-		},
+		Confirm: action.Unsigned,
+		Run:     mend,
 	}
-	f.flags(c.Flags())
-	return c
 }
 
-func printMending(w io.Writer, m *admin.Mending, again string) {
-	switch {
-	case m.Unstaged+m.Orphaned == 0:
-		fmt.Fprintln(w, "Every item has both its rows.")
-	case m.Performed:
-		fmt.Fprintf(w, "Added the delivery rows of %s, removed %s without an item.\n", units.Plural(int(m.Unstaged), "item"), units.Plural(int(m.Orphaned), "delivery row"))
-	default:
-		fmt.Fprintf(w, "Found %s without a delivery row, never sent, and %s without an item. Nothing was changed. To fix them:\n  %s\n",
-			units.Plural(int(m.Unstaged), "item"), units.Plural(int(m.Orphaned), "delivery row"), again)
+// Mending says how many items have lost one of their rows, or how many were fixed.
+type Mending struct {
+	Performed bool   `json:"performed"`
+	Unstaged  int64  `json:"unstaged"` // rows of weir.outbox that are never sent
+	Orphaned  int64  `json:"orphaned"` // rows of weir.deliveries with nothing to send
+	Token     string `json:"token"`
+}
+
+func mend(ctx context.Context, a *app) error {
+	store := machine.NewStore(a.DB, a.loaded.Policy)
+	var m Mending
+	var torn []int64
+	_, err := store.Mismatches(ctx, func(found machine.Mismatch) {
+		m.Unstaged += int64(len(found.Unstaged))
+		m.Orphaned += int64(len(found.Orphaned))
+		torn = append(append(torn, found.Unstaged...), found.Orphaned...)
+	})
+	if err != nil {
+		return err
 	}
+	a.Action.Show(torn)
+	err = a.Action.Do(func() error {
+		m = Mending{Performed: true}
+		for part := range slices.Chunk(torn, machine.ComparePage) {
+			unstaged, orphaned, err := store.Mend(ctx, part)
+			if err != nil {
+				return err
+			}
+			m.Unstaged += unstaged
+			m.Orphaned += orphaned
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	m.Token = a.Action.Token
+	unstaged := units.Plural(int(m.Unstaged), "item")
+	orphaned := units.Plural(int(m.Orphaned), "delivery row")
+	switch w := a.result(m); {
+	case m.Unstaged+m.Orphaned == 0:
+		w.Say("Every item has both its rows.")
+	case m.Performed:
+		w.Say("Added the delivery rows of %s, removed %s without an item.", unstaged, orphaned)
+	default:
+		a.offer(w, "Found %s without a delivery row, never sent, and %s without an item. Nothing was changed. To fix them:",
+			unstaged, orphaned)
+	}
+	return nil
 }

@@ -3,28 +3,27 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // migrateCommand returns weir migrate, which updates the schema.
-func (a *app) migrateCommand() *cobra.Command {
-	return group("migrate", "Create, upgrade or remove weir's schema", a.migrateUpCommand(), a.migrateRolesCommand(), a.migrateCitusCommand(), a.migrateStatusCommand(), a.migrateDownCommand(), a.migrateRemoveCommand())
+func migrateCommand() *Command {
+	return group("migrate", "Create, upgrade or remove weir's schema", migrateUpCommand(), migrateRolesCommand(), migrateCitusCommand(), migrateStatusCommand(), migrateDownCommand(), migrateRemoveCommand())
 }
 
-func (a *app) migrateUpCommand() *cobra.Command {
+func migrateUpCommand() *Command {
 	var lockTimeout time.Duration
 	var allowPublished bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
@@ -35,21 +34,21 @@ stops waiting so that it doesn't block them. It then retries for up to ten minut
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onEach(a, c, job[*admin.Upgrade]{
-				do: func(ctx context.Context, db *admin.Database) (*admin.Upgrade, error) {
+		On: AllDatabases,
+		Run: func(ctx context.Context, a *app) error {
+			return job[*Upgrade]{
+				do: func(ctx context.Context, db *admin.Database) (*Upgrade, error) {
 					o := a.migrating(db.Settings.Label(), lockTimeout)
 					o.AllowPublished = allowPublished
-					return db.Upgrade(ctx, o)
+					return upgrade(ctx, db, o)
 				},
 				print:    printUpgrade,
-				findings: func(u *admin.Upgrade) int { return len(u.Lacks) },
-			})
+				findings: func(u *Upgrade) int { return len(u.Lacks) },
+			}.Run(ctx, a)
 		},
 	}
-	c.Flags().DurationVar(&lockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
-	c.Flags().BoolVar(&allowPublished, "allow-published", false,
+	c.DurationVar(&lockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
+	c.BoolVar(&allowPublished, "allow-published", false,
 		"install although a publication would include weir's tables; its consumers accept new tables")
 	return c
 }
@@ -66,69 +65,135 @@ func (a *app) migrating(label string, lockTimeout time.Duration) migrations.Opti
 			fmt.Fprintln(a.stderr, where+sanitize.Line(text))
 		},
 		Waiting: func(holder string) {
-			fmt.Fprintf(a.stderr, "%sWaiting for another session that is migrating: %s\n", where, holder)
+			a.stderr.Say("%sWaiting for another session that is migrating: %s", where, holder)
 		},
 		Blocked: func(holder string) {
 			if holder != told {
-				fmt.Fprintf(a.stderr, "%sA table is in use; letting others pass, and trying again. The oldest transaction: %s\n", where, sanitize.Line(holder))
+				a.stderr.Say("%sA table is in use; letting others pass, and trying again. The oldest transaction: %s", where, holder)
 			}
 			told = holder
 		},
 	}
 }
 
-func printUpgrade(w io.Writer, u *admin.Upgrade) {
+// upgrade applies the migrations that the database lacks, and recreates the
+// publication if somebody has dropped it.
+func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Upgrade, error) {
+	url := db.Settings.Database.URL.Reveal()
+	before, err := migrations.Status(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	published, err := migrations.Published(ctx, db, "weir")
+	if err != nil {
+		return nil, err
+	}
+	if err := migrations.UpWith(ctx, url, o); err != nil {
+		return nil, err
+	}
+	u := &Upgrade{Applied: []migrations.Version{}}
+	for _, v := range before {
+		if !v.Applied {
+			v.Applied = true
+			u.Applied = append(u.Applied, v)
+		}
+	}
+	if len(u.Applied) > 0 && u.Applied[0].Number == firstRelease+1 {
+		u.Notes = firstReleaseNotes
+	}
+	u.Publication = !published && len(u.Applied) == 0
+	difference, err := migrations.Compare(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	u.Unknown = append([]int64{}, difference.Unknown...)
+	lacks, err := doctor.Lacking(ctx, db)
+	u.Lacks = append([]migrations.Part{}, slices.DeleteFunc(lacks, migrations.Part.Optional)...)
+	return u, err
+}
+
+// firstRelease is the latest migration of release 77ac999.
+const firstRelease = 2
+
+var firstReleaseNotes = []string{
+	"Rebuild Go producers that use package outbox of release 77ac999. If one of them enqueues an item again with a different payload, its whole transaction fails.",
+	"Relays keep all items of this database until you set lanes.<lane>.remove.",
+	"docs/upgrading.md lists what else differs from release 77ac999.",
+}
+
+// Upgrade says what upgrade has done, and what the schema still lacks.
+type Upgrade struct {
+	Applied     []migrations.Version `json:"applied"`
+	Lacks       []migrations.Part    `json:"lacks"`           // somebody has dropped, disabled or replaced them
+	Notes       []string             `json:"notes,omitempty"` // what the operator has to do next
+	Publication bool                 `json:"publication_recreated"`
+	Unknown     []int64              `json:"unknown"` // migrations of a newer weir
+}
+
+func printUpgrade(w Text, u *Upgrade) {
 	for _, v := range u.Applied {
-		fmt.Fprintf(w, "Applied %d %s.\n", v.Number, v.Name)
+		w.Say("Applied %d %s.", v.Number, v.Name)
 	}
 	for _, note := range u.Notes {
 		fmt.Fprintln(w, note)
 	}
 	if u.Publication {
-		fmt.Fprintln(w, "Recreated the publication weir. The relay replaces its slot by itself.")
+		w.Say("Recreated the publication weir. The relay replaces its slot by itself.")
 	}
 	switch {
 	case len(u.Unknown) > 0:
-		fmt.Fprintf(w, "The schema is newer than this program, which doesn't know %s: use the version of weir that applied them.\n", doctor.Numbered(u.Unknown))
+		w.Say("The schema is newer than this program, which doesn't know %s: use the version of weir that applied them.", doctor.Numbered(u.Unknown))
 	case len(u.Lacks) > 0:
-		fmt.Fprintln(w, "All migrations are applied, but somebody has since dropped, disabled or replaced parts of the schema. To restore them, run these one at a time as the schema's owner:")
+		w.Say("All migrations are applied, but somebody has since dropped, disabled or replaced parts of the schema. To restore them, run these one at a time as the schema's owner:")
 		for _, p := range u.Lacks {
-			fmt.Fprintf(w, "\n%s;\n", strings.TrimRight(p.Statement, ";\n"))
+			fmt.Fprint(w, "\n", strings.TrimRight(p.Statement, ";\n"), ";\n")
 		}
 	case len(u.Applied) == 0 && !u.Publication:
-		fmt.Fprintln(w, "The schema is up to date.")
+		w.Say("The schema is up to date.")
 	}
 }
 
-func (a *app) migrateStatusCommand() *cobra.Command {
-	return &cobra.Command{
+func migrateStatusCommand() *Command {
+	return &Command{
 		Use:   "status",
 		Short: "List the migrations, and whether they are applied",
-		Args:  cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return onEach(a, c, job[[]migrations.Version]{
-				do:    func(ctx context.Context, db *admin.Database) ([]migrations.Version, error) { return db.Migrations(ctx) },
-				print: printVersions, patience: time.Minute,
-				printAll: func(w io.Writer, all []outcome[[]migrations.Version]) { printAlike(w, all, printMissing) },
-			})
-		},
+		On:    AllDatabases,
+		Run: job[[]migrations.Version]{
+			do:       readVersions,
+			print:    printVersions,
+			patience: time.Minute,
+			printAll: func(w Text, all []outcome[[]migrations.Version]) { printAlike(w, all, printMissing) },
+		}.Run,
 	}
 }
 
-func printVersions(w io.Writer, versions []migrations.Version) {
-	var rows [][]string
+// readVersions returns all migrations, oldest first, and those of a newer weir that the database has.
+func readVersions(ctx context.Context, db *admin.Database) ([]migrations.Version, error) {
+	versions, err := migrations.Status(ctx, db.Settings.Database.URL.Reveal())
+	if err != nil || !slices.ContainsFunc(versions, func(v migrations.Version) bool { return v.Applied }) {
+		return versions, err
+	}
+	difference, err := migrations.Compare(ctx, db)
+	for _, n := range difference.Unknown {
+		versions = append(versions, migrations.Version{Number: n, Name: "of a newer weir", Applied: true})
+	}
+	return versions, err
+}
+
+func printVersions(w Text, versions []migrations.Version) {
+	t := w.Table("VERSION", "NAME", "STATE")
 	for _, v := range versions {
 		state := "missing"
 		if v.Applied {
 			state = "applied"
 		}
-		rows = append(rows, []string{fmt.Sprint(v.Number), v.Name, state})
+		t.Row(v.Number, v.Name, state)
 	}
-	table(w, []string{"VERSION", "NAME", "STATE"}, rows)
+	t.Print()
 }
 
 // printMissing sums the migrations of a database up in a line.
-func printMissing(w io.Writer, versions []migrations.Version) {
+func printMissing(w Text, versions []migrations.Version) {
 	var latest int64
 	missing := 0
 	for _, v := range versions {
@@ -138,12 +203,11 @@ func printMissing(w io.Writer, versions []migrations.Version) {
 			missing++
 		}
 	}
-	fmt.Fprintf(w, "The schema is at version %d, and lacks %s.\n", latest, units.Plural(missing, "migration"))
+	w.Say("The schema is at version %d, and lacks %s.", latest, units.Plural(missing, "migration"))
 }
 
-func (a *app) migrateDownCommand() *cobra.Command {
-	var f fence
-	c := &cobra.Command{
+func migrateDownCommand() *Command {
+	return &Command{
 		Use:   "down",
 		Short: "Undo the latest migration, and delete the data in its tables",
 		Long: `Undo the latest migration, and delete the data in its tables. Unsent items in those tables are
@@ -151,36 +215,68 @@ never sent.
 
 The preview shows the migration and prints a token. --yes --token undoes exactly that one. To
 remove all of weir, use weir migrate remove.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := f.confirmed("migrate down"); err != nil {
-				return err
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				d, err := db.Downgrade(ctx, f.token)
-				if err != nil {
-					return err
-				}
-				return a.emit(d, func(w io.Writer) {
-					switch {
-					case d.Migration == nil:
-						fmt.Fprintln(w, "No migration is applied: there is nothing to undo.")
-					case d.Undone:
-						fmt.Fprintf(w, "Undid %d %s.\n", d.Migration.Number, d.Migration.Name)
-						if d.Migration.Number == 1 {
-							fmt.Fprintln(w, "If there is a replication slot, it still makes the server keep WAL. To drop it: weir slot drop")
-						}
-					default:
-						fmt.Fprintf(w, "Would undo %d %s and delete the data in its tables, in %v.\n", d.Migration.Number, d.Migration.Name, a.loaded.Database.URL)
-						if len(d.Deletes) > 0 {
-							fmt.Fprintf(w, "That deletes the rows of %s. Without them, weir may lose usage or bill it twice.\n", strings.Join(d.Deletes, ", "))
-						}
-						fmt.Fprintf(w, "Nothing was changed. To do exactly this:\n  %s\n", a.again(d.Token, &f))
-					}
-				})
-			})
-		},
+		Confirm:       action.Unsigned,
+		TokenOptional: true,
+		Run:           downgrade,
 	}
-	f.flags(c.Flags())
-	return c
+}
+
+// Downgrade is the latest migration, which was undone, or would be.
+type Downgrade struct {
+	Migration *migrations.Version `json:"migration"` // nil if none is applied
+	Token     string              `json:"token"`
+	Undone    bool                `json:"undone"`
+	Deletes   []string            `json:"deletes,omitempty"` // in a preview: the migration's tables that have rows
+}
+
+func downgrade(ctx context.Context, a *app) error {
+	url := a.loaded.Database.URL.Reveal()
+	versions, err := migrations.Status(ctx, url)
+	if err != nil {
+		return err
+	}
+	act := &a.Action
+	act.Show(versions, url)
+	if err := act.Stale(); err != nil {
+		return err
+	}
+	d := Downgrade{Token: act.Token}
+	for _, v := range versions {
+		if v.Applied {
+			d.Migration = &v
+		}
+	}
+	m := d.Migration
+	if m == nil {
+		a.result(d).Say("No migration is applied: there is nothing to undo.")
+		return nil
+	}
+	if act.Given == "" {
+		if d.Deletes, err = migrations.Deletes(ctx, url, m.Number); err != nil {
+			return err
+		}
+	}
+	deletes := strings.Join(d.Deletes, ", ")
+	if act.Unseen && deletes != "" {
+		return usagef("--yes needs --token to delete the rows of %s: "+
+			"run weir migrate down without --yes first, which prints a token", deletes)
+	}
+	if err := act.Do(func() error { return migrations.Down(ctx, url) }); err != nil {
+		return err
+	}
+	d.Undone = act.Done
+	w := a.result(d)
+	if d.Undone {
+		w.Say("Undid %d %s.", m.Number, m.Name)
+		if m.Number == 1 {
+			w.Say("If there is a replication slot, it still makes the server keep WAL. To drop it: weir slot drop")
+		}
+		return nil
+	}
+	w.Say("Would undo %d %s and delete the data in its tables, in %v.", m.Number, m.Name, a.loaded.Database.URL)
+	if deletes != "" {
+		w.Say("That deletes the rows of %s. Without them, weir may lose usage or bill it twice.", deletes)
+	}
+	a.offer(w, "Nothing was changed. To do exactly this:")
+	return nil
 }

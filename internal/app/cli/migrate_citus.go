@@ -1,17 +1,16 @@
 package cli
 
 import (
-	"fmt"
-	"io"
+	"context"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/citus"
 )
 
-func (a *app) migrateCitusCommand() *cobra.Command {
+func migrateCitusCommand() *Command {
 	var coordinator string
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "citus TABLE",
 		Short: "Install the functions that producers call on a Citus cluster",
 		Long: `Install the schema weir_citus on a Citus cluster. Its functions record usage and enqueue items on
@@ -21,19 +20,19 @@ workers, also to later ones. Run it again after you upgrade weir.
 The functions run with the rights of the role in --coordinator. Use the role that has run
 weir migrate up on the workers.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
+		On:   NoDatabase,
+		Run: func(ctx context.Context, a *app) error {
 			if coordinator == "" {
 				return usagef("give --coordinator the URL of the cluster's coordinator")
 			}
-			in, err := citus.Install(c.Context(), coordinator, args[0])
+			in, err := citus.Install(ctx, coordinator, a.Args[0])
 			if err != nil {
 				return err
 			}
-			return a.emit(in, func(w io.Writer) {
-				fmt.Fprintf(w, "Installed weir_citus.record_usage and weir_citus.enqueue. Their tenant is a value of %s.%s, of type %s.\n", in.Table, in.Column, in.Type)
-			})
+			a.result(in).Say("Installed weir_citus.record_usage and weir_citus.enqueue. Their tenant is a value of %s.%s, of type %s.", in.Table, in.Column, in.Type)
+			return nil
 		},
 	}
-	c.Flags().StringVar(&coordinator, "coordinator", "", "`URL` of the coordinator; its password may be in PGPASSWORD or a password file")
+	c.StringVar(&coordinator, "coordinator", "", "`URL` of the coordinator; its password may be in PGPASSWORD or a password file")
 	return c
 }

@@ -3,34 +3,35 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"io"
-	"strings"
-	"text/tabwriter"
-	"unicode/utf8"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/deprecated"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
-// emit prints the result of a command: as one JSON value with --json, and by calling text without it.
-func (a *app) emit(v any, text func(io.Writer)) error {
+// result returns where a command says its result. With --json it prints v instead, and the text goes nowhere.
+func (a *app) result(v any) Text {
 	if !a.json {
-		var said strings.Builder
-		text(&said)
-		io.WriteString(a.stdout, a.loaded.Advise(said.String())) //nolint:errcheck // there is nowhere to report it
-		return nil
+		return Text{Writer: a.stdout, settings: a.loaded}
 	}
 	out, err := a.marshal(a.loaded, v)
-	if err != nil {
-		return err
-	}
 	var indented bytes.Buffer
 	if !deep(out) && json.Indent(&indented, out, "", "  ") == nil {
 		out = indented.Bytes()
 	}
-	_, err = a.stdout.Write(out)
-	return err
+	if err == nil {
+		_, err = a.stdout.Write(out)
+	}
+	a.unprinted = err
+	return Text{Writer: io.Discard}
+}
+
+// emit prints the result of a command that isn't a Command.
+func (a *app) emit(v any, text func(io.Writer)) error {
+	text(a.result(v))
+	return a.unprinted
 }
 
 // marshal returns the JSON of a command's result in the database of the settings.
@@ -48,29 +49,6 @@ func (a *app) line(v any) error {
 		_, err = a.stdout.Write(adviseJSON(a.loaded, out))
 	}
 	return err
-}
-
-// table prints rows below a header, in columns. Cells hold one line.
-func table(w io.Writer, header []string, rows [][]string) {
-	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	if header != nil {
-		fmt.Fprintln(t, strings.Join(header, "\t"))
-	}
-	for _, row := range rows {
-		cells := make([]string, len(row))
-		for i, cell := range row {
-			cells[i] = sanitize.Line(cell)
-		}
-		fmt.Fprintln(t, strings.TrimRight(strings.Join(cells, "\t"), "\t"))
-	}
-	t.Flush() //nolint:errcheck // there is nowhere to report it
-}
-
-func short(s string, n int) string {
-	if utf8.RuneCountInString(s) <= n {
-		return s
-	}
-	return string([]rune(s)[:n-1]) + "…"
 }
 
 // maxIndented limits the indented levels. Each level adds two spaces to every line below it, and a payload can have half a
@@ -96,4 +74,16 @@ func deep(p []byte) bool {
 			level--
 		}
 	}
+}
+
+// withDeprecatedFields adds the deprecated fields to text, the JSON of the result v of a command.
+func withDeprecatedFields(command string, v any, text []byte) []byte {
+	if p, ok := v.(*admin.Preview); ok && p.Hour == nil {
+		no := func(map[string]json.RawMessage) json.RawMessage { return json.RawMessage("false") }
+		text = deprecated.Add(deprecated.Add(text, "", "performed", no), "items.*", "done", no)
+		if p.Action == admin.Recover.Name {
+			text = deprecated.Add(text, "", "applied", no)
+		}
+	}
+	return deprecated.Fields(command, text)
 }

@@ -14,8 +14,9 @@ func TestJSONIsFitForATerminal(t *testing.T) {
 	} {
 		var out strings.Builder
 		a := &app{}
-		a.stdout, a.json = &out, true
-		if a.emit(json.RawMessage(given), nil) != nil || a.line(json.RawMessage(given)) != nil || out.String() != want+"\n"+want+"\n" {
+		a.stdout.Writer, a.json = &out, true
+		a.result(json.RawMessage(given))
+		if a.unprinted != nil || a.line(json.RawMessage(given)) != nil || out.String() != want+"\n"+want+"\n" {
 			t.Errorf("got %.100q, want %.100q twice", out.String(), want)
 		}
 	}

@@ -8,7 +8,10 @@ import (
 func TestTable(t *testing.T) {
 	t.Parallel()
 	var b strings.Builder
-	table(&b, []string{"A", "LONG"}, [][]string{{"xxxx", "1"}, {"é", "a\tb\u202e"}})
+	table := Text{Writer: &b}.Table("A", "LONG")
+	table.Row("xxxx", 1)
+	table.Row("é", "a\tb\u202e")
+	table.Print()
 	if got, want := b.String(), "A     LONG\nxxxx  1\né     a�b�\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

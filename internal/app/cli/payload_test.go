@@ -41,12 +41,12 @@ func TestPayloadsThatGrow(t *testing.T) {
 	t.Parallel()
 	text := nested(1_000, 1_000)
 	var out strings.Builder
-	printPayload(&out, machine.PayloadText(text))
+	printPayload(Text{Writer: &out}, machine.PayloadText(text))
 	if out.Len() > 2*len(text) {
 		t.Errorf("%d bytes became %d", len(text), out.Len())
 	}
 	out.Reset()
-	printPayload(&out, machine.PayloadText(`{"customer": "cus_1", "dimensions": {"model": "large"}}`))
+	printPayload(Text{Writer: &out}, machine.PayloadText(`{"customer": "cus_1", "dimensions": {"model": "large"}}`))
 	if want := "  {\n    \"customer\": \"cus_1\",\n    \"dimensions\": {\n      \"model\": \"large\"\n    }\n  }\n"; out.String() != want {
 		t.Errorf("got %s", out.String())
 	}

@@ -3,11 +3,8 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -15,46 +12,43 @@ import (
 )
 
 // driftsCommand returns weir reconcile list, which lists the differences and failures that weir status counts.
-func (a *app) driftsCommand() *cobra.Command {
+func driftsCommand() *Command {
 	var l reconcile.Listing
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "list",
 		Short: "List recorded differences, and failures that Stripe has reported",
 		Long: `List the hours in which a provider's sums differed from weir's at the last comparison, and the
 failures that Stripe has reported and nobody has settled. weir status counts these. The list
 covers all lanes, even those that are no longer configured. It doesn't ask a provider.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := atLeast1("--limit", l.Limit); err != nil {
-				return err
-			}
-			return onEach(a, c, job[*admin.Noted]{
+		On: AllDatabases,
+		Run: func(ctx context.Context, a *app) error {
+			return job[*admin.Noted]{
 				do: func(ctx context.Context, db *admin.Database) (*admin.Noted, error) { return db.Noted(ctx, l) },
-				print: func(w io.Writer, n *admin.Noted) {
+				print: func(w Text, n *admin.Noted) {
 					a.printDrifts(w, n.Drifts)
 					printFailures(w, n.Failures)
 					if len(n.Drifts)+len(n.Failures) == 0 {
-						fmt.Fprintln(w, "Nothing is recorded.")
+						w.Say("Nothing is recorded.")
 					}
 					if n.More {
-						fmt.Fprintln(w, "There are more: raise --limit, or add --lane.")
+						w.Say("There are more: raise --limit, or add --lane.")
 					}
 				},
 				patience: time.Minute,
-			})
+			}.Run(ctx, a)
 		},
 	}
-	c.Flags().StringVar(&l.Exporter, "lane", "", "only this `lane`, configured or not (default: all)")
-	c.Flags().BoolVar(&l.Resolved, "resolved", false, "also list resolved differences and failures")
-	c.Flags().IntVar(&l.Limit, "limit", 100, "maximum number of hours, and of failures, oldest first")
+	c.StringVar(&l.Exporter, "lane", "", "only this `lane`, configured or not (default: all)")
+	c.BoolVar(&l.Resolved, "resolved", false, "also list resolved differences and failures")
+	c.PositiveVar(&l.Limit, "limit", 100, "maximum number of hours, and of failures, oldest first")
 	return c
 }
 
-func (a *app) printDrifts(w io.Writer, drifts []reconcile.Drift) {
+func (a *app) printDrifts(w Text, drifts []reconcile.Drift) {
 	if len(drifts) == 0 {
 		return
 	}
-	var rows [][]string
+	t := w.Table("LANE", "HOUR", "CUSTOMER", "METER", "WEIR", strings.ToUpper(a.loaded.Provider("")), "STATE", "POSSIBLE CAUSE")
 	gone := false
 	for i := range drifts {
 		d := &drifts[i]
@@ -73,30 +67,26 @@ func (a *app) printDrifts(w io.Writer, drifts []reconcile.Drift) {
 		if a.loaded.Lanes[lane] == nil {
 			lane, gone = lane+" *", true
 		}
-		rows = append(rows, []string{lane, d.Hour.Format("2006-01-02T15:04Z"), d.Customer, d.Meter, d.Expected.String(), d.Found.String(), state,
-			explained(standing, d.Side, d.Why, d.Candidates)})
+		t.Row(lane, d.Hour.Format("2006-01-02T15:04Z"), d.Customer, d.Meter, d.Expected, d.Found, state,
+			explained(standing, d.Side, d.Why, d.Candidates))
 	}
-	table(w, []string{"LANE", "HOUR", "CUSTOMER", "METER", "WEIR", strings.ToUpper(a.loaded.Provider("")), "STATE", "POSSIBLE CAUSE"}, rows)
+	t.Print()
 	if gone {
-		fmt.Fprintln(w, "* not in this configuration, so its hours are no longer compared")
+		w.Say("* not in this configuration, so its hours are no longer compared")
 	}
-	fmt.Fprintln(w)
+	w.Say("")
 }
 
-func printFailures(w io.Writer, failures []reconcile.ReportedItem) {
-	if len(failures) == 0 {
-		return
-	}
-	var rows [][]string
+func printFailures(w Text, failures []reconcile.ReportedItem) {
+	t := w.Table("LANE", "REPORTED", "REPORT", "CONCERNS", "FAILURE")
 	for _, f := range failures {
 		what := units.Plural(int(f.Events), "unnamed event")
 		if f.Item != nil {
 			what = fmt.Sprintf("item %d (%s)", *f.Item, *f.State)
 		}
-		rows = append(rows, []string{f.Exporter, f.ReportedAt.UTC().Format("2006-01-02T15:04Z"), f.Event, what, f.Detail})
+		t.Row(f.Exporter, f.ReportedAt.UTC().Format("2006-01-02T15:04Z"), f.Event, what, f.Detail)
 	}
-	table(w, []string{"LANE", "REPORTED", "REPORT", "CONCERNS", "FAILURE"}, rows)
-	fmt.Fprintln(w)
+	t.PrintBetween("", "\n")
 }
 
 // explained returns what could have caused a difference. It names items only if no other cause is as likely.

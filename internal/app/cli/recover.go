@@ -1,17 +1,19 @@
 package cli
 
 import (
-	"github.com/spf13/cobra"
+	"cmp"
+	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/machine"
 )
 
 // recoverCommand returns weir recover, which settles uncertain items.
-func (a *app) recoverCommand() *cobra.Command {
+func recoverCommand() *Command {
 	var as string
+	var atOnce bool
 	s := &selection{act: admin.Recover}
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "recover [ID|IDENTIFIER…] [--as accepted|pending|rejected|confirmed]",
 		Short: "Settle uncertain items, by the provider's records or by your own findings",
 		Long: `Settle uncertain items: those that the provider may or may not have received.
@@ -51,28 +53,36 @@ left, you need --may-bill-twice, which restarts the horizon.`,
   weir recover --lane stripe --error restored
   weir recover --yes --token 7F3K-9QXM --reason "restored on Monday"
   weir recover 4711 --as accepted`,
-		RunE: func(c *cobra.Command, names []string) error {
-			switch as {
-			case "":
-				if err := atLeast1("--max-requests", s.requests); err != nil {
-					return err
-				}
-				return a.act(c, s, names)
-			case "accepted", "pending", "rejected", "confirmed":
-			default:
+		TokenOptional: true,
+		Check: func(a *app) error {
+			a.Action.Unseen = a.Action.Unseen && as != ""
+			switch {
+			case atOnce && (as != "" || a.Action.Yes || a.Changed("token")):
+				return usagef("--apply settles what Stripe's sums prove: remove --as, --yes and --token")
+			case atOnce:
+				a.Action.Yes = true
+				a.Action.Unseen = true
+				a.Action.By.Reason = cmp.Or(a.Action.By.Reason, "Stripe's sums prove it")
+				fallthrough
+			case as == "":
+				return cmp.Or(atLeast1("--max-requests", s.requests), s.checkAnswer(a))
+			case !slices.Contains([]string{"accepted", "pending", "rejected", "confirmed"}, as):
 				return usagef("--as %q: must be accepted, pending or rejected, or confirmed for items in doubt", as)
-			}
-			if s.token != "" || s.yes {
+			case a.Action.Given != "" || a.Action.Yes && !a.Action.Unseen:
 				return usagef("--token already says what to do: remove --as")
-			}
-			if s.act = admin.RecoverAs(machine.State(as)); as == "confirmed" {
+			case as == "confirmed":
 				s.act = admin.Vouch
+			default:
+				s.act = admin.RecoverAs(machine.State(as))
 			}
-			return a.act(c, s, names)
+			return s.checkAnswer(a)
 		},
+		Run: s.run,
 	}
-	c.Flags().IntVar(&s.requests, "max-requests", 1000, "maximum number of requests to the provider for each lane")
-	c.Flags().StringVar(&as, "as", "", "`state` to settle the items as: accepted, pending, rejected or confirmed")
+	c.IntVar(&s.requests, "max-requests", 1000, "maximum number of requests to the provider for each lane")
+	c.StringVar(&as, "as", "", "`state` to settle the items as: accepted, pending, rejected or confirmed")
+	c.BoolVar(&atOnce, "apply", false, "settle what Stripe's sums prove, without a preview")
+	c.Lookup("apply").Hidden = true // of release 77ac999
 	s.flags(c)
 	s.guardFlags(c)
 	return c

@@ -8,8 +8,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -17,9 +15,9 @@ import (
 )
 
 // replaceCommand returns weir replace, which replaces quarantined items with corrected ones.
-func (a *app) replaceCommand() *cobra.Command {
+func replaceCommand() *Command {
 	r := &replacement{selection: selection{act: admin.Replace}}
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "replace [ID|IDENTIFIER…]",
 		Short: "Replace quarantined items with corrected ones",
 		Long: `Replace quarantined items with corrected ones. Because an item never changes, replace abandons it
@@ -38,38 +36,15 @@ The preview lists the new items and prints a token. --yes --token enqueues exact
   weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'
   weir list --reason-code invalid_value --limit 1000 --json > bad.ndjson
   weir replace --from bad.ndjson`,
-		RunE: func(c *cobra.Command, names []string) (err error) {
-			if err := r.checkReplace(names); err != nil {
-				return err
-			}
-			if r.Edited, err = r.read(a); err != nil {
-				return err
-			}
-			if r.file != "" {
-				r.filter.IDs = []int64{} // an empty file selects nothing
-			}
-			for id := range r.Edited {
-				names = append(names, fmt.Sprint(id))
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				found, err := db.Replace(ctx, names, r.filter, r.Correction, admin.Confirmation{Token: r.token, By: r.by, MayBillTwice: r.twice})
-				if err != nil {
-					return err
-				}
-				if err := a.emit(found, func(w io.Writer) { a.printReplacements(w, found, r) }); err != nil {
-					return err
-				}
-				return findings(len(found.Items) - found.Ready)
-			})
-		},
+		Check: r.checkReplace,
+		Run:   r.replace,
 	}
 	r.flags(c)
-	flags := c.Flags()
-	flags.StringVar(&r.file, "from", "", "`file` with edited output of weir list --json; - is standard input")
-	flags.StringVar(&r.Payload, "payload", "", "`JSON` object with the payload keys to change; null removes a key")
-	flags.StringVar(&r.Mode, "mode", "", "new `mode`: live or test")
-	flags.StringVar(&r.Account, "account", "", "new destination `account`")
-	flags.BoolVar(&r.twice, "may-bill-twice", false, "also replace items that may be billed already")
+	c.StringVar(&r.file, "from", "", "`file` with edited output of weir list --json; - is standard input")
+	c.StringVar(&r.Payload, "payload", "", "`JSON` object with the payload keys to change; null removes a key")
+	c.StringVar(&r.Mode, "mode", "", "new `mode`: live or test")
+	c.StringVar(&r.Account, "account", "", "new destination `account`")
+	c.BoolVar(&r.MayBillTwice, "may-bill-twice", false, "also replace items that may be billed already")
 	return c
 }
 
@@ -79,78 +54,83 @@ type replacement struct {
 	file string
 }
 
-func (r *replacement) checkReplace(names []string) error {
-	if r.file != "" && (len(names) > 0 || r.filtered() || r.Payload+r.Mode+r.Account != "") {
+func (r *replacement) checkReplace(a *app) error {
+	if r.file != "" && (len(a.Args) > 0 || r.filtered() || r.Payload+r.Mode+r.Account != "") {
 		return usagef("--from already selects and changes the items: remove the other flags and ids")
 	}
 	if r.file == "" && r.Payload+r.Mode+r.Account == "" {
 		return usagef("replace: no change is given: add --payload, --mode, --account or --from; to send items unchanged, use weir requeue")
 	}
 	if r.file == "" {
-		if err := r.check(names); err != nil {
-			return err
-		}
+		return r.check(a)
 	}
-	return r.confirmed("replace")
+	return r.read(a)
 }
 
-// read reads the edited items from the file, by id.
-func (r *replacement) read(a *app) (map[int64]*machine.Record, error) {
-	if r.file == "" {
-		return nil, nil
-	}
+// read reads the edited items from the file, and selects them.
+func (r *replacement) read(a *app) error {
 	in, err := a.open(r.file)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer in.Close()
-	edited := map[int64]*machine.Record{}
+	r.Edited = map[int64]*machine.Record{}
+	r.filter.IDs = []int64{} // an empty file selects nothing
 	for d := json.NewDecoder(in); ; {
 		var text json.RawMessage
 		var line machine.Record
 		err := d.Decode(&text)
 		if errors.Is(err, io.EOF) {
-			return edited, nil
+			return nil
 		}
 		if err == nil {
 			err = strict.Unmarshal(text, &line)
 		}
 		if err != nil || line.ID == 0 {
-			return nil, usagef("--from: item %d isn't in the format of weir list --json: %v", len(edited)+1, err)
+			return usagef("--from: item %d isn't in the format of weir list --json: %v", len(r.Edited)+1, err)
 		}
-		edited[line.ID] = &line
+		r.Edited[line.ID] = &line
+		a.Args = append(a.Args, fmt.Sprint(line.ID))
 	}
 }
 
-func (a *app) printReplacements(w io.Writer, found *admin.Replacements, r *replacement) {
-	var rows [][]string
+func (r *replacement) replace(ctx context.Context, a *app) error {
+	found, err := a.DB.Replace(ctx, a.Args, r.filter, r.Correction, &a.Action)
+	if err != nil {
+		return err
+	}
+	if w := a.result(found); !a.json {
+		a.printReplacements(w, found)
+	}
+	return findings(len(found.Items) - found.Ready)
+}
+
+func (a *app) printReplacements(w Text, found *admin.Replacements) {
+	t := w.Table("ID", "NEW ID", "SUBJECT", "MODE", "PAYLOAD")
 	for _, s := range found.Items {
 		if s.Problem != "" {
-			fmt.Fprintf(a.stderr, "item %d: %s\n", s.Old, s.Problem)
-		} else if len(rows) < mostShown {
-			text, _ := json.Marshal(s.New.Payload) //nolint:errcheck // it was read from JSON
-			id := ""
-			if s.NewID != 0 {
-				id = fmt.Sprint(s.NewID)
-			}
-			rows = append(rows, []string{fmt.Sprint(s.Old), id, s.New.SubjectRef, s.New.Mode, string(text)})
+			a.stderr.Say("item %d: %s", s.Old, s.Problem)
+			continue
 		}
+		text, _ := json.Marshal(s.New.Payload) //nolint:errcheck // it was read from JSON
+		id := ""
+		if s.NewID != 0 {
+			id = fmt.Sprint(s.NewID)
+		}
+		t.Row(s.Old, id, s.New.SubjectRef, s.New.Mode, string(text))
 	}
 	if found.Ready == 0 {
-		fmt.Fprintln(w, "Nothing to do: none of the items can be replaced like this.")
+		w.Say("Nothing to do: none of the items can be replaced like this.")
 		return
 	}
-	table(w, []string{"ID", "NEW ID", "SUBJECT", "MODE", "PAYLOAD"}, rows)
-	if more := found.Ready - mostShown; more > 0 {
-		fmt.Fprintf(w, "… and %d more\n", more)
-	}
+	printFirst(w, "", t)
 	if found.Performed {
-		fmt.Fprintf(w, "%s replaced %s.\n", r.by.Actor, units.Plural(found.Ready, "item"))
+		w.Say("%s replaced %s.", a.Action.By.Actor, units.Plural(found.Ready, "item"))
 		return
 	}
 	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
-		fmt.Fprintf(w, "\nCAUTION (%s, beginning with item %d): %s. If so, both the item and its replacement are billed.\n"+
-			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.\n", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why)
+		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, both the item and its replacement are billed.\n"+
+			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why)
 	}
-	fmt.Fprintf(w, "\nWould replace %s. Nothing was changed. To do exactly this:\n  %s\n", units.Plural(found.Ready, "item"), a.again(found.Token, &r.fence))
+	a.offer(w, "\nWould replace %s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"))
 }

@@ -2,18 +2,16 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"io"
 
-	"github.com/spf13/cobra"
-
-	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/retention"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
 )
 
 // retentionCommand returns weir retention, which previews what relays remove by themselves.
-func (a *app) retentionCommand() *cobra.Command {
+func retentionCommand() *Command {
 	var list bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "retention",
 		Short: "Show which items relays remove by themselves",
 		Long: `Show each lane's retention rule, how many items are due for removal, and how many are old enough
@@ -21,34 +19,38 @@ but stay because they aren't confirmed. This changes nothing, so you can try a r
 before you configure it.`,
 		Example: `  weir retention
   weir retention --list --set lanes.stripe.keep=90d`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				if list {
-					rules, _, err := db.Settings.RemovalsIn(ctx, db)
-					if err != nil {
-						return err
-					}
-					return a.listRemovable(ctx, db, rules...)
-				}
-				rules, err := db.Retention(ctx)
+		Run: func(ctx context.Context, a *app) error {
+			removals, _, err := a.loaded.RemovalsIn(ctx, a.DB)
+			if err != nil {
+				return err
+			}
+			if list {
+				return a.listRemovable(ctx, removals...)
+			}
+			rules := []Rule{}
+			for _, r := range removals {
+				old, err := retention.Count(ctx, machine.NewStore(a.DB, a.loaded.Policy), r, 0)
 				if err != nil {
 					return err
 				}
-				return a.emit(rules, func(w io.Writer) {
-					if len(rules) == 0 {
-						fmt.Fprintln(w, "No lane removes items.")
-						return
-					}
-					var rows [][]string
-					for _, r := range rules {
-						rows = append(rows, []string{r.Lane, r.Remove, r.Keep, fmt.Sprint(r.Due), fmt.Sprint(r.Unconfirmed)})
-					}
-					table(w, []string{"LANE", "REMOVES", "AFTER", "DUE", "UNCONFIRMED"}, rows)
-				})
-			})
+				rules = append(rules, Rule{r.Lane, a.loaded.Lanes[r.Lane].Remove, units.Duration(r.Keep), old})
+			}
+			t := a.result(rules).Table("LANE", "REMOVES", "AFTER", "DUE", "UNCONFIRMED")
+			for _, r := range rules {
+				t.Row(r.Lane, r.Remove, r.Keep, r.Due, r.Unconfirmed)
+			}
+			t.PrintOr("No lane removes items.")
+			return nil
 		},
 	}
-	c.Flags().BoolVar(&list, "list", false, "list the items that are due for removal")
+	c.BoolVar(&list, "list", false, "list the items that are due for removal")
 	return c
+}
+
+// Rule says which items of a lane relays remove, and how many are old enough.
+type Rule struct {
+	Lane   string `json:"lane"`
+	Remove string `json:"remove"`
+	Keep   string `json:"keep"`
+	retention.Old
 }

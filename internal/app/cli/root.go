@@ -48,7 +48,7 @@ const (
 )
 
 func (a *app) root() *cobra.Command {
-	root := &cobra.Command{
+	root := a.mount(&Command{
 		Use:   "weir",
 		Short: "Bill usage on Stripe from a Postgres table",
 		Long: `weir bills usage on Stripe from a Postgres table. It sends each committed row of
@@ -56,14 +56,13 @@ weir.outbox to Stripe as metered usage and records the outcome. Nothing is lost,
 nothing is billed twice.
 
 Exit codes:` + exitHelp(),
-		SilenceErrors: true,
-		SilenceUsage:  true,
-		Args:          unknownCommand,
-		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
-		PersistentPreRun: func(c *cobra.Command, _ []string) {
-			a.began, a.command = true, c.CommandPath()
-			a.config() //nolint:errcheck // sets log.format before the first line; a command that needs more calls it again
-		},
+	})
+	root.SilenceErrors = true
+	root.SilenceUsage = true
+	root.PersistentPreRun = func(c *cobra.Command, _ []string) {
+		a.began = true
+		a.command = c.CommandPath()
+		a.config() //nolint:errcheck // sets log.format before the first line; a command that needs more calls it again
 	}
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
@@ -80,19 +79,23 @@ Exit codes:` + exitHelp(),
 	root.Version = readBuild().Version
 	root.SetVersionTemplate("weir {{.Version}}\n")
 	a.globalFlags(root.PersistentFlags())
-	for group, commands := range map[string][]*cobra.Command{
-		groupTry:   {a.demoCommand(), a.sandboxCommand(), a.benchCommand()},
-		groupSetUp: {a.migrateCommand(), a.configCommand(), a.doctorCommand(), a.slotCommand(), a.manCommand()},
-		groupRun:   {a.runCommand(), a.consoleCommand(), a.enqueueCommand(), a.healthcheckCommand()},
-		groupLook:  {a.statusCommand(), a.topCommand(), a.queueCommand(), a.listCommand(), a.showCommand(), a.operationsCommand(), a.explainCommand(), a.usageCommand(), a.invoicesCommand(), a.retentionCommand(), a.subscriptionsCommand(), a.versionCommand()},
-		groupAct:   append(a.actionCommands(), a.recoverCommand(), a.replaceCommand(), a.reconcileCommand(), a.gcCommand(), a.inboxCommand(), a.mendCommand(), a.adoptCommand()),
+	for group, commands := range map[string][]*Command{
+		groupTry:   {demoCommand(), sandboxCommand(), benchCommand()},
+		groupSetUp: {migrateCommand(), configCommand(), slotCommand(), manCommand()},
+		groupRun:   {runCommand(), consoleCommand(), enqueueCommand(), healthcheckCommand()},
+		groupLook:  {statusCommand(), topCommand(), queueCommand(), listCommand(), showCommand(), operationsCommand(), explainCommand(), usageCommand(), invoicesCommand(), retentionCommand(), subscriptionsCommand(), versionCommand()},
+		groupAct:   append(actionCommands(), recoverCommand(), replaceCommand(), reconcileCommand(), gcCommand(), inboxCommand(), mendCommand(), adoptCommand()),
 	} {
 		for _, c := range commands {
-			c.GroupID = group
-			root.AddCommand(c)
+			mounted := a.mount(c)
+			mounted.GroupID = group
+			root.AddCommand(mounted)
 		}
 	}
-	a.keepDeprecated(root)
+	doctor := a.doctorCommand()
+	doctor.GroupID = groupSetUp
+	root.AddCommand(doctor)
+	keepDeprecated(root)
 	a.completeFlags(root)
 	return root
 }

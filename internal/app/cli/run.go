@@ -7,17 +7,15 @@ import (
 	"os"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // runCommand returns weir run, which runs the relay.
-func (a *app) runCommand() *cobra.Command {
+func runCommand() *Command {
 	var once bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "run",
 		Short: "Run the relay until stopped",
 		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
@@ -34,10 +32,10 @@ those items are sent again, with the same identifiers.
 
 With --once, for a scheduled job, the relay counts raw usage, reads subscriptions, sends items
 until none is due, and exits. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.deliver(c.Context(), once) },
+		On:  NoDatabase,
+		Run: func(ctx context.Context, a *app) error { return a.deliver(ctx, once) },
 	}
-	c.Flags().BoolVar(&once, "once", false, "send what is due, then exit")
+	c.BoolVar(&once, "once", false, "send what is due, then exit")
 	return c
 }
 

@@ -3,13 +3,10 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
@@ -18,9 +15,9 @@ import (
 )
 
 // sandboxCommand returns weir sandbox, which runs a Stripe and a Metronome for tests.
-func (a *app) sandboxCommand() *cobra.Command {
+func sandboxCommand() *Command {
 	var o sandboxOptions
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "sandbox",
 		Short: "Run a sandbox for Stripe and Metronome",
 		Long: `Run a sandbox for Stripe's meters on this machine. It recognises repeated events, keeps a ledger
@@ -36,25 +33,24 @@ The same address plays Metronome for the token ` + metronome.Token + `, with the
 without faults. Each --meter is a billable metric there. GET /_sandbox/metronome lists its events.`,
 		Example: `  weir sandbox --meter api_calls --meter tokens:last
   weir sandbox --fault '{"match":{"every":10},"action":{"kind":"reset","when":"after"}}'`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.sandbox(c.Context(), o) },
+		On:  NoDatabase,
+		Run: func(ctx context.Context, a *app) error { return a.sandbox(ctx, o) },
 	}
-	flags := c.Flags()
-	flags.StringVar(&o.listen, "listen", "127.0.0.1:12111", "`address` to listen on")
-	flags.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
-	flags.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
-	flags.StringArrayVar(&o.aliases, "customer", nil, "customer to create in Metronome, by its ingest `alias`; repeatable")
-	flags.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
-	flags.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
-	flags.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
-	flags.StringVar(&o.concurrency, "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
-	flags.DurationVar(&o.uniqueness, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
-	flags.DurationVar(&o.processing, "processing-delay", 0, "how long until an event is in sums and on invoices")
-	flags.DurationVar(&o.invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
-	flags.DurationVar(&o.invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
-	flags.DurationVar(&o.invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
-	flags.StringVar(&o.readings, "invoice-readings", "", "switches for what Stripe doesn't document about invoices, as `JSON`")
-	flags.Uint64Var(&o.seed, "seed", 1, "seed for random faults")
+	c.StringVar(&o.listen, "listen", "127.0.0.1:12111", "`address` to listen on")
+	c.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
+	c.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
+	c.StringArrayVar(&o.aliases, "customer", nil, "customer to create in Metronome, by its ingest `alias`; repeatable")
+	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
+	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
+	c.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
+	c.StringVar(&o.concurrency, "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
+	c.DurationVar(&o.uniqueness, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
+	c.DurationVar(&o.processing, "processing-delay", 0, "how long until an event is in sums and on invoices")
+	c.DurationVar(&o.invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
+	c.DurationVar(&o.invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
+	c.DurationVar(&o.invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
+	c.StringVar(&o.readings, "invoice-readings", "", "switches for what Stripe doesn't document about invoices, as `JSON`")
+	c.Uint64Var(&o.seed, "seed", 1, "seed for random faults")
 	return c
 }
 
@@ -155,15 +151,15 @@ To see what it has received:
 For a Metronome lane, use the same url and the token %[3]s.
 `, listener.Addr(), key, metronome.Token)
 	if len(o.meters) == 0 {
-		fmt.Fprintln(a.stderr, "It has no meters, so it refuses every event: add some with --meter event_name.")
+		a.stderr.Say("It has no meters, so it refuses every event: add some with --meter event_name.")
 	}
 	s := sandbox.New(cfg)
 	if err := serveSandboxes(ctx, listener, s, metronomeBeside(s, cfg, o.aliases)); err != nil {
 		return err
 	}
 	totals := s.Totals()
-	return a.emit(totals, func(w io.Writer) {
-		fmt.Fprintf(w, "%d events billed, %d of them twice; %d refused late; %d identifiers in %d requests\n",
-			totals.Billed, totals.BilledAgain, totals.Rejected, totals.Identifiers, totals.Received)
-	})
+	w := a.result(totals)
+	w.Say("%d events billed, %d of them twice; %d refused late; %d identifiers in %d requests",
+		totals.Billed, totals.BilledAgain, totals.Rejected, totals.Identifiers, totals.Received)
+	return nil
 }

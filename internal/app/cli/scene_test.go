@@ -3,7 +3,6 @@ package cli
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -65,7 +64,7 @@ func expired(s *scene) map[string]string {
 
 func copied(s *scene) map[string]string {
 	s.db.Exec(s.t, `UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', '1'), seen_at = clock_timestamp()`)
-	var found admin.Home
+	var found Home
 	s.run("adopt", "--json").json(&found)
 	return map[string]string{"HISTORY": found.History}
 }

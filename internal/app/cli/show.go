@@ -4,32 +4,29 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
 
 // showCommand returns weir show, which shows one item.
-func (a *app) showCommand() *cobra.Command {
-	return &cobra.Command{
+func showCommand() *Command {
+	return &Command{
 		Use:   "show ID|IDENTIFIER",
 		Short: "Show one item: its data, its history, and what you can do",
 		Args:  oneItem,
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				it, err := db.Item(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				return a.emit(it, func(w io.Writer) { printItem(w, it) })
-			})
+		Run: func(ctx context.Context, a *app) error {
+			it, err := a.DB.Item(ctx, a.Args[0])
+			if err != nil {
+				return err
+			}
+			printItem(a.result(it), it)
+			return nil
 		},
 	}
 }
@@ -42,11 +39,11 @@ func oneItem(_ *cobra.Command, args []string) error {
 	return nil
 }
 
-func printItem(w io.Writer, it *admin.Item) {
-	var rows [][]string
+func printItem(w Text, it *admin.Item) {
+	t := w.Table()
 	add := func(name, value string) {
 		if value != "" {
-			rows = append(rows, []string{name, value})
+			t.Row(name, value)
 		}
 	}
 	text := func(s *string) string {
@@ -95,37 +92,37 @@ func printItem(w io.Writer, it *admin.Item) {
 	if it.AbandonedAt != nil {
 		add("abandoned", when(it.AbandonedAt)+" by "+text(it.AbandonedBy)+": "+text(it.AbandonReason))
 	}
-	table(w, nil, rows)
+	t.Print()
 
-	fmt.Fprintln(w, "\npayload")
+	w.Say("\npayload")
 	printPayload(w, it.Payload)
 	printStory(w, it)
-	fmt.Fprintln(w, "\nnext")
+	w.Say("\nnext")
 	for _, line := range it.Next {
 		fmt.Fprintln(w, "  "+line)
 	}
 }
 
-func printStory(w io.Writer, it *admin.Item) {
+func printStory(w Text, it *admin.Item) {
 	const layout = "2006-01-02T15:04:05.000Z"
-	fmt.Fprintln(w, "\nhistory")
+	w.Say("\nhistory")
 	for _, s := range it.Story {
 		at := ""
 		if !s.At.IsZero() {
 			at = s.At.UTC().Format(layout)
 		}
-		fmt.Fprintf(w, "  %*s  %s\n", len(layout), at, sanitize.Line(s.Text))
+		w.Say("  %*s  %s", len(layout), at, s.Text)
 		if s.Detail != "" {
-			fmt.Fprintf(w, "  %*s    %s\n", len(layout), "", sanitize.Line(s.Detail))
+			w.Say("  %*s    %s", len(layout), "", s.Detail)
 		}
 	}
 	if it.Resent != "" {
-		fmt.Fprintln(w, "  "+sanitize.Line(it.Resent))
+		w.Say("  %s", it.Resent)
 	}
 }
 
 // printPayload prints a JSON object with one key on each line.
-func printPayload(w io.Writer, p machine.PayloadText) {
+func printPayload(w Text, p machine.PayloadText) {
 	var indented strings.Builder
 	e := json.NewEncoder(&indented)
 	e.SetEscapeHTML(false)
@@ -136,6 +133,6 @@ func printPayload(w io.Writer, p machine.PayloadText) {
 		indented.Write(p)
 	}
 	for line := range strings.SplitSeq(strings.TrimSpace(indented.String()), "\n") {
-		fmt.Fprintln(w, "  "+sanitize.Line(strings.TrimPrefix(line, "  ")))
+		w.Say("  %s", strings.TrimPrefix(line, "  "))
 	}
 }

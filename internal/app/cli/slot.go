@@ -3,64 +3,58 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
-	"github.com/spf13/cobra"
-
+	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/replication"
 )
 
 // slotCommand returns weir slot, which shows, creates and drops the replication slot.
-func (a *app) slotCommand() *cobra.Command {
-	return group("slot", "Show, create or drop the replication slot", a.slotStatusCommand(), a.slotCreateCommand(), a.slotDropCommand())
+func slotCommand() *Command {
+	return group("slot", "Show, create or drop the replication slot", slotStatusCommand(), slotCreateCommand(), slotDropCommand())
 }
 
-func (a *app) slotStatusCommand() *cobra.Command {
-	return &cobra.Command{
+func slotStatusCommand() *Command {
+	return &Command{
 		Use:   "status",
 		Short: "Show the slot, and how much WAL the server keeps for it",
-		Args:  cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				s, err := db.Slot(ctx)
-				if err != nil {
-					return err
-				}
-				return a.emit(s, func(w io.Writer) { printSlot(w, s) })
-			})
+		Run: func(ctx context.Context, a *app) error {
+			s, err := a.DB.Slot(ctx)
+			if err != nil {
+				return err
+			}
+			printSlot(a.result(s), s)
+			return nil
 		},
 	}
 }
 
-func (a *app) slotCreateCommand() *cobra.Command {
-	return &cobra.Command{
+func slotCreateCommand() *Command {
+	return &Command{
 		Use:   "create",
 		Short: "Create the slot before the relay's first start",
 		Long: `Create the slot, and count the existing items. The relay does this by itself when it starts. But
 the server creates a slot only after all running transactions have ended: doing it beforehand
 saves the relay that wait.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				at, err := db.CreateSlot(ctx)
-				if err != nil {
-					return err
-				}
-				name := a.loaded.Replication.Slot
-				return a.emit(map[string]any{"slot": name, "lsn": at.String()}, func(w io.Writer) {
-					fmt.Fprintf(w, "Created slot %s at %v. From now on, the server keeps its WAL until a relay has read it.\n", name, at)
-				})
-			})
+		Run: func(ctx context.Context, a *app) error {
+			at, err := replication.Create(ctx, lanes.Replication(a.loaded, a.DB.Logger), checkpoint.NewCounter(a.DB.Pool, a.DB.Logger))
+			if err != nil {
+				return err
+			}
+			name := a.loaded.Replication.Slot
+			a.result(map[string]any{"slot": name, "lsn": at.String()}).Say("Created slot %s at %v. From now on, the server keeps its WAL until a relay has read it.", name, at)
+			return nil
 		},
 	}
 }
 
-func (a *app) slotDropCommand() *cobra.Command {
-	var f fence
-	c := &cobra.Command{
+func slotDropCommand() *Command {
+	return &Command{
 		Use:   "drop",
 		Short: "Drop the slot, so that the server keeps no WAL for it",
 		Long: `Drop the slot when you stop using weir: for a slot that nobody reads, the server keeps WAL until
@@ -68,49 +62,58 @@ its disk is full. No item is lost, because the tables have them all. A relay tha
 creates a new slot.
 
 The preview shows the slot and prints a token. --yes --token drops it if nothing has read it since.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := f.confirmed("slot drop"); err != nil {
-				return err
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				d, err := db.DropSlot(ctx, f.token)
-				if err != nil {
-					return err
-				}
-				return a.emit(d, func(w io.Writer) {
-					switch {
-					case !d.Slot.Exists:
-						fmt.Fprintf(w, "slot %s: doesn't exist\n", d.Slot.Name)
-					case d.Dropped:
-						fmt.Fprintf(w, "Dropped slot %s. It kept %s of WAL.\n", d.Slot.Name, units.Bytes(d.Slot.RetainedBytes))
-					case d.Slot.Active:
-						printSlot(w, d.Slot)
-						fmt.Fprintln(w, "A slot that is in use can't be dropped: stop the relay that reads it first.")
-					default:
-						printSlot(w, d.Slot)
-						fmt.Fprintf(w, "Would drop this slot. Nothing was changed. To do exactly this:\n  %s\n", a.again(d.Token, &f))
-					}
-				})
-			})
-		},
+		Confirm:       action.Unsigned,
+		TokenOptional: true,
+		Run:           dropSlot,
 	}
-	f.flags(c.Flags())
-	return c
 }
 
-func printSlot(w io.Writer, s *admin.Slot) {
+func dropSlot(ctx context.Context, a *app) error {
+	s, err := a.DB.SlotNamed(ctx, a.loaded.Replication.Slot)
+	if err != nil {
+		return err
+	}
+	a.Action.Show(s.Name, s.Exists, s.Confirmed)
+	if err = a.Action.Stale(); s.Exists {
+		err = a.Action.Do(func() error { return replication.Drop(ctx, lanes.Replication(a.loaded, a.DB.Logger)) })
+	}
+	if err != nil {
+		return err
+	}
+	switch w := a.result(DroppedSlot{Dropped: a.Action.Done, Slot: s, Token: a.Action.Token}); {
+	case !s.Exists:
+		w.Say("slot %s: doesn't exist", s.Name)
+	case a.Action.Done:
+		w.Say("Dropped slot %s. It kept %s of WAL.", s.Name, units.Bytes(s.RetainedBytes))
+	case s.Active:
+		printSlot(w, s)
+		w.Say("A slot that is in use can't be dropped: stop the relay that reads it first.")
+	default:
+		printSlot(w, s)
+		a.offer(w, "Would drop this slot. Nothing was changed. To do exactly this:")
+	}
+	return nil
+}
+
+// DroppedSlot is a slot that was dropped, or would be.
+type DroppedSlot struct {
+	Dropped bool        `json:"dropped"`
+	Slot    *admin.Slot `json:"slot"`
+	Token   string      `json:"token"`
+}
+
+func printSlot(w Text, s *admin.Slot) {
 	defer func() {
 		for _, f := range s.Forgotten {
-			fmt.Fprintf(w, "UNUSED SLOT: %s\n  → %s\n", monitor.ForgottenText(f), f.Fix())
+			w.Say("UNUSED SLOT: %s\n  → %s", monitor.ForgottenText(f), f.Fix())
 		}
 	}()
 	switch {
 	case !s.Exists:
-		fmt.Fprintf(w, "slot %s: doesn't exist yet; the relay creates it when it starts\n", s.Name)
+		w.Say("slot %s: doesn't exist yet; the relay creates it when it starts", s.Name)
 		return
 	case s.Lost:
-		fmt.Fprintf(w, "slot %s: INVALID (%s %s); the relay creates a new one when it starts, and no item is lost\n", s.Name, s.WALStatus, s.Invalidation)
+		w.Say("slot %s: INVALID (%s %s); the relay creates a new one when it starts, and no item is lost", s.Name, s.WALStatus, s.Invalidation)
 		return
 	case s.Active:
 		fmt.Fprintf(w, "slot %s: read by process %d", s.Name, s.ActivePID)
@@ -120,5 +123,5 @@ func printSlot(w io.Writer, s *admin.Slot) {
 			fmt.Fprintf(w, " since %s", s.InactiveSince.UTC().Format(time.RFC3339))
 		}
 	}
-	fmt.Fprintf(w, "; the server keeps %s of WAL for it (%s)\n", units.Bytes(s.RetainedBytes), s.WALStatus)
+	w.Say("; the server keeps %s of WAL for it (%s)", units.Bytes(s.RetainedBytes), s.WALStatus)
 }

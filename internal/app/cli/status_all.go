@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +17,7 @@ import (
 const mostRows = 30
 
 // printStatuses prints the verdicts of several databases, a row for each, and what needs a person.
-func printStatuses(w io.Writer, all []outcome[*admin.Status]) {
+func printStatuses(w Text, all []outcome[*admin.Status]) {
 	var titles, gaps, needs alike[string]
 	for _, o := range all {
 		if o.Error != "" {
@@ -32,17 +31,17 @@ func printStatuses(w io.Writer, all []outcome[*admin.Status]) {
 		}
 		for _, n := range s.Needs {
 			var text strings.Builder
-			printNeeds(&text, []health.Problem{n}, s.Now)
+			printNeeds(Text{Writer: &text}, []health.Problem{n}, s.Now)
 			needs.add(shape(o.Database, text.String()), o.Database, o.settings.Advise(strings.Replace(text.String(), sanitize.Line(n.Text), "["+o.Database+"] "+sanitize.Line(n.Text), 1)))
 		}
 	}
 	for _, t := range titles.groups {
-		fmt.Fprintf(w, "%s: %s\n", which(t.labels, len(all)), t.first)
+		w.Say("%s: %s", which(t.labels, len(all)), t.first)
 	}
 	for _, g := range gaps.groups {
-		fmt.Fprintf(w, "Not verified in %s: %s\n", which(g.labels, len(all)), sanitize.Line(g.first))
+		w.Say("Not verified in %s: %s", which(g.labels, len(all)), g.first)
 	}
-	fmt.Fprintln(w)
+	w.Say("")
 	printStatusTable(w, all)
 	for _, n := range needs.groups {
 		fmt.Fprint(w, n.first)
@@ -50,16 +49,16 @@ func printStatuses(w io.Writer, all []outcome[*admin.Status]) {
 	}
 }
 
-func printStatusTable(w io.Writer, all []outcome[*admin.Status]) {
-	header := []string{"DATABASE"}
+func printStatusTable(w Text, all []outcome[*admin.Status]) {
+	header := []any{"DATABASE"}
 	for _, state := range machine.States {
-		header = append(header, string(state))
+		header = append(header, state)
 	}
 	header = append(header, "OLDEST OPEN", "RELAYS", "NEEDS YOU")
-	var rows, urgent, quiet [][]string
+	var rows, urgent, quiet [][]any
 	totals, known, stale := map[machine.State]int64{}, 0, false
 	for _, o := range all {
-		row, needs := append([]string{o.Database}, slices.Repeat([]string{"–"}, len(header)-1)...), 1
+		row, needs := append([]any{o.Database}, slices.Repeat([]any{"–"}, len(header)-1)...), 1
 		if s := o.result; o.Error == "" {
 			known++
 			row, needs = statusRow(o.Database, s, totals)
@@ -74,35 +73,37 @@ func printStatusTable(w io.Writer, all []outcome[*admin.Status]) {
 	if len(rows) > mostRows {
 		rows = slices.Concat(urgent, quiet)[:mostRows]
 	}
-	total := []string{fmt.Sprintf("total of %d", known)}
+	total := []any{fmt.Sprintf("total of %d", known)}
 	for _, state := range machine.States {
-		total = append(total, fmt.Sprint(totals[state]))
+		total = append(total, totals[state])
 	}
-	table(w, header, append(rows, total))
+	t := w.Table(header...)
+	t.Rows = append(rows, total)
+	t.Print()
 	if len(all) > mostRows {
-		fmt.Fprintf(w, "\nThe table has %d of %d databases, first those that need you. For all: weir status --json\n", mostRows, len(all))
+		w.Say("\nThe table has %d of %d databases, first those that need you. For all: weir status --json", mostRows, len(all))
 	}
 	if stale {
-		fmt.Fprintln(w, "\n* OUT OF DATE: no relay is streaming, or it is behind the WAL. To count the tables: weir status --count")
+		w.Say("\n* OUT OF DATE: no relay is streaming, or it is behind the WAL. To count the tables: weir status --count")
 	}
 }
 
 // statusRow returns a database's row and how many things need a person there. It adds the items to totals.
-func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (row []string, needs int) {
+func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (row []any, needs int) {
 	if s.Stale {
 		label += " *"
 	}
 	if s.Stale && s.Slot.Active {
 		label += " " + units.Age(time.Duration(s.Lag*float64(time.Second)))
 	}
-	row = []string{label}
+	row = []any{label}
 	for _, state := range machine.States {
 		var n int64
 		for _, states := range s.States {
 			n += states[state]
 		}
 		totals[state] += n
-		row = append(row, fmt.Sprint(n))
+		row = append(row, n)
 	}
 	oldest, longest := "–", -1.0
 	for _, seconds := range s.Oldest {
@@ -115,5 +116,5 @@ func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (r
 			needs++
 		}
 	}
-	return append(row, oldest, fmt.Sprint(len(s.Relays)), fmt.Sprint(needs)), needs
+	return append(row, oldest, len(s.Relays), needs), needs
 }

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -20,10 +18,10 @@ import (
 )
 
 // topCommand returns weir top, the console's overview for a terminal.
-func (a *app) topCommand() *cobra.Command {
+func topCommand() *Command {
 	var watch bool
 	var every time.Duration
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "top",
 		Short: "Show live what needs a person, and how each lane flows",
 		Long: `Show whether an item is lost or billed twice, what needs a person, and each lane's rates,
@@ -34,28 +32,29 @@ A terminal is kept up to date until you interrupt it. Anything else gets one pic
 
 Rates are means of 10 seconds, and latencies are estimated from the last two minutes.
 What isn't known is shown as –.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
+		Check: func(a *app) error {
 			if every <= 0 {
 				return usagef("--interval %v: must be above zero", every)
 			}
-			if !c.Flags().Changed("watch") {
+			if !a.Changed("watch") {
 				watch = a.terminal && !a.json
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				if watch {
-					return a.watchTop(ctx, db, every)
-				}
-				top, err := db.Top(ctx, false)
-				if err != nil {
-					return err
-				}
-				return cmp.Or(a.emit(top, func(w io.Writer) { printTop(w, top) }), top.Err())
-			})
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			if watch {
+				return a.watchTop(ctx, a.DB, every)
+			}
+			top, err := a.DB.Top(ctx, false)
+			if err != nil {
+				return err
+			}
+			printTop(a.result(top), top)
+			return top.Err()
 		},
 	}
-	c.Flags().BoolVar(&watch, "watch", false, "go on until you interrupt it (default: in a terminal)")
-	c.Flags().DurationVar(&every, "interval", 2*time.Second, "how often to look")
+	c.BoolVar(&watch, "watch", false, "go on until you interrupt it (default: in a terminal)")
+	c.DurationVar(&every, "interval", 2*time.Second, "how often to look")
 	return c
 }
 
@@ -68,7 +67,7 @@ func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Durat
 		var picture strings.Builder
 		var value any = top
 		if err == nil {
-			printTop(&picture, top)
+			printTop(Text{Writer: &picture}, top)
 		} else {
 			value = map[string]string{"error": err.Error()}
 			fmt.Fprintf(&picture, "Nothing is known now, and weir tries again: %s\n", errorLine(err))
@@ -88,11 +87,6 @@ func (a *app) watchTop(ctx context.Context, db *admin.Database, every time.Durat
 			return err
 		}
 	}
-}
-
-// errorLine returns an error in one line. That of a connection has a line for each address.
-func errorLine(err error) string {
-	return sanitize.Line(strings.Join(strings.Fields(err.Error()), " "))
 }
 
 // fitScreen cuts a text's end off, so that its beginning doesn't scroll away. A size of 0 isn't known.
@@ -117,56 +111,54 @@ func ifKnown[T any](format string, v *T) string {
 	return fmt.Sprintf(format, *v)
 }
 
-func printTop(w io.Writer, t *admin.Top) {
+func printTop(w Text, t *admin.Top) {
 	fmt.Fprintf(w, "%s\n%s UTC  lost %s  billed twice %s  not billed until you act %s", t.Title, t.Now.UTC().Format(time.TimeOnly),
 		ifKnown("%d", t.Lost), ifKnown("%d", t.Twice), ifKnown("%d", t.Unbilled))
 	if t.Slot.Exists {
 		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
 	}
-	fmt.Fprintln(w)
+	w.Say("")
 	printGaps(w, t.Unverified)
-	fmt.Fprintln(w)
+	w.Say("")
 	if err := t.Err(); err != nil {
-		fmt.Fprintf(w, "Not read: %s\n\n", errorLine(err))
+		w.Say("Not read: %s\n", errorLine(err))
 	}
-	var lanes, relays [][]string
+	lanes := w.Table("LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL")
 	for _, l := range t.Lanes {
 		oldest, latency := "–", t.Latency[l.Lane]
 		if l.Since != nil {
 			oldest = units.Age(t.Age(*l.Since))
 		}
-		lanes = append(lanes, []string{l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), ifKnown("%.1f", latency.P50), ifKnown("%.1f", latency.P99),
-			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no")})
+		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), ifKnown("%.1f", latency.P50), ifKnown("%.1f", latency.P99),
+			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no"))
 	}
-	table(w, []string{"LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL"}, lanes)
+	lanes.Print()
 	printNeeds(w, t.Needs, t.Now)
+	relays := w.Table("RELAY", "VERSION", "HEARD", "DOES")
 	for _, r := range t.Relays {
-		relays = append(relays, []string{r.Owner, r.Version, units.Age(t.Age(r.Heard)) + " ago", r.Does()})
+		relays.Row(r.Owner, r.Version, units.Age(t.Age(r.Heard))+" ago", r.Does())
 	}
-	if len(relays) > 0 {
-		fmt.Fprintln(w)
-		table(w, []string{"RELAY", "VERSION", "HEARD", "DOES"}, relays)
-	}
+	relays.PrintBetween("\n", "")
 }
 
 // printNeeds prints what weir knows to be wrong.
-func printNeeds(w io.Writer, needs []health.Problem, now time.Time) {
+func printNeeds(w Text, needs []health.Problem, now time.Time) {
 	for _, n := range needs {
 		mark := map[health.Level]string{health.Bad: "!!", health.Warn: "!"}[n.Level]
-		fmt.Fprintf(w, "\n%-2s %s\n   %s\n", mark, sanitize.Line(n.Text), sanitize.Line(n.More()))
+		w.Say("\n%-2s %s\n   %s", mark, n.Text, n.More())
 		if n.By != nil {
-			fmt.Fprintf(w, "   %s\n", deadlineOf(n, now))
+			w.Say("   %s", deadlineOf(n, now))
 		}
 		if command := commandFor(n); command != "" {
-			fmt.Fprintf(w, "   → %s\n", sanitize.Line(command))
+			w.Say("   → %s", command)
 		}
 	}
 }
 
 // printGaps prints the steps to the invoice that aren't verified.
-func printGaps(w io.Writer, gaps []admin.Gap) {
+func printGaps(w Text, gaps []admin.Gap) {
 	for _, g := range gaps {
-		fmt.Fprintf(w, "Not verified: %s\n", sanitize.Line(g.Text))
+		w.Say("Not verified: %s", g.Text)
 	}
 }
 

@@ -1,99 +1,110 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // usageCommand returns weir usage, which imports raw usage and shows how it is counted.
-func (a *app) usageCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "usage",
-		Short: "Import raw usage, and show how it is counted",
-		Args:  unknownCommand,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.AddCommand(a.usageStatusCommand(), a.usageAuditCommand(), a.usageModeCommand(), a.usageAdoptCommand(), a.usageImportCommand(), a.usageAttachCommand(), a.usageDetachCommand(), a.usageFlushCommand(),
-		a.usageSeriesCommand(), a.usageExplainCommand(), a.usageMetersCommand(), a.usageCorrectCommand(), a.usageWriteOffCommand(), a.usageMoveCommand(), a.usageShardCommand(),
-		a.usageCutoverCommand(), a.usageCompareCommand())
-	return c
+func usageCommand() *Command {
+	return group("usage", "Import raw usage, and show how it is counted",
+		usageStatusCommand(), usageAuditCommand(), usageModeCommand(), usageAdoptCommand(), usageImportCommand(),
+		usageAttachCommand(), usageDetachCommand(), usageFlushCommand(), usageSeriesCommand(), usageExplainCommand(),
+		usageMetersCommand(), usageCorrectCommand(), usageWriteOffCommand(), usageMoveCommand(), usageShardCommand(),
+		usageCutoverCommand(), usageCompareCommand())
 }
 
-func (a *app) usageStatusCommand() *cobra.Command {
-	return &cobra.Command{
+func usageStatusCommand() *Command {
+	return &Command{
 		Use:   "status",
 		Short: "Show how far usage is counted, and which windows wait",
-		Args:  cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				s, err := db.UsageStatus(ctx)
-				if err != nil {
-					return err
-				}
-				return a.emit(s, func(w io.Writer) {
-					printProgress(w, s.Progress)
-					for _, shadow := range s.Shadows {
-						fmt.Fprintf(w, "\n%s\n  → weir usage cutover shows who bills what\n", sanitize.Line(shadow.String()))
-					}
-					for _, warning := range s.Warnings {
-						fmt.Fprintf(w, "\nWARNING: %s\n  → %s\n", sanitize.Line(warning.Problem), warning.Fix)
-					}
-					for _, d := range s.Differences {
-						fmt.Fprintf(w, "\n%s\n  → %s\n", sanitize.Line(d.String()), d.Mend())
-					}
-				})
-			})
-		},
+		Run:   showUsage,
 	}
 }
 
-func printProgress(w io.Writer, p count.Progress) {
+// UsageStatus is how far usage is counted, and which relays would bill it otherwise.
+type UsageStatus struct {
+	count.Progress
+	Differences []count.Difference `json:"differences"`
+	Warnings    []count.Warning    `json:"warnings"`
+	Shadows     []count.Shadow     `json:"shadow,omitempty"`
+}
+
+// showUsage reads none of the rows of usage.
+func showUsage(ctx context.Context, a *app) (err error) {
+	var s UsageStatus
+	if s.Progress, err = count.ReadProgress(ctx, a.DB); err != nil {
+		return err
+	}
+	if s.Warnings, err = count.ReadWarnings(ctx, a.DB); err != nil {
+		return err
+	}
+	if s.Shadows, err = count.ReadShadows(ctx, a.DB); err != nil {
+		return err
+	}
+	relays, err := home.Relays(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	if s.Differences, err = count.Differences(ctx, a.DB, monitor.Plans(relays)); err != nil {
+		return err
+	}
+	w := a.result(s)
+	printProgress(w, s.Progress)
+	for _, shadow := range s.Shadows {
+		w.Say("\n%s\n  → weir usage cutover shows who bills what", shadow.String())
+	}
+	for _, warning := range s.Warnings {
+		w.Say("\nWARNING: %s\n  → %s", warning.Problem, warning.Fix)
+	}
+	for _, d := range s.Differences {
+		w.Say("\n%s\n  → %s", d.String(), d.Mend())
+	}
+	return nil
+}
+
+func printProgress(w Text, p count.Progress) {
 	for _, s := range p.Sources {
 		of := "rows"
 		if s.Source != count.Own {
 			of = "rows of " + s.Source
 		}
-		fmt.Fprintf(w, "%d %s are counted; the last of them %s ago.\n", s.Rows, of, units.Age(time.Since(s.CutAt)))
+		w.Say("%d %s are counted; the last of them %s ago.", s.Rows, of, units.Age(time.Since(s.CutAt)))
 		if s.Problem != "" {
-			fmt.Fprintf(w, "%s: %s.\n", s.Relation(), s.Problem)
+			w.Say("%s: %s.", s.Relation(), s.Problem)
 		}
 		if s.Uncounted {
-			fmt.Fprintf(w, "There are %s that aren't counted yet.\n", of)
+			w.Say("There are %s that aren't counted yet.", of)
 		}
 	}
 	for _, drift := range p.Drift {
-		fmt.Fprintf(w, "DRIFT in %s.\n  → %s\n", sanitize.Line(drift), count.MendDrift)
+		w.Say("DRIFT in %s.\n  → %s", drift, count.MendDrift)
 	}
 	if p.InDoubt > 0 {
-		fmt.Fprintf(w, "The destination may have %s from before a failover, with another value: weir list --in-doubt.\n"+
-			"Relays compare a billing provider's sums, and bill the difference. If that takes more than a day, weir doctor says what to do.\n", units.Plural(int(p.InDoubt), "item"))
+		w.Say("The destination may have %s from before a failover, with another value: weir list --in-doubt.\n"+
+			"Relays compare a billing provider's sums, and bill the difference. If that takes more than a day, weir doctor says what to do.", units.Plural(int(p.InDoubt), "item"))
 	}
-	if len(p.Waiting) == 0 {
-		fmt.Fprintln(w, "All windows are emitted.")
-		return
-	}
-	var rows [][]string
+	t := w.Table("SOURCE", "METER", "STATE", "WINDOWS", "SINCE")
 	for _, wait := range p.Waiting {
 		state := "open"
 		if wait.Held != "" {
 			state = "held: " + wait.Held
 		}
-		rows = append(rows, []string{wait.Source, wait.Meter, state, fmt.Sprint(wait.Windows), wait.Since.UTC().Format(time.RFC3339)})
+		t.Row(wait.Source, wait.Meter, state, wait.Windows, wait.Since)
 	}
-	table(w, []string{"SOURCE", "METER", "STATE", "WINDOWS", "SINCE"}, rows)
+	t.PrintOr("All windows are emitted.")
 }
 
-func (a *app) usageAuditCommand() *cobra.Command {
-	return &cobra.Command{
+func usageAuditCommand() *Command {
+	return &Command{
 		Use:   "audit",
 		Short: "Compare the rows with the windows and the items, for each meter",
 		Long: `Compare four totals for each meter: the counted rows of weir.usage and of attached tables, the
@@ -102,60 +113,69 @@ provider has accepted. The audit reads all rows, and writes nothing.
 
 The exit code is 3 if rows are missing from the windows or were counted twice. To compare with
 the provider's own sums, run weir reconcile.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				audits, err := count.ReadAudit(ctx, db)
-				if err != nil {
-					return err
-				}
-				drifts := 0
-				for _, audit := range audits {
-					if audit.Drift() {
-						drifts++
-					}
-				}
-				doubted, err := withDoubts(ctx, db, audits)
-				if err != nil {
-					return err
-				}
-				if err := a.emit(doubted, func(w io.Writer) { printAudits(w, doubted) }); err != nil {
-					return err
-				}
-				return findings(drifts)
-			})
-		},
+		Run: audit,
 	}
 }
 
-func printAudits(w io.Writer, audits []doubtedAudit) {
-	if len(audits) == 0 {
-		fmt.Fprintln(w, "No usage is counted yet.")
-		return
-	}
-	var rows [][]string
-	for _, a := range audits {
-		verdict := "agrees"
-		switch {
-		case a.Misweighed > 0:
-			verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/levels.md", a.Misweighed)
-		case a.Removed() > 0:
-			verdict = fmt.Sprintf("%d counted rows are no longer in the table", a.Removed())
-		case a.Drift():
-			verdict = fmt.Sprintf("DRIFT: %d rows of %s are there, %d of %s are counted", a.Rows, a.Value, a.Counted, a.CountedValue)
-		}
-		if a.InDoubt > 0 {
-			verdict = a.doubt(verdict)
-		}
-		rows = append(rows, []string{a.Source, a.Meter, fmt.Sprint(a.Rows), a.Total, a.Emitted, a.ItemsValue, a.AcceptedValue, fmt.Sprint(a.Held), verdict})
-	}
-	table(w, []string{"SOURCE", "METER", "ROWS", "TOTAL", "EMITTED", "IN ITEMS", "ACCEPTED", "HELD", "ROWS AND WINDOWS"}, rows)
+// doubtedAudit is an audit, with those of its accepted items that a failover has left in doubt.
+type doubtedAudit struct {
+	count.Audit
+	InDoubt int64 `json:"in_doubt,omitempty"`
+	first   int64
 }
 
-func (a *app) usageAdoptCommand() *cobra.Command {
-	var f fence
-	var at string
-	c := &cobra.Command{
+func audit(ctx context.Context, a *app) error {
+	audits, err := count.ReadAudit(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	doubts, err := count.ReadDoubts(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	var all []doubtedAudit
+	drifts := 0
+	for _, m := range audits {
+		with := doubtedAudit{Audit: m}
+		for _, d := range doubts {
+			if d.Source == m.Source && d.Meter == m.Meter {
+				with.InDoubt = d.Items
+				with.first = d.First
+			}
+		}
+		all = append(all, with)
+		if m.Drift() {
+			drifts++
+		}
+	}
+	t := a.result(all).Table("SOURCE", "METER", "ROWS", "TOTAL", "EMITTED", "IN ITEMS", "ACCEPTED", "HELD", "ROWS AND WINDOWS")
+	for _, m := range all {
+		t.Row(m.Source, m.Meter, m.Rows, m.Total, m.Emitted, m.ItemsValue, m.AcceptedValue, m.Held, m.verdict())
+	}
+	t.PrintOr("No usage is counted yet.")
+	return findings(drifts)
+}
+
+func (a doubtedAudit) verdict() string {
+	verdict := "agrees"
+	switch {
+	case a.Misweighed > 0:
+		verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/levels.md", a.Misweighed)
+	case a.Removed() > 0:
+		verdict = fmt.Sprintf("%d counted rows are no longer in the table", a.Removed())
+	case a.Drift():
+		verdict = fmt.Sprintf("DRIFT: %d rows of %s are there, %d of %s are counted", a.Rows, a.Value, a.Counted, a.CountedValue)
+	}
+	if a.InDoubt > 0 {
+		verdict += fmt.Sprintf("; but IN DOUBT after a failover: %s, from item %d on (weir list --in-doubt)",
+			units.Plural(int(a.InDoubt), "accepted item"), a.first)
+	}
+	return verdict
+}
+
+func usageAdoptCommand() *Command {
+	var copied time.Time
+	c := &Command{
 		Use:   "adopt --copied-at TIME",
 		Short: "Resume counting after a restore from pg_dump or logical replication",
 		Long: `Resume counting usage in a database that was restored from pg_dump or filled by logical
@@ -164,45 +184,50 @@ replication. In such a copy, weir can't tell which rows the original has already
 Set --copied-at to a time after the last copied row, and before the first row written in this
 database. The preview shows what would happen to the rows, and prints a token. --yes --token
 does it. Producers' inserts wait while it runs.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := f.confirmed("usage adopt"); err != nil {
+		Confirm: action.Unsigned,
+		Check: func(a *app) error {
+			if copied.IsZero() {
+				return usagef(`--copied-at "": write a time as in 2026-03-01T14:00:00Z`)
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			act := &a.Action
+			found, err := count.Adopt(ctx, a.DB, copied, func(now count.Adoption) bool {
+				act.Show(copied.UTC(), now.Counted, now.Uncounted)
+				act.Done = act.Yes && act.Stale() == nil
+				return act.Done
+			})
+			if err := cmp.Or(err, act.Stale()); err != nil {
 				return err
 			}
-			copied, err := time.Parse(time.RFC3339, at)
-			if err != nil {
-				return usagef("--copied-at %q: write a time as in 2026-03-01T14:00:00Z", at)
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				adopted, err := db.AdoptUsage(ctx, copied, f.token)
-				if err != nil {
-					return err
-				}
-				return a.emit(adopted, func(w io.Writer) {
-					fmt.Fprintf(w, "%d rows were counted before the copy was made: they go, and their windows stay.\n"+
-						"%d rows came with the copy and weren't counted, and %d were written here: relays count them now.\n",
-						adopted.Counted, adopted.Uncounted, adopted.WrittenHere)
-					printMismatch(w, adopted.Adoption)
-					if !adopted.Done {
-						fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(adopted.Token, &f))
-					}
-				})
-			})
+			w := a.result(AdoptedUsage{Outcome: act.Outcome, Adoption: found})
+			w.Say("%d rows were counted before the copy was made: they go, and their windows stay.\n"+
+				"%d rows came with the copy and weren't counted, and %d were written here: relays count them now.",
+				found.Counted, found.Uncounted, found.WrittenHere)
+			printMismatch(w, found)
+			a.conclude(w, "")
+			return nil
 		},
 	}
-	f.flags(c.Flags())
-	c.Flags().StringVar(&at, "copied-at", "", "`time` at which the copy was made, as in 2026-03-01T14:00:00Z; required")
+	c.InstantVar(&copied, "copied-at", "`time` at which the copy was made, as in 2026-03-01T14:00:00Z; required")
 	return c
 }
 
 // printMismatch warns if an adoption takes other rows for counted than the original had counted.
-func printMismatch(w io.Writer, a count.Adoption) {
+func printMismatch(w Text, a count.Adoption) {
 	switch surplus := int(a.Counted - a.Expected); {
 	case surplus > 0:
-		fmt.Fprintf(w, "WARNING: the original had counted only %d, so this removes %s unbilled.\n"+
-			"Either --copied-at is too late, or somebody has added rows with the xact of others.\n", a.Expected, units.Plural(surplus, "row"))
+		w.Say("WARNING: the original had counted only %d, so this removes %s unbilled.\n"+
+			"Either --copied-at is too late, or somebody has added rows with the xact of others.", a.Expected, units.Plural(surplus, "row"))
 	case surplus < 0:
-		fmt.Fprintf(w, "WARNING: the original had counted %d, so this may bill %s twice.\n"+
-			"Either --copied-at is too early, or the copy lacks rows.\n", a.Expected, units.Plural(-surplus, "row"))
+		w.Say("WARNING: the original had counted %d, so this may bill %s twice.\n"+
+			"Either --copied-at is too early, or the copy lacks rows.", a.Expected, units.Plural(-surplus, "row"))
 	}
+}
+
+// AdoptedUsage is what became of a copy's usage, or would.
+type AdoptedUsage struct {
+	action.Outcome
+	count.Adoption
 }

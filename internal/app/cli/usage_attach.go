@@ -3,22 +3,21 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/usage/attach"
 )
 
-func (a *app) usageAttachCommand() *cobra.Command {
+func usageAttachCommand() *Command {
 	var o attach.Options
 	var since string
 	var columns []string
 	var apply bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "attach TABLE",
 		Short: "Count the new rows of a table of your own",
 		Long: `Count the new rows of a table of your own as usage, or those of a view. It prints the SQL that does
@@ -42,7 +41,7 @@ fails, the same command goes on from there.`,
   weir usage attach public.calls --map tenant_key=account --map at=ended_at --map value=seconds \
     --map dimensions.region=region --apply`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
+		Check: func(a *app) error {
 			o.Mapping = map[string]string{}
 			for _, m := range columns {
 				column, sql, ok := strings.Cut(m, "=")
@@ -51,7 +50,7 @@ fails, the same command goes on from there.`,
 				}
 				o.Mapping[column] = sql
 			}
-			if c.Flags().Changed("since") {
+			if a.Changed("since") {
 				var err error
 				if o.Since, err = time.Parse(time.RFC3339, since); err != nil {
 					if o.Since, err = time.Parse(time.DateOnly, since); err != nil {
@@ -59,31 +58,32 @@ fails, the same command goes on from there.`,
 					}
 				}
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				p, err := db.AttachUsage(ctx, args[0], o, apply, a.ran)
-				if err != nil {
-					return err
-				}
-				return a.emit(p, func(w io.Writer) { printPlan(w, p, "New rows of %s count. weir usage status shows them as %s.\n") })
-			})
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			p, err := attach.With(ctx, a.DB, a.Args[0], o)
+			if err != nil {
+				return err
+			}
+			return followPlan(ctx, a, p, apply, "New rows of %s count. weir usage status shows them as %s.")
 		},
 	}
-	c.Flags().StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
-	c.Flags().StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
-	c.Flags().StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
-	c.Flags().BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
-	c.Flags().StringVar(&o.TimeZone, "time-zone", "",
+	c.StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
+	c.StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
+	c.StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
+	c.BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
+	c.StringVar(&o.TimeZone, "time-zone", "",
 		"`zone` of a timestamp that has none, such as America/Los_Angeles (default: UTC, where nothing speaks against it)")
-	c.Flags().BoolVar(&o.AllowPublished, "allow-published", false,
+	c.BoolVar(&o.AllowPublished, "allow-published", false,
 		"add the column to a published table; its subscribers have it, or accept new columns")
-	c.Flags().StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
-	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
+	c.StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
+	c.BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c
 }
 
-func (a *app) usageDetachCommand() *cobra.Command {
+func usageDetachCommand() *Command {
 	var loseUncounted, apply bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "detach NAME",
 		Short: "Stop counting the rows of a table of your own",
 		Long: `Stop counting the rows of a table that was attached, and remove what weir has added to it. It prints
@@ -93,32 +93,44 @@ What is counted is still billed. Relays have to count the last rows before the t
 --apply waits a minute for them.`,
 		Example: `  weir usage detach api_requests --apply`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				p, err := db.DetachUsage(ctx, args[0], loseUncounted, apply, a.ran)
-				if err != nil {
-					return err
-				}
-				return a.emit(p, func(w io.Writer) { printPlan(w, p, "Rows of %s no longer count as %s.\n") })
-			})
+		Run: func(ctx context.Context, a *app) error {
+			p, err := attach.Detach(ctx, a.DB, a.Args[0], loseUncounted)
+			if err != nil {
+				return err
+			}
+			return followPlan(ctx, a, p, apply, "Rows of %s no longer count as %s.")
 		},
 	}
-	c.Flags().BoolVar(&loseUncounted, "lose-uncounted", false, "detach it even if some rows were never counted, and never will be")
-	c.Flags().BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
+	c.BoolVar(&loseUncounted, "lose-uncounted", false, "detach it even if some rows were never counted, and never will be")
+	c.BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c
 }
 
-// ran shows a step that was carried out.
-func (a *app) ran(step string) { fmt.Fprintln(a.screen, step) }
-
-// printPlan prints SQL for psql, or what has been done with it.
-func printPlan(w io.Writer, p *attach.Plan, done string) {
+// followPlan prints a plan's SQL for psql. With apply it runs the SQL, and then says done.
+func followPlan(ctx context.Context, a *app, p *attach.Plan, apply bool, done string) error {
+	if apply {
+		if len(p.Lacks) > 0 {
+			return usagef("this role can't do it: %s", strings.Join(p.Lacks, ", "))
+		}
+		// An index is built outside a transaction, and takes as long as it takes.
+		url := a.loaded.Database.URL
+		conn, err := connect.Direct(ctx, url.Reveal(), map[string]string{"statement_timeout": "0"}, nil)
+		if err != nil {
+			return fmt.Errorf("connect to %v: %w: run the SQL that the command prints without --apply", url, err)
+		}
+		defer conn.Close(context.WithoutCancel(ctx)) //nolint:errcheck // what it did is committed
+		if err := attach.Apply(ctx, conn, p, func(step string) { fmt.Fprintln(a.screen, step) }); err != nil {
+			return err
+		}
+	}
+	w := a.result(p)
 	if p.Done {
-		fmt.Fprintf(w, done, p.Table, p.Source)
-		return
+		w.Say(done, p.Table, p.Source)
+		return nil
 	}
 	for _, lack := range p.Lacks {
-		fmt.Fprintf(w, "-- The role of database.url can't run this: %s.\n", lack)
+		w.Say("-- The role of database.url can't run this: %s.", lack)
 	}
 	fmt.Fprintln(w, strings.Join(p.Steps, "\n\n"))
+	return nil
 }

@@ -2,22 +2,22 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"io"
+	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
-	"github.com/spf13/cobra"
 
-	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
 
-func (a *app) usageCorrectCommand() *cobra.Command {
-	var f fence
+func usageCorrectCommand() *Command {
 	var m count.WrongMaximum
 	var at, to, enqueued string
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "correct --tenant TENANT --meter METER --at TIME --to VALUE",
 		Short: "Lower a maximum that a wrong row has raised",
 		Long: `Lower the maximum of a meter with the aggregate max, after a wrong row has raised it. weir sends the
@@ -26,11 +26,8 @@ a count or a level, insert another row instead.
 
 The preview shows the correction and prints a token. --yes --token --reason applies it.`,
 		Example: `  weir usage correct --tenant acme --meter seats --at 2026-03-10T12:00:00Z --to 12`,
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if err := f.confirmed("usage correct"); err != nil {
-				return err
-			}
+		Confirm: action.Signed,
+		Check: func(*app) (err error) {
 			if m.TenantKey == "" || m.Meter == "" {
 				return usagef("name the series: add --tenant and --meter")
 			}
@@ -44,37 +41,44 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 			if m.Enqueued, ok = plainDecimal(enqueued); !ok || m.Enqueued.IsPositive() {
 				return usagef("--enqueued %q: write the negative value of your own item, as in -990", enqueued)
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				fix, err := db.CorrectMaximum(ctx, m, admin.Confirmation{Token: f.token, By: f.by})
-				if err != nil {
-					return err
-				}
-				return a.emit(fix, func(w io.Writer) {
-					var rows [][]string
-					for _, l := range fix.Changes {
-						rows = append(rows, []string{l.Source, l.From.UTC().Format(time.RFC3339), l.Was, l.To})
-					}
-					table(w, []string{"SOURCE", "WINDOW FROM", "MAXIMUM", "CORRECTED"}, rows)
-					if fix.Done {
-						fmt.Fprintln(w, "The maximum is corrected. A relay sends the difference.")
-						if db.Settings.Several() {
-							fmt.Fprintln(w, "If the tenant has moved in this period, correct it in its other databases too, without --enqueued.")
-						}
-						return
-					}
-					fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(fix.Token, &f))
-				})
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			words := fmt.Sprintf("tenant %s, meter %s, at %s, to %s", m.TenantKey, m.Meter, m.At.UTC().Format(time.RFC3339), m.To)
+			if len(m.Dimensions) > 0 {
+				words += ", dimensions " + strings.TrimPrefix(fmt.Sprint(m.Dimensions), "map")
+			}
+			if !m.Enqueued.IsZero() {
+				words += ", enqueued by hand " + m.Enqueued.String()
+			}
+			fix, err := action.TryList(ctx, &a.Action, a.DB, words, func(tx pgx.Tx) ([]count.Lowered, error) {
+				return count.LowerMaximum(ctx, tx, m)
 			})
+			if errors.Is(err, count.ErrNoMaximum) {
+				err = fmt.Errorf("%w: weir usage series shows the series of meters with the aggregate max", err)
+			}
+			if err != nil {
+				return err
+			}
+			w := a.result(fix)
+			t := w.Table("SOURCE", "WINDOW FROM", "MAXIMUM", "CORRECTED")
+			for _, l := range fix.Changes {
+				t.Row(l.Source, l.From, l.Was, l.To)
+			}
+			t.Print()
+			a.conclude(w, "The maximum is corrected. A relay sends the difference.")
+			if fix.Done && a.loaded.Several() {
+				w.Say("If the tenant has moved in this period, correct it in its other databases too, without --enqueued.")
+			}
+			return nil
 		},
 	}
-	f.flags(c.Flags())
-	f.byFlags(c.Flags())
-	c.Flags().StringVar(&m.TenantKey, "tenant", "", "`tenant_key` of the wrong row; required")
-	c.Flags().StringVar(&m.Meter, "meter", "", "`meter` of the wrong row; required")
-	c.Flags().StringToStringVar(&m.Dimensions, "dimension", nil, "`name=value` of each of the meter's dimensions that the row has; repeatable")
-	c.Flags().StringVar(&at, "at", "", "`time` of the wrong row, as in 2026-03-01T14:00:00Z; required")
-	c.Flags().StringVar(&to, "to", "", "highest true `value` of the row's window so far; required")
-	c.Flags().StringVar(&enqueued, "enqueued", "0", "negative `value` that you have already enqueued as a correction")
+	c.StringVar(&m.TenantKey, "tenant", "", "`tenant_key` of the wrong row; required")
+	c.StringVar(&m.Meter, "meter", "", "`meter` of the wrong row; required")
+	c.StringToStringVar(&m.Dimensions, "dimension", nil, "`name=value` of each of the meter's dimensions that the row has; repeatable")
+	c.StringVar(&at, "at", "", "`time` of the wrong row, as in 2026-03-01T14:00:00Z; required")
+	c.StringVar(&to, "to", "", "highest true `value` of the row's window so far; required")
+	c.StringVar(&enqueued, "enqueued", "0", "negative `value` that you have already enqueued as a correction")
 	return c
 }
 

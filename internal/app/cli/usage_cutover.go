@@ -4,29 +4,27 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // cutover holds the flags of weir usage cutover.
 type cutover struct {
 	admin.CutoverRequest
-	fence
-	at                      string
-	spread, noInvoice, risk bool
+	at                string
+	spread, noInvoice bool
 }
 
-func (a *app) usageCutoverCommand() *cobra.Command {
+func usageCutoverCommand() *Command {
 	var o cutover
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "cutover [METER...]",
 		Short: "Say who bills a meter from an hour on: weir, the old job, or another lane",
 		Long: `Say who bills a meter's usage from a full hour on. The time of the usage decides, not when it
@@ -40,44 +38,31 @@ The preview shows the result and prints a token. --yes --token --reason makes th
 		Example: `  weir usage cutover tokens --at 2026-03-01T14:00:00Z
   weir usage cutover tokens --at 2026-03-02T09:00:00Z --back --tenant acme
   weir usage cutover tokens --at 2026-04-01T00:00:00Z --to metronome --event token_usage`,
-		RunE: func(c *cobra.Command, args []string) error {
-			o.Meters = args
-			if err := o.check(); err != nil {
-				return err
-			}
-			return a.onWhole(c, func(ctx context.Context, db *admin.Database) error {
-				if o.at == "" && !o.spread {
-					return a.showCutovers(ctx, db, args)
-				}
-				done, err := db.CutOver(ctx, o.CutoverRequest, admin.Confirmation{Token: o.token, By: o.by, MayBillTwice: o.risk})
-				if err != nil {
-					return err
-				}
-				return a.emit(done, func(w io.Writer) { a.printCutover(w, done, &o) })
-			})
-		},
+		Args:    cobra.ArbitraryArgs,
+		Confirm: action.Signed,
+		Check:   o.check,
+		On:      AllDatabases,
+		Run:     o.run,
 	}
-	flags := c.Flags()
-	flags.StringVar(&o.at, "at", "", "full hour from which it holds, as a `time` such as 2026-03-01T14:00:00Z")
-	flags.StringArrayVar(&o.Tenants, "tenant", nil, "only this `tenant_key`; repeatable (default: all tenants)")
-	flags.BoolVar(&o.Back, "back", false, "stop billing: another job reports from then on")
-	flags.StringVar(&o.Lane, "to", "", "`lane` that bills from then on (default: the meter's)")
-	flags.StringVar(&o.Event, "event", "", "`name` of the provider's meter in that lane (default: the meter's own name)")
-	flags.StringVar(&o.Customers, "customers", "", "`source` of that lane's customers, tenant or table, as in usage.meters (default: as the meter has it)")
-	flags.StringVar(&o.CopyLane, "copy-to", "", "second `lane` that gets each item too")
-	flags.StringVar(&o.CopyEvent, "copy-event", "", "`name` of the provider's meter in the second lane (default: the meter's own name)")
-	flags.BoolVar(&o.noInvoice, "copy-does-not-invoice", false, "confirm that nobody gets an invoice from the second lane")
-	flags.BoolVar(&o.spread, "spread", false, "change nothing, but give the newest cutovers to the databases that lack them")
-	flags.BoolVar(&o.risk, "may-bill-twice", false, "accept the risks that the preview names, such as a time in the past")
-	o.flags(flags)
-	o.byFlags(flags)
+	c.StringVar(&o.at, "at", "", "full hour from which it holds, as a `time` such as 2026-03-01T14:00:00Z")
+	c.StringArrayVar(&o.Tenants, "tenant", nil, "only this `tenant_key`; repeatable (default: all tenants)")
+	c.BoolVar(&o.Back, "back", false, "stop billing: another job reports from then on")
+	c.StringVar(&o.Lane, "to", "", "`lane` that bills from then on (default: the meter's)")
+	c.StringVar(&o.Event, "event", "", "`name` of the provider's meter in that lane (default: the meter's own name)")
+	c.StringVar(&o.Customers, "customers", "", "`source` of that lane's customers, tenant or table, as in usage.meters (default: as the meter has it)")
+	c.StringVar(&o.CopyLane, "copy-to", "", "second `lane` that gets each item too")
+	c.StringVar(&o.CopyEvent, "copy-event", "", "`name` of the provider's meter in the second lane (default: the meter's own name)")
+	c.BoolVar(&o.noInvoice, "copy-does-not-invoice", false, "confirm that nobody gets an invoice from the second lane")
+	c.BoolVar(&o.spread, "spread", false, "change nothing, but give the newest cutovers to the databases that lack them")
+	c.BoolVar(&o.MayBillTwice, "may-bill-twice", false, "accept the risks that the preview names, such as a time in the past")
 	return c
 }
 
-func (o *cutover) check() (err error) {
+func (o *cutover) check(a *app) (err error) {
+	o.Meters = a.Args
 	routed := cmp.Or(o.Lane, o.Event, o.Customers, o.CopyLane, o.CopyEvent) != ""
 	switch {
-	case o.at == "" && (routed || o.Back || len(o.Tenants) > 0 || o.yes && !o.spread):
+	case o.at == "" && (routed || o.Back || len(o.Tenants) > 0 || a.Action.Yes && !o.spread):
 		return usagef("name the hour from which it holds: add --at")
 	case o.at != "" && o.spread:
 		return usagef("--spread changes no cutover: leave out --at, or --spread")
@@ -99,39 +84,31 @@ func (o *cutover) check() (err error) {
 			return usagef("--at %q: write a time as in 2026-03-01T14:00:00Z", o.at)
 		}
 	}
-	return o.confirmed("usage cutover")
+	return nil
 }
 
-// onWhole runs a command that always covers all databases.
-func (a *app) onWhole(c *cobra.Command, do func(context.Context, *admin.Database) error) error {
-	if a.coversAll() {
-		return a.onTotal(c, do)
-	}
-	return a.on(c, do)
-}
-
-func (a *app) showCutovers(ctx context.Context, db *admin.Database, meters []string) error {
-	all, err := db.ReadCutovers(ctx, meters)
+func showCutovers(ctx context.Context, a *app) error {
+	all, err := a.DB.ReadCutovers(ctx, a.Args)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(a.emit(all, func(w io.Writer) {
-		printSchedules(w, all.Schedules)
-		for _, c := range all.Changes {
-			fmt.Fprintf(w, "Database %s has other cutovers for %s: run weir usage cutover --spread.\n", c.Database, sanitize.Line(c.Meter))
-		}
-	}), findings(len(all.Changes)))
+	w := a.result(all)
+	printSchedules(w, all.Schedules)
+	for _, c := range all.Changes {
+		w.Say("Database %s has other cutovers for %s: run weir usage cutover --spread.", c.Database, c.Meter)
+	}
+	return findings(len(all.Changes))
 }
 
-func printSchedules(w io.Writer, schedules []count.Schedule) {
-	var rows [][]string
+func printSchedules(w Text, schedules []count.Schedule) {
+	t := w.Table("METER", "TENANT", "FROM", "BILLED BY")
 	var periodic []string
 	for _, s := range schedules {
 		lane := func(r *count.Route) string {
 			if r.Lane == s.Own.Lane {
 				r = &s.Own
 			}
-			return sanitize.Line(fmt.Sprintf("lane %s, as %s", r.Lane, cmp.Or(r.Payload["feature"], r.Payload["meter"], s.Meter)))
+			return fmt.Sprintf("lane %s, as %s", r.Lane, cmp.Or(r.Payload["feature"], r.Payload["meter"], s.Meter))
 		}
 		if len(s.Cutovers) == 0 {
 			s.Cutovers = []count.Cutover{{Route: &s.Own}}
@@ -149,39 +126,44 @@ func printSchedules(w io.Writer, schedules []count.Schedule) {
 			if c.Copy != nil {
 				by += "; copied to " + lane(c.Copy)
 			}
-			rows = append(rows, []string{sanitize.Line(s.Meter), cmp.Or(sanitize.Line(c.TenantKey), "(all)"), from, by})
+			t.Row(s.Meter, cmp.Or(c.TenantKey, "(all)"), from, by)
 		}
 	}
-	if len(rows) == 0 {
-		fmt.Fprintln(w, "No meter is in shadow mode or has a cutover.")
-		return
-	}
-	table(w, []string{"METER", "TENANT", "FROM", "BILLED BY"}, rows)
+	t.PrintOr("No meter is in shadow mode or has a cutover.")
 	for _, meter := range periodic {
-		fmt.Fprintf(w, "%s is billed once a period: whoever has the start of a tenant's period must report all of it.\n", sanitize.Line(meter))
+		w.Say("%s is billed once a period: whoever has the start of a tenant's period must report all of it.", meter)
 	}
 }
 
-func (a *app) printCutover(w io.Writer, c *admin.Cutovers, o *cutover) {
+func (o *cutover) run(ctx context.Context, a *app) error {
+	if o.at == "" && !o.spread {
+		return showCutovers(ctx, a)
+	}
+	c, err := a.DB.CutOver(ctx, o.CutoverRequest, &a.Action)
+	if err != nil {
+		return err
+	}
+	w := a.result(c)
 	printSchedules(w, c.Schedules)
 	for _, change := range c.Changes {
 		if change.Windows > 0 {
-			fmt.Fprintf(w, "weir will send %s of %s that %s already counted, with a total of %s.\n",
-				units.Plural(int(change.Windows), "window"), sanitize.Line(change.Meter), cmp.Or(change.Database, "it")+" has", change.Amount)
+			w.Say("weir will send %s of %s that %s already counted, with a total of %s.",
+				units.Plural(int(change.Windows), "window"), change.Meter, cmp.Or(change.Database, "it")+" has", change.Amount)
 		}
 	}
 	switch {
 	case len(c.Changes) == 0:
-		fmt.Fprintln(w, "That holds already. There is nothing to do.")
+		w.Say("That holds already. There is nothing to do.")
 	case c.Done:
-		fmt.Fprintln(w, "The cutover is made. Any other job must report only the usage for which weir.bills() is false.")
+		w.Say("The cutover is made. Any other job must report only the usage for which weir.bills() is false.")
 	default:
 		for _, risk := range slices.Concat(c.Warnings, c.Risks) {
-			fmt.Fprintf(w, "WARNING: %s.\n", sanitize.Line(risk))
+			w.Say("WARNING: %s.", risk)
 		}
-		if len(c.Risks) > 0 && !o.risk {
-			fmt.Fprintln(w, "To accept that usage may be billed twice, add --may-bill-twice.")
+		if len(c.Risks) > 0 && !o.MayBillTwice {
+			w.Say("To accept that usage may be billed twice, add --may-bill-twice.")
 		}
-		fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(c.Token, &o.fence))
+		a.offer(w, "Nothing was changed. To do it:")
 	}
+	return nil
 }

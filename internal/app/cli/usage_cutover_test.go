@@ -334,7 +334,7 @@ reconcile: {grace: 1ms}
 func TestCompareNamesAPeriodicMeterOnce(t *testing.T) {
 	var out strings.Builder
 	series := []reconcile.SeriesSums{{Customer: "a", Meter: "peak", Why: reconcile.ByPeriod}, {Customer: "b", Meter: "peak", Why: reconcile.ByPeriod}}
-	printReporters(&out, &admin.Reporters{Lanes: []admin.LaneReporters{{Lane: "stripe", Reporters: &reconcile.Reporters{Series: series}}}})
+	printReporters(Text{Writer: &out}, &admin.Reporters{Lanes: []admin.LaneReporters{{Lane: "stripe", Reporters: &reconcile.Reporters{Series: series}}}})
 	if strings.Count(out.String(), "peak") != 1 {
 		t.Error(out.String())
 	}

@@ -3,71 +3,69 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/usage/count"
 )
 
-func (a *app) usageExplainCommand() *cobra.Command {
+func usageExplainCommand() *Command {
 	var limit int
-	c := &cobra.Command{
+	var item int64
+	c := &Command{
 		Use:   "explain ITEM",
 		Short: "Show the rows behind an item",
 		Long: `Show the window that an item comes from, and the rows of raw usage that were counted in it, unless
 retention has removed them. This reads all raw usage, so it may take a while.`,
 		Example: `  weir usage explain 4711`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := atLeast1("--limit", limit); err != nil {
+		Check: func(a *app) (err error) {
+			item, err = strconv.ParseInt(a.Args[0], 10, 64)
+			if err != nil {
+				return usagef("%q is not the id of an item: weir list shows them", a.Args[0])
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			e, err := count.Explain(ctx, a.DB, item, limit)
+			if err != nil {
 				return err
 			}
-			item, err := strconv.ParseInt(args[0], 10, 64)
-			if err != nil {
-				return usagef("%q is not the id of an item: weir list shows them", args[0])
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				e, err := count.Explain(ctx, db, item, limit)
-				if err != nil {
-					return err
-				}
-				return a.emit(e, func(w io.Writer) { printExplanation(w, e) })
-			})
+			printExplanation(a.result(e), e)
+			return nil
 		},
 	}
-	c.Flags().IntVar(&limit, "limit", 50, "maximum number of rows")
+	c.PositiveVar(&limit, "limit", 50, "maximum number of rows")
 	return c
 }
 
-func printExplanation(w io.Writer, e count.Explanation) {
+func printExplanation(w Text, e count.Explanation) {
 	until := "now"
 	if e.To != nil {
 		until = e.To.UTC().Format(time.RFC3339)
 	}
-	table(w, nil, [][]string{
-		{"item", fmt.Sprintf("%d, of %s", e.Item, e.Value)},
-		{"tenant", e.TenantKey},
-		{"meter", strings.TrimSpace(e.Meter + " " + strings.Trim(e.Dimensions, "{}"))},
-		{"window", e.From.UTC().Format(time.RFC3339) + " to " + until},
-		{"total", fmt.Sprintf("%s (%s of %d rows)", e.Total, e.Aggregate, e.Counted)},
-	})
+	t := w.Table()
+	t.Row("item", fmt.Sprintf("%d, of %s", e.Item, e.Value))
+	t.Row("tenant", e.TenantKey)
+	t.Row("meter", strings.TrimSpace(e.Meter+" "+strings.Trim(e.Dimensions, "{}")))
+	t.Row("window", e.From.UTC().Format(time.RFC3339)+" to "+until)
+	t.Row("total", fmt.Sprintf("%s (%s of %d rows)", e.Total, e.Aggregate, e.Counted))
+	t.Print()
 	if e.Kept < e.Counted {
-		fmt.Fprintf(w, "%d of the rows are no longer kept.\n", e.Counted-e.Kept)
+		w.Say("%d of the rows are no longer kept.", e.Counted-e.Kept)
 	}
 	if len(e.Rows) == 0 {
 		return
 	}
-	var rows [][]string
+	t = w.Table("AT", "VALUE", "DIMENSIONS", "KEY")
 	for _, r := range e.Rows {
-		rows = append(rows, []string{r.At.UTC().Format(time.RFC3339Nano), r.Value, strings.Trim(r.Dimensions, "{}"), r.Key})
+		t.Row(r.At.UTC().Format(time.RFC3339Nano), r.Value, strings.Trim(r.Dimensions, "{}"), r.Key)
 	}
-	table(w, []string{"AT", "VALUE", "DIMENSIONS", "KEY"}, rows)
+	t.Print()
 	if more := e.Kept - int64(len(e.Rows)); more > 0 {
-		fmt.Fprintf(w, "… and %d more: raise --limit.\n", more)
+		w.Say("… and %d more: raise --limit.", more)
 	}
 }

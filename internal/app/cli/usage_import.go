@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,10 +12,10 @@ import (
 )
 
 // usageImportCommand returns weir usage import, which records events from a file.
-func (a *app) usageImportCommand() *cobra.Command {
+func usageImportCommand() *Command {
 	var o loading
 	var target bulk.Import
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "import [FILE|-]",
 		Short: "Record events from NDJSON or CSV",
 		Long: `Record events from NDJSON, a JSON array, or CSV with a header. weir detects how the file is
@@ -32,10 +33,11 @@ are recorded under another name is refused.`,
   weir usage import events.csv --errors bad.ndjson
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
+		On:   NoDatabase,
+		Run: func(ctx context.Context, a *app) error {
 			path := "-"
-			if len(args) > 0 {
-				path = args[0]
+			if len(a.Args) > 0 {
+				path = a.Args[0]
 			}
 			settings, err := a.config()
 			if err != nil {
@@ -43,13 +45,12 @@ are recorded under another name is refused.`,
 			}
 			rules, now := lanes.Rules(settings), time.Now()
 			target.Billable = func(e raw.Event) error { return e.Billable(rules[e.Meter], now) }
-			return loadFile(c.Context(), a, o, path, bulk.EventsOf(rules), &target)
+			return loadFile(ctx, a, o, path, bulk.EventsOf(rules), &target)
 		},
 	}
-	flags := c.Flags()
-	o.flags(flags, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
-	flags.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
-	flags.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
-	flags.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
+	o.flags(c, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
+	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
+	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
+	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
 	return c
 }

@@ -1,21 +1,21 @@
 package cli
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"io"
 	"slices"
+	"strings"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // usageModeCommand returns weir usage mode, which changes the mode in which meters are billed.
-func (a *app) usageModeCommand() *cobra.Command {
-	var f fence
-	c := &cobra.Command{
+func usageModeCommand() *Command {
+	return &Command{
 		Use:   "mode live|test [METER...]",
 		Short: "Bill meters of raw usage in live mode, or in test mode",
 		Long: `Bill meters of raw usage in live mode, or in test mode: all of them, or those that you name.
@@ -34,39 +34,68 @@ no relay has counted yet. It prints a token, and --yes --token applies the chang
 			}
 			return nil
 		},
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := f.confirmed("usage mode"); err != nil {
-				return err
-			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				m, err := db.SetMeterMode(ctx, args[0], args[1:], f.token)
-				if err != nil {
-					return err
-				}
-				return a.emit(m, func(w io.Writer) {
-					if len(m.Meters) == 0 {
-						fmt.Fprintf(w, "No such meter is billed in another mode than %s.\n", args[0])
-						return
-					}
-					var rows [][]string
-					var uncounted int64
-					for _, meter := range m.Meters {
-						rows = append(rows, []string{sanitize.Line(meter.Meter), meter.From, args[0],
-							fmt.Sprint(meter.Windows), fmt.Sprint(meter.UncountedRows)})
-						uncounted += meter.UncountedRows
-					}
-					table(w, []string{"METER", "FROM", "TO", "WINDOWS TO BILL", "UNCOUNTED ROWS"}, rows)
-					if !m.Done && uncounted > 0 {
-						fmt.Fprintf(w, "Uncounted rows are billed in %s mode too. To bill them in the present mode, "+
-							"first let a relay with that mode's key send them.\n", args[0])
-					}
-					if !m.Done {
-						fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(m.Token, &f))
-					}
-				})
-			})
-		},
+		Confirm: action.MaySign,
+		Run:     setMode,
 	}
-	f.flags(c.Flags())
-	return c
+}
+
+// MeterModes are the meters whose mode was changed, or would be.
+type MeterModes struct {
+	action.Outcome
+	Meters []MeterMode `json:"meters"`
+}
+
+// MeterMode is a meter whose mode changes, with the usage that is billed in the new one.
+type MeterMode struct {
+	count.Moved
+	UncountedRows int64 `json:"uncounted_rows"` // they are in no window yet
+}
+
+// savepoints begins its transactions within another one.
+type savepoints struct{ pgx.Tx }
+
+func (s savepoints) BeginTx(ctx context.Context, _ pgx.TxOptions) (pgx.Tx, error) {
+	return s.Begin(ctx)
+}
+
+func setMode(ctx context.Context, a *app) error {
+	mode := a.Args[0]
+	// Before the windows: a row that is counted in between is shown twice, not missed.
+	uncounted, err := count.ReadUncounted(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	meters := []MeterMode{}
+	var rows int64
+	selection := cmp.Or(strings.Join(a.Args[1:], ", "), "all meters") + " to " + mode
+	err = a.Action.Try(ctx, a.DB, selection, func(tx pgx.Tx) error {
+		moved, err := count.SetMode(ctx, savepoints{tx}, mode, a.Args[1:], func([]count.Moved) bool { return true })
+		// The number of rows changes with every pass, so the token covers only whether there is usage.
+		var used []bool
+		for _, m := range moved {
+			n := uncounted[m.Meter]
+			meters = append(meters, MeterMode{Moved: m, UncountedRows: n})
+			used = append(used, m.Windows+n > 0)
+			rows += n
+		}
+		a.Action.Show(mode, moved, used)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w := a.result(MeterModes{Outcome: a.Action.Outcome, Meters: meters})
+	t := w.Table("METER", "FROM", "TO", "WINDOWS TO BILL", "UNCOUNTED ROWS")
+	for _, m := range meters {
+		t.Row(m.Meter, m.From, mode, m.Windows, m.UncountedRows)
+	}
+	t.PrintOr("No such meter is billed in another mode than %s.", mode)
+	if !a.Action.Done && rows > 0 {
+		w.Say("Uncounted rows are billed in %s mode too. To bill them in the present mode, "+
+			"first let a relay with that mode's key send them.", mode)
+	}
+	if len(meters) > 0 {
+		a.conclude(w, "")
+	}
+	return nil
 }

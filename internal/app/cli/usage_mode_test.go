@@ -2,8 +2,6 @@ package cli
 
 import (
 	"testing"
-
-	"github.com/weir-relay/weir/internal/app/admin"
 )
 
 // The preview of a new mode shows the rows of all sources that no relay has counted. A preview without
@@ -15,7 +13,7 @@ func TestModePreviewShowsUncountedRows(t *testing.T) {
 		CREATE TABLE calls (tenant_key text, value int, at timestamptz);
 		INSERT INTO calls VALUES ('before', 1, now())`)
 	c.run("usage", "attach", "public.calls", "--apply").wants(exitOK)
-	var empty, m admin.MeterModes
+	var empty, m MeterModes
 	c.run("usage", "mode", "live", "--json").json(&empty)
 
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) SELECT 't', 'calls' FROM generate_series(1, 43);
@@ -30,4 +28,7 @@ func TestModePreviewShowsUncountedRows(t *testing.T) {
 
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'calls')`) // producers go on
 	c.run("usage", "mode", "live", "--yes", "--token", m.Token).wants(exitOK)
+	c.run("operations").wants(exitOK, "usage mode", "all meters to live")
+	c.yes("usage", "mode", "test", "idle", "--actor", "ann", "--reason", "a trial").wants(exitOK)
+	c.run("operations", "--actor", "ann").wants(exitOK, "idle to test", "a trial")
 }

@@ -3,20 +3,20 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/count"
 )
 
-func (a *app) usageMoveCommand() *cobra.Command {
-	var f fence
+func usageMoveCommand() *Command {
 	var to string
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "move TENANT --database FROM --to LABEL",
 		Short: "Carry a tenant's maxima, keys and levels to another database",
 		Long: `Carry a tenant's meters of max, unique, last and time_weighted to the database that now takes its
@@ -29,51 +29,104 @@ old database: weir holds those as tenant_moved.
 The preview shows what is carried and prints a token. --yes --token --reason moves it.`,
 		Example: `  weir usage move acme --database eu1 --to eu2`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := f.confirmed("usage move"); err != nil {
-				return err
-			}
+		Confirm: action.Signed,
+		Check: func(*app) error {
 			if to == "" {
 				return usagef("name the database that takes the tenant: add --to")
 			}
-			return a.on(c, func(ctx context.Context, db *admin.Database) error {
-				m, err := db.MoveTenant(ctx, args[0], to, admin.Confirmation{Token: f.token, By: f.by})
-				if err != nil {
-					return err
-				}
-				return a.emit(m, func(w io.Writer) {
-					if m.To != to {
-						fmt.Fprintf(w, "The tenant has moved on from %s, so this usage goes to %s.\n", to, m.To)
-					}
-					printCargo(w, m)
-					if m.Done {
-						fmt.Fprintf(w, "The tenant is moved to %s. If more of its rows arrive in %s, repeat this command.\n", m.To, m.From)
-						return
-					}
-					fmt.Fprintf(w, "Rows that %s hasn't counted yet aren't carried: they need this command again.\n", m.From)
-					fmt.Fprintf(w, "Nothing was changed. To do it:\n  %s\n", a.again(m.Token, &f))
-				})
-			})
+			return nil
+		},
+		Run: func(ctx context.Context, a *app) error {
+			return moveTenant(ctx, a, a.Args[0], to)
 		},
 	}
-	f.flags(c.Flags())
-	f.byFlags(c.Flags())
-	c.Flags().StringVar(&to, "to", "", "`label` of the database that takes the tenant; required")
+	c.StringVar(&to, "to", "", "`label` of the database that takes the tenant; required")
 	return c
 }
 
-func printCargo(w io.Writer, m *admin.TenantMove) {
+// listed returns all databases, and this one among them.
+func listed(db *admin.Database) (all []count.Listed, own count.Listed, err error) {
+	if !db.Settings.Several() {
+		return nil, own, usagef("this command needs several databases: list them in the section databases of the configuration")
+	}
+	for _, d := range db.All {
+		all = append(all, count.Listed{Label: d.Label, DB: d.Pool})
+	}
+	return all, count.Listed{Label: db.Settings.Label(), DB: db.Pool}, nil
+}
+
+// TenantMove is what the move of a tenant has carried, or would.
+type TenantMove struct {
+	action.Outcome
+	Tenant string `json:"tenant_key"`
+	From   string `json:"from"`
+	To     string `json:"to"`
+	count.Cargo
+}
+
+// moveTenant moves a tenant from this database to another. The token stays valid while usage arrives, so a move that
+// has failed is repeated with the same one.
+func moveTenant(ctx context.Context, a *app, tenant, to string) error {
+	all, from, err := listed(a.DB)
+	if err != nil {
+		return err
+	}
+	if _, err := a.loaded.Pick(to); err != nil {
+		return usagef("--to: %v", err)
+	}
+	if _, err := admin.CheckText(tenant); err != nil {
+		return usagef("name the tenant by its tenant_key")
+	}
+	if to == from.Label {
+		return usagef("--database and --to are both %s: --database is where the tenant was, and --to where it is now", to)
+	}
+	target := count.Listed{Label: to, DB: a.DB.All.Get(to).Pool}
+	h, err := count.Move{Tenant: tenant, From: from, To: target, All: all}.Plan(ctx)
+	if err != nil {
+		return err
+	}
+	m := &TenantMove{Tenant: tenant, From: from.Label, To: h.To.Label, Cargo: h.Cargo}
+	words := fmt.Sprintf("tenant %s, from %s to ", tenant, m.From)
+	act := &a.Action
+	act.Database = ""
+	act.Show(words + to)
+	err = act.Do(func() error {
+		if err := a.DB.CarryHolds(ctx, tenant, a.DB.All.Get(m.To).Pool); err != nil {
+			return err
+		}
+		if err := act.Commit(ctx, a.DB, words+m.To, func(tx pgx.Tx) error { return h.Leave(ctx, tx) }); err != nil {
+			return err
+		}
+		if err := h.Carry(ctx); err != nil {
+			return fmt.Errorf("%w; the tenant's windows are held: repeat this command", err)
+		}
+		_ = count.Check(ctx, all, 5*time.Second) // only saves the wait for the comparing relay
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	m.Outcome = act.Outcome
+	w := a.result(m)
+	if m.To != to {
+		w.Say("The tenant has moved on from %s, so this usage goes to %s.", to, m.To)
+	}
+	printCargo(w, m)
+	if !m.Done {
+		w.Say("Rows that %s hasn't counted yet aren't carried: they need this command again.", m.From)
+	}
+	a.conclude(w, "The tenant is moved to %s. If more of its rows arrive in %s, repeat this command.", m.To, m.From)
+	return nil
+}
+
+func printCargo(w Text, m *TenantMove) {
 	if m.Again {
-		fmt.Fprintf(w, "The tenant has left %s before. Nothing is carried twice.\n", m.From)
+		w.Say("The tenant has left %s before. Nothing is carried twice.", m.From)
 	}
-	var rows [][]string
+	t := w.Table("METER", "AGGREGATE", "WINDOWS", "NOT YET BILLED", "LATEST USAGE")
 	for _, c := range m.Meters {
-		rows = append(rows, []string{sanitize.Line(c.Meter), c.Aggregate, fmt.Sprint(c.Windows), fmt.Sprint(c.Waiting), c.LastAt.UTC().Format(time.RFC3339)})
+		t.Row(c.Meter, c.Aggregate, c.Windows, c.Waiting, c.LastAt)
 	}
-	if len(rows) == 0 {
-		fmt.Fprintf(w, "%s has no window of max, unique, last or time_weighted for the tenant %s.\n", m.From, sanitize.Line(m.Tenant))
-	} else {
-		table(w, []string{"METER", "AGGREGATE", "WINDOWS", "NOT YET BILLED", "LATEST USAGE"}, rows)
-	}
-	fmt.Fprintf(w, "It has %s, %s and %s there.\n", units.Plural(int(m.Keys), "key"), units.Plural(int(m.Edges), "edge"), units.Plural(int(m.Customers), "customer"))
+	t.PrintOr("%s has no window of max, unique, last or time_weighted for the tenant %s.", m.From, m.Tenant)
+	w.Say("It has %s, %s and %s there.", units.Plural(int(m.Keys), "key"), units.Plural(int(m.Edges), "edge"), units.Plural(int(m.Customers), "customer"))
 }

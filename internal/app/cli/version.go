@@ -1,42 +1,41 @@
 package cli
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"runtime/debug"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/licences"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // versionCommand returns weir version.
-func (a *app) versionCommand() *cobra.Command {
+func versionCommand() *Command {
 	var terms bool
-	c := &cobra.Command{
+	c := &Command{
 		Use:   "version",
 		Short: "Print the version",
-		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		On:    NoDatabase,
+		Run: func(_ context.Context, a *app) error {
 			if terms {
-				return a.emit(map[string]string{"licences": licences.Text}, func(w io.Writer) { fmt.Fprint(w, licences.Text) })
+				fmt.Fprint(a.result(map[string]string{"licences": licences.Text}), licences.Text)
+				return nil
 			}
 			b := readBuild()
-			return a.emit(b, func(w io.Writer) {
-				fmt.Fprintf(w, "weir %s\n", b.Version)
-				if b.Revision != "" {
-					changed := ""
-					if b.Modified {
-						changed = " (with changes)"
-					}
-					fmt.Fprintf(w, "revision   %s%s\n", b.Revision, changed)
+			w := a.result(b)
+			w.Say("weir %s", b.Version)
+			if b.Revision != "" {
+				changed := ""
+				if b.Modified {
+					changed = " (with changes)"
 				}
-				fmt.Fprintf(w, "go         %s\nmigrations %d\n", b.Go, b.Migrations)
-			})
+				w.Say("revision   %s%s", b.Revision, changed)
+			}
+			w.Say("go         %s\nmigrations %d", b.Go, b.Migrations)
+			return nil
 		},
 	}
-	c.Flags().BoolVar(&terms, "licences", false, "print the licences of weir and of its dependencies")
+	c.BoolVar(&terms, "licences", false, "print the licences of weir and of its dependencies")
 	return c
 }
 

@@ -122,3 +122,16 @@ func (a *Action) record(ctx context.Context, db DB, selection string, change fun
 	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, _ *machine.Act) error { return change(tx) })
 	return err
 }
+
+// TryList is Try for a change that returns a list of what it has done.
+func TryList[T any](
+	ctx context.Context, a *Action, db DB, selection string, change func(pgx.Tx) ([]T, error),
+) (c Changes[T], err error) {
+	err = a.Try(ctx, db, selection, func(tx pgx.Tx) (err error) {
+		c.Changes, err = change(tx)
+		a.Show(selection, c.Changes)
+		return err
+	})
+	c.Outcome = a.Outcome
+	return c, err
+}

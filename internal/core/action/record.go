@@ -3,6 +3,8 @@ package action
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -45,4 +47,16 @@ func Rehearse(ctx context.Context, db DB, change func(pgx.Tx) error) error {
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it is never committed
 	return change(tx)
+}
+
+// Selection puts a filter into words, such as "tenant acme, meter tokens". It takes pairs of a name and a value, and
+// leaves out those without a value.
+func Selection(pairs ...string) string {
+	var words []string
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			words = append(words, strings.Join(pair, " "))
+		}
+	}
+	return strings.Join(words, ", ")
 }
