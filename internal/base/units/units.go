@@ -40,7 +40,7 @@ func Bytes(n int64) string {
 }
 
 // Plural writes n with its noun.
-func Plural(n int, noun string) string {
+func Plural[N int | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

@@ -1,0 +1,75 @@
+// Package fetch runs a query and reads its rows. Every error begins with the name of the step that failed.
+package fetch
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// DB is a pool, a connection or a transaction.
+type DB interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+}
+
+// Result is a query that has been sent, or has failed. It holds its connection until One or Each has read it.
+type Result struct {
+	step string
+	rows pgx.Rows
+	err  error
+}
+
+// Rows sends a query.
+func Rows(ctx context.Context, db DB, step, sql string, args ...any) Result {
+	rows, err := db.Query(ctx, sql, args...)
+	return Result{step: step, rows: rows, err: err}
+}
+
+// One reads the only row into columns. Otherwise its error is pgx.ErrNoRows or pgx.ErrTooManyRows.
+func (r Result) One(columns ...any) error {
+	if r.err == nil {
+		_, r.err = pgx.CollectExactlyOneRow(r.rows, func(row pgx.CollectableRow) (any, error) {
+			return nil, row.Scan(columns...)
+		})
+	}
+	return r.failure()
+}
+
+// Each reads one row after the other into columns, and calls do for each.
+func (r Result) Each(columns []any, do func() error) error {
+	if r.err == nil {
+		_, r.err = pgx.ForEachRow(r.rows, columns, do)
+	}
+	return r.failure()
+}
+
+// Value returns the only column of the only row.
+func Value[T any](ctx context.Context, db DB, step, sql string, args ...any) (value T, err error) {
+	err = Rows(ctx, db, step, sql, args...).One(&value)
+	return value, err
+}
+
+// Values returns the only column of all rows.
+func Values[T any](ctx context.Context, db DB, step, sql string, args ...any) ([]T, error) {
+	return collect(Rows(ctx, db, step, sql, args...), pgx.RowTo[T])
+}
+
+// Structs returns all rows. The exported fields of T are the columns, in their order.
+func Structs[T any](ctx context.Context, db DB, step, sql string, args ...any) ([]T, error) {
+	return collect(Rows(ctx, db, step, sql, args...), pgx.RowToStructByPos[T])
+}
+
+func collect[T any](r Result, read pgx.RowToFunc[T]) (all []T, _ error) {
+	if r.err == nil {
+		all, r.err = pgx.CollectRows(r.rows, read)
+	}
+	return all, r.failure()
+}
+
+func (r Result) failure() error {
+	if r.err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", r.step, r.err)
+}
