@@ -3,10 +3,9 @@ package invoice
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // absent is the failure of one of several databases. Their total is unknown then.
@@ -32,15 +31,12 @@ func (c *Config) each(ctx context.Context, do func(ctx context.Context, i int, d
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	var all crash.Group
-	for i := range c.Databases {
-		all.Go(func() {
-			if err := do(ctx, i, &c.Databases[i]); err != nil {
-				fail(absent{fmt.Errorf("database %s: %w", c.Databases[i].Label, err)})
-			}
-		})
-	}
-	all.Wait()
+	fanout.Each(ctx, c.Databases, fanout.Limits{AtOnce: len(c.Databases)}, func(ctx context.Context, i int, d Database) error {
+		if err := do(ctx, i, &c.Databases[i]); err != nil {
+			fail(absent{fanout.Wrap(d.Label, err)})
+		}
+		return nil
+	})
 	return context.Cause(ctx)
 }
 
@@ -70,11 +66,8 @@ VALUES ($1, '', 0, clock_timestamp(), 0, now(), nullif($2, ''), CASE WHEN $2 = '
 
 // tell notes in the other databases how a round has ended. One that misses it shows in time that nobody has compared its usage.
 func (c *Config) tell(ctx context.Context, problem string) {
-	ctx, cancel := context.WithTimeout(ctx, checkWithin)
-	defer cancel()
-	var all crash.Group
-	for _, d := range c.all()[1:] {
-		all.Go(func() { _, _ = d.DB.Exec(ctx, tellSQL, c.Lane, problem) })
-	}
-	all.Wait()
+	fanout.Each(ctx, c.all()[1:], fanout.Limits{Within: checkWithin}, func(ctx context.Context, _ int, d Database) error {
+		_, err := d.DB.Exec(ctx, tellSQL, c.Lane, problem)
+		return err
+	})
 }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -44,7 +44,6 @@ func (r *Reconciler) first() bool { return r.config.Databases[0].Label == r.conf
 
 const (
 	reachTimeout = 10 * time.Second
-	reachAtOnce  = 32
 	// workTimeout ends work on several databases if one of them has begun to hang.
 	workTimeout = 10 * time.Minute
 )
@@ -71,21 +70,13 @@ func (r *Reconciler) reach(ctx context.Context) (sites, error) {
 	if len(all) == 1 {
 		return all, all[0].readClock(ctx)
 	}
-	errs, places := make([]error, len(all)), make(chan struct{}, reachAtOnce)
-	var asking crash.Group
-	for i, d := range all {
-		places <- struct{}{}
-		asking.Go(func() {
-			defer func() { <-places }()
-			ctx, cancel := context.WithTimeout(ctx, reachTimeout)
-			defer cancel()
-			if errs[i] = d.Wrap(d.checkHome(ctx)); errs[i] == nil {
-				errs[i] = d.Wrap(d.readClock(ctx))
-			}
-		})
-	}
-	asking.Wait()
-	if err := errors.Join(errs...); err != nil {
+	err := fanout.All(ctx, all, fanout.Limits{Within: reachTimeout}, func(ctx context.Context, _ int, d *site) error {
+		if err := d.checkHome(ctx); err != nil {
+			return d.Wrap(err)
+		}
+		return d.Wrap(d.readClock(ctx))
+	})
+	if err != nil {
 		return nil, fmt.Errorf("%w, since the provider's sums cover all databases: %w", ErrNotCompared, err)
 	}
 	return all, nil

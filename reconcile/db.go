@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // DB is what the reconciler needs of a database: a *pgxpool.Pool.
@@ -27,9 +27,4 @@ type Database struct {
 }
 
 // Wrap puts the label before an error, if there is one of each.
-func (d Database) Wrap(err error) error {
-	if d.Label == "" {
-		return err
-	}
-	return machine.Wrap("database "+d.Label, err)
-}
+func (d Database) Wrap(err error) error { return fanout.Wrap(d.Label, err) }

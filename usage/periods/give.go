@@ -5,10 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -24,43 +23,38 @@ func (r *round) giveAll(ctx context.Context, ids map[string]string) {
 	if len(r.Databases) < 2 {
 		return
 	}
-	s, others := r.state, r.Databases[1:]
-	copied, mine, failed := r.Databases[0].check(ctx), *s, make([]error, len(others))
-	if copied != nil {
-		s.Behind = []string{fmt.Sprintf("all, since database %s can't give them: %v", r.Databases[0].Label, copied)}
+	s := r.state
+	if err := r.Databases[0].check(ctx); err != nil {
+		s.Behind = []string{fmt.Sprintf("all, since database %s can't give them: %v", r.Databases[0].Label, err)}
 		return
 	}
+	mine := *s
+	others := r.Databases[1:]
+	taken := make([]*time.Time, len(others))
+	places := make(fanout.Places, givenAtOnce) // a database that isn't there takes none
+	limits := fanout.Limits{AtOnce: len(others)}
+	failed := fanout.Each(ctx, others, limits, func(ctx context.Context, i int, d Database) (err error) {
+		if err = d.check(ctx); err == nil {
+			defer places.Take()()
+			taken[i], err = r.give(ctx, d, mine, ids)
+		}
+		return fanout.Wrap(d.Label, err)
+	})
 	s.Gathered = nil
-	var mu sync.Mutex // for s
-	var all crash.Group
-	places := make(chan struct{}, givenAtOnce)
-	for i := range others {
-		all.Go(func() {
-			d := &others[i]
-			gathered, followed := slices.Contains(mine.Gathered, d.Label), (*time.Time)(nil)
-			if failed[i] = d.check(ctx); failed[i] == nil {
-				places <- struct{}{}
-				followed, failed[i] = r.give(ctx, d, mine, gathered, ids)
-				<-places
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if followed != nil { // what it knew is brought up to date before it is given back
-				s.Listed, r.again = time.Time{}, true
-				if !followed.IsZero() {
-					s.Followed = earlier(s.Followed, *followed)
-				}
-			}
-			if followed != nil || gathered && (failed[i] != nil || mine.Listed.IsZero()) {
-				s.Gathered = append(s.Gathered, d.Label)
-			}
-		})
-	}
-	all.Wait()
 	s.Behind = nil
-	for i, err := range failed {
-		if err != nil && len(s.Behind) < maxBehind {
-			s.Behind = append(s.Behind, fmt.Sprintf("database %s: %v", others[i].Label, err))
+	for i, d := range others {
+		if followed := taken[i]; followed != nil { // what it knew is brought up to date before it is given back
+			s.Listed = time.Time{}
+			r.again = true
+			if !followed.IsZero() {
+				s.Followed = earlier(s.Followed, *followed)
+			}
+		}
+		if taken[i] != nil || slices.Contains(mine.Gathered, d.Label) && (failed[i] != nil || mine.Listed.IsZero()) {
+			s.Gathered = append(s.Gathered, d.Label)
+		}
+		if failed[i] != nil && len(s.Behind) < maxBehind {
+			s.Behind = append(s.Behind, failed[i].Error())
 		}
 	}
 }
@@ -74,7 +68,7 @@ INSERT INTO weir.audits (kind, next_at, at, result) VALUES ($1, now(), now(), ($
 
 // give brings one database up to date with mine, the state of the first. If the database has periods that another one has
 // learnt, give takes those over instead, and returns until when they were followed.
-func (r *round) give(ctx context.Context, d *Database, mine State, gathered bool, ids map[string]string) (followed *time.Time, err error) {
+func (r *round) give(ctx context.Context, d Database, mine State, ids map[string]string) (followed *time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, giveWithin)
 	defer cancel()
 	var theirs State
@@ -86,7 +80,7 @@ func (r *round) give(ctx context.Context, d *Database, mine State, gathered bool
 	if err := json.Unmarshal([]byte(text), &theirs); err != nil {
 		return nil, err
 	}
-	if theirs.Term != mine.Term && !gathered {
+	if theirs.Term != mine.Term && !slices.Contains(mine.Gathered, d.Label) {
 		if some, err := r.gather(ctx, d.DB); err != nil {
 			return nil, err
 		} else if some {

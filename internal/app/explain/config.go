@@ -3,12 +3,11 @@ package explain
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // Config holds what Read needs.
@@ -60,20 +59,13 @@ func (s sources) each(ctx context.Context, do func(context.Context, *source) err
 	if len(s.all) == 1 {
 		return do(ctx, s.all[0])
 	}
-	var reading crash.Group
-	turns := make(chan struct{}, atOnce)
-	for _, d := range s.read() {
-		turns <- struct{}{}
-		reading.Go(func() {
-			defer func() { <-turns }()
-			ctx, cancel := context.WithTimeout(ctx, s.patience)
-			defer cancel()
-			if d.err = do(ctx, d); len(s.all) > atOnce { // they may share a server
-				d.Pool.Rest()
-			}
-		})
-	}
-	reading.Wait()
+	limits := fanout.Limits{AtOnce: atOnce, Within: s.patience}
+	fanout.Each(ctx, s.read(), limits, func(ctx context.Context, _ int, d *source) error {
+		if d.err = do(ctx, d); len(s.all) > atOnce { // they may share a server
+			d.Pool.Rest()
+		}
+		return nil
+	})
 	if len(s.read()) > 0 {
 		return nil
 	}
@@ -92,9 +84,7 @@ func (s sources) read() (found []*source) {
 
 func (s sources) failures() (err error) {
 	for _, d := range s.all {
-		if d.err != nil {
-			err = errors.Join(err, fmt.Errorf("database %s: %w", d.Label, d.err))
-		}
+		err = errors.Join(err, fanout.Wrap(d.Label, d.err))
 	}
 	return err
 }

@@ -5,18 +5,15 @@
 //
 // # Failure
 //
-// Pools connect when they are first used, so opening a set never fails because a database is down. Each reports the failure
-// of every database by itself, and one that hangs holds up no other.
+// Pools connect when they are first used, so opening a set never fails because a database is down. Visit reports the
+// failure of every database by itself, and one that hangs holds up no other.
 package shards
 
 import (
-	"context"
-	"errors"
-	"fmt"
-
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // Database is one database of a configuration.
@@ -71,35 +68,5 @@ func (s Set) Get(label string) *Database {
 	return nil
 }
 
-// atOnce limits how many databases Each works on at a time.
-const atOnce = 32
-
-// Each calls do for all databases, several at a time, and returns its errors in the order of the set. i is the position
-// of d. do sets its own deadline.
-func (s Set) Each(ctx context.Context, do func(ctx context.Context, i int, d *Database) error) []error {
-	errs := make([]error, len(s))
-	places := make(chan struct{}, atOnce)
-	var all crash.Group
-	for i, d := range s {
-		places <- struct{}{}
-		all.Go(func() {
-			defer func() { <-places }()
-			errs[i] = d.Wrap(do(ctx, i, d))
-		})
-	}
-	all.Wait()
-	return errs
-}
-
-// All is Each with one error, which names each database that has failed.
-func (s Set) All(ctx context.Context, do func(ctx context.Context, i int, d *Database) error) error {
-	return errors.Join(s.Each(ctx, do)...)
-}
-
 // Wrap puts the label before an error, if there is one of each.
-func (d *Database) Wrap(err error) error {
-	if err == nil || d.Label == "" {
-		return err
-	}
-	return fmt.Errorf("database %s: %w", d.Label, err)
-}
+func (d *Database) Wrap(err error) error { return fanout.Wrap(d.Label, err) }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // The limits of Visit.
@@ -21,31 +22,29 @@ const (
 // work that takes long or needs several connections: a server gets few at a time, however many databases it has, and one
 // that doesn't respond takes nobody's turn.
 func (s Set) Visit(ctx context.Context, do func(i int, unreachable error)) {
-	type server struct{ dials, visits turns }
-	servers, visits := map[string]server{}, make(turns, atOnce)
+	type server struct{ dials, visits fanout.Places }
+	servers := map[string]server{}
+	visits := make(fanout.Places, fanout.Usual)
 	var all crash.Group
 	for i, d := range s {
 		address := d.Address()
 		if _, known := servers[address]; !known {
-			servers[address] = server{make(turns, dialsPerServer), make(turns, visitsPerServer)}
+			servers[address] = server{dials: make(fanout.Places, dialsPerServer), visits: make(fanout.Places, visitsPerServer)}
 		}
 		at := servers[address]
 		all.Go(func() {
-			var err error
-			at.dials.take(func() {
-				ctx, cancel := context.WithTimeout(ctx, reachWithin)
-				defer cancel()
-				err = d.Pool.Ping(ctx)
-				d.Pool.Rest()
-			})
-			if err != nil {
-				do(i, err)
-				return
+			leave := at.dials.Take()
+			ctx, cancel := context.WithTimeout(ctx, reachWithin)
+			defer cancel()
+			err := d.Pool.Ping(ctx)
+			d.Pool.Rest()
+			leave()
+			if err == nil {
+				defer at.visits.Take()()
+				defer d.Pool.Rest()
+				defer visits.Take()()
 			}
-			at.visits.take(func() {
-				visits.take(func() { do(i, nil) })
-				d.Pool.Rest()
-			})
+			do(i, err)
 		})
 	}
 	all.Wait()
@@ -58,13 +57,4 @@ func (d *Database) Address() string {
 		return ""
 	}
 	return fmt.Sprint(c.Host, ":", c.Port)
-}
-
-// turns lets as many goroutines work at once as its capacity.
-type turns chan struct{}
-
-func (t turns) take(do func()) {
-	t <- struct{}{}
-	defer func() { <-t }()
-	do()
 }
