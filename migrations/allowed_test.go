@@ -14,7 +14,7 @@ func TestWhatTheFirstReleaseAllowed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, breaks, _ := strings.Cut(string(page), "### What doesn't work as in 77ac999")
+	_, breaks, _ := strings.Cut(string(page), "### What doesn't work as in 0.1.0")
 	then, db := pgtest.New(t), pgtest.Migrated(t)
 	upTo(t, then, 2)
 	grants := []string{`GRANT USAGE ON SCHEMA weir TO %s`, `GRANT SELECT, INSERT, DELETE ON weir.outbox, weir.deliveries, weir.inbox TO %s`}

@@ -100,11 +100,11 @@ func installGroup(t *testing.T, values, group string) (r release) {
 }
 
 // documented returns the values that docs/deployment.md shows.
-func documented(t *testing.T) string { return documentedAs(t, "values.yaml") }
+func documented(t *testing.T) string { return documentedAs(t, "deployment.md", "values.yaml") }
 
-func documentedAs(t *testing.T, name string) string {
+func documentedAs(t *testing.T, file, name string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/deployment.md")
+	page, err := os.ReadFile("../../docs/" + file)
 	must(t, err)
 	_, values, _ := strings.Cut(string(page), "```yaml\n# "+name+"\n")
 	values, _, _ = strings.Cut(values, "```")

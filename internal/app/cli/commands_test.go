@@ -115,9 +115,12 @@ func TestDocumentedCommands(t *testing.T) {
 	found := map[string]bool{}
 	for _, path := range []string{
 		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/configuration.md", "docs/deployment.md",
-		"docs/failover.md", "docs/fix-items.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
+		"docs/failover.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
 		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md",
-		"docs/slot.md", "internal/app/config/reference.md",
+		"docs/slot.md", "internal/app/config/reference.md", "internal/lab/bench/README.md",
+		"docs/guide/1-tutorial.md", "docs/guide/2-how-it-works.md", "docs/guide/3-recording.md",
+		"docs/guide/4-customers.md", "docs/guide/5-testing.md", "docs/guide/6-going-live.md",
+		"docs/guide/7-watching.md", "docs/guide/8-fixing.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {
