@@ -11,7 +11,7 @@ import (
 // A line that equals the items is still wrong if raw usage was added up across its bounds, or a maximum within other
 // ones. That happens if weir learns of a period late or never, and can't read the rows again.
 
-// crossingSQL returns the windows that don't fit the lines' bounds, with a payload like that of their items. An item that
+// crossingSQL returns the windows that don't fit the lines' bounds. An item that
 // is stamped in a bound's minute before the edge may be on either side. So may one at the bound itself, unless the
 // provider cuts exactly there.
 const crossingSQL = linesSQL + `, found AS (
@@ -49,12 +49,11 @@ const crossingSQL = linesSQL + `, found AS (
                        AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND w.total <> 0) w
      WHERE w.begins > w.first
 )
-SELECT f.n, '', f.at, f.crosses, abs((f.w).total)::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
-       a.address - '{lane,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM f.at))::bigint)
+SELECT (f.w).tenant_key, a.address, a.mapping_version, f.at, f.n, '', f.at, f.crosses, abs((f.w).total)::text AS amount
   FROM found f, weir.address(f.w) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
  AND (f.w).total <> 0
- ORDER BY f.n, f.at, 5`
+ ORDER BY f.n, f.at, amount`
 
 // doubt takes back the verdict of a line that equals the items, since it may still be wrong by up to an amount. It then
 // waits for a person, as one that differs does.
@@ -64,13 +63,9 @@ func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
 }
 
 // doubtBounds takes back the verdict of equal lines whose windows don't fit their bounds, and adds a note to those that differ.
-func (c *Config) doubtBounds(ctx context.Context, results []Result, tenants customerTenants) error {
-	lines := make([]*Result, len(results))
-	for i := range results {
-		lines[i] = &results[i]
-	}
-	found, err := c.find(ctx, crossingSQL, lines, tenants)
-	noted := map[int]bool{}
+func (c *comparison) doubtBounds(ctx context.Context) error {
+	found, err := c.find(ctx, crossingSQL, nil)
+	noted := map[*tally]bool{}
 	for _, f := range found {
 		if noted[f.line] {
 			continue
@@ -81,7 +76,7 @@ func (c *Config) doubtBounds(ctx context.Context, results []Result, tenants cust
 		if f.flag {
 			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s may have usage of both sides", at.UTC().Format(time.RFC3339), total)
 		}
-		switch l := lines[f.line]; l.Status {
+		switch l := f.line; l.Status {
 		case Equal:
 			l.doubt(AcrossBound, total, why)
 		case Differs:

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -256,10 +257,10 @@ func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error
 	} else if err != nil {
 		return machine.Wrap("read an item", err)
 	}
-	u, readable := c.Records.Usage(it)
-	if readable && u.Meter != plan.Meter {
+	u, kind := c.part(&holder).Count(it)
+	if kind == ledger.Used && u.Meter != plan.Meter {
 		plan.Refused = "the usage's feature is mapped to the meter " + u.Meter + ", which would bill it instead"
-	} else if !readable || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
+	} else if kind != ledger.Used || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
 		plan.Refused = "the lane couldn't send an item with this amount"
 	}
 	plan.model = it

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -24,9 +25,9 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 	incomplete = cmp.Or(incomplete, noMeters)
 
 	report := &Report{Lines: results(lines, meters, noMeters, q.Meter)}
-	items := ofAll // so that those without a customer are counted
+	items := ledger.OfAll // so that those without a customer are counted
 	if q.Customer != "" || q.Invoice != "" {
-		items = ofCustomers(namesOf(report.Lines))
+		items = ledger.OfCustomers(namesOf(report.Lines))
 	}
 	var unread error
 	err := c.Check(ctx)
@@ -49,31 +50,29 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 }
 
 // judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
-func (c *Config) judgeAll(ctx context.Context, report *Report, items selection, budget *Budget) (unread, err error) {
-	open, tenants := tallies(report.Lines), customerTenants{}
-	forgotten, err := c.count(ctx, open, items, tenants, report)
+func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Selection, budget *Budget) (unread, err error) {
+	all := &comparison{Config: c, tallies: tallies(report.Lines), tenants: map[string]map[string]bool{}}
+	forgotten, err := all.count(ctx, items, report)
 	if err == nil {
-		err = c.addLevels(ctx, open, tenants)
+		err = all.addLevels(ctx)
 	}
 	if err == nil {
-		err = c.moveSurpluses(ctx, open, tenants)
+		err = all.moveSurpluses(ctx)
 	}
 	if err == nil {
-		err = c.addReported(ctx, open, tenants)
+		err = all.addReported(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, series := range open {
-		for _, t := range series {
-			if !t.Start.After(forgotten) {
-				t.Why, t.forgotten = "retention may have removed items of this period", true
-				continue
-			}
-			if t.ReplacedBy != "" {
-				t.judgeReplaced()
-				continue
-			}
+	for _, t := range all.tallies {
+		switch {
+		case !t.Start.After(forgotten):
+			t.Why = "retention may have removed items of this period"
+			t.forgotten = true
+		case t.ReplacedBy != "":
+			t.judgeReplaced()
+		default:
 			judgeShared(t, func(l *Line) (Terms, error) {
 				if t.facts.Terms != nil {
 					return *t.facts.Terms, nil
@@ -86,7 +85,7 @@ func (c *Config) judgeAll(ctx context.Context, report *Report, items selection, 
 			})
 		}
 	}
-	return unread, c.doubtBounds(ctx, report.Lines, tenants)
+	return unread, all.doubtBounds(ctx)
 }
 
 // results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
@@ -116,71 +115,69 @@ func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, on
 	return out
 }
 
-// tallies returns an empty tally for each line that can be compared, by customer.
-func tallies(results []Result) map[string][]*tally {
-	open := map[string][]*tally{}
+// tallies returns an empty tally for each line that can be compared.
+func tallies(results []Result) (all []*tally) {
+	open := map[string][]*tally{} // by customer
 	for i := range results {
 		r := &results[i]
 		if r.Why != "" {
 			continue
 		}
-		t := &tally{Result: r, formula: r.facts.Formula, cells: map[class]*cell{}, groups: map[group]*Cause{}}
+		t := &tally{Result: r, formula: r.facts.Formula, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
 		for _, other := range open[r.Customer] {
 			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) && other.ReplacedBy+t.ReplacedBy == "" {
 				t.shared, other.shared = true, true
 			}
 		}
 		open[r.Customer] = append(open[r.Customer], t)
+		all = append(all, t)
 	}
-	for _, series := range open {
-		for _, t := range series {
-			for _, other := range series { // what another line bills isn't before this one's
-				if other.Meter == t.Meter && other.Start.Before(t.Start) && other.End.After(t.InvoiceStart) && !t.InvoiceStart.IsZero() {
-					t.InvoiceStart = other.End
-				}
+	for _, t := range all {
+		for _, other := range open[t.Customer] { // what another line bills isn't before this one's
+			if other.Meter == t.Meter && other.Start.Before(t.Start) && other.End.After(t.InvoiceStart) && !t.InvoiceStart.IsZero() {
+				t.InvoiceStart = other.End
 			}
 		}
 	}
-	return open
+	return all
 }
 
 // count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
-func (c *Config) count(ctx context.Context, open map[string][]*tally, items selection, tenants customerTenants, report *Report) (forgotten time.Time, err error) {
+func (c *comparison) count(ctx context.Context, items ledger.Selection, report *Report) (forgotten time.Time, err error) {
 	var starts []time.Time
 	named := map[string][]*tally{}
-	for _, series := range open {
-		for _, t := range series {
-			for _, name := range t.names() {
-				named[name] = append(named[name], t)
-			}
-			if starts = append(starts, t.Start); !t.InvoiceStart.IsZero() {
-				starts = append(starts, t.InvoiceStart)
-			}
+	for _, t := range c.tallies {
+		for _, name := range t.names() {
+			named[name] = append(named[name], t)
+		}
+		if starts = append(starts, t.Start); !t.InvoiceStart.IsZero() {
+			starts = append(starts, t.InvoiceStart)
 		}
 	}
 	if starts == nil {
 		return forgotten, nil
 	}
-	since := slices.MinFunc(starts, time.Time.Compare)
-	return c.eachUsage(ctx, since, items, func(it, cancel *item, u reconcile.Usage) {
-		if it.SubjectKind == "window" && named[u.Customer] != nil {
-			tenants.note(u.Customer, it.TenantKey)
-		}
-		for _, t := range named[u.Customer] {
-			if t.Meter == u.Meter {
-				t.add(it, cancel, u)
-			}
-		}
-	}, func(it *item) {
-		if !it.abandoned && !markUnreadable(it, named) {
+	return c.eachEntry(ctx, slices.MinFunc(starts, time.Time.Compare), items, func(e *ledger.Entry) {
+		if e.Kind == ledger.Unreadable && !e.Abandoned && !markUnreadable(e, named) {
 			report.Unreadable++
+		}
+		for _, t := range named[e.Customer] {
+			if e.SubjectKind == ledger.Window {
+				if c.tenants[e.Customer] == nil {
+					c.tenants[e.Customer] = map[string]bool{}
+				}
+				c.tenants[e.Customer][e.TenantKey] = true
+			}
+			if t.Meter == e.Meter {
+				t.add(e)
+			}
 		}
 	})
 }
 
 // markUnreadable marks the lines to which an item may belong, by what can be read of its payload. It returns false if
 // the item names no customer.
-func markUnreadable(it *item, named map[string][]*tally) bool {
+func markUnreadable(it *ledger.Entry, named map[string][]*tally) bool {
 	f, p := payload.Parse(it.Payload)
 	if p != nil {
 		return false
@@ -194,7 +191,7 @@ func markUnreadable(it *item, named map[string][]*tally) bool {
 	for _, t := range named[customer] {
 		inside := t.Start.Unix() <= second && second < t.End.Unix()
 		if (noMeter != nil || meter == t.Meter) && (noTime == nil && inside || noTime != nil && it.InsertedAt.After(t.Start)) {
-			t.unreadable = it.name()
+			t.unreadable = it.Name()
 		}
 	}
 	return true

@@ -1,12 +1,15 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -19,7 +22,8 @@ const OldReporter Code = "old_reporter"
 // that part. Its time is the latest moment that was found to be the other job's. Its flag says that weir was already counting when
 // the line began. A customer with tenants is itself a tenant only if it has windows.
 const reportedSQL = linesSQL + `
-SELECT l.n, '', m.at, EXISTS (SELECT FROM weir.windows w WHERE w.source = ANY (s.names) AND (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.from_at < l.begins AND w.first_at < l.begins),
+SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
+       EXISTS (SELECT FROM weir.windows w WHERE w.source = ANY (s.names) AND (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.from_at < l.begins AND w.first_at < l.begins),
        ((SELECT coalesce(sum(total), 0) FROM weir.windows w
           WHERE w.source = ANY (s.names) AND (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.from_at > l.begins - interval '1 hour' AND w.from_at < l.closes
             AND coalesce(w.first_at, w.from_at) >= l.opens AND coalesce(w.first_at, w.from_at) < l.closes -- it may have begun before weir knew an edge
@@ -28,9 +32,7 @@ SELECT l.n, '', m.at, EXISTS (SELECT FROM weir.windows w WHERE w.source = ANY (s
            FROM (SELECT max(total) AS total FROM weir.windows w
                   WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate IN ('max', 'unique') AND w.shadowed IS NOT NULL
                     AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND NOT l.moved
-                  GROUP BY dimensions) series))::text,
-       m.configured ->> 'account', m.mapping_version,
-       m.configured - '{shadow,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM m.at))::bigint)
+                  GROUP BY dimensions) series))::text
   FROM (SELECT *, EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = lines.tenant_key AND t.state = 'moved') AS moved -- its new database has these
           FROM lines, LATERAL (
                SELECT min(at) AS opens, max(at) AS closes
@@ -60,21 +62,14 @@ type reported struct {
 }
 
 // addReported notes in each tally what another job has reported to its line.
-func (c *Config) addReported(ctx context.Context, open map[string][]*tally, tenants customerTenants) error {
-	var tallies []*tally
-	var lines []*Result
-	for _, series := range open {
-		for _, t := range series {
-			tallies, lines = append(tallies, t), append(lines, t.Result)
-		}
-	}
-	found, err := c.find(ctx, reportedSQL, lines, tenants)
+func (c *comparison) addReported(ctx context.Context) error {
+	found, err := c.find(ctx, reportedSQL, nil)
 	for _, f := range found {
-		t := tallies[f.line]
-		if t.reported == nil {
-			t.reported = &reported{}
-		}
-		*t.reported = reported{t.reported.amount.Add(f.amount), t.reported.whole || f.flag, t.reported.atEnd || t.End.Sub(f.at).Seconds() <= 1}
+		o := cmp.Or(f.line.reported, &reported{})
+		o.amount = o.amount.Add(f.amount)
+		o.whole = o.whole || f.flag
+		o.atEnd = o.atEnd || f.line.End.Sub(f.at) <= time.Second
+		f.line.reported = o
 	}
 	return err
 }
@@ -88,11 +83,9 @@ func judgeShared(t *tally, terms func(*Line) (Terms, error)) {
 		return
 	}
 	if t.formula != reconcile.Last {
-		if t.cells[class{}] == nil {
-			t.cells[class{}] = &cell{}
-		}
 		c := t.cells[class{}]
-		c.sum, c.events = c.sum.Add(o.amount), c.events+o.amount.IntPart()
+		c.Plus(ledger.Total{Events: o.amount.IntPart(), Sum: o.amount})
+		t.cells[class{}] = c
 	}
 	judge(t, terms)
 	t.foreign = foreign
@@ -122,8 +115,4 @@ func judgeShared(t *tally, terms func(*Line) (Terms, error)) {
 		t.Expected.Decimal, t.Difference.Decimal = t.Expected.Decimal.Add(rest), t.Difference.Decimal.Sub(rest)
 		t.Notes = append(t.Notes, fmt.Sprintf("it also includes %s that the other job seems to have reported beyond that", rest))
 	}
-}
-
-func (t *tally) excuse(why string) {
-	t.Status, t.Why, t.Causes, t.Expected, t.Difference = NotCompared, why, nil, decimal.NullDecimal{}, decimal.NullDecimal{}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -29,11 +30,11 @@ func TestLinesOfTwoReporters(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &Result{Line: Line{Start: start, End: end, Drafted: end, Fixed: end, Quantity: decimal.NewFromInt(tt.quantity)}, Status: NotCompared}
-			line := &tally{Result: r, formula: reconcile.Sum, cells: map[class]*cell{}, groups: map[group]*Cause{},
+			line := &tally{Result: r, formula: reconcile.Sum, cells: map[class]ledger.Total{}, groups: map[group]*Cause{},
 				reported: &reported{amount: decimal.NewFromInt(100), whole: tt.whole}}
-			line.add(&item{state: machine.Accepted, attempted: &sent, accepted: &sent}, nil, reconcile.Usage{At: sent, Value: decimal.NewFromInt(10)})
+			line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: reconcile.Usage{At: sent, Value: decimal.NewFromInt(10)}})
 			if tt.unsent != 0 {
-				line.add(&item{state: machine.Pending}, nil, reconcile.Usage{At: sent, Value: decimal.NewFromInt(tt.unsent)})
+				line.add(&ledger.Entry{State: machine.Pending, Usage: reconcile.Usage{At: sent, Value: decimal.NewFromInt(tt.unsent)}})
 			}
 			judgeShared(line, func(*Line) (Terms, error) { return Terms{}, nil })
 			got := string(r.Status)

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -24,12 +25,12 @@ type shared struct {
 func (r *Result) carryRef() string { return r.Customer + "/" + r.Invoice + "/" + r.part() + "/" }
 
 // noteCarry adds an item to what was carried of the line, if it is one of those. One that replaces such an item isn't.
-func (r *Result) noteCarry(it *item, value decimal.Decimal) {
+func (r *Result) noteCarry(it *ledger.Entry) {
 	if rest, its := strings.CutPrefix(it.SubjectRef, r.carryRef()); its && !strings.Contains(rest, "~") {
 		var carry int
 		if _, err := fmt.Sscanf(rest, "%d/", &carry); err == nil {
-			r.carried, r.carryCount = r.carried.Add(value), max(r.carryCount, carry)
-			r.carryOpen = r.carryOpen || it.accepted == nil || it.state == machine.Rejected
+			r.carried, r.carryCount = r.carried.Add(it.Value), max(r.carryCount, carry)
+			r.carryOpen = r.carryOpen || !it.Arrived()
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -45,10 +46,7 @@ func (r reading) scale(usage decimal.Decimal) decimal.Decimal {
 	return units
 }
 
-func (r reading) value(c choice) decimal.Decimal {
-	usage, _ := r.usage(c)
-	return r.scale(usage)
-}
+func (r reading) value(c choice) decimal.Decimal { return r.scale(r.usage(c)) }
 
 // matches reports whether the provider would show value as the line's quantity. Tiers end at whole numbers, so only one
 // of a price's lines can lose a fraction. A quantity with decimals has 12 of them, and 15 significant digits.
@@ -101,11 +99,10 @@ func (r reading) explain() (causes []Cause, explained bool) {
 	rest := func(code Code, c choice) []Cause {
 		return append(r.causes(c), Cause{Code: code, Quantity: r.Quantity.Sub(r.value(c)), Why: meanings[code]})
 	}
-	_, tied := r.usage(sure)
 	switch {
 	case explained:
 		return r.causes(fit), true
-	case slices.ContainsFunc(tied, func(level decimal.Decimal) bool { return r.matches(r.scale(level)) }):
+	case slices.ContainsFunc(r.total(sure).Latest, func(e ledger.Event) bool { return r.matches(r.scale(e.Value)) }):
 		return rest(SameSecond, sure), true
 	case r.formula == reconcile.Last && slices.ContainsFunc(open, func(g group) bool { return g.code != AtStart && g.code != AtEnd }):
 		// If only some of a group's levels came in time, the line may have any of them.

@@ -6,34 +6,34 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
 
 // gap is a customer's usage of a meter between two lines, which has the same reason for being on neither.
 type gap struct {
 	Result
-	all      cell
+	all      ledger.Total
 	accepted [priceAbsent + 1]struct { // by pricing
-		cell
+		ledger.Total
 		items Cause
 	}
 }
 
-func (g *gap) add(it *item, u reconcile.Usage, p pricing) {
-	minute := u.At.Truncate(time.Minute)
+func (g *gap) add(it *ledger.Entry, p pricing) {
+	minute := it.At.Truncate(time.Minute)
 	if g.Start.IsZero() || minute.Before(g.Start) {
 		g.Start = minute
 	}
 	if !minute.Before(g.End) {
 		g.End = minute.Add(time.Minute)
 	}
-	g.all.add(it.rank(), u)
-	if it.accepted != nil && it.state != machine.Rejected {
+	g.all.Add(eventOf(it, g.facts.Formula))
+	if it.Arrived() {
 		if g.facts.Formula == reconcile.Last { // levels don't add up, and are never carried
 			p = priceShown
 		}
-		g.accepted[p].add(it.rank(), u)
+		g.accepted[p].Add(eventOf(it, g.facts.Formula))
 		g.accepted[p].items.add(it)
 		g.offer(it)
 	}
@@ -41,16 +41,7 @@ func (g *gap) add(it *item, u reconcile.Usage, p pricing) {
 
 // judge sets the result. It returns false if the usage adds up to nothing.
 func (g *gap) judge() bool {
-	value := func(c *cell) decimal.Decimal {
-		switch g.facts.Formula {
-		case reconcile.Count:
-			return decimal.NewFromInt(c.events)
-		case reconcile.Last:
-			return c.level
-		}
-		return c.sum
-	}
-	all := value(&g.all)
+	all := g.all.Numbers(g.facts.Formula)[0]
 	g.facts.Line, g.Status = lineFacts(g.Line), NotCompared
 	if g.Why != "" {
 		g.Why = fmt.Sprintf("%s of usage is on no line: %s", all, g.Why)
@@ -59,7 +50,7 @@ func (g *gap) judge() bool {
 	g.Status, g.Expected, g.Difference = Differs, decimal.NewNullDecimal(all), decimal.NewNullDecimal(all.Neg())
 	var accepted decimal.Decimal
 	for p := range priceAbsent {
-		amount := value(&g.accepted[p].cell)
+		amount := g.accepted[p].Numbers(g.facts.Formula)[0]
 		if amount.IsZero() {
 			continue
 		}

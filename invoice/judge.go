@@ -61,16 +61,8 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		}
 	}
 	r.annotate(expected)
-	if equal && t.credited {
-		var sum decimal.Decimal
-		for k, c := range t.cells {
-			if choice(nil).counts(k) {
-				sum = sum.Add(c.sum)
-			}
-		}
-		if sum.IsNegative() && !t.Quantity.IsNegative() {
-			t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
-		}
+	if sum := t.total(nil).Sum; equal && t.credited && sum.IsNegative() && !t.Quantity.IsNegative() {
+		t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
 	}
 }
 

@@ -1,10 +1,8 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/shopspring/decimal"
 
@@ -23,9 +21,9 @@ const overlapping = "8"
 // levelsSQL returns the level that each tenant's windows give a line: the sum of the series' latest levels, as of the line's
 // latest usage, or as of its start if it has none and the meter repeats its level.
 const levelsSQL = linesSQL + `
-SELECT l.n, l.tenant_key || E'\x1f' || l.meter, (v.newest).last_at, true, v.level::text, a.address ->> 'account', coalesce(a.mapping_version, ''),
-       a.address - '{lane,account,mode}'::text[]
-       || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM moment.at))::bigint, 'customer', coalesce(own.customer, next.customer, a.configured ->> 'customer'))
+SELECT l.tenant_key,
+       a.address || jsonb_build_object('customer', coalesce(own.customer, next.customer, a.configured ->> 'customer')),
+       a.mapping_version, moment.at, l.n, l.meter, (v.newest).last_at, true, v.level::text
   FROM lines l
   JOIN bounds opens ON (opens.n, opens.tenant_key, opens.meter, opens.opens) = (l.n, l.tenant_key, l.meter, true)
   JOIN bounds closes ON (closes.n, closes.tenant_key, closes.meter, closes.opens) = (l.n, l.tenant_key, l.meter, false)
@@ -83,32 +81,25 @@ SELECT l.n, l.tenant_key || E'\x1f' || l.meter, (v.newest).last_at, true, v.leve
                  AND coalesce(opens.kind = 'period', l.whole) END`
 
 // addLevels adds a line's level to its tally if no item has it.
-func (c *Config) addLevels(ctx context.Context, open map[string][]*tally, tenants customerTenants) error {
-	var tallies []*tally
-	var lines []*Result
-	for _, series := range open {
-		for _, t := range series {
-			if t.formula == reconcile.Last && !t.byHand {
-				tallies, lines = append(tallies, t), append(lines, t.Result)
-			}
-		}
-	}
-	found, err := c.find(ctx, levelsSQL, lines, tenants)
+func (c *comparison) addLevels(ctx context.Context) error {
+	found, err := c.find(ctx, levelsSQL, func(t *tally) bool { return t.formula == reconcile.Last && !t.byHand })
 	// A tenant who has moved has a level in several databases. The one with the latest usage holds.
-	slices.SortStableFunc(found, func(a, b finding) int {
-		return cmp.Or(cmp.Compare(a.line, b.line), cmp.Compare(a.tenant, b.tenant), b.at.Compare(a.at))
-	})
-	levels := map[*tally][]decimal.Decimal{} // one for each tenant
-	for _, f := range slices.CompactFunc(found, func(a, b finding) bool { return a.line == b.line && a.tenant == b.tenant }) {
-		levels[tallies[f.line]] = append(levels[tallies[f.line]], f.amount)
+	slices.SortStableFunc(found, func(a, b finding) int { return b.at.Compare(a.at) })
+	levels := map[*tally][]decimal.Decimal{} // one for each tenant's meter
+	seen := map[finding]bool{}
+	for _, f := range found {
+		if of := (finding{line: f.line, tenant: f.tenant, meter: f.meter}); !seen[of] {
+			seen[of] = true
+			levels[f.line] = append(levels[f.line], f.amount)
+		}
 	}
 	for t, all := range levels {
 		level, cause := decimal.Sum(decimal.Zero, all...), MissedLevel
 		if len(all) > 1 {
 			cause = SharedLevel
 		}
-		if sent, _ := t.usage(nil); !sent.Equal(decimal.Max(level, decimal.Zero)) {
-			t.add(&item{lacking: cause}, nil, reconcile.Usage{At: t.End.Add(-time.Nanosecond), Value: level})
+		if !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
+			t.addLacking(cause, level)
 		}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -15,10 +16,10 @@ func TestAnUncertainItemIsTheLikelierCause(t *testing.T) {
 	end := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
 	sent, five := end.Add(-time.Minute), decimal.NewFromInt(5)
 	r := &Result{Line: Line{Start: end.AddDate(0, -1, 0), End: end, Drafted: end, Fixed: end.Add(time.Hour), Quantity: five}, Status: NotCompared}
-	line := &tally{Result: r, formula: reconcile.Sum, cells: map[class]*cell{}, groups: map[group]*Cause{}}
+	line := &tally{Result: r, formula: reconcile.Sum, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
 	usage := reconcile.Usage{At: end.Add(-time.Hour), Value: five}
-	line.add(&item{state: machine.Accepted, attempted: &sent, accepted: &sent}, nil, usage)
-	line.add(&item{state: machine.Uncertain, attempted: &sent}, nil, usage)
+	line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: usage})
+	line.add(&ledger.Entry{State: machine.Uncertain, Attempted: sent, Usage: usage})
 	judge(line, func(*Line) (Terms, error) { return Terms{}, nil })
 	if len(r.Causes) != 1 || r.Causes[0].Code != Uncertain {
 		t.Errorf("want the cause uncertain, got %+v", r.Causes)

@@ -2,7 +2,6 @@ package invoice
 
 import (
 	"context"
-	"time"
 
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -15,8 +14,7 @@ import (
 // that the line begins at that change. A window that is due may still take its surplus back.
 // The windows of a tenant who has moved count in the new database.
 const surplusSQL = linesSQL + `
-SELECT b.n, '', b.at, b.opens, s.surplus::text, s.address ->> 'account', coalesce(s.mapping_version, ''),
-       s.address - '{lane,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM b.at))::bigint)
+SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens, s.surplus::text
   FROM (SELECT * FROM bounds WHERE kind = 'price' OFFSET 0) b, weir.period(b.tenant_key, b.meter, b.at) p,
        LATERAL (SELECT a.address, max(a.mapping_version) AS mapping_version, sum(w.emitted) - max(w.total) AS surplus
                   FROM weir.windows w, weir.address(w) a
@@ -28,24 +26,13 @@ SELECT b.n, '', b.at, b.opens, s.surplus::text, s.address ->> 'account', coalesc
    AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = b.tenant_key AND t.state = 'moved')`
 
 // moveSurpluses takes each such surplus from the tally of the old price, and adds it to that of the new one.
-func (c *Config) moveSurpluses(ctx context.Context, open map[string][]*tally, tenants customerTenants) error {
-	var tallies []*tally
-	var lines []*Result
-	for _, series := range open {
-		for _, t := range series {
-			if t.formula == reconcile.Sum {
-				tallies = append(tallies, t)
-				lines = append(lines, t.Result)
-			}
-		}
-	}
-	found, err := c.find(ctx, surplusSQL, lines, tenants)
+func (c *comparison) moveSurpluses(ctx context.Context) error {
+	found, err := c.find(ctx, surplusSQL, func(t *tally) bool { return t.formula == reconcile.Sum })
 	for _, f := range found {
 		if !f.flag {
 			f.amount = f.amount.Neg()
 		}
-		t := tallies[f.line]
-		t.add(&item{lacking: correctedMax}, nil, reconcile.Usage{At: t.End.Add(-time.Nanosecond), Value: f.amount})
+		f.line.addLacking(correctedMax, f.amount)
 	}
 	return err
 }

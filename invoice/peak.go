@@ -32,7 +32,7 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		var refs []string
 		var starts, ends []time.Time
 		for i := range results {
-			if r := &results[i]; r.window != nil && r.window.database == d.Label && r.Status == Differs {
+			if r := &results[i]; r.window != nil && r.window.Database == d.Label && r.Status == Differs {
 				asked = append(asked, r)
 				refs = append(refs, r.window.SubjectRef)
 				starts = append(starts, r.Start)
@@ -55,12 +55,8 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 	})
 	for i := range results {
 		if r := &results[i]; r.facts.Peak && r.restarted.IsPositive() && !r.restarted.LessThan(r.Expected.Decimal) {
-			r.Why = fmt.Sprintf("%s of usage is on no line: the period's maximum or unique keys started again "+
-				"at a new price, whose line bills %s", r.Expected.Decimal, r.restarted)
-			r.Status = NotCompared
-			r.Expected = decimal.NullDecimal{}
-			r.Difference = decimal.NullDecimal{}
-			r.Causes = nil
+			r.excuse(fmt.Sprintf("%s of usage is on no line: the period's maximum or unique keys started again "+
+				"at a new price, whose line bills %s", r.Expected.Decimal, r.restarted))
 		}
 	}
 	return err

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // pricing is how sure it is that usage without a line had a price at its time. Only such usage is owed. So usage is carried
@@ -34,9 +34,8 @@ var unowed = map[pricing]string{
 
 // unlinedUsage is usage that no line covers.
 type unlinedUsage struct {
-	reconcile.Usage
-	meterID  string
-	accepted *time.Time // nil if it isn't
+	*ledger.Entry
+	meterID string
 }
 
 // pricing returns the surest pricing that one of the customer's subscriptions gives. Invoices are known from a time on.
@@ -94,7 +93,7 @@ func (a account) pricingByInvoices(s *Subscription, u unlinedUsage, known time.T
 	case !priced && !earlier && next.IsZero():
 		return priceAbsent
 	case !s.dated(): // Such a provider may leave out a line that had no usage in time. A removed price looks the same.
-		if !earlier && u.accepted != nil && u.accepted.After(cmp.Or(next, u.At.Add(period))) {
+		if !earlier && u.Accepted.After(cmp.Or(next, u.At.Add(period))) {
 			return priceLikely
 		}
 	case !there && !earlier && seen:

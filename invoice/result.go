@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Report is the result of a comparison.
@@ -70,8 +72,8 @@ type Result struct {
 	forgotten bool // retention may have removed its items
 	foreign   bool // the lane has no usage for it
 
-	model      *item           // see facts.Model
-	window     *item           // any item of a window
+	model      *ledger.Entry   // see facts.Model
+	window     *ledger.Entry   // any item of a window
 	restarted  decimal.Decimal // see account.restarted
 	source     string          // the label of a database that has usage for it
 	spread     bool            // others have some too
@@ -82,6 +84,15 @@ type Result struct {
 
 // flawed reports whether the line differs, or is in doubt.
 func (r *Result) flawed() bool { return r.Status == Differs || len(r.Causes) > 0 }
+
+// excuse takes back the verdict of a line whose difference proves nothing.
+func (r *Result) excuse(why string) {
+	r.Status = NotCompared
+	r.Why = why
+	r.Causes = nil
+	r.Expected = decimal.NullDecimal{}
+	r.Difference = decimal.NullDecimal{}
+}
 
 // Cause is a part of a difference.
 type Cause struct {
@@ -101,15 +112,15 @@ type Cause struct {
 const maxExamples = 5
 
 // add counts an item, and names it if it is among those with the lowest ids.
-func (c *Cause) add(it *item) {
+func (c *Cause) add(it *ledger.Entry) {
 	c.Items++
 	i := 0
-	for i < len(c.Examples) && cmp.Or(cmp.Compare(c.Examples[i], it.ID), cmp.Compare(c.DatabaseOf(i), it.database)) < 0 {
+	for i < len(c.Examples) && cmp.Or(cmp.Compare(c.Examples[i], it.ID), cmp.Compare(c.DatabaseOf(i), it.Database)) < 0 {
 		i++
 	}
 	c.Examples = slices.Insert(c.Examples, i, it.ID)[:min(c.Items, maxExamples)]
-	if it.database != "" {
-		c.Databases = slices.Insert(c.Databases, i, it.database)[:len(c.Examples)]
+	if it.Database != "" {
+		c.Databases = slices.Insert(c.Databases, i, it.Database)[:len(c.Examples)]
 	}
 }
 
@@ -139,7 +150,7 @@ const (
 	SameSecond     Code = "same_second"
 	MoreAtProvider Code = "more_at_provider"
 	LessAtProvider Code = "less_at_provider"
-	Held           Code = "held"
+	Held           Code = ledger.Held
 	MissedLevel    Code = "missed_level"
 	SharedLevel    Code = "shared_level"
 	NoLine         Code = "no_line"

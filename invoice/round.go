@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -140,7 +141,7 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 		}
 	}
 	for _, lines := range byAge(lines, r.now) {
-		unread, err := r.config.judgeAll(ctx, &Report{Lines: lines}, ofCustomers(namesOf(lines)), r.budget)
+		unread, err := r.config.judgeAll(ctx, &Report{Lines: lines}, ledger.OfCustomers(namesOf(lines)), r.budget)
 		if err != nil {
 			return err
 		}

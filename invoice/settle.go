@@ -9,11 +9,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
 // CarryKind is the subject_kind of the items that carry usage forward.
-const CarryKind = "carry"
+const CarryKind = ledger.Carry
 
 // Decision says how much of a line's difference is carried forward or written off.
 type Decision struct {

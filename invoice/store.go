@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -62,17 +63,17 @@ type lineFacts struct {
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.
-func (r *Result) offer(it *item) {
-	r.facts.Guessed = r.facts.Guessed || it.guessed
-	if r.window == nil && it.SubjectKind == "window" {
+func (r *Result) offer(it *ledger.Entry) {
+	r.facts.Guessed = r.facts.Guessed || it.Guessed
+	if r.window == nil && it.SubjectKind == ledger.Window {
 		r.window = it
 	}
-	if it.lacking == "" {
-		r.source = cmp.Or(r.source, it.database)
-		r.spread = r.spread || it.copied || r.source != it.database
+	if it.Lacking == "" {
+		r.source = cmp.Or(r.source, it.Database)
+		r.spread = r.spread || it.Copied || r.source != it.Database
 	}
-	if it.accepted != nil && !it.abandoned && (r.model == nil || it.rank() < r.model.rank()) {
-		r.model, r.facts.Model, r.facts.ModelIn = it, it.ID, it.database
+	if !it.Accepted.IsZero() && !it.Abandoned && (r.model == nil || it.Rank() < r.model.Rank()) {
+		r.model, r.facts.Model, r.facts.ModelIn = it, it.ID, it.Database
 	}
 }
 
@@ -129,8 +130,7 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 	}
 	for _, r := range lines {
 		if r.foreign && r.Status == Differs {
-			r.Status, r.Why = NotCompared, "this lane has no usage for the line: another sender has reported it"
-			r.Expected, r.Difference, r.Causes = decimal.NullDecimal{}, decimal.NullDecimal{}, nil
+			r.excuse("this lane has no usage for the line: another sender has reported it")
 		}
 		if _, lists := c.Provider.(updateFeed); lists && r.Status == Differs && r.Invoice != "" {
 			r.notePricing(prices)

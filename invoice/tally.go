@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -19,28 +20,28 @@ type group struct {
 }
 
 // fate returns the group of an item for a line.
-func fate(it *item, l *Line) group {
-	untried := it.attempted == nil || !l.Estimated && it.attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
+func fate(it *ledger.Entry, l *Line) group {
+	untried := it.Attempted.IsZero() || !l.Estimated && it.Attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
 	switch {
-	case it.lacking != "":
-		return group{code: it.lacking, sure: true}
-	case it.abandoned:
+	case it.Lacking != "":
+		return group{code: Code(it.Lacking), sure: true}
+	case it.Abandoned:
 		return group{code: Abandoned}
-	case it.state.Open():
+	case it.State.Open():
 		return group{code: Unsent, sure: untried}
-	case it.state == machine.Quarantined:
+	case it.State == machine.Quarantined:
 		return group{code: Quarantined, sure: untried}
-	case it.state == machine.Rejected:
+	case it.State == machine.Rejected:
 		return group{code: Rejected, sure: true}
-	case it.accepted == nil: // without an attempt, another copy of the database may have sent it
-		return group{code: Uncertain, sure: untried && it.attempted != nil}
-	case it.accepted.After(l.Fixed):
-		return group{code: Late, sure: untried && it.attempted != nil}
-	case it.accepted.After(l.Fixed.Add(-lag)):
+	case it.Accepted.IsZero(): // without an attempt, another copy of the database may have sent it
+		return group{code: Uncertain, sure: untried && !it.Attempted.IsZero()}
+	case it.Accepted.After(l.Fixed):
+		return group{code: Late, sure: untried && !it.Attempted.IsZero()}
+	case it.Accepted.After(l.Fixed.Add(-lag)):
 		return group{code: JustBefore}
-	case it.accepted.After(l.Drafted):
+	case it.Accepted.After(l.Drafted):
 		return group{code: DuringGrace}
-	case it.accepted.After(l.Drafted.Add(-lag)):
+	case it.Accepted.After(l.Drafted.Add(-lag)):
 		return group{code: JustBefore, draft: true}
 	}
 	return group{}
@@ -62,31 +63,11 @@ func (c choice) counts(k class) bool {
 	return has(k.usage) && has(k.cut) && !(k.cancelled && has(k.cancel))
 }
 
-// cell adds up the items of a class.
-type cell struct {
-	events int64
-	sum    decimal.Decimal
-	at     time.Time         // the latest second
-	id     int64             // the latest item of that second
-	level  decimal.Decimal   // its value
-	levels []decimal.Decimal // all values of that second
-}
-
-func (c *cell) add(id int64, u reconcile.Usage) {
-	c.events, c.sum = c.events+1, c.sum.Add(u.Value)
-	if u.At.After(c.at) {
-		c.at, c.id, c.levels = u.At, 0, c.levels[:0]
-	}
-	if u.At.Equal(c.at) && id > c.id {
-		c.id, c.level = id, u.Value
-	}
-}
-
 // tally is what the lane's items hold for a line.
 type tally struct {
 	*Result
 	formula    reconcile.Formula
-	cells      map[class]*cell
+	cells      map[class]ledger.Total
 	groups     map[group]*Cause // with their items
 	unreadable string           // an item that may belong to the line, or ""
 	credited   bool             // a correction was carried into it
@@ -95,28 +76,29 @@ type tally struct {
 	shared     bool             // another line bills the same meter for a part of the period
 }
 
-// add adds an item's usage, if it concerns the line. cancel is the item that cancels it, or nil.
-func (t *tally) add(it, cancel *item, u reconcile.Usage) {
+// add adds an item's usage, if it concerns the line.
+func (t *tally) add(it *ledger.Entry) {
+	cancel := it.Cancel
 	if it.SubjectKind == CarryKind {
-		t.noteCarry(it, u.Value)
+		t.noteCarry(it)
 	}
 	k := class{usage: fate(it, &t.Line), cancelled: cancel != nil}
-	if it.lacking == "" && (it.SubjectKind != "window" || it.abandoned || cancel != nil) && (Span{t.Start, t.End}).has(u.At) {
+	if it.Lacking == "" && (it.SubjectKind != ledger.Window || it.Abandoned || cancel != nil) && (Span{t.Start, t.End}).has(it.At) {
 		t.byHand = true
 	}
 	switch {
-	case u.At.Before(t.Start):
-		if !t.InvoiceStart.IsZero() && !u.At.Before(t.InvoiceStart) && !it.abandoned && cancel == nil {
+	case it.At.Before(t.Start):
+		if !t.InvoiceStart.IsZero() && !it.At.Before(t.InvoiceStart) && !it.Abandoned && cancel == nil {
 			t.before++
 		}
 		return
-	case !u.At.Before(t.End.Add(time.Minute)), t.Sharp && !u.At.Before(t.End), it.abandoned && it.attempted == nil:
+	case !it.At.Before(t.End.Add(time.Minute)), t.Sharp && !it.At.Before(t.End), it.Abandoned && it.Attempted.IsZero():
 		return
-	case !u.At.Before(t.End):
+	case !it.At.Before(t.End):
 		if k.cut.code = AtEnd; k.usage.sure {
 			return
 		}
-	case !t.Sharp && u.At.Before(t.Start.Add(time.Minute)):
+	case !t.Sharp && it.At.Before(t.Start.Add(time.Minute)):
 		k.cut.code = AtStart
 	}
 	if cancel != nil {
@@ -126,19 +108,18 @@ func (t *tally) add(it, cancel *item, u reconcile.Usage) {
 	t.note(k.usage, it)
 	t.note(k.cut, it)
 	c := t.cells[k]
-	if c == nil {
-		c = &cell{}
-		t.cells[k] = c
-	}
-	c.add(it.rank(), u)
+	c.Add(eventOf(it, t.formula))
+	t.cells[k] = c
 	t.offer(it)
-	t.credited = t.credited || it.SubjectKind == CarryKind && u.Value.IsNegative()
-	if t.formula == reconcile.Last && u.At.Equal(c.at) && !slices.ContainsFunc(c.levels, u.Value.Equal) {
-		c.levels = append(c.levels, u.Value)
-	}
+	t.credited = t.credited || it.SubjectKind == CarryKind && it.Value.IsNegative()
 }
 
-func (t *tally) note(g group, it *item) {
+// addLacking adds usage of the line's windows that no item has.
+func (t *tally) addLacking(why Code, value decimal.Decimal) {
+	t.add(&ledger.Entry{Usage: ledger.Usage{At: t.End.Add(-time.Nanosecond), Value: value}, Lacking: string(why)})
+}
+
+func (t *tally) note(g group, it *ledger.Entry) {
 	if g.code == "" {
 		return
 	}
@@ -147,32 +128,26 @@ func (t *tally) note(g group, it *item) {
 		c = &Cause{Code: g.code, Why: meanings[g.code], sure: g.sure}
 		t.groups[g] = c
 	}
-	if it.lacking == "" {
+	if it.Lacking == "" {
 		c.add(it)
 	}
 }
 
-// usage applies the meter's formula to the items that count by a choice. A negative total bills 0, unless the line
-// shows one. For a level, tied has all values of the latest second.
-func (t *tally) usage(c choice) (value decimal.Decimal, tied []decimal.Decimal) {
-	latest := &cell{}
+// total adds up the items that count by a choice.
+func (t *tally) total(c choice) (total ledger.Total) {
 	for k, cell := range t.cells {
-		switch {
-		case !c.counts(k):
-		case t.formula == reconcile.Sum:
-			value = value.Add(cell.sum)
-		case t.formula == reconcile.Count:
-			value = value.Add(decimal.NewFromInt(cell.events))
-		case cell.at.After(latest.at):
-			latest, value, tied = cell, cell.level, slices.Clone(cell.levels)
-		case cell.at.Equal(latest.at):
-			if tied = append(tied, cell.levels...); cell.id > latest.id {
-				latest, value = cell, cell.level
-			}
+		if c.counts(k) {
+			total.Plus(cell)
 		}
 	}
+	return total
+}
+
+// usage applies the meter's formula to that total. A negative one bills 0, unless the line shows one.
+func (t *tally) usage(c choice) decimal.Decimal {
+	value := t.total(c).Numbers(t.formula)[0]
 	if t.Quantity.IsNegative() {
-		return value, tied
+		return value
 	}
-	return decimal.Max(value, decimal.Zero), tied
+	return decimal.Max(value, decimal.Zero)
 }

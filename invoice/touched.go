@@ -9,12 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
-
-const newItemsSQL = itemsSQL + `
-   AND d.id > $4 AND o.id > $4`
 
 // touchedSQL returns the customers with an unsettled line, or with one that ends after usage of $3 and $4.
 const touchedSQL = `
@@ -32,7 +29,7 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 	}
 	var mu sync.Mutex // for all that the databases' calls change
 	earliest := map[string]time.Time{}
-	note := func(u reconcile.Usage) {
+	note := func(u *ledger.Entry) {
 		mu.Lock()
 		defer mu.Unlock()
 		if at, known := earliest[u.Customer]; !known || u.At.Before(at) {
@@ -45,20 +42,22 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 			return machine.Wrap("read the latest item", err)
 		}
 		was := before[d.Label]
-		active, anyLine, items, since := false, false, selection{newItemsSQL, was[0]}, r.From
+		var active, anyLine bool
+		items := ledger.After(was[0]).Since(r.From)
 		if was[0] == 0 { // all are new, and may be years' worth
-			items, since, anyLine = ofAnyCustomer, r.now.Add(-lookBack), top > 0
+			items = ledger.OfAnyCustomer.Since(r.now.Add(-lookBack))
+			anyLine = top > 0
 		}
-		err := r.config.eachItem(ctx, d.DB, items, since, func(it *item) {
-			active = active || it.ID > was[1]
-			if u, readable := r.Records.Usage(&it.Item); u.Cancels != nil {
-				anyLine = true
-			} else if readable {
-				note(u)
+		part := r.config.part(d)
+		err := part.Each(ctx, items, func(e *ledger.Entry) {
+			active = active || e.ID > was[1]
+			anyLine = anyLine || e.Kind == ledger.Cancellation
+			if e.Kind == ledger.Used {
+				note(e)
 			}
 		})
 		if err == nil {
-			err = r.config.eachHeld(ctx, d.DB, r.From, note)
+			err = part.EachHeld(ctx, r.From, note)
 		}
 		mu.Lock()
 		defer mu.Unlock()

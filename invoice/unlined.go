@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
@@ -102,52 +102,54 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 		return nil, err
 	}
 	known := newDirectory(stored, subscriptions)
-	items, aliases := ofAnyCustomer, known.aliases()
+	items, aliases := ledger.OfAnyCustomer, known.aliases()
 	if customers != nil {
 		names := slices.Clone(customers)
 		for _, customer := range customers {
 			names = append(names, aliases[customer]...)
 		}
-		items = ofCustomers(names)
+		items = ledger.OfCustomers(names)
 	}
 	asked := slices.Sorted(slices.Values(customers))
 	s := &survey{since: since, accounts: newAccounts(stored, subscriptions, p.Position.Drafts, &p.Prices), gaps: map[[2]string]*gap{}}
-	carries := map[string][]*item{} // by customer
-	s.forgotten, err = c.eachUsage(ctx, since, items, func(it, cancel *item, u reconcile.Usage) {
-		u.Customer = cmp.Or(known[u.Customer], u.Customer)
-		if it.SubjectKind == CarryKind && strings.HasPrefix(it.SubjectRef, u.Customer+"//") {
-			carries[u.Customer] = append(carries[u.Customer], it)
-		}
-		m := meters[u.Meter]
-		if _, wanted := slices.BinarySearch(asked, u.Customer); customers != nil && !wanted ||
-			m.Formula == "" || u.At.Before(since) || it.abandoned || cancel != nil && !cancel.abandoned {
+	carries := map[string][]*ledger.Entry{} // by customer
+	s.forgotten, err = c.eachEntry(ctx, since, items, func(it *ledger.Entry) {
+		if it.Kind != ledger.Used {
 			return
 		}
-		why, after := s.accounts[u.Customer].place(u, m.ID, now)
-		if why == tooEarly && !slices.Contains(s.early, u.Customer) {
-			s.early = append(s.early, u.Customer)
+		it.Customer = cmp.Or(known[it.Customer], it.Customer)
+		if it.SubjectKind == CarryKind && strings.HasPrefix(it.SubjectRef, it.Customer+"//") {
+			carries[it.Customer] = append(carries[it.Customer], it)
+		}
+		m := meters[it.Meter]
+		if _, wanted := slices.BinarySearch(asked, it.Customer); customers != nil && !wanted ||
+			m.Formula == "" || it.At.Before(since) || it.Abandoned || it.Cancel != nil && !it.Cancel.Abandoned {
+			return
+		}
+		why, after := s.accounts[it.Customer].place(it.Usage, m.ID, now)
+		if why == tooEarly && !slices.Contains(s.early, it.Customer) {
+			s.early = append(s.early, it.Customer)
 		}
 		if why == billed || why == tooEarly {
 			return
 		}
 		priced := priceShown
 		if why == lost {
-			priced = s.accounts[u.Customer].pricing(unlinedUsage{Usage: u, meterID: m.ID, accepted: it.accepted}, p.From)
+			priced = s.accounts[it.Customer].pricing(unlinedUsage{Entry: it, meterID: m.ID}, p.From)
 		}
 		if priced == priceAbsent {
 			why = unpriced
 		}
-		key := [2]string{u.Customer, fmt.Sprintf("%s/%s/%d", u.Meter, why, max(after.Unix(), 0))}
+		key := [2]string{it.Customer, fmt.Sprintf("%s/%s/%d", it.Meter, why, max(after.Unix(), 0))}
 		if s.gaps[key] == nil {
-			g := &gap{Result: Result{Line: Line{Customer: u.Customer, Aliases: aliases[u.Customer], Item: key[1], MeterID: m.ID}, Meter: u.Meter, Why: onPurpose[why]}}
-			g.facts.Meter, g.facts.Formula, s.gaps[key] = u.Meter, m.Formula, g
+			g := &gap{Result: Result{Line: Line{Customer: it.Customer, Aliases: aliases[it.Customer], Item: key[1], MeterID: m.ID}, Meter: it.Meter, Why: onPurpose[why]}}
+			g.facts.Meter, g.facts.Formula, s.gaps[key] = it.Meter, m.Formula, g
 		}
-		s.gaps[key].add(it, u, priced)
-	}, func(*item) {})
+		s.gaps[key].add(it, priced)
+	})
 	for _, g := range s.gaps {
 		for _, it := range carries[g.Customer] {
-			u, _ := c.Records.Usage(&it.Item)
-			g.noteCarry(it, u.Value)
+			g.noteCarry(it)
 		}
 	}
 	return s, err

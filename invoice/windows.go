@@ -3,13 +3,12 @@ package invoice
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // linesSQL begins a statement about the windows of the lines $3 to $6, which it numbers. It lists each line's tenants and
@@ -36,71 +35,65 @@ WITH lines AS MATERIALIZED (
             LIMIT 1) e ON true
 )`
 
-// withRuleSQL surrounds such a statement, and adds the rule by which a feature was sent at the time of the usage.
-const withRuleSQL = `
-SELECT f.*, CASE WHEN f.payload ? 'feature' THEN (
-       SELECT rule FROM weir.feature_rule($1, f.payload ->> 'feature', f.version, NULL, to_timestamp((f.payload ->> 'timestamp')::bigint))) END
-  FROM (%s) f (line, tenant, at, flag, amount, account, version, payload)`
-
-// customerTenants has, by customer, the tenants whose raw usage went there.
-type customerTenants map[string]map[string]bool
-
-func (c customerTenants) note(customer, tenant string) {
-	if c[customer] == nil {
-		c[customer] = map[string]bool{}
-	}
-	c[customer][tenant] = true
+// comparison is the lines that are compared together.
+type comparison struct {
+	*Config
+	tallies []*tally
+	tenants map[string]map[string]bool // by customer, those whose raw usage went there
 }
 
 // finding is a row of a statement that begins with linesSQL.
 type finding struct {
-	line   int // its index
+	line   *tally
 	tenant string
+	meter  string // weir's
 	at     time.Time
 	flag   bool
 	amount decimal.Decimal
 }
 
-// find runs a statement that begins with linesSQL in all databases. Its rows have a line's number, the other fields of a
-// finding, and the account, mapping version and payload of an item. It returns those whose item the lane sends to the
-// line's customer and meter.
-func (c *Config) find(ctx context.Context, sql string, lines []*Result, tenants customerTenants) ([]finding, error) {
-	if len(lines) == 0 {
-		return nil, nil
-	}
+// find runs a statement that begins with linesSQL in all databases, for the wanted lines, or all for nil. Its rows have
+// the columns of ledger.Windows, a line's number, and the fields of a finding from meter on. It returns those that
+// the lane sends to the line's customer and meter.
+func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) bool) ([]finding, error) {
+	var lines []*tally // each once for each name of its customer
 	var customers []string
 	var starts, ends []time.Time
 	var whole []bool // the line starts with its invoice's period
 	var sharp []bool
-	var index []int // in lines; the statement gets a line once for each name of its customer
-	for i, l := range lines {
-		for _, name := range l.names() {
-			customers, starts, ends = append(customers, name), append(starts, l.Start), append(ends, l.End)
-			first := l.facts.Line.InvoiceStart
-			whole, index = append(whole, first.IsZero() || !first.Before(l.Start)), append(index, i)
-			sharp = append(sharp, l.Sharp)
+	for _, t := range c.tallies {
+		if wanted != nil && !wanted(t) {
+			continue
+		}
+		first := t.facts.Line.InvoiceStart
+		for _, name := range t.names() {
+			lines = append(lines, t)
+			customers = append(customers, name)
+			starts = append(starts, t.Start)
+			ends = append(ends, t.End)
+			whole = append(whole, first.IsZero() || !first.Before(t.Start))
+			sharp = append(sharp, t.Sharp)
 		}
 	}
-	sql = fmt.Sprintf(withRuleSQL, sql)
-	named, _ := json.Marshal(tenants) // texts: it can't fail
+	if lines == nil {
+		return nil, nil
+	}
+	named, _ := json.Marshal(c.tenants) // texts: it can't fail
 	found := make([][]finding, len(c.all()))
 	err := c.each(ctx, func(ctx context.Context, i int, d *Database) error {
-		var may bool
-		if err := d.DB.QueryRow(ctx, mayReadHeldSQL).Scan(&may); err != nil || !may {
-			return machine.Wrap("read windows", err)
-		}
-		it := machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: "window"}
+		var n int
 		var f finding
-		rows, err := d.DB.Query(ctx, sql, it.Exporter, it.Mode, customers, starts, ends, whole, string(named), sharp)
-		columns := []any{&f.line, &f.tenant, &f.at, &f.flag, &f.amount, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload),
-			(*[]byte)(&it.FeatureRule)}
-		return machine.Each("read the windows of invoice lines", rows, err, columns, func() error {
-			name := customers[f.line-1]
-			f.line = index[f.line-1]
-			if u, readable := c.Records.Usage(&it); readable && u.Customer == name && u.Meter == lines[f.line].Meter {
+		return c.part(d).EachWindow(ctx, ledger.Windows{
+			SQL:     sql,
+			Args:    []any{customers, starts, ends, whole, string(named), sharp},
+			Columns: []any{&n, &f.meter, &f.at, &f.flag, &f.amount},
+			Sent:    true,
+		}, func(tenant string, u ledger.Usage) {
+			f.line = lines[n-1]
+			f.tenant = tenant
+			if u.Customer == customers[n-1] && u.Meter == f.line.Meter {
 				found[i] = append(found[i], f)
 			}
-			return nil
 		})
 	})
 	return slices.Concat(found...), err

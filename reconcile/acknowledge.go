@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -21,7 +22,7 @@ import (
 // since.
 func (f *Comparison) Fingerprint(decision string) string {
 	h := sha256.New()
-	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.bucket.confirmed.events, f.bucket.confirmed.sum)
+	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.bucket.confirmed.Events, f.bucket.confirmed.Sum)
 	claims := map[string][]machine.Ref{} // they were read in the order of the server's plan, which may change
 	for _, p := range f.bucket.portions {
 		for _, s := range p.shares {
@@ -44,11 +45,7 @@ WITH noted AS (
        SET acknowledged_by = $6,
            acknowledge_reason = $7,
            next_check_at = clock_timestamp()
-     WHERE exporter = $1
-       AND mode = $2
-       AND meter = $3
-       AND customer = $4
-       AND hour = $5
+     WHERE ` + keySQL + `
        AND resolved_at IS NULL
 )
 INSERT INTO weir.acknowledgements (exporter, mode, meter, customer, hour, actor, reason, expected, found, events, value, last_at, last_value, was_at, was_value)
@@ -88,10 +85,10 @@ func (r *Reconciler) Acknowledge(ctx context.Context, f *Comparison, by machine.
 // explained adds the provider's surplus, which may be negative, to this database's part of the bucket.
 func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machine.Operator) (id int64, err error) {
 	difference := f.Found.Sub(f.Expected)
-	known := f.bucket.parts[f.bucket.concerned().get(r.Label)]
+	known := f.bucket.parts[r.Label]
 	var events int64
 	value := decimal.Zero
-	wasAt, wasValue := known.latest(f.Found)
+	wasAt, wasValue := latest(known, f.Found)
 	lastAt, lastValue := wasAt, wasValue
 	switch f.Formula {
 	case Count:
@@ -106,16 +103,16 @@ func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machi
 	if err := r.recordDrift(ctx, tx, f); err != nil {
 		return 0, err
 	}
-	tag, err := tx.Exec(ctx, addToBucketSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, events, value.String(), lastAt, lastValue,
-		known.events, known.sum.String())
+	tag, err := tx.Exec(ctx, addToBucketSQL, r.args(f.Key, events, value.String(), lastAt, lastValue,
+		known.Events, known.Sum.String())...)
 	if err != nil {
 		return 0, err
 	}
 	if tag.RowsAffected() != 1 {
 		return 0, errChanged
 	}
-	err = tx.QueryRow(ctx, acknowledgeSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, by.Actor, by.Reason,
-		f.Expected.String(), f.Found.String(), events, value.String(), lastAt, lastValue, wasAt, wasValue).Scan(&id)
+	err = tx.QueryRow(ctx, acknowledgeSQL, r.args(f.Key, by.Actor, by.Reason,
+		f.Expected.String(), f.Found.String(), events, value.String(), lastAt, lastValue, wasAt, wasValue)...).Scan(&id)
 	return id, err
 }
 
@@ -220,19 +217,16 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 		m.cause.Detail = fmt.Sprintf("the provider gives no sum where weir sent %s", f.Expected)
 	}
 	own := f.bucket.ids(r.config.Label)
-	err = r.own().each(ctx, func(v *row) error {
-		u, ok := r.config.Records.Usage(&v.item)
-		if !ok || u.Cancels != nil || !slices.Contains(own, v.item.ID) {
-			return fmt.Errorf("item %d is %s: it is not an accepted item of this hour", v.item.ID, v.state)
+	var foreign error
+	err = r.own().part().Each(ctx, ledger.ByID(ids), func(e *ledger.Entry) {
+		if foreign == nil && (e.Kind != ledger.Used || !slices.Contains(own, e.ID)) {
+			foreign = fmt.Errorf("item %d is %s: it is not an accepted item of this hour", e.ID, e.State)
 		}
-		total = total.Add(weight(&UncertainItem{Value: u.Value}, f.Formula))
-		if v.item.Account != "" {
-			m.to.Account = v.item.Account
-		}
-		m.refusals = append(m.refusals, machine.Refusal{Identity: v.item.Identity, Cause: m.cause})
-		return nil
-	}, byIDSQL, ids)
-	if err != nil {
+		total = total.Add(weight(e.Value, f.Formula))
+		m.to.Account = cmp.Or(e.Account, m.to.Account)
+		m.refusals = append(m.refusals, machine.Refusal{Identity: e.Identity, Cause: m.cause})
+	})
+	if err := cmp.Or(err, foreign); err != nil {
 		return m, fmt.Errorf("missing: %w", err)
 	}
 	if len(m.refusals) != len(ids) {
@@ -254,7 +248,7 @@ UPDATE weir.drifts
        found = $7::text::numeric,
        side = 'weir',
        next_check_at = clock_timestamp()
- WHERE (exporter, mode, meter, customer, hour) = ($1, $2, $3, $4, $5)
+ WHERE ` + keySQL + `
    AND resolved_at IS NULL`
 
 // RejectMissing rejects accepted items that the provider has dropped. Together they must make up exactly what it lacks,
@@ -280,7 +274,7 @@ func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[]) AS i (id)`, rejected, by.Actor, by.Reason+"; evidence: "+m.cause.Detail)
 		if err == nil {
-			_, err = tx.Exec(ctx, evenSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, f.Found.Add(m.rest).String(), f.Found.String())
+			_, err = tx.Exec(ctx, evenSQL, r.args(f.Key, f.Found.Add(m.rest).String(), f.Found.String())...)
 		}
 		return err
 	})
@@ -294,7 +288,7 @@ SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[])
 func (f *Comparison) elsewhere(label string) (most decimal.Decimal) {
 	for _, p := range f.bucket.portions {
 		for _, s := range p.shares {
-			if w := weight(&UncertainItem{Value: s.value}, f.Formula); p.in.Label != label && !s.back && !s.repeats && w.IsPositive() {
+			if w := weight(s.Value, f.Formula); p.in.Label != label && !s.back && !s.repeats && w.IsPositive() {
 				most = most.Add(w)
 			}
 		}

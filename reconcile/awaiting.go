@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -16,17 +17,6 @@ import (
 // bucket is compared. So a round reads what is new and what its budget allows to compare, however much waits.
 //
 // Invariant: every item that was accepted up to weir.reconcilers.seen_until is listed, or has left accepted.
-
-const acceptedBetweenSQL = `
-SELECT ` + columns + `
-  FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id
- WHERE d.accepted_at > $2
-   AND d.accepted_at <= $3
-   AND d.accepted_at IS NOT NULL
-   AND d.confirmed_at IS NULL
-   AND d.state = 'accepted'
-   AND d.exporter = $1`
 
 // The end of the next portion of time. Several items may have been accepted in its last microsecond: all belong to it.
 const portionEndSQL = `
@@ -71,7 +61,7 @@ func (r *site) enterAccepted(ctx context.Context) error {
 			return machine.Wrap("list accepted items", err)
 		}
 		buckets := map[Key]*bucket{}
-		unreadable, err := r.group(ctx, scope{}, buckets, acceptedBetweenSQL, r.config.Exporter, seen, end)
+		unreadable, err := r.group(ctx, scope{}, buckets, ledger.Awaiting(seen.Add(time.Microsecond)).Until(end))
 		if err != nil {
 			return err
 		}
@@ -160,7 +150,7 @@ func (r *site) relist(ctx context.Context, entry int64) error {
 		return machine.Wrap("read waiting items", err)
 	}
 	buckets := map[Key]*bucket{}
-	unreadable, err := r.group(ctx, scope{}, buckets, acceptedSQL, items)
+	unreadable, err := r.group(ctx, scope{}, buckets, ledger.Accepted(items))
 	if err != nil || meter == "" && len(unreadable) == len(items) {
 		return err
 	}

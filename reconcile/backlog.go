@@ -1,15 +1,14 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -22,50 +21,40 @@ type oldBucket struct {
 	tenant  string    // of the first of them
 	exposed time.Time // the earliest time at which another copy may have sent one
 	old     values
-	counted total  // what the provider's sum surely contains
-	open    values // what else it may contain, of weir's items
-	moving  bool   // some of that is on its way, or has only just arrived
-	twin    string // the label of a database that has sent one of the old items too
-	shared  bool   // it also has a younger item that is unsent; only findOld sets it
-	leased  bool   // one of the old items is; likewise
+	parts   map[string]ledger.Total // what each database has confirmed
+	counted ledger.Total            // what the provider's sum surely contains
+	open    values                  // what else it may contain, of weir's items
+	moving  bool                    // some of that is on its way, or has only just arrived
+	twin    string                  // the label of a database that has sent one of the old items too
+	shared  bool                    // it also has a younger item that is unsent; only findOld sets it
+	leased  bool                    // one of the old items is; likewise
 }
 
-const openSQL = `
-SELECT ` + columns + `
-  FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id
- WHERE d.open
-   AND d.exporter = $1`
-
-// eachOpen calls do for each open item that the lane could send. exposed is zero unless the item is old at now.
-func (r *site) eachOpen(ctx context.Context, age machine.Age, now time.Time, do func(v *row, u Usage, exposed time.Time)) error {
-	return machine.Wrap("read open items", r.each(ctx, func(v *row) error {
-		if u, ok := r.config.Records.Usage(&v.item); ok {
-			exposed := age.Exposed(&v.item, func() time.Time { return u.At })
-			if u.Cancels != nil || !age.Old(exposed, now) {
-				exposed = time.Time{}
-			}
-			do(v, u, exposed)
-		}
-		return nil
-	}, openSQL, r.config.Exporter))
+// exposure returns since when another copy may have sent an item. It is zero unless that is open usage, and old.
+func (r *site) exposure(e *ledger.Entry, age machine.Age) time.Time {
+	exposed := age.Exposed(&e.Item, func() time.Time { return e.At })
+	if e.Kind != ledger.Used || !e.State.Open() || !age.Old(exposed, r.now) {
+		return time.Time{}
+	}
+	return exposed
 }
 
-// findOld returns the items that are old at now, by bucket.
-func (r *site) findOld(ctx context.Context, age machine.Age, now time.Time) (backlog, error) {
+// findOld returns the old items, by bucket.
+func (r *site) findOld(ctx context.Context, age machine.Age) (backlog, error) {
 	found := backlog{}
 	unsent := map[Key]bool{}
-	err := r.eachOpen(ctx, age, now, func(v *row, u Usage, exposed time.Time) {
-		k := keyOf(v.item.Mode, u)
+	err := r.part().Each(ctx, ledger.Open, func(e *ledger.Entry) {
+		k := keyOf(e)
+		exposed := r.exposure(e, age)
 		if exposed.IsZero() {
-			unsent[k] = unsent[k] || v.item.Untried
+			unsent[k] = unsent[k] || e.Untried
 			return
 		}
 		if found[k] == nil {
 			found[k] = &oldBucket{}
 		}
-		found[k].add(&v.item, u, exposed)
-		found[k].leased = found[k].leased || v.state == machine.Leased
+		found[k].add(e, exposed)
+		found[k].leased = found[k].leased || e.State == machine.Leased
 	})
 	for k, b := range found {
 		b.shared = unsent[k]
@@ -73,12 +62,12 @@ func (r *site) findOld(ctx context.Context, age machine.Age, now time.Time) (bac
 	return found, err
 }
 
-func (b *oldBucket) add(it *machine.Item, u Usage, exposed time.Time) {
+func (b *oldBucket) add(it *ledger.Entry, exposed time.Time) {
 	if len(b.ids) == 0 || exposed.Before(b.exposed) {
 		b.tenant, b.exposed = it.TenantKey, exposed
 	}
 	b.ids = append(b.ids, it.ID)
-	b.old.add(u.Value)
+	b.old.add(it.Value)
 }
 
 // requests covers the buckets that don't rest. Those whose usage goes on the nearest invoice come first.
@@ -115,46 +104,29 @@ func (r *Reconciler) requests(ctx context.Context, old backlog, now time.Time) [
 // invoiceOpen is how long after the end of its period an invoice takes usage, at most.
 const invoiceOpen = 72 * time.Hour
 
-// of returns the keys of the buckets that a request covers.
-func (old backlog) of(q request) (keys []Key) {
-	for hour := q.from; hour < q.to; hour += 3600 {
-		if k := q.at(hour); old[k] != nil {
-			keys = append(keys, k)
-		}
-	}
-	return keys
-}
-
 // account reads all that the databases have for the buckets, each in one snapshot. Call it after the provider was asked: then
 // whatever may have reached the provider has left a trace. Only the items of r count as old.
 func (r *site) account(ctx context.Context, age machine.Age, responses []response, old backlog) (backlog, error) {
 	out, since := backlog{}, r.now
 	for _, a := range responses {
-		for _, k := range old.of(a.request) {
-			out[k] = &oldBucket{}
+		for _, k := range keysIn(old, a.request) {
+			out[k] = &oldBucket{parts: map[string]ledger.Total{}}
 		}
 		since = slices.MinFunc([]time.Time{since, time.Unix(a.from, 0)}, time.Time.Compare)
 	}
-	var siblings []sibling
-	confirmed := map[*site]map[Key]bool{}
+	var siblings []*ledger.Sibling
 	err := r.all.each(func(d *site) error {
-		pool, ok := d.DB.(interface {
-			BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
-		})
-		if !ok {
-			return errors.New("Config.DB must be a pool or a connection, not a transaction")
-		}
-		return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		return d.part().Snapshot(ctx, func(tx pgx.Tx) error {
 			defer func(db DB) { d.DB = db }(d.DB)
-			d.DB, confirmed[d] = tx, map[Key]bool{}
+			d.DB = tx
 			for _, a := range responses {
-				known, err := d.confirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0))
+				known, err := d.part().Confirmed(ctx, a.mode, a.series.meter, a.customer, a.from, a.to)
 				if err != nil {
 					return err
 				}
-				for _, k := range out.of(a.request) {
-					out[k].counted.plus(known[k.Hour.Unix()])
-					confirmed[d][k] = !known[k.Hour.Unix()].empty()
+				for _, k := range keysIn(out, a.request) {
+					out[k].counted.Plus(known[k.Hour.Unix()])
+					out[k].parts[d.Label] = known[k.Hour.Unix()]
 				}
 			}
 			// Events are accepted after their hour has begun, but for the few minutes that clocks may differ.
@@ -164,85 +136,67 @@ func (r *site) account(ctx context.Context, age machine.Age, responses []respons
 		})
 	})
 	if err == nil {
-		err = r.all.findTwins(ctx, siblings, func(d *site, k Key) bool { return confirmed[d][k] })
+		err = r.all.ledger().FindTwins(ctx, siblings, r.config.Local)
 	}
 	return out, machine.Wrap("read the hours of old items", err)
 }
 
 // accountItems adds the open and uncertain items to their buckets, and those that were accepted since a time. It returns
 // the old and the accepted ones, if they may have twins.
-func (r *site) accountItems(ctx context.Context, age machine.Age, since time.Time, buckets backlog) (siblings []sibling, err error) {
-	type share struct {
-		counted, moving bool
-		accepted        time.Time
-		like            *likeness
-	}
-	cancellations := map[[32]byte]share{}
-	add := func(v *row, u Usage, s share, cancelled bool) {
-		if !cancelled {
-			s.accepted, s.like = v.accepted, r.likenessOf(&v.item, u)
-		}
-		if u.Cancels != nil {
-			cancellations[*u.Cancels] = s
-			return
-		}
-		k := keyOf(v.item.Mode, u)
-		b, undo := buckets[k], func(Usage) {}
-		switch {
-		case b == nil:
-			return
-		case s.counted && cancelled:
-			b.counted.subtract(u)
-			undo = b.counted.add
-		case s.counted:
-			b.counted.add(u)
-			undo = func(u Usage) { b.counted.events, b.counted.sum = b.counted.events-1, b.counted.sum.Sub(u.Value) }
-		default:
-			b.open.add(u.Value)
-			b.open.cancels, b.moving = b.open.cancels || cancelled, b.moving || s.moving
-		}
-		if s.like != nil && !s.accepted.IsZero() {
-			siblings = append(siblings, sibling{r, k, s.like, s.accepted, func(*site, bool) { undo(u) }})
+func (r *site) accountItems(ctx context.Context, age machine.Age, since time.Time, buckets backlog) (siblings []*ledger.Sibling, err error) {
+	add := func(e *ledger.Entry) {
+		b := buckets[keyOf(e)]
+		found := r.accountItem(b, e, age)
+		if s := r.sibling(e); s != nil && found != nil {
+			s.Confirmed = b.parts
+			s.Found = found
+			siblings = append(siblings, s)
 		}
 	}
-	each := func(of func(*row) share, sql string, args ...any) error {
-		return r.each(ctx, func(v *row) error {
-			if u, ok := r.config.Records.Usage(&v.item); ok && v.state != machine.Rejected {
-				add(v, u, of(v), false)
+	cancellations := map[[32]byte]*ledger.Entry{} // usage is taken back only once
+	for _, items := range []ledger.Selection{ledger.Open, ledger.Awaiting(since), ledger.Uncertain} {
+		err := r.changes(ctx, items, func(e *ledger.Entry) {
+			switch {
+			case buckets[keyOf(e)] == nil, e.State == machine.Rejected, e.Void:
+			case e.Kind == ledger.Cancellation:
+				cancellations[*e.Cancels] = e
+			default:
+				add(e)
 			}
-			return nil
-		}, sql, args...)
-	}
-	err = r.eachOpen(ctx, age, r.now, func(v *row, u Usage, exposed time.Time) {
-		k := keyOf(v.item.Mode, u)
-		if exposed.IsZero() || r.Label != r.config.Label { // another copy may have sent it, even if this one hasn't
-			add(v, u, share{moving: !v.item.Untried}, false)
-		} else if b := buckets[k]; b != nil {
-			b.add(&v.item, u, exposed)
-			if like := r.likenessOf(&v.item, u); like != nil {
-				siblings = append(siblings, sibling{in: r, key: k, like: like, found: func(of *site, _ bool) { b.twin = of.Label }})
-			}
+		})
+		if err != nil {
+			return nil, err
 		}
-	})
-	if err != nil {
-		return nil, err
 	}
-	err = cmp.Or(
-		each(func(v *row) share { return share{counted: v.accepted.Before(r.limit), moving: true} }, awaitingSQL, r.config.Exporter, since),
-		each(func(*row) share { return share{} }, uncertainSQL, r.config.Exporter))
-	if err != nil {
-		return nil, err
+	for _, e := range cancellations {
+		add(e)
 	}
-	var targets [][]byte
-	for identity := range cancellations {
-		targets = append(targets, identity[:])
+	return siblings, nil
+}
+
+// accountItem adds an item to its bucket. If it is old or accepted, it returns what to do if a twin counts instead.
+func (r *site) accountItem(b *oldBucket, e *ledger.Entry, age machine.Age) (found func(database string, removed bool)) {
+	accepted := e.State == machine.Accepted
+	counted := accepted && e.Accepted.Before(r.limit)
+	event := eventOf(e)
+	switch exposed := r.exposure(e, age); {
+	case !exposed.IsZero() && r.Label == r.config.Label:
+		b.add(e, exposed)
+		return func(database string, _ bool) { b.twin = database }
+	case counted && e.Kind == ledger.Cancellation:
+		b.counted.Cancel(event)
+		return func(string, bool) { b.counted.Add(event) }
+	case counted:
+		b.counted.Add(event)
+		return func(string, bool) { b.counted.Plus(ledger.Total{Events: -1, Sum: event.Value.Neg()}) }
 	}
-	err = r.targets(ctx, targets, func(v *row, u Usage) {
-		if v.state != machine.Rejected {
-			add(v, u, cancellations[v.item.Identity], true)
-		}
-	})
-	return siblings, err
+	b.open.add(e.Value) // another copy may have sent it, even if this one hasn't
+	b.open.cancels = b.open.cancels || e.Kind == ledger.Cancellation
+	b.moving = b.moving || accepted || e.State.Open() && !e.Untried
+	if accepted {
+		return func(string, bool) {}
+	}
+	return nil
 }
 
 // values sums up the values of any number of items, in constant memory.

@@ -15,10 +15,10 @@ import (
 func (b *oldBucket) judge(formula Formula, found decimal.Decimal) (v Verdict, why string, later bool) {
 	old, open := b.old.weights(formula), b.open.weights(formula)
 	rising := !old.negative && !open.negative && !open.cancels
-	numbers := b.counted.numbers(formula)
+	numbers := b.counted.Numbers(formula)
 	if formula == Last || formula == "" {
 		// Such a meter keeps one event. An old one that it hides can't change the bill by arriving again.
-		if found.IsZero() && b.counted.events == 0 || formula == Last && slices.ContainsFunc(numbers, func(n decimal.Decimal) bool { return same(n, found) }) {
+		if found.IsZero() && b.counted.Events == 0 || formula == Last && slices.ContainsFunc(numbers, func(n decimal.Decimal) bool { return same(n, found) }) {
 			return NotCounted, "", false
 		}
 		return CannotTell, fmt.Sprintf("the provider has %s, and its meter keeps only one event of the hour", found), b.moving

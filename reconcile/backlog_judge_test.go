@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // An old item is cleared only if no reading of the provider's sum has it counted.
@@ -39,7 +41,7 @@ func TestWhatASumSaysOfOldItems(t *testing.T) {
 	} {
 		b := oldBucket{moving: tt.moving}
 		for _, v := range tt.counted {
-			b.counted.add(Usage{Value: decimal.NewFromInt(v), At: time.Unix(1, 0)})
+			b.counted.Add(ledger.Event{Value: decimal.NewFromInt(v), At: time.Unix(1, 0)})
 		}
 		for _, v := range tt.open {
 			b.open.add(decimal.NewFromInt(v))

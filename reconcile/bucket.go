@@ -3,12 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,8 +32,15 @@ func (s series) at(hour int64) Key {
 // hourOf returns the start of t's hour in Unix seconds.
 func hourOf(t time.Time) int64 { return t.Unix() - t.Unix()%3600 }
 
-func keyOf(mode string, u Usage) Key {
-	return series{mode, u.Meter, u.Customer}.at(hourOf(u.At))
+// keyOf returns the bucket of an entry. That of an unreadable one has no meter, and matches no other.
+func keyOf(e *ledger.Entry) Key { return series{e.Mode, e.Meter, e.Customer}.at(hourOf(e.At)) }
+
+// keySQL is the condition for a row of a bucket, in a statement that gets the arguments of Reconciler.args.
+const keySQL = `(exporter, mode, meter, customer, hour) = ($1, $2, $3, $4, $5)`
+
+// args returns the arguments of a statement about a bucket.
+func (r *Reconciler) args(k Key, more ...any) []any {
+	return append([]any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour}, more...)
 }
 
 // portion is at most portionSize accepted items of one database, confirmed in one transaction.
@@ -53,22 +60,21 @@ func (p portion) ids() []int64 {
 // share is what one accepted item adds to its bucket.
 type share struct {
 	machine.Ref // the claim under which it was accepted
-	moment
-	accepted time.Time
-	like     *likeness
-	back     bool // it cancels this usage
-	repeats  bool // a twin counts in its place
+	ledger.Event
+	sibling *ledger.Sibling
+	back    bool // it cancels this usage
+	repeats bool // it adds nothing: a twin counts in its place, or it cancels usage that never counted
 }
 
 // tally adds up shares.
-func tally(shares []share) (t total) {
+func tally(shares []share) (t ledger.Total) {
 	for _, s := range shares {
-		switch u := (Usage{At: time.Unix(s.at, 0), Value: s.value}); {
+		switch {
 		case s.repeats:
 		case s.back:
-			t.subtract(u)
+			t.Cancel(s.Event)
 		default:
-			t.add(u)
+			t.Add(s.Event)
 		}
 	}
 	return t
@@ -76,11 +82,20 @@ func tally(shares []share) (t total) {
 
 const portionSize = 1000
 
+// answer is what the provider has said about a bucket.
+type answer struct {
+	formula Formula
+	found   decimal.Decimal // without what weir has sent under the customer's other names
+	refusal error           // why it gives no sum, or nil
+}
+
 // bucket is what all databases know about a bucket.
 type bucket struct {
 	Key
-	confirmed total           // by earlier rounds
-	parts     map[*site]total // the databases that have anything of it, and what each has confirmed
+	answer
+	confirmed ledger.Total            // by earlier rounds
+	sites     sites                   // the databases that have anything of it, by label
+	parts     map[string]ledger.Total // what each of them has confirmed
 	portions  []portion
 	items     int             // in them
 	oldest    time.Time       // when the first of them was accepted
@@ -103,7 +118,6 @@ func (b *bucket) add(in *site, s share) {
 	p.shares = append(p.shares, s)
 	b.items++
 	b.concerns(in)
-	b.waitsSince(s.accepted)
 }
 
 func (b *bucket) waitsSince(t time.Time) {
@@ -115,16 +129,12 @@ func (b *bucket) waitsSince(t time.Time) {
 // concerns notes that a database has something of the bucket.
 func (b *bucket) concerns(d *site) {
 	if b.parts == nil {
-		b.parts = map[*site]total{}
+		b.parts = map[string]ledger.Total{}
 	}
-	if _, known := b.parts[d]; !known {
-		b.parts[d] = total{}
+	if !slices.Contains(b.sites, d) {
+		b.sites = append(b.sites, d)
+		slices.SortFunc(b.sites, func(x, y *site) int { return cmp.Compare(x.Label, y.Label) })
 	}
-}
-
-// concerned returns the databases that have something of the bucket, by label.
-func (b *bucket) concerned() sites {
-	return slices.SortedFunc(maps.Keys(b.parts), func(x, y *site) int { return cmp.Compare(x.Label, y.Label) })
 }
 
 // ids returns the accepted items of one database.
@@ -138,11 +148,11 @@ func (b *bucket) ids(label string) (ids []int64) {
 }
 
 // expected returns what weir has sent into the bucket.
-func (b *bucket) expected() total {
-	var t total
-	t.plus(b.confirmed)
+func (b *bucket) expected() ledger.Total {
+	var t ledger.Total
+	t.Plus(b.confirmed)
 	for _, p := range b.portions {
-		t.plus(tally(p.shares))
+		t.Plus(tally(p.shares))
 	}
 	return t
 }
@@ -159,7 +169,7 @@ type UncertainItem struct {
 	Why      string          `json:"why"`
 	Database string          `json:"database,omitempty"` // the label of the one that has it
 
-	like    *likeness
+	sibling *ledger.Sibling
 	repeats bool // a twin has decided its verdict
 }
 
@@ -245,27 +255,4 @@ type Candidate struct {
 // describe names a bucket, for people.
 func describe(k Key) string {
 	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, k.Hour.Format(time.RFC3339))
-}
-
-// likeness is equal for twins of one bucket.
-type likeness struct {
-	identity [32]byte
-	at       int64
-	value    string
-	inserted int64 // only for Config.Local: such an item is the same usage only in a clone of its database
-}
-
-// likenessOf returns nil if there is only one database.
-func (r *Reconciler) likenessOf(it *machine.Item, u Usage) *likeness {
-	if len(r.config.Databases) == 1 {
-		return nil
-	}
-	l := &likeness{identity: it.Identity}
-	if u.Cancels == nil {
-		l.at, l.value = u.At.Unix(), u.Value.String()
-	}
-	if it.SubjectKind == r.config.Local {
-		l.inserted = it.InsertedAt.UnixMicro()
-	}
-	return l
 }

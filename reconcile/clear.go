@@ -60,8 +60,7 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 		return done, err
 	}
 	own := all.get(r.config.Label)
-	now := own.now
-	old, err := own.findOld(ctx, age, now)
+	old, err := own.findOld(ctx, age)
 	if err != nil {
 		return done, err
 	}
@@ -71,7 +70,7 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 	maps.DeleteFunc(r.clearing.rests, func(k Key, _ rest) bool { return old[k] == nil })
 	maps.DeleteFunc(old, func(_ Key, b *oldBucket) bool { return !wanted(b) })
 	c := &clearance{site: own, age: age, found: old, old: maps.Clone(old)}
-	requests := r.requests(ctx, old, now)
+	requests := r.requests(ctx, old, own.now)
 	if len(requests) > left {
 		c.giveUp(requests[left:], "asking the provider would exceed reconcile.read_allowance")
 		requests = nil // a person is told first

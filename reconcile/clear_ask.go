@@ -48,7 +48,7 @@ func (c *clearance) ask(ctx context.Context, requests []request, span time.Durat
 			askable = append(askable, response{request: q, meter: m})
 			continue
 		}
-		for _, k := range c.old.of(q) { // a meter that is missing, or new, has no old events; the exporter says what is missing
+		for _, k := range keysIn(c.old, q) { // a meter that is missing, or new, has no old events; the exporter says what is missing
 			c.clear = append(c.clear, machine.Finding{IDs: c.old[k].ids, At: c.now})
 			delete(c.old, k)
 		}
@@ -75,7 +75,7 @@ func (c *clearance) inTurn(requests []request) []request {
 		if c.clearing.newest = !c.clearing.newest; c.clearing.newest {
 			newest := map[series]int64{}
 			for _, q := range requests {
-				for _, k := range c.old.of(q) {
+				for _, k := range keysIn(c.old, q) {
 					newest[q.series] = slices.Max(append([]int64{newest[q.series]}, c.old[k].ids...))
 				}
 			}

@@ -26,7 +26,7 @@ type clearance struct {
 func (c *clearance) giveUp(requests []request, why string) {
 	all := machine.Finding{At: c.now, Exposed: c.now, Cause: machine.Cause{Code: machine.CodeUnverified, Detail: why}}
 	for _, q := range requests {
-		for _, k := range c.old.of(q) {
+		for _, k := range keysIn(c.old, q) {
 			if all.IDs = append(all.IDs, c.old[k].ids...); c.old[k].exposed.Before(all.Exposed) {
 				all.Exposed = c.old[k].exposed
 			}
@@ -54,7 +54,7 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 	}
 	cleared := machine.Finding{At: c.now}
 	for _, a := range responses {
-		for _, k := range buckets.of(a.request) {
+		for _, k := range keysIn(buckets, a.request) {
 			b, rested := buckets[k], c.clearing.rests[k].times
 			switch verdict, why, later := b.judge(a.meter.Formula, a.sums[k.Hour.Unix()]); {
 			case a.err != nil:

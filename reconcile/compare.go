@@ -10,6 +10,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -34,34 +35,31 @@ func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, e
 	if end := all.over(); s.to.IsZero() || s.to.After(end) {
 		s.to = end
 	}
-	buckets, err := all.collect(ctx, s, time.Time{})
+	buckets, err := all.collect(ctx, s, ledger.Awaiting(time.Time{}))
 	if err != nil {
 		return nil, err
 	}
 	report := &Examination{Early: map[int64]time.Time{}}
 	uncertain := map[Key]bool{}
-	err = all.each(func(d *site) error {
-		if d != own && q.Items != nil {
-			return nil
+	asked := all
+	if q.Items != nil {
+		asked = sites{own}
+	}
+	err = asked.eachUsed(ctx, ledger.Uncertain, func(e *ledger.Entry) {
+		if e.State != machine.Uncertain || q.Items != nil && !q.Items[e.ID] {
+			return
 		}
-		return d.each(ctx, func(v *row) error {
-			u, ok := r.config.Records.Usage(&v.item)
-			if !ok || u.Cancels != nil || v.state != machine.Uncertain || q.Items != nil && !q.Items[v.item.ID] {
-				return nil
-			}
-			k := keyOf(v.item.Mode, u)
-			if over := k.Hour.Add(time.Hour + r.config.Grace); d == own && over.After(d.now) {
-				report.Early[v.item.ID] = over
-			}
-			if s.contains(k) {
-				uncertain[k] = true
-				at(buckets, k)
-			}
-			return nil
-		}, uncertainSQL, r.config.Exporter)
+		k := keyOf(e)
+		if over := k.Hour.Add(time.Hour + r.config.Grace); e.Database == own.Label && over.After(own.now) {
+			report.Early[e.ID] = over
+		}
+		if s.contains(k) {
+			uncertain[k] = true
+			at(buckets, k)
+		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read uncertain items: %w", err)
+		return nil, err
 	}
 	if err := all.each(func(d *site) error { return d.drifted(ctx, s, func(k Key, _ time.Time, _ bool) { at(buckets, k) }) }); err != nil {
 		return nil, err
@@ -129,15 +127,18 @@ type request struct {
 	oldest   time.Time
 }
 
-// covers reports whether one of the buckets is among its hours.
-func (q request) covers(buckets map[Key]*bucket) bool {
+// keysIn returns those keys of a map that a request covers, in order.
+func keysIn[V any](m map[Key]V, q request) (keys []Key) {
 	for hour := q.from; hour < q.to; hour += 3600 {
-		if buckets[q.at(hour)] != nil {
-			return true
+		if _, has := m[q.at(hour)]; has {
+			keys = append(keys, q.at(hour))
 		}
 	}
-	return false
+	return keys
 }
+
+// covers reports whether one of the buckets is among its hours.
+func (q request) covers(buckets map[Key]*bucket) bool { return keysIn(buckets, q) != nil }
 
 // plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get
 // no request of their own.
@@ -216,21 +217,15 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 		return nil, nil
 	}
 	covered := map[Key]*bucket{}
-	type number struct {
-		formula Formula
-		found   decimal.Decimal
-		err     error
-	}
-	numbers := map[Key]number{}
 	for _, a := range responses {
-		err := all.eachConfirmed(ctx, a.series, time.Unix(a.from, 0), time.Unix(a.to, 0), func(k Key) *bucket { return at(buckets, k) })
-		if err != nil {
+		if err := all.addConfirmed(ctx, a.request, scope{}, buckets); err != nil {
 			return nil, err
 		}
 		for hour := a.from; hour < a.to; hour += 3600 {
 			k := a.at(hour)
-			if _, there := a.sums[hour]; buckets[k] != nil || foreign && there {
-				covered[k], numbers[k] = at(buckets, k), number{a.meter.Formula, a.sums[hour], a.err}
+			if found, there := a.sums[hour]; buckets[k] != nil || foreign && there {
+				covered[k] = at(buckets, k)
+				covered[k].answer = answer{formula: a.meter.Formula, found: found, refusal: a.err}
 			}
 		}
 	}
@@ -250,14 +245,8 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 		return nil, err
 	}
 	for _, a := range responses {
-		others, err := all.aliased(ctx, a, covered)
-		if err != nil {
+		if err := all.deductAliases(ctx, a, covered); err != nil {
 			return nil, err
-		}
-		for hour := a.from; hour < a.to && others != nil; hour += 3600 {
-			if k := a.at(hour); covered[k] != nil {
-				numbers[k] = number{a.meter.Formula, covered[k].without(a, others), nil}
-			}
 		}
 	}
 	past, err := all.forgotten(ctx)
@@ -265,10 +254,10 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 		return nil, err
 	}
 	findings := make([]Comparison, 0, len(covered))
-	for k, b := range covered {
-		f := judge(b, numbers[k].formula, numbers[k].found)
-		if err := numbers[k].err; err != nil {
-			f = unknown(b, numbers[k].formula, err)
+	for _, b := range covered {
+		f := judge(b, b.formula, b.found)
+		if b.refusal != nil {
+			f = unknown(b, b.formula, b.refusal)
 		}
 		if f.Status == Differs { // show the provider's own sum
 			f.Expected, f.Found = f.Expected.Add(b.aliased), f.Found.Add(b.aliased)
@@ -276,10 +265,10 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 		if f.empty() {
 			continue
 		}
-		if f.label = r.config.Label; len(b.parts) == 0 {
+		if f.label = r.config.Label; len(b.sites) == 0 {
 			b.concerns(all.get(f.label))
 		} else if len(all) > 1 {
-			for _, d := range b.concerned() {
+			for _, d := range b.sites {
 				f.Databases = append(f.Databases, d.Label)
 			}
 		}
@@ -287,7 +276,7 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 			f.forget()
 		}
 		if f.Status == Differs || f.Status == Unclear {
-			if err := r.explain(ctx, &f); err != nil {
+			if err := f.explain(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -299,27 +288,20 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 	return findings, nil
 }
 
-// eachConfirmed adds what each database has confirmed of a series to the buckets that of returns. of may return nil.
-func (all sites) eachConfirmed(ctx context.Context, s series, from, to time.Time, of func(Key) *bucket) error {
+// addConfirmed adds what each database has confirmed of a request's hours to their buckets, if they are in a scope.
+func (all sites) addConfirmed(ctx context.Context, q request, s scope, buckets map[Key]*bucket) error {
 	return all.each(func(d *site) error {
-		confirmed, err := d.confirmed(ctx, s, from, to)
+		confirmed, err := d.part().Confirmed(ctx, q.mode, q.meter, q.customer, q.from, q.to)
 		for hour, known := range confirmed {
-			if b := of(s.at(hour)); b != nil {
+			if k := q.at(hour); s.contains(k) {
+				b := at(buckets, k)
 				b.concerns(d)
-				b.parts[d] = known
-				b.confirmed.plus(known)
+				b.parts[d.Label] = known
+				b.confirmed.Plus(known)
 			}
 		}
 		return err
 	})
-}
-
-// markUnsettled marks the buckets that can't be compared now, and adds the uncertain items.
-func (r *site) markUnsettled(ctx context.Context, buckets map[Key]*bucket) error {
-	if err := r.markInFlight(ctx, buckets); err != nil {
-		return err
-	}
-	return r.markOvertaken(ctx, buckets)
 }
 
 // Query selects the buckets that Examine compares. The zero value selects all whose items wait for confirmation or
@@ -400,7 +382,7 @@ func (r *Reconciler) recordOne(ctx context.Context, f *Comparison) (confirmed in
 	case agrees:
 		return r.confirm(ctx, f)
 	case f.Status == Differs, f.Status == Unclear:
-		return 0, f.bucket.concerned().each(func(d *site) error { return d.reportDrift(ctx, f) })
+		return 0, f.bucket.sites.each(func(d *site) error { return d.reportDrift(ctx, f) })
 	}
 	return 0, nil
 }

@@ -2,11 +2,9 @@ package reconcile
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"github.com/shopspring/decimal"
-
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -14,61 +12,47 @@ import (
 // matching value is not enough: the provider must be able to see the item differently than weir does. If several items
 // match, none is more likely than another, and Why says so: a person who acts on the wrong one may bill a customer too
 // little.
-func (r *Reconciler) explain(ctx context.Context, f *Comparison) error {
+func (f *Comparison) explain(ctx context.Context) error {
+	add := func(d UncertainItem, why string) {
+		if len(f.Candidates) < maxCandidates {
+			c := Candidate{ID: d.ID, State: d.State, Value: d.Value, Why: why, Database: d.Database}
+			f.Candidates = append(f.Candidates, c)
+		}
+	}
 	if f.Status == Unclear {
 		for _, d := range f.Doubts {
-			if d.Verdict != Reported && len(f.Candidates) < maxCandidates {
-				f.Candidates = append(f.Candidates, Candidate{d.ID, d.State, d.Value, string(d.Verdict) + ": " + d.Why, d.Database})
+			if d.Verdict != Reported {
+				add(d, string(d.Verdict)+": "+d.Why)
 			}
 		}
 		return nil
 	}
-	difference := f.Found.Sub(f.Expected)
-	add := func(database string, id int64, state machine.State, value decimal.Decimal, why string) error {
+	for _, d := range f.Doubts {
+		if !d.repeats && (d.Verdict == Counted || d.Verdict == CannotTell && f.adds(d)) {
+			add(d, "uncertain, and the provider may have counted it")
+		}
+	}
+	for _, d := range f.bucket.refused {
+		if f.adds(d) {
+			add(d, "rejected, but the provider may have counted it")
+		}
+	}
+	for _, p := range f.bucket.portions {
 		if len(f.Candidates) == maxCandidates {
-			return errFull
+			break
 		}
-		f.Candidates = append(f.Candidates, Candidate{id, state, value, why, database})
-		return nil
-	}
-	err := func() error {
-		for _, d := range f.Doubts {
-			if !d.repeats && (d.Verdict == Counted || d.Verdict == CannotTell && f.adds(&d, difference)) {
-				if err := add(d.Database, d.ID, d.State, d.Value, "uncertain, and the provider may have counted it"); err != nil {
-					return err
-				}
+		err := sites{p.in}.eachUsed(ctx, ledger.ByID(p.ids()), func(e *ledger.Entry) {
+			switch d := p.in.uncertain(e); {
+			case e.State != machine.Accepted:
+			case e.Resent && f.Formula != Last && f.adds(d):
+				add(d, "sent again after a day, and the provider may have counted it twice")
+			case f.lacks(d):
+				add(d, "accepted, but the provider may not have counted it")
 			}
+		})
+		if err != nil {
+			return fmt.Errorf("look for candidates: %w", err)
 		}
-		for _, d := range f.bucket.refused {
-			if f.adds(&d, difference) {
-				if err := add(d.Database, d.ID, d.State, d.Value, "rejected, but the provider may have counted it"); err != nil {
-					return err
-				}
-			}
-		}
-		for _, p := range f.bucket.portions {
-			err := p.in.each(ctx, func(v *row) error {
-				u, ok := r.config.Records.Usage(&v.item)
-				if !ok || u.Cancels != nil || v.state != machine.Accepted {
-					return nil
-				}
-				d := UncertainItem{Value: u.Value, At: u.At}
-				switch {
-				case v.repeated && f.Formula != Last && f.adds(&d, difference):
-					return add(p.in.Label, v.item.ID, v.state, u.Value, "sent again after a day, and the provider may have counted it twice")
-				case f.lacks(&d, difference):
-					return add(p.in.Label, v.item.ID, v.state, u.Value, "accepted, but the provider may not have counted it")
-				}
-				return nil
-			}, byIDSQL, p.ids())
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	}()
-	if err != nil && !errors.Is(err, errFull) {
-		return fmt.Errorf("look for candidates: %w", err)
 	}
 	// If the sum needs all of the uncertain items, they are one explanation.
 	if n := len(f.Candidates); n > 1 && !f.proven() {
@@ -84,25 +68,22 @@ func (r *Reconciler) explain(ctx context.Context, f *Comparison) error {
 // maxCandidates limits the candidates that are kept.
 const maxCandidates = 20
 
-// errFull ends the search for candidates.
-var errFull = errors.New("enough candidates")
-
 // adds reports whether the item would make the difference if the provider had counted it once more than weir knows.
-func (f *Comparison) adds(d *UncertainItem, difference decimal.Decimal) bool {
+func (f *Comparison) adds(d UncertainItem) bool {
 	if f.Formula == Last {
 		return same(d.Value, f.Found)
 	}
-	return same(weight(d, f.Formula), difference)
+	return same(weight(d.Value, f.Formula), f.Found.Sub(f.Expected))
 }
 
 // lacks reports whether the item would make the difference if the provider hadn't counted it. For last values, only the
 // latest item can.
-func (f *Comparison) lacks(d *UncertainItem, difference decimal.Decimal) bool {
+func (f *Comparison) lacks(d UncertainItem) bool {
 	if f.Formula == Last {
 		sent := f.bucket.expected()
-		return len(sent.last) > 0 && d.At.Unix() == sent.last[0].at
+		return len(sent.Latest) > 0 && d.At.Unix() == sent.Latest[0].At.Unix()
 	}
-	return same(weight(d, f.Formula), difference.Neg())
+	return same(weight(d.Value, f.Formula), f.Expected.Sub(f.Found))
 }
 
 // proven reports whether the candidates are exactly the uncertain items that the provider's sum needs.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -18,9 +19,9 @@ import (
 // sum has beyond the accepted items must come from uncertain ones.
 func judge(b *bucket, formula Formula, found decimal.Decimal) Comparison {
 	sent := b.expected()
-	numbers := sent.numbers(formula)
+	numbers := sent.Numbers(formula)
 	f := Comparison{
-		Key: b.Key, Formula: formula, Found: found, Items: b.items, Confirmed: b.confirmed.events,
+		Key: b.Key, Formula: formula, Found: found, Items: b.items, Confirmed: b.confirmed.Events,
 		Doubts: b.doubts, bucket: b,
 	}
 	if len(numbers) == 0 {
@@ -41,7 +42,7 @@ func judge(b *bucket, formula Formula, found decimal.Decimal) Comparison {
 		leaveUnclear(f.Doubts, f.Why)
 		return f
 	}
-	clear := decide(f.Doubts, formula, &sent, f.Expected, found)
+	clear := decide(f.Doubts, formula, sent.Latest, f.Expected, found)
 	f.Doubts = append(f.Doubts, b.reported...)
 	switch {
 	case !equal:
@@ -72,12 +73,12 @@ const maxDoubts = 12
 
 // decide sets the verdict of each uncertain item. It returns whether the expected number is free of uncertain items: if
 // it isn't, equal numbers may hide that an accepted item is missing.
-func decide(doubts []UncertainItem, formula Formula, sent *total, expected, found decimal.Decimal) (clear bool) {
+func decide(doubts []UncertainItem, formula Formula, latest []ledger.Event, expected, found decimal.Decimal) (clear bool) {
 	if len(doubts) == 0 {
 		return true
 	}
 	if formula == Last {
-		return decideLast(doubts, sent, expected, found)
+		return decideLast(doubts, latest, expected, found)
 	}
 	if len(doubts) > maxDoubts {
 		return decideMany(doubts, formula, expected, found)
@@ -87,7 +88,7 @@ func decide(doubts []UncertainItem, formula Formula, sent *total, expected, foun
 	totals[0] = expected
 	for mask := range uint32(len(totals)) {
 		if mask > 0 {
-			totals[mask] = totals[mask&(mask-1)].Add(weight(&doubts[bits.TrailingZeros32(mask)], formula))
+			totals[mask] = totals[mask&(mask-1)].Add(weight(doubts[bits.TrailingZeros32(mask)].Value, formula))
 		}
 		if same(totals[mask], found) {
 			solutions++
@@ -102,34 +103,34 @@ func decide(doubts []UncertainItem, formula Formula, sent *total, expected, foun
 		case solutions == 0:
 			d.Verdict, d.Why = CannotTell, fmt.Sprintf("the provider has %s, weir sent %s, and no combination of the uncertain items makes up the difference", found, expected)
 		case all&bit != 0:
-			d.Verdict, d.Why = Counted, fmt.Sprintf("the provider has %s: the accepted items make %s, and the difference needs this item's %s", found, expected, weight(d, formula))
+			d.Verdict, d.Why = Counted, fmt.Sprintf("the provider has %s: the accepted items make %s, and the difference needs this item's %s", found, expected, weight(d.Value, formula))
 		case some&bit == 0:
-			d.Verdict, d.Why = NotCounted, fmt.Sprintf("the provider has %s: the accepted items make %s, and this item's %s is not in the difference", found, expected, weight(d, formula))
+			d.Verdict, d.Why = NotCounted, fmt.Sprintf("the provider has %s: the accepted items make %s, and this item's %s is not in the difference", found, expected, weight(d.Value, formula))
 		default:
 			d.Verdict, d.Why = CannotTell, fmt.Sprintf("the provider has %s, weir sent %s: the difference is possible with this item and without it", found, expected)
 		}
-		if some&bit != 0 && !weight(d, formula).IsZero() {
+		if some&bit != 0 && !weight(d.Value, formula).IsZero() {
 			clear = false
 		}
 	}
 	return clear
 }
 
-// weight returns what the item adds to the number.
-func weight(d *UncertainItem, formula Formula) decimal.Decimal {
+// weight returns what an item with a value adds to the number.
+func weight(value decimal.Decimal, formula Formula) decimal.Decimal {
 	if formula == Count {
 		return decimal.NewFromInt(1)
 	}
-	return d.Value
+	return value
 }
 
 // decideMany recognises only two cases: none of the items is counted, or all are. Their weights must have the same sign.
 func decideMany(doubts []UncertainItem, formula Formula, expected, found decimal.Decimal) (clear bool) {
 	total := decimal.Zero
-	sign := weight(&doubts[0], formula).Sign()
+	sign := weight(doubts[0].Value, formula).Sign()
 	oneSign := sign != 0
 	for i := range doubts {
-		w := weight(&doubts[i], formula)
+		w := weight(doubts[i].Value, formula)
 		total = total.Add(w)
 		oneSign = oneSign && w.Sign() == sign
 	}
@@ -149,14 +150,13 @@ func decideMany(doubts []UncertainItem, formula Formula, expected, found decimal
 }
 
 // decideLast judges only the latest event, and only if a single item is uncertain.
-func decideLast(doubts []UncertainItem, sent *total, expected, found decimal.Decimal) (clear bool) {
+func decideLast(doubts []UncertainItem, latest []ledger.Event, expected, found decimal.Decimal) (clear bool) {
 	d := &doubts[0]
-	latest := len(sent.last) == 0 || d.At.Unix() > sent.last[0].at
 	switch {
 	case len(doubts) > 1:
 		leaveUnclear(doubts, "several items are uncertain, and the meter counts only the last value")
 		return !slices.ContainsFunc(doubts, func(d UncertainItem) bool { return same(d.Value, found) })
-	case !latest:
+	case len(latest) > 0 && d.At.Unix() <= latest[0].At.Unix():
 		leaveUnclear(doubts, "the meter counts only the last value of an hour, and there is a later event")
 		return true
 	case same(d.Value, expected):
@@ -205,14 +205,14 @@ func (f *Comparison) Verdicts() []Proven {
 		}
 		p := Proven{Verdict: d.Verdict}
 		p.Ref, p.Identity = machine.Ref{ID: d.ID, Token: d.Token}, d.Identity
-		p.Why = fmt.Sprintf("%s on %s, %s: %s", f.Customer, f.Meter, f.Hour.Format(time.RFC3339), d.Why)
+		p.Why = describe(f.Key) + ": " + d.Why
 		switch {
 		case d.Verdict == Reported:
 			p.To = machine.Rejected
 		case mixed && !d.repeats:
 			p.Verdict = CannotTell
-			p.Why = fmt.Sprintf("%s on %s, %s: the provider has %s, weir sent %s, and %d items are uncertain, of which it has some: look for their identifiers in its log of requests",
-				f.Customer, f.Meter, f.Hour.Format(time.RFC3339), f.Found, f.Expected, len(f.Doubts)-of[Reported])
+			p.Why = fmt.Sprintf("%s: the provider has %s, weir sent %s, and %d items are uncertain, of which it has some: look for their identifiers in its log of requests",
+				describe(f.Key), f.Found, f.Expected, len(f.Doubts)-of[Reported])
 		case d.Verdict == Counted:
 			p.To = machine.Accepted
 		case d.Verdict == NotCounted:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -20,13 +21,13 @@ func TestVerdictsAreNeverWrong(t *testing.T) {
 	for range runs {
 		formula := []Formula{Sum, Count, Last}[random.IntN(3)]
 		b := &bucket{}
-		var truth total // what the provider has
+		var truth ledger.Total // what the provider has
 		second := int64(0)
 		for id := range random.Int64N(4) {
 			second += random.Int64N(2)
-			u := Usage{Value: decimal.New(random.Int64N(9)-3, -int32(random.IntN(2))), At: unix(second)}
-			b.add(&site{}, share{Ref: machine.Ref{ID: id}, moment: moment{u.At.Unix(), u.Value}})
-			truth.add(u)
+			u := ledger.Event{Value: decimal.New(random.Int64N(9)-3, -int32(random.IntN(2))), At: unix(second)}
+			b.add(&site{}, share{Ref: machine.Ref{ID: id}, Event: u})
+			truth.Add(u)
 		}
 		counted := map[int64]bool{}
 		doubtful := random.Int64N(6)
@@ -34,19 +35,19 @@ func TestVerdictsAreNeverWrong(t *testing.T) {
 			doubtful += maxDoubts
 		}
 		for i := range doubtful {
-			u := Usage{Value: decimal.New(random.Int64N(9)-3, -int32(random.IntN(2))), At: unix(random.Int64N(6))}
+			u := ledger.Event{Value: decimal.New(random.Int64N(9)-3, -int32(random.IntN(2))), At: unix(random.Int64N(6))}
 			d := UncertainItem{ID: 100 + i, Value: u.Value, At: u.At}
 			if counted[d.ID] = random.IntN(2) == 0; counted[d.ID] {
-				truth.add(u)
+				truth.Add(u)
 			}
 			b.doubts = append(b.doubts, d)
 		}
-		numbers := truth.numbers(formula)
+		numbers := truth.Numbers(formula)
 		f := judge(b, formula, numbers[random.IntN(len(numbers))])
 		some := false
 		for _, d := range f.Doubts {
 			seen[d.Verdict]++
-			some = some || counted[d.ID] && !weight(&d, formula).IsZero()
+			some = some || counted[d.ID] && !weight(d.Value, formula).IsZero()
 			if d.Verdict == Counted && !counted[d.ID] || d.Verdict == NotCounted && counted[d.ID] {
 				t.Fatalf("%s, found %s, expected %s: item of %s at %d is said to be %s: %s", formula, f.Found, f.Expected, d.Value, d.At.Unix(), d.Verdict, d.Why)
 			}

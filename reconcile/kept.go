@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -40,10 +41,10 @@ func (r *Reconciler) weighLosses(ctx context.Context, all sites, findings []Comp
 				}
 			}
 		}
-		return machine.Wrap("read items in doubt", d.each(ctx, func(v *row) error {
-			items, of = append(items, v.item), append(of, in[v.item.ID])
-			return nil
-		}, fromLostSQL+` AND d.id IN (SELECT unnest($2::bigint[]))`, r.config.Exporter, slices.AppendSeq([]int64{}, maps.Keys(in))))
+		return d.part().Each(ctx, ledger.InDoubt.AmongMany(slices.Collect(maps.Keys(in))), func(e *ledger.Entry) {
+			items = append(items, e.Item)
+			of = append(of, in[e.ID])
+		})
 	})
 	if err != nil {
 		return 0, err
@@ -125,8 +126,11 @@ func (r *Reconciler) findAll(ctx context.Context, items []machine.Item, now time
 	return found, made, nil
 }
 
+const hasDoubtsSQL = `
+SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + machine.InDoubtSQL + `)`
+
 func (r *site) hasDoubts(ctx context.Context) (any bool, err error) {
-	err = r.DB.QueryRow(ctx, `SELECT EXISTS (`+fromLostSQL+`)`, r.config.Exporter).Scan(&any)
+	err = r.DB.QueryRow(ctx, hasDoubtsSQL, r.config.Exporter).Scan(&any)
 	return any, machine.Wrap("look for items of a lost history", err)
 }
 

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -36,10 +35,9 @@ SELECT meter, customer FROM weir.buckets WHERE exporter = $1 AND mode = $2 AND h
  UNION
 SELECT meter, customer FROM weir.awaiting WHERE exporter = $1 AND mode = $2 AND hour >= $3 AND hour < $4 AND meter <> ''`
 
-	// countedAroundSQL returns, for the windows of each destination, what an item of theirs would look like.
+	// countedAroundSQL returns a window of each destination.
 	countedAroundSQL = `
-SELECT (s.w).tenant_key, coalesce(a.address ->> 'account', ''), coalesce(a.mapping_version, ''),
-       a.address - '{lane,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', extract(epoch FROM $4::timestamptz)::bigint - 86400)
+SELECT (s.w).tenant_key, a.address, a.mapping_version, $4::timestamptz - interval '24 hours'
   FROM (SELECT DISTINCT ON (tenant_key, meter, destination) w
           FROM weir.windows w
          WHERE date_bin('1 hour', from_at, '2000-01-01Z') >= $3 AND date_bin('1 hour', from_at, '2000-01-01Z') < $4
@@ -50,26 +48,19 @@ SELECT (s.w).tenant_key, coalesce(a.address ->> 'account', ''), coalesce(a.mappi
    AND a.address ->> 'mode' = $2`
 )
 
-const insufficientPrivilege = "42501"
-
 // around returns the meters and customers that the database has usage of within a day of the loss, in order, after l.After.
 func (r *site) around(ctx context.Context, l *loss) ([][2]string, error) {
-	found, mode := map[[2]string]bool{}, r.config.Records.Mode()
-	args := []any{r.config.Exporter, mode, l.From.Add(-24 * time.Hour), l.To.Add(24 * time.Hour)}
+	found := map[[2]string]bool{}
+	args := []any{r.config.Exporter, r.config.Records.Mode(), l.From.Add(-24 * time.Hour), l.To.Add(24 * time.Hour)}
 	var name [2]string
 	rows, err := r.DB.Query(ctx, comparedAroundSQL, args...)
 	if err := machine.Each("read compared series", rows, err, []any{&name[0], &name[1]}, func() error { found[name] = true; return nil }); err != nil {
 		return nil, err
 	}
-	it := machine.Item{Exporter: r.config.Exporter, Mode: mode, SubjectKind: r.config.Local}
-	rows, err = r.DB.Query(ctx, countedAroundSQL, args...)
-	err = machine.Each("read counted series", rows, err, []any{&it.TenantKey, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}, func() error {
-		if u, ok := r.config.Records.Usage(&it); ok {
-			found[[2]string{u.Meter, u.Customer}] = true
-		}
-		return nil
+	err = r.part().EachWindow(ctx, ledger.Windows{SQL: countedAroundSQL, Args: args[2:]}, func(_ string, u Usage) {
+		found[[2]string{u.Meter, u.Customer}] = true
 	})
-	if e, ok := errors.AsType[*pgconn.PgError](err); err != nil && (!ok || e.Code != insufficientPrivilege) { // a role that counts nothing need not read windows
+	if err != nil {
 		return nil, err
 	}
 	maps.DeleteFunc(found, func(name [2]string, _ bool) bool { return slices.Compare(name[:], l.After) <= 0 })
@@ -101,7 +92,7 @@ func (r *Reconciler) compareLost(ctx context.Context, all sites, budget int) (ma
 			break
 		}
 	}
-	buckets, err := all.collect(ctx, scope{among: wanted}, l.From.Add(-mostAhead))
+	buckets, err := all.collect(ctx, scope{among: wanted}, ledger.Awaiting(l.From.Add(-mostAhead)))
 	if err != nil {
 		return 0, err
 	}

@@ -17,7 +17,7 @@ SELECT EXISTS (
 func (r *site) markOvertaken(ctx context.Context, buckets map[Key]*bucket) error {
 	for _, b := range buckets {
 		ids := b.ids(r.Label)
-		if part := b.parts[r]; len(ids) == 0 || part.events == 0 && part.sum.IsZero() {
+		if part := b.parts[r.Label]; len(ids) == 0 || part.Events == 0 && part.Sum.IsZero() {
 			continue
 		}
 		var overtaken bool

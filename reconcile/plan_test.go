@@ -43,12 +43,6 @@ SELECT 'stripe', 'test', 'm', i % 5000, date_bin('1 hour', now(), '2000-01-01Z')
 	}
 	defer conn.Close(t.Context())
 	for i, s := range []struct{ sql, types, arguments string }{
-		{awaitingSQL, `text, timestamptz`, `'stripe', '-infinity'`},
-		{inFlightSQL, `text`, `'stripe'`},
-		{uncertainSQL, `text`, `'stripe'`},
-		{byIDSQL, `bigint[]`, `'{1000,2000}'`},
-		{byIdentitySQL, `bytea[]`, `'{"\\x01"}'`},
-		{confirmedSQL, `text, text, text, text, timestamptz, timestamptz`, `'stripe', 'test', 'm', 'c', 'yesterday', 'now'`},
 		{waitingSQL, `text, text[], timestamptz, timestamptz, float8, bigint, bigint`, `'stripe', '{}', 'tomorrow', '-infinity', 864000, 20, 3`},
 		{`SELECT id FROM ` + unreadableSQL, `text, text`, `'stripe', 'test'`},
 		{`SELECT id FROM weir.awaiting WHERE exporter = $1 AND ` + beforeKeptSQL, `text, float8`, `'stripe', 864000`},

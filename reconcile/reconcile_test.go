@@ -151,6 +151,27 @@ func TestCancellations(t *testing.T) {
 	}
 }
 
+// weir's sum never had a rejected item, so cancelling it takes nothing off.
+func TestCancellationOfARejectedItem(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	ids := r.send(usage{"cus_1", "tokens", "5", minute})
+	items := r.claim(r.enqueue(usage{"cus_1", "tokens", "7", minute}))
+	r.deliver(items)
+	r.accept(items)
+	cancel := r.claim(r.insert("adjustment", fmt.Sprintf(`{"meter": "tokens", "cancel": %q}`, items[0].Identifier())))
+	r.deliver(cancel)
+	r.accept(cancel)
+	to := machine.Destination{Exporter: items[0].Exporter, Mode: items[0].Mode}
+	refusals := []machine.Refusal{{Identity: items[0].Identity, Cause: machine.Cause{Code: "invalid"}}}
+	if _, err := machine.NewStore(r.pool, machine.DefaultPolicy()).Report(t.Context(), to, refusals); err != nil {
+		t.Fatal(err)
+	}
+	r.states(machine.Rejected, items[0].ID)
+	r.round()
+	r.states(machine.Confirmed, ids[0], cancel[0].ID)
+	r.noDrift()
+}
+
 // A bucket with an item in flight isn't compared, and has no drift.
 func TestBucketsInFlightWait(t *testing.T) {
 	r := newRig(t, sandbox.Config{})

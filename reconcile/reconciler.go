@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -36,25 +37,18 @@ type Reconciler struct {
 }
 
 // Formula is how a meter turns an hour's events into one number.
-type Formula string
+type Formula = ledger.Formula
 
 // The formulas that can be compared.
 const (
-	Sum   Formula = "sum"
-	Count Formula = "count"
-	Last  Formula = "last" // the value of the latest event
+	Sum   = ledger.Sum
+	Count = ledger.Count
+	Last  = ledger.Last // the value of the latest event
 )
 
-// Usage is what the provider should have counted for an item.
-type Usage struct {
-	Customer string
-	Meter    string // event name
-	Value    decimal.Decimal
-	At       time.Time
-	// Cancels is the identity of the item whose usage this one cancels, or nil if it is usage itself. The other fields
-	// are then empty: they are that item's.
-	Cancels *[32]byte
-}
+// Usage is what the provider should have counted for an item: a Value for a Customer on a Meter (its event name), At a
+// time. If the item cancels another, only Cancels is set: it points to that item's identity.
+type Usage = ledger.Usage
 
 // Meter is one of the provider's meters.
 type Meter struct {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,11 +30,7 @@ const resolveSQL = `
 UPDATE weir.drifts
    SET resolved_at = clock_timestamp(),
        checked_at = clock_timestamp()
- WHERE exporter = $1
-   AND mode = $2
-   AND meter = $3
-   AND customer = $4
-   AND hour = $5
+ WHERE ` + keySQL + `
    AND resolved_at IS NULL`
 
 // errChanged rolls a confirmation back: the bucket no longer holds what was compared. The next round compares it again.
@@ -66,15 +63,15 @@ func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int,
 			}
 		}
 	}
-	return confirmed, refused.Or(f.bucket.concerned().each(func(d *site) error {
-		_, err := d.DB.Exec(ctx, resolveSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour)
+	return confirmed, refused.Or(f.bucket.sites.each(func(d *site) error {
+		_, err := d.DB.Exec(ctx, resolveSQL, r.args(f.Key)...)
 		return machine.Wrap("resolve drift", err)
 	}))
 }
 
 // confirmShares confirms items, and adds them to the database's part of the bucket.
 func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share) (confirmed int, err error) {
-	known := f.bucket.parts[r]
+	known := f.bucket.parts[r.Label]
 	var changed error
 	confirm := func(tx machine.DB, shares []share) (int, error) {
 		claims, tally := make([]machine.Ref, len(shares)), tally(shares)
@@ -90,12 +87,12 @@ func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share)
 			changed = errChanged
 			return 0, changed
 		}
-		next := total{}
-		next.plus(known)
-		next.plus(tally)
-		lastAt, lastValue := next.latest(f.Found)
-		tag, err := tx.Exec(ctx, addToBucketSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, tally.events,
-			tally.sum.String(), lastAt, lastValue, known.events, known.sum.String())
+		var next ledger.Total
+		next.Plus(known)
+		next.Plus(tally)
+		lastAt, lastValue := latest(next, f.Found)
+		tag, err := tx.Exec(ctx, addToBucketSQL, r.args(f.Key, tally.Events,
+			tally.Sum.String(), lastAt, lastValue, known.Events, known.Sum.String())...)
 		if err != nil {
 			return 0, fmt.Errorf("add to the bucket: %w", err)
 		}
@@ -110,7 +107,7 @@ func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share)
 	for _, n := range parts {
 		confirmed += n
 	}
-	f.bucket.parts[r] = known
+	f.bucket.parts[r.Label] = known
 	return confirmed, err
 }
 
@@ -163,7 +160,7 @@ func (r *site) recordDrift(ctx context.Context, db machine.DB, f *Comparison) er
 	if err != nil {
 		return fmt.Errorf("record drift: %w", err)
 	}
-	_, err = db.Exec(ctx, recordDriftSQL, r.config.Exporter, f.Mode, f.Meter, f.Customer, f.Hour, string(f.Formula),
-		f.Expected.String(), f.Found.String(), f.Side(), why, string(text), r.config.Interval.Seconds())
+	_, err = db.Exec(ctx, recordDriftSQL, r.args(f.Key, string(f.Formula),
+		f.Expected.String(), f.Found.String(), f.Side(), why, string(text), r.config.Interval.Seconds())...)
 	return machine.Wrap("record drift", err)
 }

@@ -8,9 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Around a cutover (weir.cutovers), each hour of a customer's meter has one reporter. In another job's hours, the provider's
@@ -160,20 +161,6 @@ func (s *SeriesSums) compareShadow(hours []owned, found map[int64]decimal.Decima
 	}
 }
 
-// sentSQL returns what is confirmed of a series' hours, and the customer's other items. One snapshot has each item once.
-const sentSQL = `
-SELECT hour, events, value::text, last_value::text, '', '', '', '', '{}'::jsonb, NULL::jsonb
-  FROM weir.buckets
- WHERE (exporter, mode, meter) = ($1, $2, $3) AND customer = ANY ($4) AND hour >= $5
- UNION ALL
-SELECT NULL, 0, '0', NULL, o.tenant_key, o.subject_kind, o.destination_account, o.mapping_version, o.payload,
-       (SELECT ` + machine.FeatureRuleSQL + ` FROM weir.deliveries d WHERE d.id = o.id AND o.payload ? 'feature')
-  FROM weir.outbox o
- WHERE (o.subject_kind = 'adjustment' OR o.payload ? 'customer')
-   AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END) = ANY (ARRAY(SELECT hashtext(c) FROM unnest($4::text[]) c))
-   AND o.inserted_at >= $5::timestamptz - interval '35 days' AND o.exporter = $1 AND o.mode = $2
-   AND (SELECT d.confirmed_at IS NULL FROM weir.deliveries d WHERE d.id = o.id)`
-
 // findDoubled adds the hours of weir in which the provider has more than if it had counted all items that add usage, and none
 // that takes some back. For a level, it adds those whose level no item has.
 func (all sites) findDoubled(ctx context.Context, h *handed, names []string, s *SeriesSums, hours []owned, found map[int64]decimal.Decimal) error {
@@ -181,31 +168,34 @@ func (all sites) findDoubled(ctx context.Context, h *handed, names []string, s *
 		return nil
 	}
 	most, levels := map[int64]decimal.Decimal{}, map[int64][]decimal.Decimal{}
+	add := func(hour int64, t ledger.Total) {
+		if s.formula != Last {
+			most[hour] = most[hour].Add(t.Numbers(s.formula)[0])
+		} else if t.Latest != nil {
+			levels[hour] = append(levels[hour], t.Latest[0].Value)
+		}
+	}
+	from := hours[0].at
 	err := all.each(func(d *site) error {
-		it := machine.Item{Exporter: d.config.Exporter, Mode: h.mode}
-		var hour *time.Time
-		var events int64
-		var value decimal.Decimal
-		var level decimal.NullDecimal
-		rows, err := d.DB.Query(ctx, sentSQL, it.Exporter, h.mode, h.meter, names, time.Unix(hours[0].at, 0))
-		columns := []any{&hour, &events, &value, &level, &it.TenantKey, &it.SubjectKind, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload),
-			(*[]byte)(&it.FeatureRule)}
-		return machine.Each("read a customer's items", rows, err, columns, func() error {
-			if hour == nil {
-				u, ok := d.config.Records.Usage(&it)
-				if !ok || u.Meter != h.meter || !slices.Contains(names, u.Customer) {
-					return nil
+		p := d.part()
+		return p.Snapshot(ctx, func(tx pgx.Tx) error { // it has each item once: confirmed, or not
+			p.DB = tx
+			for _, name := range names {
+				confirmed, err := p.Confirmed(ctx, h.mode, h.meter, name, from, hours[len(hours)-1].at+3600)
+				if err != nil {
+					return err
 				}
-				hour, events, value, level = &u.At, 1, decimal.Max(u.Value, decimal.Zero), decimal.NewNullDecimal(u.Value)
+				for hour, t := range confirmed {
+					add(hour, t)
+				}
 			}
-			at := hourOf(*hour)
-			if s.formula == Count {
-				value = decimal.NewFromInt(events)
-			}
-			if most[at] = most[at].Add(value); level.Valid {
-				levels[at] = append(levels[at], level.Decimal)
-			}
-			return nil
+			items := ledger.OfCustomers(names).Since(time.Unix(from, 0).Add(-mostAhead)).Unconfirmed()
+			return p.Each(ctx, items, func(e *ledger.Entry) {
+				if e.Meter == h.meter && slices.Contains(names, e.Customer) {
+					added := decimal.Max(e.Value, decimal.Zero)
+					add(hourOf(e.At), ledger.Total{Events: 1, Sum: added, Latest: []ledger.Event{eventOf(e)}})
+				}
+			})
 		})
 	})
 	if err != nil {

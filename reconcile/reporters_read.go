@@ -9,6 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -42,7 +43,7 @@ func (h *handed) under(names []string) *handed {
 	return whole
 }
 
-// handedSQL returns each tenant's meter that has cutovers, and a payload like that of its items now. It steps through
+// handedSQL returns each tenant's meter that has cutovers, and its address now. It steps through
 // the windows' key from one tenant and meter to the next. A tenant without windows may be one whose usage only the other job gets.
 const handedSQL = `
 WITH RECURSIVE used AS (
@@ -69,9 +70,8 @@ WITH RECURSIVE used AS (
             SELECT c.tenant_key, m.meter, m.periodic, NULL, NULL FROM weir.cutovers c JOIN meters m USING (meter) WHERE c.tenant_key <> '') p
      GROUP BY 1, 2, 3
 )
-SELECT p.tenant_key, p.meter, p.periodic, p.rows, p.used_at, a.configured ? 'shadow', CASE WHEN isfinite(c.at) THEN greatest(c.at, c.decided_at) END,
-       a.configured ->> 'account', a.mapping_version,
-       a.configured - '{lane,shadow,account,mode}'::text[] || jsonb_build_object('value', '1', 'timestamp', floor(extract(epoch FROM now()))::bigint)
+SELECT p.tenant_key, a.configured, a.mapping_version, now(),
+       p.meter, p.periodic, p.rows, p.used_at, a.configured ? 'shadow', CASE WHEN isfinite(c.at) THEN greatest(c.at, c.decided_at) END
   FROM pairs p,
        LATERAL (SELECT jsonb_populate_record(NULL::weir.windows, jsonb_build_object('tenant_key', p.tenant_key, 'meter', p.meter, 'from_at', now(), 'revision', 0)) AS w OFFSET 0) w,
        weir.address(w.w) a, weir.cutover(p.tenant_key, p.meter, now()) c
@@ -81,24 +81,18 @@ SELECT p.tenant_key, p.meter, p.periodic, p.rows, p.used_at, a.configured ? 'sha
 func (all sites) handed(ctx context.Context) ([]*handed, error) {
 	found := map[series]*handed{}
 	err := all.each(func(d *site) error {
-		it := machine.Item{Exporter: d.config.Exporter, Mode: d.config.Records.Mode(), SubjectKind: d.config.Local}
 		var meter string
 		var periodic, shadow bool
 		var n int64
 		var used, since *time.Time
-		rows, err := d.DB.Query(ctx, handedSQL, it.Exporter, it.Mode)
-		columns := []any{&it.TenantKey, &meter, &periodic, &n, &used, &shadow, &since, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload)}
-		return machine.Each("list the customers of meters with cutovers", rows, err, columns, func() error {
-			u, ok := d.config.Records.Usage(&it)
-			if !ok {
-				return nil
-			}
-			s := keyOf(it.Mode, u).series()
+		pairs := ledger.Windows{SQL: handedSQL, Columns: []any{&meter, &periodic, &n, &used, &shadow, &since}, Required: true}
+		return d.part().EachWindow(ctx, pairs, func(tenant string, u Usage) {
+			s := series{mode: d.config.Records.Mode(), meter: u.Meter, customer: u.Customer}
 			if found[s] == nil {
 				found[s] = &handed{series: s, all: found, tenants: map[*site][]string{}, meters: map[*site][]string{}}
 			}
 			h := found[s]
-			h.tenants[d], h.meters[d] = append(h.tenants[d], it.TenantKey), append(h.meters[d], meter)
+			h.tenants[d], h.meters[d] = append(h.tenants[d], tenant), append(h.meters[d], meter)
 			h.shadow, h.periodic, h.rows = h.shadow || shadow, h.periodic || periodic, h.rows+n
 			if since != nil && since.After(h.since) {
 				h.since = *since
@@ -106,7 +100,6 @@ func (all sites) handed(ctx context.Context) ([]*handed, error) {
 			if used != nil && used.After(h.usedAt) {
 				h.usedAt = *used
 			}
-			return nil
 		})
 	})
 	return slices.SortedFunc(maps.Values(found), busiest), err

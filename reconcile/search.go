@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -23,14 +24,14 @@ func (r *Reconciler) Search(ctx context.Context, ids map[int64]bool, maxRequests
 	}
 	var items []machine.Item
 	recent := map[int64]bool{}
-	err = own.each(ctx, func(v *row) error {
-		if v.state == machine.Uncertain && ids[v.item.ID] && len(items) < maxRequests*FindMost {
-			items, recent[v.item.ID] = append(items, v.item), !v.since.Before(own.limit)
+	err = own.part().Each(ctx, ledger.Uncertain, func(e *ledger.Entry) {
+		if e.State == machine.Uncertain && ids[e.ID] && len(items) < maxRequests*FindMost {
+			items = append(items, e.Item)
+			recent[e.ID] = !e.Since.Before(own.limit)
 		}
-		return nil
-	}, uncertainSQL+` ORDER BY d.id`, r.config.Exporter)
+	})
 	if err != nil {
-		return nil, 0, fmt.Errorf("read uncertain items: %w", err)
+		return nil, 0, err
 	}
 	proven = map[int64]Proven{}
 	for some := range slices.Chunk(items, FindMost) {

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -54,23 +53,11 @@ SELECT exporter, mode, meter, customer, hour, formula, expected::text, found::te
    AND ($1 = '' OR exporter = $1)
  ORDER BY hour, exporter, meter, customer
  LIMIT $3`, l.Exporter, l.Resolved, l.Limit)
-	return machine.Collect("list drifts", rows, err, func(row pgx.CollectableRow) (d Drift, err error) {
-		var expected, found string
-		var candidates []byte
-		err = row.Scan(&d.Exporter, &d.Mode, &d.Meter, &d.Customer, &d.Hour, &d.Formula, &expected, &found, &d.Side, &d.Why,
-			&candidates, &d.Checks, &d.FoundAt, &d.CheckedAt, &d.ResolvedAt, &d.AcknowledgedBy, &d.AcknowledgeReason, &d.Acknowledgement)
-		if err != nil {
-			return d, err
-		}
-		d.Hour = d.Hour.UTC()
-		if d.Expected, err = decimal.NewFromString(expected); err != nil {
-			return d, err
-		}
-		if d.Found, err = decimal.NewFromString(found); err != nil {
-			return d, err
-		}
-		return d, json.Unmarshal(candidates, &d.Candidates)
-	})
+	drifts, err := machine.Collect("list drifts", rows, err, pgx.RowToStructByPos[Drift])
+	for i, d := range drifts {
+		drifts[i].Hour = d.Hour.UTC()
+	}
+	return drifts, err
 }
 
 // addDueDrifts adds the buckets of unresolved drifts that are due, even if none of their items waits any more. It

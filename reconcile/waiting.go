@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -77,10 +78,10 @@ func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (request
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := all.each(func(d *site) error { return d.hurryDuplicates(ctx, s, candidates) }); err != nil {
+	if err := r.hurryDuplicates(ctx, all, s, candidates); err != nil {
 		return nil, nil, err
 	}
-	if err := all.each(func(d *site) error { return d.skipInFlight(ctx, candidates, skip) }); err != nil {
+	if err := all.skipInFlight(ctx, candidates, skip); err != nil {
 		return nil, nil, err
 	}
 	for k, b := range candidates { // as the oldest, forgotten buckets would always come first
@@ -106,8 +107,8 @@ func (r *Reconciler) afford(ctx context.Context, requests []request, items map[K
 			r.warnIncomparable(q.meter, ok)
 			continue
 		}
-		for hour := q.from; hour < q.to; hour += 3600 {
-			held += items[q.at(hour)]
+		for _, k := range keysIn(items, q) {
+			held += items[k]
 		}
 		if len(out) == budget || len(out) > 0 && held > int64(r.config.MaxItems) {
 			break
@@ -147,15 +148,13 @@ func (r *site) load(ctx context.Context, requests []request, buckets map[Key]*bu
 		}
 		slices.Sort(all)
 		s := scope{mode: q.mode, meter: q.meter, customer: q.customer, from: time.Unix(q.from, 0), to: time.Unix(q.to, 0)}
-		if _, err := r.group(ctx, s, buckets, acceptedSQL, slices.Compact(all)); err != nil {
+		if _, err := r.group(ctx, s, buckets, ledger.Accepted(slices.Compact(all))); err != nil {
 			return nil, false, err
 		}
 		found := map[int64]bool{}
-		for hour := q.from; hour < q.to; hour += 3600 {
-			if b := buckets[q.at(hour)]; b != nil {
-				for _, id := range b.ids(r.Label) {
-					found[id] = true
-				}
+		for _, k := range keysIn(buckets, q) {
+			for _, id := range buckets[k].ids(r.Label) {
+				found[id] = true
 			}
 		}
 		for entry, items := range listed {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -75,13 +76,13 @@ const tenantsSQL = `
 SELECT $1::text[] || ARRAY(SELECT tenant_key COLLATE "default" FROM unnest($1::text[]) c, weir.customers WHERE hashtext(customer) = hashtext(c) AND customer = c),
        (SELECT json_agg(e)
                FROM unnest($1::text[]) c, LATERAL (
-                    (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + indexedSQL + ` AND ` + customerSQL + ` = hashtext(c) ORDER BY o.inserted_at LIMIT 20)
+                    (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(c) ORDER BY o.inserted_at LIMIT 20)
                      UNION ALL
-                    (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + indexedSQL + ` AND ` + customerSQL + ` = hashtext(c) ORDER BY o.inserted_at DESC LIMIT 20)) e
+                    (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(c) ORDER BY o.inserted_at DESC LIMIT 20)) e
               WHERE e.payload ->> 'customer' = c),
        ARRAY(SELECT o.payload ->> 'cancel'
                FROM weir.outbox o
-              WHERE ` + indexedSQL + ` AND ` + customerSQL + ` = hashtext('') AND o.inserted_at > coalesce($2::timestamptz, now()) - interval '13 months'
+              WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext('') AND o.inserted_at > coalesce($2::timestamptz, now()) - interval '13 months'
                 AND o.subject_kind = 'adjustment' AND o.payload ->> 'cancel' IS NOT NULL
                 AND (SELECT state IN ('accepted', 'confirmed') FROM weir.deliveries WHERE id = o.id))`
 

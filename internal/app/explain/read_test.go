@@ -96,6 +96,7 @@ func TestEachDifferenceHasItsName(t *testing.T) {
 	const tokens = "tokens 1259 before_weir-5 unsent-12 held-11 held-4 quarantined-3 written_off-9 abandoned-6 replacement+7 cancelled-1 carried+2 = 1217"
 	r := w.read(Query{Name: "cus_1", At: begins})
 	bills(t, r, tokens, "typo 13 held-13 = 0")
+	w.matchesLedger(r)
 	says(t, r.Bills[0].Notes, "lack 2 items whose value or time can't be read")
 	says(t, w.read(Query{Name: "cus_1", At: time.Now()}).Bills[0].Notes, "lack 2 items")
 	r = w.read(Query{Name: "own", Meter: "tokens", Hour: begins.Add(day)})

@@ -21,9 +21,3 @@ var (
 	//go:embed sql/item_sums.sql
 	itemSumsSQL string
 )
-
-// These two let a statement use outbox_customer_idx, in which cancellations have the customer "".
-const (
-	indexedSQL  = `(o.subject_kind = 'adjustment' OR o.payload ? 'customer')`
-	customerSQL = `hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)`
-)

@@ -1,0 +1,89 @@
+package ledger
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Usage is what the provider should have counted for an item.
+type Usage struct {
+	Customer string
+	Meter    string // event name
+	Value    decimal.Decimal
+	At       time.Time
+	// Cancels is the identity of the item whose usage this one cancels, or nil if it is usage itself. Records leave the
+	// other fields empty then: they are that item's.
+	Cancels *[32]byte
+}
+
+// Kind is what an entry does to a bill.
+type Kind int
+
+// The kinds.
+const (
+	Used         Kind = iota // it adds its usage
+	Cancellation             // it takes another item's usage back
+	Unreadable               // the lane would not send it with its current settings, so its usage is empty
+)
+
+// The subject kinds of weir's own items.
+const (
+	Window = "window"
+	Carry  = "carry"
+)
+
+// Held is Entry.Lacking for the usage of a window that is held.
+const Held = "held"
+
+// Entry is an item, what it counts for, and what has become of it.
+type Entry struct {
+	machine.Item
+	Usage
+	Kind     Kind
+	Database string // the label of its Part
+	Lacking  string // why the usage of a window has no item; "" for an item
+
+	State     machine.State
+	Attempted time.Time // first; zero if it wasn't
+	Accepted  time.Time // zero if it wasn't
+	Since     time.Time // when it became uncertain, here or in a lost history, or a little later; only Uncertain sets it
+	Abandoned bool
+	Refused   bool // rejected by the response to its only attempt: the provider can't have counted it
+	Duplicate bool // the provider has said that it had it already
+	Guessed   bool // see machine.GuessedMeterSQL
+	Resent    bool // perhaps after the provider had forgotten its identifier; only ByID sets it
+
+	Void   bool   // it cancels an item that is rejected, and so takes nothing back; only Ledger.Changes sets it
+	Cancel *Entry // the entry that cancels it, or nil; only Ledger.Read sets it
+	Copied bool   // another database has an item with its identity; likewise
+
+	pass    int             // which of the database's statements has found it
+	surplus decimal.Decimal // see Surpluses
+}
+
+// Arrived reports whether the provider has accepted the item, and hasn't taken that back.
+func (e *Entry) Arrived() bool { return !e.Accepted.IsZero() && e.State != machine.Rejected }
+
+// Rank orders entries as they were enqueued. A window without an item would get the latest one.
+func (e *Entry) Rank() int64 {
+	switch {
+	case e.Lacking != "":
+		return math.MaxInt64
+	case e.Database != "": // each database has ids of its own
+		return e.InsertedAt.UnixMicro()
+	}
+	return e.ID
+}
+
+// Name returns how a person finds the item.
+func (e *Entry) Name() string {
+	if e.Database == "" {
+		return fmt.Sprint("item ", e.ID)
+	}
+	return fmt.Sprintf("item %d of database %s", e.ID, e.Database)
+}

@@ -1,0 +1,88 @@
+package ledger
+
+import (
+	"context"
+	"errors"
+	"maps"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Records tell what the items of a lane count for.
+type Records interface {
+	Mode() string
+	Usage(*machine.Item) (Usage, bool)
+}
+
+// Part is what one database has of a lane.
+type Part struct {
+	DB      machine.DB
+	Label   string // may be "" if it is the only one
+	Lane    string
+	Records Records
+}
+
+// Ledger has the parts of all databases that bill to one account.
+type Ledger []Part
+
+// wrap names the database in an error.
+func (p Part) wrap(err error) error {
+	if p.Label == "" {
+		return err
+	}
+	return machine.Wrap("database "+p.Label, err)
+}
+
+// Each calls do for each selected item, as it is stored. do may keep the entry.
+func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
+	var row Entry
+	var attempted, accepted, since, cleared pgtype.Timestamptz
+	var identity []byte
+	args := pgx.NamedArgs{"lane": p.Lane, "mode": p.Records.Mode()}
+	maps.Copy(args, s.args)
+	rows, err := p.DB.Query(ctx, s.sql(), args)
+	return machine.Each("read "+s.name, rows, err, []any{
+		&row.ID, &row.State, &row.Token, &attempted, &accepted, &cleared, &row.Abandoned,
+		&since, &row.Refused, &row.Duplicate,
+		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,
+		&row.MappingVersion, &identity, (*[]byte)(&row.Payload), (*[]byte)(&row.FeatureRule), &row.Guessed, &row.Resent,
+	}, func() error {
+		e := row
+		copy(e.Identity[:], identity)
+		e.Database = p.Label
+		e.Untried = !attempted.Valid
+		e.Attempted = attempted.Time
+		e.Accepted = accepted.Time
+		e.ClearedAt = cleared.Time
+		e.Since = since.Time
+		e.Usage, e.Kind = p.Count(&e.Item)
+		do(&e)
+		return nil
+	})
+}
+
+// Count returns what an item counts for. It need not be stored.
+func (p Part) Count(it *machine.Item) (Usage, Kind) {
+	u, readable := p.Records.Usage(it)
+	switch {
+	case !readable:
+		return Usage{}, Unreadable
+	case u.Cancels != nil:
+		return u, Cancellation
+	}
+	return u, Used
+}
+
+// Snapshot calls do with a transaction in which the database stands still.
+func (p Part) Snapshot(ctx context.Context, do func(pgx.Tx) error) error {
+	pool, ok := p.DB.(interface {
+		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
+	})
+	if !ok {
+		return errors.New("Config.DB must be a pool or a connection, not a transaction")
+	}
+	return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, do)
+}

@@ -1,0 +1,134 @@
+package ledger
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+)
+
+// Query says what Ledger.Read reads. All fields are required.
+type Query struct {
+	Items     Selection     // OfCustomers, OfAnyCustomer or OfAll
+	Since     time.Time     // earlier usage may be left out
+	Remembers time.Duration // how long the provider surely takes an identity only once
+	Keep      time.Duration // how long weir.buckets keeps an hour
+	// AtOnce calls do with the index of each part, all at the same time. If one call fails, it ends the others.
+	AtOnce func(ctx context.Context, do func(ctx context.Context, part int) error) error
+}
+
+// byIdentitySQL brings the copies of an item together when the databases' items are merged. The expression keeps the
+// planner from walking the whole index of identities.
+const byIdentitySQL = `
+ ORDER BY o.identity || ''::bytea`
+
+// stream is what one part has for a query.
+type stream struct {
+	entries chan *Entry // cancellations first, so that no usage has to be kept; closed at the end
+	head    *Entry      // the next one
+
+	// These are set when all entries have been taken.
+	held      []*Entry
+	forgotten time.Time
+}
+
+// Read calls do for the selected items and the held windows, in one snapshot of each database. Twins come once, and a
+// cancellation only as Entry.Cancel. It returns the time up to which usage may be missing, since items were removed.
+func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten time.Time, err error) {
+	streams := make([]*stream, len(l))
+	for i := range streams {
+		streams[i] = &stream{entries: make(chan *Entry, 64)}
+	}
+	var reading crash.Group
+	reading.Go(func() {
+		err = q.AtOnce(ctx, func(ctx context.Context, i int) error {
+			defer close(streams[i].entries)
+			p := l[i]
+			return p.Snapshot(ctx, func(tx pgx.Tx) error {
+				p.DB = tx
+				return streams[i].fill(ctx, p, q, len(l) > 1)
+			})
+		})
+	})
+	cancels := map[[32]byte]*Entry{}
+	merge(streams, func(copies []*Entry) {
+		for _, e := range distinct(copies, q.Remembers) {
+			if e.Kind != Cancellation {
+				e.Value = e.Value.Add(e.surplus)
+				e.Cancel = cancels[e.Identity]
+				do(e)
+			} else if other := cancels[*e.Cancels]; other == nil || e.prevails(other) {
+				cancels[*e.Cancels] = e
+			}
+		}
+	})
+	reading.Wait()
+	for _, s := range streams {
+		for _, e := range s.held {
+			do(e)
+		}
+		if s.forgotten.After(forgotten) {
+			forgotten = s.forgotten
+		}
+	}
+	return forgotten, err
+}
+
+func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool) error {
+	surpluses, err := Surpluses(ctx, p.DB, p.Lane, p.Records.Mode(), q.Since)
+	if err != nil {
+		return err
+	}
+	for pass, items := range []Selection{OfCustomers([]string{""}), q.Items} {
+		if items = items.Since(q.Since); ordered {
+			items.from += byIdentitySQL
+		}
+		err := p.Each(ctx, items, func(e *Entry) {
+			e.pass = pass
+			e.surplus = surpluses[e.ID]
+			s.entries <- e
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := p.EachHeld(ctx, q.Since, func(e *Entry) { s.held = append(s.held, e) }); err != nil {
+		return err
+	}
+	s.forgotten, err = p.itemsRemovedUntil(ctx, q.Keep)
+	return err
+}
+
+// merge takes all entries of the streams, and calls do with those that have one identity, in the order of their labels.
+func merge(streams []*stream, do func(copies []*Entry)) {
+	order := func(a, b *Entry) int {
+		return cmp.Or(cmp.Compare(a.pass, b.pass), bytes.Compare(a.Identity[:], b.Identity[:]))
+	}
+	var waiting []*stream // ordered by their heads
+	advance := func(s *stream) {
+		if s.head = <-s.entries; s.head != nil {
+			i, _ := slices.BinarySearchFunc(waiting, s, func(a, b *stream) int {
+				return cmp.Or(order(a.head, b.head), cmp.Compare(a.head.Database, b.head.Database))
+			})
+			waiting = slices.Insert(waiting, i, s)
+		}
+	}
+	for _, s := range streams {
+		advance(s)
+	}
+	var copies []*Entry
+	for len(waiting) > 0 {
+		s := waiting[0]
+		copies = append(copies, s.head)
+		waiting = slices.Delete(waiting, 0, 1)
+		if advance(s); len(waiting) == 0 || order(waiting[0].head, copies[0]) != 0 {
+			do(copies)
+			copies = copies[:0]
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package ledger
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
+// of three times is one:
+//   - The latest removal.
+//   - The oldest confirmation that is left, since items are removed by that time. The day allows for a pass of retention
+//     that is under way. Looking only at the first items can make this time later, which is safe.
+//   - The latest hour with confirmed usage, which weir.buckets keeps for $2 seconds.
+const removedSQL = `
+SELECT least(at,
+             (SELECT min(confirmed_at) + interval '1 day'
+                FROM (SELECT confirmed_at FROM weir.deliveries WHERE exporter = $1 AND confirmed_at IS NOT NULL ORDER BY id LIMIT 1000) oldest),
+             (SELECT greatest(max(hour), now() - $2 * interval '1 second') FROM weir.buckets WHERE exporter = $1))
+  FROM coalesce((SELECT max(removed_at) FROM weir.removed_items WHERE exporter = $1),
+                (SELECT now() FROM weir.removals WHERE removed ? $1::text LIMIT 1)) AS at
+ WHERE at IS NOT NULL`
+
+// itemsRemovedUntil returns the time up to which the lane may have had usage in items that were removed, or zero.
+func (p Part) itemsRemovedUntil(ctx context.Context, keep time.Duration) (time.Time, error) {
+	until, err := machine.RemovedUntil(ctx, p.DB, p.Lane)
+	if err != nil {
+		return until, err
+	}
+	var at time.Time
+	rows, err := p.DB.Query(ctx, removedSQL, p.Lane, keep.Seconds())
+	err = machine.Each("read what was removed", rows, err, []any{&at}, func() error {
+		if at = at.Add(ahead); at.After(until) {
+			until = at
+		}
+		return nil
+	})
+	return until, err
+}

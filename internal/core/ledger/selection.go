@@ -1,0 +1,168 @@
+package ledger
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// Selection says which items to read.
+type Selection struct {
+	name string        // for errors
+	from string        // has d of weir.deliveries and o of weir.outbox, and ends in a condition
+	args pgx.NamedArgs // besides @lane and @mode
+
+	// These set the fields of Entry that need another table.
+	since, resent bool
+}
+
+// A provider recognises a resend for a day. Only a person's decision sends an item later than that, and nothing else
+// can make an item count twice.
+const entriesSQL = `
+SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleared_at, d.abandoned_at IS NOT NULL,
+       CASE WHEN %t THEN greatest(d.next_attempt_at, (SELECT h.since FROM weir.home h WHERE h.one)) END,
+       (d.state = 'rejected' AND d.from_state = 'leased' AND d.attempts <= 1) IS TRUE,
+       ` + machine.RepeatedSQL + ` IS TRUE,
+       o.inserted_at, o.tenant_key, o.exporter, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
+       o.mapping_version, o.identity, o.payload, ` + machine.FeatureRuleSQL + `, ` + machine.GuessedMeterSQL + `,
+       %t AND (coalesce(d.accepted_at - d.first_attempt_at > interval '23 hours', false) OR EXISTS (
+           SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'pending'))`
+
+func (s Selection) sql() string { return fmt.Sprintf(entriesSQL, s.since, s.resent) + s.from }
+
+// with adds a clause that has one argument.
+func (s Selection) with(clause, name string, value any) Selection {
+	args := pgx.NamedArgs{name: value}
+	maps.Copy(args, s.args)
+	s.args = args
+	s.from += "\n   " + clause
+	return s
+}
+
+const (
+	joinedSQL = `
+  FROM weir.deliveries d
+  JOIN weir.outbox o ON o.id = d.id`
+	laneSQL = joinedSQL + `
+ WHERE d.exporter = @lane`
+)
+
+// The items of a lane that aren't settled.
+var (
+	Open = Selection{name: "open items", from: laneSQL + ` AND d.open`}
+	// InFlight leaves out those that were never attempted: they can't be at the provider.
+	InFlight = Selection{name: "items in flight", from: Open.from + ` AND d.first_attempt_at IS NOT NULL`}
+	// Uncertain also has rejected items. An uncertain one without an attempt may have been sent by another copy of the
+	// database.
+	Uncertain = Selection{name: "uncertain items", since: true, from: laneSQL + `
+   AND d.attention
+   AND (d.state = 'uncertain' OR d.state = 'rejected' AND d.first_attempt_at IS NOT NULL)
+ ORDER BY d.id`}
+	InDoubt = Selection{name: "items of a lost history", from: laneSQL + ` AND ` + machine.InDoubtSQL}
+)
+
+// Awaiting selects the items that were accepted since a time, and wait for confirmation. It uses
+// deliveries_awaiting_idx, which otherwise holds only items that were rejected after they had been accepted.
+func Awaiting(since time.Time) Selection {
+	return Selection{name: "accepted items", from: laneSQL + ` AND d.state = 'accepted'`}.Unconfirmed().
+		with(`AND d.accepted_at >= @since`, "since", since)
+}
+
+// Accepted selects those of some items that wait for confirmation.
+func Accepted(ids []int64) Selection {
+	return Selection{name: "accepted items", from: joinedSQL + ` WHERE d.state = 'accepted'`}.Among(ids)
+}
+
+// ByID selects items of any lane.
+func ByID(ids []int64) Selection {
+	return Selection{name: "items", from: joinedSQL, resent: true}.Among(ids)
+}
+
+func byIdentity(identities [][]byte) Selection {
+	return Selection{name: "items by identity", from: joinedSQL}.
+		with(`WHERE o.identity = ANY (@identities)`, "identities", identities)
+}
+
+// Among leaves only the items with these ids.
+func (s Selection) Among(ids []int64) Selection { return s.with(`AND d.id = ANY (@ids)`, "ids", ids) }
+
+// AmongMany is Among for a list that is too long to search for each row.
+func (s Selection) AmongMany(ids []int64) Selection {
+	return s.with(`AND d.id IN (SELECT unnest(@ids::bigint[]))`, "ids", ids)
+}
+
+// Until leaves only the items that were accepted at a time or earlier.
+func (s Selection) Until(t time.Time) Selection {
+	return s.with(`AND d.accepted_at <= @until`, "until", t)
+}
+
+// Named leaves only the usage of some customers.
+func (s Selection) Named(customers []string) Selection {
+	return s.with(`AND o.payload ->> 'customer' = ANY (@names)`, "names", customers)
+}
+
+// Unconfirmed leaves out the items that Part.Confirmed has.
+func (s Selection) Unconfirmed() Selection {
+	s.from += ` AND d.confirmed_at IS NULL`
+	return s
+}
+
+// Latest leaves only the n latest items. Call it last.
+func (s Selection) Latest(n int) Selection { return s.with(`ORDER BY d.id DESC LIMIT @n`, "n", n) }
+
+// These two let a statement use outbox_customer_idx, in which cancellations have the customer "".
+const (
+	IndexedSQL  = `(o.subject_kind = 'adjustment' OR o.payload ? 'customer')`
+	CustomerSQL = `hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)`
+)
+
+// earlySQL leaves out the items that were enqueued long before. A lane quarantines usage that is more than a day ahead.
+const earlySQL = `
+   AND o.inserted_at >= @since::timestamptz - interval '35 days'`
+
+// The planner has no statistics for outbox_customer_idx, so LIMIT 1 keeps each look-up of a delivery one by index.
+const byCustomerSQL = `
+  FROM weir.outbox o
+ CROSS JOIN LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d
+ WHERE o.exporter = @lane
+   AND ` + IndexedSQL + earlySQL
+
+// OfCustomers selects the items of some customers, and of a few others. It needs Since.
+func OfCustomers(customers []string) Selection {
+	return Selection{name: "items", from: byCustomerSQL}.
+		with(`AND `+CustomerSQL+` = ANY (ARRAY(SELECT hashtext(c) FROM unnest(@names::text[]) c))`, "names", customers)
+}
+
+// OfAnyCustomer selects the usage of all customers. It steps through the index from one to the next, and needs Since.
+var OfAnyCustomer = Selection{name: "items", from: byCustomerSQL + `
+   AND o.subject_kind <> 'adjustment'
+   AND ` + CustomerSQL + ` = ANY (ARRAY(
+       WITH RECURSIVE customers (hash) AS (
+           (SELECT ` + CustomerSQL + ` FROM weir.outbox o WHERE ` + IndexedSQL + ` ORDER BY 1 LIMIT 1)
+            UNION ALL
+           SELECT (SELECT ` + CustomerSQL + ` FROM weir.outbox o
+                    WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` > c.hash ORDER BY 1 LIMIT 1)
+             FROM customers c
+            WHERE c.hash IS NOT NULL)
+       SELECT hash FROM customers))`}
+
+// OfAll also selects the usage that names no customer. It needs Since, and reads all items, so no timer may use it.
+var OfAll = Selection{name: "items", from: laneSQL + earlySQL + ` AND o.subject_kind <> 'adjustment'`}
+
+// After selects the items with a higher id.
+func After(id int64) Selection {
+	return Selection{name: "new items", from: laneSQL}.with(`AND d.id > @id AND o.id > @id`, "id", id)
+}
+
+// ahead is more than usage may lie in the future when a provider accepts it.
+const ahead = time.Hour
+
+// Since leaves only the items of the lane's mode that may concern usage from a time on. One that was accepted well
+// before has none, and cancels none.
+func (s Selection) Since(t time.Time) Selection {
+	return s.with(`AND o.mode = @mode AND (d.accepted_at IS NULL OR d.accepted_at >= @since)`, "since", t.Add(-ahead))
+}
