@@ -52,7 +52,7 @@ const (
 const quick = 3 * time.Second
 
 func (db *Database) inspect(ctx context.Context, slot string) []health.Problem {
-	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot}
+	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot, Checks: db.Checks}
 	return append(in.Problems(ctx), in.MeterProblems(ctx)...)
 }
 

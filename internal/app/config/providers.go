@@ -9,7 +9,7 @@ import (
 
 // Bills reports whether a lane sends to a billing provider.
 func (c *Config) Bills(lane string) bool {
-	return c.Lanes[lane] != nil && provider.Of(c.Lanes[lane].Type).Bills()
+	return c.Promises(lane).Bills()
 }
 
 // Billing returns the billing provider of a lane. For any other name, such as "", it returns those of all lanes.
@@ -50,4 +50,12 @@ func (c *Config) stripe(lane string) *stripe.Settings {
 		return s
 	}
 	return nil
+}
+
+// Promises returns the billing provider of a lane, which is zero if there is no such lane or it doesn't bill.
+func (c *Config) Promises(lane string) provider.Provider {
+	if l := c.Lanes[lane]; l != nil {
+		return provider.Of(l.Type)
+	}
+	return provider.Provider{}
 }

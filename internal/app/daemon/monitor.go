@@ -31,7 +31,7 @@ func (s *site) recorder(r *relay.Relay, usage worker, reconcilers map[string]*re
 
 // watchJobs returns the jobs that look for problems, and publish them. They share one connection.
 func (s *site) watchJobs(changes func() int64, registry prometheus.Registerer) []job.Job {
-	auditor := &monitor.Auditor{DB: s.Pool, Changes: changes, Settings: s.Settings}
+	auditor := &monitor.Auditor{DB: s.Pool, Changes: changes, Settings: s.Settings, Checks: s.with.Checks}
 	log := s.accounts.log
 	watch := &healthWatch{read: admin.Of(s.with.All, s.Database, log).Overview, changes: changes, log: log}
 	registry.MustRegister(watch)

@@ -24,6 +24,7 @@ type Auditor struct {
 	Changes func() int64
 	// Settings has the slot, and the meters of raw usage. Without any, usage isn't audited.
 	Settings *config.Config
+	Checks   []Check // of the features
 }
 
 const (
@@ -40,10 +41,10 @@ const (
 )
 
 func (a *Auditor) scans() []*machine.Scan {
-	in := Inspection{DB: a.DB, Settings: a.Settings, Slot: a.Settings.Replication.Slot}
+	in := Inspection{DB: a.DB, Settings: a.Settings, Slot: a.Settings.Replication.Slot, Checks: a.Checks}
 	problems := &machine.Scan{Kind: "problems", Least: LookBusy, Most: longestRest, Idle: LookIdle}
 	problems.Run = func(ctx context.Context) (any, error) { return in.Problems(ctx), ctx.Err() }
-	if !in.counts() {
+	if !in.Counts() {
 		return []*machine.Scan{problems}
 	}
 	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: 10 * time.Minute}

@@ -6,48 +6,48 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 )
 
-// check is a part of an inspection.
-type check struct {
-	of  string
-	run func(context.Context) error
+// Check is a part of an inspection. Run adds the problems that it finds.
+type Check struct {
+	Of  string // what it checks, as the subject of a sentence
+	Run func(context.Context, *Inspection) error
 }
 
 // Problems returns what the quick checks find, never nil.
 func (in Inspection) Problems(ctx context.Context) []health.Problem {
-	return in.run(ctx, []check{
-		{"Locked items", in.locked},
-		{"Refused items", in.refused},
-		{"Old items", in.oldItems},
-		{"Items in doubt", in.inDoubt},
-		{"Combinations of dimensions", in.combinations},
-		{"Raw usage", in.usage},
-		{"The application's tables", in.tables},
-		{"Billing periods", in.periods},
-		{"Levels", in.sharedLevels},
-		{"Cutovers", in.cutovers},
-		{"Subscriptions", in.subscriptions},
-		{"Accepted items", in.unconfirmable},
-		{"Unused slots", in.slots},
-	})
+	return in.run(ctx, append([]Check{
+		{"Locked items", checkLocked},
+		{"Refused items", checkRefused},
+		{"Old items", checkOldItems},
+		{"Items in doubt", checkInDoubt},
+		{"Combinations of dimensions", checkCombinations},
+		{"Raw usage", checkUsage},
+		{"The application's tables", checkTables},
+		{"Billing periods", checkPeriods},
+		{"Levels", checkSharedLevels},
+		{"Cutovers", checkCutovers},
+		{"Subscriptions", checkSubscriptions},
+		{"Accepted items", checkUnconfirmable},
+		{"Unused slots", checkSlots},
+	}, in.Checks...))
 }
 
 // MeterProblems is Problems for the checks that read all tenants or many windows. Relays make these less often.
 func (in Inspection) MeterProblems(ctx context.Context) []health.Problem {
-	if !in.counts() {
+	if !in.Counts() {
 		return []health.Problem{}
 	}
-	return in.run(ctx, []check{
-		{"Customers", in.strayCustomers},
-		{"Counted usage", in.oddUsage},
-		{"Thresholds", in.thresholds},
+	return in.run(ctx, []Check{
+		{"Customers", checkStrayCustomers},
+		{"Counted usage", checkOddUsage},
+		{"Thresholds", checkThresholds},
 	})
 }
 
 // run runs checks. One that fails is a problem too.
-func (in *Inspection) run(ctx context.Context, checks []check) []health.Problem {
+func (in *Inspection) run(ctx context.Context, checks []Check) []health.Problem {
 	for _, c := range checks {
-		if err := c.run(ctx); err != nil {
-			in.found = append(in.found, new(health.Unchecked(c.of, err)))
+		if err := c.Run(ctx, in); err != nil {
+			in.found = append(in.found, new(health.Unchecked(c.Of, err)))
 		}
 	}
 	all := []health.Problem{}

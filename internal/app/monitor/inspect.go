@@ -26,67 +26,69 @@ type Inspection struct {
 	Settings *config.Config
 	// Slot is the relays' slot.
 	Slot string
+	// Checks are those of the features. They run with the quick ones.
+	Checks []Check
 
 	found []*health.Problem
 }
 
-// counts reports whether the settings have meters of raw usage.
-func (in *Inspection) counts() bool { return len(in.Settings.Usage.Meters) > 0 }
+// Counts reports whether the settings have meters of raw usage.
+func (in *Inspection) Counts() bool { return len(in.Settings.Usage.Meters) > 0 }
 
-// add adds a problem, which the caller may complete.
-func (in *Inspection) add(code string, l health.Level, fix, format string, args ...any) *health.Problem {
+// Add adds a problem, which the caller may complete.
+func (in *Inspection) Add(code string, l health.Level, fix, format string, args ...any) *health.Problem {
 	p := health.New(code, l, fix, format, args...)
 	in.found = append(in.found, &p)
 	return &p
 }
 
-// locked and refused look for single items that can't be changed. The relays report those that they can't claim or settle.
-func (in *Inspection) locked(ctx context.Context) error {
+// checkLocked and checkRefused look for single items that can't be changed. The relays report those that they can't claim or settle.
+func checkLocked(ctx context.Context, in *Inspection) error {
 	locked, err := machine.LockedRows(ctx, in.DB)
 	for _, row := range locked {
-		in.add("row.locked", health.Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
+		in.Add("row.locked", health.Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
 	}
 	return err
 }
 
-func (in *Inspection) refused(ctx context.Context) error {
+func checkRefused(ctx context.Context, in *Inspection) error {
 	refused, err := machine.Refused(ctx, in.DB)
 	for _, text := range refused {
-		in.add("row.refused", health.Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
+		in.Add("row.refused", health.Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
 	}
 	return err
 }
 
-// oldItems looks for items that aren't sent because another copy of the database may have billed them.
-func (in *Inspection) oldItems(ctx context.Context) error {
+// checkOldItems looks for items that aren't sent because another copy of the database may have billed them.
+func checkOldItems(ctx context.Context, in *Inspection) error {
 	all, err := machine.NewStore(in.DB, machine.DefaultPolicy()).OldItems(ctx)
 	for _, o := range all {
 		items, recoverAll := units.Plural(int(o.Items), "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
 		switch o.Code {
 		case machine.CodeAwaitingSums:
-			in.add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them",
+			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them",
 				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
 		case machine.CodeAlreadyCounted:
-			in.add("old.already_counted", health.Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
+			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
 				"this database may be a copy: the provider's sums seem to contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
 		default:
-			in.add("old.unclear", health.Bad, "if no other copy of this database has run, release them all, which may bill twice otherwise: "+recoverAll+" --as pending",
+			in.Add("old.unclear", health.Bad, "if no other copy of this database has run, release them all, which may bill twice otherwise: "+recoverAll+" --as pending",
 				"lane %s holds %s, since the provider's sums can't tell whether another copy of this database has billed them (%s)", o.Lane, items, o.Example)
 		}
 	}
 	return err
 }
 
-func (in *Inspection) combinations(ctx context.Context) error {
+func checkCombinations(ctx context.Context, in *Inspection) error {
 	waits, err := machine.Unrecorded(ctx, in.DB)
 	for _, text := range waits {
-		in.add("combinations.unrecorded", health.Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
+		in.Add("combinations.unrecorded", health.Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
 	}
 	return err
 }
 
-// unconfirmable looks for accepted items that their lane's mapping doesn't cover.
-func (in *Inspection) unconfirmable(ctx context.Context) error {
+// checkUnconfirmable looks for accepted items that their lane's mapping doesn't cover.
+func checkUnconfirmable(ctx context.Context, in *Inspection) error {
 	var lane string
 	var n int
 	rows, err := in.DB.Query(ctx, `
@@ -96,7 +98,7 @@ SELECT exporter, sum(cardinality(a.items))
  GROUP BY 1
  ORDER BY 1`)
 	err = machine.Each("count unreadable items", rows, err, []any{&lane, &n}, func() error {
-		in.add("unverified.unmapped", health.Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
+		in.Add("unverified.unmapped", health.Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
 		return nil
 	})
@@ -106,10 +108,10 @@ SELECT exporter, sum(cardinality(a.items))
 	return err
 }
 
-func (in *Inspection) slots(ctx context.Context) error {
+func checkSlots(ctx context.Context, in *Inspection) error {
 	found, err := checkpoint.Forgotten(ctx, in.DB, in.Slot)
 	for _, s := range found {
-		in.add("slot.unused", health.Warn, s.Fix(), "%s", ForgottenText(s))
+		in.Add("slot.unused", health.Warn, s.Fix(), "%s", ForgottenText(s))
 	}
 	return err
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// inDoubt looks for what a failover may have done to a bill.
-func (in *Inspection) inDoubt(ctx context.Context) error {
+// checkInDoubt looks for what a failover may have done to a bill.
+func checkInDoubt(ctx context.Context, in *Inspection) error {
 	return errors.Join(in.itemsInDoubt(ctx), in.refunds(ctx), in.lostTimes(ctx))
 }
 
@@ -44,7 +44,7 @@ func (in *Inspection) itemsInDoubt(ctx context.Context) error {
 		}) {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
 		}
-		in.add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
+		in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
 	}
 	return err
 }
@@ -68,7 +68,7 @@ func (in *Inspection) lostTimes(ctx context.Context) error {
 		if harmless {
 			level = health.Info
 		}
-		in.add("doubt.lost_commits", level, "relays compare the provider's sums for the hours around then, of customers with other usage; for late usage of older hours, and any other customer or lane, "+
+		in.Add("doubt.lost_commits", level, "relays compare the provider's sums for the hours around then, of customers with other usage; for late usage of older hours, and any other customer or lane, "+
 			"look at what the destination received in that time (docs/failover.md). This notice ends after 3 days",
 			"if commits were lost between %s and %s, items may have been sent that this database doesn't know",
 			from.UTC().Format(time.RFC3339), to.UTC().Format(time.RFC3339))
@@ -81,13 +81,13 @@ func (in *Inspection) refunds(ctx context.Context) error {
 	all, total, err := reconcile.Refunds(ctx, in.DB, 7*24*time.Hour, 5)
 	const fix = "report the lost usage again, and weir bills it. This notice ends after 7 days"
 	for _, r := range all {
-		found := in.add("doubt.refund", health.Warn, fix, "usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
+		found := in.Add("doubt.refund", health.Warn, fix, "usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
 			r.Lane, r.Amount, r.Customer, r.Meter, r.Hour.UTC().Format(time.RFC3339))
 		found.Subject = health.Subject{Meter: r.Meter, Customer: r.Customer}
 		found.Amount = fmt.Sprint(r.Amount)
 	}
 	if more := total - len(all); more > 0 {
-		in.add("doubt.refund", health.Warn, "weir reconcile list --resolved shows them", "weir takes back usage in %s after a failover", units.Plural(more, "more hour"))
+		in.Add("doubt.refund", health.Warn, "weir reconcile list --resolved shows them", "weir takes back usage in %s after a failover", units.Plural(more, "more hour"))
 	}
 	return err
 }

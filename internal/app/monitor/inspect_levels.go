@@ -31,12 +31,12 @@ HAVING count(*) > 1
 const MendSharedLevels = "first record the level 0 for all but one tenant, once; a minute later, record their levels under that " +
 	"tenant, with a dimension, and flush it. If this problem stays, record a level again in the next hour"
 
-// sharedLevels looks for tenants whose levels replace each other at the provider.
-func (in *Inspection) sharedLevels(ctx context.Context) error {
+// checkSharedLevels looks for tenants whose levels replace each other at the provider.
+func checkSharedLevels(ctx context.Context, in *Inspection) error {
 	var customer, meter, one, other string
 	rows, err := in.DB.Query(ctx, sharedLevelsSQL)
 	err = machine.Each("look for shared levels", rows, err, []any{&customer, &meter, &one, &other}, func() error {
-		found := in.add("usage.shared_level", health.Bad, MendSharedLevels,
+		found := in.Add("usage.shared_level", health.Bad, MendSharedLevels,
 			"the tenants %s and %s both send a level of %s to customer %s, who is billed only the later one", one, other, meter, customer)
 		found.Subject = health.Subject{Meter: meter, Tenant: one, Customer: customer}
 		found.Unbilled = true

@@ -12,8 +12,8 @@ import (
 // unlearntFor is how long learning may fail before a period may have begun unseen.
 const unlearntFor = time.Hour
 
-// periods looks for billing periods that aren't learnt, or disagree with the subscriptions.
-func (in *Inspection) periods(ctx context.Context) error {
+// checkPeriods looks for billing periods that aren't learnt, or disagree with the subscriptions.
+func checkPeriods(ctx context.Context, in *Inspection) error {
 	states, err := periods.States(ctx, in.DB)
 	for _, s := range states {
 		switch age := s.Unheard(); {
@@ -22,29 +22,29 @@ func (in *Inspection) periods(ctx context.Context) error {
 			if age > max(unlearntFor, 3*s.Every) {
 				level = health.Bad
 			}
-			in.add("periods.not_received", level, "run a relay for database "+s.From+", and let it reach this one; until then, usage is billed by the periods that are known",
+			in.Add("periods.not_received", level, "run a relay for database "+s.From+", and let it reach this one; until then, usage is billed by the periods that are known",
 				"lane %s has got no billing periods from database %s for %s", s.Lane, s.From, units.Age(age))
 		case s.Denied != "":
-			in.add("periods.denied", health.Info, periods.MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
+			in.Add("periods.denied", health.Info, periods.MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
 		case s.Error != "":
 			level, age := health.Warn, s.Now.Sub(s.Failing)
 			if age > unlearntFor {
 				level = health.Bad
 			}
-			in.add("periods.failing", level, "remove the cause; until then, usage is billed by the periods that are known",
+			in.Add("periods.failing", level, "remove the cause; until then, usage is billed by the periods that are known",
 				"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
 		case s.Blind != "":
-			in.add("periods.no_events", health.Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
+			in.Add("periods.no_events", health.Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
 		}
 		for _, why := range s.Behind {
-			in.add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
+			in.Add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
 		}
 		for _, c := range s.Conflicts {
 			mend := "the customer has two items on this meter with different periods: remove one"
 			if c.ByHand {
 				mend = "delete that row of weir.edges, unless the subscription will change then"
 			}
-			found := in.add("periods.conflict", health.Bad, mend, "%s of %s will be billed twice in the period of %s: another period begins at %s",
+			found := in.Add("periods.conflict", health.Bad, mend, "%s of %s will be billed twice in the period of %s: another period begins at %s",
 				c.Meter, c.Tenant, c.Subscription, c.Edge.UTC().Format(time.RFC3339))
 			found.Subject = health.Subject{Meter: c.Meter, Tenant: c.Tenant}
 		}

@@ -11,18 +11,18 @@ import (
 	"github.com/weir-relay/weir/subscription"
 )
 
-// subscriptions looks for rows of the application's tables that don't become items.
-func (in *Inspection) subscriptions(ctx context.Context) error {
+// checkSubscriptions looks for rows of the application's tables that don't become items.
+func checkSubscriptions(ctx context.Context, in *Inspection) error {
 	all, err := subscription.ReadStatus(ctx, in.DB)
 	if pgerr.Missing(err) { // a relay that follows none need not read them
 		return nil
 	}
 	for _, s := range all {
 		if problem, fix, _ := strings.Cut(s.Problem, ": "); problem != "" {
-			in.add("subscription.failing", health.Bad, cmp.Or(fix, "see docs/subscriptions.md"), "subscription %s: %s", s.Name, problem)
+			in.Add("subscription.failing", health.Bad, cmp.Or(fix, "see docs/subscriptions.md"), "subscription %s: %s", s.Name, problem)
 		}
 		if s.Held > 0 {
-			found := in.add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",
+			found := in.Add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(int(s.Held), "row"))
 			found.Unbilled = true
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 )
 
-// tables warns of writes to attached and subscribed tables that can escape unnoticed.
-func (in *Inspection) tables(ctx context.Context) error {
+// checkTables warns of writes to attached and subscribed tables that can escape unnoticed.
+func checkTables(ctx context.Context, in *Inspection) error {
 	for _, views := range []string{
 		`SELECT 'source_' || source FROM weir.cursors WHERE source <> 'usage'`,
 		`SELECT 'subscription_' || name FROM weir.subscriptions`,
@@ -21,7 +21,7 @@ func (in *Inspection) tables(ctx context.Context) error {
 		}
 		for _, unwatched := range all {
 			text, fix, _ := strings.Cut(unwatched, ": ")
-			in.add("usage.unwatched", health.Warn, fix, "%s", text)
+			in.Add("usage.unwatched", health.Warn, fix, "%s", text)
 		}
 	}
 	return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// thresholds looks for rows of weir.thresholds whose items nobody will get.
-func (in *Inspection) thresholds(ctx context.Context) error {
+// checkThresholds looks for rows of weir.thresholds whose items nobody will get.
+func checkThresholds(ctx context.Context, in *Inspection) error {
 	all, err := count.ReadThresholds(ctx, in.DB)
 	if err != nil {
 		return err
@@ -20,13 +20,13 @@ func (in *Inspection) thresholds(ctx context.Context) error {
 		}
 		switch _, configured := in.Settings.Usage.Meters[t.Meter]; {
 		case !configured && !t.Known:
-			in.add("thresholds.unknown_meter", health.Bad, "correct the meter in weir.thresholds, or add it to usage.meters",
+			in.Add("thresholds.unknown_meter", health.Bad, "correct the meter in weir.thresholds, or add it to usage.meters",
 				"there is no meter %q, so its thresholds are never reached", t.Meter)
 		case provider.Of(t.Type).Bills():
-			in.add("thresholds.billing_lane", health.Bad, "set exporter in weir.thresholds to a lane of a webhook or a broker",
+			in.Add("thresholds.billing_lane", health.Bad, "set exporter in weir.thresholds to a lane of a webhook or a broker",
 				"thresholds of %q name the lane %s, which takes only usage, so they enqueue nothing", t.Meter, t.Lane)
 		case t.Type == "":
-			in.add("thresholds.unknown_lane", health.Bad, "add the lane to the configuration, or correct exporter in weir.thresholds",
+			in.Add("thresholds.unknown_lane", health.Bad, "add the lane to the configuration, or correct exporter in weir.thresholds",
 				"thresholds of %q name the lane %s, which no relay has, so their items wait", t.Meter, t.Lane)
 		}
 	}
@@ -34,11 +34,11 @@ func (in *Inspection) thresholds(ctx context.Context) error {
 	for _, u := range unjudged {
 		var found *health.Problem
 		if u.Problem != "" {
-			found = in.add("thresholds.refused", health.Bad, "correct what refuses them; weir tries again every minute",
+			found = in.Add("thresholds.refused", health.Bad, "correct what refuses them; weir tries again every minute",
 				"the database refuses the items for thresholds of %q, as for the tenant %q, %d in all: %s",
 				u.Meter, u.Tenant, u.Tenants, u.Problem)
 		} else {
-			found = in.add("thresholds.overdue", health.Warn, "start a relay of this release, or end the transaction that has locked weir.gauges",
+			found = in.Add("thresholds.overdue", health.Warn, "start a relay of this release, or end the transaction that has locked weir.gauges",
 				"the usage of %q hasn't been compared with its thresholds for half an hour, as for the tenant %q, %d in all",
 				u.Meter, u.Tenant, u.Tenants)
 		}

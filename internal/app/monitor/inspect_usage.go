@@ -26,16 +26,16 @@ func Plans(relays []home.Relay) (plans []count.Plan) {
 // uncountedFor is how long usage may wait for a cut before something is wrong.
 const uncountedFor = 5 * time.Minute
 
-// usage looks for raw usage that isn't counted, or is counted wrongly. Held windows are part of Safety.
-func (in *Inspection) usage(ctx context.Context) error {
+// checkUsage looks for raw usage that isn't counted, or is counted wrongly. Held windows are part of Safety.
+func checkUsage(ctx context.Context, in *Inspection) error {
 	relays, err := home.Relays(ctx, in.DB)
 	if err != nil {
 		return err
 	}
-	if !in.counts() && !slices.ContainsFunc(relays, func(r home.Relay) bool { return len(r.Meters) > len("[]") }) {
+	if !in.Counts() && !slices.ContainsFunc(relays, func(r home.Relay) bool { return len(r.Meters) > len("[]") }) {
 		uncounted, err := count.Uncounted(ctx, in.DB, nil)
 		if uncounted {
-			found := in.add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
+			found := in.Add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
 			found.Unbilled = true
 		}
 		if pgerr.Missing(err) { // without meters, the role need not read usage
@@ -52,38 +52,38 @@ func (in *Inspection) usage(ctx context.Context) error {
 		if d.Mode() || d.Shadow() {
 			level = health.Bad
 		}
-		in.add("meters.differ", level, d.Mend(), "%v", d)
+		in.Add("meters.differ", level, d.Mend(), "%v", d)
 	}
 	p, err := count.ReadProgress(ctx, in.DB)
 	if err != nil {
 		return err
 	}
 	for _, drift := range p.Drift {
-		found := in.add("usage.drift", health.Bad, count.MendDrift, "%s", drift)
+		found := in.Add("usage.drift", health.Bad, count.MendDrift, "%s", drift)
 		found.Unbilled = true
 	}
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
 			problem, mend, _ := strings.Cut(s.Problem, ": ")
-			found := in.add("usage.source", health.Bad, mend, "%s: %s", s.Relation(), problem)
+			found := in.Add("usage.source", health.Bad, mend, "%s: %s", s.Relation(), problem)
 			found.Unbilled = true
 		case s.Uncounted && age > uncountedFor:
-			in.add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
+			in.Add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 		}
 	}
 	return nil
 }
 
-// strayCustomers looks for rows of weir.customers that were probably meant for a meter's lane.
-func (in *Inspection) strayCustomers(ctx context.Context) error {
+// checkStrayCustomers looks for rows of weir.customers that were probably meant for a meter's lane.
+func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 	var billing []string
 	for _, m := range in.Settings.Usage.Meters {
 		billing = append(billing, m.Lane)
 	}
 	strays, err := count.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Settings.Lanes)))
 	for _, s := range strays {
-		found := in.add("usage.unknown_lane", health.Bad,
+		found := in.Add("usage.unknown_lane", health.Bad,
 			fmt.Sprintf("set exporter in weir.customers to '%s', or delete the rows for '%s' if they are obsolete", s.Lane, s.Unknown),
 			"weir.customers has rows for the lane %s, which isn't configured, so tenants such as %q have no customer in the lane %s",
 			s.Unknown, s.Tenant, s.Lane)
@@ -92,12 +92,12 @@ func (in *Inspection) strayCustomers(ctx context.Context) error {
 	return err
 }
 
-// oddUsage looks for usage that is counted and looks wrong.
-func (in *Inspection) oddUsage(ctx context.Context) error {
+// checkOddUsage looks for usage that is counted and looks wrong.
+func checkOddUsage(ctx context.Context, in *Inspection) error {
 	warnings, err := count.ReadWarnings(ctx, in.DB)
 	for _, w := range warnings {
 		if _, configured := in.Settings.Usage.Meters[w.Meter]; configured || w.Kind != "silent" {
-			found := in.add("usage."+w.Kind, health.Warn, w.Fix, "%s", w.Problem)
+			found := in.Add("usage."+w.Kind, health.Warn, w.Fix, "%s", w.Problem)
 			found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
 		}
 	}

@@ -81,3 +81,7 @@ func (p Provider) Memory() string {
 	}
 	return fmt.Sprintf("%d hours", p.Remembers/time.Hour)
 }
+
+// Forgetful reports whether it takes usage for longer than it recognises an identifier, so that a
+// late resend bills twice.
+func (p Provider) Forgetful() bool { return p.Remembers < p.OldestUsage }
