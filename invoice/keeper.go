@@ -7,8 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -58,23 +57,11 @@ type progress struct {
 	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
 }
 
-// takeTurnSQL takes a turn that is due. So is one beyond the longest rest ($3): the interval has been lowered.
-const takeTurnSQL = `
-UPDATE weir.reconcilers
-   SET invoices_next_at = now() + $2 * interval '1 second'
- WHERE exporter = $1
-   AND (invoices_next_at IS NULL OR invoices_next_at <= now() OR invoices_next_at > clock_timestamp() + $3 * interval '1 second')
-RETURNING now(), invoices_next_at, coalesce(invoices_progress, '{}')`
-
-// endTurnSQL keeps the progress only if $4 isn't null.
-const endTurnSQL = `
-UPDATE weir.reconcilers
-   SET invoices_next_at = $3,
-       invoices_progress = coalesce($4::text::jsonb, invoices_progress),
+// outcomeSQL is written at the end of a turn. It keeps the progress only if $4 isn't empty.
+const outcomeSQL = `,
+       invoices_progress = coalesce(nullif($4, '')::jsonb, invoices_progress),
        invoices_problem = nullif($5, ''),
-       invoices_at = CASE WHEN $5 = '' THEN now() ELSE invoices_at END
- WHERE exporter = $1
-   AND invoices_next_at = $2`
+       invoices_at = CASE WHEN $5 = '' THEN now() ELSE invoices_at END`
 
 // Outcome is what a round has done.
 type Outcome struct {
@@ -86,20 +73,18 @@ type Outcome struct {
 // RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
 // the outcome's Problem.
 func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
-	left, err := k.Reads.Left(ctx)
-	if err != nil {
-		return Outcome{}, err
+	r := &round{Keeper: k, budget: &Budget{}}
+	task := turn.Task{DB: k.DB, Column: turn.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
+	taken, err := task.Take(ctx, &r.progress)
+	if err != nil || !taken.Mine {
+		return Outcome{}, machine.Wrap("compare invoices", err)
 	}
-	feed := k.Feed()
-	r := &round{Keeper: k, config: Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: feed}, feed: feed, budget: &Budget{Max: left}}
-	var turn time.Time
-	longest := max(lease, roundsIfDenied*k.Interval)
-	err = k.DB.QueryRow(ctx, takeTurnSQL, k.Lane, lease.Seconds(), longest.Seconds()).Scan(&r.now, &turn, &r.progress)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return Outcome{}, nil
-	} else if err != nil {
-		return Outcome{}, machine.Wrap("take the turn to compare invoices", err)
+	if r.budget.Max, err = k.Reads.Left(ctx); err != nil {
+		return Outcome{}, cmp.Or(err, taken.End(ctx, 0, ""))
 	}
+	r.now = taken.Now
+	r.feed = k.Feed()
+	r.config = Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: r.feed}
 	if mode := k.Records.Mode(); r.Mode != mode {
 		from := r.now.Add(-lookBack)
 		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
@@ -108,36 +93,25 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	defer cancel()
 	err = cmp.Or(r.run(working), ctx.Err())
 
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-	defer cancel()
-	spent := k.Reads.Spend(last, r.budget.Used)
+	spent := k.Reads.Spend(ctx, r.budget.Used)
 	if ctx.Err() != nil { // the next relay begins again at once
-		_, _ = k.DB.Exec(last, `UPDATE weir.reconcilers SET invoices_next_at = now() WHERE exporter = $1 AND invoices_next_at = $2`, k.Lane, turn)
-		return Outcome{}, err
+		return Outcome{}, cmp.Or(err, taken.End(ctx, 0, ""))
 	}
 	out := Outcome{Ran: true, Carried: r.carried, Problem: cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)}
-	var saved *string
+	var saved []byte
 	if err == nil {
-		saved, err = r.progress.text()
+		saved, err = json.Marshal(&r.progress)
 	}
-	next := r.now.Add(k.Interval)
+	rest := k.Interval
 	if (errors.Is(r.unread, ErrPermission) || errors.Is(r.unread, reconcile.ErrDenied)) && !r.ReadAt.Equal(r.now) {
-		next = r.now.Add(roundsIfDenied * k.Interval)
+		rest = task.Longest
 	}
 	if r.unchecked || errors.Is(r.unread, errMore) { // neither wastes a request
-		next = r.now.Add(min(k.Interval, time.Minute))
+		rest = min(k.Interval, time.Minute)
 	}
-	_, ended := k.DB.Exec(last, endTurnSQL, k.Lane, turn, next, saved, out.Problem)
+	ended := taken.End(ctx, rest, outcomeSQL, string(saved), out.Problem)
 	r.config.tell(ctx, out.Problem)
 	return out, cmp.Or(err, spent, machine.Wrap("end the turn to compare invoices", ended))
-}
-
-func (p *progress) text() (*string, error) {
-	text, err := json.Marshal(p)
-	if err != nil {
-		return nil, err
-	}
-	return new(string(text)), nil
 }
 
 func words(err error) string {

@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/turn"
 )
 
 // Scan is an audit that can't be made a page at a time. Its row of weir.audits says when the next one is due, and the
@@ -26,37 +29,20 @@ type Scan struct {
 // auditShare: an audit reads for a hundredth of the time.
 const auditShare = 100
 
-// turnSQL returns whether the caller has the next scan, and if not, the seconds until it is due. If the caller dies,
-// another relay has it after as long as the last result is old: at least a minute, at most an hour. A time beyond the
-// longest rest ($3) is from other settings, or from before the clock was set back.
-const turnSQL = `
-WITH taken AS (
-    INSERT INTO weir.audits AS a (kind, next_at)
-    VALUES ($1, now() + greatest($2::float8, 60) * interval '1 second')
-        ON CONFLICT (kind) DO UPDATE
-       SET next_at = now() + least(greatest(now() - a.at, interval '1 minute'), interval '1 hour')
-     WHERE a.next_at NOT BETWEEN now() AND now() + greatest($3::float8, 3600) * interval '1 second' + interval '1 minute'
- RETURNING 1
-), known AS (
-    SELECT extract(epoch FROM next_at - now())::float8 AS seconds FROM weir.audits WHERE kind = $1
-)
-SELECT EXISTS (SELECT FROM taken) AND ($2 = 0 OR EXISTS (SELECT FROM known)), coalesce((SELECT seconds FROM known), $2)
-  FROM set_config('synchronous_commit', 'off', true)`
-
 // Try makes the scan if it is due, and this relay's turn. changes rises whenever there is something new to find.
 func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (made bool, err error) {
 	if now.Before(s.next) || changes == s.changes && now.Sub(s.made) < s.Idle {
 		return false, nil
 	}
 	s.next = now.Add(min(s.Least, time.Hour))
-	var ours bool
-	var seconds float64
-	rows, err := db.Query(ctx, turnSQL, s.Kind, s.First.Seconds(), s.Most.Seconds())
-	if err := One("audit "+s.Kind, rows, err, &ours, &seconds); err != nil {
-		return false, err
+	longest := max(s.Most, time.Hour) + time.Minute
+	task := turn.Task{DB: db, Column: turn.Scan, Key: s.Kind, Lease: time.Minute, Longest: longest, First: s.First}
+	taken, err := task.Take(ctx, nil)
+	if err != nil {
+		return false, Wrap("audit "+s.Kind, err)
 	}
-	if !ours {
-		s.next = now.Add(min(max(s.Least, s.Idle), time.Duration(seconds*float64(time.Second))))
+	if !taken.Mine {
+		s.next = now.Add(min(max(s.Least, s.Idle), taken.Wait))
 		return false, nil
 	}
 	if err = s.Make(ctx, db); err == nil {
@@ -105,6 +91,7 @@ func (s *Store) Remember(ctx context.Context, kind string, place any) error {
 
 // Recall reads what Remember has kept. If there is nothing, place stays as it is.
 func (s *Store) Recall(ctx context.Context, kind string, place any) error {
-	rows, err := s.db.Query(ctx, `SELECT coalesce((SELECT result FROM weir.audits WHERE kind = $1), '{}')`, kind)
-	return One("read the progress of "+kind, rows, err, place)
+	return fetch.Rows(ctx, s.db, "read the progress of "+kind,
+		`SELECT coalesce((SELECT result FROM weir.audits WHERE kind = $1), '{}')`, kind).
+		One(place)
 }

@@ -2,33 +2,25 @@ package reconcile
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
-// A lane has one allowance of requests for any 30 days, for all relays together. weir.reconcilers has what was spent on
-// each day. Old items may use it in a burst. Rounds pace themselves so that what is left would last another 30 days.
+// Lender lends a lane's allowance of requests to other readers of the same account. Its method Left returns how many
+// they may make, and Spend deducts those that they have made.
+type Lender = allowance.Lender
 
-// allowanceHours is the time that an allowance covers.
-const allowanceHours = 30 * 24
+// Lender returns the lender of the reconciler's allowance. The reconciler needn't run.
+func (r *Reconciler) Lender() Lender { return r.allowance().Lender() }
 
-// recentSQL has the days of r, a row of weir.reconcilers, that count towards the allowance.
-const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests) WHERE s.day::date >= (now() AT TIME ZONE 'UTC')::date - 30`
-
-// spentSQL is how many requests those days had.
-const spentSQL = `(SELECT coalesce(sum(s.requests::bigint), 0)::bigint FROM ` + recentSQL + `)`
-
-const spendSQL = `
-UPDATE weir.reconcilers r
-   SET reads = greatest(0, r.reads - $3::integer),
-       spent = (SELECT jsonb_object_agg(day, requests)
-                  FROM (SELECT day, sum(requests) AS requests
-                          FROM (SELECT s.day, s.requests::bigint FROM ` + recentSQL + `
-                                 UNION ALL
-                                SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD'), $2::bigint) days
-                         GROUP BY day) summed)
- WHERE r.exporter = $1`
+func (r *Reconciler) allowance() allowance.Allowance {
+	c := &r.config
+	return allowance.Allowance{DB: r.keeper(), Lane: c.Exporter, PerHour: c.RequestsPerHour, Total: c.Allowance}
+}
 
 // spend deducts the requests of a round from the allowance, and from the rounds' pace.
 func (r *Reconciler) spend(ctx context.Context, requests int) error {
@@ -36,35 +28,29 @@ func (r *Reconciler) spend(ctx context.Context, requests int) error {
 }
 
 func (r *Reconciler) deduct(ctx context.Context, requests, paced int) error {
-	if requests == 0 {
-		return nil
-	}
-	_, err := r.keeper().Exec(context.WithoutCancel(ctx), spendSQL, r.config.Exporter, requests, paced)
-	return machine.Wrap("deduct requests", err)
+	return r.allowance().Spend(ctx, requests, paced)
 }
 
-// beginBurstSQL takes the lane's turn to ask about old items. A new row leaves the first round due.
-const beginBurstSQL = `
-INSERT INTO weir.reconcilers AS r (exporter, owner, passes, next_pass_at, reads, clearing_until)
-VALUES ($1, $2, 0, clock_timestamp(), $4, clock_timestamp() + $3 * interval '1 second')
-    ON CONFLICT (exporter) DO UPDATE
-   SET clearing_until = excluded.clearing_until
- WHERE r.clearing_until IS NULL OR r.clearing_until <= clock_timestamp()
-RETURNING ` + spentSQL
-
-// beginBurst returns how many requests a burst may make. It leaves a tenth of the allowance, so that rounds go on. mine
-// is false if another relay has the turn. The turn only saves requests: two bursts at once would both be right.
+// beginBurst takes the lane's turn to ask about old items, and returns how many requests it may make.
 func (r *Reconciler) beginBurst(ctx context.Context, lasts time.Duration) (left int, mine bool, err error) {
-	rows, err := r.keeper().Query(ctx, beginBurstSQL, r.config.Exporter, r.config.Owner, lasts.Seconds(),
-		max(1, float64(r.config.RequestsPerHour)*r.config.Interval.Hours()))
-	var spent int
-	err = machine.Each("read the allowance", rows, err, []any{&spent}, func() error { mine = true; return nil })
-	return max(0, r.config.Allowance-r.config.Allowance/10-spent), mine, err
+	task := turn.Task{DB: r.keeper(), Column: turn.OldItems, Key: r.config.Exporter, Lease: lasts, Longest: time.Minute}
+	if r.burst, err = task.Take(ctx, nil); err != nil || !r.burst.Mine {
+		return 0, false, machine.Wrap("read the allowance", err)
+	}
+	if left, err = r.allowance().Burst(ctx); err != nil {
+		return 0, false, errors.Join(err, r.endBurst(ctx))
+	}
+	return left, true, nil
 }
 
 func (r *Reconciler) endBurst(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-	defer cancel()
-	_, err := r.keeper().Exec(ctx, `UPDATE weir.reconcilers SET clearing_until = NULL WHERE exporter = $1`, r.config.Exporter)
-	return machine.Wrap("end the turn", err)
+	return machine.Wrap("end the turn", r.burst.End(ctx, 0, ""))
 }
+
+// rounds returns the lane's rounds in a database. Nobody ends their turns: each lasts until the next is due.
+func (r *Reconciler) rounds(db DB) turn.Task {
+	return turn.Task{DB: db, Column: turn.Sums, Key: r.config.Exporter, Lease: r.config.Interval}
+}
+
+// enrol makes sure that the lane has its row in a database. A new one leaves the first round due.
+func (r *Reconciler) enrol(ctx context.Context, db DB) error { return r.rounds(db).Enrol(ctx) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -22,30 +23,23 @@ type Metrics struct {
 
 // NewMetrics creates the metrics and registers them.
 func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
-	m := newMetrics()
-	for _, c := range []prometheus.Collector{m.drift, m.reportedFailures, m.unreadable, m.cutovers, m.confirmed, m.requests, m.rounds} {
-		if err := reg.Register(c); err != nil {
-			return nil, fmt.Errorf("reconcile: register metrics: %w", err)
-		}
+	var set metric.Set
+	m := newMetrics(&set)
+	if err := set.Register(reg); err != nil {
+		return nil, fmt.Errorf("reconcile: register metrics: %w", err)
 	}
 	return m, nil
 }
 
-func newMetrics() *Metrics {
-	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Name: name, Help: help}, labels)
-	}
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "weir", Name: name, Help: help}, labels)
-	}
+func newMetrics(set *metric.Set) *Metrics {
 	return &Metrics{
-		drift:            gauge("reconcile_drift_hours", "Hours of a customer's usage on a meter in which the provider's sum differs from weir's, by exporter and by the side that has more: provider, weir, or unclear.", "exporter", "side"),
-		reportedFailures: gauge("reconcile_reported_failures", "Failures that the provider has reported and that aren't settled yet, by exporter.", "exporter"),
-		unreadable:       gauge("reconcile_unreadable_items", "Accepted items that can't be confirmed because the lane's current configuration would not send them, by exporter.", "exporter"),
-		cutovers:         gauge("reconcile_cutover_findings", "What the comparison with other reporters has found, by exporter and finding: doubled_hours (another job reports after a cutover), differing_series (in shadow mode, up to 20), unlike_databases (with other cutovers than the first), unseen_series (not sampled yet).", "exporter", "finding"),
-		confirmed:        counter("reconcile_confirmed_items_total", "Items confirmed by the provider's sums, by exporter.", "exporter"),
-		requests:         counter("reconcile_requests_total", "Requests to the provider for its sums of usage, by exporter.", "exporter"),
-		rounds:           counter("reconcile_rounds_total", "Rounds of reconciliation, by exporter and result: done, failed.", "exporter", "result"),
+		drift:            set.Gauge("reconcile_drift_hours", "Hours of a customer's usage on a meter in which the provider's sum differs from weir's, by exporter and by the side that has more: provider, weir, or unclear.", "exporter", "side"),
+		reportedFailures: set.Gauge("reconcile_reported_failures", "Failures that the provider has reported and that aren't settled yet, by exporter.", "exporter"),
+		unreadable:       set.Gauge("reconcile_unreadable_items", "Accepted items that can't be confirmed because the lane's current configuration would not send them, by exporter.", "exporter"),
+		cutovers:         set.Gauge("reconcile_cutover_findings", "What the comparison with other reporters has found, by exporter and finding: doubled_hours (another job reports after a cutover), differing_series (in shadow mode, up to 20), unlike_databases (with other cutovers than the first), unseen_series (not sampled yet).", "exporter", "finding"),
+		confirmed:        set.Counter("reconcile_confirmed_items_total", "Items confirmed by the provider's sums, by exporter.", "exporter"),
+		requests:         set.Counter("reconcile_requests_total", "Requests to the provider for its sums of usage, by exporter.", "exporter"),
+		rounds:           set.Counter("reconcile_rounds_total", "Rounds of reconciliation, by exporter and result: done, failed.", "exporter", "result"),
 	}
 }
 

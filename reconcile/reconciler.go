@@ -16,7 +16,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,6 +28,7 @@ type Reconciler struct {
 	config   Config
 	metrics  laneMetrics
 	clearing clearing
+	burst    turn.Turn // of the latest Clear
 	made     time.Time
 	reread   map[string]int64 // by database: the last entry of unreadable items that a round of this process has read
 
@@ -157,12 +161,7 @@ func Defaults() Config {
 }
 
 // defaultAllowance is the least that Stripe gives an account.
-const defaultAllowance = 10_000
-
-// allowanceFor returns the default allowance: it grows in proportion with the pace of the rounds.
-func allowanceFor(requestsPerHour int) int {
-	return requestsPerHour * defaultAllowance / Defaults().RequestsPerHour
-}
+const defaultAllowance = allowance.Least
 
 func (c Config) withDefaults() (Config, error) {
 	if c.DB == nil || c.Records == nil || c.Exporter == "" {
@@ -180,13 +179,13 @@ func (c Config) withDefaults() (Config, error) {
 	d := Defaults()
 	c.Grace, c.Interval, c.Keep = cmp.Or(c.Grace, d.Grace), cmp.Or(c.Interval, d.Interval), cmp.Or(c.Keep, d.Keep)
 	c.RequestsPerHour, c.MaxItems = cmp.Or(c.RequestsPerHour, d.RequestsPerHour), cmp.Or(c.MaxItems, d.MaxItems)
-	c.Allowance = cmp.Or(c.Allowance, allowanceFor(c.RequestsPerHour))
+	c.Allowance = allowance.Allowance{PerHour: c.RequestsPerHour, Total: c.Allowance}.Limit()
 	if c.Owner == "" {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%s:%d", host, os.Getpid())
 	}
 	if c.Metrics == nil {
-		c.Metrics = newMetrics()
+		c.Metrics = newMetrics(&metric.Set{})
 	}
 	c.Logger = cmp.Or(c.Logger, slog.Default()).With("lane", c.Exporter)
 	return c, nil

@@ -8,48 +8,50 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Run compares buckets with the provider's sums every interval (a round), unless another process does, until ctx ends.
 func (r *Reconciler) Run(ctx context.Context) {
-	pause := 1
-	for {
-		until, err := r.RunIfDue(ctx)
+	var due time.Time
+	backoff := 1 // in intervals
+	run := func(ctx context.Context) {
+		if time.Now().Before(due) {
+			_, err := r.reach(ctx)
+			r.fail(err)
+			return
+		}
+		wait, err := r.RunIfDue(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		r.fail(err)
+		log := r.config.Logger
+		next := 1
 		switch {
 		case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
-			r.config.Logger.Error("reconcile: the database refuses to change some items", "error", err)
-			pause = 1
+			log.Error("reconcile: the database refuses to change some items", "error", err)
 		case errors.Is(err, ErrNotCompared): // trying again costs no request
-			r.config.Logger.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true)
-			pause = 1
+			log.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true)
 		case err != nil:
 			level := slog.LevelError
 			if errors.Is(err, ErrDenied) { // may be intended
 				level = slog.LevelWarn
 			}
-			r.config.Logger.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", time.Duration(pause)*r.config.Interval)
-			until = time.Duration(pause) * r.config.Interval
-			pause = min(2*pause, maxPause)
-		default:
-			pause = 1
+			wait = time.Duration(backoff) * r.config.Interval
+			next = min(2*backoff, maxPause)
+			log.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", wait)
 		}
-		next := time.Now().Add(until)
-		for r.first() && errors.Is(err, ErrNotCompared) && time.Until(next) > reachEvery && wait.For(ctx, reachEvery) == nil {
-			_, err = r.reach(ctx)
-			r.fail(err)
-		}
-		if wait.For(ctx, time.Until(next)) != nil {
-			return
-		}
+		backoff = next
+		due = time.Now().Add(wait)
 	}
+	job.Run(ctx, r.config.Logger, job.Job{Run: job.Infallible(run), Pause: func() time.Duration {
+		if r.first() && errors.Is(r.Failure(), ErrNotCompared) {
+			return min(time.Until(due), reachEvery)
+		}
+		return time.Until(due)
+	}})
 }
 
 // reachEvery is how often Run looks whether the cause of ErrNotCompared has gone, so that nobody is told to remove it again.
@@ -86,31 +88,44 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 			return r.config.Interval, err
 		}
 	}
-	t, err := r.elect(ctx)
+	taken, err := r.rounds(r.config.DB).Take(ctx, nil)
 	if err != nil {
-		return r.config.Interval, err
+		return r.config.Interval, machine.Wrap("start a round", err)
 	}
-	if t.mine {
-		if err = r.round(ctx, t); err != nil {
+	if taken.Mine {
+		if err = r.round(ctx); err != nil {
 			r.metrics.failed.Inc()
 		} else {
 			r.metrics.done.Inc()
 		}
 	}
-	return t.wait, err
+	return min(taken.Wait, r.config.Interval), err
 }
+
+// election is a round that this reconciler runs.
+type election struct {
+	number int64
+	budget int // requests
+}
+
+// half returns half of the budget. An odd request goes to each half in turn.
+func (t election) half() int { return (t.budget + int(t.number%2)) / 2 }
 
 // round polls for error reports, and compares as many buckets as the budget allows, those that have waited longest
 // first.
 //
 // ORDER: weir's accepted items are collected, then the provider is asked, then weir's own rows are read again. An item
 // that may have reached the provider in between has left a trace by then, and its bucket is postponed.
-func (r *Reconciler) round(ctx context.Context, t election) error {
+func (r *Reconciler) round(ctx context.Context) (err error) {
+	var t election
+	if t.number, t.budget, err = r.allowance().Round(ctx, r.config.Owner, r.config.Interval); err != nil {
+		return err
+	}
 	all, err := r.reach(ctx)
 	if err != nil {
 		return err
 	}
-	lost, err := r.compareLost(ctx, all, (t.budget+int(t.number%2))/2) // half of the budget; an odd request goes to each in turn
+	lost, err := r.compareLost(ctx, all, t.half())
 	t.budget = max(t.budget-lost, 0)
 	return errors.Join(err, r.compareItems(ctx, t, all))
 }
@@ -128,8 +143,8 @@ func (r *Reconciler) compareItems(ctx context.Context, t election, all sites) er
 	if r.config.Poll == nil {
 		return r.compareWaiting(ctx, t, all)
 	}
-	// Half of the budget is for the sums; an odd request goes to each in turn.
-	made, polling := r.config.Poll(ctx, (t.budget+int(t.number%2))/2)
+	// Half of the budget is for the sums.
+	made, polling := r.config.Poll(ctx, t.half())
 	t.budget -= made
 	return errors.Join(polling, r.spend(ctx, made), r.compareWaiting(ctx, t, all))
 }
@@ -246,46 +261,3 @@ const cleanupPage = 5000
 const removeOldSQL = `
 DELETE FROM weir.%[1]s
  WHERE ctid = ANY (ARRAY(SELECT ctid FROM weir.%[1]s o WHERE exporter = $1 AND %[2]s LIMIT $3 FOR UPDATE SKIP LOCKED))`
-
-// Among all relays of the database, the one that moves next_pass_at forward runs the round. The row also keeps the
-// pace of the rounds: their budget refills with time, up to an hour's worth, so neither a restart nor another relay
-// starts with a full one. It refills at $4 an hour, or so that the rest of the allowance ($5) lasts for $6 hours.
-const electionSQL = `
-INSERT INTO weir.reconcilers AS r (exporter, owner, next_pass_at, reads)
-VALUES ($1, $2, clock_timestamp() + $3 * interval '1 second', greatest(1, $4 * $3 / 3600))
-    ON CONFLICT (exporter) DO UPDATE
-   SET owner = excluded.owner,
-       passes = r.passes + 1,
-       next_pass_at = excluded.next_pass_at,
-       reads = least($4, r.reads + least($4, ` + leftSQL + ` / $6::float8) * extract(epoch FROM clock_timestamp() - r.reads_at) / 3600),
-       reads_at = clock_timestamp()
- WHERE least(r.next_pass_at, r.reads_at + $3 * interval '1 second') <= clock_timestamp() -- the interval may have been lowered
-RETURNING passes, least(floor(reads), ` + leftSQL + `, 1000000)::integer`
-
-const leftSQL = `greatest(0, $5::bigint - ` + spentSQL + `)`
-
-const waitSQL = `
-SELECT extract(epoch FROM least(next_pass_at, reads_at + $2 * interval '1 second') - clock_timestamp())::float8
-  FROM weir.reconcilers
- WHERE exporter = $1`
-
-// election is the result of elect: a round that this reconciler runs, if mine; otherwise the time until the next one.
-type election struct {
-	mine   bool
-	number int64
-	budget int
-	wait   time.Duration
-}
-
-func (r *Reconciler) elect(ctx context.Context) (t election, err error) {
-	t.mine, t.wait = true, r.config.Interval
-	err = r.config.DB.QueryRow(ctx, electionSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(r.config.RequestsPerHour),
-		r.config.Allowance, allowanceHours).
-		Scan(&t.number, &t.budget)
-	if errors.Is(err, pgx.ErrNoRows) {
-		var seconds float64
-		err = r.config.DB.QueryRow(ctx, waitSQL, r.config.Exporter, r.config.Interval.Seconds()).Scan(&seconds)
-		t.mine, t.wait = false, min(max(time.Duration(seconds*float64(time.Second)), 0), r.config.Interval)
-	}
-	return t, machine.Wrap("start a round", err)
-}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -77,8 +78,8 @@ SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
 SELECT l.value COLLATE "C" FROM weir.edges e, jsonb_each_text(e.learnt) l WHERE e.learnt IS NOT NULL AND e.at > now() - interval '35 days'`
 
 func (l *Learner) customers(ctx context.Context, tx pgx.Tx) ([]string, error) {
-	rows, err := tx.Query(ctx, customersSQL, l.Lane, slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer }))
-	found, err := machine.Collect("read the tenants' customers", rows, err, pgx.RowTo[string])
+	found, err := fetch.Values[string](ctx, tx, "read the tenants' customers",
+		customersSQL, l.Lane, slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer }))
 	return append([]string{}, found...), err
 }
 
@@ -100,9 +101,8 @@ SELECT * FROM given EXCEPT SELECT * FROM weir.periods WHERE exporter = $1
 
 // copyPeriods replaces another database's periods with those that the first has for some customers.
 func (l *Learner) copyPeriods(ctx context.Context, to pgx.Tx, customers []string) error {
-	var periods string
-	rows, err := l.DB.Query(ctx, ofCustomersSQL, l.Lane, customers)
-	if err = machine.One("read billing periods", rows, err, &periods); err == nil {
+	periods, err := fetch.Value[string](ctx, l.DB, "read billing periods", ofCustomersSQL, l.Lane, customers)
+	if err == nil {
 		_, err = to.Exec(ctx, replaceSQL, l.Lane, periods)
 	}
 	return err

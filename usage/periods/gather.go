@@ -4,9 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // A listing shows neither an earlier change of price nor a subscription that has ended. So a database that has become the
@@ -17,8 +15,8 @@ const gatherAtOnce = 1000
 
 // gather takes over the histories that another database knows better, and reports whether it has any at all.
 func (l *Learner) gather(ctx context.Context, from DB) (some bool, err error) {
-	rows, err := from.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1`, l.Lane)
-	all, err := machine.Collect("read billing periods", rows, err, pgx.RowTo[string])
+	all, err := fetch.Values[string](ctx, from, "read billing periods",
+		`SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1`, l.Lane)
 	if err != nil {
 		return false, err
 	}

@@ -59,8 +59,6 @@ func (r *round) giveAll(ctx context.Context, ids map[string]string) {
 	}
 }
 
-const theirsSQL = `SELECT coalesce((SELECT result::text FROM weir.audits WHERE kind = $1), '{}')`
-
 // givenSQL leaves the turn due, in case the database becomes the first.
 const givenSQL = `
 INSERT INTO weir.audits (kind, next_at, at, result) VALUES ($1, now(), now(), ($2::text::jsonb || jsonb_build_object('given', now()))::json)
@@ -72,12 +70,7 @@ func (r *round) give(ctx context.Context, d Database, mine State, ids map[string
 	ctx, cancel := context.WithTimeout(ctx, giveWithin)
 	defer cancel()
 	var theirs State
-	var text string
-	rows, err := d.DB.Query(ctx, theirsSQL, kind+r.Lane)
-	if err := machine.One("read how far billing periods are learnt", rows, err, &text); err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal([]byte(text), &theirs); err != nil {
+	if err := machine.NewStore(d.DB, machine.DefaultPolicy()).Recall(ctx, kind+r.Lane, &theirs); err != nil {
 		return nil, err
 	}
 	if theirs.Term != mine.Term && !slices.Contains(mine.Gathered, d.Label) {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -68,38 +69,23 @@ const (
 	deniedFor = 4
 )
 
-// turnSQL takes the lane's turn if it is due. If the relay dies, another has it a minute later. Two rounds at once only
-// waste requests. A rest that is longer than any of these settings ($3) ends: the interval has been lowered.
-const turnSQL = `
-WITH taken AS (
-    INSERT INTO weir.audits AS a (kind, next_at) VALUES ($1, now() + $2 * interval '1 second')
-        ON CONFLICT (kind) DO UPDATE SET next_at = excluded.next_at
-     WHERE a.next_at <= now() OR a.at IS NOT NULL AND a.next_at > clock_timestamp() + $3 * interval '1 second'
- RETURNING coalesce(result::text, '{}') AS state
-)
-SELECT date_trunc('second', now()), (SELECT state FROM taken),
-       coalesce((SELECT extract(epoch FROM next_at - now())::float8 FROM weir.audits WHERE kind = $1), 0)`
-
-const resultSQL = `UPDATE weir.audits SET at = $2::timestamptz, next_at = $2::timestamptz + $3 * interval '1 second', result = $4::text::json WHERE kind = $1`
+// resultSQL has no fence, since a round may take much longer than its lease. Two rounds at once only waste requests.
+const resultSQL = `UPDATE weir.audits SET at = $2, next_at = $3, result = $4::text::json WHERE kind = $1`
 
 // RunIfDue makes a round if one is due, and returns how long it is until the next. It returns an error only if the
 // database fails: what goes wrong at the provider is logged, and kept in the State.
 func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) {
 	retry := min(l.Interval, time.Minute)
 	r := round{Learner: l, state: &State{}}
-	var stored *string
-	var seconds float64
-	rows, err := l.DB.Query(ctx, turnSQL, kind+l.Lane, retry.Seconds(), (deniedFor * l.Interval).Seconds())
-	if err := machine.One("take the turn to learn billing periods", rows, err, &r.now, &stored, &seconds); err != nil {
-		return retry, err
+	task := turn.Task{DB: l.DB, Column: turn.Periods, Key: kind + l.Lane, Lease: retry, Longest: deniedFor * l.Interval}
+	taken, err := task.Take(ctx, r.state)
+	if err != nil {
+		return retry, machine.Wrap("learn billing periods", err)
 	}
-	if stored == nil {
-		return min(time.Duration(seconds*float64(time.Second)), l.Interval), nil
+	if !taken.Mine {
+		return min(taken.Wait, l.Interval), nil
 	}
-	if err := json.Unmarshal([]byte(*stored), r.state); err != nil {
-		return retry, machine.Wrap("read how far billing periods are learnt", err)
-	}
-	r.now = r.now.UTC()
+	r.now = taken.Now.UTC().Truncate(time.Second)
 	if r.state.From != "" { // it has become the first, and has only its own customers' periods
 		*r.state = State{Followed: r.state.Followed}
 	}
@@ -117,7 +103,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
-		_, err = l.DB.Exec(ctx, resultSQL, kind+l.Lane, r.now, next.Seconds(), string(text))
+		_, err = l.DB.Exec(ctx, resultSQL, kind+l.Lane, r.now, r.now.Add(next), string(text))
 	}
 	return next, machine.Wrap("record how far billing periods are learnt", err)
 }

@@ -7,24 +7,22 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
 const statesSQL = `
-SELECT substr(kind, length($1) + 1), now(), result::text
+SELECT result, substr(kind, length($1) + 1), now()
   FROM weir.audits
  WHERE starts_with(kind, $1) AND result IS NOT NULL AND next_at > now() - interval '26 hours'
- ORDER BY 1`
+ ORDER BY kind`
 
 // States returns the state of each lane that has had a round recently.
 func States(ctx context.Context, db machine.DB) ([]State, error) {
 	rows, err := db.Query(ctx, statesSQL, kind)
 	return machine.Collect("read how far billing periods are learnt", rows, err, func(row pgx.CollectableRow) (s State, err error) {
-		var text string
-		if err := row.Scan(&s.Lane, &s.Now, &text); err != nil {
-			return s, err
-		}
-		return s, json.Unmarshal([]byte(text), &s)
+		err = row.Scan(&s, &s.Lane, &s.Now)
+		return s, err
 	})
 }
 
@@ -66,6 +64,5 @@ func (l *Learner) conflicts(ctx context.Context, db DB, ids map[string]string) (
 		byName[m.Name] = ids[m.Event]
 	}
 	text, _ := json.Marshal(byName) // a map of texts: it can't fail
-	rows, err := db.Query(ctx, conflictsSQL, l.Lane, string(text))
-	return machine.Collect("compare edges with subscriptions", rows, err, pgx.RowToStructByPos[Conflict])
+	return fetch.Structs[Conflict](ctx, db, "compare edges with subscriptions", conflictsSQL, l.Lane, string(text))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -43,9 +44,8 @@ func (l *Learner) histories(ctx context.Context, db machine.DB, ids []string) (m
 	var id string
 	var s span
 	var seenAt time.Time
-	rows, err := db.Query(ctx, historiesSQL, l.Lane, ids)
 	columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt}
-	return known, machine.Each("read", rows, err, columns, func() error {
+	return known, fetch.Rows(ctx, db, "read", historiesSQL, l.Lane, ids).Each(columns, func() error {
 		s.Begins, s.Ends, s.Added = s.Begins.UTC(), s.Ends.UTC(), s.Added.UTC()
 		known[id] = history{append(known[id].spans, s), seenAt}
 		return nil
@@ -84,8 +84,8 @@ func (l *Learner) update(ctx context.Context, ids []string, change func(id strin
 
 // running returns the subscriptions that have a period which hadn't ended at a time.
 func (l *Learner) running(ctx context.Context, at time.Time) ([]string, error) {
-	rows, err := l.DB.Query(ctx, `SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > $2`, l.Lane, at)
-	return machine.Collect("read billing periods", rows, err, pgx.RowTo[string])
+	return fetch.Values[string](ctx, l.DB, "read billing periods",
+		`SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > $2`, l.Lane, at)
 }
 
 // Database is one of several that bill to the same account.

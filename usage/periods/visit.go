@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // With Schedules, all that is known of a customer is one history, whose subscription is the customer's name. It has a span
@@ -82,8 +82,7 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	rows, err := r.DB.Query(ctx, visitedSQL, r.Lane)
-	known, err := machine.Collect("read billing periods", rows, err, pgx.RowToStructByPos[visited])
+	known, err := fetch.Structs[visited](ctx, r.DB, "read billing periods", visitedSQL, r.Lane)
 	turn := time.Duration(roundsPerTurn*len(customers)) * r.Interval / time.Duration(max(1, r.left/paceBudget))
 	for _, v := range known {
 		if _, wanted := customers[v.Customer]; !wanted {
@@ -112,8 +111,7 @@ func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, error) 
 			if err != nil {
 				return err
 			}
-			rows, err := tx.Query(ctx, mappedSQL+` ORDER BY 1`, r.Lane)
-			mapped, err := machine.Collect("read the tenants' customers", rows, err, pgx.RowTo[string])
+			mapped, err := fetch.Values[string](ctx, tx, "read the tenants' customers", mappedSQL+` ORDER BY 1`, r.Lane)
 			for _, name := range customers {
 				if _, is := slices.BinarySearch(mapped, name); !is {
 					all[name] = time.Time{}

@@ -12,8 +12,12 @@ import (
 
 // ignorant keeps relays from learning periods, until the test calls the function that it returns.
 func (s *subscribed) ignorant() (learn func()) {
-	s.db.Exec(s.t, `INSERT INTO weir.audits (kind, next_at) VALUES ('periods/stripe', now() + interval '1 day')`)
-	return func() { s.db.Exec(s.t, `DELETE FROM weir.audits WHERE kind = 'periods/stripe'`) }
+	s.db.Exec(s.t, `INSERT INTO weir.audits (kind, next_at) VALUES ('periods/stripe', now() + interval '1 day');
+CREATE FUNCTION public.skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER no_turn BEFORE UPDATE ON weir.audits FOR EACH ROW WHEN (old.kind = 'periods/stripe') EXECUTE FUNCTION public.skip()`)
+	return func() {
+		s.db.Exec(s.t, `DROP FUNCTION public.skip CASCADE; DELETE FROM weir.audits WHERE kind = 'periods/stripe'`)
+	}
 }
 
 // lateStart has usage on both sides of a subscription's start counted and sent, before and after relays learn of it.

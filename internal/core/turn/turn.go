@@ -1,0 +1,139 @@
+// Package turn decides which of a database's relays does a periodic task.
+//
+// A turn is a column that says when the task is due, by the database's clock. The relay that moves that time forward
+// has the turn, and the new time is its fence. If the relay dies, the task is due again then. Relays of earlier
+// releases move the same columns.
+//
+// A turn only saves work. A task must be right even if two relays do it at once, so no turn waits for its commit to be
+// flushed.
+package turn
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+)
+
+// DB is a pool of connections.
+type DB interface {
+	fetch.DB
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+}
+
+// table has a row for each key. row is the start of the INSERT of key $1, which is due after $2.
+type table struct{ name, key, row string }
+
+var (
+	audits = table{name: "weir.audits", key: "kind", row: `(kind, next_at) SELECT $1::text, now() + $2::interval`}
+	lanes  = table{name: "weir.reconcilers", key: "exporter",
+		row: `(exporter, owner, passes, reads, next_pass_at) SELECT $1::text, '', 0, 0, now() + $2::interval`}
+)
+
+// Column is where the turns of one kind of task are kept.
+type Column struct {
+	table
+	due      string
+	progress string // the column in which the task keeps JSON, if Take reads it
+	longer   string // an expression that lengthens the lease, if any
+}
+
+// The columns. The key of a scan or of periods is a kind of audit, and that of the others a lane.
+var (
+	// A scan that kills its relay must not kill the next at once: it waits for as long as its last result is old.
+	Scan     = Column{table: audits, due: "next_at", longer: `least(now() - coalesce(at, now()), '1 hour')`}
+	Periods  = Column{table: audits, due: "next_at", progress: "result"}
+	Sums     = Column{table: lanes, due: "next_pass_at"}
+	OldItems = Column{table: lanes, due: "clearing_until"}
+	Invoices = Column{table: lanes, due: "invoices_next_at", progress: "invoices_progress"}
+)
+
+// Task is what relays take turns at.
+type Task struct {
+	DB     DB
+	Column Column
+	Key    string
+	// Lease is how long the other relays wait after a turn is taken, unless it ends earlier.
+	Lease time.Duration
+	// Longest is the longest rest that the settings allow, if that exceeds Lease. A task that is due later still is due
+	// at once: its interval was lowered, or the clock was set back.
+	Longest time.Duration
+	// First is how long an audit waits in a database that has never had it.
+	First time.Duration
+}
+
+// Turn is the result of Take.
+type Turn struct {
+	Mine bool
+	Now  time.Time     // by the database's clock
+	Wait time.Duration // until the lease ends, or the task is due
+
+	task  Task
+	fence time.Time
+}
+
+const enrolSQL = `
+INSERT INTO %[1]s %[3]s
+  FROM set_config('synchronous_commit', 'off', true)
+ WHERE NOT EXISTS (SELECT FROM %[1]s WHERE %[2]s = $1::text)
+    ON CONFLICT DO NOTHING`
+
+// Enrol makes sure that the task has its row.
+func (t Task) Enrol(ctx context.Context) error {
+	_, err := t.DB.Exec(ctx, fmt.Sprintf(enrolSQL, t.Column.name, t.Column.key, t.Column.row), t.Key, t.First)
+	return err
+}
+
+const takeSQL = `
+WITH taken AS (
+    UPDATE %[1]s
+       SET %[3]s = now() + greatest($2::interval, %[4]s)
+     WHERE %[2]s = $1
+       AND (%[3]s BETWEEN clock_timestamp() AND clock_timestamp() + $3::interval) IS NOT TRUE
+ RETURNING %[3]s AS fence, %[5]s::text AS progress
+)
+SELECT fence IS NOT NULL, now(), coalesce(fence, %[3]s, now()), progress
+  FROM set_config('synchronous_commit', 'off', true), %[1]s
+  LEFT JOIN taken ON true
+ WHERE %[2]s = $1`
+
+// Take takes the turn if the task is due. It then reads the saved JSON, if there is any, into progress.
+func (t Task) Take(ctx context.Context, progress any) (Turn, error) {
+	c := t.Column
+	sql := fmt.Sprintf(takeSQL, c.name, c.key, c.due, cmp.Or(c.longer, "NULL"), cmp.Or(c.progress, "NULL"))
+	turn := Turn{task: t}
+	var saved []byte
+	take := func() error {
+		return fetch.Rows(ctx, t.DB, "take the turn", sql, t.Key, t.Lease, max(t.Lease, t.Longest)).
+			One(&turn.Mine, &turn.Now, &turn.fence, &saved)
+	}
+	err := take()
+	if errors.Is(err, pgx.ErrNoRows) {
+		if err = t.Enrol(ctx); err == nil {
+			err = take()
+		}
+	}
+	if err == nil && saved != nil {
+		err = json.Unmarshal(saved, progress)
+	}
+	turn.Wait = max(0, turn.fence.Sub(turn.Now))
+	return turn, err
+}
+
+// End makes the task due after a rest, counted from the start of the turn, even if ctx has ended. It does nothing if
+// another relay has taken over. also continues the list of assignments, and its arguments begin at $4.
+func (t Turn) End(ctx context.Context, rest time.Duration, also string, args ...any) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	c := t.task.Column
+	sql := fmt.Sprintf(`UPDATE %[1]s SET %[3]s = $3 %[4]s WHERE %[2]s = $1 AND %[3]s = $2`, c.name, c.key, c.due, also)
+	_, err := t.task.DB.Exec(ctx, sql, append([]any{t.task.Key, t.fence, t.Now.Add(rest)}, args...)...)
+	return err
+}
