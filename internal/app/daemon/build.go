@@ -4,18 +4,16 @@ import (
 	"runtime"
 	"strconv"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/migrations"
 )
 
-// buildInfo returns the metric that says what weir version says.
-func buildInfo(version, revision string) prometheus.Collector {
-	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "weir", Subsystem: "build", Name: "info",
-		Help: "Always 1. The labels name this program's version, and the latest migration that it contains.",
-		ConstLabels: prometheus.Labels{
-			"version": version, "revision": revision, "goversion": runtime.Version(), "migrations": strconv.FormatInt(migrations.Latest(), 10),
-		},
-	}, func() float64 { return 1 })
+// scrape gives the metrics of the process: what weir version says, and the size of its list.
+func (with Config) scrape(m metric.Scrape) {
+	build := m.Series("build_info",
+		"Always 1. The labels name this program's version, and the latest migration that it contains.",
+		"goversion", "migrations", "revision", "version")
+	build(1, runtime.Version(), strconv.FormatInt(migrations.Latest(), 10), with.Revision, with.Version)
+	m.Value("database_listed", float64(len(with.All)),
+		"Databases in the configuration, including those that other relays serve.")
 }

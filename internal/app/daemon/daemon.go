@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 )
 
 // Config holds what Run needs.
@@ -41,11 +42,7 @@ func Run(ctx context.Context, with Config) error {
 	}
 	registry := cmp.Or(with.registry, prometheus.NewRegistry())
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	registry.MustRegister(buildInfo(with.Version, with.Revision))
-	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "weir", Subsystem: "database", Name: "listed",
-		Help: "Databases in the configuration, including those that other relays serve.",
-	}, func() float64 { return float64(len(with.All)) }))
+	registry.MustRegister(metric.Scraped(with.scrape))
 	accounts := newStripeLanes(c, with.All, log, registry)
 	if err := accounts.open(); err != nil {
 		return err
@@ -80,7 +77,7 @@ func Run(ctx context.Context, with Config) error {
 	beside.Go(func() { job.Run(watching, log, rates.jobs()...) })
 	if with.Once {
 		brokers.once(ctx)
-		return served.each(func(s *site) error { return s.once(ctx) })
+		return served.each(ctx, (*site).once)
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -103,7 +100,7 @@ func Run(ctx context.Context, with Config) error {
 		return err
 	}
 	defer webhooks.close()
-	events, err := listenForEvents(c, served, registry, log, with.Guard)
+	events, err := listenForEvents(with, served)
 	if err != nil {
 		return err
 	}
@@ -114,7 +111,7 @@ func Run(ctx context.Context, with Config) error {
 	beside.Go(func() { serve(webhooks, c.HTTP.Webhooks, stop) })
 	beside.Go(func() { serve(&events.listener, c.Usage.Ingest.Listen, stop) })
 	beside.Go(func() { pages.beside(watching, log) })
-	err = served.each(func(s *site) error { return s.run(ctx) })
+	err = served.each(ctx, (*site).run)
 	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}

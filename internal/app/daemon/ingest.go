@@ -3,15 +3,12 @@ package daemon
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/usage/ingest"
 )
 
@@ -25,7 +22,9 @@ type intake struct {
 // maxProducers limits the connections of an intake: each client keeps some.
 const maxProducers = 1000
 
-func listenForEvents(c *config.Config, served sites, registry prometheus.Registerer, log *slog.Logger, guard func(http.Handler) http.Handler) (*intake, error) {
+func listenForEvents(with Config, served sites) (*intake, error) {
+	c := with.Settings
+	log := with.Logger
 	settings := c.Usage.Ingest
 	if settings.Listen == "" {
 		return &intake{end: func() {}}, nil
@@ -49,15 +48,15 @@ func listenForEvents(c *config.Config, served sites, registry prometheus.Registe
 	mux.Handle("/", served.unrouted(path))
 	var handler http.Handler = mux
 	for i, s := range served {
-		server := ingest.New(settings.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.accounts.log)
+		server := ingest.New(settings.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.log)
 		server.Meters = meters
-		s.labelled(registry).MustRegister(intakeMetrics(server.Status)...)
+		s.labelled(s.registry).MustRegister(intakeMetrics(server.Status))
 		in.recording.Go(func() { server.Run(ctx) })
 		if !c.Several() {
 			handler, path = server, "/v1/events"
 		} else {
 			mux.Handle("/databases/"+s.Label+"/", http.StripPrefix("/databases/"+s.Label, server))
-			for _, d := range s.with.All {
+			for _, d := range with.All {
 				server.All = append(server.All, ingest.Database{Label: d.Label, DB: d.Pool})
 			}
 			if i == 0 {
@@ -66,7 +65,7 @@ func listenForEvents(c *config.Config, served sites, registry prometheus.Registe
 		}
 	}
 	log.Info("taking usage", "address", socket.Addr().String(), "path", path)
-	in.listener = listener{socket: socket, server: harden(guard(handler), log), most: maxProducers}
+	in.listener = listener{socket: socket, server: harden(with.Guard(handler), log), most: maxProducers}
 	return in, nil
 }
 
@@ -86,25 +85,21 @@ func (in *intake) close() {
 	in.recording.Wait()
 }
 
-func intakeMetrics(status func() ingest.Status) []prometheus.Collector {
-	counter := func(name, help, result string, value func(ingest.Status) int64) prometheus.Collector {
-		o := prometheus.CounterOpts{Namespace: "weir", Subsystem: "ingest", Name: name, Help: help}
-		if result != "" {
-			o.ConstLabels = prometheus.Labels{"result": result}
-		}
-		return prometheus.NewCounterFunc(o, func() float64 { return float64(value(status())) })
-	}
-	const events = "Events that came over HTTP, by result: recorded, existing (recorded before), refused."
-	const refused = "Requests that weren't taken, by result: busy (429), unauthorized (401)."
-	return []prometheus.Collector{
-		counter("events_total", events, "recorded", func(s ingest.Status) int64 { return s.Recorded }),
-		counter("events_total", events, "existing", func(s ingest.Status) int64 { return s.Existing }),
-		counter("events_total", events, "refused", func(s ingest.Status) int64 { return s.Refused }),
-		counter("refused_requests_total", refused, "busy", func(s ingest.Status) int64 { return s.TurnedAway }),
-		counter("refused_requests_total", refused, "unauthorized", func(s ingest.Status) int64 { return s.Unauthorized }),
-		counter("commits_total", "Transactions that recorded events from HTTP. Requests that come at the same time share one.", "", func(s ingest.Status) int64 { return s.Commits }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "ingest", Name: "held_bytes", Help: "Size of the requests whose events are being recorded. usage.ingest.max_held limits it.",
-		}, func() float64 { return float64(status().Held) }),
+func intakeMetrics(status func() ingest.Status) metric.Scraped {
+	return func(m metric.Scrape) {
+		s := status()
+		events := m.Series("ingest_events_total",
+			"Events that came over HTTP, by result: recorded, existing (recorded before), refused.", "result")
+		events(float64(s.Recorded), "recorded")
+		events(float64(s.Existing), "existing")
+		events(float64(s.Refused), "refused")
+		refused := m.Series("ingest_refused_requests_total",
+			"Requests that weren't taken, by result: busy (429), unauthorized (401).", "result")
+		refused(float64(s.TurnedAway), "busy")
+		refused(float64(s.Unauthorized), "unauthorized")
+		m.Value("ingest_commits_total", float64(s.Commits),
+			"Transactions that recorded events from HTTP. Requests that come at the same time share one.")
+		m.Value("ingest_held_bytes", float64(s.Held),
+			"Size of the requests whose events are being recorded. usage.ingest.max_held limits it.")
 	}
 }

@@ -14,7 +14,7 @@ func TestIngestMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(intakeMetrics(func() ingest.Status {
 		return ingest.Status{Recorded: 1, Existing: 2, Refused: 3, TurnedAway: 4, Unauthorized: 5, Commits: 6, Held: 7}
-	})...)
+	}))
 	families, err := registry.Gather()
 	got := map[string]float64{}
 	for _, f := range families {

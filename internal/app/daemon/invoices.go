@@ -5,16 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // invoiceRounds is how many reconcile.interval lie between two comparisons of a lane's invoices.
@@ -22,40 +20,37 @@ const invoiceRounds = 4
 
 // invoiceKeepers compare the invoices of the lanes that bill. They don't share the reconcilers' rounds, which may be off.
 type invoiceKeepers struct {
+	*work
 	keepers []*invoice.Keeper
-	pool    *connect.Pool
-	atHome  func() bool // a copy of the database must carry nothing forward
-	log     *slog.Logger
 
 	carried           bool   // a round has enqueued items
 	measured          string // what invoice.Version was at the latest count
 	lines, incomplete *prometheus.GaugeVec
 }
 
-func (s *stripeLanes) invoices(pool *connect.Pool, atHome func() bool, registry prometheus.Registerer) (*invoiceKeepers, error) {
+func (w *work) invoiceKeepers() *invoiceKeepers {
 	k := &invoiceKeepers{
-		pool: pool, atHome: atHome, log: s.log,
-		lines: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "invoice", Name: "lines",
-			Help: "Metered lines of finalized invoices, and usage without a line, by exporter and result: equal, unsettled, settled, not_compared."}, []string{"exporter", "result"}),
-		incomplete: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "invoice", Name: "comparison_incomplete",
-			Help: "1 if the latest comparison of a lane's invoices couldn't read all that it needed. weir doctor says why."}, []string{"exporter"}),
+		work: w,
+		lines: w.metrics.Gauge("invoice_lines",
+			"Metered lines of finalized invoices, and usage without a line, by exporter and result: equal, unsettled, settled, not_compared.",
+			"exporter", "result"),
+		incomplete: w.metrics.Gauge("invoice_comparison_incomplete",
+			"1 if the latest comparison of a lane's invoices couldn't read all that it needed. weir doctor says why.",
+			"exporter"),
 	}
-	registry.MustRegister(k.lines, k.incomplete)
-	if !s.config.First() { // the relays of the first database compare the total
-		return k, nil
+	c := w.Settings
+	if !c.First() { // the relays of the first database compare the total
+		return k
 	}
-	for _, l := range s.billing() {
-		r, err := reconcile.New(lanes.Reconciling(s.config, pool, l.name, l.records, s.log))
-		if err != nil {
-			return nil, fmt.Errorf("lane %s: %w", l.name, err)
-		}
+	for _, l := range w.accounts.billing() {
 		k.keepers = append(k.keepers, &invoice.Keeper{
-			DB: pool, Databases: lanes.Invoiced(s.all), Lane: l.name, Records: l.records, Feed: l.records.InvoiceFeed, Reads: r.Lender(),
-			Interval:     invoiceRounds * cmp.Or(s.config.Reconcile.Interval, reconcile.Defaults().Interval),
-			CarryForward: lanes.CarriedForward(s.config, l.name),
+			DB: w.Pool, Databases: lanes.Invoiced(w.with.All), Lane: l.name, Records: l.records, Feed: l.records.InvoiceFeed,
+			Reads:        lanes.Lender(c, w.Pool, l.name),
+			Interval:     invoiceRounds * c.Reconcile.Interval,
+			CarryForward: lanes.CarriedForward(c, l.name),
 		})
 	}
-	return k, nil
+	return k
 }
 
 // jobs keep asking the database whether a round is due. The summaries of the lanes report failed rounds.
@@ -65,8 +60,8 @@ func (k *invoiceKeepers) jobs() []job.Job {
 	}
 	return []job.Job{{
 		Failure: "invoices couldn't be compared",
-		Every:   min(k.keepers[0].Interval/invoiceRounds, time.Minute),
-		Ready:   k.atHome,
+		Every:   min(k.Settings.Reconcile.Interval, time.Minute),
+		Ready:   k.atHome, // a copy of the database must carry nothing forward
 		Run:     k.round,
 	}}
 }
@@ -98,11 +93,11 @@ func (k *invoiceKeepers) round(ctx context.Context) (failed error) {
 
 // measure sets the gauges from the database, so that all relays agree. If that fails, they keep their values.
 func (k *invoiceKeepers) measure(ctx context.Context) {
-	version, err := invoice.Version(ctx, k.pool)
+	version, err := invoice.Version(ctx, k.Pool)
 	if err != nil || version == k.measured {
 		return
 	}
-	summaries, err := invoice.Summarize(ctx, k.pool)
+	summaries, err := invoice.Summarize(ctx, k.Pool)
 	if k.measured = version; err != nil {
 		k.measured = ""
 		k.log.Debug("the invoice lines couldn't be counted", "error", err)
@@ -111,6 +106,6 @@ func (k *invoiceKeepers) measure(ctx context.Context) {
 		for result, n := range map[string]int{"equal": s.Equal, "unsettled": s.Unsettled, "settled": s.Settled, "not_compared": s.NotCompared} {
 			k.lines.WithLabelValues(s.Lane, result).Set(float64(n))
 		}
-		k.incomplete.WithLabelValues(s.Lane).Set(float64(min(len(s.Problem), 1)))
+		k.incomplete.WithLabelValues(s.Lane).Set(metric.Flag(s.Problem != ""))
 	}
 }

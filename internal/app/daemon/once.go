@@ -2,11 +2,9 @@ package daemon
 
 import (
 	"context"
-	"log/slog"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -16,28 +14,20 @@ type worker interface {
 	Once(ctx context.Context) error
 }
 
-// once is weir run --once: it calls first, sends what is due, and calls then. If that has enqueued items, it sends them too.
-func once(ctx context.Context, r *relay.Relay, pool *connect.Pool, log *slog.Logger, then func(context.Context) bool, first ...func(context.Context) error) error {
-	slots, _ := checkpoint.Forgotten(ctx, pool, "") // if the database fails, Drain says so
+// drain is weir run --once: it enqueues and sends what is due, and compares invoices. It also sends what that carries.
+func (w *work) drain(ctx context.Context, runner *job.Runner, invoices *invoiceKeepers) error {
+	slots, _ := checkpoint.Forgotten(ctx, w.Pool, "") // if the database fails, Drain says so
 	for _, s := range slots {
-		log.Warn("the server keeps its log for a slot, which weir run --once doesn't read", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
+		w.log.Warn("the server keeps its log for a slot, which weir run --once doesn't read", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
 	}
-	n, err := r.Drain(ctx, first...)
-	if then(ctx) && err == nil {
+	n, err := w.relay.Drain(ctx, w.enqueue...)
+	runner.Once(ctx, invoices.jobs()...)
+	if invoices.carried && err == nil {
 		var more relay.PassResult
-		more, err = r.Drain(ctx)
+		more, err = w.relay.Drain(ctx)
 		n.Accepted, n.Retried, n.Uncertain = n.Accepted+more.Accepted, n.Retried+more.Retried, n.Uncertain+more.Uncertain
 		n.Rejected, n.Quarantined = n.Rejected+more.Rejected, n.Quarantined+more.Quarantined
 	}
-	log.Info("ran once", "accepted", n.Accepted, "retried", n.Retried, "uncertain", n.Uncertain, "rejected", n.Rejected, "quarantined", n.Quarantined)
+	w.log.Info("ran once", "accepted", n.Accepted, "retried", n.Retried, "uncertain", n.Uncertain, "rejected", n.Rejected, "quarantined", n.Quarantined)
 	return err
-}
-
-// closeLanes closes the connections of the lanes' exporters.
-func closeLanes(sending []relay.LaneConfig, log *slog.Logger) {
-	for _, lane := range sending {
-		if err := exporter.Close(lane.Exporter); err != nil {
-			log.Warn("the lane's connections couldn't be closed in order", "lane", lane.Name, "error", err)
-		}
-	}
 }

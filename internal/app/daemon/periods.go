@@ -3,32 +3,25 @@ package daemon
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
 
 // calendar is the part of weir run that learns billing periods, and repeats levels as periods begin.
 type calendar struct {
-	db       *connect.Pool
+	*work
 	learners []*periods.Learner
-	from     string // the label of the database that learns the periods, unless this one does
-	relays   func() []home.Relay
 	repeated []string // meters
 	interval time.Duration
-	keep     time.Duration // usage.keep
-	log      *slog.Logger
 
 	failing, conflicts *prometheus.GaugeVec
 	given              time.Time // when the latest periods that it has seen came from another database
@@ -38,26 +31,23 @@ type calendar struct {
 // learnWithin is how long weir run --once lets counting wait for the provider's subscriptions.
 const learnWithin = 10 * time.Second
 
-func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func() []home.Relay, registry prometheus.Registerer) (*calendar, error) {
+// keepCalendar adds the calendar.
+func (w *work) keepCalendar() error {
+	c := w.Settings
 	k := &calendar{
-		db: pool, relays: relays, interval: c.Reconcile.Interval, keep: c.Usage.Keep, log: s.log,
-		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "periods_failing",
-			Help: "Whether the latest try to learn billing periods has failed, by exporter: 1 or 0. A key that may not read subscriptions is no failure.",
-		}, []string{"exporter"}),
-		conflicts: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "period_conflicts",
-			Help: "Tenants' meters whose billing period differs from their subscription's, up to 20, by exporter. weir doctor names them.",
-		}, []string{"exporter"}),
+		work:     w,
+		interval: c.Reconcile.Interval,
+		failing: w.metrics.Gauge("usage_periods_failing",
+			"Whether the latest try to learn billing periods has failed, by exporter: 1 or 0. A key that may not read subscriptions is no failure.",
+			"exporter"),
+		conflicts: w.metrics.Gauge("usage_period_conflicts",
+			"Tenants' meters whose billing period differs from their subscription's, up to 20, by exporter. weir doctor names them.",
+			"exporter"),
 	}
-	if !c.First() {
-		k.from = c.Labels()[0]
-	}
-	registry.MustRegister(k.failing, k.conflicts)
-	for _, l := range s.billing() {
-		learner, err := lanes.Learner(c, pool, s.all, l.name, l.records, l.log)
+	for _, l := range w.accounts.billing() {
+		learner, err := lanes.Learner(c, w.Pool, w.with.All, l.name, l.records, l.log)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if learner != nil {
 			k.learners = append(k.learners, learner)
@@ -68,19 +58,17 @@ func (s *stripeLanes) calendar(c *config.Config, pool *connect.Pool, relays func
 			k.repeated = append(k.repeated, name)
 		}
 	}
-	return k, nil
-}
-
-func (k *calendar) jobs() []job.Job {
 	if len(k.learners)+len(k.repeated) == 0 {
 		return nil
 	}
-	return []job.Job{{
+	w.enqueue = append(w.enqueue, k.learnOnce, k.repeat)
+	w.jobs = append(w.jobs, job.Job{
 		Failure: "billing periods aren't kept up to date",
 		Code:    "periods.upkeep",
 		Pause:   func() time.Duration { return min(time.Until(k.learnAt), time.Minute) },
 		Run:     k.round,
-	}}
+	})
+	return nil
 }
 
 // round learns periods, and then repeats levels: when that is due, or another database has given this one its edges.
@@ -101,10 +89,10 @@ func (k *calendar) round(ctx context.Context) error {
 }
 
 func (k *calendar) gotEdges(ctx context.Context) bool {
-	if k.from == "" || len(k.learners) == 0 {
+	if k.Settings.First() || len(k.learners) == 0 {
 		return false
 	}
-	states, _ := periods.States(ctx, k.db) // the next round says if the database fails
+	states, _ := periods.States(ctx, k.Pool) // the next round says if the database fails
 	return slices.ContainsFunc(states, func(s periods.State) bool { return s.Given.After(k.given) })
 }
 
@@ -123,8 +111,8 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 	next = k.interval
 	ran := false
 	for _, l := range k.learners {
-		if k.from != "" {
-			failed = errors.Join(failed, periods.Await(ctx, k.db, l.Lane, k.from, k.interval))
+		if !k.Settings.First() { // the first database learns for all
+			failed = errors.Join(failed, periods.Await(ctx, k.Pool, l.Lane, k.Settings.Labels()[0], k.interval))
 			ran = true
 			continue
 		}
@@ -137,28 +125,28 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 		next, ran = min(next, due), true
 	}
 	if ran {
-		states, _ := periods.States(ctx, k.db) // the round has said if the database fails
+		states, _ := periods.States(ctx, k.Pool) // the round has said if the database fails
 		for _, s := range states {
-			k.failing.WithLabelValues(s.Lane).Set(oneIf(s.Error != "" || s.Unheard() > s.Every))
+			k.failing.WithLabelValues(s.Lane).Set(metric.Flag(s.Error != "" || s.Unheard() > s.Every))
 			k.conflicts.WithLabelValues(s.Lane).Set(float64(len(s.Conflicts)))
 			if s.Given.After(k.given) {
 				k.given = s.Given
 			}
 		}
-		failed = errors.Join(failed, count.Recount(ctx, k.db, k.keep))
+		failed = errors.Join(failed, count.Recount(ctx, k.Pool, k.Settings.Usage.Keep))
 	}
 	return max(next, min(k.interval, time.Second)), failed
 }
 
 // besideOldRelay reports whether a relay that misreads learnt edges counts usage, or whether that isn't known.
 func (k *calendar) besideOldRelay(lane string) bool {
-	relays := k.relays()
+	relays := k.relay.Relays()
 	return relays == nil || lanes.MisreadEdges(relays[1:], lane)
 }
 
 func (k *calendar) repeat(ctx context.Context) (err error) {
 	for _, meter := range k.repeated {
-		err = errors.Join(err, count.RepeatLevels(ctx, k.db, meter))
+		err = errors.Join(err, count.RepeatLevels(ctx, k.Pool, meter))
 	}
 	return err
 }

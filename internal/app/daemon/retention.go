@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -18,9 +17,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/retention"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/ingest"
@@ -28,12 +27,9 @@ import (
 
 // remover removes the rows that the settings say are old enough.
 type remover struct {
-	settings *config.Config
-	pool     *connect.Pool
-	store    *machine.Store
-	lanes    []retention.Lane
-	atHome   func() bool // false in a copy, which somebody may have restored for the sake of its old rows
-	log      *slog.Logger
+	*work
+	store *machine.Store
+	lanes []retention.Lane
 
 	stuck atomic.Pointer[[]health.Problem] // lanes whose old items the latest round has left
 
@@ -41,19 +37,22 @@ type remover struct {
 	failing, unconfirmed *prometheus.GaugeVec
 }
 
-func newRemover(c *config.Config, pool *connect.Pool, atHome func() bool, log *slog.Logger, registry prometheus.Registerer) *remover {
+func (w *work) remover() *remover {
 	r := &remover{
-		settings: c, pool: pool, store: machine.NewStore(pool, c.Policy), atHome: atHome, log: log,
-		removed: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "weir", Subsystem: "retention", Name: "removed_total",
-			Help: "Rows that this relay has removed because of their age."}, []string{"table"}),
-		failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "failing",
-			Help: "1 if this relay's last try to remove old rows failed."}, []string{"table"}),
-		unconfirmed: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "retention", Name: "unconfirmed_items",
-			Help: "Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted 10,000 items at a time."}, []string{"exporter"}),
+		work:  w,
+		store: machine.NewStore(w.Pool, w.Settings.Policy),
+		removed: w.metrics.Counter("retention_removed_total",
+			"Rows that this relay has removed because of their age.",
+			"table"),
+		failing: w.metrics.Gauge("retention_failing",
+			"1 if this relay's last try to remove old rows failed.",
+			"table"),
+		unconfirmed: w.metrics.Gauge("retention_unconfirmed_items",
+			"Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted 10,000 items at a time.",
+			"exporter"),
 	}
 	r.stuck.Store(new([]health.Problem))
-	registry.MustRegister(r.removed, r.failing, r.unconfirmed)
-	for _, rule := range c.Removals() {
+	for _, rule := range w.Settings.Removals() {
 		r.lanes = append(r.lanes, retention.Lane{Store: r.store, Rule: rule})
 	}
 	return r
@@ -66,12 +65,12 @@ func (r *remover) jobs() []job.Job {
 		return job.Job{
 			Failure: "old rows of " + table + " aren't removed",
 			Code:    "retention.failing",
-			Every:   r.settings.Retention.Interval,
+			Every:   r.Settings.Retention.Interval,
 			Ready:   r.ready,
 			Lock:    &lock,
 			Run: func(ctx context.Context) error {
 				n, err := remove(ctx)
-				r.failing.WithLabelValues(table).Set(oneIf(err != nil && ctx.Err() == nil))
+				r.failing.WithLabelValues(table).Set(metric.Flag(err != nil && ctx.Err() == nil))
 				r.note(ctx, table, n)
 				return err
 			},
@@ -80,16 +79,17 @@ func (r *remover) jobs() []job.Job {
 	return []job.Job{
 		from("inbox", r.messages),
 		from("usage_events", func(ctx context.Context) (int64, error) {
-			return ingest.Forget(ctx, r.pool, r.settings.Usage.DedupeWindow)
+			return ingest.Forget(ctx, r.Pool, r.Settings.Usage.DedupeWindow)
 		}),
 		from("attempts", func(ctx context.Context) (int64, error) {
-			return retention.Attempts(ctx, r.store, r.settings.Retention.History)
+			return retention.Attempts(ctx, r.store, r.Settings.Retention.History)
 		}),
 		from("items", r.items),
 	}
 }
 
-// ready reports whether rows may be removed. In a copy, what earlier rounds have found is forgotten.
+// ready reports whether rows may be removed: not in a copy, which somebody may have restored for the sake of its old
+// rows. There, what earlier rounds have found is forgotten.
 func (r *remover) ready() bool {
 	if r.atHome() {
 		return true
@@ -104,7 +104,7 @@ func (r *remover) note(ctx context.Context, table string, removed int64) {
 	if removed > 0 {
 		r.log.Info("removed old rows", "table", table, "rows", removed)
 		text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, removed)
-		_ = monitor.Note(ctx, r.pool, monitor.Event{Kind: "retention", Text: text, By: r.settings.Relay.Owner}) // the log has it too
+		_ = monitor.Note(ctx, r.Pool, monitor.Event{Kind: "retention", Text: text, By: r.Settings.Relay.Owner}) // the log has it too
 	}
 }
 
@@ -114,7 +114,7 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if len(r.lanes) == 0 {
 		return 0, nil
 	}
-	_, unasked, err := r.settings.RemovalsIn(ctx, r.pool)
+	_, unasked, err := r.Settings.RemovalsIn(ctx, r.Pool)
 	if err != nil {
 		return 0, err
 	}
@@ -144,14 +144,14 @@ func (r *remover) messages(ctx context.Context) (removed int64, failed error) {
 	var own config.Consumer
 	own.SetDefaults()
 	consumers := map[string]config.Consumer{}
-	for name, lane := range r.settings.Lanes {
-		if provider.Of(lane.Type).Reports && lanes.Afterwards(r.settings) {
+	for name, lane := range r.Settings.Lanes {
+		if provider.Of(lane.Type).Reports && lanes.Afterwards(r.Settings) {
 			consumers[reports.Consumer(name)] = own
 		}
 	}
-	maps.Copy(consumers, r.settings.Inbox.Consumers)
+	maps.Copy(consumers, r.Settings.Inbox.Consumers)
 	for name, consumer := range consumers {
-		n, err := inbox.Forget(ctx, r.pool, name, consumer.Keep)
+		n, err := inbox.Forget(ctx, r.Pool, name, consumer.Keep)
 		removed, failed = removed+n, errors.Join(failed, err)
 	}
 	return removed, failed

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -11,12 +12,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/base/walend"
+	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -25,6 +29,7 @@ type site struct {
 	*shards.Database
 	alone    bool // the process serves no other, and ends if this one fails
 	with     Config
+	log      *slog.Logger
 	accounts *stripeLanes
 	brokers  brokers
 	sending  []relay.LaneConfig
@@ -43,6 +48,24 @@ type state struct {
 	err     error
 }
 
+// work is the relay of a site, with everything that runs beside it. Each part adds itself to the lists.
+type work struct {
+	*site
+	relay   *relay.Relay
+	metrics metric.Set
+	jobs    []job.Job
+	loops   []func(context.Context)       // keep their own pace
+	enqueue []func(context.Context) error // what weir run --once calls before it sends, in this order
+
+	run, once func(context.Context) error // call either, one time
+}
+
+// atHome reports whether the database is known not to be a copy.
+func (w *work) atHome() bool {
+	h := w.relay.Status().Home
+	return h.Kind != "" && !h.Away
+}
+
 // sites are all that a process serves, at least one.
 type sites []*site
 
@@ -54,16 +77,17 @@ func newSites(with Config, accounts *stripeLanes, hooks relay.Hooks, registry *p
 			continue
 		}
 		s := &site{Database: d, alone: len(labels) <= 1, with: with, accounts: accounts.on(d), hooks: hooks, registry: registry, servers: servers}
+		s.log = s.accounts.log
 		s.now.Store(&state{err: errors.New("the relay hasn't reached the database yet")})
 		served = append(served, s)
 		if err := s.openLanes(); err != nil {
 			served.close()
 			return nil, err
 		}
-		s.labelled(registry).MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "database", Name: "up",
-			Help: "Whether the relay has started its work in the database, and is healthy there: 1 or 0.",
-		}, func() float64 { return oneIf(cmp.Or(s.ready(), s.health()) == nil) }))
+		s.labelled(registry).MustRegister(metric.Scraped(func(m metric.Scrape) {
+			m.Value("database_up", metric.Flag(cmp.Or(s.ready(), s.health()) == nil),
+				"Whether the relay has started its work in the database, and is healthy there: 1 or 0.")
+		}))
 	}
 	return served, nil
 }
@@ -135,7 +159,7 @@ func (s *site) run(ctx context.Context) error {
 		s.now.Store(&state{err: err})
 		if err.Error() != said {
 			said = err.Error()
-			s.accounts.log.Error("nothing is sent from this database; the others go on", "error", err, "retry_every", startAgain)
+			s.log.Error("nothing is sent from this database; the others go on", "error", err, "retry_every", startAgain)
 		}
 		if wait.For(ctx, startAgain) != nil {
 			return nil
@@ -160,18 +184,22 @@ func (s *site) ready() error {
 }
 
 // each calls do for all sites at once, and returns all errors.
-func (served sites) each(do func(*site) error) error {
-	errs := make([]error, len(served))
-	var all crash.Group
-	for i, s := range served {
-		all.Go(func() { errs[i] = s.Wrap(do(s)) })
-	}
-	all.Wait()
-	return errors.Join(errs...)
+func (served sites) each(ctx context.Context, do func(*site, context.Context) error) error {
+	return fanout.All(ctx, served, fanout.Limits{AtOnce: len(served)}, func(ctx context.Context, _ int, s *site) error {
+		return s.Wrap(do(s, ctx))
+	})
 }
 
+// close closes the connections of the lanes' exporters.
 func (served sites) close() {
-	served.each(func(s *site) error { closeLanes(s.sending, s.accounts.log); return nil }) //nolint:errcheck // there is none
+	_ = served.each(context.Background(), func(s *site, _ context.Context) error {
+		for _, lane := range s.sending {
+			if err := exporter.Close(lane.Exporter); err != nil {
+				s.log.Warn("the lane's connections couldn't be closed in order", "lane", lane.Name, "error", err)
+			}
+		}
+		return nil
+	})
 }
 
 // servesFirst reports whether a process with these settings is the comparing relay. No other reads the provider's sums.

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/subscription"
 )
 
@@ -38,12 +39,16 @@ func (s *subscriptions) wake() {
 	}
 }
 
-func (s *subscriptions) jobs() []job.Job {
+// follow adds the subscriptions.
+func (w *work) follow(s *subscriptions) {
 	every := 5 * time.Minute
-	if len(s.followers) > 0 {
+	for _, f := range s.followers {
 		every = 30 * time.Second
+		w.loops = append(w.loops, func(ctx context.Context) { f.Run(ctx, w.relay.Position) })
 	}
-	return []job.Job{{First: every, Every: every, Run: job.Infallible(s.look)}}
+	w.jobs = append(w.jobs, job.Job{First: every, Every: every, Run: job.Infallible(s.look)})
+	w.enqueue = append(w.enqueue, s.once)
+	w.metrics.Add(metric.Scraped(s.scrape))
 }
 
 // once enqueues the items of the rows that are there.
@@ -69,37 +74,30 @@ func (s *subscriptions) look(ctx context.Context) {
 	s.status.Store(&now)
 }
 
-var (
-	subscriptionItems   = desc("subscription_items_total", "Items that this relay has enqueued for rows of a subscription.", "subscription")
-	subscriptionSkipped = desc("subscription_skipped_rows_total", "Rows of a subscription that this relay has skipped, since they map to nothing.", "subscription")
-	subscriptionHeld    = desc("subscription_held_rows", "Rows of a subscription that can't become items. weir subscriptions says why.", "subscription")
-	subscriptionFailing = desc("subscription_failing", "Whether a subscription fails, is set up wrongly, or is followed by no relay: 1 or 0.", "subscription")
-)
-
 func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("weir_"+name, help, labels, nil)
 }
 
-// Describe implements prometheus.Collector.
-func (s *subscriptions) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{subscriptionItems, subscriptionSkipped, subscriptionHeld, subscriptionFailing} {
-		to <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (s *subscriptions) Collect(to chan<- prometheus.Metric) {
-	failing := map[string]bool{}
+func (s *subscriptions) scrape(m metric.Scrape) {
+	items := m.Series("subscription_items_total",
+		"Items that this relay has enqueued for rows of a subscription.", "subscription")
+	skipped := m.Series("subscription_skipped_rows_total",
+		"Rows of a subscription that this relay has skipped, since they map to nothing.", "subscription")
+	held := m.Series("subscription_held_rows",
+		"Rows of a subscription that can't become items. weir subscriptions says why.", "subscription")
+	failing := m.Series("subscription_failing",
+		"Whether a subscription fails, is set up wrongly, or is followed by no relay: 1 or 0.", "subscription")
+	fails := map[string]bool{}
 	for name, one := range *s.status.Load() {
-		to <- prometheus.MustNewConstMetric(subscriptionHeld, prometheus.GaugeValue, float64(one.Held), name)
-		failing[name] = one.Problem != ""
+		held(float64(one.Held), name)
+		fails[name] = one.Problem != ""
 	}
 	for name, f := range s.followers {
-		to <- prometheus.MustNewConstMetric(subscriptionItems, prometheus.CounterValue, float64(f.Items.Load()), name)
-		to <- prometheus.MustNewConstMetric(subscriptionSkipped, prometheus.CounterValue, float64(f.Skipped.Load()), name)
-		failing[name] = failing[name] || f.Failing.Load()
+		items(float64(f.Items.Load()), name)
+		skipped(float64(f.Skipped.Load()), name)
+		fails[name] = fails[name] || f.Failing.Load()
 	}
-	for name, fails := range failing {
-		to <- prometheus.MustNewConstMetric(subscriptionFailing, prometheus.GaugeValue, oneIf(fails), name)
+	for name, yes := range fails {
+		failing(metric.Flag(yes), name)
 	}
 }

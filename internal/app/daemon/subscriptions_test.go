@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/subscription"
 )
@@ -31,7 +32,7 @@ INSERT INTO public.t VALUES (1)`)
 		s.look(t.Context())
 	}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(s)
+	registry.MustRegister(metric.Scraped(s.scrape))
 	families, err := registry.Gather()
 	got := map[string]float64{}
 	for _, f := range families {

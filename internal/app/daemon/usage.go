@@ -10,39 +10,40 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// usage returns the part of weir run that counts what producers insert into weir.usage. Without meters, it only watches
-// for usage that no relay counts.
-func (s *stripeLanes) usage(ctx context.Context, c *config.Config, modes map[string]string, pool *connect.Pool, r *relay.Relay, registry prometheus.Registerer) (worker, error) {
-	plans := func() []count.Plan { return monitor.Plans(r.Relays()) }
+// countUsage adds what counts the rows of weir.usage. Without meters, it only watches for usage that no relay counts.
+func (w *work) countUsage(recorder *monitor.Recorder) {
+	c := w.Settings
+	plans := func() []count.Plan { return monitor.Plans(w.relay.Relays()) }
 	if len(c.Usage.Meters) == 0 {
-		u := &uncounted{db: pool, plans: plans, log: s.log}
-		registry.MustRegister(usageFails(u.found.Load))
-		return u, nil
+		u := &uncounted{db: w.Pool, plans: plans, log: w.log}
+		w.metrics.Add(metric.Scraped(func(m metric.Scrape) { usageFails(m, u.found.Load()) }))
+		w.jobs = append(w.jobs, job.Job{First: uncountedFirst, Every: uncountedEvery, Run: job.Infallible(u.look)})
+		w.enqueue = append(w.enqueue, u.once)
+		return
 	}
 	counter := &count.Counter{
-		Cutter: count.Cutter{DB: pool, Modes: modes}, Plans: plans,
-		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Position: r.Position, Logger: s.log,
+		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans, Position: w.relay.Position,
+		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
-	if c.Several() { // idle databases must cost little
-		counter.Sparing = 30 * c.Usage.Interval
-	}
-	registry.MustRegister(usageMetrics(counter.Status)...)
+	var counting worker = counter
 	if c.Several() {
+		counter.Sparing = 30 * c.Usage.Interval // idle databases must cost little
 		counter.Label = c.Label()
-		return s.listed(counter), nil
+		counting = w.accounts.listed(counter)
 	}
-	return counter, nil
+	recorder.Usage = counter.Status
+	w.metrics.Add(usageMetrics(counter.Status))
+	w.loops = append(w.loops, counting.Run)
+	w.enqueue = append(w.enqueue, counting.Once)
 }
 
 // uncounted watches for usage that no relay counts: a deploy may have lost the section usage.meters.
@@ -59,13 +60,8 @@ const (
 	uncountedEvery = 5 * time.Minute
 )
 
-// Run looks until ctx ends.
-func (u *uncounted) Run(ctx context.Context) {
-	job.Run(ctx, u.log, job.Job{First: uncountedFirst, Every: uncountedEvery, Run: job.Infallible(u.look)})
-}
-
-// Once looks now, and returns an error if it finds any.
-func (u *uncounted) Once(ctx context.Context) error {
+// once looks now, and returns an error if it finds any.
+func (u *uncounted) once(ctx context.Context) error {
 	if u.look(ctx); u.found.Load() {
 		return errors.New("raw usage isn't billed: add usage.meters to the configuration")
 	}
@@ -87,19 +83,10 @@ func (u *uncounted) look(ctx context.Context) {
 	u.found.Store(found)
 }
 
-// usageFails returns the metric that says whether usage waits because something is wrong.
-func usageFails(fails func() bool) prometheus.Collector {
-	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "weir", Subsystem: "usage", Name: "failing",
-		Help: "Whether raw usage isn't counted, because of an error or because no relay has meters: 1 or 0.",
-	}, func() float64 { return oneIf(fails()) })
-}
-
-func oneIf(yes bool) float64 {
-	if yes {
-		return 1
-	}
-	return 0
+// usageFails gives the metric that says whether usage waits because something is wrong.
+func usageFails(m metric.Scrape, fails bool) {
+	m.Value("usage_failing", metric.Flag(fails),
+		"Whether raw usage isn't counted, because of an error or because no relay has meters: 1 or 0.")
 }
 
 // laneModes returns live or test for each lane that sends the items of one mode only.
@@ -134,59 +121,29 @@ func (s *stripeLanes) meters(c *config.Config, modes map[string]string) json.Raw
 }
 
 // usageMetrics returns the metrics of a counter.
-func usageMetrics(status func() count.Status) []prometheus.Collector {
+func usageMetrics(status func() count.Status) metric.Scraped {
 	started := time.Now()
-	known := func() bool { return status().Known }
-	return []prometheus.Collector{
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "rows_total",
-			Help: "Rows of weir.usage that this relay has counted.",
-		}, func() float64 { return float64(status().Rows) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "items_total",
-			Help: "Items that this relay has enqueued for windows.",
-		}, func() float64 { return float64(status().Items) }),
-		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "held_windows",
-			Help: "Windows that aren't billed for a reason that a person can fix. weir usage status says which.",
-		}, func() float64 { return float64(status().Held) })},
-		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "items_in_doubt",
-			Help: "Items of windows that the destination may have from before a failover, with other values. The provider's sums or a person settle them.",
-		}, func() float64 { return float64(status().InDoubt) })},
-		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "meter_differences",
-			Help: "Meters for which a living relay has other settings than those in force, counted for each relay. weir usage status names them.",
-		}, func() float64 { return float64(len(status().Differences)) })},
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "cut_seconds",
-			Help: "Duration of the latest round of counting that found something to do.",
-		}, func() float64 { return status().Took.Seconds() }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "lag_seconds",
-			Help: "Time since this relay last knew all usage to be counted, or since its start. Take the minimum over relays.",
-		}, func() float64 { return min(time.Since(status().CountedAt), time.Since(started)).Seconds() }),
-		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "open_windows",
-			Help: "Windows that have usage to bill later: one for each series that is in use.",
-		}, func() float64 { return float64(status().Open) })},
-		while{known, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "usage", Name: "drift",
-			Help: "Whether rows of raw usage differ from what was counted: 1 or 0. weir usage status says where.",
-		}, func() float64 { return oneIf(status().Drift) })},
-		usageFails(func() bool { return status().Error != "" }),
-	}
-}
-
-// while is a metric that is absent unless its value is known.
-type while struct {
-	known func() bool
-	prometheus.Collector
-}
-
-// Collect implements prometheus.Collector.
-func (w while) Collect(to chan<- prometheus.Metric) {
-	if w.known() {
-		w.Collector.Collect(to)
+	return func(m metric.Scrape) {
+		s := status()
+		usageFails(m, s.Error != "")
+		m.Value("usage_rows_total", float64(s.Rows),
+			"Rows of weir.usage that this relay has counted.")
+		m.Value("usage_items_total", float64(s.Items),
+			"Items that this relay has enqueued for windows.")
+		m.Value("usage_cut_seconds", s.Took.Seconds(),
+			"Duration of the latest round of counting that found something to do.")
+		m.Value("usage_lag_seconds", min(time.Since(s.CountedAt), time.Since(started)).Seconds(),
+			"Time since this relay last knew all usage to be counted, or since its start. Take the minimum over relays.")
+		known := m.If(s.Known)
+		known.Value("usage_held_windows", float64(s.Held),
+			"Windows that aren't billed for a reason that a person can fix. weir usage status says which.")
+		known.Value("usage_items_in_doubt", float64(s.InDoubt),
+			"Items of windows that the destination may have from before a failover, with other values. The provider's sums or a person settle them.")
+		known.Value("usage_meter_differences", float64(len(s.Differences)),
+			"Meters for which a living relay has other settings than those in force, counted for each relay. weir usage status names them.")
+		known.Value("usage_open_windows", float64(s.Open),
+			"Windows that have usage to bill later: one for each series that is in use.")
+		known.Value("usage_drift", metric.Flag(s.Drift),
+			"Whether rows of raw usage differ from what was counted: 1 or 0. weir usage status says where.")
 	}
 }

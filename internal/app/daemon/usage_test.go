@@ -47,7 +47,7 @@ func TestUsageMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := count.Status{Rows: 2, Items: 3, Held: 4, Open: 5, InDoubt: 6, Took: 7 * time.Second, Drift: true, Differences: make([]count.Difference, 8)}
 		registry := prometheus.NewRegistry()
-		registry.MustRegister(usageMetrics(func() count.Status { return s })...)
+		registry.MustRegister(usageMetrics(func() count.Status { return s }))
 		<-time.After(time.Minute)
 		want := map[string]float64{"rows_total": 2, "items_total": 3, "held_windows": 4, "open_windows": 5, "items_in_doubt": 6,
 			"cut_seconds": 7, "meter_differences": 8, "drift": 1, "failing": 0, "lag_seconds": 60}

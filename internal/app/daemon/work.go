@@ -18,20 +18,13 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// work is the relay of one database, with everything that runs beside it. Call either run or once, one time.
-type work struct {
-	relay     *relay.Relay
-	run, once func(context.Context) error
-}
-
 // newWork checks the database's schema, and joins the parts.
 func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*work, error) {
-	c, pool, accounts, log, sending := s.Settings, s.Pool, s.accounts, s.accounts.log, s.sending
+	c, pool, accounts, log, sending := s.Settings, s.Pool, s.accounts, s.log, s.sending
 	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c), log); err != nil {
 		return nil, err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)
-	registry.MustRegister(subscribed)
 	var stream *replication.Config // nil if switched off
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
@@ -68,34 +61,22 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if err != nil {
 		return nil, err
 	}
-	countUsage, err := accounts.usage(ctx, c, laneModes(sending), pool, r, registry)
-	if err != nil {
-		return nil, err
-	}
-	billing, err := accounts.calendar(c, pool, r.Relays, registry)
-	if err != nil {
-		return nil, err
-	}
-	atHome := func() bool { h := r.Status().Home; return h.Kind != "" && !h.Away }
-	old := newRemover(c, pool, atHome, log, registry)
-	invoices, err := accounts.invoices(pool, atHome, registry)
-	if err != nil {
-		return nil, err
-	}
+	w := &work{site: s, relay: r}
 	runner := &job.Runner{Logger: log}
-	recorder := s.recorder(r, countUsage, reconcilers)
+	recorder := w.record(reconcilers)
+	if err := w.keepCalendar(); err != nil {
+		return nil, err
+	}
+	w.countUsage(recorder)
+	w.follow(subscribed)
+	old := w.remover()
+	invoices := w.invoiceKeepers()
 	recorder.Problems = func() []health.Problem {
 		return slices.Concat(accounts.problems(), s.brokers.problems(), old.problems(), runner.Problems())
 	}
-	jobs := slices.Concat(s.watchJobs(recorder.Changes, registry), billing.jobs(), invoices.jobs(), old.jobs(), subscribed.jobs())
-	w := &work{relay: r}
 	w.once = func(ctx context.Context) error {
 		defer runner.Once(ctx, old.jobs()...)
-		compare := func(ctx context.Context) (enqueued bool) {
-			runner.Once(ctx, invoices.jobs()...)
-			return invoices.carried
-		}
-		return once(ctx, r, pool, log, compare, billing.learnOnce, billing.repeat, countUsage.Once, subscribed.once)
+		return w.drain(ctx, runner, invoices)
 	}
 	w.run = func(ctx context.Context) error {
 		ctx = connect.Patient(ctx, c.Several())
@@ -103,16 +84,14 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		defer beside.Wait()
 		watching, endWatch := context.WithCancel(ctx)
 		defer endWatch()
-		beside.Go(func() { runner.Run(watching, jobs...) })
-		beside.Go(func() { recorder.Run(watching) })
-		beside.Go(func() { countUsage.Run(watching) })
+		beside.Go(func() { runner.Run(watching, slices.Concat(w.jobs, invoices.jobs(), old.jobs())...) })
 		for _, reconciler := range reconcilers {
 			beside.Go(func() { reconciler.Run(watching) })
 		}
-		for _, follower := range subscribed.followers {
-			beside.Go(func() { follower.Run(watching, r.Position) })
+		for _, loop := range w.loops {
+			beside.Go(func() { loop(watching) })
 		}
 		return r.Run(ctx)
 	}
-	return w, nil
+	return w, w.metrics.Register(registry)
 }

@@ -1,0 +1,12 @@
+package lanes
+
+import (
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Lender returns what lends a lane's allowance of requests, which db keeps.
+func Lender(c *config.Config, db machine.DB, lane string) allowance.Lender {
+	return allowance.Allowance{DB: db, Lane: lane, PerHour: c.Reconcile.RequestsPerHour, Total: c.Reconcile.Allowance}.Lender()
+}
