@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -43,10 +41,7 @@ func (db *Database) Invoices(ctx context.Context, lane string, age time.Duration
 			return nil, err
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
-		if !db.Settings.Bills(name) || lane != "" && name != lane {
-			continue
-		}
+	for _, name := range db.BillingLanes(lane) {
 		report, err := db.compareInvoices(ctx, name, q)
 		if err != nil {
 			return nil, fmt.Errorf("lane %s: %w", name, err)

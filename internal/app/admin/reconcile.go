@@ -16,10 +16,7 @@ import (
 // Compare does what weir reconcile asks for: it compares what the lanes that bill have sent with their providers' sums. lane
 // limits it to one of them. With apply, it confirms the items of hours that agree, and records those that differ.
 func (db *Database) Compare(ctx context.Context, lane string, q reconcile.Query, apply bool) (found []LaneExamination, err error) {
-	for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
-		if !db.Settings.Bills(name) || lane != "" && name != lane {
-			continue
-		}
+	for _, name := range db.BillingLanes(lane) {
 		reconciler, err := db.reconciler(db.Pool, name)
 		if err != nil {
 			return nil, err
@@ -93,4 +90,11 @@ func (f *Flow) NotCompared() string {
 // Place names the hour of a customer on a meter.
 func Place(k reconcile.Key) string {
 	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))
+}
+
+// BillingLanes returns the names of the lanes that bill, in order. only, unless it is "", limits them to one.
+func (db *Database) BillingLanes(only string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(db.Settings.Lanes)), func(name string) bool {
+		return !db.Settings.Bills(name) || only != "" && name != only
+	})
 }

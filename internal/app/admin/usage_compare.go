@@ -3,8 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/action"
@@ -42,10 +40,7 @@ func (db *Database) CompareReporters(ctx context.Context, lane string, q reconci
 		return nil, action.Inputf("there is no lane %s whose provider has sums: weir config show lists the lanes", lane)
 	}
 	found := &Reporters{Lanes: []LaneReporters{}, Late: []count.Overdue{}}
-	for _, name := range slices.Sorted(maps.Keys(db.Settings.Lanes)) {
-		if !db.Settings.Bills(name) || lane != "" && name != lane {
-			continue
-		}
+	for _, name := range db.BillingLanes(lane) {
 		reconciler, err := db.reconciler(db.Pool, name)
 		if err != nil {
 			return nil, err

@@ -106,28 +106,26 @@ func (db *Database) CutOver(ctx context.Context, r CutoverRequest, act *action.A
 	}
 	act.Database = ""
 	act.Show(shown)
-	set := func(tx pgx.Tx, i int) (changes []CutoverChange, risks []string, err error) {
+	set := func(tx pgx.Tx, i int) (changes []CutoverChange, err error) {
 		for _, s := range c.Schedules {
 			e, err := s.Set(ctx, tx, stored[s.Meter][i])
 			if err != nil {
-				return nil, nil, err
+				return nil, err
 			}
 			if e.SentUntil != nil && fresh[s.Meter] {
-				return nil, nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, e.SentUntil.UTC().Format(time.RFC3339))
+				return nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, e.SentUntil.UTC().Format(time.RFC3339))
 			}
 			if e.Changed {
-				change := CutoverChange{db.All[i].Label, s.Meter, e}
-				changes, risks = append(changes, change), append(risks, change.risks()...)
+				changes = append(changes, CutoverChange{Database: db.All[i].Label, Meter: s.Meter, Effect: e})
 			}
 		}
-		return changes, risks, nil
+		return changes, nil
 	}
 	var behind []int
 	for i := range db.All {
 		err := action.Rehearse(ctx, db.All[i].Pool, func(tx pgx.Tx) error {
-			changes, risks, err := set(tx, i)
+			changes, err := set(tx, i)
 			c.Changes = append(c.Changes, changes...)
-			c.Risks = append(c.Risks, risks...)
 			if len(changes) > 0 {
 				behind = append(behind, i)
 			}
@@ -137,20 +135,15 @@ func (db *Database) CutOver(ctx context.Context, r CutoverRequest, act *action.A
 			return nil, db.All[i].Wrap(err)
 		}
 	}
-	refuse := func(risks []string) error {
-		if len(risks) == 0 || r.MayBillTwice {
-			return nil
-		}
-		return fmt.Errorf("%s. Choose an hour that is still to come, or accept that with --may-bill-twice", risks[0])
-	}
+	c.Risks = risksOf(c.Changes)
 	err = act.Do(func() error {
-		if err := refuse(c.Risks); err != nil {
+		if err := r.refuse(c.Changes); err != nil {
 			return err
 		}
 		for n, i := range behind {
 			err := act.Commit(ctx, db.All[i].Pool, r.words(names), func(tx pgx.Tx) error {
-				_, risks, err := set(tx, i)
-				return cmp.Or(err, refuse(risks))
+				changes, err := set(tx, i)
+				return cmp.Or(err, r.refuse(changes))
 			})
 			if err != nil && n > 0 {
 				err = fmt.Errorf("%w; other databases have the cutover already, so repeat this command", err)
@@ -165,16 +158,27 @@ func (db *Database) CutOver(ctx context.Context, r CutoverRequest, act *action.A
 	return c, err
 }
 
-func (c CutoverChange) risks() (all []string) {
-	of := c.Meter
-	if c.Database != "" {
-		of += " in " + c.Database
+// refuse returns an error if the changes have a risk that the operator hasn't accepted.
+func (r CutoverRequest) refuse(changes []CutoverChange) error {
+	if risks := risksOf(changes); len(risks) > 0 && !r.MayBillTwice {
+		return fmt.Errorf("%s. Choose an hour that is still to come, or accept that with --may-bill-twice", risks[0])
 	}
-	if c.Past {
-		all = append(all, fmt.Sprintf("the cutover of %s is in the past: whatever another job has reported for the time since then is billed twice", of))
-	}
-	if c.SentUntil != nil {
-		all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, c.SentUntil.UTC().Format(time.RFC3339)))
+	return nil
+}
+
+func risksOf(changes []CutoverChange) []string {
+	all := []string{}
+	for _, c := range changes {
+		of := c.Meter
+		if c.Database != "" {
+			of += " in " + c.Database
+		}
+		if c.Past {
+			all = append(all, fmt.Sprintf("the cutover of %s is in the past: whatever another job has reported for the time since then is billed twice", of))
+		}
+		if c.SentUntil != nil {
+			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, c.SentUntil.UTC().Format(time.RFC3339)))
+		}
 	}
 	return all
 }

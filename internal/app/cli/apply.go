@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -59,7 +58,8 @@ func printApplied(w Text, done *admin.Applied) {
 		w.Say("This preview was confirmed before, so nothing was done now. The result was:")
 	}
 	const check = "To check that the sums agree now: weir reconcile --apply"
-	actor, items := sanitize.Line(done.Actor), units.Plural(done.Done, "item")
+	actor := done.Actor
+	items := units.Plural(done.Done, "item")
 	switch done.Action {
 	case admin.Acknowledge.Name:
 		w.Say("acknowledged, by %s: %s\nTo take it back: weir reconcile --undo %d\n%s", actor, done.Selection, done.Acknowledgement, check)

@@ -158,7 +158,7 @@ func collect(ctx context.Context, a *app, rule machine.Retention, keep string) (
 	}
 	w := a.result(r)
 	for _, h := range r.Consumers {
-		w.Say("Would remove %s of %s from weir.inbox.", units.Plural(int(h.Messages), "handled message"), h.Consumer)
+		w.Say("Would remove %s of %s from weir.inbox.", units.Plural(h.Messages, "handled message"), h.Consumer)
 	}
 	switch {
 	case r.Items > 0:
@@ -167,7 +167,7 @@ func collect(ctx context.Context, a *app, rule machine.Retention, keep string) (
 			t.Row(d.Exporter, d.State, d.Items)
 		}
 		t.Print()
-		a.offer(w, "\nWould remove %s that finished more than %s ago. Nothing was changed. To do exactly this:", units.Plural(int(r.Items), "item"), keep)
+		a.offer(w, "\nWould remove %s that finished more than %s ago. Nothing was changed. To do exactly this:", units.Plural(r.Items, "item"), keep)
 	case r.Messages > 0:
 		a.offer(w, "Would remove no items. Nothing was changed. To do exactly this:")
 	default:
@@ -209,22 +209,22 @@ func remove(ctx context.Context, a *app, r machine.Retention, before time.Time, 
 	done := Removal{Performed: true}
 	var refused machine.RowErrors
 	if done.Items, err = store.RemoveAll(ctx, r, removedSpan); refused.Keep(err) != nil {
-		return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(int(done.Items), "item"), err)
+		return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(done.Items, "item"), err)
 	}
 	for _, h := range old {
 		n, err := inbox.ForgetBefore(ctx, a.DB, h.Consumer, before)
 		done.Messages += n
 		if err != nil {
-			return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(int(done.Messages), "handled message"), err)
+			return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(done.Messages, "handled message"), err)
 		}
 	}
 	if len(refused) > 0 {
-		return fmt.Errorf("gc: removed %s, but %w", units.Plural(int(done.Items), "item"), refused)
+		return fmt.Errorf("gc: removed %s, but %w", units.Plural(done.Items, "item"), refused)
 	}
 	w := a.result(done)
-	w.Say("Removed %s.", units.Plural(int(done.Items), "item"))
+	w.Say("Removed %s.", units.Plural(done.Items, "item"))
 	if done.Messages > 0 {
-		w.Say("Removed %s from weir.inbox.", units.Plural(int(done.Messages), "handled message"))
+		w.Say("Removed %s from weir.inbox.", units.Plural(done.Messages, "handled message"))
 	}
 	return nil
 }

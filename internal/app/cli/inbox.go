@@ -127,7 +127,7 @@ func prune(ctx context.Context, a *app, keep time.Duration) error {
 	}
 	w := a.result(p)
 	for _, c := range p.Consumers {
-		w.Say("%s %s of %s from before %s.", verb, units.Plural(int(c.Messages), "handled message"), c.Consumer, c.Before)
+		w.Say("%s %s of %s from before %s.", verb, units.Plural(c.Messages, "handled message"), c.Consumer, c.Before)
 	}
 	if !p.Performed {
 		a.offer(w, "\nNothing was changed. To do exactly this:")

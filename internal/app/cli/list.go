@@ -121,9 +121,6 @@ func (a *app) printPage(p *admin.Page, f machine.Filter) {
 
 // printItems prints one line for each item. It shortens texts only on a terminal: programs that read a pipe need all of them.
 func (a *app) printItems(found []*machine.Record) {
-	if len(found) == 0 {
-		return
-	}
 	cut := func(s string, n int) string {
 		if !a.terminal {
 			return s
@@ -137,5 +134,5 @@ func (a *app) printItems(found []*machine.Record) {
 			r.Attempts, units.Age(r.Now.Sub(r.InsertedAt)), cut(r.Reason(), 60),
 		)
 	}
-	t.Print()
+	t.PrintBetween("", "")
 }

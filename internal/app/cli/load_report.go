@@ -48,7 +48,7 @@ func (o loading) refusal(stderr Text, err error) error {
 
 // summary prints the counts. compared is false for a dry run without a database.
 func (o loading) summary(w Text, s bulk.Summary, compared bool) {
-	read := units.Plural(int(s.Read), "record") + " read"
+	read := units.Plural(s.Read, "record") + " read"
 	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
 	if !o.dryRun {
 		w.Say("%s: %s", read, result)

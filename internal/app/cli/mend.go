@@ -67,8 +67,8 @@ func mend(ctx context.Context, a *app) error {
 		return err
 	}
 	m.Token = a.Action.Token
-	unstaged := units.Plural(int(m.Unstaged), "item")
-	orphaned := units.Plural(int(m.Orphaned), "delivery row")
+	unstaged := units.Plural(m.Unstaged, "item")
+	orphaned := units.Plural(m.Orphaned, "delivery row")
 	switch w := a.result(m); {
 	case m.Unstaged+m.Orphaned == 0:
 		w.Say("Every item has both its rows.")

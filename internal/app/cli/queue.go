@@ -39,9 +39,9 @@ func printQueue(w Text, q *admin.Waiting, now time.Time) {
 		w.Say("No item needs you.")
 		return
 	}
-	w.Say("Waiting for a person: %s.", units.Plural(int(q.Items), "item"))
+	w.Say("Waiting for a person: %s.", units.Plural(q.Items, "item"))
 	for _, g := range q.Groups {
-		code := sanitize.Line(g.Code)
+		code := g.Code
 		w.Say("\n%s: %d %s in %s, the oldest enqueued %s ago\n  %s. %s.\n  weir %s --state %s --reason-code %s",
 			code, g.Items, g.State, strings.Join(g.Lanes, ", "), units.Age(now.Sub(g.Oldest)), g.Words, g.Mend, g.Act, g.State, sanitize.Argument(code))
 	}

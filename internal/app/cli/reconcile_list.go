@@ -80,7 +80,7 @@ func (a *app) printDrifts(w Text, drifts []reconcile.Drift) {
 func printFailures(w Text, failures []reconcile.ReportedItem) {
 	t := w.Table("LANE", "REPORTED", "REPORT", "CONCERNS", "FAILURE")
 	for _, f := range failures {
-		what := units.Plural(int(f.Events), "unnamed event")
+		what := units.Plural(f.Events, "unnamed event")
 		if f.Item != nil {
 			what = fmt.Sprintf("item %d (%s)", *f.Item, *f.State)
 		}

@@ -89,8 +89,8 @@ func printStatus(w Text, s *admin.Status) {
 	for _, exporter := range slices.Sorted(maps.Keys(s.Reconcile)) {
 		open := s.Reconcile[exporter]
 		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to settle: weir reconcile list",
-			exporter, s.Provider(exporter), units.Plural(int(open.ProviderHasMore+open.WeirHasMore+open.Unclear), "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
-			units.Plural(int(open.ReportedFailures), "reported failure"))
+			exporter, s.Provider(exporter), units.Plural(open.ProviderHasMore+open.WeirHasMore+open.Unclear, "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
+			units.Plural(open.ReportedFailures, "reported failure"))
 	}
 	w.Say("")
 	printSlot(w, s.Slot)

@@ -42,7 +42,7 @@ func showSubscriptions(ctx context.Context, a *app) error {
 			w.Say("\n%s: %s", s.Name, s.Problem)
 		}
 		if s.Held > 0 {
-			w.Say("\n%s holds %s. Correct the rows or the view; weir.staged_rows lists them all.", s.Name, units.Plural(int(s.Held), "row"))
+			w.Say("\n%s holds %s. Correct the rows or the view; weir.staged_rows lists them all.", s.Name, units.Plural(s.Held, "row"))
 		}
 		for _, r := range s.Sample {
 			w.Say("  %s: %s", r.Key, r.Error)

@@ -20,7 +20,7 @@ type Text struct {
 	settings *config.Config // to which it fits commands and settings in the text; may be nil
 }
 
-// Write takes whole lines, and replaces no control characters.
+// Write replaces no control characters. It fits only the commands that one call has whole.
 func (w Text) Write(p []byte) (int, error) {
 	_, err := io.WriteString(w.Writer, w.settings.Advise(string(p)))
 	return len(p), err

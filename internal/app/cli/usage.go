@@ -90,7 +90,7 @@ func printProgress(w Text, p count.Progress) {
 	}
 	if p.InDoubt > 0 {
 		w.Say("The destination may have %s from before a failover, with another value: weir list --in-doubt.\n"+
-			"Relays compare a billing provider's sums, and bill the difference. If that takes more than a day, weir doctor says what to do.", units.Plural(int(p.InDoubt), "item"))
+			"Relays compare a billing provider's sums, and bill the difference. If that takes more than a day, weir doctor says what to do.", units.Plural(p.InDoubt, "item"))
 	}
 	t := w.Table("SOURCE", "METER", "STATE", "WINDOWS", "SINCE")
 	for _, wait := range p.Waiting {
@@ -168,7 +168,7 @@ func (a doubtedAudit) verdict() string {
 	}
 	if a.InDoubt > 0 {
 		verdict += fmt.Sprintf("; but IN DOUBT after a failover: %s, from item %d on (weir list --in-doubt)",
-			units.Plural(int(a.InDoubt), "accepted item"), a.first)
+			units.Plural(a.InDoubt, "accepted item"), a.first)
 	}
 	return verdict
 }

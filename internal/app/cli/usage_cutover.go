@@ -148,7 +148,7 @@ func (o *cutover) run(ctx context.Context, a *app) error {
 	for _, change := range c.Changes {
 		if change.Windows > 0 {
 			w.Say("weir will send %s of %s that %s already counted, with a total of %s.",
-				units.Plural(int(change.Windows), "window"), change.Meter, cmp.Or(change.Database, "it")+" has", change.Amount)
+				units.Plural(change.Windows, "window"), change.Meter, cmp.Or(change.Database, "it")+" has", change.Amount)
 		}
 	}
 	switch {

@@ -128,5 +128,5 @@ func printCargo(w Text, m *TenantMove) {
 		t.Row(c.Meter, c.Aggregate, c.Windows, c.Waiting, c.LastAt)
 	}
 	t.PrintOr("%s has no window of max, unique, last or time_weighted for the tenant %s.", m.From, m.Tenant)
-	w.Say("It has %s, %s and %s there.", units.Plural(int(m.Keys), "key"), units.Plural(int(m.Edges), "edge"), units.Plural(int(m.Customers), "customer"))
+	w.Say("It has %s, %s and %s there.", units.Plural(m.Keys, "key"), units.Plural(m.Edges, "edge"), units.Plural(m.Customers, "customer"))
 }

@@ -91,10 +91,10 @@ func printSharded(w Text, s count.Renamed, separate bool) {
 	switch {
 	case !separate:
 		w.Say("The clone deletes %s and %s: %s bills what they had before the copy. It bills its own %s.",
-			units.Plural(int(s.Windows), "window"), units.Plural(int(s.Items), "item"), s.Twin, units.Plural(int(s.Rows), "row"))
+			units.Plural(s.Windows, "window"), units.Plural(s.Items, "item"), s.Twin, units.Plural(s.Rows, "row"))
 		if s.Sent > 0 {
 			w.Say("WARNING: the clone has sent %s under its original's identifiers. Run weir reconcile afterwards, and correct the hours that differ.",
-				units.Plural(int(s.Sent), "item"))
+				units.Plural(s.Sent, "item"))
 		}
 	case len(s.Lost) == 0:
 		w.Say("The database keeps its usage. None of its items has the identifier of one in %s.", s.Twin)
