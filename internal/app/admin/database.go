@@ -57,3 +57,11 @@ func deref[T any](p *T) (v T) {
 	}
 	return v
 }
+
+// First returns the database that keeps the invoice lines of all: this one, if there is no other.
+func (db *Database) First() *Database {
+	if len(db.All) < 2 {
+		return db
+	}
+	return Of(db.All, db.All[0], db.Logger)
+}

@@ -62,7 +62,7 @@ func (d *draft) ofMissing(ctx context.Context) error {
 	if d.Dropped = f.IDs; d.Dropped == nil {
 		return action.Inputf("missing: name the items that %s lacks", d.provider().Name)
 	}
-	reconciler, err := d.db.reconciler(d.db.Pool, d.Lane)
+	reconciler, err := d.db.Reconciler(d.db.Pool, d.Lane)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (db *Database) decision(ctx context.Context, p *Preview, by machine.Operato
 		if now == nil || now.Fingerprint(p.Action) != p.Fingerprint {
 			return &ChangedError{db.Settings.Provider(p.Lane), p.Token, now}
 		}
-		reconciler, err := db.reconciler(tx, p.Lane)
+		reconciler, err := db.Reconciler(tx, p.Lane)
 		if err != nil {
 			return err
 		}

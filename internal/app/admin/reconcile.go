@@ -17,7 +17,7 @@ import (
 // limits it to one of them. With apply, it confirms the items of hours that agree, and records those that differ.
 func (db *Database) Compare(ctx context.Context, lane string, q reconcile.Query, apply bool) (found []LaneExamination, err error) {
 	for _, name := range db.BillingLanes(lane) {
-		reconciler, err := db.reconciler(db.Pool, name)
+		reconciler, err := db.Reconciler(db.Pool, name)
 		if err != nil {
 			return nil, err
 		}
@@ -43,7 +43,8 @@ type LaneExamination struct {
 	Confirmed int `json:"items_confirmed"`
 }
 
-func (db *Database) reconciler(on reconcile.DB, lane string) (*reconcile.Reconciler, error) {
+// Reconciler returns that of a lane, which works on a pool or in a transaction.
+func (db *Database) Reconciler(on reconcile.DB, lane string) (*reconcile.Reconciler, error) {
 	records, err := lanes.RecordsOf(db.Settings, lane, db.Logger)
 	if err != nil {
 		return nil, err
@@ -55,28 +56,6 @@ func (db *Database) reconciler(on reconcile.DB, lane string) (*reconcile.Reconci
 		return nil, fmt.Errorf("lane %s: %w", lane, err)
 	}
 	return made, nil
-}
-
-// Noted holds what earlier comparisons and Stripe's reports have left for a person to settle.
-type Noted struct {
-	Drifts   []reconcile.Drift        `json:"drifts"`
-	Failures []reconcile.ReportedItem `json:"failures"`
-	More     bool                     `json:"more"`
-}
-
-// Noted returns at most l.Limit drifts and as many failures. It doesn't ask a provider.
-func (db *Database) Noted(ctx context.Context, l reconcile.Listing) (*Noted, error) {
-	want := l.Limit
-	l.Limit++ // to know whether there are more
-	drifts, err := reconcile.Drifts(ctx, db, l)
-	if err != nil {
-		return nil, err
-	}
-	failures, err := reconcile.ReportedFailures(ctx, db, l)
-	if err != nil {
-		return nil, err
-	}
-	return &Noted{drifts[:min(want, len(drifts))], failures[:min(want, len(failures))], len(drifts) > want || len(failures) > want}, nil
 }
 
 // NotCompared returns why a relay's latest comparison with the provider's sums has failed, or "" if none has.

@@ -33,7 +33,7 @@ func (d *draft) investigate(ctx context.Context, f machine.Filter) (map[int64]re
 		return nil, err
 	}
 	for lane, items := range lanes {
-		reconciler, err := d.db.reconciler(d.db.Pool, lane)
+		reconciler, err := d.db.Reconciler(d.db.Pool, lane)
 		if err != nil {
 			return nil, err
 		}

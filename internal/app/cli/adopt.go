@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
@@ -17,10 +18,10 @@ import (
 )
 
 // adoptCommand returns weir adopt, which lets relays send from a copy of a database.
-func adoptCommand() *Command {
+func adoptCommand() *kit.Command {
 	var by machine.Operator
 	var lane string
-	c := &Command{
+	c := &kit.Command{
 		Use:   "adopt [HISTORY | --lane LANE [TOKEN]]",
 		Short: "Let weir send from a copy of the database, or to a new destination",
 		Long: `Show whether this database is the original or a copy: restored, cloned, loaded from a dump, or
@@ -37,13 +38,13 @@ With --lane, show where a lane has sent live items so far, and where this config
 send them. If the two differ, the relay sends nothing in that lane. To move the lane, run
 weir adopt --lane with the new configuration, and confirm with the token that it prints.`,
 		Args: cobra.MaximumNArgs(1),
-		Check: func(a *app) error {
+		Check: func(a *kit.App) error {
 			if len(a.Args) > 0 && a.Args[0] != "" {
 				a.Action.Answer = action.Answer{Kind: action.Signed, Yes: true, Given: a.Args[0], By: by}
 			}
 			return nil
 		},
-		Run: func(ctx context.Context, a *app) error {
+		Run: func(ctx context.Context, a *kit.App) error {
 			if lane != "" {
 				return moveLane(ctx, a, lane)
 			}
@@ -67,8 +68,8 @@ type Home struct {
 }
 
 // adopt shows whether the database is a copy, or adopts it. The id of the copy is the token.
-func adopt(ctx context.Context, a *app) error {
-	looker := admin.Looker(a.loaded, a.DB.Logger, a.DB)
+func adopt(ctx context.Context, a *kit.App) error {
+	looker := admin.Looker(a.Settings, a.DB.Logger, a.DB)
 	f, err := looker.Look(ctx)
 	if err != nil {
 		return err
@@ -76,14 +77,14 @@ func adopt(ctx context.Context, a *app) error {
 	h := Home{Kind: f.Kind, History: f.Server.History.String(), Known: f.Record.History.String(), SeenAt: f.Record.SeenAt}
 	a.Action.Token = h.History
 	if a.Action.Stale() != nil {
-		return usagef("this database has another history: run weir adopt without arguments to see it")
+		return action.Inputf("this database has another history: run weir adopt without arguments to see it")
 	}
 	if err := a.Action.Do(func() error { return looker.Adopt(ctx, f, a.Action.By) }); err != nil {
 		return err
 	}
 	h.Adopted = a.Action.Done
 	h.Sends = h.Adopted || f.Kind.Goes()
-	w := a.result(h)
+	w := a.Result(h)
 	if h.Adopted {
 		w.Say("%s adopted this database. Relays start to send from it within seconds.\n"+
 			"Items that the original may have sent too long ago may become uncertain: settle them with weir recover.", a.Action.By.Actor)
@@ -112,7 +113,7 @@ type LaneMove struct {
 }
 
 // moveLane compares a lane's destination with that of this configuration, or moves the lane there.
-func moveLane(ctx context.Context, a *app, name string) error {
+func moveLane(ctx context.Context, a *kit.App, name string) error {
 	here, err := describe(ctx, a.DB, name)
 	if err != nil {
 		return err
@@ -137,7 +138,7 @@ func moveLane(ctx context.Context, a *app, name string) error {
 	if m.Moved = act.Done; !m.Moved {
 		m.Token = act.Token
 	}
-	w := a.result(m)
+	w := a.Result(m)
 	if m.Moved {
 		w.Say("%s moved lane %s to: %s\nRelays with the old destination stop sending within half a minute, and then the new ones start.", act.By.Actor, m.Lane, m.To)
 		return nil
@@ -161,7 +162,7 @@ func moveLane(ctx context.Context, a *app, name string) error {
 func describe(ctx context.Context, db *admin.Database, name string) (_ home.Lane, err error) {
 	settings := db.Settings.Lanes[name]
 	if settings == nil {
-		return home.Lane{}, usagef("this configuration has no lane %q: weir config show lists the lanes", name)
+		return home.Lane{}, action.Inputf("this configuration has no lane %q: weir config show lists the lanes", name)
 	}
 	e, err := lanes.New(db.Settings, name, db.Logger)
 	if err != nil {

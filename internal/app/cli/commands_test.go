@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -216,7 +217,7 @@ func TestHelpExamples(t *testing.T) {
 	saved(s.dir, "usage.ndjson", usage("a", "1")+"\n")
 	saved(s.dir, "usage.csv", "tenant_key,subject_ref,payload\nt_42,b,\"{\"\"customer\"\":\"\"cus_42\"\",\"\"meter\"\":\"\"tokens\"\",\"\"value\"\":1}\"\n")
 	examples := 0
-	for _, c := range newApp(nil, io.Discard, io.Discard, nil).root().Commands() {
+	for _, c := range root(kit.New(nil, io.Discard, io.Discard, nil)).Commands() {
 		for _, line := range pastable(strings.ReplaceAll(c.Example, "\\\n", "")) {
 			if c.Name() == "sandbox" {
 				line += " --help" // else it serves until it is stopped

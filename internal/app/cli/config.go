@@ -7,31 +7,32 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // configCommand returns weir config, which checks and shows the settings.
-func configCommand() *Command {
-	return group("config", "Check, show and explain the settings", configCheckCommand(), configShowCommand(), configReferenceCommand())
+func configCommand() *kit.Command {
+	return kit.Group("config", "Check, show and explain the settings", configCheckCommand(), configShowCommand(), configReferenceCommand())
 }
 
-func configCheckCommand() *Command {
-	return &Command{
+func configCheckCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "check",
 		Short: "Check the settings without connecting to anything",
 		Long:  "Check that the settings are valid and complete. To test the connections too, run weir doctor.",
-		On:    NoDatabase,
-		Run: func(_ context.Context, a *app) error {
-			c, err := a.config()
+		On:    kit.NoDatabase,
+		Run: func(_ context.Context, a *kit.App) error {
+			c, err := a.Load()
 			if err != nil {
 				return err
 			}
-			if _, err := a.url(); err != nil && !a.coversAll() {
+			if _, err := a.URL(); err != nil && !a.CoversAll() {
 				return err
 			}
 			for name := range c.Lanes {
-				made, err := lanes.New(a.loaded, name, a.logger(a.loaded))
+				made, err := lanes.New(a.Settings, name, a.Logger(a.Settings))
 				if err != nil {
 					return err
 				}
@@ -40,7 +41,7 @@ func configCheckCommand() *Command {
 				}
 			}
 			warnings := append([]string{}, c.Warnings()...)
-			w := a.result(map[string]any{"file": c.File(), "warnings": warnings})
+			w := a.Result(map[string]any{"file": c.File(), "warnings": warnings})
 			for _, warning := range warnings {
 				w.Say("warning: %s", warning)
 			}
@@ -51,19 +52,19 @@ func configCheckCommand() *Command {
 	}
 }
 
-func configShowCommand() *Command {
-	return &Command{
+func configShowCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "show",
 		Short: "Print the settings in effect, and where each one comes from",
-		On:    NoDatabase,
-		Run: func(_ context.Context, a *app) error {
-			c, err := a.config()
+		On:    kit.NoDatabase,
+		Run: func(_ context.Context, a *kit.App) error {
+			c, err := a.Load()
 			if err != nil {
 				return err
 			}
 			settings := c.Settings()
-			w := a.result(settings)
-			t := Text{Writer: w.Writer}.Table("KEY", "VALUE", "FROM") // these keys are no advice
+			w := a.Result(settings)
+			t := kit.Text{Writer: w.Writer}.Table("KEY", "VALUE", "FROM") // these keys are no advice
 			for _, s := range settings {
 				t.Row(s.Path, s.Value, s.Origin)
 			}
@@ -73,13 +74,13 @@ func configShowCommand() *Command {
 	}
 }
 
-func configReferenceCommand() *Command {
-	return &Command{
+func configReferenceCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "reference",
 		Short: "Print a reference of all settings in Markdown",
-		On:    NoDatabase,
-		Run: func(_ context.Context, a *app) error {
-			_, err := fmt.Fprint(a.stdout, config.Reference())
+		On:    kit.NoDatabase,
+		Run: func(_ context.Context, a *kit.App) error {
+			_, err := fmt.Fprint(a.Stdout, config.Reference())
 			return err
 		},
 	}

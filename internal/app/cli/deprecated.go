@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/kit"
 )
 
 // deprecatedFlags has the flags of release 77ac999 that have another name.
@@ -30,6 +32,6 @@ func keepDeprecated(root *cobra.Command) {
 		if flags.Lookup(old.of) == nil {
 			flags = c.PersistentFlags()
 		}
-		alias(flags, old.name, old.of)
+		kit.Alias(flags, old.name, old.of)
 	}
 }

@@ -4,28 +4,25 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
 
 // doctorCommand returns weir doctor.
-func (a *app) doctorCommand() *cobra.Command {
+func doctorCommand() *kit.Command {
 	var offline bool
-	c := &cobra.Command{
+	c := &kit.Command{
 		Use:   "doctor",
 		Short: "Check the server, schema, slot, privileges and lanes",
 		Long: `Check everything that weir needs, mostly by trying it. doctor connects as the relay does. In a
@@ -35,42 +32,41 @@ With several databases it checks all, and compares them, unless --database picks
 
 The checks leave only a gap in the item ids, and an empty message in the write-ahead log that
 tests whether commits complete. The exit code is 3 if a check fails.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			ctx := c.Context()
-			all, err := a.openAll(func(c *config.Config) (*connect.Pool, error) { return newRelayPool(ctx, c) })
+		On: kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			all, err := a.OpenAll(func(c *config.Config) (*connect.Pool, error) { return newRelayPool(ctx, c) })
 			if err != nil {
 				return err
 			}
 			defer all.Close()
-			settings := a.loaded
+			settings := a.Settings
 			var providers *doctor.Providers
 			if !offline {
 				providers = doctor.AskProviders(ctx, settings,
-					func(lane string) (exporter.Exporter, error) { return lanes.New(settings, lane, a.logger(settings)) },
+					func(lane string) (exporter.Exporter, error) { return lanes.New(settings, lane, a.Logger(settings)) },
 					func(ctx context.Context, lane string) []doctor.Finding {
-						return admin.TrySums(ctx, settings, lane, a.logger(settings))
+						return admin.TrySums(ctx, settings, lane, a.Logger(settings))
 					})
 			}
-			if a.coversAll() {
-				return a.report(append(a.examineAll(ctx, all, providers), providers.Close()...))
+			if a.CoversAll() {
+				return report(a, append(examineAll(ctx, a, all, providers), providers.Close()...))
 			}
 			one := all.Get(settings.Label())
-			found := a.doctorOf(all, one, providers).Examine(ctx, reach(ctx, settings.Database.URL, one.Pool))
-			return a.report(append(found, providers.Close()...))
+			found := doctorOf(a, all, one, providers).Examine(ctx, kit.Reach(ctx, settings.Database.URL, one.Pool))
+			return report(a, append(found, providers.Close()...))
 		},
 	}
-	c.Flags().BoolVar(&offline, "offline", false, "skip the checks that contact the lanes' destinations")
+	c.BoolVar(&offline, "offline", false, "skip the checks that contact the lanes' destinations")
 	return c
 }
 
-func (a *app) doctorOf(all shards.Set, d *shards.Database, providers *doctor.Providers) *doctor.Doctor {
-	log := a.logger(d.Settings)
+func doctorOf(a *kit.App, all shards.Set, d *shards.Database, providers *doctor.Providers) *doctor.Doctor {
+	log := a.Logger(d.Settings)
 	return &doctor.Doctor{
 		Config:     d.Settings,
 		Pool:       d.Pool,
 		Look:       func(db machine.DB) home.Looker { return admin.Looker(d.Settings, log, db) },
-		Health:     admin.Of(all, d, log).Findings,
+		Health:     a.Database(all, d, log).Findings,
 		Stream:     lanes.Replication(d.Settings, log),
 		Providers:  providers,
 		Afterwards: lanes.Afterwards(d.Settings),
@@ -81,11 +77,11 @@ func (a *app) doctorOf(all shards.Set, d *shards.Database, providers *doctor.Pro
 // examineWithin limits the checks of each of several databases.
 const examineWithin = 5 * time.Minute
 
-func (a *app) examineAll(ctx context.Context, all shards.Set, providers *doctor.Providers) []doctor.Finding {
-	common := doctor.Common(a.loaded, providers)
+func examineAll(ctx context.Context, a *kit.App, all shards.Set, providers *doctor.Providers) []doctor.Finding {
+	common := doctor.Common(a.Settings, providers)
 	doctors, found, turns := make([]*doctor.Doctor, len(all)), make([][]doctor.Finding, len(all)), &doctor.Turns{}
-	a.visit(ctx, all, examineWithin, func(ctx context.Context, i int, unreachable error) {
-		doctors[i] = a.doctorOf(all, all[i], providers)
+	a.Visit(ctx, all, examineWithin, func(ctx context.Context, i int, unreachable error) {
+		doctors[i] = doctorOf(a, all, all[i], providers)
 		doctors[i].Among, doctors[i].Turns = true, turns
 		found[i] = doctors[i].Examine(ctx, unreachable)
 	})
@@ -93,45 +89,44 @@ func (a *app) examineAll(ctx context.Context, all shards.Set, providers *doctor.
 }
 
 // report prints the findings. It returns an error if a check failed.
-func (a *app) report(found []doctor.Finding) error {
+func report(a *kit.App, found []doctor.Finding) error {
 	failed := 0
-	var all alike[doctor.Finding]
+	var all kit.Alike[doctor.Finding]
 	for i, f := range found {
 		if f.Level == doctor.Fail {
 			failed++
 		}
-		key := fmt.Sprint(f.Level, f.Check, shape(f.Database, f.What+f.Fix))
+		key := fmt.Sprint(f.Level, f.Check, kit.Shape(f.Database, f.What+f.Fix))
 		switch {
 		case f.Database == "":
 			key = fmt.Sprint(i)
 		case f.Level == doctor.OK: // one example is enough
 			key = f.Check
 		}
-		all.add(key, f.Database, f)
+		all.Add(key, f.Database, f)
 	}
-	if a.coversAll() { // the worst comes last, where a terminal shows it
+	if a.CoversAll() { // the worst comes last, where a terminal shows it
 		order := []doctor.Level{doctor.OK, doctor.Note, doctor.Warn, doctor.Fail}
-		slices.SortStableFunc(all.groups, func(x, y *similar[doctor.Finding]) int {
-			return cmp.Compare(slices.Index(order, x.first.Level), slices.Index(order, y.first.Level))
+		slices.SortStableFunc(all.Groups, func(x, y *kit.Similar[doctor.Finding]) int {
+			return cmp.Compare(slices.Index(order, x.First.Level), slices.Index(order, y.First.Level))
 		})
 	}
-	err := a.emit(found, func(w io.Writer) {
-		for _, g := range all.groups {
-			f, where := g.first, ""
-			switch {
-			case len(g.labels) > 1 && f.Level == doctor.OK:
-				where = fmt.Sprintf(" [%s and %d more]", f.Database, len(g.labels)-1)
-			case f.Database != "":
-				where = " [" + f.Database + "]"
-			}
-			fmt.Fprintf(w, "%-4s  %s%s: %s\n", f.Level, f.Check, where, sanitize.Line(f.What))
-			if f.Fix != "" {
-				fmt.Fprintf(w, "      → %s\n", sanitize.Line(f.Fix))
-			}
-			if f.Level != doctor.OK {
-				g.printOthers(w, "      ")
-			}
+	w := a.Result(found)
+	for _, g := range all.Groups {
+		f, where := g.First, ""
+		switch {
+		case len(g.Labels) > 1 && f.Level == doctor.OK:
+			where = fmt.Sprintf(" [%s and %d more]", f.Database, len(g.Labels)-1)
+		case f.Database != "":
+			where = " [" + f.Database + "]"
 		}
-	})
-	return cmp.Or(err, findings(failed))
+		w.Say("%-4s  %s%s: %s", f.Level, f.Check, where, f.What)
+		if f.Fix != "" {
+			w.Say("      → %s", f.Fix)
+		}
+		if f.Level != doctor.OK {
+			g.PrintOthers(w, "      ")
+		}
+	}
+	return kit.Findings(failed)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -187,14 +188,14 @@ func TestCommandsWorkAsPrintedAndTokensOnlyInTheirDatabase(t *testing.T) {
 func TestAdviceInJSONAndLogsLeavesPayloadsAlone(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	a := newApp(nil, nil, &log, withList(t, "eu", stopped, "us", `url: "postgres://weir@127.0.0.1:1/us"`).env)
-	all, err := a.config()
+	a := kit.New(nil, nil, &log, withList(t, "eu", stopped, "us", `url: "postgres://weir@127.0.0.1:1/us"`).env)
+	all, err := a.Load()
 	must(err)
 	const text = `{"payload":{"fix":"weir mend"},"needs":[{"more":"run weir mend","n":1e999,"text":null}],"reason":"fix"}`
-	if got, want := string(adviseJSON(all.For("us"), []byte(text))), strings.Replace(text, "run weir", "run weir --database us", 1); got != want {
+	if got, want := string(kit.AdviseJSON(all.For("us"), []byte(text))), strings.Replace(text, "run weir", "run weir --database us", 1); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	a.logger(all).With("database", "us").Warn("torn", slog.String("hint", "run weir mend"))
+	a.Logger(all).With("database", "us").Warn("torn", slog.String("hint", "run weir mend"))
 	if !strings.Contains(log.String(), "run weir --database us mend") {
 		t.Errorf("got %s", &log)
 	}

@@ -11,12 +11,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/core/action"
 )
 
 // healthcheckCommand returns weir healthcheck, which asks a relay whether it is ready and making progress.
-func healthcheckCommand() *Command {
-	return &Command{
+func healthcheckCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "healthcheck [URL]",
 		Short: "Check that the relay on this machine is ready and making progress",
 		Long: `Ask the relay on http.listen whether it is ready and making progress, or check URL instead.
@@ -24,11 +26,11 @@ Use it in container images, which have neither a shell nor curl. A relay with se
 databases passes as long as one of them works; --database asks about one.`,
 		Example: `  HEALTHCHECK CMD ["/weir", "healthcheck"]`,
 		Args:    cobra.MaximumNArgs(1),
-		On:      NoDatabase,
-		Run: func(ctx context.Context, a *app) error {
+		On:      kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
 			urls := a.Args
 			if len(urls) == 0 {
-				settings, err := a.config()
+				settings, err := a.Load()
 				if err != nil {
 					return err
 				}
@@ -37,8 +39,8 @@ databases passes as long as one of them works; --database asks about one.`,
 					return err
 				}
 				query := ""
-				if a.database != "" {
-					query = "?database=" + a.database
+				if a.Label != "" {
+					query = "?database=" + a.Label
 				}
 				urls = []string{"http://" + host + "/readyz" + query, "http://" + host + "/healthz" + query}
 			}
@@ -47,7 +49,7 @@ databases passes as long as one of them works; --database asks about one.`,
 					return err
 				}
 			}
-			a.result(map[string]any{"healthy": true}).Say("ok")
+			a.Result(map[string]any{"healthy": true}).Say("ok")
 			return nil
 		},
 	}
@@ -56,11 +58,11 @@ databases passes as long as one of them works; --database asks about one.`,
 // dialable returns the address at which this machine reaches a listener on listen.
 func dialable(listen string) (string, error) {
 	if listen == "off" || listen == "" {
-		return "", usagef("http.listen is off: set it to an address such as 127.0.0.1:9464")
+		return "", action.Inputf("http.listen is off: set it to an address such as 127.0.0.1:9464")
 	}
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
-		return "", usagef("http.listen: %v", err)
+		return "", action.Inputf("http.listen: %v", err)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
@@ -74,7 +76,7 @@ func ask(ctx context.Context, url string) error {
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil || req.URL.Host == "" || req.URL.Scheme != "http" && req.URL.Scheme != "https" {
-		return usagef("%s is not a URL: write http://host:port/healthz", redact.Quote(url))
+		return action.Inputf("%s is not a URL: write http://host:port/healthz", redact.Quote(url))
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // without a proxy: the relay is on this machine
 	resp, err := client.Do(req)

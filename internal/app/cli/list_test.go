@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -129,7 +130,7 @@ func TestCompletionManualAndExitCodes(t *testing.T) {
 		}
 	}
 	has(dir+"/weir-reconcile-list.1", "--resolved")
-	for code, meaning := range exitCodes {
+	for code, meaning := range kit.ExitCodes {
 		has(dir+"/weir.1", fmt.Sprintf("\n  %d  %s\n", code, meaning))
 		c.run("--help").wants(exitOK, fmt.Sprintf("%d  %s", code, meaning))
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/lab/loopback"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -159,3 +161,15 @@ func (c *cli) yes(args ...string) *result {
 	c.run(append(args, "--json")...).json(&preview)
 	return c.run(append(args, "--yes", "--token", preview.Token)...)
 }
+
+// run runs the whole program and returns the exit code.
+func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
+	return kit.New(stdin, stdout, stderr, env).Execute(ctx, root, args)
+}
+
+const (
+	exitOK       = kit.ExitOK
+	exitFailed   = kit.ExitFailed
+	exitUsage    = kit.ExitUsage
+	exitFindings = kit.ExitFindings
+)

@@ -12,18 +12,19 @@ import (
 	"github.com/spf13/cobra/doc"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
 )
 
 // manCommand returns weir man, which writes manual pages.
-func manCommand() *Command {
-	return &Command{
+func manCommand() *kit.Command {
+	return &kit.Command{
 		Use:     "man FOLDER",
 		Short:   "Write a manual page for each command",
 		Long:    "Write a manual page for each command into a folder, such as /usr/local/share/man/man1.",
 		Example: `  weir man man1`,
 		Args:    cobra.ExactArgs(1),
-		On:      NoDatabase,
-		Run: func(_ context.Context, a *app) error {
+		On:      kit.NoDatabase,
+		Run: func(_ context.Context, a *kit.App) error {
 			root := a.Cobra.Root()
 			eachCommand(root, func(c *cobra.Command) {
 				c.DisableAutoGenTag = true
@@ -36,29 +37,29 @@ func manCommand() *Command {
 			if err != nil {
 				return fmt.Errorf("write manual pages: %w: name a folder to which you may write", err)
 			}
-			a.result(map[string]string{"folder": a.Args[0]}).Say("Wrote the manual pages to %s.", a.Args[0])
+			a.Result(map[string]string{"folder": a.Args[0]}).Say("Wrote the manual pages to %s.", a.Args[0])
 			return nil
 		},
 	}
 }
 
 // completeFlags tells shells the values of flags. It never connects to the database.
-func (a *app) completeFlags(root *cobra.Command) {
+func completeFlags(a *kit.App, root *cobra.Command) {
 	fixed := func(values ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 	}
 	for name, complete := range map[string]cobra.CompletionFunc{
-		"state":       fixed(stateNames()...),
+		"state":       fixed(kit.StateNames()...),
 		"reason-code": fixed(admin.Codes()...),
 		"as":          fixed("accepted", "pending", "rejected"),
 		"format":      fixed("csv", "ndjson"),
 		"database": func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-			a.loaded, a.database = nil, "" // --config is known only now
-			return a.labels(), cobra.ShellCompDirectiveNoFileComp
+			a.Settings, a.Label = nil, "" // --config is known only now
+			return a.Labels(), cobra.ShellCompDirectiveNoFileComp
 		},
 		"lane": func(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
-			a.loaded = nil // --config is known only now
-			if c, err := a.config(); err == nil {
+			a.Settings = nil // --config is known only now
+			if c, err := a.Load(); err == nil {
 				names = slices.Sorted(maps.Keys(c.Lanes))
 			}
 			return names, cobra.ShellCompDirectiveNoFileComp

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -16,14 +17,14 @@ import (
 )
 
 // migrateCommand returns weir migrate, which updates the schema.
-func migrateCommand() *Command {
-	return group("migrate", "Create, upgrade or remove weir's schema", migrateUpCommand(), migrateRolesCommand(), migrateCitusCommand(), migrateStatusCommand(), migrateDownCommand(), migrateRemoveCommand())
+func migrateCommand() *kit.Command {
+	return kit.Group("migrate", "Create, upgrade or remove weir's schema", migrateUpCommand(), migrateRolesCommand(), migrateCitusCommand(), migrateStatusCommand(), migrateDownCommand(), migrateRemoveCommand())
 }
 
-func migrateUpCommand() *Command {
+func migrateUpCommand() *kit.Command {
 	var lockTimeout time.Duration
 	var allowPublished bool
-	c := &Command{
+	c := &kit.Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
@@ -34,16 +35,16 @@ stops waiting so that it doesn't block them. It then retries for up to ten minut
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
-		On: AllDatabases,
-		Run: func(ctx context.Context, a *app) error {
-			return job[*Upgrade]{
-				do: func(ctx context.Context, db *admin.Database) (*Upgrade, error) {
-					o := a.migrating(db.Settings.Label(), lockTimeout)
+		On: kit.AllDatabases,
+		Run: func(ctx context.Context, a *kit.App) error {
+			return kit.Each[*Upgrade]{
+				Do: func(ctx context.Context, db *admin.Database) (*Upgrade, error) {
+					o := migrating(a, db.Settings.Label(), lockTimeout)
 					o.AllowPublished = allowPublished
 					return upgrade(ctx, db, o)
 				},
-				print:    printUpgrade,
-				findings: func(u *Upgrade) int { return len(u.Lacks) },
+				Print:    printUpgrade,
+				Findings: func(u *Upgrade) int { return len(u.Lacks) },
 			}.Run(ctx, a)
 		},
 	}
@@ -54,22 +55,22 @@ others are migrated all the same: run it again.`,
 }
 
 // migrating returns options that say what the migration of a database waits for.
-func (a *app) migrating(label string, lockTimeout time.Duration) migrations.Options {
+func migrating(a *kit.App, label string, lockTimeout time.Duration) migrations.Options {
 	told, where := "", ""
-	if a.coversAll() {
+	if a.CoversAll() {
 		where = label + ": "
 	}
 	return migrations.Options{
 		LockTimeout: lockTimeout,
 		Warning: func(text string) {
-			fmt.Fprintln(a.stderr, where+sanitize.Line(text))
+			fmt.Fprintln(a.Stderr, where+sanitize.Line(text))
 		},
 		Waiting: func(holder string) {
-			a.stderr.Say("%sWaiting for another session that is migrating: %s", where, holder)
+			a.Stderr.Say("%sWaiting for another session that is migrating: %s", where, holder)
 		},
 		Blocked: func(holder string) {
 			if holder != told {
-				a.stderr.Say("%sA table is in use; letting others pass, and trying again. The oldest transaction: %s", where, holder)
+				a.Stderr.Say("%sA table is in use; letting others pass, and trying again. The oldest transaction: %s", where, holder)
 			}
 			told = holder
 		},
@@ -130,7 +131,7 @@ type Upgrade struct {
 	Unknown     []int64              `json:"unknown"` // migrations of a newer weir
 }
 
-func printUpgrade(w Text, u *Upgrade) {
+func printUpgrade(w kit.Text, u *Upgrade) {
 	for _, v := range u.Applied {
 		w.Say("Applied %d %s.", v.Number, v.Name)
 	}
@@ -153,16 +154,16 @@ func printUpgrade(w Text, u *Upgrade) {
 	}
 }
 
-func migrateStatusCommand() *Command {
-	return &Command{
+func migrateStatusCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "status",
 		Short: "List the migrations, and whether they are applied",
-		On:    AllDatabases,
-		Run: job[[]migrations.Version]{
-			do:       readVersions,
-			print:    printVersions,
-			patience: time.Minute,
-			printAll: func(w Text, all []outcome[[]migrations.Version]) { printAlike(w, all, printMissing) },
+		On:    kit.AllDatabases,
+		Run: kit.Each[[]migrations.Version]{
+			Do:       readVersions,
+			Print:    printVersions,
+			Patience: time.Minute,
+			PrintAll: func(w kit.Text, all []kit.Outcome[[]migrations.Version]) { kit.PrintAlike(w, all, printMissing) },
 		}.Run,
 	}
 }
@@ -180,7 +181,7 @@ func readVersions(ctx context.Context, db *admin.Database) ([]migrations.Version
 	return versions, err
 }
 
-func printVersions(w Text, versions []migrations.Version) {
+func printVersions(w kit.Text, versions []migrations.Version) {
 	t := w.Table("VERSION", "NAME", "STATE")
 	for _, v := range versions {
 		state := "missing"
@@ -193,7 +194,7 @@ func printVersions(w Text, versions []migrations.Version) {
 }
 
 // printMissing sums the migrations of a database up in a line.
-func printMissing(w Text, versions []migrations.Version) {
+func printMissing(w kit.Text, versions []migrations.Version) {
 	var latest int64
 	missing := 0
 	for _, v := range versions {
@@ -206,8 +207,8 @@ func printMissing(w Text, versions []migrations.Version) {
 	w.Say("The schema is at version %d, and lacks %s.", latest, units.Plural(missing, "migration"))
 }
 
-func migrateDownCommand() *Command {
-	return &Command{
+func migrateDownCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "down",
 		Short: "Undo the latest migration, and delete the data in its tables",
 		Long: `Undo the latest migration, and delete the data in its tables. Unsent items in those tables are
@@ -229,8 +230,8 @@ type Downgrade struct {
 	Deletes   []string            `json:"deletes,omitempty"` // in a preview: the migration's tables that have rows
 }
 
-func downgrade(ctx context.Context, a *app) error {
-	url := a.loaded.Database.URL.Reveal()
+func downgrade(ctx context.Context, a *kit.App) error {
+	url := a.Settings.Database.URL.Reveal()
 	versions, err := migrations.Status(ctx, url)
 	if err != nil {
 		return err
@@ -248,7 +249,7 @@ func downgrade(ctx context.Context, a *app) error {
 	}
 	m := d.Migration
 	if m == nil {
-		a.result(d).Say("No migration is applied: there is nothing to undo.")
+		a.Result(d).Say("No migration is applied: there is nothing to undo.")
 		return nil
 	}
 	if act.Given == "" {
@@ -258,14 +259,14 @@ func downgrade(ctx context.Context, a *app) error {
 	}
 	deletes := strings.Join(d.Deletes, ", ")
 	if act.Unseen && deletes != "" {
-		return usagef("--yes needs --token to delete the rows of %s: "+
+		return action.Inputf("--yes needs --token to delete the rows of %s: "+
 			"run weir migrate down without --yes first, which prints a token", deletes)
 	}
 	if err := act.Do(func() error { return migrations.Down(ctx, url) }); err != nil {
 		return err
 	}
 	d.Undone = act.Done
-	w := a.result(d)
+	w := a.Result(d)
 	if d.Undone {
 		w.Say("Undid %d %s.", m.Number, m.Name)
 		if m.Number == 1 {
@@ -273,10 +274,10 @@ func downgrade(ctx context.Context, a *app) error {
 		}
 		return nil
 	}
-	w.Say("Would undo %d %s and delete the data in its tables, in %v.", m.Number, m.Name, a.loaded.Database.URL)
+	w.Say("Would undo %d %s and delete the data in its tables, in %v.", m.Number, m.Name, a.Settings.Database.URL)
 	if deletes != "" {
 		w.Say("That deletes the rows of %s. Without them, weir may lose usage or bill it twice.", deletes)
 	}
-	a.offer(w, "Nothing was changed. To do exactly this:")
+	a.Offer(w, "Nothing was changed. To do exactly this:")
 	return nil
 }

@@ -6,11 +6,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/citus"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/core/action"
 )
 
-func migrateCitusCommand() *Command {
+func migrateCitusCommand() *kit.Command {
 	var coordinator string
-	c := &Command{
+	c := &kit.Command{
 		Use:   "citus TABLE",
 		Short: "Install the functions that producers call on a Citus cluster",
 		Long: `Install the schema weir_citus on a Citus cluster. Its functions record usage and enqueue items on
@@ -20,16 +22,16 @@ workers, also to later ones. Run it again after you upgrade weir.
 The functions run with the rights of the role in --coordinator. Use the role that has run
 weir migrate up on the workers.`,
 		Args: cobra.ExactArgs(1),
-		On:   NoDatabase,
-		Run: func(ctx context.Context, a *app) error {
+		On:   kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
 			if coordinator == "" {
-				return usagef("give --coordinator the URL of the cluster's coordinator")
+				return action.Inputf("give --coordinator the URL of the cluster's coordinator")
 			}
 			in, err := citus.Install(ctx, coordinator, a.Args[0])
 			if err != nil {
 				return err
 			}
-			a.result(in).Say("Installed weir_citus.record_usage and weir_citus.enqueue. Their tenant is a value of %s.%s, of type %s.", in.Table, in.Column, in.Type)
+			a.Result(in).Say("Installed weir_citus.record_usage and weir_citus.enqueue. Their tenant is a value of %s.%s, of type %s.", in.Table, in.Column, in.Type)
 			return nil
 		},
 	}

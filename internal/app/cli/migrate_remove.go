@@ -5,14 +5,15 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/removal"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
-func migrateRemoveCommand() *Command {
+func migrateRemoveCommand() *kit.Command {
 	var loseUnsent bool
-	c := &Command{
+	c := &kit.Command{
 		Use:   "remove",
 		Short: "Remove weir and all its data from the database",
 		Long: `Remove weir and all its data from the database: the schema, the slot, the publication, the columns
@@ -25,29 +26,29 @@ schema and of the attached tables, which it locks for a moment.
 
 The preview lists everything and prints a token. --yes --token removes exactly that.`,
 		Confirm: action.Unsigned,
-		Run:     func(ctx context.Context, a *app) error { return uninstall(ctx, a, loseUnsent) },
+		Run:     func(ctx context.Context, a *kit.App) error { return uninstall(ctx, a, loseUnsent) },
 	}
 	c.BoolVar(&loseUnsent, "lose-unsent", false, "remove weir although usage is unsent, which is then never billed")
 	return c
 }
 
-func uninstall(ctx context.Context, a *app, loseUnsent bool) error {
+func uninstall(ctx context.Context, a *kit.App, loseUnsent bool) error {
 	r := removal.Remover{
 		DB:         a.DB.Pool,
-		Stream:     lanes.Replication(a.loaded, a.DB.Logger),
+		Stream:     lanes.Replication(a.Settings, a.DB.Logger),
 		LoseUnsent: loseUnsent,
-		Blocked:    sync.OnceFunc(func() { a.stderr.Say("A table is in use; letting others pass, and trying again.") }),
+		Blocked:    sync.OnceFunc(func() { a.Stderr.Say("A table is in use; letting others pass, and trying again.") }),
 	}
 	p, err := r.Plan(ctx)
 	if err == nil && !p.Refused {
-		a.Action.Show(p.Drops, p.Unsent, a.loaded.Database.URL.Reveal())
+		a.Action.Show(p.Drops, p.Unsent, a.Settings.Database.URL.Reveal())
 		p.Token = a.Action.Token
 		err = a.Action.Do(func() error { return r.Remove(ctx, p) })
 	}
 	if err != nil {
 		return err
 	}
-	a.printRemoval(a.result(p), p)
+	printRemoval(a, a.Result(p), p)
 	switch {
 	case len(p.Obstacles) > 0:
 		return errors.New("weir can't be removed yet, and nothing was changed")
@@ -59,14 +60,14 @@ func uninstall(ctx context.Context, a *app, loseUnsent bool) error {
 	return nil
 }
 
-func (a *app) printRemoval(w Text, u *removal.Plan) {
+func printRemoval(a *kit.App, w kit.Text, u *removal.Plan) {
 	switch {
 	case len(u.Drops) == 0 && !u.Refused:
 		w.Say("There is nothing of weir's to remove.")
 	case u.Removed:
 		w.Say("Dropped:")
 	case len(u.Drops) > 0:
-		w.Say("Would drop, with all data, in %v:", a.loaded.Database.URL)
+		w.Say("Would drop, with all data, in %v:", a.Settings.Database.URL)
 	}
 	for _, t := range u.Drops {
 		w.Say("  %s %s", t.Kind, t.Name)
@@ -87,6 +88,6 @@ func (a *app) printRemoval(w Text, u *removal.Plan) {
 		w.Say("IN THE WAY: %s\n  → %s", o.What, o.Fix)
 	}
 	if len(u.Drops) > 0 && !u.Refused && !u.Removed {
-		a.offer(w, "Nothing was changed. To do exactly this:")
+		a.Offer(w, "Nothing was changed. To do exactly this:")
 	}
 }

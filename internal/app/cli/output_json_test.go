@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/app/kit"
 )
 
 func TestJSONIsFitForATerminal(t *testing.T) {
@@ -13,10 +15,10 @@ func TestJSONIsFitForATerminal(t *testing.T) {
 		"\"é<\u009b\u202e\U000e0001\"": `"é<\u009b\u202e\udb40\udc01"`,
 	} {
 		var out strings.Builder
-		a := &app{}
-		a.stdout.Writer, a.json = &out, true
-		a.result(json.RawMessage(given))
-		if a.unprinted != nil || a.line(json.RawMessage(given)) != nil || out.String() != want+"\n"+want+"\n" {
+		a := &kit.App{}
+		a.Stdout.Writer, a.JSON = &out, true
+		a.Result(json.RawMessage(given))
+		if a.Unprinted != nil || a.Line(json.RawMessage(given)) != nil || out.String() != want+"\n"+want+"\n" {
 			t.Errorf("got %.100q, want %.100q twice", out.String(), want)
 		}
 	}

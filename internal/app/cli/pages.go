@@ -4,13 +4,14 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/app/daemon"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
 // consoleCommand returns weir console, which serves the web pages.
-func consoleCommand() *Command {
+func consoleCommand() *kit.Command {
 	var actor string
-	c := &Command{
+	c := &kit.Command{
 		Use:   "console",
 		Short: "Serve the web console until stopped",
 		Long: `Serve web pages that show whether usage is being billed, and let you fix the items that need a
@@ -18,24 +19,24 @@ person. The console needs only the database, and sends no items itself.
 
 It listens on 127.0.0.1:9465, and prints a one-time link to sign in. For a team, set
 http.console.listen and http.console.users: then weir run serves the same pages.`,
-		On: NoDatabase,
-		Run: func(ctx context.Context, a *app) error {
-			settings, err := a.config()
+		On: kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			settings, err := a.Load()
 			if err != nil {
 				return err
 			}
-			if _, err := a.url(); err != nil && !a.coversAll() && settings.HTTP.Console.DatabaseURL == "" {
+			if _, err := a.URL(); err != nil && !a.CoversAll() && settings.HTTP.Console.DatabaseURL == "" {
 				return err
 			}
 			actor = action.Actor(actor)
 			if actor == "" && !settings.HTTP.Console.HasUsers() {
-				return usagef("your name is unknown: add --actor")
+				return action.Inputf("your name is unknown: add --actor")
 			}
-			with := daemon.Config{Settings: settings, Version: readBuild().Version, Logger: a.logger(settings)}
+			with := daemon.Config{Settings: settings, Version: readBuild().Version, Logger: a.Logger(settings)}
 			return daemon.Console(ctx, with, actor, func(address string) {
-				a.result(map[string]string{"address": address}).Say("Open %s", address)
-				if a.unprinted != nil {
-					with.Logger.Warn("the console's address can't be printed", "error", a.unprinted)
+				a.Result(map[string]string{"address": address}).Say("Open %s", address)
+				if a.Unprinted != nil {
+					with.Logger.Warn("the console's address can't be printed", "error", a.Unprinted)
 				}
 			})
 		},

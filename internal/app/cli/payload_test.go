@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/app/feature/items"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -41,12 +43,12 @@ func TestPayloadsThatGrow(t *testing.T) {
 	t.Parallel()
 	text := nested(1_000, 1_000)
 	var out strings.Builder
-	printPayload(Text{Writer: &out}, machine.PayloadText(text))
+	items.PrintPayload(kit.Text{Writer: &out}, machine.PayloadText(text))
 	if out.Len() > 2*len(text) {
 		t.Errorf("%d bytes became %d", len(text), out.Len())
 	}
 	out.Reset()
-	printPayload(Text{Writer: &out}, machine.PayloadText(`{"customer": "cus_1", "dimensions": {"model": "large"}}`))
+	items.PrintPayload(kit.Text{Writer: &out}, machine.PayloadText(`{"customer": "cus_1", "dimensions": {"model": "large"}}`))
 	if want := "  {\n    \"customer\": \"cus_1\",\n    \"dimensions\": {\n      \"model\": \"large\"\n    }\n  }\n"; out.String() != want {
 		t.Errorf("got %s", out.String())
 	}

@@ -136,10 +136,10 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 func TestEveryCodeShowsEverywhere(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	written := regexp.MustCompile(`(?:Code(?::| =) +|\b(?:add|lost|New)\([^"\n]*)"([a-z]+\.[a-z_]+)"`)
+	written := regexp.MustCompile(`(?:Code(?::| =) +|\b(?:[aA]dd|lost|New)\([^"\n]*)"([a-z]+\.[a-z_]+)"`)
 	levels := map[string]doctor.Level{}
 	var planted []health.Problem
-	for _, folder := range []string{"app/admin", "app/daemon", "app/monitor", "core/health"} {
+	for _, folder := range []string{"app/admin", "app/daemon", "app/feature/*", "app/monitor", "core/health"} {
 		files, err := filepath.Glob(filepath.Join(repository, "internal", folder, "*.go"))
 		must(err)
 		for _, file := range files {

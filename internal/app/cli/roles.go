@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/migrations"
 )
 
-func migrateRolesCommand() *Command {
+func migrateRolesCommand() *kit.Command {
 	var names migrations.Roles
 	var show bool
-	c := &Command{
+	c := &kit.Command{
 		Use:   "roles",
 		Short: "Create the roles for producers, relays and people, and grant their privileges",
 		Long: `Create the roles that are missing, and grant each what its job needs. Run it as the schema's owner,
@@ -22,17 +23,17 @@ New roles can't log in: give them LOGIN and a password, or grant them to your ow
 the role for database.replication_url yourself. It needs REPLICATION and no other privilege.`,
 		Example: `  weir migrate roles
   weir migrate roles --producer app`,
-		On: NoDatabase,
-		Run: func(ctx context.Context, a *app) error {
+		On: kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
 			if show {
-				fmt.Fprint(a.result(map[string]string{"sql": names.SQL()}), names.SQL())
+				fmt.Fprint(a.Result(map[string]string{"sql": names.SQL()}), names.SQL())
 				return nil
 			}
-			return a.connected(ctx, AllDatabases, job[[]migrations.Role]{
-				do: func(ctx context.Context, db *admin.Database) ([]migrations.Role, error) {
+			return a.Connected(ctx, kit.AllDatabases, kit.Each[[]migrations.Role]{
+				Do: func(ctx context.Context, db *admin.Database) ([]migrations.Role, error) {
 					return migrations.Grant(ctx, db, names)
 				},
-				print: printRoles, patience: time.Minute,
+				Print: printRoles, Patience: time.Minute,
 			}.Run)
 		},
 	}
@@ -45,7 +46,7 @@ the role for database.replication_url yourself. It needs REPLICATION and no othe
 	return c
 }
 
-func printRoles(w Text, roles []migrations.Role) {
+func printRoles(w kit.Text, roles []migrations.Role) {
 	t := w.Table("JOB", "ROLE", "DONE")
 	next := ""
 	for _, r := range roles {

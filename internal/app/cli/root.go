@@ -1,101 +1,57 @@
 package cli
 
 import (
-	"context"
-	"errors"
-	"io"
-
 	"github.com/spf13/cobra"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/app/feature"
+	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// run runs the whole program and returns the exit code.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
-	return newApp(stdin, stdout, stderr, env).run(ctx, args)
-}
-
-func (a *app) run(ctx context.Context, args []string) (code int) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			crash.Tell(a.log(), cause)
-			code = exitFailed
-		}
-		a.console.flush()
-		a.output.Flush() //nolint:errcheck // there is nowhere to report it
-	}()
-	a.args = args
-	root := a.root()
-	root.SetArgs(append([]string{}, args...)) // nil would mean those of the process
-	err := root.ExecuteContext(ctx)
-	if err == nil {
-		return exitOK
-	}
-	var reported *findingsError
-	if !errors.As(err, &reported) {
-		a.complain(root, args, err)
-	}
-	return a.exitCode(err)
-}
-
-// The groups of weir help, in the order in which a new user needs them.
-const (
-	groupTry   = "try"
-	groupSetUp = "setup"
-	groupRun   = "run"
-	groupLook  = "look"
-	groupAct   = "act"
-)
-
-func (a *app) root() *cobra.Command {
-	root := a.mount(&Command{
+// root returns all commands, and gives a the checks of the features.
+func root(a *kit.App) *cobra.Command {
+	root := a.Root(&kit.Command{
 		Use:   "weir",
 		Short: "Bill usage on Stripe from a Postgres table",
 		Long: `weir bills usage on Stripe from a Postgres table. It sends each committed row of
 weir.outbox to Stripe as metered usage and records the outcome. Nothing is lost, and
 nothing is billed twice.
 
-Exit codes:` + exitHelp(),
+Exit codes:` + kit.ExitHelp(),
 	})
-	root.SilenceErrors = true
-	root.SilenceUsage = true
-	root.PersistentPreRun = func(c *cobra.Command, _ []string) {
-		a.began = true
-		a.command = c.CommandPath()
-		a.config() //nolint:errcheck // sets log.format before the first line; a command that needs more calls it again
-	}
-	root.SetIn(a.stdin)
-	root.SetOut(a.stdout)
-	root.SetErr(a.stderr)
 	root.AddGroup(
-		&cobra.Group{ID: groupTry, Title: "Try:"},
-		&cobra.Group{ID: groupSetUp, Title: "Set up:"},
-		&cobra.Group{ID: groupRun, Title: "Run:"},
-		&cobra.Group{ID: groupLook, Title: "Inspect:"},
-		&cobra.Group{ID: groupAct, Title: "Act:"},
+		&cobra.Group{ID: kit.Try, Title: "Try:"},
+		&cobra.Group{ID: kit.SetUp, Title: "Set up:"},
+		&cobra.Group{ID: kit.Run, Title: "Run:"},
+		&cobra.Group{ID: kit.Inspect, Title: "Inspect:"},
+		&cobra.Group{ID: kit.Act, Title: "Act:"},
 	)
-	root.SetHelpCommandGroupID(groupLook)
-	root.SetCompletionCommandGroupID(groupSetUp)
+	root.SetHelpCommandGroupID(kit.Inspect)
+	root.SetCompletionCommandGroupID(kit.SetUp)
 	root.Version = readBuild().Version
 	root.SetVersionTemplate("weir {{.Version}}\n")
-	a.globalFlags(root.PersistentFlags())
-	for group, commands := range map[string][]*Command{
-		groupTry:   {demoCommand(), sandboxCommand(), benchCommand()},
-		groupSetUp: {migrateCommand(), configCommand(), slotCommand(), manCommand()},
-		groupRun:   {runCommand(), consoleCommand(), enqueueCommand(), healthcheckCommand()},
-		groupLook:  {statusCommand(), topCommand(), queueCommand(), listCommand(), showCommand(), operationsCommand(), explainCommand(), usageCommand(), invoicesCommand(), retentionCommand(), subscriptionsCommand(), versionCommand()},
-		groupAct:   append(actionCommands(), recoverCommand(), replaceCommand(), reconcileCommand(), gcCommand(), inboxCommand(), mendCommand(), adoptCommand()),
-	} {
-		for _, c := range commands {
-			mounted := a.mount(c)
-			mounted.GroupID = group
+
+	places := kit.Commands{
+		kit.SetUp:   {migrateCommand(), configCommand(), doctorCommand(), slotCommand(), manCommand()},
+		kit.Run:     {runCommand(), consoleCommand(), healthcheckCommand()},
+		kit.Inspect: {versionCommand()},
+		kit.Act:     {adoptCommand()},
+	}
+	for _, f := range feature.All() {
+		a.Checks = append(a.Checks, f.Checks...)
+		for place, commands := range f.Commands {
+			places[place] = append(places[place], commands...)
+		}
+	}
+	usage := kit.Group("usage", "Import raw usage, and show how it is counted", places[kit.Usage]...)
+	places[kit.Inspect] = append(places[kit.Inspect], usage)
+	for _, g := range root.Groups() {
+		for _, c := range places[g.ID] {
+			mounted := a.Mount(c)
+			mounted.GroupID = g.ID
 			root.AddCommand(mounted)
 		}
 	}
-	doctor := a.doctorCommand()
-	doctor.GroupID = groupSetUp
-	root.AddCommand(doctor)
 	keepDeprecated(root)
-	a.completeFlags(root)
+	completeFlags(a, root)
 	return root
 }

@@ -9,13 +9,16 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/relay"
 )
 
 // runCommand returns weir run, which runs the relay.
-func runCommand() *Command {
+func runCommand() *kit.Command {
 	var once bool
-	c := &Command{
+	c := &kit.Command{
 		Use:   "run",
 		Short: "Run the relay until stopped",
 		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
@@ -32,15 +35,15 @@ those items are sent again, with the same identifiers.
 
 With --once, for a scheduled job, the relay counts raw usage, reads subscriptions, sends items
 until none is due, and exits. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
-		On:  NoDatabase,
-		Run: func(ctx context.Context, a *app) error { return a.deliver(ctx, once) },
+		On:  kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error { return deliver(ctx, a, once) },
 	}
 	c.BoolVar(&once, "once", false, "send what is due, then exit")
 	return c
 }
 
-func (a *app) deliver(ctx context.Context, once bool) error {
-	a.console.lines.Through(func(file io.Writer) io.Writer {
+func deliver(ctx context.Context, a *kit.App, once bool) error {
+	a.Through(func(file io.Writer) io.Writer {
 		if _, blocks := file.(*os.File); !blocks {
 			return file
 		}
@@ -48,24 +51,30 @@ func (a *app) deliver(ctx context.Context, once bool) error {
 			slog.Warn("lines of the log dropped", "lines", lost, "hint", "nobody read the relay's standard error: check its log collector")
 		})
 	})
-	all, err := a.openAll(func(c *config.Config) (*connect.Pool, error) {
+	all, err := a.OpenAll(func(c *config.Config) (*connect.Pool, error) {
 		pool, err := newRelayPool(ctx, c)
 		if err != nil || !c.Several() {
 			return pool, err
 		}
-		return pool.Thrifty(ctx, slices.Contains(a.loaded.Served(), c.Label()))
+		return pool.Thrifty(ctx, slices.Contains(a.Settings.Served(), c.Label()))
 	})
 	if err != nil {
 		return err
 	}
 	defer all.Close()
 	return daemon.Run(ctx, daemon.Config{
-		Settings: a.loaded,
+		Settings: a.Settings,
 		All:      all,
 		Version:  readBuild().Version,
 		Revision: readBuild().Revision,
-		Logger:   a.logger(a.loaded),
-		Guard:    a.withoutSecrets,
+		Logger:   a.Logger(a.Settings),
+		Guard:    a.WithoutSecrets,
 		Once:     once,
+		Checks:   a.Checks,
 	})
+}
+
+// newRelayPool returns the pool of a relay: for weir run, and for doctor, which must connect in the same way.
+func newRelayPool(ctx context.Context, c *config.Config) (*connect.Pool, error) {
+	return relay.NewPool(ctx, c.Database.URL.Reveal(), len(c.Lanes)+lanes.Connections(c), c.Database.PoolSize)
 }

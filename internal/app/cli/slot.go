@@ -2,59 +2,58 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/feature/status"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/replication"
 )
 
 // slotCommand returns weir slot, which shows, creates and drops the replication slot.
-func slotCommand() *Command {
-	return group("slot", "Show, create or drop the replication slot", slotStatusCommand(), slotCreateCommand(), slotDropCommand())
+func slotCommand() *kit.Command {
+	return kit.Group("slot", "Show, create or drop the replication slot", slotStatusCommand(), slotCreateCommand(), slotDropCommand())
 }
 
-func slotStatusCommand() *Command {
-	return &Command{
+func slotStatusCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "status",
 		Short: "Show the slot, and how much WAL the server keeps for it",
-		Run: func(ctx context.Context, a *app) error {
+		Run: func(ctx context.Context, a *kit.App) error {
 			s, err := a.DB.Slot(ctx)
 			if err != nil {
 				return err
 			}
-			printSlot(a.result(s), s)
+			status.PrintSlot(a.Result(s), s)
 			return nil
 		},
 	}
 }
 
-func slotCreateCommand() *Command {
-	return &Command{
+func slotCreateCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "create",
 		Short: "Create the slot before the relay's first start",
 		Long: `Create the slot, and count the existing items. The relay does this by itself when it starts. But
 the server creates a slot only after all running transactions have ended: doing it beforehand
 saves the relay that wait.`,
-		Run: func(ctx context.Context, a *app) error {
-			at, err := replication.Create(ctx, lanes.Replication(a.loaded, a.DB.Logger), checkpoint.NewCounter(a.DB.Pool, a.DB.Logger))
+		Run: func(ctx context.Context, a *kit.App) error {
+			at, err := replication.Create(ctx, lanes.Replication(a.Settings, a.DB.Logger), checkpoint.NewCounter(a.DB.Pool, a.DB.Logger))
 			if err != nil {
 				return err
 			}
-			name := a.loaded.Replication.Slot
-			a.result(map[string]any{"slot": name, "lsn": at.String()}).Say("Created slot %s at %v. From now on, the server keeps its WAL until a relay has read it.", name, at)
+			name := a.Settings.Replication.Slot
+			a.Result(map[string]any{"slot": name, "lsn": at.String()}).Say("Created slot %s at %v. From now on, the server keeps its WAL until a relay has read it.", name, at)
 			return nil
 		},
 	}
 }
 
-func slotDropCommand() *Command {
-	return &Command{
+func slotDropCommand() *kit.Command {
+	return &kit.Command{
 		Use:   "drop",
 		Short: "Drop the slot, so that the server keeps no WAL for it",
 		Long: `Drop the slot when you stop using weir: for a slot that nobody reads, the server keeps WAL until
@@ -68,29 +67,29 @@ The preview shows the slot and prints a token. --yes --token drops it if nothing
 	}
 }
 
-func dropSlot(ctx context.Context, a *app) error {
-	s, err := a.DB.SlotNamed(ctx, a.loaded.Replication.Slot)
+func dropSlot(ctx context.Context, a *kit.App) error {
+	s, err := a.DB.SlotNamed(ctx, a.Settings.Replication.Slot)
 	if err != nil {
 		return err
 	}
 	a.Action.Show(s.Name, s.Exists, s.Confirmed)
 	if err = a.Action.Stale(); s.Exists {
-		err = a.Action.Do(func() error { return replication.Drop(ctx, lanes.Replication(a.loaded, a.DB.Logger)) })
+		err = a.Action.Do(func() error { return replication.Drop(ctx, lanes.Replication(a.Settings, a.DB.Logger)) })
 	}
 	if err != nil {
 		return err
 	}
-	switch w := a.result(DroppedSlot{Dropped: a.Action.Done, Slot: s, Token: a.Action.Token}); {
+	switch w := a.Result(DroppedSlot{Dropped: a.Action.Done, Slot: s, Token: a.Action.Token}); {
 	case !s.Exists:
 		w.Say("slot %s: doesn't exist", s.Name)
 	case a.Action.Done:
 		w.Say("Dropped slot %s. It kept %s of WAL.", s.Name, units.Bytes(s.RetainedBytes))
 	case s.Active:
-		printSlot(w, s)
+		status.PrintSlot(w, s)
 		w.Say("A slot that is in use can't be dropped: stop the relay that reads it first.")
 	default:
-		printSlot(w, s)
-		a.offer(w, "Would drop this slot. Nothing was changed. To do exactly this:")
+		status.PrintSlot(w, s)
+		a.Offer(w, "Would drop this slot. Nothing was changed. To do exactly this:")
 	}
 	return nil
 }
@@ -100,28 +99,4 @@ type DroppedSlot struct {
 	Dropped bool        `json:"dropped"`
 	Slot    *admin.Slot `json:"slot"`
 	Token   string      `json:"token"`
-}
-
-func printSlot(w Text, s *admin.Slot) {
-	defer func() {
-		for _, f := range s.Forgotten {
-			w.Say("UNUSED SLOT: %s\n  → %s", monitor.ForgottenText(f), f.Fix())
-		}
-	}()
-	switch {
-	case !s.Exists:
-		w.Say("slot %s: doesn't exist yet; the relay creates it when it starts", s.Name)
-		return
-	case s.Lost:
-		w.Say("slot %s: INVALID (%s %s); the relay creates a new one when it starts, and no item is lost", s.Name, s.WALStatus, s.Invalidation)
-		return
-	case s.Active:
-		fmt.Fprintf(w, "slot %s: read by process %d", s.Name, s.ActivePID)
-	default:
-		fmt.Fprintf(w, "slot %s: NOBODY READS IT", s.Name)
-		if s.InactiveSince != nil {
-			fmt.Fprintf(w, " since %s", s.InactiveSince.UTC().Format(time.RFC3339))
-		}
-	}
-	w.Say("; the server keeps %s of WAL for it (%s)", units.Bytes(s.RetainedBytes), s.WALStatus)
 }

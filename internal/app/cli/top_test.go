@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/feature/status"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -65,7 +67,7 @@ func TestTopFollowsARelay(t *testing.T) {
 func TestTopFitsTheScreen(t *testing.T) {
 	const text = "title\n0123456789\n01234567890\nlast\n"
 	for height, want := range map[int]string{0: text, 7: text, 5: "title\n0123456789\n… weir top --watch=false shows all\n"} {
-		if got := fitScreen(text, 10, height); got != want {
+		if got := status.FitScreen(text, 10, height); got != want {
 			t.Errorf("in %d lines: got %q, want %q", height, got, want)
 		}
 	}
@@ -74,9 +76,9 @@ func TestTopFitsTheScreen(t *testing.T) {
 func TestTopsWords(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for want, got := range map[string]string{
-		"connect: EOF":           errorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
-		"closed 1h0m ago":        deadlineOf(health.Problem{By: new(now.Add(-time.Hour))}, now),
-		"earlier billing period": deadlineOf(health.Problem{Code: "reason", By: new(now.Add(time.Hour))}, now),
+		"connect: EOF":           kit.ErrorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
+		"closed 1h0m ago":        status.DeadlineOf(health.Problem{By: new(now.Add(-time.Hour))}, now),
+		"earlier billing period": status.DeadlineOf(health.Problem{Code: "reason", By: new(now.Add(time.Hour))}, now),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in %q", want, got)

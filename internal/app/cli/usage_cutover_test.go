@@ -16,7 +16,8 @@ import (
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/app/admin"
+	cutovers "github.com/weir-relay/weir/internal/app/feature/cutover"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/reconcile"
@@ -162,7 +163,7 @@ INSERT INTO public.requests (account, tokens, created_at) VALUES ($1, $2, $3), (
 		must(b.db.Pool().QueryRow(t.Context(), `SELECT bool_and(state = 'confirmed') FROM weir.items`).Scan(&confirmed))
 		return confirmed
 	})
-	var found admin.Reporters
+	var found cutovers.Reporters
 	b.run("usage", "compare", "--json").wants(exitOK).json(&found)
 	if len(found.Late) == 0 || found.Late[0].Amount != "5000" || found.Lanes[0].Series[0].Watched != 2 {
 		t.Errorf("got %+v, %+v", found.Late, found.Lanes[0].Series)
@@ -235,7 +236,7 @@ http: {listen: 'off'}
 	c.run(cutover("--at", hour(3), "--copy-to", "other")...).wants(exitUsage, "--copy-does-not-invoice")
 	c.run("usage", "cutover", "tokns", "--at", hour(3)).wants(exitFailed, "doesn't know the meter tokns")
 	c.run(cutover("--at", hour(-3))...).wants(exitOK, "1 window of tokens that us has already counted, with a total of 10", "in the past")
-	var preview admin.Cutovers
+	var preview cutovers.Cutovers
 	c.run(cutover("--at", hour(-3), "--json")...).json(&preview)
 	yes := cutover("--at", hour(-3), "--yes", "--token", preview.Token, "--reason", "the job is off", "--actor", "ann")
 	c.run(yes...).wants(exitFailed, "--may-bill-twice")
@@ -334,7 +335,7 @@ reconcile: {grace: 1ms}
 func TestCompareNamesAPeriodicMeterOnce(t *testing.T) {
 	var out strings.Builder
 	series := []reconcile.SeriesSums{{Customer: "a", Meter: "peak", Why: reconcile.ByPeriod}, {Customer: "b", Meter: "peak", Why: reconcile.ByPeriod}}
-	printReporters(Text{Writer: &out}, &admin.Reporters{Lanes: []admin.LaneReporters{{Lane: "stripe", Reporters: &reconcile.Reporters{Series: series}}}})
+	cutovers.PrintReporters(kit.Text{Writer: &out}, &cutovers.Reporters{Lanes: []cutovers.LaneReporters{{Lane: "stripe", Reporters: &reconcile.Reporters{Series: series}}}})
 	if strings.Count(out.String(), "peak") != 1 {
 		t.Error(out.String())
 	}

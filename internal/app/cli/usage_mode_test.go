@@ -2,6 +2,8 @@ package cli
 
 import (
 	"testing"
+
+	counted "github.com/weir-relay/weir/internal/app/feature/usage"
 )
 
 // The preview of a new mode shows the rows of all sources that no relay has counted. A preview without
@@ -13,7 +15,7 @@ func TestModePreviewShowsUncountedRows(t *testing.T) {
 		CREATE TABLE calls (tenant_key text, value int, at timestamptz);
 		INSERT INTO calls VALUES ('before', 1, now())`)
 	c.run("usage", "attach", "public.calls", "--apply").wants(exitOK)
-	var empty, m MeterModes
+	var empty, m counted.MeterModes
 	c.run("usage", "mode", "live", "--json").json(&empty)
 
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) SELECT 't', 'calls' FROM generate_series(1, 43);

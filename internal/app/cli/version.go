@@ -5,24 +5,25 @@ import (
 	"fmt"
 	"runtime/debug"
 
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/licences"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // versionCommand returns weir version.
-func versionCommand() *Command {
+func versionCommand() *kit.Command {
 	var terms bool
-	c := &Command{
+	c := &kit.Command{
 		Use:   "version",
 		Short: "Print the version",
-		On:    NoDatabase,
-		Run: func(_ context.Context, a *app) error {
+		On:    kit.NoDatabase,
+		Run: func(_ context.Context, a *kit.App) error {
 			if terms {
-				fmt.Fprint(a.result(map[string]string{"licences": licences.Text}), licences.Text)
+				fmt.Fprint(a.Result(map[string]string{"licences": licences.Text}), licences.Text)
 				return nil
 			}
 			b := readBuild()
-			w := a.result(b)
+			w := a.Result(b)
 			w.Say("weir %s", b.Version)
 			if b.Revision != "" {
 				changed := ""

@@ -24,7 +24,6 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"The application's tables", checkTables},
 		{"Billing periods", checkPeriods},
 		{"Levels", checkSharedLevels},
-		{"Cutovers", checkCutovers},
 		{"Subscriptions", checkSubscriptions},
 		{"Accepted items", checkUnconfirmable},
 		{"Unused slots", checkSlots},

@@ -1,0 +1,234 @@
+package bills
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/shopspring/decimal"
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/explain"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
+)
+
+// explainCommand returns weir explain, which prints the customer's page of the console.
+func explainCommand() *kit.Command {
+	var q explain.Query
+	var at, hour string
+	var days, hours, csv bool
+	c := &kit.Command{
+		Use:   "explain TENANT|CUSTOMER|INVOICE",
+		Short: "Explain what a customer is billed, and why",
+		Long: `Show, for each meter, what a customer has used in a billing period, what the provider has
+accepted of it, and what the invoice says. Each difference between them is named. It covers all
+databases, and asks the provider nothing. Times are UTC.
+
+The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a database couldn't be read.`,
+		Example: `  weir explain in_1QxK
+  weir explain acme --at 2026-03-15 --days
+  weir explain acme --meter tokens --hour 2026-03-15T14 --rows`,
+		Args: cobra.ExactArgs(1),
+		On:   kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) (err error) {
+			if q.At, err = explain.ParseTime(at); err != nil {
+				return action.Inputf("--at %v", err)
+			}
+			if q.Hour, err = explain.ParseTime(hour); err != nil {
+				return action.Inputf("--hour %v", err)
+			}
+			if q.Name = a.Args[0]; csv && a.JSON {
+				return action.Inputf("choose either --csv or --json")
+			}
+			all, err := a.Databases(ctx)
+			if err != nil {
+				return err
+			}
+			defer all.Close()
+			if len(all) == 1 {
+				if err := kit.Reach(ctx, all[0].Settings.Database.URL, all[0].Pool); err != nil {
+					return err
+				}
+			}
+			r, err := admin.Explain(ctx, all, 30*time.Second, q)
+			if err != nil {
+				return err
+			}
+			if _, known := all[0].Settings.Usage.Meters[q.Meter]; q.Meter != "" && !known && len(r.Bills) == 0 {
+				r.Notes = append(r.Notes, fmt.Sprintf("There is no meter %s in usage.meters, or in this period's items and lines. Without --meter, all are shown.", q.Meter))
+			}
+			if csv {
+				err = admin.ExportReport(a.Stdout, r)
+			} else {
+				printBills(a.Result(r), r, days, hours)
+			}
+			var unread error
+			for _, u := range r.Unread {
+				unread = errors.Join(unread, fmt.Errorf("the figures lack database %s: %s", u.Database, sanitize.Line(u.Error)))
+			}
+			return cmp.Or(err, kit.Findings(r.Unexplained()), unread)
+		},
+	}
+	c.StringVar(&at, "at", "", "the billing period that has this `time`, such as 2026-03-15 (default: the latest with usage)")
+	c.StringVar(&q.Meter, "meter", "", "only this `meter`")
+	c.StringVar(&q.Lane, "lane", "", "only this `lane`")
+	c.BoolVar(&days, "days", false, "list the days")
+	c.BoolVar(&hours, "hours", false, "list the days and their hours")
+	c.StringVar(&hour, "hour", "", "list the items of this `hour`, such as 2026-03-15T14")
+	c.IntVar(&q.Skip, "skip", 0, "leave out this `number` of the hour's items")
+	c.BoolVar(&q.Rows, "rows", false, "also list the hour's rows of raw usage")
+	c.StringVar(&q.Next, "next", "", "continue the rows at this `place`, which the previous page has printed")
+	c.BoolVar(&csv, "csv", false, "print CSV instead of text")
+	return c
+}
+
+func printBills(w kit.Text, r *explain.Report, days, hours bool) {
+	who := "Customer " + cmp.Or(strings.Join(r.Customers, ", "), "(none yet)")
+	if r.Kind == "invoice" {
+		who = "Invoice " + r.Name + " of customer " + strings.Join(r.Customers, ", ")
+	}
+	if tenants := strings.Join(r.Tenants, ", "); tenants != "" && tenants != strings.Join(r.Customers, ", ") {
+		who += " (tenant " + kit.Short(tenants, 60) + ")"
+	}
+	w.Say("%s", who)
+	for _, u := range r.Unread {
+		w.Say("INCOMPLETE: database %s can't be read, so every figure may be too low.", u.Database)
+	}
+	for _, note := range r.Notes {
+		w.Say("%s", note)
+	}
+	for _, b := range r.Bills {
+		title := cmp.Or(b.Meter, "An unknown meter")
+		if len(r.Customers) > 1 {
+			title += " of " + b.Customer
+		}
+		if r.Twin(b) {
+			title += fmt.Sprintf(" (%s, %s)", b.Lane, b.Mode)
+		}
+		w.Say("")
+		w.Say("%s, %s: %s", title, b.Period(), b.Summary)
+		printBill(w, b, days, hours)
+		if b.Detail != nil {
+			printDetail(w, b)
+		}
+	}
+	if len(r.Bills) == 0 {
+		w.Say("Nothing was used or invoiced in this period. --at chooses another one.")
+	}
+}
+
+// figures are lines with a name, a number and a remark.
+type figures [][3]string
+
+func (f *figures) add(name string, quantity decimal.Decimal, remark string) {
+	*f = append(*f, [3]string{name, explain.Number(quantity), remark})
+}
+
+func (f *figures) steps(steps explain.Steps) {
+	for _, s := range steps {
+		*f = append(*f, [3]string{"  " + s.Name, s.Signed(), s.Why})
+	}
+}
+
+// print aligns the numbers at the right.
+func (f figures) print(w kit.Text) {
+	var names, numbers int
+	for i := range f {
+		f[i][0] = f[i][0][:len(f[i][0])-len(strings.TrimLeft(f[i][0], " "))] + sanitize.Line(strings.TrimLeft(f[i][0], " "))
+		names, numbers = max(names, len([]rune(f[i][0]))), max(numbers, len(f[i][1]))
+	}
+	for _, line := range f {
+		fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("  %-*s  %*s  %s", names, line[0], numbers, line[1], sanitize.Line(line[2])), " "))
+	}
+}
+
+// mostShares is how many parts of a total weir explain prints as text.
+const mostShares = 6
+
+func printBill(w kit.Text, b *explain.Bill, days, hours bool) {
+	var f figures
+	f.add("Used", b.Total, sparkline(b))
+	for i, shares := range [][]explain.Share{b.Dimensions, b.Tenants, b.Databases} {
+		if len(shares) > 1 || i == 0 {
+			for _, s := range explain.First(shares, mostShares) {
+				f.add("  of which "+[]string{"", "tenant ", "in database "}[i]+kit.Short(s.Name, 60), s.Quantity, "")
+			}
+		}
+	}
+	f.steps(b.Steps)
+	f.add("Accepted by "+b.Provider, b.Sent, "")
+	if i := b.Invoice; i != nil {
+		f.steps(i.Steps)
+		f.add("On invoice "+i.ID, i.Quantity, i.Outcome())
+	}
+	f.print(w)
+	for _, note := range b.Notes {
+		w.Say("  %s", note)
+	}
+	if !days && !hours {
+		return
+	}
+	w.Say("\n  %s", b.Reading)
+	f = nil
+	for _, d := range b.Days {
+		f.add(d.Day.Format(time.DateOnly), d.Quantity, "")
+		for _, h := range d.Hours {
+			if hours {
+				f.add(h.Hour.Format("  2006-01-02T15"), h.Quantity, "")
+			}
+		}
+	}
+	f.print(w)
+}
+
+// sparkline draws the days of a bill, if there are 2 to 40.
+func sparkline(b *explain.Bill) string {
+	var top decimal.Decimal
+	for _, d := range b.Days {
+		top = decimal.Max(top, d.Quantity)
+	}
+	if len(b.Days) < 2 || len(b.Days) > 40 || top.IsZero() {
+		return ""
+	}
+	bars, line := []rune("·▁▂▃▄▅▆▇█"), "by day "
+	for _, d := range b.Days {
+		line += string(bars[max(0, d.Quantity.Mul(decimal.NewFromInt(8)).Div(top).Ceil().IntPart())])
+	}
+	return line
+}
+
+func printDetail(w kit.Text, b *explain.Bill) {
+	d := b.Detail
+	w.Say("\nThe hour from %s:", d.Hour.Format("2 Jan 2006 15:04"))
+	var f figures
+	f.add("Used", d.Total, "")
+	f.steps(d.Steps)
+	f.add("Accepted by "+b.Provider, d.Sent, "")
+	f.print(w)
+	t := w.Table("ITEM", "AT", "TENANT", "QUANTITY", "STATUS", "DIMENSIONS")
+	for _, i := range d.Items {
+		t.Row(i.Name(), i.At.Format(time.TimeOnly), i.Tenant, i.Quantity, i.Status, i.Dimensions)
+	}
+	t.PrintBetween("\n", "")
+	if d.More {
+		w.Say("There are more items: add --skip %d.", d.Skipped+len(d.Items))
+	}
+	if d.Rows == nil {
+		return
+	}
+	t = w.Table("AT", "TENANT", "VALUE", "DIMENSIONS", "KEY")
+	for _, r := range d.Rows.Rows {
+		t.Row(r.At.Format("15:04:05.000"), r.Tenant, r.Value, r.Dimensions, r.Key)
+	}
+	w.Say("")
+	t.PrintBetween("", "")
+	if fmt.Fprintln(w, d.Rows.Summary); d.Rows.Next != "" {
+		w.Say("To go on, add --next %s.", d.Rows.Next)
+	}
+}

@@ -1,0 +1,285 @@
+package bills
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/invoice"
+)
+
+const periodBound = "2006-01-02T15:04Z"
+
+func lineFlags(c *kit.Command, f *invoice.Filter) {
+	c.StringVar(&f.Lane, "lane", "", "only this `lane`")
+	c.StringVar(&f.Customer, "customer", "", "only this `customer`, by id or ingest alias")
+	c.StringVar(&f.Invoice, "invoice", "", "only the invoice with this `id`")
+	c.StringVar(&f.Meter, "meter", "", "only the meter with this `event_name`")
+}
+
+func invoicesLateCommand() *kit.Command {
+	var filter invoice.Filter
+	c := &kit.Command{
+		Use:   "late",
+		Short: "List usage that missed its invoice, and other unsettled differences",
+		Long: `List usage that missed its invoice or is on no line, and all other differences that nobody
+has settled, by customer. It shows what the latest comparison has stored, and makes no request.
+
+UNBILLED is negative if the customer was billed too much. MISSED is the part that the provider
+has accepted, which weir invoices carry can bill. The exit code is 3 if anything is listed.`,
+		Example: "  weir invoices late --customer cus_42 --json",
+		On:      kit.FirstDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			lines, err := lateUsage(ctx, a.DB, filter)
+			if err != nil {
+				return err
+			}
+			out, absent := map[string]any{"lines": lines}, checkDatabases(ctx, a.DB)
+			if absent != nil {
+				absent = fmt.Errorf("the lines are not compared now, so this list may be out of date: %w", absent)
+				out["incomplete"] = absent.Error()
+			}
+			w := a.Result(out)
+			if absent != nil && len(lines) > 0 {
+				w.Say("Warning: %s.", absent.Error())
+			}
+			if len(lines) == 0 {
+				w.Say("No difference is unsettled among the lines that were compared.")
+				return absent
+			}
+			printLate(w, lines)
+			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
+				w.Say("Settle them with weir invoices carry or weir invoices write-off.")
+			} else {
+				w.Say("None of this can be carried forward now. Fix its cause, or correct the bill if need be and use weir invoices write-off.")
+			}
+			return cmp.Or(kit.Findings(len(lines)), absent)
+		},
+	}
+	lineFlags(c, &filter)
+	return c
+}
+
+func printLate(w kit.Text, lines []LateLine) {
+	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "UNBILLED", "MISSED", "WHY")
+	for i := range lines {
+		l := &lines[i]
+		var why []string
+		for _, c := range l.Causes {
+			why = append(why, causeText(c))
+		}
+		if !l.Carried.IsZero() {
+			why = append(why, l.Carried.String()+" carried forward")
+		}
+		if !l.WrittenOff.IsZero() {
+			why = append(why, l.WrittenOff.String()+" written off")
+		}
+		t.Row(customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start.Format(periodBound), l.End.Format(periodBound),
+			l.Amount, l.Missed, strings.Join(why, "; "))
+	}
+	t.Print()
+}
+
+func invoicesCarryCommand() *kit.Command {
+	var maxRequests int
+	c := settleCommand("carry", "carried forward", func(ctx context.Context, db *admin.Database) Planner {
+		return carrier(ctx, db, maxRequests)
+	})
+	c.Short = "Bill usage that missed its invoice in the current period"
+	c.Long = `Bill usage that missed its invoice in the customer's current period, once, and at that period's
+price. This can't be undone. First check that nobody has billed it by hand. If an invoice was
+regenerated after usage was carried from it, this takes that usage back.
+
+It reads each line's invoice again, shows what it would do, and prints a token:
+--yes --token --reason does it.`
+	c.PositiveVar(&maxRequests, "max-requests", 1000, "maximum number of requests to the provider")
+	return c
+}
+
+func invoicesWriteOffCommand() *kit.Command {
+	c := settleCommand("write-off", "written off", func(context.Context, *admin.Database) Planner {
+		return func(s *invoice.Stored) (*invoice.Settlement, error) { return invoice.PlanWriteOff(s), nil }
+	})
+	c.Short = "Accept that an invoice differs from the usage"
+	c.Long = `Accept a difference that you waive, or have corrected by hand. Nothing is sent. This can't be
+undone. Usage that arrives later is listed again.
+
+It shows what it would do, and prints a token: --yes --token --reason does it.`
+	return c
+}
+
+func settleCommand(verb, done string, planner func(context.Context, *admin.Database) Planner) *kit.Command {
+	var filter invoice.Filter
+	c := &kit.Command{
+		Use:     verb,
+		Example: "  weir invoices " + verb + " --customer cus_42",
+		Confirm: action.Signed,
+		On:      kit.FirstDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			return settle(ctx, a, filter, planner(ctx, a.DB), done)
+		},
+	}
+	lineFlags(c, &filter)
+	return c
+}
+
+// settle settles the lines that a filter selects. done says how.
+func settle(ctx context.Context, a *kit.App, f invoice.Filter, plan Planner, done string) error {
+	act := &a.Action
+	lines, err := lateUsage(ctx, a.DB, f)
+	if err != nil {
+		return err
+	}
+	if err := checkDatabases(ctx, a.DB); err != nil {
+		return fmt.Errorf("%s: the lines are not compared, so nothing was done: %w", act.Name, err)
+	}
+	if len(lines) == 0 {
+		return errors.New("no unsettled line fits, so nothing was done: weir invoices late lists them")
+	}
+	var plans []*invoice.Settlement
+	var result action.Changes[invoice.Decision]
+	for _, l := range lines {
+		p, err := plan(&l.Stored)
+		if err != nil {
+			return fmt.Errorf("%s: %w", act.Name, err)
+		}
+		plans = append(plans, p)
+		result.Changes = append(result.Changes, p.Decision)
+	}
+	if !slices.ContainsFunc(result.Changes, func(d invoice.Decision) bool { return d.Refused == "" }) {
+		printDecisions(a.Result(result), result.Changes, done)
+		return errors.New("none of this usage can be carried forward: correct the bill by hand, and use weir invoices write-off")
+	}
+	words := action.Selection("unsettled", "invoice lines",
+		"lane", f.Lane, "customer", f.Customer, "invoice", f.Invoice, "meter", f.Meter)
+	act.Show(words, result.Changes)
+	err = act.Commit(ctx, a.DB, words, func(tx pgx.Tx) error {
+		for _, p := range plans {
+			if err := p.Apply(ctx, tx, act.By); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	result.Outcome = act.Outcome
+	w := a.Result(result)
+	printDecisions(w, result.Changes, done)
+	a.Conclude(w, "This usage is %s.", done)
+	return nil
+}
+
+func printDecisions(w kit.Text, decisions []invoice.Decision, done string) {
+	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "AMOUNT", "RESULT")
+	for _, d := range decisions {
+		result := done
+		if d.Refused != "" {
+			result = "left out: " + d.Refused
+		} else if d.Warning != "" {
+			result += "; MAY BILL TOO MUCH: " + d.Warning
+		}
+		t.Row(d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount, result)
+	}
+	t.Print()
+}
+
+// customerText returns a line's customer, with the first alias if the provider's id isn't the only name.
+func customerText(l *invoice.Line) string {
+	if len(l.Aliases) == 0 {
+		return l.Customer
+	}
+	return l.Customer + " (" + l.Aliases[0] + ")"
+}
+
+// causeText returns a cause in words, such as "-7 still unsent (1 item: 42)".
+func causeText(c invoice.Cause) string {
+	text := c.Quantity.String() + " " + c.Why
+	if c.Quantity.IsPositive() {
+		text = "+" + text
+	}
+	if c.Possible {
+		text = "up to " + text
+	}
+	if c.Items == 0 {
+		return text
+	}
+	var names []string
+	for i, id := range c.Examples {
+		names = append(names, strings.TrimPrefix(fmt.Sprint(c.DatabaseOf(i), "/", id), "/"))
+	}
+	ids := strings.Join(names, " ")
+	if c.Items > len(c.Examples) {
+		ids += " …"
+	}
+	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
+}
+
+// LateLine is a line, or usage without one, whose difference waits for a person.
+type LateLine struct {
+	invoice.Stored
+	Amount decimal.Decimal `json:"amount"` // of usage that isn't billed; negative if too much is
+	Missed decimal.Decimal `json:"missed"` // the part of it that the provider has accepted, and that can be carried forward
+}
+
+// lateLines returns stored lines with their amounts, by customer.
+func lateLines(stored []invoice.Stored) []LateLine {
+	lines := make([]LateLine, len(stored))
+	for i, s := range stored {
+		lines[i] = LateLine{s, s.Open(), s.Missed()}
+	}
+	slices.SortFunc(lines, func(a, b LateLine) int {
+		return cmp.Or(cmp.Compare(a.Customer, b.Customer), a.Start.Compare(b.Start), cmp.Compare(a.ID, b.ID))
+	})
+	return lines
+}
+
+// lateUsage returns the unsettled lines that a filter selects.
+func lateUsage(ctx context.Context, db *admin.Database, f invoice.Filter) ([]LateLine, error) {
+	for _, given := range []string{f.Lane, f.Customer, f.Invoice, f.Meter} {
+		if _, err := admin.CheckText(given); given != "" && err != nil {
+			return nil, action.Inputf("%w", err)
+		}
+	}
+	f.Unsettled = true
+	stored, err := invoice.List(ctx, db, f)
+	return lateLines(stored), err
+}
+
+// Planner says how a line is settled.
+type Planner func(*invoice.Stored) (*invoice.Settlement, error)
+
+// carrier returns a Planner that asks the provider about a line again, and bills what it lacks in the current period.
+func carrier(ctx context.Context, db *admin.Database, maxRequests int) Planner {
+	type lane struct {
+		config invoice.Config
+		spend  func(context.Context, int) error
+	}
+	opened, budget := map[string]lane{}, &invoice.Budget{Max: maxRequests}
+	return func(s *invoice.Stored) (_ *invoice.Settlement, err error) {
+		l, known := opened[s.Lane]
+		if !known {
+			if l.config, l.spend, err = invoiceLane(db, s.Lane); err != nil {
+				return nil, err
+			}
+			opened[s.Lane] = l
+		}
+		before := budget.Used
+		plan, err := invoice.PlanCarry(ctx, l.config, s, budget)
+		if err != nil && budget.Used >= budget.Max {
+			err = fmt.Errorf("%w: raise --max-requests, or select fewer lines", err)
+		}
+		return plan, cmp.Or(err, l.spend(ctx, budget.Used-before))
+	}
+}

@@ -1,0 +1,142 @@
+package bills
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// driftsCommand returns weir reconcile list, which lists the differences and failures that weir status counts.
+func driftsCommand() *kit.Command {
+	var l reconcile.Listing
+	c := &kit.Command{
+		Use:   "list",
+		Short: "List recorded differences, and failures that Stripe has reported",
+		Long: `List the hours in which a provider's sums differed from weir's at the last comparison, and the
+failures that Stripe has reported and nobody has settled. weir status counts these. The list
+covers all lanes, even those that are no longer configured. It doesn't ask a provider.`,
+		On: kit.AllDatabases,
+		Run: func(ctx context.Context, a *kit.App) error {
+			return kit.Each[*Noted]{
+				Do: func(ctx context.Context, db *admin.Database) (*Noted, error) { return readNoted(ctx, db, l) },
+				Print: func(w kit.Text, n *Noted) {
+					printDrifts(a, w, n.Drifts)
+					printFailures(w, n.Failures)
+					if len(n.Drifts)+len(n.Failures) == 0 {
+						w.Say("Nothing is recorded.")
+					}
+					if n.More {
+						w.Say("There are more: raise --limit, or add --lane.")
+					}
+				},
+				Patience: time.Minute,
+			}.Run(ctx, a)
+		},
+	}
+	c.StringVar(&l.Exporter, "lane", "", "only this `lane`, configured or not (default: all)")
+	c.BoolVar(&l.Resolved, "resolved", false, "also list resolved differences and failures")
+	c.PositiveVar(&l.Limit, "limit", 100, "maximum number of hours, and of failures, oldest first")
+	return c
+}
+
+func printDrifts(a *kit.App, w kit.Text, drifts []reconcile.Drift) {
+	if len(drifts) == 0 {
+		return
+	}
+	t := w.Table("LANE", "HOUR", "CUSTOMER", "METER", "WEIR", strings.ToUpper(a.Settings.Provider("")), "STATE", "POSSIBLE CAUSE")
+	gone := false
+	for i := range drifts {
+		d := &drifts[i]
+		state := "open"
+		switch {
+		case d.Acknowledgement != nil && d.AcknowledgedBy != nil:
+			state = fmt.Sprintf("acknowledged by %s: %s (--undo %d)", *d.AcknowledgedBy, *d.AcknowledgeReason, *d.Acknowledgement)
+		case d.ResolvedAt != nil:
+			state = "resolved"
+		}
+		standing := reconcile.Differs
+		if d.Side == "unclear" {
+			standing = reconcile.Unclear
+		}
+		lane := d.Exporter
+		if a.Settings.Lanes[lane] == nil {
+			lane, gone = lane+" *", true
+		}
+		t.Row(lane, d.Hour.Format("2006-01-02T15:04Z"), d.Customer, d.Meter, d.Expected, d.Found, state,
+			explained(standing, d.Side, d.Why, d.Candidates))
+	}
+	t.Print()
+	if gone {
+		w.Say("* not in this configuration, so its hours are no longer compared")
+	}
+	w.Say("")
+}
+
+func printFailures(w kit.Text, failures []reconcile.ReportedItem) {
+	t := w.Table("LANE", "REPORTED", "REPORT", "CONCERNS", "FAILURE")
+	for _, f := range failures {
+		what := units.Plural(f.Events, "unnamed event")
+		if f.Item != nil {
+			what = fmt.Sprintf("item %d (%s)", *f.Item, *f.State)
+		}
+		t.Row(f.Exporter, f.ReportedAt.UTC().Format("2006-01-02T15:04Z"), f.Event, what, f.Detail)
+	}
+	t.PrintBetween("", "\n")
+}
+
+// explained returns what could have caused a difference. It names items only if no other cause is as likely.
+func explained(s reconcile.Status, side, why string, candidates []reconcile.Candidate) string {
+	switch {
+	case why != "":
+		return why
+	case len(candidates) == 0 && s == reconcile.Differs && side == "provider":
+		return "no item of weir's: somebody else may report usage here"
+	}
+	text := ""
+	for i, c := range candidates {
+		if i == 3 {
+			return fmt.Sprintf("%s, and %d more", text, len(candidates)-i)
+		}
+		if i > 0 {
+			text += ", "
+		}
+		text += fmt.Sprintf("%s (%s)", candidateName(c), c.State)
+	}
+	return text
+}
+
+// candidateName returns the id of a candidate, and its database if there are several.
+func candidateName(c reconcile.Candidate) string {
+	if c.Database == "" {
+		return fmt.Sprint(c.ID)
+	}
+	return fmt.Sprintf("%d in %s", c.ID, c.Database)
+}
+
+// Noted holds what earlier comparisons and Stripe's reports have left for a person to settle.
+type Noted struct {
+	Drifts   []reconcile.Drift        `json:"drifts"`
+	Failures []reconcile.ReportedItem `json:"failures"`
+	More     bool                     `json:"more"`
+}
+
+// readNoted returns at most l.Limit drifts and as many failures. It doesn't ask a provider.
+func readNoted(ctx context.Context, db *admin.Database, l reconcile.Listing) (*Noted, error) {
+	want := l.Limit
+	l.Limit++ // to know whether there are more
+	drifts, err := reconcile.Drifts(ctx, db, l)
+	if err != nil {
+		return nil, err
+	}
+	failures, err := reconcile.ReportedFailures(ctx, db, l)
+	if err != nil {
+		return nil, err
+	}
+	return &Noted{drifts[:min(want, len(drifts))], failures[:min(want, len(failures))], len(drifts) > want || len(failures) > want}, nil
+}

@@ -1,0 +1,155 @@
+package items
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// mostShown limits the rows of a table in a preview.
+const mostShown = 20
+
+// printPreview shows what would be done, and the command that does it.
+func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
+	out := p.LeftOut()
+	for _, r := range out[:min(len(out), mostShown)] {
+		a.Stderr.Say("item %d: %s", r.ID, r.Problem)
+	}
+	printMore(a.Stderr, len(out)-mostShown)
+	PrintItems(a, p.Found)
+	printMore(w, p.Matched-mostShown)
+	switch {
+	case p.Changes():
+	case p.Matched == 0:
+		w.Say("Nothing to do: no items match.")
+		if p.Action == admin.Abandon.Name {
+			w.Say("A filter selects pending items only with --state pending.")
+		}
+		return
+	default:
+		w.Say("Nothing to do.")
+		return
+	}
+	PrintEffects(w, p)
+	printCautions(w, p.Items)
+	would := p.Action + " " + units.Plural(p.Ready, "item")
+	if standing := p.StandingWords(); standing != "" {
+		would += ", and " + standing
+	}
+	if len(out) > 0 {
+		would += fmt.Sprintf(", and leave out %d", len(out))
+	}
+	PrintOffer(a, w, p, would)
+}
+
+// mostCautions limits the cautions that a preview prints: those with an age differ for every item.
+const mostCautions = 3
+
+// printCautions shows each caution once, with the number of its items, beginning with the oldest item's.
+func printCautions(w kit.Text, items []admin.Result) {
+	var cautions []string
+	count := map[string]int{}
+	for _, r := range items {
+		if count[r.Caution]++; r.Caution != "" && count[r.Caution] == 1 {
+			cautions = append(cautions, r.Caution)
+		}
+	}
+	rest := len(items) - count[""]
+	for _, caution := range cautions[:min(len(cautions), mostCautions)] {
+		w.Say("\nCAUTION (%s): %s", units.Plural(count[caution], "item"), caution)
+		rest -= count[caution]
+	}
+	if rest > 0 {
+		w.Say("… and cautions for %s: --json shows all", units.Plural(rest, "other item"))
+	}
+}
+
+// PrintEffects shows what moves, what was checked, and whose usage it is.
+func PrintEffects(w kit.Text, p *admin.Preview) {
+	t := w.Table("LANE", "NOW", "THEN", "ITEMS", "METER", "VALUE")
+	for _, m := range p.Moves {
+		t.Row(m.Lane, m.From, m.To, m.Items, m.Meter, m.Value)
+	}
+	printFirst(w, "\n", t)
+	t = w.Table()
+	for _, c := range p.Checks {
+		t.Row(c.Question, c.Answer)
+	}
+	printFirst(w, "\n", t)
+	t = w.Table("CUSTOMER", "TENANT", "ITEMS", "METER", "VALUE")
+	for _, b := range p.Bills {
+		t.Row(b.Customer, b.Tenant, b.Items, b.Meter, b.Value)
+	}
+	printFirst(w, "\n", t)
+}
+
+// printFirst prints the first rows of a table after a text, unless it has none.
+func printFirst(w kit.Text, before string, t *kit.Table) {
+	all := len(t.Rows)
+	t.Rows = t.Rows[:min(all, mostShown)]
+	t.PrintBetween(before, "")
+	printMore(w, all-mostShown)
+}
+
+// PrintOffer says what a stored preview would do, and the command that does it.
+func PrintOffer(a *kit.App, w kit.Text, p *admin.Preview, would string) {
+	w.Say("\nWould %s. Nothing was changed. To do exactly this, run within 10 minutes:", would)
+	fmt.Fprintln(w, " ", a.Kept(p.Verb(), p.Token))
+	if p.Risky > 0 {
+		w.Say("Add --may-bill-twice, if you accept that risk for %s.", units.Plural(p.Risky, "item"))
+	}
+}
+
+func printMore(w kit.Text, n int) {
+	if n > 0 {
+		w.Say("… and %d more", n)
+	}
+}
+
+// printFindings shows what the provider's records prove.
+func printFindings(a *kit.App, w kit.Text, f *admin.Preview) {
+	if len(f.Items) == 0 {
+		w.Say("Nothing to do: no item is uncertain.")
+		return
+	}
+	say := map[reconcile.Verdict]string{
+		reconcile.Counted: "counted", reconcile.NotCounted: "not counted", reconcile.CannotTell: "unclear", reconcile.Reported: "refused",
+	}
+	provider, heading := a.Settings.Provider(""), "EVIDENCE"
+	billed := slices.ContainsFunc(f.Items, func(e admin.Result) bool { return a.Settings.Bills(e.Lane) })
+	if billed {
+		heading = "BY " + strings.ToUpper(provider)
+	}
+	t := w.Table("ID", "LANE", heading, "RECOVER AS", "WHY")
+	as := map[machine.State]int{}
+	for i, e := range f.Items {
+		as[e.To]++
+		if i < mostShown {
+			t.Row(e.ID, e.Lane, say[e.Verdict], string(e.To), cmp.Or(e.Problem, e.Why))
+		}
+	}
+	t.Print()
+	if more := len(f.Items) - mostShown; more > 0 {
+		w.Say("… and %d more: --json shows all", more)
+	}
+	if f.Ready > 0 {
+		PrintEffects(w, f)
+		PrintOffer(a, w, f, fmt.Sprintf("recover %s: %d accepted, %d sent again, %d rejected",
+			units.Plural(f.Ready, "item"), as[machine.Accepted], as[machine.Pending], as[machine.Rejected]))
+	}
+	if undecided := as[machine.None]; undecided > 0 && !billed {
+		w.Say("No sums can settle %s. Look at what has arrived, then use --as.", units.Plural(undecided, "item"))
+	} else if undecided > 0 {
+		w.Say("%s's sums can't settle %s yet. WHY says when to try again, or what to look for.", provider, units.Plural(undecided, "item"))
+	}
+	if f.Skipped > 0 {
+		w.Say("Skipped %s to %s: settle these items and run it again, or raise --max-requests.", units.Plural(f.Skipped, "request"), provider)
+	}
+}

@@ -1,0 +1,91 @@
+package items
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/machine"
+)
+
+// recoverCommand returns weir recover, which settles uncertain items.
+func recoverCommand() *kit.Command {
+	var as string
+	var atOnce bool
+	s := &selection{act: admin.Recover}
+	c := &kit.Command{
+		Use:   "recover [ID|IDENTIFIER…] [--as accepted|pending|rejected|confirmed]",
+		Short: "Settle uncertain items, by the provider's records or by your own findings",
+		Long: `Settle uncertain items: those that the provider may or may not have received.
+
+Without --as, recover asks the provider for its sum of the hour to which each item belongs. If
+the sum includes all uncertain items of that hour, they are accepted. If it includes none, they
+are sent again. If it includes some, they stay uncertain. Items that Stripe has reported as failed
+are rejected. While other items of the hour are in flight, the sum proves nothing. At Metronome,
+recover first searches for the items' events, 100 in a request.
+
+One request covers 100 hours of a customer on a meter, so even thousands of items, as after a
+restored backup, take few requests. --max-requests limits them.
+
+The preview ends with a token. --yes --token does exactly what the preview showed, and skips
+items that have changed since. If it is interrupted, run it again to continue.
+
+With --as, you say what you have found out yourself:
+
+  --as accepted   the provider has the item
+  --as rejected   the provider refused it
+  --as pending    the provider doesn't have it: send it again
+
+The preview then says whether the provider's records agree with you.
+
+--as confirmed is for the accepted items that a failover has left in doubt (weir list --in-doubt).
+It says that the destination has their content, or that you have corrected it there.
+
+Stripe ignores a repeated item for 24 hours after the first attempt. After that, --as pending
+bills the item twice if Stripe did receive it. So sending an item again needs --may-bill-twice
+from 23 hours after its first attempt, and in lanes without a billing provider. Metronome ignores
+it for 34 days.
+
+--as pending doesn't extend the item's horizon, the time within which weir may resend it. If the
+item isn't sent by then, it becomes uncertain again. If less than 10 minutes of the horizon are
+left, you need --may-bill-twice, which restarts the horizon.`,
+		Example: `  weir recover
+  weir recover --lane stripe --error restored
+  weir recover --yes --token 7F3K-9QXM --reason "restored on Monday"
+  weir recover 4711 --as accepted`,
+		TokenOptional: true,
+		Check: func(a *kit.App) error {
+			a.Action.Unseen = a.Action.Unseen && as != ""
+			switch {
+			case atOnce && (as != "" || a.Action.Yes || a.Changed("token")):
+				return action.Inputf("--apply settles what Stripe's sums prove: remove --as, --yes and --token")
+			case atOnce:
+				a.Action.Yes = true
+				a.Action.Unseen = true
+				a.Action.By.Reason = cmp.Or(a.Action.By.Reason, "Stripe's sums prove it")
+				fallthrough
+			case as == "":
+				return cmp.Or(kit.AtLeast1("--max-requests", s.requests), s.checkAnswer(a))
+			case !slices.Contains([]string{"accepted", "pending", "rejected", "confirmed"}, as):
+				return action.Inputf("--as %q: must be accepted, pending or rejected, or confirmed for items in doubt", as)
+			case a.Action.Given != "" || a.Action.Yes && !a.Action.Unseen:
+				return action.Inputf("--token already says what to do: remove --as")
+			case as == "confirmed":
+				s.act = admin.Vouch
+			default:
+				s.act = admin.RecoverAs(machine.State(as))
+			}
+			return s.checkAnswer(a)
+		},
+		Run: s.run,
+	}
+	c.IntVar(&s.requests, "max-requests", 1000, "maximum number of requests to the provider for each lane")
+	c.StringVar(&as, "as", "", "`state` to settle the items as: accepted, pending, rejected or confirmed")
+	c.BoolVar(&atOnce, "apply", false, "settle what Stripe's sums prove, without a preview")
+	c.Lookup("apply").Hidden = true // of release 77ac999
+	s.flags(c)
+	s.guardFlags(c)
+	return c
+}

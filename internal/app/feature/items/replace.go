@@ -1,0 +1,138 @@
+package items
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/machine"
+)
+
+// replaceCommand returns weir replace, which replaces quarantined items with corrected ones.
+func replaceCommand() *kit.Command {
+	r := &replacement{selection: selection{act: admin.Replace}}
+	c := &kit.Command{
+		Use:   "replace [ID|IDENTIFIER…]",
+		Short: "Replace quarantined items with corrected ones",
+		Long: `Replace quarantined items with corrected ones. Because an item never changes, replace abandons it
+and enqueues a new one. The new subject_ref is the old one with ~ and the old id appended. All
+items are replaced in one transaction, or none. Each item's history links the old and the new.
+
+--payload changes keys of the payload in all selected items; null removes a key. Or edit the
+output of weir list --json, and pass it to --from.
+
+The provider treats a replacement as a new event. So if the provider may already have the old
+item, replacing it needs --may-bill-twice. After a restore or a failover, this applies to every
+item that the other copy of the database may have sent.
+
+The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
+		Example: `  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
+  weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'
+  weir list --reason-code invalid_value --limit 1000 --json > bad.ndjson
+  weir replace --from bad.ndjson`,
+		Check: r.checkReplace,
+		Run:   r.replace,
+	}
+	r.flags(c)
+	c.StringVar(&r.file, "from", "", "`file` with edited output of weir list --json; - is standard input")
+	c.StringVar(&r.Payload, "payload", "", "`JSON` object with the payload keys to change; null removes a key")
+	c.StringVar(&r.Mode, "mode", "", "new `mode`: live or test")
+	c.StringVar(&r.Account, "account", "", "new destination `account`")
+	c.BoolVar(&r.MayBillTwice, "may-bill-twice", false, "also replace items that may be billed already")
+	return c
+}
+
+type replacement struct {
+	selection
+	admin.Correction
+	file string
+}
+
+func (r *replacement) checkReplace(a *kit.App) error {
+	if r.file != "" && (len(a.Args) > 0 || r.filtered() || r.Payload+r.Mode+r.Account != "") {
+		return action.Inputf("--from already selects and changes the items: remove the other flags and ids")
+	}
+	if r.file == "" && r.Payload+r.Mode+r.Account == "" {
+		return action.Inputf("replace: no change is given: add --payload, --mode, --account or --from; to send items unchanged, use weir requeue")
+	}
+	if r.file == "" {
+		return r.check(a)
+	}
+	return r.read(a)
+}
+
+// read reads the edited items from the file, and selects them.
+func (r *replacement) read(a *kit.App) error {
+	in, err := a.OpenFile(r.file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	r.Edited = map[int64]*machine.Record{}
+	r.filter.IDs = []int64{} // an empty file selects nothing
+	for d := json.NewDecoder(in); ; {
+		var text json.RawMessage
+		var line machine.Record
+		err := d.Decode(&text)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = strict.Unmarshal(text, &line)
+		}
+		if err != nil || line.ID == 0 {
+			return action.Inputf("--from: item %d isn't in the format of weir list --json: %v", len(r.Edited)+1, err)
+		}
+		r.Edited[line.ID] = &line
+		a.Args = append(a.Args, fmt.Sprint(line.ID))
+	}
+}
+
+func (r *replacement) replace(ctx context.Context, a *kit.App) error {
+	found, err := a.DB.Replace(ctx, a.Args, r.filter, r.Correction, &a.Action)
+	if err != nil {
+		return err
+	}
+	if w := a.Result(found); !a.JSON {
+		printReplacements(a, w, found)
+	}
+	return kit.Findings(len(found.Items) - found.Ready)
+}
+
+func printReplacements(a *kit.App, w kit.Text, found *admin.Replacements) {
+	t := w.Table("ID", "NEW ID", "SUBJECT", "MODE", "PAYLOAD")
+	for _, s := range found.Items {
+		if s.Problem != "" {
+			a.Stderr.Say("item %d: %s", s.Old, s.Problem)
+			continue
+		}
+		text, _ := json.Marshal(s.New.Payload) //nolint:errcheck // it was read from JSON
+		id := ""
+		if s.NewID != 0 {
+			id = fmt.Sprint(s.NewID)
+		}
+		t.Row(s.Old, id, s.New.SubjectRef, s.New.Mode, string(text))
+	}
+	if found.Ready == 0 {
+		w.Say("Nothing to do: none of the items can be replaced like this.")
+		return
+	}
+	printFirst(w, "", t)
+	if found.Performed {
+		w.Say("%s replaced %s.", a.Action.By.Actor, units.Plural(found.Ready, "item"))
+		return
+	}
+	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
+		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, both the item and its replacement are billed.\n"+
+			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why)
+	}
+	a.Offer(w, "\nWould replace %s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"))
+}

@@ -1,0 +1,57 @@
+package load
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/bulk"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	raw "github.com/weir-relay/weir/usage"
+)
+
+// importCommand returns weir usage import, which records events from a file.
+func importCommand() *kit.Command {
+	var o loading
+	var target bulk.Import
+	c := &kit.Command{
+		Use:   "import [FILE|-]",
+		Short: "Record events from NDJSON or CSV",
+		Long: `Record events from NDJSON, a JSON array, or CSV with a header. weir detects how the file is
+written. If it can be read in two ways, nothing is recorded, and the message names a flag.
+
+Keys and columns are tenant_key, meter, value, at, dimensions, key, event_id and source. In CSV
+a column such as dimensions.region makes the key region of the dimensions. Each event needs its
+time, at.
+
+Running the same file again, after a crash or by mistake, changes nothing. An event is recognised
+by its source and event_id, or if it has no event_id, by its content and the file's name. So give
+each file a name of its own, and keep it when you add, remove or correct lines. A file whose lines
+are recorded under another name is refused.`,
+		Example: `  weir usage import events.ndjson
+  weir usage import events.csv --errors bad.ndjson
+  psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,
+		Args: cobra.MaximumNArgs(1),
+		On:   kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			path := "-"
+			if len(a.Args) > 0 {
+				path = a.Args[0]
+			}
+			settings, err := a.Load()
+			if err != nil {
+				return err
+			}
+			rules, now := lanes.Rules(settings), time.Now()
+			target.Billable = func(e raw.Event) error { return e.Billable(rules[e.Meter], now) }
+			return loadFile(ctx, a, o, path, bulk.EventsOf(rules), &target)
+		},
+	}
+	o.flags(c, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
+	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
+	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
+	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
+	return c
+}

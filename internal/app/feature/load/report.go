@@ -1,0 +1,82 @@
+package load
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/schollz/progressbar/v3"
+	"golang.org/x/term"
+
+	"github.com/weir-relay/weir/internal/app/bulk"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+)
+
+// complaints reports the lines of a file that a command doesn't load.
+type complaints struct {
+	bar    *progressbar.ProgressBar
+	stderr kit.Text
+	file   *json.Encoder // nil without --errors
+	failed error         // the first error from writing to file
+}
+
+func (c *complaints) report(r bulk.Refused) {
+	c.bar.Clear() //nolint:errcheck // it only draws
+	c.stderr.Say("line %d: %s", r.Line, r.Error)
+	if c.file != nil && c.failed == nil {
+		c.failed = c.file.Encode(r)
+	}
+}
+
+// refusal gives an error about a whole file its exit code.
+func (o loading) refusal(stderr kit.Text, err error) error {
+	switch {
+	case errors.As(err, new(bulk.InputError)):
+		return action.Inputf("%w", err)
+	case errors.As(err, new(bulk.Doubt)):
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			stderr.Say("%s", line)
+		}
+		stderr.Say("Nothing was %s.", o.words.done)
+		return kit.Findings(1)
+	}
+	return err
+}
+
+// summary prints the counts. compared is false for a dry run without a database.
+func (o loading) summary(w kit.Text, s bulk.Summary, compared bool) {
+	read := units.Plural(s.Read, "record") + " read"
+	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
+	if !o.dryRun {
+		w.Say("%s: %s", read, result)
+		return
+	}
+	w.Say("%s: %d valid, %d invalid. Nothing was %s.", read, s.Valid, s.Bad+s.Mismatched, o.words.done)
+	if compared {
+		w.Say("Without --dry-run: %s", result)
+	} else {
+		w.Say("Without a database, each line was only checked by itself.")
+	}
+}
+
+// progress returns a progress bar that draws on standard error if that is a terminal.
+func progress(a *kit.App, size int64) *progressbar.ProgressBar {
+	out := io.Discard
+	if file, ok := a.Screen.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
+		out = file
+	}
+	return progressbar.NewOptions64(size,
+		progressbar.OptionSetWriter(out),
+		progressbar.OptionSetDescription("load"),
+		progressbar.OptionShowBytes(true),
+		progressbar.OptionClearOnFinish(),
+		progressbar.OptionThrottle(100e6),
+		// If the size is unknown, it would otherwise draw from its own goroutine, which races with Clear.
+		progressbar.OptionSetSpinnerChangeInterval(0),
+	)
+}

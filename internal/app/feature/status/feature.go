@@ -1,0 +1,13 @@
+// Package status shows weir's health in a terminal.
+package status
+
+import (
+	"github.com/weir-relay/weir/internal/app/kit"
+)
+
+// Feature returns its commands.
+func Feature() kit.Feature {
+	return kit.Feature{Commands: kit.Commands{
+		kit.Inspect: {statusCommand(), topCommand(), subscriptionsCommand()},
+	}}
+}

@@ -1,0 +1,198 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/replication"
+)
+
+// statusCommand returns weir status, an overview of items, slot and relays.
+func statusCommand() *kit.Command {
+	var count bool
+	c := &kit.Command{
+		Use:   "status",
+		Short: "Show the number of items in each state, the slot and the relays",
+		Long: `Show the number of items in each state, the age of the oldest open one, the slot, the relays,
+and what needs a person.
+
+The numbers come from the relay's last checkpoint. With --count, they come from the table, which
+takes long if that is big. If a relay responds on http.listen, status also shows its lanes.
+
+With several databases, it shows a row for each. --database shows one in full.`,
+		On: kit.NoDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			j := kit.Each[*admin.Status]{
+				Do:    func(ctx context.Context, db *admin.Database) (*admin.Status, error) { return db.Status(ctx, count) },
+				Print: printStatus, PrintAll: printStatuses,
+			}
+			if !count {
+				j.Patience = 30 * time.Second
+			}
+			err := a.Connected(ctx, kit.AllDatabases, j.Run)
+			if err == nil || a.Settings == nil || a.CoversAll() {
+				return err
+			}
+			// The relay may know more about the problem.
+			if r := admin.AskRelay(ctx, a.Settings); r != nil {
+				PrintRelay(a.Result(map[string]any{"relay": r}), r)
+			}
+			return err
+		},
+	}
+	c.BoolVar(&count, "count", false, "count the items in the table instead of using the last checkpoint")
+	return c
+}
+
+func printStatus(w kit.Text, s *admin.Status) {
+	fmt.Fprintln(w, s.Title)
+	printGaps(w, s.Unverified)
+	w.Say("")
+	header := []any{"EXPORTER"}
+	for _, state := range machine.States {
+		header = append(header, state)
+	}
+	t := w.Table(append(header, "OLDEST OPEN")...)
+	for _, exporter := range slices.Sorted(maps.Keys(s.States)) {
+		row := []any{exporter}
+		for _, state := range machine.States {
+			row = append(row, s.States[exporter][state])
+		}
+		waits := "–"
+		if seconds, ok := s.Oldest[exporter]; ok {
+			waits = units.Age(time.Duration(seconds * float64(time.Second)))
+		}
+		t.Row(append(row, waits)...)
+	}
+	t.PrintOr("No items yet.")
+	switch {
+	case s.Stale && s.Slot.Active:
+		w.Say("\nThese counts are %s old: the relay is that far behind the WAL, and finds new items in the table meanwhile. To count the table: weir status --count",
+			units.Age(time.Duration(s.Lag*float64(time.Second))))
+	case s.Stale:
+		w.Say("\nOUT OF DATE: the last checkpoint was %s ago, and no relay is streaming. To count the table: weir status --count", units.Age(max(0, s.Now.Sub(s.CountedAt))))
+	case s.Counted == "checkpoint":
+		w.Say("\nFrom the relay's last checkpoint, %s ago.", units.Age(max(0, s.Now.Sub(s.CountedAt))))
+	}
+	if s.Attention > 0 {
+		w.Say("\n%s for a person: weir list --attention", waiting(s.Attention))
+	}
+	for _, exporter := range slices.Sorted(maps.Keys(s.Reconcile)) {
+		open := s.Reconcile[exporter]
+		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to settle: weir reconcile list",
+			exporter, s.Provider(exporter), units.Plural(open.ProviderHasMore+open.WeirHasMore+open.Unclear, "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
+			units.Plural(open.ReportedFailures, "reported failure"))
+	}
+	w.Say("")
+	PrintSlot(w, s.Slot)
+	for _, r := range s.Relays {
+		w.Say("relay %s: version %s, seen %s ago, sends %s", r.Owner, r.Version, units.Age(max(0, s.Now.Sub(r.SeenAt))),
+			strings.Join(slices.Sorted(maps.Keys(r.Lanes)), ", "))
+	}
+	PrintRelay(w, s.Relay)
+	printNeeds(w, s.Needs, s.Now)
+}
+
+func waiting(n int64) string {
+	if n == 1 {
+		return "1 item waits"
+	}
+	return fmt.Sprintf("%d items wait", n)
+}
+
+// PrintRelay prints what the relay on http.listen reports. r may be nil.
+func PrintRelay(w kit.Text, r *admin.RelayReport) {
+	if r == nil {
+		w.Say("\nNo relay responds on http.listen.")
+		return
+	}
+	mode := cmp.Or(r.Stream.Mode, "polling, not streaming")
+	if r.Stream.Reason != "" {
+		mode += ": " + r.Stream.Reason
+	}
+	if r.Stream.Mode == string(replication.Streaming) {
+		mode += ", " + units.Bytes(int64(r.Stream.LagBytes)) + fmt.Sprintf(" and %.1f s behind", r.Stream.LagSeconds)
+	}
+	w.Say("\nthe relay on http.listen, %s: %s", r.Owner, mode)
+	if r.Home.Away {
+		w.Say("NOTHING IS SENT: %s", r.Home.String())
+	}
+	for _, t := range r.Troubles {
+		w.Say("TROUBLE: %s", t.String())
+	}
+	printLanes(w, r.Lanes)
+	for _, l := range r.Lanes {
+		if l.Elsewhere > 0 {
+			w.Say("ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %d items of lane %s before a relay here sent them. "+
+				"If producers use one subject_ref in two databases, make it unique across them. If a relay runs on a copy, stop it, or give each configuration its own home", l.Elsewhere, l.Name)
+		}
+		for _, k := range l.Longest {
+			w.Say("%s: requests for %s fail (%s, %d times since %s UTC); its items wait, the next attempt is at %s UTC", l.Name,
+				k.Key, k.Code, k.Failures, k.Since.UTC().Format(time.TimeOnly), k.Probe.UTC().Format(time.TimeOnly))
+		}
+	}
+}
+
+// printLanes prints a table of the lanes, and below it their latest success and failure.
+func printLanes(w kit.Text, lanes []relay.LaneStatus) {
+	t := w.Table("LANE", "ORDER", "STATE", "PER SECOND", "LATENCY", "CLAIMED", "UNSETTLED", "READY", "TIMERS")
+	for _, l := range lanes {
+		state, latency := "delivering", "–"
+		if l.Paused != "" {
+			state = "paused: " + l.Paused
+		}
+		if l.Latency != nil {
+			latency = (time.Duration(*l.Latency * float64(time.Second))).Round(100 * time.Microsecond).String()
+		}
+		t.Row(l.Name, l.Order, state, fmt.Sprintf("%.1f", l.PerSecond), latency,
+			l.Held, l.Unsettled, l.Ready, l.Later)
+	}
+	t.Print()
+	for _, l := range lanes {
+		if l.LastSuccess != nil {
+			w.Say("%s: the provider accepted the last item %s ago", l.Name, units.Age(time.Since(*l.LastSuccess)))
+		}
+		if f := l.LastFailure; f != nil {
+			w.Say("%s: the last failure was %s ago: item %d, %s, %s", l.Name, units.Age(time.Since(f.At)), f.Item, f.Outcome, f.Code)
+		}
+		if l.NextProbe != nil {
+			w.Say("%s: the next attempt is at %s UTC", l.Name, l.NextProbe.UTC().Format(time.TimeOnly))
+		}
+	}
+}
+
+// PrintSlot prints the state of a slot, and the unused ones.
+func PrintSlot(w kit.Text, s *admin.Slot) {
+	defer func() {
+		for _, f := range s.Forgotten {
+			w.Say("UNUSED SLOT: %s\n  → %s", monitor.ForgottenText(f), f.Fix())
+		}
+	}()
+	switch {
+	case !s.Exists:
+		w.Say("slot %s: doesn't exist yet; the relay creates it when it starts", s.Name)
+		return
+	case s.Lost:
+		w.Say("slot %s: INVALID (%s %s); the relay creates a new one when it starts, and no item is lost", s.Name, s.WALStatus, s.Invalidation)
+		return
+	case s.Active:
+		fmt.Fprintf(w, "slot %s: read by process %d", s.Name, s.ActivePID)
+	default:
+		fmt.Fprintf(w, "slot %s: NOBODY READS IT", s.Name)
+		if s.InactiveSince != nil {
+			fmt.Fprintf(w, " since %s", s.InactiveSince.UTC().Format(time.RFC3339))
+		}
+	}
+	w.Say("; the server keeps %s of WAL for it (%s)", units.Bytes(s.RetainedBytes), s.WALStatus)
+}

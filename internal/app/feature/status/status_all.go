@@ -1,0 +1,121 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+)
+
+// mostRows limits the databases in the table of weir status.
+const mostRows = 30
+
+// printStatuses prints the verdicts of several databases, a row for each, and what needs a person.
+func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
+	var titles, gaps, needs kit.Alike[string]
+	for _, o := range all {
+		if o.Error != "" {
+			titles.Add("", o.Database, "Nothing is known.")
+			continue
+		}
+		s := o.Result
+		titles.Add(s.Title, o.Database, s.Title)
+		for _, g := range s.Unverified {
+			gaps.Add(kit.Shape(o.Database, g.Text), o.Database, o.Settings.Advise(g.Text))
+		}
+		for _, n := range s.Needs {
+			var text strings.Builder
+			printNeeds(kit.Text{Writer: &text}, []health.Problem{n}, s.Now)
+			needs.Add(kit.Shape(o.Database, text.String()), o.Database, o.Settings.Advise(strings.Replace(text.String(), sanitize.Line(n.Text), "["+o.Database+"] "+sanitize.Line(n.Text), 1)))
+		}
+	}
+	for _, t := range titles.Groups {
+		w.Say("%s: %s", kit.Which(t.Labels, len(all)), t.First)
+	}
+	for _, g := range gaps.Groups {
+		w.Say("Not verified in %s: %s", kit.Which(g.Labels, len(all)), g.First)
+	}
+	w.Say("")
+	printStatusTable(w, all)
+	for _, n := range needs.Groups {
+		fmt.Fprint(w, n.First)
+		n.PrintOthers(w, "   ")
+	}
+}
+
+func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
+	header := []any{"DATABASE"}
+	for _, state := range machine.States {
+		header = append(header, state)
+	}
+	header = append(header, "OLDEST OPEN", "RELAYS", "NEEDS YOU")
+	var rows, urgent, quiet [][]any
+	totals, known, stale := map[machine.State]int64{}, 0, false
+	for _, o := range all {
+		row, needs := append([]any{o.Database}, slices.Repeat([]any{"–"}, len(header)-1)...), 1
+		if s := o.Result; o.Error == "" {
+			known++
+			row, needs = statusRow(o.Database, s, totals)
+			stale = stale || s.Stale
+		}
+		if rows = append(rows, row); needs > 0 {
+			urgent = append(urgent, row)
+		} else {
+			quiet = append(quiet, row)
+		}
+	}
+	if len(rows) > mostRows {
+		rows = slices.Concat(urgent, quiet)[:mostRows]
+	}
+	total := []any{fmt.Sprintf("total of %d", known)}
+	for _, state := range machine.States {
+		total = append(total, totals[state])
+	}
+	t := w.Table(header...)
+	t.Rows = append(rows, total)
+	t.Print()
+	if len(all) > mostRows {
+		w.Say("\nThe table has %d of %d databases, first those that need you. For all: weir status --json", mostRows, len(all))
+	}
+	if stale {
+		w.Say("\n* OUT OF DATE: no relay is streaming, or it is behind the WAL. To count the tables: weir status --count")
+	}
+}
+
+// statusRow returns a database's row and how many things need a person there. It adds the items to totals.
+func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (row []any, needs int) {
+	if s.Stale {
+		label += " *"
+	}
+	if s.Stale && s.Slot.Active {
+		label += " " + units.Age(time.Duration(s.Lag*float64(time.Second)))
+	}
+	row = []any{label}
+	for _, state := range machine.States {
+		var n int64
+		for _, states := range s.States {
+			n += states[state]
+		}
+		totals[state] += n
+		row = append(row, n)
+	}
+	oldest, longest := "–", -1.0
+	for _, seconds := range s.Oldest {
+		if seconds > longest {
+			oldest, longest = units.Age(time.Duration(seconds*float64(time.Second))), seconds
+		}
+	}
+	for _, n := range s.Needs {
+		if n.Level != health.Info {
+			needs++
+		}
+	}
+	return append(row, oldest, len(s.Relays), needs), needs
+}

@@ -1,0 +1,192 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/term"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// topCommand returns weir top, the console's overview for a terminal.
+func topCommand() *kit.Command {
+	var watch bool
+	var every time.Duration
+	c := &kit.Command{
+		Use:   "top",
+		Short: "Show live what needs a person, and how each lane flows",
+		Long: `Show whether an item is lost or billed twice, what needs a person, and each lane's rates,
+latency and backlog. It asks only the database, so it shows all relays, from anywhere.
+
+A terminal is kept up to date until you interrupt it. Anything else gets one picture, or with
+--watch one after the other: with --json, a line each.
+
+Rates are means of 10 seconds, and latencies are estimated from the last two minutes.
+What isn't known is shown as –.`,
+		Check: func(a *kit.App) error {
+			if every <= 0 {
+				return action.Inputf("--interval %v: must be above zero", every)
+			}
+			if !a.Changed("watch") {
+				watch = a.Terminal && !a.JSON
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, a *kit.App) error {
+			if watch {
+				return watchTop(ctx, a, a.DB, every)
+			}
+			top, err := a.DB.Top(ctx, false)
+			if err != nil {
+				return err
+			}
+			printTop(a.Result(top), top)
+			return top.Err()
+		},
+	}
+	c.BoolVar(&watch, "watch", false, "go on until you interrupt it (default: in a terminal)")
+	c.DurationVar(&every, "interval", 2*time.Second, "how often to look")
+	return c
+}
+
+// watchTop shows a picture again and again, until ctx ends. While the database is away, it says so in its place.
+func watchTop(ctx context.Context, a *kit.App, db *admin.Database, every time.Duration) error {
+	for {
+		asking, cancel := context.WithTimeout(ctx, 10*time.Second)
+		top, err := db.Top(asking, true)
+		cancel()
+		var picture strings.Builder
+		var value any = top
+		if err == nil {
+			printTop(kit.Text{Writer: &picture}, top)
+		} else {
+			value = map[string]string{"error": err.Error()}
+			fmt.Fprintf(&picture, "Nothing is known now, and weir tries again: %s\n", kit.ErrorLine(err))
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case a.JSON:
+			err = a.Line(value)
+		case a.Terminal:
+			width, height, _ := term.GetSize(int(os.Stdout.Fd()))
+			_, err = fmt.Fprint(a.Stdout, "\x1b[H\x1b[J", FitScreen(a.Settings.Advise(picture.String()), width, height))
+		default:
+			_, err = fmt.Fprintln(a.Stdout, a.Settings.Advise(picture.String()))
+		}
+		if err != nil || wait.For(ctx, every) != nil {
+			return err
+		}
+	}
+}
+
+// FitScreen cuts a text's end off, so that its beginning doesn't scroll away. A size of 0 isn't known.
+func FitScreen(text string, width, height int) (shown string) {
+	if width == 0 || height == 0 {
+		return text
+	}
+	for line := range strings.Lines(text) {
+		if height -= 1 + max(0, len([]rune(line))-2)/width; height < 2 {
+			return shown + "… weir top --watch=false shows all\n"
+		}
+		shown += line
+	}
+	return shown
+}
+
+// ifKnown formats what a pointer points to.
+func ifKnown[T any](format string, v *T) string {
+	if v == nil {
+		return "–"
+	}
+	return fmt.Sprintf(format, *v)
+}
+
+func printTop(w kit.Text, t *admin.Top) {
+	fmt.Fprintf(w, "%s\n%s UTC  lost %s  billed twice %s  not billed until you act %s", t.Title, t.Now.UTC().Format(time.TimeOnly),
+		ifKnown("%d", t.Lost), ifKnown("%d", t.Twice), ifKnown("%d", t.Unbilled))
+	if t.Slot.Exists {
+		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
+	}
+	w.Say("")
+	printGaps(w, t.Unverified)
+	w.Say("")
+	if err := t.Err(); err != nil {
+		w.Say("Not read: %s\n", kit.ErrorLine(err))
+	}
+	lanes := w.Table("LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL")
+	for _, l := range t.Lanes {
+		oldest, latency := "–", t.Latency[l.Lane]
+		if l.Since != nil {
+			oldest = units.Age(t.Age(*l.Since))
+		}
+		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), ifKnown("%.1f", latency.P50), ifKnown("%.1f", latency.P99),
+			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no"))
+	}
+	lanes.Print()
+	printNeeds(w, t.Needs, t.Now)
+	relays := w.Table("RELAY", "VERSION", "HEARD", "DOES")
+	for _, r := range t.Relays {
+		relays.Row(r.Owner, r.Version, units.Age(t.Age(r.Heard))+" ago", r.Does())
+	}
+	relays.PrintBetween("\n", "")
+}
+
+// printNeeds prints what weir knows to be wrong.
+func printNeeds(w kit.Text, needs []health.Problem, now time.Time) {
+	for _, n := range needs {
+		mark := map[health.Level]string{health.Bad: "!!", health.Warn: "!"}[n.Level]
+		w.Say("\n%-2s %s\n   %s", mark, n.Text, n.More())
+		if n.By != nil {
+			w.Say("   %s", DeadlineOf(n, now))
+		}
+		if command := commandFor(n); command != "" {
+			w.Say("   → %s", command)
+		}
+	}
+}
+
+// printGaps prints the steps to the invoice that aren't verified.
+func printGaps(w kit.Text, gaps []admin.Gap) {
+	for _, g := range gaps {
+		w.Say("Not verified: %s", g.Text)
+	}
+}
+
+// DeadlineOf says how long a problem can wait.
+func DeadlineOf(n health.Problem, now time.Time) string {
+	switch left := n.By.Sub(now); {
+	case left <= 0:
+		return "The invoice closed " + units.Age(-left) + " ago."
+	case n.Resend || n.Kind() == "drift" || n.Kind() == "held":
+		return "Act within " + units.Age(left) + "."
+	default: // it counts from the items' insertion
+		return "Act within " + units.Age(left) + "; at once if the usage is of an earlier billing period."
+	}
+}
+
+// commandFor returns the command that shows more of a problem, or "".
+func commandFor(n health.Problem) string {
+	if n.Item != 0 {
+		return fmt.Sprint("weir show ", n.Item)
+	}
+	return map[string]string{
+		"unserved": "weir list --lane " + sanitize.Argument(n.Lane),
+		"reason":   "weir queue",
+		"queue":    "weir queue",
+		"drift":    "weir reconcile list",
+		"invoice":  "weir invoices late",
+		"held":     "weir usage status",
+	}[n.Kind()]
+}

@@ -1,0 +1,138 @@
+package usage
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/attach"
+)
+
+func attachCommand() *kit.Command {
+	var o attach.Options
+	var since string
+	var columns []string
+	var apply bool
+	c := &kit.Command{
+		Use:   "attach TABLE",
+		Short: "Count the new rows of a table of your own",
+		Long: `Count the new rows of a table of your own as usage, or those of a view. It prints the SQL that does
+it: keep it among your migrations, or run it with --apply.
+
+The table gets a column weir_xact, whose default is the transaction that writes the row, an index on
+it, and triggers that record the rows that weir would miss. The view weir.source_NAME says what a row
+means: --map gives the SQL of each column of weir.usage that your table lacks. Rows that are there
+already count only with --since. If your application completes its rows later, use --final.
+If their time is a timestamp without a zone, --time-zone says which one it has.
+
+A subscriber of logical replication stops if it lacks the new column. So for a published table, the
+command names the publication and the fix, and changes nothing until you add --allow-published.
+
+If the table is attached already, the command restores what is missing: the view, its grants, the
+index or the triggers. It also points the view at a table that has replaced the attached one.
+
+No statement holds up your application for more than 2 seconds; --apply tries again for a minute. If it
+fails, the same command goes on from there.`,
+		Example: `  weir usage attach public.requests --name api_requests --map tenant_key=account --map at=created_at
+  weir usage attach public.calls --map tenant_key=account --map at=ended_at --map value=seconds \
+    --map dimensions.region=region --apply`,
+		Args: cobra.ExactArgs(1),
+		Check: func(a *kit.App) error {
+			o.Mapping = map[string]string{}
+			for _, m := range columns {
+				column, sql, ok := strings.Cut(m, "=")
+				if !ok || o.Mapping[column] != "" {
+					return action.Inputf("--map %s: write COLUMN=SQL once for each column", m)
+				}
+				o.Mapping[column] = sql
+			}
+			if a.Changed("since") {
+				var err error
+				if o.Since, err = time.Parse(time.RFC3339, since); err != nil {
+					if o.Since, err = time.Parse(time.DateOnly, since); err != nil {
+						return action.Inputf("--since %s: write a date, which is in UTC, or a time with its zone, such as 2026-03-01T00:00:00Z", since)
+					}
+				}
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, a *kit.App) error {
+			p, err := attach.With(ctx, a.DB, a.Args[0], o)
+			if err != nil {
+				return err
+			}
+			return followPlan(ctx, a, p, apply, "New rows of %s count. weir usage status shows them as %s.")
+		},
+	}
+	c.StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
+	c.StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
+	c.StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
+	c.BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
+	c.StringVar(&o.TimeZone, "time-zone", "",
+		"`zone` of a timestamp that has none, such as America/Los_Angeles (default: UTC, where nothing speaks against it)")
+	c.BoolVar(&o.AllowPublished, "allow-published", false,
+		"add the column to a published table; its subscribers have it, or accept new columns")
+	c.StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
+	c.BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
+	return c
+}
+
+func detachCommand() *kit.Command {
+	var loseUncounted, apply bool
+	c := &kit.Command{
+		Use:   "detach NAME",
+		Short: "Stop counting the rows of a table of your own",
+		Long: `Stop counting the rows of a table that was attached, and remove what weir has added to it. It prints
+the SQL that does it, or runs it with --apply.
+
+What is counted is still billed. Relays have to count the last rows before the table can be detached;
+--apply waits a minute for them.`,
+		Example: `  weir usage detach api_requests --apply`,
+		Args:    cobra.ExactArgs(1),
+		Run: func(ctx context.Context, a *kit.App) error {
+			p, err := attach.Detach(ctx, a.DB, a.Args[0], loseUncounted)
+			if err != nil {
+				return err
+			}
+			return followPlan(ctx, a, p, apply, "Rows of %s no longer count as %s.")
+		},
+	}
+	c.BoolVar(&loseUncounted, "lose-uncounted", false, "detach it even if some rows were never counted, and never will be")
+	c.BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
+	return c
+}
+
+// followPlan prints a plan's SQL for psql. With apply it runs the SQL, and then says done.
+func followPlan(ctx context.Context, a *kit.App, p *attach.Plan, apply bool, done string) error {
+	if apply {
+		if len(p.Lacks) > 0 {
+			return action.Inputf("this role can't do it: %s", strings.Join(p.Lacks, ", "))
+		}
+		// An index is built outside a transaction, and takes as long as it takes.
+		url := a.Settings.Database.URL
+		conn, err := connect.Direct(ctx, url.Reveal(), map[string]string{"statement_timeout": "0"}, nil)
+		if err != nil {
+			return fmt.Errorf("connect to %v: %w: run the SQL that the command prints without --apply", url, err)
+		}
+		defer conn.Close(context.WithoutCancel(ctx)) //nolint:errcheck // what it did is committed
+		if err := attach.Apply(ctx, conn, p, func(step string) { fmt.Fprintln(a.Screen, step) }); err != nil {
+			return err
+		}
+	}
+	w := a.Result(p)
+	if p.Done {
+		w.Say(done, p.Table, p.Source)
+		return nil
+	}
+	for _, lack := range p.Lacks {
+		w.Say("-- The role of database.url can't run this: %s.", lack)
+	}
+	fmt.Fprintln(w, strings.Join(p.Steps, "\n\n"))
+	return nil
+}

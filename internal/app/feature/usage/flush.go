@@ -1,0 +1,66 @@
+package usage
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+func flushCommand() *kit.Command {
+	var tenant string
+	var patience time.Duration
+	c := &kit.Command{
+		Use:   "flush --tenant TENANT",
+		Short: "Enqueue all usage of a tenant now",
+		Long: `Enqueue all usage of a tenant now, including windows that are still open. Do this before you
+cancel a subscription or change a price.
+
+A relay must be running. The command returns when all usage committed before it started is in
+the outbox. Then wait until weir list --tenant TENANT shows the items as accepted. The command
+fails if weir doesn't know the tenant.`,
+		Example: `  weir usage flush --tenant acme`,
+		Check: func(*kit.App) error {
+			if tenant == "" {
+				return action.Inputf("no tenant is given: add --tenant")
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, a *kit.App) error {
+			held, err := count.Flush(ctx, a.DB, tenant, patience)
+			if err != nil {
+				return err
+			}
+			switch known, err := count.KnowsTenant(ctx, a.DB, tenant); {
+			case pgerr.Missing(err):
+				fmt.Fprintln(a.Screen, "This role may not read counted usage, so weir can't check that the tenant exists.")
+			case err != nil:
+				return err
+			case !known:
+				return fmt.Errorf("nothing was flushed: tenant %q has no usage, no customer and no edge: check its tenant_key with weir usage series", tenant)
+			}
+			progress, _ := count.ReadProgress(ctx, a.DB) // the role need not read usage
+			for _, s := range progress.Sources {
+				if s.Problem != "" {
+					fmt.Fprintf(a.Screen, "This flush may lack rows of %s: %s.\n", s.Relation(), sanitize.Line(s.Problem))
+				}
+			}
+			w := a.Result(map[string]any{"tenant": tenant, "held": held})
+			if held > 0 {
+				w.Say("%s of %s held: weir usage status says why. All other usage is in the outbox.", units.Plural(held, "window"), tenant)
+			} else {
+				w.Say("All usage of %s that was committed before is in the outbox.", tenant)
+			}
+			return kit.Findings(held)
+		},
+	}
+	c.StringVar(&tenant, "tenant", "", "`tenant_key` whose usage is enqueued; required")
+	c.DurationVar(&patience, "wait", time.Minute, "how long to wait for a relay")
+	return c
+}

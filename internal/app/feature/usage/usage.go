@@ -1,0 +1,225 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+func statusCommand() *kit.Command {
+	return &kit.Command{
+		Use:   "status",
+		Short: "Show how far usage is counted, and which windows wait",
+		Run:   showUsage,
+	}
+}
+
+// UsageStatus is how far usage is counted, and which relays would bill it otherwise.
+type UsageStatus struct {
+	count.Progress
+	Differences []count.Difference `json:"differences"`
+	Warnings    []count.Warning    `json:"warnings"`
+	Shadows     []count.Shadow     `json:"shadow,omitempty"`
+}
+
+// showUsage reads none of the rows of usage.
+func showUsage(ctx context.Context, a *kit.App) (err error) {
+	var s UsageStatus
+	if s.Progress, err = count.ReadProgress(ctx, a.DB); err != nil {
+		return err
+	}
+	if s.Warnings, err = count.ReadWarnings(ctx, a.DB); err != nil {
+		return err
+	}
+	if s.Shadows, err = count.ReadShadows(ctx, a.DB); err != nil {
+		return err
+	}
+	relays, err := home.Relays(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	if s.Differences, err = count.Differences(ctx, a.DB, monitor.Plans(relays)); err != nil {
+		return err
+	}
+	w := a.Result(s)
+	printProgress(w, s.Progress)
+	for _, shadow := range s.Shadows {
+		w.Say("\n%s\n  → weir usage cutover shows who bills what", shadow.String())
+	}
+	for _, warning := range s.Warnings {
+		w.Say("\nWARNING: %s\n  → %s", warning.Problem, warning.Fix)
+	}
+	for _, d := range s.Differences {
+		w.Say("\n%s\n  → %s", d.String(), d.Mend())
+	}
+	return nil
+}
+
+func printProgress(w kit.Text, p count.Progress) {
+	for _, s := range p.Sources {
+		of := "rows"
+		if s.Source != count.Own {
+			of = "rows of " + s.Source
+		}
+		w.Say("%d %s are counted; the last of them %s ago.", s.Rows, of, units.Age(time.Since(s.CutAt)))
+		if s.Problem != "" {
+			w.Say("%s: %s.", s.Relation(), s.Problem)
+		}
+		if s.Uncounted {
+			w.Say("There are %s that aren't counted yet.", of)
+		}
+	}
+	for _, drift := range p.Drift {
+		w.Say("DRIFT in %s.\n  → %s", drift, count.MendDrift)
+	}
+	if p.InDoubt > 0 {
+		w.Say("The destination may have %s from before a failover, with another value: weir list --in-doubt.\n"+
+			"Relays compare a billing provider's sums, and bill the difference. If that takes more than a day, weir doctor says what to do.", units.Plural(p.InDoubt, "item"))
+	}
+	t := w.Table("SOURCE", "METER", "STATE", "WINDOWS", "SINCE")
+	for _, wait := range p.Waiting {
+		state := "open"
+		if wait.Held != "" {
+			state = "held: " + wait.Held
+		}
+		t.Row(wait.Source, wait.Meter, state, wait.Windows, wait.Since)
+	}
+	t.PrintOr("All windows are emitted.")
+}
+
+func auditCommand() *kit.Command {
+	return &kit.Command{
+		Use:   "audit",
+		Short: "Compare the rows with the windows and the items, for each meter",
+		Long: `Compare four totals for each meter: the counted rows of weir.usage and of attached tables, the
+windows that they were added to, the items made from those windows, and the items that the
+provider has accepted. The audit reads all rows, and writes nothing.
+
+The exit code is 3 if rows are missing from the windows or were counted twice. To compare with
+the provider's own sums, run weir reconcile.`,
+		Run: audit,
+	}
+}
+
+// doubtedAudit is an audit, with those of its accepted items that a failover has left in doubt.
+type doubtedAudit struct {
+	count.Audit
+	InDoubt int64 `json:"in_doubt,omitempty"`
+	first   int64
+}
+
+func audit(ctx context.Context, a *kit.App) error {
+	audits, err := count.ReadAudit(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	doubts, err := count.ReadDoubts(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	var all []doubtedAudit
+	drifts := 0
+	for _, m := range audits {
+		with := doubtedAudit{Audit: m}
+		for _, d := range doubts {
+			if d.Source == m.Source && d.Meter == m.Meter {
+				with.InDoubt = d.Items
+				with.first = d.First
+			}
+		}
+		all = append(all, with)
+		if m.Drift() {
+			drifts++
+		}
+	}
+	t := a.Result(all).Table("SOURCE", "METER", "ROWS", "TOTAL", "EMITTED", "IN ITEMS", "ACCEPTED", "HELD", "ROWS AND WINDOWS")
+	for _, m := range all {
+		t.Row(m.Source, m.Meter, m.Rows, m.Total, m.Emitted, m.ItemsValue, m.AcceptedValue, m.Held, m.verdict())
+	}
+	t.PrintOr("No usage is counted yet.")
+	return kit.Findings(drifts)
+}
+
+func (a doubtedAudit) verdict() string {
+	verdict := "agrees"
+	switch {
+	case a.Misweighed > 0:
+		verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/levels.md", a.Misweighed)
+	case a.Removed() > 0:
+		verdict = fmt.Sprintf("%d counted rows are no longer in the table", a.Removed())
+	case a.Drift():
+		verdict = fmt.Sprintf("DRIFT: %d rows of %s are there, %d of %s are counted", a.Rows, a.Value, a.Counted, a.CountedValue)
+	}
+	if a.InDoubt > 0 {
+		verdict += fmt.Sprintf("; but IN DOUBT after a failover: %s, from item %d on (weir list --in-doubt)",
+			units.Plural(a.InDoubt, "accepted item"), a.first)
+	}
+	return verdict
+}
+
+func adoptCommand() *kit.Command {
+	var copied time.Time
+	c := &kit.Command{
+		Use:   "adopt --copied-at TIME",
+		Short: "Resume counting after a restore from pg_dump or logical replication",
+		Long: `Resume counting usage in a database that was restored from pg_dump or filled by logical
+replication. In such a copy, weir can't tell which rows the original has already counted.
+
+Set --copied-at to a time after the last copied row, and before the first row written in this
+database. The preview shows what would happen to the rows, and prints a token. --yes --token
+does it. Producers' inserts wait while it runs.`,
+		Confirm: action.Unsigned,
+		Check: func(a *kit.App) error {
+			if copied.IsZero() {
+				return action.Inputf(`--copied-at "": write a time as in 2026-03-01T14:00:00Z`)
+			}
+			return nil
+		},
+		Run: func(ctx context.Context, a *kit.App) error {
+			act := &a.Action
+			found, err := count.Adopt(ctx, a.DB, copied, func(now count.Adoption) bool {
+				act.Show(copied.UTC(), now.Counted, now.Uncounted)
+				act.Done = act.Yes && act.Stale() == nil
+				return act.Done
+			})
+			if err := cmp.Or(err, act.Stale()); err != nil {
+				return err
+			}
+			w := a.Result(AdoptedUsage{Outcome: act.Outcome, Adoption: found})
+			w.Say("%d rows were counted before the copy was made: they go, and their windows stay.\n"+
+				"%d rows came with the copy and weren't counted, and %d were written here: relays count them now.",
+				found.Counted, found.Uncounted, found.WrittenHere)
+			printMismatch(w, found)
+			a.Conclude(w, "")
+			return nil
+		},
+	}
+	c.InstantVar(&copied, "copied-at", "`time` at which the copy was made, as in 2026-03-01T14:00:00Z; required")
+	return c
+}
+
+// printMismatch warns if an adoption takes other rows for counted than the original had counted.
+func printMismatch(w kit.Text, a count.Adoption) {
+	switch surplus := int(a.Counted - a.Expected); {
+	case surplus > 0:
+		w.Say("WARNING: the original had counted only %d, so this removes %s unbilled.\n"+
+			"Either --copied-at is too late, or somebody has added rows with the xact of others.", a.Expected, units.Plural(surplus, "row"))
+	case surplus < 0:
+		w.Say("WARNING: the original had counted %d, so this may bill %s twice.\n"+
+			"Either --copied-at is too early, or the copy lacks rows.", a.Expected, units.Plural(-surplus, "row"))
+	}
+}
+
+// AdoptedUsage is what became of a copy's usage, or would.
+type AdoptedUsage struct {
+	action.Outcome
+	count.Adoption
+}

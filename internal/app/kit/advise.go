@@ -1,0 +1,79 @@
+package kit
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
+
+// advising are the JSON fields and log attributes whose text may name a command or a setting. See config.Config.Advise.
+var advising = []string{"command", "fix", "hint", "mend", "more", "text", "what"}
+
+// AdviseJSON applies Advise to the advising fields of a JSON text, except in payloads.
+func AdviseJSON(c *config.Config, text []byte) []byte {
+	if c == nil || c.Label() == "" {
+		return text
+	}
+	var out []byte
+	done, tokens := 0, json.NewDecoder(bytes.NewReader(text))
+	tokens.UseNumber()
+	for {
+		token, err := tokens.Token()
+		if err != nil {
+			return append(out, text[done:]...)
+		}
+		key, _ := token.(string)
+		if rest := text[tokens.InputOffset():]; !bytes.HasPrefix(rest, []byte(":")) || !strings.Contains(key, "payload") && !slices.Contains(advising, key) {
+			continue
+		}
+		var raw json.RawMessage
+		var said string
+		if tokens.Decode(&raw) != nil || !slices.Contains(advising, key) || json.Unmarshal(raw, &said) != nil || c.Advise(said) == said {
+			continue
+		}
+		if advised, err := sanitize.JSON(c.Advise(said)); err == nil {
+			end := int(tokens.InputOffset())
+			out, done = append(append(out, text[done:end-len(raw)]...), bytes.TrimSpace(advised)...), end
+		}
+	}
+}
+
+// adviser is a log handler that applies Advise to hints, for the database that the attribute database names.
+type adviser struct {
+	slog.Handler
+	settings *config.Config
+}
+
+func (h adviser) WithAttrs(attrs []slog.Attr) slog.Handler {
+	for _, a := range attrs {
+		if a.Key == "database" && slices.Contains(h.settings.Labels(), a.Value.String()) {
+			h.settings = h.settings.For(a.Value.String())
+		}
+	}
+	return adviser{h.Handler.WithAttrs(attrs), h.settings}
+}
+
+func (h adviser) WithGroup(name string) slog.Handler {
+	return adviser{h.Handler.WithGroup(name), h.settings}
+}
+
+func (h adviser) Handle(ctx context.Context, r slog.Record) error {
+	if h.settings.Label() == "" {
+		return h.Handler.Handle(ctx, r)
+	}
+	advised := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
+	r.Attrs(func(a slog.Attr) bool {
+		if a.Key == "error" || slices.Contains(advising, a.Key) {
+			a.Value = slog.StringValue(h.settings.Advise(a.Value.Resolve().String()))
+		}
+		advised.AddAttrs(a)
+		return true
+	})
+	return h.Handler.Handle(ctx, advised)
+}

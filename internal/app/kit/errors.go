@@ -1,0 +1,201 @@
+package kit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+)
+
+// complain prints the error of a command, and what to do about it.
+func (a *App) complain(root *cobra.Command, args []string, err error) {
+	if a.logs.Load() == nil {
+		a.Load() //nolint:errcheck // only log.format matters here
+	}
+	text, hint := err.Error(), cmp.Or(a.holders(err), doctor.Explain(err))
+	if !a.began || Misused(err) {
+		text = withoutArguments(root, args, a.Labels(), text)
+	}
+	text, hint = a.Settings.Advise(text), a.Settings.Advise(hint)
+	if !a.began {
+		hint = fmt.Sprintf("Run %s --help for usage.", a.called(root, args))
+	}
+	if a.console.structured() {
+		log := a.Log()
+		if hint != "" {
+			log = log.With("fix", hint)
+		}
+		log.Error(text)
+		return
+	}
+	fmt.Fprintf(a.Stderr, "weir: %s\n", text)
+	switch {
+	case !a.began:
+		fmt.Fprintln(a.Stderr, hint)
+	case hint != "":
+		fmt.Fprintf(a.Stderr, "→ %s\n", hint)
+	}
+}
+
+// The exit codes.
+const (
+	ExitOK       = 0
+	ExitFailed   = 1
+	ExitUsage    = 2
+	ExitFindings = 3
+)
+
+// ExitCodes is the one table of exit codes, for the help and the manual pages.
+var ExitCodes = [...]string{
+	ExitOK:       "success; also a preview, which changes nothing",
+	ExitFailed:   "failure, such as an unreachable database or an expired preview",
+	ExitUsage:    "invalid command line or configuration; nothing was done",
+	ExitFindings: "finished with findings: invalid lines, items left out, failed checks, unsaved outcomes",
+}
+
+// ExitHelp lists the exit codes.
+func ExitHelp() (text string) {
+	for code, meaning := range ExitCodes {
+		text += fmt.Sprintf("\n  %d  %s", code, meaning)
+	}
+	return text
+}
+
+// Misused reports whether err is a mistake on the command line or in a lane's settings.
+func Misused(err error) bool {
+	var input action.InputError
+	var name *machine.NameError
+	var lane *lanes.SettingsError
+	return errors.As(err, &input) || errors.As(err, &name) || errors.As(err, &lane)
+}
+
+// findingsError ends a command that has done its work and has already printed what it found.
+type findingsError struct{ count int }
+
+func (e *findingsError) Error() string { return fmt.Sprintf("%d findings", e.count) }
+
+// Findings returns an error for n findings, nil for none.
+func Findings(n int) error {
+	if n == 0 {
+		return nil
+	}
+	return &findingsError{n}
+}
+
+// called returns the path of the command that args name, as far as they name one.
+func (a *App) called(root *cobra.Command, args []string) string {
+	command, _, err := root.Find(args)
+	if err != nil || command == nil {
+		command = root
+	}
+	return command.CommandPath()
+}
+
+// withoutArguments removes from an error about the command line the arguments that may be secrets: a misplaced argument
+// often is one.
+func withoutArguments(root *cobra.Command, args, labels []string, text string) string {
+	known := slices.Concat(words(root), StateNames(), labels)
+	for _, arg := range args {
+		whole := strings.TrimLeft(arg, "-")
+		name, value, _ := strings.Cut(whole, "=")
+		for _, part := range []string{whole, value, name} {
+			if part != "" && !config.Recognised(part, known) {
+				text = strings.ReplaceAll(text, strconv.Quote(part), redact.Quote(part))
+				text = strings.ReplaceAll(text, part, redact.Quote(part))
+			}
+		}
+	}
+	return text
+}
+
+// words returns the names of all commands and flags.
+func words(c *cobra.Command) []string {
+	out := []string{c.Name()}
+	add := func(f *pflag.Flag) { out = append(out, f.Name) }
+	c.Flags().VisitAll(add)
+	c.PersistentFlags().VisitAll(add)
+	for _, below := range c.Commands() {
+		out = append(out, words(below)...)
+	}
+	return out
+}
+
+func (a *App) exitCode(err error) int {
+	var setting *config.Error
+	var found *findingsError
+	var unsettled *relay.UnsettledError
+	switch {
+	case !a.began, Misused(err), errors.As(err, &setting):
+		return ExitUsage
+	case errors.As(err, &found), errors.As(err, &unsettled):
+		return ExitFindings
+	}
+	return ExitFailed
+}
+
+// unknownCommand refuses arguments to a command that only has subcommands.
+func unknownCommand(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	var names []string
+	for _, known := range c.Commands() {
+		names = append(names, known.Name())
+	}
+	return fmt.Errorf("%s has no command %q%s", c.CommandPath(), args[0], setting.DidYouMean(args[0], names))
+}
+
+// AtLeast1 checks a flag that needs a positive number.
+func AtLeast1(flag string, n int) error {
+	if n < 1 {
+		return action.Inputf("%s %d: must be at least 1", flag, n)
+	}
+	return nil
+}
+
+// holders returns who holds the lock for which the command has waited too long, and how to end that. It returns "" if err is
+// another error, or if the lock is free by now.
+func (a *App) holders(err error) string {
+	if !machine.IsLocked(err) || a.Settings == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lockWait)
+	defer cancel()
+	pool, unreachable := a.Pool(ctx)
+	if unreachable != nil {
+		return ""
+	}
+	defer pool.Close()
+	holders, unknown := machine.Holders(ctx, pool)
+	if unknown != nil {
+		return ""
+	}
+	var all []string
+	for _, h := range holders {
+		all = append(all, h.String()+": "+h.End)
+	}
+	return strings.Join(all, "; ")
+}
+
+// StateNames returns the names of all states of an item.
+func StateNames() (names []string) {
+	for _, s := range machine.States {
+		names = append(names, string(s))
+	}
+	return names
+}

@@ -1,0 +1,29 @@
+// Package kit has what every command needs: the settings, the database, the confirmation of an action, the output as
+// text or JSON, and the exit code. A feature describes its commands with it, and package cli mounts them.
+//
+// A command runs in this order: the checks of its flags, its Check, the check of its confirmation, the connection to
+// the database of its Scope, and its Run.
+package kit
+
+import (
+	"github.com/weir-relay/weir/internal/app/monitor"
+)
+
+// Feature is a part of weir that package feature lists.
+type Feature struct {
+	Commands Commands
+	Checks   []monitor.Check
+}
+
+// Commands holds commands by their place in weir help.
+type Commands map[string][]*Command
+
+// The places.
+const (
+	Try     = "try"
+	SetUp   = "setup"
+	Run     = "run"
+	Inspect = "look"
+	Act     = "act"
+	Usage   = "usage" // below weir usage
+)

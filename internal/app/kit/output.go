@@ -1,0 +1,84 @@
+package kit
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/deprecated"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
+
+// Result returns where a command says its result. With --json it prints v instead, and the text goes nowhere.
+func (a *App) Result(v any) Text {
+	if !a.JSON {
+		return Text{Writer: a.Stdout, settings: a.Settings}
+	}
+	out, err := a.marshal(a.Settings, v)
+	var indented bytes.Buffer
+	if !Deep(out) && json.Indent(&indented, out, "", "  ") == nil {
+		out = indented.Bytes()
+	}
+	if err == nil {
+		_, err = a.Stdout.Write(out)
+	}
+	a.Unprinted = err
+	return Text{Writer: io.Discard}
+}
+
+// marshal returns the JSON of a command's result in the database of the settings.
+func (a *App) marshal(settings *config.Config, v any) ([]byte, error) {
+	out, err := sanitize.JSON(v)
+	if err != nil {
+		return nil, err
+	}
+	return AdviseJSON(settings, withDeprecatedFields(a.command, v, out)), nil
+}
+
+// Line prints a value as one line of JSON.
+func (a *App) Line(v any) error {
+	out, err := sanitize.JSON(v)
+	if err == nil {
+		_, err = a.Stdout.Write(AdviseJSON(a.Settings, out))
+	}
+	return err
+}
+
+// maxIndented limits the indented levels. Each level adds two spaces to every line below it, and a payload can have half a
+// million lines.
+const maxIndented = 16
+
+// Deep reports whether JSON has more than maxIndented levels.
+func Deep(p []byte) bool {
+	level := 0
+	tokens := json.NewDecoder(bytes.NewReader(p))
+	tokens.UseNumber()
+	for {
+		token, err := tokens.Token()
+		if err != nil {
+			return false
+		}
+		switch token {
+		case json.Delim('{'), json.Delim('['):
+			if level++; level > maxIndented {
+				return true
+			}
+		case json.Delim('}'), json.Delim(']'):
+			level--
+		}
+	}
+}
+
+// withDeprecatedFields adds the deprecated fields to text, the JSON of the result v of a command.
+func withDeprecatedFields(command string, v any, text []byte) []byte {
+	if p, ok := v.(*admin.Preview); ok && p.Hour == nil {
+		no := func(map[string]json.RawMessage) json.RawMessage { return json.RawMessage("false") }
+		text = deprecated.Add(deprecated.Add(text, "", "performed", no), "items.*", "done", no)
+		if p.Action == admin.Recover.Name {
+			text = deprecated.Add(text, "", "applied", no)
+		}
+	}
+	return deprecated.Fields(command, text)
+}
