@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"fmt"
 	"log/slog"
-	"net"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/console"
@@ -67,15 +65,16 @@ func listenForPeople(ctx context.Context, with Config, address string) (*pages, 
 	if err != nil {
 		return nil, err
 	}
-	socket, err := net.Listen("tcp", address)
+	l, err := bind(address, "http.console.listen", c, with.Logger)
 	if err != nil {
 		c.Close()
-		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.console.listen", address, err)
+		return nil, err
 	}
-	p := &pages{listener{socket, harden(c, with.Logger), maxBrowsers}, c, "http://" + socket.Addr().String()}
+	l.most = maxBrowsers
+	p := &pages{listener: *l, console: c, origin: "http://" + l.address()}
 	p.server.MaxHeaderBytes = 64 << 10 // a proxy passes its cookies on, which hold tokens and groups
 	if secured != nil {
-		p.server.TLSConfig, p.origin = secured, "https://"+socket.Addr().String()
+		p.server.TLSConfig, p.origin = secured, "https://"+l.address()
 	}
 	return p, nil
 }
@@ -119,7 +118,6 @@ func (p *pages) beside(ctx context.Context, log *slog.Logger) {
 func (p *pages) close() {
 	if p.console != nil {
 		p.listener.close()
-		p.socket.Close() // it may never have been served
 		p.console.Close()
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 
@@ -86,13 +85,13 @@ func Run(ctx context.Context, with Config) error {
 		return err
 	}
 	defer pages.close()
-	listener, err := listen(c.HTTP.Listen, served, registry, log)
+	status, err := listen(c.HTTP.Listen, served, registry, log)
 	if err != nil {
 		return err
 	}
-	defer listener.close()
-	if listener.server != nil {
-		listener.server.Handler = with.Guard(listener.server.Handler)
+	defer status.close()
+	if status.server != nil {
+		status.server.Handler = with.Guard(status.server.Handler)
 	}
 	first := with.All[0]
 	webhooks, err := accounts.on(first).webhooks(first.Settings)
@@ -100,27 +99,26 @@ func Run(ctx context.Context, with Config) error {
 		return err
 	}
 	defer webhooks.close()
-	events, err := listenForEvents(with, served)
+	recording, endRecording := context.WithCancel(context.Background()) // open requests finish first
+	defer endRecording()
+	events, err := listenForEvents(recording, with, served, &beside)
 	if err != nil {
 		return err
 	}
 	defer events.close()
 	beside.Go(func() { accounts.watch(watching) })
 	beside.Go(func() { job.Run(watching, log, brokers.jobs()...) })
-	beside.Go(func() { serve(listener, c.HTTP.Listen, stop) })
-	beside.Go(func() { serve(webhooks, c.HTTP.Webhooks, stop) })
-	beside.Go(func() { serve(&events.listener, c.Usage.Ingest.Listen, stop) })
+	for _, l := range []*listener{status, webhooks, events} {
+		beside.Go(func() {
+			if err := l.serve(); err != nil {
+				stop(err)
+			}
+		})
+	}
 	beside.Go(func() { pages.beside(watching, log) })
 	err = served.each(ctx, (*site).run)
 	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
 	return err
-}
-
-// serve serves a listener. If that fails, it stops the relay.
-func serve(l *listener, address string, stop context.CancelCauseFunc) {
-	if err := l.serve(); err != nil {
-		stop(fmt.Errorf("serve %s: %w", address, err))
-	}
 }

@@ -2,8 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
-	"net"
 	"net/http"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -12,38 +10,27 @@ import (
 	"github.com/weir-relay/weir/usage/ingest"
 )
 
-// intake takes usage over HTTP, if usage.ingest.listen is set.
-type intake struct {
-	listener
-	recording crash.Group
-	end       context.CancelFunc // ends recording
-}
-
-// maxProducers limits the connections of an intake: each client keeps some.
+// maxProducers limits the connections that bring usage: each client keeps some.
 const maxProducers = 1000
 
-func listenForEvents(with Config, served sites) (*intake, error) {
+// listenForEvents takes usage over HTTP, if usage.ingest.listen is set. It records the events in goroutines of the
+// group until ctx ends, which must be after the listener is closed.
+func listenForEvents(ctx context.Context, with Config, served sites, recording *crash.Group) (*listener, error) {
 	c := with.Settings
 	log := with.Logger
 	settings := c.Usage.Ingest
 	if settings.Listen == "" {
-		return &intake{end: func() {}}, nil
+		return &listener{}, nil
 	}
 	tokens, err := c.IngestTokens()
 	if err != nil {
 		return nil, err
 	}
 	tokens.Changed = lanes.Reread(log, "the token of usage.ingest")
-	socket, err := net.Listen("tcp", settings.Listen)
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s: %w: choose another address with usage.ingest.listen, or off", settings.Listen, err)
-	}
 	meters := map[string]*ingest.Meter{}
 	for name, rules := range lanes.Rules(c) {
 		meters[name] = &ingest.Meter{Rules: *rules, ValueField: c.Usage.Meters[name].ValueField}
 	}
-	ctx, end := context.WithCancel(context.Background())
-	in := &intake{end: end}
 	mux, path := http.NewServeMux(), "/databases/LABEL/v1/events"
 	mux.Handle("/", served.unrouted(path))
 	var handler http.Handler = mux
@@ -51,7 +38,7 @@ func listenForEvents(with Config, served sites) (*intake, error) {
 		server := ingest.New(settings.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.log)
 		server.Meters = meters
 		s.labelled(s.registry).MustRegister(intakeMetrics(server.Status))
-		in.recording.Go(func() { server.Run(ctx) })
+		recording.Go(func() { server.Run(ctx) })
 		if !c.Several() {
 			handler, path = server, "/v1/events"
 		} else {
@@ -64,9 +51,12 @@ func listenForEvents(with Config, served sites) (*intake, error) {
 			}
 		}
 	}
-	log.Info("taking usage", "address", socket.Addr().String(), "path", path)
-	in.listener = listener{socket: socket, server: harden(with.Guard(handler), log), most: maxProducers}
-	return in, nil
+	l, err := bind(settings.Listen, "usage.ingest.listen, or off", with.Guard(handler), log)
+	if err == nil {
+		l.most = maxProducers
+		log.Info("taking usage", "address", l.address(), "path", path)
+	}
+	return l, err
 }
 
 // unrouted answers a request that names no database of this relay. weir can't know where a tenant lives.
@@ -76,13 +66,6 @@ func (served sites) unrouted(path string) http.HandlerFunc {
 		w.WriteHeader(http.StatusNotFound)
 		writeJSON(w, map[string]string{"error": "name the tenant's database in the path, as in " + path + ", and ask a relay that serves it"})
 	}
-}
-
-// close lets open requests finish first.
-func (in *intake) close() {
-	in.listener.close()
-	in.end()
-	in.recording.Wait()
 }
 
 func intakeMetrics(status func() ingest.Status) metric.Scraped {

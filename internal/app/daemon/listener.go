@@ -17,29 +17,41 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 )
 
-// listener serves a running relay's /metrics, /healthz, /readyz, /status, and POST /audit.
+// listener serves HTTP on one address.
 type listener struct {
 	socket net.Listener // nil if switched off
 	server *http.Server
 	most   int // connections; 0: maxConnections
 }
 
+// bind opens a listener's socket. instead says how to choose another address.
+func bind(address, instead string, h http.Handler, log *slog.Logger) (*listener, error) {
+	socket, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("listen on %s: %w: choose another address with %s", address, err, instead)
+	}
+	return &listener{socket: socket, server: harden(h, log)}, nil
+}
+
+func (l *listener) address() string { return l.socket.Addr().String() }
+
+// listen serves a running relay's /metrics, /healthz, /readyz, /status, and POST /audit.
 func listen(address string, served sites, registry prometheus.Gatherer, log *slog.Logger) (*listener, error) {
 	if address == "off" || address == "" {
 		return &listener{}, nil
 	}
-	socket, err := net.Listen("tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.listen, or off", address, err)
-	}
 	mux := http.NewServeMux()
+	l, err := bind(address, "http.listen, or off", guard(mux, names(address)...), log)
+	if err != nil {
+		return nil, err
+	}
 	mux.Handle("GET /metrics", promhttp.HandlerFor(withDeprecatedMetrics(served.gatherer(registry)), promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
-	mux.Handle("GET /healthz", served.route(anyOf(served, (*site).health), func(s *site) http.Handler { return answer(s.health) }))
-	mux.Handle("GET /readyz", served.route(anyOf(served, (*site).ready), func(s *site) http.Handler { return answer(s.ready) }))
+	mux.Handle("GET /healthz", served.probe((*site).health))
+	mux.Handle("GET /readyz", served.probe((*site).ready))
 	mux.Handle("GET /status", served.route(served.serveStatus, func(s *site) http.Handler { return http.HandlerFunc(s.serveStatus) }))
 	mux.Handle("POST /audit", served.route(served.askWhich, func(s *site) http.Handler { return audit(s.audit) }))
-	log.Info("listening", "address", socket.Addr().String(), "paths", "/metrics /healthz /readyz /status")
-	return &listener{socket: socket, server: harden(guard(mux, names(address)...), log)}, nil
+	log.Info("listening", "address", l.address(), "paths", "/metrics /healthz /readyz /status")
+	return l, nil
 }
 
 // maxAudit limits an audit over HTTP.
@@ -77,7 +89,7 @@ func (l *listener) serve() error {
 		serve = func(socket net.Listener) error { return l.server.ServeTLS(socket, "", "") }
 	}
 	if err := serve(&limitedListener{Listener: l.socket, most: l.most}); !errors.Is(err, http.ErrServerClosed) {
-		return err
+		return fmt.Errorf("serve %s: %w", l.address(), err)
 	}
 	return nil
 }
@@ -92,19 +104,7 @@ func (l *listener) close() {
 	if err := l.server.Shutdown(ctx); err != nil {
 		l.server.Close()
 	}
-}
-
-// answer returns a handler that responds ok, or 503 and the error.
-func answer(check func() error) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		if err := check(); err != nil {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			fmt.Fprintln(w, err)
-			return
-		}
-		fmt.Fprintln(w, "ok")
-	}
+	l.socket.Close() // it may never have been served
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

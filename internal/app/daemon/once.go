@@ -8,12 +8,6 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
-// worker is a part of weir run that enqueues items: until ctx ends, or once.
-type worker interface {
-	Run(ctx context.Context)
-	Once(ctx context.Context) error
-}
-
 // drain is weir run --once: it enqueues and sends what is due, and compares invoices. It also sends what that carries.
 func (w *work) drain(ctx context.Context, runner *job.Runner, invoices *invoiceKeepers) error {
 	slots, _ := checkpoint.Forgotten(ctx, w.Pool, "") // if the database fails, Drain says so

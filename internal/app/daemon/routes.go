@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,6 +35,24 @@ func (served sites) route(all http.HandlerFunc, one func(*site) http.Handler) ht
 
 func (sites) askWhich(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "this relay serves several databases: add ?database=LABEL", http.StatusBadRequest)
+}
+
+// probe returns the handler of a check.
+func (served sites) probe(check func(*site) error) http.HandlerFunc {
+	return served.route(anyOf(served, check), func(s *site) http.Handler {
+		return answer(func() error { return check(s) })
+	})
+}
+
+// answer returns a handler that responds ok, or 503 and the error.
+func answer(check func() error) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if err := check(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ok")
+	}
 }
 
 // anyOf answers ok if a check passes for any database: a restart wouldn't mend one that is down, and would disturb the others.

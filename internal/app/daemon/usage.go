@@ -34,16 +34,16 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans, Position: w.relay.Position,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
-	var counting worker = counter
+	once := counter.Once
 	if c.Several() {
 		counter.Sparing = 30 * c.Usage.Interval // idle databases must cost little
 		counter.Label = c.Label()
-		counting = w.accounts.listed(counter)
+		once = w.compareTenants(counter)
 	}
 	recorder.Usage = counter.Status
 	w.metrics.Add(usageMetrics(counter.Status))
-	w.loops = append(w.loops, counting.Run)
-	w.enqueue = append(w.enqueue, counting.Once)
+	w.loops = append(w.loops, counter.Run)
+	w.enqueue = append(w.enqueue, once)
 }
 
 // uncounted watches for usage that no relay counts: a deploy may have lost the section usage.meters.
