@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -248,16 +249,17 @@ func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error
 		plan.items, value = plan.Amount.IntPart(), decimal.NewFromInt(1)
 	}
 	it := &machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: CarryKind}
-	all, f := c.all(), &plan.line.facts
-	holder := all[max(0, slices.IndexFunc(all, func(d Database) bool { return d.Label == f.ModelIn }))]
-	err := holder.DB.QueryRow(ctx, modelSQL, f.Model, value.String(), at.Unix()).Scan(&it.TenantKey, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
+	all, f := c.ledger(), &plan.line.facts
+	holder := all[max(0, slices.IndexFunc(all, func(d ledger.Part) bool { return d.Label == f.ModelIn }))]
+	err := fetch.Rows(ctx, holder.DB, "read an item", modelSQL, f.Model, value.String(), at.Unix()).
+		One(&it.TenantKey, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
 	if errors.Is(err, pgx.ErrNoRows) {
 		plan.Refused = "the line's items were removed"
 		return nil
 	} else if err != nil {
-		return machine.Wrap("read an item", err)
+		return err
 	}
-	u, kind := c.part(&holder).Count(it)
+	u, kind := holder.Count(it)
 	if kind == ledger.Used && u.Meter != plan.Meter {
 		plan.Refused = "the usage's feature is mapped to the meter " + u.Meter + ", which would bill it instead"
 	} else if kind != ledger.Used || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
@@ -281,10 +283,11 @@ SELECT EXISTS (
 
 // rivals reports whether some of a line's usage may be billed by another line, and whether any database may have lost a carry.
 func (c *Config) rivals(ctx context.Context, s *Stored) (rival, copied bool, err error) {
-	rivals, copies := make([]bool, len(c.all())), make([]bool, len(c.all()))
-	err = c.each(ctx, func(ctx context.Context, i int, d *Database) error {
-		row := d.DB.QueryRow(ctx, rivalSQL, s.Lane, s.mode, s.Customer, s.Meter, s.Invoice, s.part(), s.Start, i > 0, s.End, s.carries)
-		return machine.Wrap("read invoice lines", row.Scan(&rivals[i], &copies[i]))
+	rivals, copies := make([]bool, len(c.ledger())), make([]bool, len(c.ledger()))
+	err = c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
+		return fetch.Rows(ctx, d.DB, "read invoice lines", rivalSQL,
+			s.Lane, s.mode, s.Customer, s.Meter, s.Invoice, s.part(), s.Start, i > 0, s.End, s.carries).
+			One(&rivals[i], &copies[i])
 	})
 	return slices.Contains(rivals, true), slices.Contains(copies, true), err
 }

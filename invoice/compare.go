@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
@@ -143,7 +142,7 @@ func tallies(results []Result) (all []*tally) {
 }
 
 // count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
-func (c *comparison) count(ctx context.Context, items ledger.Selection, report *Report) (forgotten time.Time, err error) {
+func (c *comparison) count(ctx context.Context, items ledger.Selection, report *Report) (time.Time, error) {
 	var starts []time.Time
 	named := map[string][]*tally{}
 	for _, t := range c.tallies {
@@ -155,9 +154,9 @@ func (c *comparison) count(ctx context.Context, items ledger.Selection, report *
 		}
 	}
 	if starts == nil {
-		return forgotten, nil
+		return time.Time{}, nil
 	}
-	return c.eachEntry(ctx, slices.MinFunc(starts, time.Time.Compare), items, func(e *ledger.Entry) {
+	return c.eachEntry(ctx, ledger.Earlier(starts...), items, func(e *ledger.Entry) {
 		if e.Kind == ledger.Unreadable && !e.Abandoned && !markUnreadable(e, named) {
 			report.Unreadable++
 		}

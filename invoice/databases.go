@@ -6,56 +6,39 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
-
-// absent is the failure of one of several databases. Their total is unknown then.
-type absent struct{ error }
 
 // checkWithin is how long a database may take to show that it is there.
 const checkWithin = 10 * time.Second
 
-// all returns the databases whose items count, the first one first.
-func (c *Config) all() []Database {
-	if len(c.Databases) == 0 {
-		return []Database{{DB: c.DB}}
+// ledger returns the parts of all databases, the first one first. A single one has no label.
+func (c *Config) ledger() (all ledger.Ledger) {
+	databases := c.Databases
+	if !c.several() {
+		databases = []Database{{DB: c.DB}}
 	}
-	return c.Databases
+	for _, d := range databases {
+		all = append(all, ledger.Part{DB: d.DB, Label: d.Label, Lane: c.Lane, Records: c.Records})
+	}
+	return all
 }
 
 func (c *Config) several() bool { return len(c.Databases) > 1 }
 
-// each calls do for all databases at once. Its error names one that has failed, and the failure ends the other calls.
-func (c *Config) each(ctx context.Context, do func(ctx context.Context, i int, d *Database) error) error {
-	if !c.several() {
-		return do(ctx, 0, &Database{DB: c.DB})
-	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	fanout.Each(ctx, c.Databases, fanout.Limits{AtOnce: len(c.Databases)}, func(ctx context.Context, i int, d Database) error {
-		if err := do(ctx, i, &c.Databases[i]); err != nil {
-			fail(absent{fanout.Wrap(d.Label, err)})
-		}
-		return nil
-	})
-	return context.Cause(ctx)
-}
-
 // Check returns an error that names a database without which no line can be compared, or nil.
 func (c *Config) Check(ctx context.Context) error {
-	return c.each(ctx, func(ctx context.Context, _ int, d *Database) error {
-		if d.Check == nil {
+	return c.ledger().AtOnce(ctx, func(ctx context.Context, i int, _ ledger.Part) error {
+		if !c.several() || c.Databases[i].Check == nil {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, checkWithin)
 		defer cancel()
-		return d.Check(ctx)
+		return c.Databases[i].Check(ctx)
 	})
 }
 
-func isAbsent(err error) bool {
-	_, is := errors.AsType[absent](err)
-	return is
-}
+func isAbsent(err error) bool { return errors.As(err, new(ledger.Absent)) }
 
 // tellSQL leaves the turn due, in case the database becomes the first.
 const tellSQL = `
@@ -66,8 +49,9 @@ VALUES ($1, '', 0, clock_timestamp(), 0, now(), nullif($2, ''), CASE WHEN $2 = '
 
 // tell notes in the other databases how a round has ended. One that misses it shows in time that nobody has compared its usage.
 func (c *Config) tell(ctx context.Context, problem string) {
-	fanout.Each(ctx, c.all()[1:], fanout.Limits{Within: checkWithin}, func(ctx context.Context, _ int, d Database) error {
-		_, err := d.DB.Exec(ctx, tellSQL, c.Lane, problem)
-		return err
-	})
+	fanout.Each(ctx, c.ledger()[1:], fanout.Limits{Within: checkWithin},
+		func(ctx context.Context, _ int, d ledger.Part) error {
+			_, err := d.DB.Exec(ctx, tellSQL, c.Lane, problem)
+			return err
+		})
 }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -49,8 +49,8 @@ SELECT customer, invoice, part, written_off::text, facts -> 'Shared'
 
 // waivers returns, for each database, what it has written off for the customers' lines: by customer, invoice and part.
 func (c *Config) waivers(ctx context.Context, customers []string) ([]map[[3]string]waiver, error) {
-	all := make([]map[[3]string]waiver, len(c.all()))
-	return all, c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+	all := make([]map[[3]string]waiver, len(c.ledger()))
+	return all, c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
 		all[i] = map[[3]string]waiver{}
 		var key [3]string
 		var w waiver
@@ -109,12 +109,11 @@ UPDATE weir.invoice_lines
 
 // takeOver moves the lines that wait for a person in other databases into the first one, however old they are.
 func (c *Config) takeOver(ctx context.Context) error {
-	return c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+	return c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
 		if i == 0 {
 			return nil
 		}
-		rows, err := d.DB.Query(ctx, waitingSQL, c.Lane)
-		lines, err := machine.Collect("read invoice lines", rows, err, pgx.RowTo[string])
+		lines, err := fetch.Values[string](ctx, d.DB, "read invoice lines", waitingSQL, c.Lane)
 		for _, line := range lines {
 			if err == nil {
 				_, err = c.DB.Exec(ctx, takeSQL, line)

@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -22,12 +23,8 @@ type gap struct {
 
 func (g *gap) add(it *ledger.Entry, p pricing) {
 	minute := it.At.Truncate(time.Minute)
-	if g.Start.IsZero() || minute.Before(g.Start) {
-		g.Start = minute
-	}
-	if !minute.Before(g.End) {
-		g.End = minute.Add(time.Minute)
-	}
+	g.Start = ledger.Earlier(cmp.Or(g.Start, minute), minute)
+	g.End = ledger.Later(g.End, minute.Add(time.Minute))
 	g.all.Add(eventOf(it, g.facts.Formula))
 	if it.Arrived() {
 		if g.facts.Formula == reconcile.Last { // levels don't add up, and are never carried

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // A peak is a maximum, or a number of unique keys. The provider sums its items, but it is owed once for each period. If the
@@ -27,7 +27,7 @@ SELECT DISTINCT w.n
 
 // notePeaks sets facts.Peak in the results that differ, and excuses the gaps whose peak a line has billed.
 func (c *Config) notePeaks(ctx context.Context, results []Result) error {
-	err := c.each(ctx, func(ctx context.Context, _ int, d *Database) error {
+	err := c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		var asked []*Result
 		var refs []string
 		var starts, ends []time.Time
@@ -42,12 +42,13 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		if len(asked) == 0 {
 			return nil
 		}
-		var may bool // a role that counts no raw usage need not read its meters
-		if err := d.DB.QueryRow(ctx, `SELECT has_table_privilege('weir.meters', 'SELECT')`).Scan(&may); err != nil || !may {
-			return machine.Wrap("read the aggregates of meters", err)
+		// A role that counts no raw usage need not read its meters.
+		may, err := fetch.Value[bool](ctx, d.DB, "read privileges",
+			`SELECT has_table_privilege('weir.meters', 'SELECT')`)
+		if err != nil || !may {
+			return err
 		}
-		rows, err := d.DB.Query(ctx, peaksSQL, refs, starts, ends)
-		peaks, err := machine.Collect("read the aggregates of meters", rows, err, pgx.RowTo[int])
+		peaks, err := fetch.Values[int](ctx, d.DB, "read the aggregates of meters", peaksSQL, refs, starts, ends)
 		for _, n := range peaks {
 			asked[n-1].facts.Peak = true
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Invoices and subscriptions look the same whether a price was swapped, or removed and added again later. Only the
@@ -43,8 +45,6 @@ type priceHistory struct {
 	Page    string                   `json:"page,omitempty"`    // where it continues, unless it is finished
 }
 
-func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
-
 // follow reads the new updates, if the provider lists them and the key may read them.
 func (h *priceHistory) follow(ctx context.Context, p Provider, now time.Time, b *Budget) error {
 	feed, lists := p.(updateFeed)
@@ -56,7 +56,7 @@ func (h *priceHistory) follow(ctx context.Context, p Provider, now time.Time, b 
 		h.Began = now
 	}
 	for more := true; more; more = h.Page != "" {
-		next, err := feed.Updates(ctx, latest(h.Since, h.Known.Start), h.Page, b, h.note)
+		next, err := feed.Updates(ctx, ledger.Later(h.Since, h.Known.Start), h.Page, b, h.note)
 		if errors.Is(err, ErrPermission) {
 			return nil
 		} else if err != nil {
@@ -64,12 +64,9 @@ func (h *priceHistory) follow(ctx context.Context, p Provider, now time.Time, b 
 		}
 		h.Page = next
 	}
-	h.Known.End = latest(h.Began, h.Newest).Add(-lag)
+	h.Known.End = ledger.Later(h.Began, h.Newest).Add(-lag)
 	// Both clocks must agree that no earlier update can appear.
-	h.Since = h.Began.Add(-eventLag)
-	if h.Newest.Before(h.Since) {
-		h.Since = h.Newest
-	}
+	h.Since = ledger.Earlier(h.Began.Add(-eventLag), h.Newest)
 	return nil
 }
 
@@ -79,7 +76,7 @@ func (h *priceHistory) forget(now time.Time) {
 		h.Known.Start = listed
 	}
 	oldest := now.Add(-changesStay)
-	h.Known.Start = latest(h.Known.Start, oldest)
+	h.Known.Start = ledger.Later(h.Known.Start, oldest)
 	for id, changes := range h.Changes {
 		h.Changes[id] = slices.DeleteFunc(changes, func(c priceChange) bool { return c.At.Before(oldest) })
 		if len(h.Changes[id]) == 0 {
@@ -89,7 +86,7 @@ func (h *priceHistory) forget(now time.Time) {
 }
 
 func (h *priceHistory) note(event, subscription string, at time.Time, priced map[string]bool) {
-	h.Newest = latest(h.Newest, at)
+	h.Newest = ledger.Later(h.Newest, at)
 	changes := h.Changes[subscription]
 	if len(priced) == 0 || slices.ContainsFunc(changes, func(c priceChange) bool { return c.Event == event }) {
 		return

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -45,8 +46,7 @@ SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.sett
 
 // Summarize returns a summary for each lane that has stored lines, or whose invoices a relay has tried to compare.
 func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
-	rows, err := db.Query(ctx, summarySQL)
-	return machine.Collect("summarize invoice lines", rows, err, pgx.RowToStructByPos[Summary])
+	return fetch.Structs[Summary](ctx, db, "summarize invoice lines", summarySQL)
 }
 
 const versionSQL = `
@@ -57,9 +57,7 @@ SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
 // Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep. Unlike
 // Summarize, it doesn't read all lines.
 func Version(ctx context.Context, db machine.DB) (version string, err error) {
-	rows, err := db.Query(ctx, versionSQL)
-	err = machine.One("summarize invoice lines", rows, err, &version)
-	return version, err
+	return fetch.Value[string](ctx, db, "summarize invoice lines", versionSQL)
 }
 
 // Stored is the latest result for a line, and what was decided about it. If Invoice is "", it is usage that has no line.

@@ -7,10 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/machine"
 )
 
 // touchedSQL returns the customers with an unsettled line, or with one that ends after usage of $3 and $4.
@@ -36,10 +34,11 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 			earliest[u.Customer] = u.At
 		}
 	}
-	err = r.config.each(ctx, func(ctx context.Context, _ int, d *Database) error {
-		var top int64
-		if err := d.DB.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM weir.deliveries`).Scan(&top); err != nil {
-			return machine.Wrap("read the latest item", err)
+	err = r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+		top, err := fetch.Value[int64](ctx, d.DB, "read the latest item",
+			`SELECT coalesce(max(id), 0) FROM weir.deliveries`)
+		if err != nil {
+			return err
 		}
 		was := before[d.Label]
 		var active, anyLine bool
@@ -48,8 +47,7 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 			items = ledger.OfAnyCustomer.Since(r.now.Add(-lookBack))
 			anyLine = top > 0
 		}
-		part := r.config.part(d)
-		err := part.Each(ctx, items, func(e *ledger.Entry) {
+		err = d.Each(ctx, items, func(e *ledger.Entry) {
 			active = active || e.ID > was[1]
 			anyLine = anyLine || e.Kind == ledger.Cancellation
 			if e.Kind == ledger.Used {
@@ -57,7 +55,7 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 			}
 		})
 		if err == nil {
-			err = part.EachHeld(ctx, r.From, note)
+			err = d.EachHeld(ctx, r.From, note)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -84,7 +82,7 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 	if _, visits := r.feed.(*visitor); visits {
 		names = r.Position.follow(names, r.now)
 	}
-	rows, err := r.DB.Query(ctx, touchedSQL, r.Lane, r.Mode, names, times)
-	customers, err = machine.Collect("read the lines of new items", rows, err, pgx.RowTo[string])
+	customers, err = fetch.Values[string](ctx, r.DB, "read the lines of new items",
+		touchedSQL, r.Lane, r.Mode, names, times)
 	return append([]string{}, customers...), all, err
 }

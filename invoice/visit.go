@@ -10,6 +10,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Accounts is a Provider that lists invoices only by customer.
@@ -86,7 +88,7 @@ func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budge
 		if was.Read.Equal(now) { // by another name
 			continue
 		}
-		since := slices.MaxFunc([]time.Time{p.Since, cmp.Or(was.Read, now).Add(-lookBack)}, time.Time.Compare)
+		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-lookBack))
 		if oldest, watched := v.watched[id]; watched && oldest.Before(since) {
 			since = oldest
 		}
@@ -138,7 +140,7 @@ func (p *Position) note(name string, a Account, now time.Time) []Line {
 	delete(p.Visits, name)
 	digest := fnv.New64a()
 	_ = json.NewEncoder(digest).Encode(a.Lines) // texts, times and numbers: it can't fail
-	c := &Visit{Active: slices.MaxFunc([]time.Time{active, before.Active}, time.Time.Compare), Read: now, Aliases: a.Aliases, Invoices: digest.Sum64()}
+	c := &Visit{Active: ledger.Later(active, before.Active), Read: now, Aliases: a.Aliases, Invoices: digest.Sum64()}
 	for _, s := range a.Subscriptions {
 		s.Items = slices.DeleteFunc(s.Items, func(it SubscriptionItem) bool { return !it.Period.End.IsZero() && now.Sub(it.Period.End) > longDraft })
 		c.Subscriptions = append(c.Subscriptions, s)

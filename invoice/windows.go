@@ -79,11 +79,11 @@ func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) b
 		return nil, nil
 	}
 	named, _ := json.Marshal(c.tenants) // texts: it can't fail
-	found := make([][]finding, len(c.all()))
-	err := c.each(ctx, func(ctx context.Context, i int, d *Database) error {
+	found := make([][]finding, len(c.ledger()))
+	err := c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
 		var n int
 		var f finding
-		return c.part(d).EachWindow(ctx, ledger.Windows{
+		return d.EachWindow(ctx, ledger.Windows{
 			SQL:     sql,
 			Args:    []any{customers, starts, ends, whole, string(named), sharp},
 			Columns: []any{&n, &f.meter, &f.at, &f.flag, &f.amount},

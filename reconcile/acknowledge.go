@@ -103,13 +103,10 @@ func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machi
 	if err := r.recordDrift(ctx, tx, f); err != nil {
 		return 0, err
 	}
-	tag, err := tx.Exec(ctx, addToBucketSQL, r.args(f.Key, events, value.String(), lastAt, lastValue,
+	err = fenced(ctx, tx, errChanged, addToBucketSQL, r.args(f.Key, events, value.String(), lastAt, lastValue,
 		known.Events, known.Sum.String())...)
 	if err != nil {
 		return 0, err
-	}
-	if tag.RowsAffected() != 1 {
-		return 0, errChanged
 	}
 	err = tx.QueryRow(ctx, acknowledgeSQL, r.args(f.Key, by.Actor, by.Reason,
 		f.Expected.String(), f.Found.String(), events, value.String(), lastAt, lastValue, wasAt, wasValue)...).Scan(&id)
@@ -151,14 +148,11 @@ func Undo(ctx context.Context, db DB, id int64, by machine.Operator) error {
 	if err := by.Validate(); err != nil {
 		return fmt.Errorf("undo: %w", err)
 	}
-	tag, err := db.Exec(ctx, undoSQL, id, by.Actor, by.Reason)
-	if err != nil {
-		return fmt.Errorf("undo: %w", err)
-	}
-	if tag.RowsAffected() != 1 {
-		return fmt.Errorf("undo: no acknowledgement %d is in force: weir reconcile list --resolved lists them", id)
-	}
-	return nil
+	return machine.Wrap("undo", fenced(ctx, db, notInForce(id), undoSQL, id, by.Actor, by.Reason))
+}
+
+func notInForce(id int64) error {
+	return fmt.Errorf("no acknowledgement %d is in force: weir reconcile list --resolved lists them", id)
 }
 
 // Acknowledgement is a surplus that a person has accepted as explained.
@@ -177,13 +171,10 @@ SELECT exporter, mode, meter, customer, hour, actor, reason
  WHERE id = $1
    AND undone_at IS NULL`, id).Scan(&k.Exporter, &k.Mode, &k.Meter, &k.Customer, &k.Hour, &k.Actor, &k.Reason)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return k, fmt.Errorf("no acknowledgement %d is in force: weir reconcile list --resolved lists them", id)
-	}
-	if err != nil {
-		return k, fmt.Errorf("read acknowledgement: %w", err)
+		return k, notInForce(id)
 	}
 	k.Hour = k.Hour.UTC()
-	return k, nil
+	return k, machine.Wrap("read acknowledgement", err)
 }
 
 // missingItems are accepted items that together make up exactly what the provider lacks.

@@ -44,10 +44,7 @@ func (all sites) deductAliases(ctx context.Context, a response, covered map[Key]
 			return err
 		}
 	}
-	if err := all.each(func(d *site) error { return d.markUnsettled(ctx, others) }); err != nil {
-		return err
-	}
-	err = all.countOnce(ctx, others)
+	err = all.reread(ctx, others)
 	for b, others := range sharing {
 		b.deduct(others)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -42,7 +43,7 @@ func (r *site) enterAccepted(ctx context.Context) error {
 		return err
 	}
 	if seen.After(r.now) { // the clock was set back, so new items may be dated before seen
-		if err := r.writeEntries(ctx, nil, nil, seen, r.startOver(ctx, seen)); err != nil {
+		if err := r.startOver(ctx, seen); err != nil {
 			return err
 		}
 		seen = time.Time{}
@@ -65,7 +66,7 @@ func (r *site) enterAccepted(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := r.writeEntries(ctx, buckets, unreadable, end, func(tx pgx.Tx) error { return r.moveSeen(ctx, tx, seen, end) }); err != nil {
+		if err := r.writeEntries(ctx, buckets, unreadable, end, moveSeenSQL, r.config.Exporter, seen, end); err != nil {
 			return err
 		}
 	}
@@ -98,26 +99,25 @@ func (r *site) awaitWriters(ctx context.Context) (open []string, err error) {
 
 var errListing = errors.New("another round is doing the same")
 
-func (r *site) moveSeen(ctx context.Context, tx pgx.Tx, from, to time.Time) error {
-	tag, err := tx.Exec(ctx, `UPDATE weir.reconcilers SET seen_until = $3 WHERE exporter = $1 AND seen_until = $2`, r.config.Exporter, from, to)
-	if err == nil && tag.RowsAffected() != 1 {
-		return errListing
-	}
-	return err
-}
+const (
+	moveSeenSQL = `UPDATE weir.reconcilers SET seen_until = $3 WHERE exporter = $1 AND seen_until = $2`
+	unlistSQL   = `DELETE FROM weir.awaiting WHERE id = $1`
+)
 
-func (r *site) startOver(ctx context.Context, seen time.Time) func(pgx.Tx) error {
-	return func(tx pgx.Tx) error {
-		if err := r.moveSeen(ctx, tx, seen, time.Time{}); err != nil {
+// startOver empties the list.
+func (r *site) startOver(ctx context.Context, seen time.Time) error {
+	return machine.Wrap("list accepted items", pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
+		if err := fenced(ctx, tx, errListing, moveSeenSQL, r.config.Exporter, seen, time.Time{}); err != nil {
 			return err
 		}
 		_, err := tx.Exec(ctx, `DELETE FROM weir.awaiting WHERE exporter = $1`, r.config.Exporter)
 		return err
-	}
+	}))
 }
 
-// writeEntries writes entries, in one transaction with first. The unreadable items were accepted until a time.
-func (r *site) writeEntries(ctx context.Context, buckets map[Key]*bucket, unreadable []int64, until time.Time, first func(pgx.Tx) error) error {
+// writeEntries writes entries, if the fence changes its row. The unreadable items were accepted until a time.
+func (r *site) writeEntries(ctx context.Context, buckets map[Key]*bucket, unreadable []int64, until time.Time,
+	fence string, args ...any) error {
 	var rows [][]any
 	for k, b := range buckets {
 		for _, p := range b.portions {
@@ -129,7 +129,7 @@ func (r *site) writeEntries(ctx context.Context, buckets map[Key]*bucket, unread
 	}
 	slices.SortFunc(rows, func(a, b []any) int { return a[5].(time.Time).Compare(b[5].(time.Time)) }) // rounds take them by id
 	return machine.Wrap("list accepted items", pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
-		if err := first(tx); err != nil || len(rows) == 0 {
+		if err := fenced(ctx, tx, errListing, fence, args...); err != nil || len(rows) == 0 {
 			return err
 		}
 		_, err := tx.CopyFrom(ctx, pgx.Identifier{"weir", "awaiting"},
@@ -154,13 +154,7 @@ func (r *site) relist(ctx context.Context, entry int64) error {
 	if err != nil || meter == "" && len(unreadable) == len(items) {
 		return err
 	}
-	return r.writeEntries(ctx, buckets, unreadable, oldest, func(tx pgx.Tx) error {
-		tag, err := tx.Exec(ctx, `DELETE FROM weir.awaiting WHERE id = $1`, entry)
-		if err == nil && tag.RowsAffected() != 1 {
-			return errListing
-		}
-		return err
-	})
+	return r.writeEntries(ctx, buckets, unreadable, oldest, unlistSQL, entry)
 }
 
 // unreadableSQL has the entries of unreadable items. The modes let it use the index.
@@ -168,8 +162,9 @@ const unreadableSQL = `weir.awaiting WHERE exporter = $1 AND mode IN ('live', 't
 
 // relistUnreadable reads each entry of unreadable items once in a process: the configuration changes only with a restart.
 func (r *site) relistUnreadable(ctx context.Context) error {
-	rows, err := r.DB.Query(ctx, `SELECT id FROM `+unreadableSQL+` AND id > $3 ORDER BY id`, r.config.Exporter, r.config.Records.Mode(), r.reread[r.Label])
-	entries, err := machine.Collect("find unreadable items", rows, err, pgx.RowTo[int64])
+	entries, err := fetch.Values[int64](ctx, r.DB, "find unreadable items",
+		`SELECT id FROM `+unreadableSQL+` AND id > $3 ORDER BY id`,
+		r.config.Exporter, r.config.Records.Mode(), r.reread[r.Label])
 	for _, id := range entries {
 		if err := r.relist(ctx, id); err != nil {
 			return err

@@ -112,7 +112,7 @@ func (r *site) account(ctx context.Context, age machine.Age, responses []respons
 		for _, k := range keysIn(old, a.request) {
 			out[k] = &oldBucket{parts: map[string]ledger.Total{}}
 		}
-		since = slices.MinFunc([]time.Time{since, time.Unix(a.from, 0)}, time.Time.Compare)
+		since = ledger.Earlier(since, time.Unix(a.from, 0))
 	}
 	var siblings []*ledger.Sibling
 	err := r.all.each(func(d *site) error {
@@ -143,33 +143,25 @@ func (r *site) account(ctx context.Context, age machine.Age, responses []respons
 
 // accountItems adds the open and uncertain items to their buckets, and those that were accepted since a time. It returns
 // the old and the accepted ones, if they may have twins.
-func (r *site) accountItems(ctx context.Context, age machine.Age, since time.Time, buckets backlog) (siblings []*ledger.Sibling, err error) {
-	add := func(e *ledger.Entry) {
-		b := buckets[keyOf(e)]
-		found := r.accountItem(b, e, age)
-		if s := r.sibling(e); s != nil && found != nil {
-			s.Confirmed = b.parts
-			s.Found = found
-			siblings = append(siblings, s)
-		}
-	}
-	cancellations := map[[32]byte]*ledger.Entry{} // usage is taken back only once
+func (r *site) accountItems(ctx context.Context, age machine.Age, since time.Time,
+	buckets backlog) (siblings []*ledger.Sibling, err error) {
 	for _, items := range []ledger.Selection{ledger.Open, ledger.Awaiting(since), ledger.Uncertain} {
 		err := r.changes(ctx, items, func(e *ledger.Entry) {
-			switch {
-			case buckets[keyOf(e)] == nil, e.State == machine.Rejected, e.Void:
-			case e.Kind == ledger.Cancellation:
-				cancellations[*e.Cancels] = e
-			default:
-				add(e)
+			b := buckets[keyOf(e)]
+			// A void cancellation that has only just arrived may have overtaken the one that counts.
+			if b == nil || e.State == machine.Rejected || e.Void && e.Accepted.Before(r.limit) {
+				return
+			}
+			found := r.accountItem(b, e, age)
+			if s := r.sibling(e); s != nil && found != nil {
+				s.Confirmed = b.parts
+				s.Found = found
+				siblings = append(siblings, s)
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
-	}
-	for _, e := range cancellations {
-		add(e)
 	}
 	return siblings, nil
 }

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -43,6 +44,15 @@ func (r *Reconciler) args(k Key, more ...any) []any {
 	return append([]any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour}, more...)
 }
 
+// fenced runs a statement that must change one row. It returns stale if it doesn't.
+func fenced(ctx context.Context, db machine.DB, stale error, sql string, args ...any) error {
+	tag, err := db.Exec(ctx, sql, args...)
+	if err == nil && tag.RowsAffected() != 1 {
+		return stale
+	}
+	return err
+}
+
 // portion is at most portionSize accepted items of one database, confirmed in one transaction.
 type portion struct {
 	in     *site
@@ -63,7 +73,7 @@ type share struct {
 	ledger.Event
 	sibling *ledger.Sibling
 	back    bool // it cancels this usage
-	repeats bool // it adds nothing: a twin counts in its place, or it cancels usage that never counted
+	repeats bool // it adds nothing: a twin counts in its place, or it is void
 }
 
 // tally adds up shares.

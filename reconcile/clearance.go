@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -27,9 +28,8 @@ func (c *clearance) giveUp(requests []request, why string) {
 	all := machine.Finding{At: c.now, Exposed: c.now, Cause: machine.Cause{Code: machine.CodeUnverified, Detail: why}}
 	for _, q := range requests {
 		for _, k := range keysIn(c.old, q) {
-			if all.IDs = append(all.IDs, c.old[k].ids...); c.old[k].exposed.Before(all.Exposed) {
-				all.Exposed = c.old[k].exposed
-			}
+			all.IDs = append(all.IDs, c.old[k].ids...)
+			all.Exposed = ledger.Earlier(all.Exposed, c.old[k].exposed)
 			delete(c.old, k)
 		}
 		delete(c.clearing.failing, q.series)

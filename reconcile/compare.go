@@ -19,11 +19,6 @@ import (
 //
 // If the provider fails on the way, Examine returns the results so far beside the error.
 func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error) {
-	q.MaxRequests = cmp.Or(q.Reads, q.MaxRequests)
-	return withDeprecated(r.examineQuery(ctx, q))
-}
-
-func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, error) {
 	ctx, cancel := r.bound(ctx)
 	defer cancel()
 	all, err := r.reach(ctx)
@@ -61,13 +56,15 @@ func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, e
 	if err != nil {
 		return nil, err
 	}
-	if err := all.each(func(d *site) error { return d.drifted(ctx, s, func(k Key, _ time.Time, _ bool) { at(buckets, k) }) }); err != nil {
+	if err := all.drifted(ctx, s, func(d drift) { at(buckets, d.Key) }); err != nil {
 		return nil, err
 	}
 	whole := q.Meter != "" && q.Customer != "" && !q.From.IsZero()
 	if whole {
-		for hour := hourOf(q.From); hour < s.to.Unix(); hour += MaxHours * 3600 {
-			s.span(buckets, r.config.Records.Mode(), hour)
+		of := series{mode: r.config.Records.Mode(), meter: q.Meter, customer: q.Customer}
+		for hour := hourOf(q.From); hour < s.to.Unix(); hour += MaxHours * 3600 { // plan covers the hours between these
+			at(buckets, of.at(hour))
+			at(buckets, of.at(min(hour+(MaxHours-1)*3600, s.to.Unix()-3600)))
 		}
 	}
 	skip := map[Key]bool{}
@@ -77,7 +74,7 @@ func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, e
 		}
 	}
 	requests := plan(buckets, skip)
-	responses, made, asking := r.ask(ctx, requests, q.MaxRequests)
+	responses, made, asking := r.ask(ctx, requests, cmp.Or(q.Reads, q.MaxRequests))
 	report.Requests, report.Skipped = made, len(requests)-len(responses)
 	if asking != nil && made > 0 {
 		report.Skipped-- // it has failed
@@ -87,10 +84,10 @@ func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, e
 	}
 	if q.Uncertain {
 		report.Comparisons = slices.DeleteFunc(report.Comparisons, func(f Comparison) bool { return len(f.Doubts) == 0 })
-		return report, asking
+		return report.withDeprecated(), asking
 	}
 	if asking == nil {
-		if report.Incomparable, err = r.incomparable(ctx, requests); err != nil {
+		if _, report.Incomparable, err = r.comparable(ctx, requests); err != nil {
 			return nil, err
 		}
 	}
@@ -99,25 +96,29 @@ func (r *Reconciler) examineQuery(ctx context.Context, q Query) (*Examination, e
 		return nil, err
 	}
 	report.Requests += searches
-	return report, asking
+	return report.withDeprecated(), asking
 }
 
-// incomparable counts the requests whose meters can't be compared, by meter.
-func (r *Reconciler) incomparable(ctx context.Context, requests []request) (map[string]int, error) {
+// comparable returns the requests whose meters can be compared, each with its meter. It counts the others by meter.
+func (r *Reconciler) comparable(ctx context.Context, requests []request) ([]response, map[string]int, error) {
 	if len(requests) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	meters, err := r.meters(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	count := map[string]int{}
+	var found []response
+	others := map[string]int{}
 	for _, q := range requests {
-		if m, _ := meters.of(q.meter); m.Formula == "" {
-			count[q.meter]++
+		if m, known := meters.of(q.meter); m.Formula != "" {
+			found = append(found, response{request: q, meter: m})
+		} else {
+			r.warnIncomparable(q.meter, known)
+			others[q.meter]++
 		}
 	}
-	return count, nil
+	return found, others, nil
 }
 
 // request asks the provider for the sums of a series, and covers the buckets of its hours.
@@ -160,9 +161,7 @@ func plan(buckets map[Key]*bucket, skip map[Key]bool) []request {
 				current = &out[len(out)-1]
 			}
 			current.to = hour + 3600
-			if b.oldest.Before(current.oldest) {
-				current.oldest = b.oldest
-			}
+			current.oldest = ledger.Earlier(current.oldest, b.oldest)
 		}
 	}
 	slices.SortFunc(out, func(a, b request) int {
@@ -184,30 +183,19 @@ type response struct {
 // ask makes the requests until budget is used up, and returns how many that took. Requests for meters that can't be compared, or
 // that the provider doesn't have, are left out.
 func (r *Reconciler) ask(ctx context.Context, requests []request, budget int) (responses []response, made int, err error) {
-	if len(requests) == 0 {
-		return nil, 0, nil
-	}
-	meters, err := r.meters(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, q := range requests {
-		m, ok := meters.of(q.series.meter)
-		if !ok || m.Formula == "" {
-			r.warnIncomparable(q.series.meter, ok)
-			continue
-		}
+	askable, _, err := r.comparable(ctx, requests)
+	for _, q := range askable {
 		if made >= budget {
 			break
 		}
-		a := r.read(ctx, q, m)
+		a := r.read(ctx, q.request, q.meter)
 		if made += a.requests; a.err != nil && !errors.Is(a.err, ErrUnknown) {
 			// Keep the responses so far: they were paid for.
 			return responses, made, fmt.Errorf("read the usage of %s on meter %s: %w", q.customer, q.series.meter, a.err)
 		}
 		responses = append(responses, a)
 	}
-	return responses, made, nil
+	return responses, made, err
 }
 
 // examine compares the buckets that the responses cover with the total of all databases. With foreign, it includes hours in
@@ -229,19 +217,14 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 			}
 		}
 	}
-	err := all.each(func(d *site) error {
-		if err := d.markUnsettled(ctx, covered); err != nil {
-			return err
-		}
-		return d.drifted(ctx, scope{among: covered}, func(k Key, _ time.Time, _ bool) {
-			covered[k].drifted = true
-			covered[k].concerns(d)
-		})
+	err := all.drifted(ctx, scope{among: covered}, func(d drift) {
+		covered[d.Key].drifted = true
+		covered[d.Key].concerns(d.in)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := all.countOnce(ctx, covered); err != nil {
+	if err := all.reread(ctx, covered); err != nil {
 		return nil, err
 	}
 	for _, a := range responses {
@@ -249,7 +232,7 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 			return nil, err
 		}
 	}
-	past, err := all.forgotten(ctx)
+	past, err := all.ledger().Removal(ctx, r.config.Keep)
 	if err != nil {
 		return nil, err
 	}
@@ -272,7 +255,7 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 				f.Databases = append(f.Databases, d.Label)
 			}
 		}
-		if past.covers(b) {
+		if past.Covers(b.Hour, b.drifted) {
 			f.forget()
 		}
 		if f.Status == Differs || f.Status == Unclear {
@@ -337,13 +320,6 @@ type Examination struct {
 	Reads, Left int `json:"-"`
 }
 
-// span adds the first and the last hour of a request that starts at hour, so that plan covers the hours between them.
-func (s scope) span(buckets map[Key]*bucket, mode string, hour int64) {
-	of := series{mode, s.meter, s.customer}
-	at(buckets, of.at(hour))
-	at(buckets, of.at(min(hour+(MaxHours-1)*3600, s.to.Unix()-3600)))
-}
-
 // Apply confirms the buckets that agree, and records the drifts of those that differ, as a round does. It returns how
 // many items it confirmed.
 func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed int, err error) {
@@ -387,15 +363,15 @@ func (r *Reconciler) recordOne(ctx context.Context, f *Comparison) (confirmed in
 	return 0, nil
 }
 
-// withDeprecated fills the deprecated fields of the result of Examine.
-func withDeprecated(e *Examination, err error) (*Examination, error) {
-	if e != nil {
-		e.Findings, e.Reads, e.Left = e.Comparisons, e.Requests, e.Skipped
-		for i := range e.Findings {
-			e.Findings[i].Standing = e.Findings[i].Status
-		}
+// withDeprecated fills the deprecated fields.
+func (e *Examination) withDeprecated() *Examination {
+	e.Findings = e.Comparisons
+	e.Reads = e.Requests
+	e.Left = e.Skipped
+	for i, f := range e.Findings {
+		e.Findings[i].Standing = f.Status
 	}
-	return e, err
+	return e
 }
 
 // conclude confirms or records what so many requests have found. It returns how many more it has made.

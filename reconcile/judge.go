@@ -68,6 +68,17 @@ func unknown(b *bucket, formula Formula, why error) Comparison {
 	return f
 }
 
+// forget takes back all that the comparison has concluded from the sums.
+func (f *Comparison) forget() {
+	f.Status = Forgotten
+	f.Why = "weir may have removed a part of what it sent in this hour, so the sums prove nothing: ask the provider"
+	for i := range f.Doubts {
+		if d := &f.Doubts[i]; d.Verdict != Reported {
+			d.Verdict, d.Why = CannotTell, f.Why
+		}
+	}
+}
+
 // maxDoubts limits the search for combinations of uncertain items to 2^12.
 const maxDoubts = 12
 

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -129,9 +128,8 @@ func (r *Reconciler) findAll(ctx context.Context, items []machine.Item, now time
 const hasDoubtsSQL = `
 SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + machine.InDoubtSQL + `)`
 
-func (r *site) hasDoubts(ctx context.Context) (any bool, err error) {
-	err = r.DB.QueryRow(ctx, hasDoubtsSQL, r.config.Exporter).Scan(&any)
-	return any, machine.Wrap("look for items of a lost history", err)
+func (r *site) hasDoubts(ctx context.Context) (bool, error) {
+	return fetch.Value[bool](ctx, r.DB, "look for items of a lost history", hasDoubtsSQL, r.config.Exporter)
 }
 
 // loss is a time in which a lost history may have sent items.
@@ -154,6 +152,5 @@ SELECT date_bin('1 hour', greatest(lower(g) - interval '2 hours', now() - interv
  ORDER BY g`
 
 func (r *site) losses(ctx context.Context) ([]loss, error) {
-	rows, err := r.DB.Query(ctx, lossesSQL, r.config.Exporter)
-	return machine.Collect("read lost times", rows, err, pgx.RowToStructByPos[loss])
+	return fetch.Structs[loss](ctx, r.DB, "read lost times", lossesSQL, r.config.Exporter)
 }

@@ -151,6 +151,26 @@ func TestCancellations(t *testing.T) {
 	}
 }
 
+// Usage is taken back once, whether its other cancellations come in the same round or in a later one.
+func TestRepeatedCancellations(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.send(usage{"cus_1", "tokens", "5", minute})
+	items := r.claim(r.enqueue(usage{"cus_1", "tokens", "7", minute}))
+	r.deliver(items)
+	r.accept(items)
+	cancel := fmt.Sprintf(`{"meter": "tokens", "cancel": %q}`, items[0].Identifier())
+	for range 2 {
+		ids := []int64{r.insert("adjustment", cancel), r.insert("adjustment", cancel)}
+		cancels := r.claim(ids...)
+		r.deliver(cancels)
+		r.accept(cancels)
+		r.round()
+		r.states(machine.Confirmed, ids...)
+		r.noDrift()
+		r.wantBucket(5)
+	}
+}
+
 // weir's sum never had a rejected item, so cancelling it takes nothing off.
 func TestCancellationOfARejectedItem(t *testing.T) {
 	r := newRig(t, sandbox.Config{})

@@ -201,9 +201,9 @@ func (all sites) findDoubled(ctx context.Context, h *handed, names []string, s *
 	if err != nil {
 		return err
 	}
-	past, err := all.forgotten(ctx)
+	past, err := all.ledger().Removal(ctx, all[0].config.Keep)
 	for _, o := range hours {
-		if o.shadow || past.covers(&bucket{Key: h.at(o.at)}) {
+		if o.shadow || past.Covers(time.Unix(o.at, 0), false) {
 			continue
 		}
 		s.Watched++

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
@@ -71,7 +72,8 @@ WITH RECURSIVE used AS (
      GROUP BY 1, 2, 3
 )
 SELECT p.tenant_key, a.configured, a.mapping_version, now(),
-       p.meter, p.periodic, p.rows, p.used_at, a.configured ? 'shadow', CASE WHEN isfinite(c.at) THEN greatest(c.at, c.decided_at) END
+       p.meter, p.periodic, p.rows, p.used_at, a.configured ? 'shadow',
+       CASE WHEN isfinite(c.at) THEN greatest(c.at, c.decided_at) END
   FROM pairs p,
        LATERAL (SELECT jsonb_populate_record(NULL::weir.windows, jsonb_build_object('tenant_key', p.tenant_key, 'meter', p.meter, 'from_at', now(), 'revision', 0)) AS w OFFSET 0) w,
        weir.address(w.w) a, weir.cutover(p.tenant_key, p.meter, now()) c
@@ -84,8 +86,10 @@ func (all sites) handed(ctx context.Context) ([]*handed, error) {
 		var meter string
 		var periodic, shadow bool
 		var n int64
-		var used, since *time.Time
-		pairs := ledger.Windows{SQL: handedSQL, Columns: []any{&meter, &periodic, &n, &used, &shadow, &since}, Required: true}
+		var used, since pgtype.Timestamptz
+		pairs := ledger.Windows{
+			SQL: handedSQL, Columns: []any{&meter, &periodic, &n, &used, &shadow, &since}, Required: true,
+		}
 		return d.part().EachWindow(ctx, pairs, func(tenant string, u Usage) {
 			s := series{mode: d.config.Records.Mode(), meter: u.Meter, customer: u.Customer}
 			if found[s] == nil {
@@ -94,12 +98,8 @@ func (all sites) handed(ctx context.Context) ([]*handed, error) {
 			h := found[s]
 			h.tenants[d], h.meters[d] = append(h.tenants[d], tenant), append(h.meters[d], meter)
 			h.shadow, h.periodic, h.rows = h.shadow || shadow, h.periodic || periodic, h.rows+n
-			if since != nil && since.After(h.since) {
-				h.since = *since
-			}
-			if used != nil && used.After(h.usedAt) {
-				h.usedAt = *used
-			}
+			h.since = ledger.Later(h.since, since.Time)
+			h.usedAt = ledger.Later(h.usedAt, used.Time)
 		})
 	})
 	return slices.SortedFunc(maps.Values(found), busiest), err

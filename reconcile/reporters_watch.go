@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -67,8 +67,7 @@ SELECT a.result::jsonb || jsonb_build_object('age', (extract(epoch FROM now() - 
 
 // ReadWatches returns what the rounds of each lane have found around cutovers.
 func ReadWatches(ctx context.Context, db machine.DB) ([]Watch, error) {
-	rows, err := db.Query(ctx, watchesSQL)
-	return machine.Collect("read the comparisons around cutovers", rows, err, pgx.RowTo[Watch])
+	return fetch.Values[Watch](ctx, db, "read the comparisons around cutovers", watchesSQL)
 }
 
 // cutoversSQL returns a digest of the cutovers, "" if there are none; whether any may still need watching; and the earliest of those.
@@ -205,12 +204,12 @@ func (r *Reconciler) watchSeries(ctx context.Context, all sites, h *handed, w *W
 	r.config.Logger.Error("reconcile: another job still reports after the cutover", "customer", s.Customer, "meter", s.Meter,
 		"hours", len(s.Doubled), "hint", "stop that job, and run weir usage compare")
 	known := map[Key]bool{}
-	err = all[0].drifted(ctx, scope{meter: h.meter, customer: h.customer}, func(k Key, _ time.Time, _ bool) { known[k] = true })
+	err = all[:1].drifted(ctx, scope{meter: h.meter, customer: h.customer}, func(d drift) { known[d.Key] = true })
 	for _, d := range s.Doubled {
 		if k := h.at(d.Hour.Unix()); err == nil && !known[k] {
 			// A level that isn't weir's is a surplus, whether it is higher or lower.
-			_, err = all[0].DB.Exec(ctx, recordDriftSQL, r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour, string(s.formula),
-				d.Weir.String(), d.Provider.String(), "provider", "another job seems to report after the cutover", "[]", r.config.Interval.Seconds())
+			_, err = all[0].DB.Exec(ctx, recordDriftSQL, r.args(k, string(s.formula),
+				d.Weir.String(), d.Provider.String(), "provider", "another job seems to report after the cutover", "[]", r.config.Interval.Seconds())...)
 		}
 	}
 	return machine.Wrap("record drift", err)

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -41,7 +43,7 @@ type Listing struct {
 
 // Drifts returns the recorded drifts, the oldest hours first.
 func Drifts(ctx context.Context, db DB, l Listing) ([]Drift, error) {
-	rows, err := db.Query(ctx, `
+	drifts, err := fetch.Structs[Drift](ctx, db, "list drifts", `
 SELECT exporter, mode, meter, customer, hour, formula, expected::text, found::text, side, why, candidates, checks, found_at, checked_at,
        resolved_at, acknowledged_by, acknowledge_reason,
        (SELECT max(a.id)
@@ -53,7 +55,6 @@ SELECT exporter, mode, meter, customer, hour, formula, expected::text, found::te
    AND ($1 = '' OR exporter = $1)
  ORDER BY hour, exporter, meter, customer
  LIMIT $3`, l.Exporter, l.Resolved, l.Limit)
-	drifts, err := machine.Collect("list drifts", rows, err, pgx.RowToStructByPos[Drift])
 	for i, d := range drifts {
 		drifts[i].Hour = d.Hour.UTC()
 	}
@@ -64,34 +65,41 @@ SELECT exporter, mode, meter, customer, hour, formula, expected::text, found::te
 // returns those that aren't due in any database.
 func (all sites) addDueDrifts(ctx context.Context, s scope, buckets map[Key]*bucket) (skip map[Key]bool, err error) {
 	skip = map[Key]bool{}
-	return skip, all.each(func(d *site) error {
-		return d.drifted(ctx, s, func(k Key, checked time.Time, rests bool) {
-			if rests {
-				skip[k] = buckets[k] == nil || !buckets[k].drifted
-				return
-			}
-			// Buckets that were never compared come first.
-			b := at(buckets, k)
-			b.oldest, b.drifted, skip[k] = checked, true, false
-		})
+	return skip, all.drifted(ctx, s, func(d drift) {
+		if !d.rests {
+			b := at(buckets, d.Key)
+			b.oldest = d.checked // buckets that were never compared come first
+			b.drifted = true
+		}
+		skip[d.Key] = buckets[d.Key] == nil || !buckets[d.Key].drifted
 	})
 }
 
-// drifted calls do for each bucket with an unresolved drift: when it was last compared, and whether it isn't due yet.
-func (r *site) drifted(ctx context.Context, s scope, do func(k Key, checked time.Time, rests bool)) error {
-	rows, err := r.DB.Query(ctx, `
+// drift is a database's record of a bucket that differs.
+type drift struct {
+	Key
+	in      *site
+	checked time.Time // when it was last compared
+	rests   bool      // it isn't due yet
+}
+
+const driftedSQL = `
 SELECT mode, meter, customer, hour, checked_at, next_check_at > clock_timestamp()
   FROM weir.drifts
  WHERE resolved_at IS NULL
-   AND exporter = $1`, r.config.Exporter)
-	var k Key
-	var checked time.Time
-	var rests bool
-	return machine.Each("read drifts", rows, err, []any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &checked, &rests}, func() error {
-		if k.Hour = k.Hour.UTC(); s.contains(k) {
-			do(k, checked, rests)
-		}
-		return nil
+   AND exporter = $1`
+
+// drifted calls do for each unresolved drift in a scope.
+func (all sites) drifted(ctx context.Context, s scope, do func(drift)) error {
+	return all.each(func(in *site) error {
+		d := drift{in: in}
+		columns := []any{&d.Mode, &d.Meter, &d.Customer, &d.Hour, &d.checked, &d.rests}
+		return fetch.Rows(ctx, in.DB, "read drifts", driftedSQL, in.config.Exporter).Each(columns, func() error {
+			if d.Hour = d.Hour.UTC(); s.contains(d.Key) {
+				do(d)
+			}
+			return nil
+		})
 	})
 }
 
@@ -121,19 +129,12 @@ func RecordReportedFailures(ctx context.Context, tx pgx.Tx, failures []ReportedF
 		}
 		cause := machine.Cause{Code: s.Code, Detail: s.Detail}.String()
 		_, err := tx.Exec(ctx, recordReportedSQL, s.Exporter, s.Event, machine.Cause{Code: s.Code}.String(), cause, s.Meter, identity,
-			max(s.Events, 0), orNull(s.From), orNull(s.To))
+			max(s.Events, 0), zeronull.Timestamptz(s.From), zeronull.Timestamptz(s.To))
 		if err != nil {
 			return fmt.Errorf("record reported failure: %w", err)
 		}
 	}
 	return nil
-}
-
-func orNull(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	return &t
 }
 
 // A failure with a named item is resolved once the item is finished or gone. One without is resolved once no item from
@@ -181,7 +182,7 @@ type ReportedItem struct {
 
 // ReportedFailures returns the recorded failures, the oldest first.
 func ReportedFailures(ctx context.Context, db DB, l Listing) ([]ReportedItem, error) {
-	rows, err := db.Query(ctx, `
+	return fetch.Structs[ReportedItem](ctx, db, "list reported failures", `
 SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.reported_at, s.settled_at
   FROM weir.suspects s
   LEFT JOIN weir.outbox o ON o.identity = s.identity
@@ -190,7 +191,6 @@ SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.rep
    AND ($1 = '' OR s.exporter = $1)
  ORDER BY s.id
  LIMIT $3`, l.Exporter, l.Resolved, l.Limit)
-	return machine.Collect("list reported failures", rows, err, pgx.RowToStructByPos[ReportedItem])
 }
 
 // reportedCodes returns the codes of unresolved reported failures, by the identity of the item that the report names.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -65,13 +66,13 @@ func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (request
 			return nil, nil, err
 		}
 	}
-	past, err := all.forgotten(ctx)
+	past, err := all.ledger().Removal(ctx, r.config.Keep)
 	if err != nil {
 		return nil, nil, err
 	}
 	s, items := scope{to: all.over()}, map[Key]int64{}
 	candidates = map[Key]*bucket{}
-	if err := all.each(func(d *site) error { return d.waiting(ctx, s, past.removed, budget, candidates, items) }); err != nil {
+	if err := all.each(func(d *site) error { return d.waiting(ctx, s, past.Items, budget, candidates, items) }); err != nil {
 		return nil, nil, err
 	}
 	skip, err := all.addDueDrifts(ctx, s, candidates)
@@ -85,37 +86,26 @@ func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (request
 		return nil, nil, err
 	}
 	for k, b := range candidates { // as the oldest, forgotten buckets would always come first
-		skip[k] = skip[k] || past.covers(b)
+		skip[k] = skip[k] || past.Covers(k.Hour, b.drifted)
 	}
-	requests, err = r.afford(ctx, plan(candidates, skip), items, budget)
+	askable, _, err := r.comparable(ctx, plan(candidates, skip))
+	var held int64
+	for _, q := range askable { // as many as the budget and MaxItems allow, but at least one
+		for _, k := range keysIn(items, q.request) {
+			held += items[k]
+		}
+		if len(requests) == budget || len(requests) > 0 && held > int64(r.config.MaxItems) {
+			break
+		}
+		requests = append(requests, q.request)
+	}
 	return requests, candidates, err
 }
 
-// afford returns the first of the requests: as many as the budget and MaxItems allow, but at least one.
-func (r *Reconciler) afford(ctx context.Context, requests []request, items map[Key]int64, budget int) ([]request, error) {
-	if len(requests) == 0 {
-		return nil, nil
-	}
-	meters, err := r.meters(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var out []request
-	held := int64(0)
-	for _, q := range requests {
-		if m, ok := meters.of(q.meter); !ok || m.Formula == "" {
-			r.warnIncomparable(q.meter, ok)
-			continue
-		}
-		for _, k := range keysIn(items, q) {
-			held += items[k]
-		}
-		if len(out) == budget || len(out) > 0 && held > int64(r.config.MaxItems) {
-			break
-		}
-		out = append(out, q)
-	}
-	return out, nil
+// listing is a row of weir.awaiting.
+type listing struct {
+	ID    int64
+	Items []int64
 }
 
 const entriesSQL = `
@@ -132,23 +122,20 @@ SELECT id, items
 // an item would take a request's place in every round: it lists them anew, and reports that as stale.
 func (r *site) load(ctx context.Context, requests []request, buckets map[Key]*bucket) (entries []int64, stale bool, err error) {
 	for _, q := range requests {
-		rows, err := r.DB.Query(ctx, entriesSQL, r.config.Exporter, q.mode, q.meter, q.customer, time.Unix(q.from, 0), time.Unix(q.to, 0))
-		listed := map[int64][]int64{}
-		var all, some []int64
-		var id int64
-		err = machine.Each("read waiting items", rows, err, []any{&id, &some}, func() error {
-			listed[id], all = slices.Clone(some), append(all, some...)
-			return nil
-		})
+		s := scope{mode: q.mode, meter: q.meter, customer: q.customer, from: time.Unix(q.from, 0), to: time.Unix(q.to, 0)}
+		listed, err := fetch.Structs[listing](ctx, r.DB, "read waiting items",
+			entriesSQL, r.config.Exporter, s.mode, s.meter, s.customer, s.from, s.to)
 		if err != nil {
 			return nil, false, err
 		}
 		if len(listed) == 0 {
 			continue
 		}
-		slices.Sort(all)
-		s := scope{mode: q.mode, meter: q.meter, customer: q.customer, from: time.Unix(q.from, 0), to: time.Unix(q.to, 0)}
-		if _, err := r.group(ctx, s, buckets, ledger.Accepted(slices.Compact(all))); err != nil {
+		var all []int64
+		for _, entry := range listed {
+			all = append(all, entry.Items...)
+		}
+		if _, err := r.group(ctx, s, buckets, ledger.Accepted(all)); err != nil {
 			return nil, false, err
 		}
 		found := map[int64]bool{}
@@ -157,10 +144,10 @@ func (r *site) load(ctx context.Context, requests []request, buckets map[Key]*bu
 				found[id] = true
 			}
 		}
-		for entry, items := range listed {
-			if slices.ContainsFunc(items, func(id int64) bool { return found[id] }) {
-				entries = append(entries, entry)
-			} else if stale, err = true, r.relist(ctx, entry); err != nil {
+		for _, entry := range listed {
+			if slices.ContainsFunc(entry.Items, func(id int64) bool { return found[id] }) {
+				entries = append(entries, entry.ID)
+			} else if stale, err = true, r.relist(ctx, entry.ID); err != nil {
 				return nil, false, err
 			}
 		}

@@ -54,10 +54,7 @@ func (b *book) amounts() *tally {
 		}
 		gain := counted[place{i.in, i.tenant, time.Time{}}]
 		switch {
-		case i.kind == carry:
-			t.Steps.add(Carried, "", quantity)
-		case i.kind == replacement:
-			t.Steps.add(Replacement, "", quantity)
+		case i.kind == carry, i.kind == replacement:
 		case i.kind == own, i.kind == copied, !gain && !counted[place{i.in, i.tenant, hour}] && i.in.lostWindows(i.at):
 			t.use(i.in, i.tenant, quantity)
 			t.place(hour, quantity)
@@ -69,11 +66,7 @@ func (b *book) amounts() *tally {
 				t.place(hour, quantity)
 			}
 		}
-		if i.fate == "" {
-			t.Sent = t.Sent.Add(quantity)
-		} else {
-			t.Steps.add(i.fate, "", quantity.Neg())
-		}
+		t.send(i, quantity)
 	}
 	b.addPeaks(t, peaks)
 	for in, p := range promised {
@@ -82,6 +75,21 @@ func (b *book) amounts() *tally {
 		}
 	}
 	return t
+}
+
+// send adds items to what was sent, or names why they don't count. It also names those that aren't new usage.
+func (l *Ledger) send(i *items, quantity decimal.Decimal) {
+	switch i.kind {
+	case carry:
+		l.Steps.add(Carried, "", quantity)
+	case replacement:
+		l.Steps.add(Replacement, "", quantity)
+	}
+	if i.fate == "" {
+		l.Sent = l.Sent.Add(quantity)
+	} else {
+		l.Steps.add(i.fate, "", quantity.Neg())
+	}
 }
 
 // addPeaks adds the maxima and the numbers of unique things. A series has one for its period, however many windows it has.

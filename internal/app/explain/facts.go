@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -159,10 +160,10 @@ func (d *source) resolveFeatures(ctx context.Context, db machine.DB) error {
 
 // The kinds of items.
 const (
-	ofWindow    = "window"
+	ofWindow    = ledger.Window
 	own         = "own"         // a producer's
 	copied      = "window_copy" // a window's, for a second lane that doesn't invoice
-	carry       = "carry"
+	carry       = ledger.Carry
 	replacement = "replacement"
 )
 

@@ -6,9 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // recentSQL finds the customers of a tenant that only has items of its own. No index leads to them, so it looks at the newest.
@@ -30,8 +28,8 @@ func (r *reader) find(ctx context.Context) error {
 	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
 		var customers []string
 		var isTenant, isCustomer bool
-		rows, err := d.Pool.Query(ctx, metersSQL+nameSQL, []string{name})
-		err = machine.One("find the customer", rows, err, &customers, &isTenant, &isCustomer)
+		err := fetch.Rows(ctx, d.Pool, "find the customer", metersSQL+nameSQL, []string{name}).
+			One(&customers, &isTenant, &isCustomer)
 		found(customers, isTenant, isCustomer)
 		return err
 	})
@@ -57,8 +55,7 @@ func (r *reader) find(ctx context.Context) error {
 		return err
 	}
 	err = r.sources.each(ctx, func(ctx context.Context, d *source) error {
-		rows, err := d.Pool.Query(ctx, recentSQL, name)
-		customers, err := machine.Collect("find the tenant", rows, err, pgx.RowTo[string])
+		customers, err := fetch.Values[string](ctx, d.Pool, "find the tenant", recentSQL, name)
 		found(customers, len(customers) > 0, false)
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -42,7 +43,7 @@ func (r *reader) readHour(ctx context.Context) error {
 	}
 	for _, i := range chosen {
 		b, bill := r.books[i], r.Bills[i]
-		s := span{From: slices.MaxFunc([]time.Time{b.From, r.q.Hour}, time.Time.Compare), To: slices.MinFunc([]time.Time{b.To, r.q.Hour.Add(time.Hour)}, time.Time.Compare)}
+		s := span{From: ledger.Later(b.From, r.q.Hour), To: ledger.Earlier(b.To, r.q.Hour.Add(time.Hour))}
 		hour := b.within(s)
 		bill.Detail = &Detail{Hour: r.q.Hour, Ledger: b.ledgerOf(hour, bill), Skipped: r.q.Skip}
 		trails := b.trails(hour)
@@ -77,16 +78,8 @@ func (b *book) ledgerOf(hour *book, bill *Bill) Ledger {
 		}
 	}
 	for _, i := range hour.items {
-		if i.dimensions != nil {
-			continue
-		}
-		if code, has := map[string]Code{carry: Carried, replacement: Replacement}[i.kind]; has {
-			l.Steps.add(code, "", b.quantity(i))
-		}
-		if i.fate == "" {
-			l.Sent = l.Sent.Add(b.quantity(i))
-		} else {
-			l.Steps.add(i.fate, "", b.quantity(i).Neg())
+		if i.dimensions == nil {
+			l.send(i, b.quantity(i))
 		}
 	}
 	code := b.nameless()

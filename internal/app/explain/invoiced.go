@@ -47,10 +47,10 @@ func (b *book) invoiced(t *tally) *Invoice {
 	}
 	if l.Status == invoice.Differs {
 		for code, stored := range causes {
-			steps.add(code, "", l.caused(stored...))
+			steps.add(code, "", l.caused(surely, stored...))
 		}
 		// The comparison also knows of items that were first sent in time, and accepted too late.
-		if stored := l.caused(invoice.Late); late.IsZero() || !l.facts.Divided && b.knowsLater(t, stored, late) {
+		if stored := l.caused(surely, invoice.Late); late.IsZero() || !l.facts.Divided && b.knowsLater(t, stored, late) {
 			steps.add(Late, "", stored.Sub(late))
 		}
 	}
@@ -68,7 +68,7 @@ func (b *book) invoiced(t *tally) *Invoice {
 		steps.add(Rounded, "", open)
 	case open.LessThan(l.facts.Line.Less) && open.Neg().LessThan(l.facts.Line.More):
 		steps.add(Rounded, "", open)
-	case l.Status == invoice.Differs && isPart(open, l.perhaps(invoice.Late, invoice.JustBefore, invoice.DuringGrace)):
+	case l.Status == invoice.Differs && isPart(open, l.caused(possibly, invoice.Late, invoice.JustBefore, invoice.DuringGrace)):
 		steps.add(Late, "", open)
 	case l.Status == invoice.Equal && open.Equal(steps.of(Late).Neg()): // they correct usage that the line lacks too
 		steps.add(Late, "", open)
@@ -103,7 +103,7 @@ func isPart(amount, whole decimal.Decimal) bool {
 // mayHaveArrived reports whether the items that were sent in time and aren't accepted account for an amount. Only a part of
 // them does if the comparison has found no better cause.
 func (b *book) mayHaveArrived(amount, doubtful decimal.Decimal) bool {
-	partly := !b.line.perhaps(invoice.Uncertain, invoice.Unsent, invoice.Quarantined, invoice.Abandoned).IsZero()
+	partly := !b.line.caused(possibly, invoice.Uncertain, invoice.Unsent, invoice.Quarantined, invoice.Abandoned).IsZero()
 	return amount.Equal(doubtful) || partly && isPart(amount, doubtful)
 }
 

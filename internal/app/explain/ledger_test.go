@@ -2,7 +2,6 @@ package explain
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -17,7 +16,6 @@ func (w *world) matchesLedger(r *Report) {
 	all := ledger.Ledger{{DB: w.pool, Lane: "stripe", Records: mapped{}}}
 	for _, b := range r.Bills {
 		q := ledger.Query{Items: ledger.OfAll, Since: b.From}
-		q.AtOnce = func(ctx context.Context, do func(context.Context, int) error) error { return do(ctx, 0) }
 		var sent ledger.Total
 		_, err := all.Read(w.t.Context(), q, func(e *ledger.Entry) {
 			billed := e.Customer == b.Customer && e.Meter == b.Meter && span{From: b.From, To: b.To}.has(e.At)

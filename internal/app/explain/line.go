@@ -89,22 +89,16 @@ func readLines(ctx context.Context, db machine.DB, sql string, which any, aliase
 	})
 }
 
-// caused returns the sum of the causes with any of the codes, unless they are only possible.
-func (l *line) caused(codes ...invoice.Code) (sum decimal.Decimal) {
-	for _, c := range l.Causes {
-		for _, code := range codes {
-			if c.Code == code && !c.Possible {
-				sum = sum.Add(c.Quantity)
-			}
-		}
-	}
-	return sum
-}
+// Whether a cause accounts for all of its amount, or for any part of it: see invoice.Cause.Possible.
+const (
+	surely   = false
+	possibly = true
+)
 
-// perhaps returns the sum of the causes with any of the codes that may account for any part of their amounts.
-func (l *line) perhaps(codes ...invoice.Code) (sum decimal.Decimal) {
+// caused returns the sum of the comparison's causes with any of the codes.
+func (l *line) caused(possible bool, codes ...invoice.Code) (sum decimal.Decimal) {
 	for _, c := range l.Causes {
-		if c.Possible && slices.Contains(codes, c.Code) {
+		if c.Possible == possible && slices.Contains(codes, c.Code) {
 			sum = sum.Add(c.Quantity)
 		}
 	}

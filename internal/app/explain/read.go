@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -116,8 +117,9 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 		}
 		theirs = distinct(append(theirs, r.Tenants...))
 		s := &d.surroundings
-		rows, err = d.Pool.Query(ctx, metersSQL+surroundingsSQL, theirs, r.Customers, moment)
-		err = machine.One("read the billing periods", rows, err, &s.now, &s.first, &s.latest, &s.periods, &s.itemsGone, &s.windowsGone, &s.rowsGone, &s.uncounted)
+		err = fetch.Rows(ctx, d.Pool, "read the billing periods",
+			metersSQL+surroundingsSQL, theirs, r.Customers, moment).
+			One(&s.now, &s.first, &s.latest, &s.periods, &s.itemsGone, &s.windowsGone, &s.rowsGone, &s.uncounted)
 		for _, item := range samples {
 			s.extend(item)
 		}

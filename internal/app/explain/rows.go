@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -43,7 +44,7 @@ func (b *book) trails(hour *book) (all []*trail) {
 		case w.rows == 0:
 			continue
 		case w.aggregate == "max" || w.aggregate == "unique":
-			from, to, rows = slices.MaxFunc([]time.Time{from, hour.From}, time.Time.Compare), slices.MinFunc([]time.Time{to, hour.To.Add(-time.Microsecond)}, time.Time.Compare), -1
+			from, to, rows = ledger.Later(from, hour.From), ledger.Earlier(to, hour.To.Add(-time.Microsecond)), -1
 			if to.Before(from) {
 				continue
 			}
@@ -55,8 +56,10 @@ func (b *book) trails(hour *book) (all []*trail) {
 			i, all = len(all), append(all, &trail{in: w.in, source: w.source, from: from, to: to})
 		}
 		t := all[i]
-		times := ordered([]time.Time{t.from, t.to, from, to})
-		t.tenants, t.meters, t.from, t.to = distinct(append(t.tenants, w.tenant)), distinct(append(t.meters, w.meter)), times[0], times[len(times)-1]
+		t.tenants = distinct(append(t.tenants, w.tenant))
+		t.meters = distinct(append(t.meters, w.meter))
+		t.from = ledger.Earlier(t.from, from, to)
+		t.to = ledger.Later(t.to, from, to)
 		if rows < 0 || t.rows < 0 {
 			t.rows = -1
 		} else {

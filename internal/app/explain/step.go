@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -147,10 +148,7 @@ func (s Steps) worded(provider string) Steps {
 		out = append(out, step)
 	}
 	slices.SortFunc(out, func(a, b Step) int {
-		if a.Code != b.Code {
-			return position(a.Code) - position(b.Code)
-		}
-		return strings.Compare(a.Why, b.Why)
+		return cmp.Or(position(a.Code)-position(b.Code), strings.Compare(a.Why, b.Why))
 	})
 	return out
 }

@@ -3,6 +3,7 @@ package ledger
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -51,14 +52,14 @@ type Entry struct {
 	State     machine.State
 	Attempted time.Time // first; zero if it wasn't
 	Accepted  time.Time // zero if it wasn't
-	Since     time.Time // when it became uncertain, here or in a lost history, or a little later; only Uncertain sets it
+	Since     time.Time // by when it became uncertain, here or in a lost history; only Uncertain sets it
 	Abandoned bool
 	Refused   bool // rejected by the response to its only attempt: the provider can't have counted it
 	Duplicate bool // the provider has said that it had it already
 	Guessed   bool // see machine.GuessedMeterSQL
 	Resent    bool // perhaps after the provider had forgotten its identifier; only ByID sets it
 
-	Void   bool   // it cancels an item that is rejected, and so takes nothing back; only Ledger.Changes sets it
+	Void   bool   // what it cancels is rejected, or was cancelled before; only Ledger.Changes sets it
 	Cancel *Entry // the entry that cancels it, or nil; only Ledger.Read sets it
 	Copied bool   // another database has an item with its identity; likewise
 
@@ -87,3 +88,9 @@ func (e *Entry) Name() string {
 	}
 	return fmt.Sprintf("item %d of database %s", e.ID, e.Database)
 }
+
+// Earlier returns the earliest of some times.
+func Earlier(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
+
+// Later returns the latest of some times.
+func Later(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

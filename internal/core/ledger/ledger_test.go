@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -92,12 +91,6 @@ func equal(t *testing.T, got []string, want ...string) {
 	}
 }
 
-func both(ctx context.Context, do func(context.Context, int) error) error {
-	second := make(chan error)
-	go func() { second <- do(ctx, 1) }()
-	return errors.Join(do(ctx, 0), <-second)
-}
-
 // Both ways of reading agree on which of two databases' items count.
 func TestTwinsCountOnce(t *testing.T) {
 	a := newDatabase(t, "a")
@@ -111,7 +104,7 @@ func TestTwinsCountOnce(t *testing.T) {
 	a.use("unreadable", "many")
 
 	var got []string
-	q := Query{Items: OfAnyCustomer, Since: hour, AtOnce: both}
+	q := Query{Items: OfAnyCustomer, Since: hour}
 	_, err := all.Read(t.Context(), q, func(e *Entry) {
 		got = append(got, fmt.Sprintf("%s %s %s %s %t", e.SubjectRef, e.Database, e.Value, e.State, e.Cancel != nil))
 	})
@@ -133,7 +126,7 @@ func TestTwinsCountOnce(t *testing.T) {
 
 	_, err = b.DB.Exec(t.Context(), `ALTER TABLE weir.outbox RENAME TO gone`)
 	must(t, err)
-	if _, err := all.Read(t.Context(), q, func(*Entry) {}); err == nil {
+	if _, err := all.Read(t.Context(), q, func(*Entry) {}); !errors.As(err, new(Absent)) {
 		t.Error("a read without one of the databases must fail")
 	}
 }
@@ -146,6 +139,9 @@ func TestCancellationsFindTheirUsage(t *testing.T) {
 	a.cancel(a.reject(a.use("rejected", "3")))
 	a.cancel(a.reject(a.use("twin", "4")))
 	b.use("twin", "4")
+	twice := a.use("twice", "5")
+	b.accept("adjustment", "first", map[string]string{"cancel": twice.Identifier()})
+	a.cancel(twice)
 	a.cancel(&machine.Item{SubjectRef: "nowhere"})
 	var got []string
 	must(t, Ledger{a.Part, b.Part}.Changes(t.Context(), a.Part, Awaiting(hour), func(e *Entry) {
@@ -153,7 +149,7 @@ func TestCancellationsFindTheirUsage(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %s %t", e.SubjectRef, e.Value, e.Void))
 		}
 	}))
-	equal(t, got, "here 1 false", "rejected 3 true", "there 2 false", "twin 4 false")
+	equal(t, got, "here 1 false", "rejected 3 true", "there 2 false", "twice 5 true", "twin 4 false")
 }
 
 func TestFormulas(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,12 +30,24 @@ type Part struct {
 // Ledger has the parts of all databases that bill to one account.
 type Ledger []Part
 
-// wrap names the database in an error.
-func (p Part) wrap(err error) error {
-	if p.Label == "" {
-		return err
+// Absent is the failure of one of several databases. Their total is unknown then.
+type Absent struct{ error }
+
+// AtOnce calls do for all parts at the same time. If there are several, the first failure ends the other calls, and is
+// returned as an Absent.
+func (l Ledger) AtOnce(ctx context.Context, do func(ctx context.Context, i int, p Part) error) error {
+	if len(l) == 1 {
+		return do(ctx, 0, l[0])
 	}
-	return machine.Wrap("database "+p.Label, err)
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	fanout.Each(ctx, l, fanout.Limits{AtOnce: len(l)}, func(ctx context.Context, i int, p Part) error {
+		if err := do(ctx, i, p); err != nil {
+			fail(Absent{fanout.Wrap(p.Label, err)})
+		}
+		return nil
+	})
+	return context.Cause(ctx)
 }
 
 // Each calls do for each selected item, as it is stored. do may keep the entry.
@@ -43,8 +57,7 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 	var identity []byte
 	args := pgx.NamedArgs{"lane": p.Lane, "mode": p.Records.Mode()}
 	maps.Copy(args, s.args)
-	rows, err := p.DB.Query(ctx, s.sql(), args)
-	return machine.Each("read "+s.name, rows, err, []any{
+	return fetch.Rows(ctx, p.DB, "read "+s.name, s.sql(), args).Each([]any{
 		&row.ID, &row.State, &row.Token, &attempted, &accepted, &cleared, &row.Abandoned,
 		&since, &row.Refused, &row.Duplicate,
 		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,

@@ -18,8 +18,6 @@ type Query struct {
 	Since     time.Time     // earlier usage may be left out
 	Remembers time.Duration // how long the provider surely takes an identity only once
 	Keep      time.Duration // how long weir.buckets keeps an hour
-	// AtOnce calls do with the index of each part, all at the same time. If one call fails, it ends the others.
-	AtOnce func(ctx context.Context, do func(ctx context.Context, part int) error) error
 }
 
 // byIdentitySQL brings the copies of an item together when the databases' items are merged. The expression keeps the
@@ -46,9 +44,8 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 	}
 	var reading crash.Group
 	reading.Go(func() {
-		err = q.AtOnce(ctx, func(ctx context.Context, i int) error {
+		err = l.AtOnce(ctx, func(ctx context.Context, i int, p Part) error {
 			defer close(streams[i].entries)
-			p := l[i]
 			return p.Snapshot(ctx, func(tx pgx.Tx) error {
 				p.DB = tx
 				return streams[i].fill(ctx, p, q, len(l) > 1)
@@ -72,9 +69,7 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 		for _, e := range s.held {
 			do(e)
 		}
-		if s.forgotten.After(forgotten) {
-			forgotten = s.forgotten
-		}
+		forgotten = Later(forgotten, s.forgotten)
 	}
 	return forgotten, err
 }
@@ -84,7 +79,7 @@ func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool) error 
 	if err != nil {
 		return err
 	}
-	for pass, items := range []Selection{OfCustomers([]string{""}), q.Items} {
+	for pass, items := range []Selection{cancellations, q.Items} {
 		if items = items.Since(q.Since); ordered {
 			items.from += byIdentitySQL
 		}

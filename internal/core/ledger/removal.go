@@ -1,22 +1,26 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
 // removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
 // of three times is one:
 //   - The latest removal.
-//   - The oldest confirmation that is left, since items are removed by that time. The day allows for a pass of retention
-//     that is under way. Looking only at the first items can make this time later, which is safe.
+//   - The oldest confirmation that is left, since items are removed by that time. The day allows for a pass of
+//     retention that is under way. Looking only at the first items can make this time later, which is safe.
 //   - The latest hour with confirmed usage, which weir.buckets keeps for $2 seconds.
 const removedSQL = `
 SELECT least(at,
              (SELECT min(confirmed_at) + interval '1 day'
-                FROM (SELECT confirmed_at FROM weir.deliveries WHERE exporter = $1 AND confirmed_at IS NOT NULL ORDER BY id LIMIT 1000) oldest),
+                FROM (SELECT confirmed_at FROM weir.deliveries
+                       WHERE exporter = $1 AND confirmed_at IS NOT NULL ORDER BY id LIMIT 1000) oldest),
              (SELECT greatest(max(hour), now() - $2 * interval '1 second') FROM weir.buckets WHERE exporter = $1))
   FROM coalesce((SELECT max(removed_at) FROM weir.removed_items WHERE exporter = $1),
                 (SELECT now() FROM weir.removals WHERE removed ? $1::text LIMIT 1)) AS at
@@ -31,10 +35,33 @@ func (p Part) itemsRemovedUntil(ctx context.Context, keep time.Duration) (time.T
 	var at time.Time
 	rows, err := p.DB.Query(ctx, removedSQL, p.Lane, keep.Seconds())
 	err = machine.Each("read what was removed", rows, err, []any{&at}, func() error {
-		if at = at.Add(ahead); at.After(until) {
-			until = at
-		}
+		until = Later(until, at.Add(ahead))
 		return nil
 	})
 	return until, err
+}
+
+// Removal says of which hours the totals of Part.Confirmed and the accepted items may lack something.
+type Removal struct {
+	Items time.Time // up to then, a database may have removed accepted items
+	Sums  time.Time // before then, it may have removed what was confirmed, unless the hour differs
+}
+
+// Covers reports whether the total of an hour may lack something.
+func (r Removal) Covers(hour time.Time, differs bool) bool {
+	return !hour.After(r.Items) || !differs && hour.Before(r.Sums)
+}
+
+// Removal returns the latest bounds of all databases, which keep confirmed hours for so long. Call it after reading the
+// totals, so that it covers a removal at the same time.
+func (l Ledger) Removal(ctx context.Context, keep time.Duration) (r Removal, err error) {
+	for _, p := range l {
+		now, unread := fetch.Value[time.Time](ctx, p.DB, "read the database's time", `SELECT clock_timestamp()`)
+		items, err := machine.RemovedUntil(ctx, p.DB, p.Lane)
+		if err := cmp.Or(unread, err); err != nil {
+			return r, fanout.Wrap(p.Label, err)
+		}
+		r = Removal{Items: Later(r.Items, items), Sums: Later(r.Sums, now.Add(-keep))}
+	}
+	return r, nil
 }

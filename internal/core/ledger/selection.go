@@ -137,6 +137,8 @@ func OfCustomers(customers []string) Selection {
 		with(`AND `+CustomerSQL+` = ANY (ARRAY(SELECT hashtext(c) FROM unnest(@names::text[]) c))`, "names", customers)
 }
 
+var cancellations = OfCustomers([]string{""})
+
 // OfAnyCustomer selects the usage of all customers. It steps through the index from one to the next, and needs Since.
 var OfAnyCustomer = Selection{name: "items", from: byCustomerSQL + `
    AND o.subject_kind <> 'adjustment'

@@ -17,7 +17,8 @@ const (
 
 const surplusesSQL = `
 SELECT item, sum(value)::text
-  FROM weir.acknowledgements, CAST(substring(reason FROM '^` + CorrectedItem + `(\d{1,18})` + CorrectedReason + `$') AS bigint) item
+  FROM weir.acknowledgements,
+       CAST(substring(reason FROM '^` + CorrectedItem + `(\d{1,18})` + CorrectedReason + `$') AS bigint) item
  WHERE exporter = $1
    AND mode = $2
    AND hour > $3::timestamptz - interval '1 hour'
@@ -26,12 +27,16 @@ SELECT item, sum(value)::text
    AND item IS NOT NULL
  GROUP BY item`
 
-// Surpluses returns, by item, how much more the provider keeps from a lost history than the item says, for usage from since
-// on. Later items make up for these amounts, so whoever adds up items must add them too.
-func Surpluses(ctx context.Context, db machine.DB, lane, mode string, since time.Time) (map[int64]decimal.Decimal, error) {
+// Surpluses returns, by item, how much more the provider keeps from a lost history than the item says, for usage from
+// since on. Later items make up for these amounts, so whoever adds up items must add them too.
+func Surpluses(ctx context.Context, db machine.DB,
+	lane, mode string, since time.Time) (map[int64]decimal.Decimal, error) {
 	all := map[int64]decimal.Decimal{}
 	var item int64
 	var amount decimal.Decimal
 	rows, err := db.Query(ctx, surplusesSQL, lane, mode, since)
-	return all, machine.Each("read corrections after failovers", rows, err, []any{&item, &amount}, func() error { all[item] = amount; return nil })
+	return all, machine.Each("read corrections after failovers", rows, err, []any{&item, &amount}, func() error {
+		all[item] = amount
+		return nil
+	})
 }

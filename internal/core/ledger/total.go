@@ -99,7 +99,8 @@ func (p Part) Confirmed(ctx context.Context, mode, meter, customer string, from,
 	var lastAt *time.Time
 	var last decimal.NullDecimal
 	rows, err := p.DB.Query(ctx, confirmedSQL, p.Lane, mode, meter, customer, time.Unix(from, 0), time.Unix(to, 0))
-	return totals, machine.Each("read buckets", rows, err, []any{&hour, &t.Events, &t.Sum, &lastAt, &last}, func() error {
+	columns := []any{&hour, &t.Events, &t.Sum, &lastAt, &last}
+	return totals, machine.Each("read buckets", rows, err, columns, func() error {
 		t.Latest = nil
 		if lastAt != nil && last.Valid {
 			t.Latest = []Event{{Value: last.Decimal, At: *lastAt}}

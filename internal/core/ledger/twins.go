@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -83,10 +83,9 @@ func (l Ledger) FindTwins(ctx context.Context, siblings []*Sibling, local string
 		counts := cmp.Or(confirmed[s.Like], first)
 		if first != nil && first.Accepted.Before(counts.Accepted) {
 			p := l[slices.IndexFunc(l, func(p Part) bool { return p.Label == first.Database })]
-			var lost bool
-			rows, err := p.DB.Query(ctx, lostSinceSQL, first.Accepted)
-			if err := machine.One("read lost times", rows, err, &lost); err != nil {
-				return p.wrap(err)
+			lost, err := fetch.Value[bool](ctx, p.DB, "read lost times", lostSinceSQL, first.Accepted)
+			if err != nil {
+				return fanout.Wrap(p.Label, err)
 			}
 			if lost {
 				counts = first
@@ -121,12 +120,12 @@ func (l Ledger) settledTwins(ctx context.Context, all []*Sibling, local string) 
 			}
 		})
 		if err != nil {
-			return nil, nil, p.wrap(err)
+			return nil, nil, fanout.Wrap(p.Label, err)
 		}
-		rows, err := p.DB.Query(ctx, `SELECT identity FROM weir.removed_items WHERE identity = ANY ($1)`, identities)
-		gone, err := machine.Collect("read removed items", rows, err, pgx.RowTo[[]byte])
+		gone, err := fetch.Values[[]byte](ctx, p.DB, "read removed items",
+			`SELECT identity FROM weir.removed_items WHERE identity = ANY ($1)`, identities)
 		if err != nil {
-			return nil, nil, p.wrap(err)
+			return nil, nil, fanout.Wrap(p.Label, err)
 		}
 		for _, identity := range gone {
 			removed[[32]byte(identity)] = p.Label

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -41,9 +42,7 @@ SELECT coalesce(item_to ->> 'account', ''), coalesce(item_version, ''),
 // EachWindow calls do for each row whose item the lane could send, with the customer, meter and time of that item.
 func (p Part) EachWindow(ctx context.Context, w Windows, do func(tenant string, u Usage)) error {
 	if !w.Required {
-		var may bool
-		rows, err := p.DB.Query(ctx, mayReadWindowsSQL)
-		if err := machine.One("read windows", rows, err, &may); err != nil || !may {
+		if may, err := fetch.Value[bool](ctx, p.DB, "read windows", mayReadWindowsSQL); err != nil || !may {
 			return err
 		}
 	}

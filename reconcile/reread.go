@@ -1,0 +1,145 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/machine"
+)
+
+// reread completes buckets after the provider was asked. It marks what isn't settled, and takes the items that a twin
+// stands for out of their sums and doubts.
+func (all sites) reread(ctx context.Context, buckets map[Key]*bucket) error {
+	if err := all.each(func(d *site) error { return d.markUnsettled(ctx, buckets) }); err != nil {
+		return err
+	}
+	var siblings []*ledger.Sibling
+	for _, b := range buckets {
+		if len(b.sites) < 2 {
+			continue
+		}
+		add := func(s *ledger.Sibling, found func(string, bool)) {
+			s.Confirmed = b.parts
+			s.Found = found
+			siblings = append(siblings, s)
+		}
+		for _, p := range b.portions {
+			for i, s := range p.shares {
+				add(s.sibling, func(string, bool) { p.shares[i].repeats = true })
+			}
+		}
+		for i, d := range b.doubts {
+			add(d.sibling, b.doubts[i].repeat)
+		}
+	}
+	if err := all.ledger().FindTwins(ctx, siblings, all[0].config.Local); err != nil {
+		return err
+	}
+	for _, b := range buckets {
+		for _, d := range b.doubts {
+			if d.repeats {
+				b.reported = append(b.reported, d)
+			}
+		}
+		b.doubts = slices.DeleteFunc(b.doubts, func(d UncertainItem) bool { return d.repeats })
+	}
+	return nil
+}
+
+// repeat decides an item by its twin in a database.
+func (d *UncertainItem) repeat(database string, removed bool) {
+	d.repeats = true
+	d.Verdict = Counted
+	d.Why = "database " + database + " has sent the same item, and the provider has accepted it"
+	if removed {
+		d.Verdict = CannotTell
+		d.Why = "database " + database +
+			" had an item with the same identity: look for its identifier in the provider's log of requests"
+	}
+}
+
+// markUnsettled marks the buckets that can't be compared yet, and adds the uncertain items. It runs after the provider
+// was asked: an item that is on its way now, or was accepted after r.limit, may or may not be in the provider's sum.
+//
+// ORDER: the items in flight are read first, so one that lands meanwhile is among those that are read later.
+func (r *site) markUnsettled(ctx context.Context, buckets map[Key]*bucket) error {
+	named, err := r.reportedCodes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, items := range []ledger.Selection{ledger.InFlight, ledger.Awaiting(r.limit), ledger.Uncertain} {
+		err := r.changes(ctx, items, func(e *ledger.Entry) {
+			switch b := buckets[keyOf(e)]; {
+			case b == nil:
+			case e.Kind == ledger.Cancellation, e.State.Open():
+				b.inFlight = true
+			case e.State == machine.Accepted:
+				b.postpone(e.Accepted.Add(r.config.Grace))
+			case !e.Refused:
+				r.addDoubt(b, e, named)
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return r.markOvertaken(ctx, buckets)
+}
+
+// postpone notes that an item was finished just now, and may be missing in the provider's sum until a time.
+func (b *bucket) postpone(until time.Time) {
+	b.inFlight = true
+	b.until = ledger.Later(b.until, until.UTC())
+}
+
+// uncertain returns an entry as one that the provider may or may not have counted.
+func (r *site) uncertain(e *ledger.Entry) UncertainItem {
+	return UncertainItem{
+		ID: e.ID, Token: e.Token, Identity: e.Identity, State: e.State, Value: e.Value, At: e.At,
+		Database: r.Label, sibling: r.sibling(e),
+	}
+}
+
+// addDoubt adds an uncertain or rejected item to its bucket. named has the codes of the provider's error reports.
+func (r *site) addDoubt(b *bucket, e *ledger.Entry, named map[[32]byte]string) {
+	b.concerns(r)
+	d := r.uncertain(e)
+	switch code, isNamed := named[e.Identity]; {
+	case e.State == machine.Rejected:
+		b.refused = append(b.refused, d)
+	case isNamed:
+		d.Verdict = Reported
+		d.Why = "the provider's error report names it: " + code
+		b.reported = append(b.reported, d)
+	default:
+		b.doubts = append(b.doubts, d)
+		if !e.Since.Before(r.limit) {
+			b.postpone(e.Since.Add(r.config.Grace))
+		}
+	}
+}
+
+const overtakenSQL = `
+SELECT EXISTS (
+       SELECT FROM weir.deliveries
+        WHERE id = ANY ($1::bigint[])
+          AND state = 'confirmed')`
+
+// markOvertaken postpones the buckets of which another round has confirmed items since they were collected. Their confirmed
+// totals may contain those items, which would then count twice. Call it after the totals are read.
+func (r *site) markOvertaken(ctx context.Context, buckets map[Key]*bucket) error {
+	for _, b := range buckets {
+		ids := b.ids(r.Label)
+		if part := b.parts[r.Label]; len(ids) == 0 || part.Events == 0 && part.Sum.IsZero() {
+			continue
+		}
+		var overtaken bool
+		if err := r.DB.QueryRow(ctx, overtakenSQL, ids).Scan(&overtaken); err != nil {
+			return machine.Wrap("look for items that were confirmed meanwhile", err)
+		}
+		b.inFlight = b.inFlight || overtaken
+	}
+	return nil
+}
