@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/usage/count"
@@ -172,7 +173,7 @@ func Sendable(it outbox.Item, now time.Time) error {
 		return err
 	}
 	text, err := json.Marshal(it.Payload)
-	if err != nil || it.QuarantineReason != "" || it.Exporter != "" && it.Exporter != "stripe" || it.SubjectKind == payload.Adjustment {
+	if err != nil || it.QuarantineReason != "" || it.Exporter != "" && it.Exporter != provider.Default.Type || it.SubjectKind == payload.Adjustment {
 		return err
 	}
 	if f, p := payload.Parse(text); p == nil && f.Verdict() == nil {

@@ -74,7 +74,9 @@ func adopt(ctx context.Context, a *kit.App) error {
 	if err != nil {
 		return err
 	}
-	h := Home{Kind: f.Kind, History: f.Server.History.String(), Known: f.Record.History.String(), SeenAt: f.Record.SeenAt}
+	h := Home{
+		Kind: f.Kind, History: f.Server.History.String(), Known: f.Record.History.String(), SeenAt: f.Record.SeenAt,
+	}
 	a.Action.Token = h.History
 	if a.Action.Stale() != nil {
 		return action.Inputf("this database has another history: run weir adopt without arguments to see it")

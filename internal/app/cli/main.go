@@ -1,4 +1,4 @@
-// Package cli implements weir's commands: it reads flags, and prints text or JSON.
+// Package cli is weir's command line. It has the commands that set up and run weir, and mounts those of the features.
 package cli
 
 import (
@@ -22,7 +22,7 @@ import (
 // Main runs weir with the process's arguments and returns its exit code. Lanes can be of weir's own types, and of these.
 func Main(types ...exporter.Type) int { return process(os.Stderr, types...) }
 
-// process calls run with the process's signals, environment and standard loggers. Nothing else touches these.
+// process runs weir with the process's signals, environment and standard loggers. Nothing else touches these.
 func process(stderr io.Writer, types ...exporter.Type) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once

@@ -163,7 +163,9 @@ func migrateStatusCommand() *kit.Command {
 			Do:       readVersions,
 			Print:    printVersions,
 			Patience: time.Minute,
-			PrintAll: func(w kit.Text, all []kit.Outcome[[]migrations.Version]) { kit.PrintAlike(w, all, printMissing) },
+			PrintAll: func(w kit.Text, all []kit.Outcome[[]migrations.Version]) {
+				kit.PrintAlike(w, all, printMissing)
+			},
 		}.Run,
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// root returns all commands, and gives a the checks of the features.
+// root returns all commands, and notes the checks of the features in a.Checks.
 func root(a *kit.App) *cobra.Command {
 	root := a.Root(&kit.Command{
 		Use:   "weir",

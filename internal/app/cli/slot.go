@@ -41,7 +41,8 @@ func slotCreateCommand() *kit.Command {
 the server creates a slot only after all running transactions have ended: doing it beforehand
 saves the relay that wait.`,
 		Run: func(ctx context.Context, a *kit.App) error {
-			at, err := replication.Create(ctx, lanes.Replication(a.Settings, a.DB.Logger), checkpoint.NewCounter(a.DB.Pool, a.DB.Logger))
+			counter := checkpoint.NewCounter(a.DB.Pool, a.DB.Logger)
+			at, err := replication.Create(ctx, lanes.Replication(a.Settings, a.DB.Logger), counter)
 			if err != nil {
 				return err
 			}

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// TokenOfJSON returns the token of a stored preview. Spaces and the order of keys don't count: the database changes them.
+// TokenOfJSON returns the token of a stored preview. Spaces and the order of keys don't count: the database changes
+// them.
 func TokenOfJSON(text []byte) (string, error) {
 	var value any
 	d := json.NewDecoder(bytes.NewReader(text))
@@ -25,7 +26,8 @@ func TokenOfJSON(text []byte) (string, error) {
 
 // Changed returns the error for a token whose preview is out of date.
 func Changed(token string) error {
-	return fmt.Errorf("--token %s: something has changed since this preview, so nothing was done: run it again without --yes and --token", token)
+	return fmt.Errorf("--token %s: something has changed since this preview, so nothing was done: "+
+		"run it again without --yes and --token", token)
 }
 
 var form = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)
@@ -33,8 +35,8 @@ var form = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)
 // IsToken reports whether s has the form of a token without a time. No id or identifier has it.
 func IsToken(s string) bool { return form.MatchString(s) }
 
-// digest returns 40 bits in letters that a person can read out to another. Since they are few, the digest is a slow one.
-// It must not change: weir.previews and weir.acts keep tokens.
+// digest returns 40 bits in letters that a person can read out to another. Since they are few, the digest is a slow
+// one. It must not change: weir.previews and weir.acts keep tokens.
 func digest(text string) string {
 	key, err := pbkdf2.Key(sha256.New, text, []byte("the token of a preview"), 4096, sha256.Size)
 	if err != nil {

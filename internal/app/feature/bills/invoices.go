@@ -17,7 +17,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // invoicesCommand returns weir invoices, which compares finalized invoices with the items.
@@ -62,10 +61,21 @@ The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something 
 	return c
 }
 
-func invoices(ctx context.Context, a *kit.App, lane string, age time.Duration, q invoice.Query) error {
-	found, err := compareLanes(ctx, a.DB, lane, age, q)
-	if err != nil {
+// invoices compares the invoices that are younger than age, and stores the results if the role may.
+func invoices(ctx context.Context, a *kit.App, lane string, age time.Duration, q invoice.Query) (err error) {
+	if q.Since, err = invoice.Ago(ctx, a.DB.Pool, age); err != nil {
 		return err
+	}
+	var found []LaneInvoices
+	for _, name := range a.DB.BillingLanes(lane) {
+		report, err := compareInvoices(ctx, a.DB, name, q)
+		if err != nil {
+			return fmt.Errorf("lane %s: %w", name, err)
+		}
+		found = append(found, LaneInvoices{Lane: name, Report: report})
+	}
+	if len(found) == 0 {
+		return action.Inputf("there is no %s lane %s: weir config show lists the lanes", a.Settings.Provider(""), lane)
 	}
 	w := a.Result(map[string]any{"lanes": found})
 	differ := 0
@@ -133,29 +143,8 @@ func checkDatabases(ctx context.Context, db *admin.Database) error {
 	return (&invoice.Config{DB: db.Pool, Databases: lanes.Invoiced(db.All)}).Check(ctx)
 }
 
-// compareLanes compares finalized invoices with the items of the lanes that bill, and stores the results if the
-// role may. lane limits it to one of them. age, unless it is 0, sets q.Since by the database's clock.
-func compareLanes(ctx context.Context, db *admin.Database, lane string, age time.Duration, q invoice.Query) (found []LaneInvoices, err error) {
-	if age > 0 {
-		if q.Since, err = invoice.Ago(ctx, db.Pool, age); err != nil {
-			return nil, err
-		}
-	}
-	for _, name := range db.BillingLanes(lane) {
-		report, err := compareInvoices(ctx, db, name, q)
-		if err != nil {
-			return nil, fmt.Errorf("lane %s: %w", name, err)
-		}
-		found = append(found, LaneInvoices{name, report})
-	}
-	if len(found) == 0 {
-		return nil, action.Inputf("there is no %s lane %s: weir config show lists the lanes", db.Settings.Provider(""), lane)
-	}
-	return found, nil
-}
-
 func compareInvoices(ctx context.Context, db *admin.Database, lane string, q invoice.Query) (*invoice.Report, error) {
-	c, spend, err := invoiceLane(db, lane)
+	c, err := invoiceLane(db, lane)
 	if err != nil {
 		return nil, err
 	}
@@ -163,32 +152,30 @@ func compareInvoices(ctx context.Context, db *admin.Database, lane string, q inv
 	if err != nil {
 		return nil, err
 	}
-	for _, err := range []error{spend(ctx, report.Requests), invoice.Store(ctx, c, report), invoice.Recall(ctx, c, q, report)} {
-		if err != nil && !mayNotWrite(err) {
-			return nil, err
-		}
-	}
-	return report, nil
+	return report, cmp.Or(spend(ctx, db, lane, report.Requests),
+		ifAllowed(invoice.Store(ctx, c, report)), ifAllowed(invoice.Recall(ctx, c, q, report)))
 }
 
-// invoiceLane returns what compares a lane's invoices, and a function that deducts requests from its allowance if the role may.
-func invoiceLane(db *admin.Database, lane string) (invoice.Config, func(context.Context, int) error, error) {
+// invoiceLane returns what compares a lane's invoices.
+func invoiceLane(db *admin.Database, lane string) (invoice.Config, error) {
 	records, err := lanes.RecordsOf(db.Settings, lane, db.Logger)
 	if err != nil {
-		return invoice.Config{}, nil, err
+		return invoice.Config{}, err
 	}
-	r, err := reconcile.New(lanes.Reconciling(db.Settings, db.Pool, lane, records, db.Logger))
-	spend := func(ctx context.Context, requests int) error {
-		if err := r.Lender().Spend(ctx, requests); !mayNotWrite(err) {
-			return err
-		}
-		return nil
-	}
-	return invoice.Config{DB: db.Pool, Databases: lanes.Invoiced(db.All), Lane: lane, Records: records, Provider: records.InvoiceFeed()}, spend, err
+	return invoice.Config{
+		DB: db.Pool, Databases: lanes.Invoiced(db.All), Lane: lane, Records: records, Provider: records.InvoiceFeed(),
+	}, nil
 }
 
-// mayNotWrite reports whether the role lacks a privilege, or the transaction is read-only.
-func mayNotWrite(err error) bool {
-	pg, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && (pg.Code == "42501" || pg.Code == "25006")
+// spend deducts requests from a lane's allowance, if the role may.
+func spend(ctx context.Context, db *admin.Database, lane string, requests int) error {
+	return ifAllowed(lanes.Lender(db.Settings, db.Pool, lane).Spend(ctx, requests))
+}
+
+// ifAllowed returns err, unless it says that the role lacks a privilege, or that the transaction is read-only.
+func ifAllowed(err error) error {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == "42501" || pg.Code == "25006") {
+		return nil
+	}
+	return err
 }

@@ -262,24 +262,21 @@ type Planner func(*invoice.Stored) (*invoice.Settlement, error)
 
 // carrier returns a Planner that asks the provider about a line again, and bills what it lacks in the current period.
 func carrier(ctx context.Context, db *admin.Database, maxRequests int) Planner {
-	type lane struct {
-		config invoice.Config
-		spend  func(context.Context, int) error
-	}
-	opened, budget := map[string]lane{}, &invoice.Budget{Max: maxRequests}
+	opened := map[string]invoice.Config{}
+	budget := &invoice.Budget{Max: maxRequests}
 	return func(s *invoice.Stored) (_ *invoice.Settlement, err error) {
 		l, known := opened[s.Lane]
 		if !known {
-			if l.config, l.spend, err = invoiceLane(db, s.Lane); err != nil {
+			if l, err = invoiceLane(db, s.Lane); err != nil {
 				return nil, err
 			}
 			opened[s.Lane] = l
 		}
 		before := budget.Used
-		plan, err := invoice.PlanCarry(ctx, l.config, s, budget)
+		plan, err := invoice.PlanCarry(ctx, l, s, budget)
 		if err != nil && budget.Used >= budget.Max {
 			err = fmt.Errorf("%w: raise --max-requests, or select fewer lines", err)
 		}
-		return plan, cmp.Or(err, l.spend(ctx, budget.Used-before))
+		return plan, cmp.Or(err, spend(ctx, db, s.Lane, budget.Used-before))
 	}
 }

@@ -56,7 +56,8 @@ func (r *reconciliation) fits(p *admin.Preview) error {
 	other := func(given, shown string) bool { return given != "" && given != shown }
 	h := p.Hour
 	if r.known && p.Action != admin.Acknowledge.Name || r.missing != nil && !slices.Equal(slices.Sorted(slices.Values(r.missing)), p.Dropped) ||
-		other(r.lane, p.Lane) || other(r.Customer, h.Customer) || other(r.Meter, h.Meter) || h.Hour.Before(r.From) || !r.To.IsZero() && !h.Hour.Before(r.To) {
+		other(r.lane, p.Lane) || other(r.Customer, h.Customer) || other(r.Meter, h.Meter) ||
+		h.Hour.Before(r.From) || !r.To.IsZero() && !h.Hour.Before(r.To) {
 		return fmt.Errorf("this token is for --%s of %s, so nothing was done: run the preview again", p.Action, p.Selection)
 	}
 	return nil

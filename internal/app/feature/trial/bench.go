@@ -16,8 +16,8 @@ import (
 func benchCommand() *kit.Command {
 	o := &bench.Options{}
 	c := kit.Group("bench", "Measure latency, throughput and cost against a baseline on this machine",
-		benchLatency(o), benchDrain(o), benchCost(o), benchPoison(o), benchHotKey(o), benchIdle(o), benchMemory(o), benchSoak(o), benchUsage(o),
-		benchEnqueue(o), benchDatabases(o), benchYears(o))
+		benchLatency(o), benchDrain(o), benchCost(o), benchPoison(o), benchHotKey(o), benchIdle(o), benchMemory(o),
+		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
