@@ -8,5 +8,6 @@ import (
 
 // Lender returns what lends a lane's allowance of requests, which db keeps.
 func Lender(c *config.Config, db machine.DB, lane string) allowance.Lender {
-	return allowance.Allowance{DB: db, Lane: lane, PerHour: c.Reconcile.RequestsPerHour, Total: c.Reconcile.Allowance}.Lender()
+	r := c.Reconcile
+	return allowance.Allowance{DB: db, Lane: lane, PerHour: r.RequestsPerHour, Total: r.Allowance}.Lender()
 }

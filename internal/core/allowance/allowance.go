@@ -33,7 +33,8 @@ type Allowance struct {
 func (a Allowance) Limit() int { return cmp.Or(a.Total, a.PerHour*Least/LeastPerHour) }
 
 // recentSQL has the days of r, a row of weir.reconcilers, that count towards the allowance.
-const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests) WHERE s.day::date >= (now() AT TIME ZONE 'UTC')::date - 30`
+const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests)
+ WHERE s.day::date >= (now() AT TIME ZONE 'UTC')::date - 30`
 
 // spentSQL is how many requests those days had.
 const spentSQL = `(SELECT coalesce(sum(s.requests::bigint), 0)::bigint FROM ` + recentSQL + `)`
