@@ -39,11 +39,11 @@ func (c *Console) askForPreview(w http.ResponseWriter, r *http.Request) error {
 	c.briefly(r.Context(), j)
 	switch {
 	case j.running():
-		http.Redirect(w, r, c.link("/previewing/"+name), http.StatusSeeOther)
+		c.redirect(w, r, "/previewing/"+name)
 	case j.err != nil:
 		return notDone("There is no preview. Nothing has changed.", j.err)
 	default:
-		http.Redirect(w, r, c.link("/previews/"+j.result.(string)), http.StatusSeeOther)
+		c.redirect(w, r, "/previews/"+j.result.(string))
 	}
 	return nil
 }
@@ -96,5 +96,5 @@ func (c *Console) previewing(r *http.Request) (*view, error) {
 	default:
 		return &view{Redirect: c.link("/previews/" + j.result.(string))}, nil
 	}
-	return &view{Template: "previewing", Title: "Preview", Nav: "Queue", Data: p, Live: []string{"main"}, Busy: p.Err == nil}, nil
+	return &view{Title: "Preview", Data: p, Live: "main", Busy: p.Err == nil}, nil
 }

@@ -125,6 +125,7 @@ var (
 type chart struct {
 	*timeline
 	Tall    bool
+	Heat    bool // its boxes are the cells of a heat map
 	Summary string
 	Scale   []string // from the top
 	Area    string   // below the first line
@@ -237,6 +238,7 @@ var heatRows = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.
 // heat draws which share of each step's items took how long from commit to provider.
 func (t *timeline) heat() *chart {
 	c := t.chart(t.all, medianCurve, tailCurve)
+	c.Heat = true
 	c.Boxes, c.Scale = nil, []string{"> 10 s", "1–10 s", "0.25–1 s", "50–250 ms", "10–50 ms", "5–10 ms", "2–5 ms", "1–2 ms", "< 1 ms"}
 	for i, u := range t.all {
 		var below int64

@@ -15,9 +15,6 @@ import (
 
 // confirm handles POST /previews/{token}. It answers when the act is done, or when the first of several batches is.
 func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
-	if err := mayAct(r); err != nil {
-		return err
-	}
 	p, err := c.previewed(r)
 	if err != nil {
 		return err
@@ -34,7 +31,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	page.ReasonWrong, page.TickMissing = admin.CheckReason(page.Reason) != nil, p.Risky > 0 && !ticked
 	switch {
 	case p.Act != nil && p.Act.FinishedAt != nil:
-		http.Redirect(w, r, c.link(fmt.Sprint("/operations/", p.Act.ID), "again", true), http.StatusSeeOther)
+		c.redirect(w, r, fmt.Sprint("/operations/", p.Act.ID), "again", true)
 		return nil
 	case p.Lapsed:
 		return refuse(http.StatusGone)
@@ -86,9 +83,6 @@ func (c *Console) perform(ctx context.Context, p *admin.Preview, yes admin.Confi
 
 // stopAct handles POST /previews/{token}/stop. The batch in hand is done whole, or not at all.
 func (c *Console) stopAct(w http.ResponseWriter, r *http.Request) error {
-	if err := mayAct(r); err != nil {
-		return err
-	}
 	j := c.jobs.find("act " + r.PathValue("token"))
 	if j == nil {
 		return notFound("This console isn't running that act, so it hasn't stopped it. Go back, and look again.")
@@ -105,9 +99,9 @@ func (c *Console) toOperation(w http.ResponseWriter, r *http.Request) error {
 	case err != nil:
 		return err
 	case p.Act == nil:
-		http.Redirect(w, r, c.link("/previews/"+p.Token), http.StatusSeeOther)
+		c.redirect(w, r, "/previews/"+p.Token)
 	default:
-		http.Redirect(w, r, c.link(fmt.Sprint("/operations/", p.Act.ID)), http.StatusSeeOther)
+		c.redirect(w, r, fmt.Sprint("/operations/", p.Act.ID))
 	}
 	return nil
 }

@@ -32,6 +32,7 @@ type Console struct {
 	end  context.CancelFunc
 
 	handler    http.Handler
+	menu       []menuEntry
 	templates  map[string]*template.Template
 	users      *config.Rotating
 	invitation *invitation   // nil without Invite
@@ -39,6 +40,12 @@ type Console struct {
 	feeds      feeds
 	jobs       jobs
 	lastSeen   atomic.Pointer[machine.Glance] // set by each look that reaches the database
+}
+
+// menuEntry leads to a route that has a key.
+type menuEntry struct {
+	Name, Path, Key string
+	badge           func(machine.Glance) int64
 }
 
 // database is one of several. Its Console has its own limits, so one that hangs takes nothing from the others.

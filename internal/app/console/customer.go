@@ -58,7 +58,7 @@ func (c *Console) explain(r *http.Request) (_ *explain.Report, err error) {
 
 func (c *Console) customer(r *http.Request) (*view, error) {
 	p := &customerPage{Query: r.URL.Query(), console: c}
-	v := &view{Template: "customer", Title: "Customers", Nav: "Customers", Data: p}
+	v := &view{Data: p}
 	if p.Name = strings.TrimSpace(p.Query.Get("q")); p.Name == "" {
 		return v, nil
 	}
@@ -77,7 +77,7 @@ func (c *Console) customerFile(r *http.Request) (*view, error) {
 	if errors.Is(err, explain.ErrNotFound) {
 		return nil, notFound("%v.", err)
 	}
-	return &view{File: path.Base(r.URL.Path), Write: func(_ context.Context, w io.Writer) error {
+	return &view{Write: func(_ context.Context, w io.Writer) error {
 		if path.Ext(r.URL.Path) == ".csv" {
 			return admin.ExportReport(w, report)
 		}

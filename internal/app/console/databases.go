@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -47,7 +46,7 @@ func (c *Console) allDatabases(r *http.Request) (*view, error) {
 		p.Rows = append(p.Rows, s)
 	}
 	p.add()
-	return &view{Template: "databases", Title: "Databases", Nav: "Databases", Data: p, Live: []string{"main"}, Busy: p.Unread > 0}, nil
+	return &view{Data: p, Live: "main", Busy: p.Unread > 0}, nil
 }
 
 func (p *databasesPage) add() {
@@ -112,15 +111,10 @@ func (d *database) inTurn(ctx context.Context, turns chan struct{}, read func(co
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() {
-		if cause := recover(); cause != nil {
-			crash.Tell(d.log, cause)
-			err = errors.New("weir has panicked: its log says where; please report it")
-		}
-		if d.server.databases > perServer {
-			d.read.Rest()
-		}
-	}()
+	if d.server.databases > perServer {
+		defer d.read.Rest()
+	}
+	defer d.contain(&err)
 	ctx, cancel := context.WithTimeout(ctx, d.patience())
 	defer cancel()
 	return read(ctx)

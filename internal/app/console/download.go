@@ -18,8 +18,9 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
 	ctx, cancel := context.WithTimeout(r.Context(), maxDownload)
 	defer cancel()
 	extend(w, maxDownload)
-	w.Header().Set("Content-Type", map[string]string{".csv": "text/csv; charset=utf-8", ".ndjson": "application/x-ndjson", ".json": "application/json"}[path.Ext(f.File)])
-	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": f.File}))
+	name := path.Base(r.URL.Path)
+	w.Header().Set("Content-Type", map[string]string{".csv": "text/csv; charset=utf-8", ".ndjson": "application/x-ndjson", ".json": "application/json"}[path.Ext(name)])
+	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 	file := &fileWriter{to: w, redact: c.config.RedactData}
 	err := f.Write(ctx, file)
 	if err == nil {
@@ -27,7 +28,7 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
 	}
 	switch {
 	case err != nil && file.begun:
-		c.log.Warn("a download of the console has broken off", "file", f.File, "error", err)
+		c.log.Warn("a download of the console has broken off", "file", name, "error", err)
 		panic(http.ErrAbortHandler)
 	case err != nil:
 		w.Header().Del("Content-Disposition")

@@ -43,7 +43,7 @@ func (m *match) Path(who string) string {
 
 func (c *Console) findEverywhere(r *http.Request) (*view, error) {
 	p := &findPage{Who: strings.TrimSpace(r.URL.Query().Get("q"))}
-	v := &view{Template: "find", Title: "Find", Nav: "Find", Data: p}
+	v := &view{Data: p}
 	if p.Who == "" {
 		return v, nil
 	}
@@ -77,12 +77,8 @@ func (c *Console) findEverywhere(r *http.Request) (*view, error) {
 // recentUsage is how far back a search looks for a tenant's windows.
 const recentUsage = 62 * 24 * time.Hour
 
-func (d *database) find(ctx context.Context, m *match) error {
-	item, err := d.findItem(ctx, m.Items.Who)
-	if item != nil {
-		m.Item = item.ID
-	}
-	if item != nil || err != nil {
+func (d *database) find(ctx context.Context, m *match) (err error) {
+	if m.Item, err = d.findItem(ctx, m.Items.Who); m.Item != 0 || err != nil {
 		return err
 	}
 	if err := m.Items.search(ctx, d.read, machine.Filter{Abandoned: true}); err != nil || len(m.Items.Rows) > 0 {

@@ -61,6 +61,22 @@ func plural(n any, noun string) string {
 	return number(n) + " " + noun + "s"
 }
 
+// counted writes a count with its noun, and the verb that agrees with it.
+func counted(n any, noun, one, many string) string {
+	if number(n) == "1" {
+		return plural(n, noun) + " " + one
+	}
+	return plural(n, noun) + " " + many
+}
+
+// current marks the link that is chosen among several.
+func current(chosen bool) template.HTMLAttr {
+	if chosen {
+		return `aria-current="true"`
+	}
+	return ""
+}
+
 // span writes a duration in two units at most.
 func span(d time.Duration) string {
 	two := func(large time.Duration, name string, small time.Duration, smallName string) string {

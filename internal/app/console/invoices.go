@@ -11,17 +11,17 @@ import (
 
 // invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks the provider nothing.
 type invoicesPage struct {
-	Lanes  admin.InvoiceLanes
-	Total  invoice.Summary
-	Filter url.Values
-	Lines  []invoice.Stored
-	Next   int64
+	Lanes admin.InvoiceLanes
+	Total invoice.Summary
+	Query url.Values
+	Lines []invoice.Stored
+	Next  int64
 }
 
 func (c *Console) invoices(r *http.Request) (_ *view, err error) {
-	p := &invoicesPage{Filter: r.URL.Query()}
-	f := invoice.Filter{Lane: p.Filter.Get("lane"), Customer: p.Filter.Get("customer"), Invoice: p.Filter.Get("invoice"), Meter: p.Filter.Get("meter"), Limit: listLength + 1}
-	switch status := invoice.Status(p.Filter.Get("status")); status {
+	p := &invoicesPage{Query: r.URL.Query()}
+	f := invoice.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: listLength + 1}
+	switch status := invoice.Status(p.Query.Get("status")); status {
 	case "unsettled":
 		f.Unsettled = true
 	case "", invoice.Equal, invoice.Differs, invoice.NotCompared:
@@ -29,10 +29,10 @@ func (c *Console) invoices(r *http.Request) (_ *view, err error) {
 	default:
 		return nil, badRequest("status %q: write unsettled, differs, not_compared or equal.", status)
 	}
-	if f.Before, err = idIn(p.Filter, "before"); err != nil {
+	if f.Before, err = idIn(p.Query, "before"); err != nil {
 		return nil, err
 	}
-	p.Filter.Del("before")
+	p.Query.Del("before")
 	if p.Lanes, err = invoice.Summarize(r.Context(), c.read.First()); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (c *Console) invoices(r *http.Request) (_ *view, err error) {
 	if len(p.Lines) > listLength {
 		p.Lines, p.Next = p.Lines[:listLength], p.Lines[listLength-1].ID
 	}
-	return &view{Template: "invoices", Title: "Invoices", Nav: "Invoices", Data: p}, nil
+	return &view{Data: p}, nil
 }
 
 // Headline returns the page's answer.

@@ -20,7 +20,7 @@ type itemPage struct {
 	Failure string
 	Advice  []adviceLine
 	Story   []storyPart
-	Life    *lifeLine // of an uncertain item that went to Stripe
+	Life    *lifeLine // nil unless time decides whether sending it again is safe
 	Offers  []offer
 	Intent  string
 }
@@ -31,32 +31,30 @@ type adviceLine struct {
 	Command bool
 }
 
-// findItem returns the item with an id or identifier, or nil.
-func (c *Console) findItem(ctx context.Context, name string) (*machine.Record, error) {
+// findItem returns the id of the item with an id or identifier, or 0.
+func (c *Console) findItem(ctx context.Context, name string) (int64, error) {
 	id, err := machine.FindID(ctx, c.read, name)
 	if _, malformed := errors.AsType[*machine.NameError](err); malformed || errors.Is(err, machine.ErrNotFound) {
-		return nil, nil
+		return 0, nil
 	}
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
 	found, err := machine.Records(ctx, c.read, machine.Filter{IDs: []int64{id}, Limit: 1, Brief: true})
 	if len(found) == 0 {
-		return nil, err
+		return 0, err
 	}
-	return found[0], nil
+	return id, nil
 }
 
 // namedItem returns the id of the item in a request's path.
 func (c *Console) namedItem(r *http.Request) (int64, error) {
-	found, err := c.findItem(r.Context(), r.PathValue("id"))
-	if err != nil {
-		return 0, err
+	name := r.PathValue("id")
+	id, err := c.findItem(r.Context(), name)
+	if id == 0 && err == nil {
+		err = notFound("There is no item %s: it was never enqueued here, or retention has removed it.", name)
 	}
-	if found == nil {
-		return 0, notFound("There is no item %s: it was never enqueued here, or retention has removed it.", r.PathValue("id"))
-	}
-	return found.ID, nil
+	return id, err
 }
 
 func (c *Console) item(r *http.Request) (*view, error) {
@@ -76,10 +74,8 @@ func (c *Console) item(r *http.Request) (*view, error) {
 	for _, line := range it.Next {
 		p.Advice = append(p.Advice, adviceLine{line, strings.HasPrefix(line, "weir ")})
 	}
-	if lane := c.read.Settings.Lanes[it.Exporter]; lane != nil && lane.Type == "stripe" && it.State == machine.Uncertain && it.FirstAttemptAt != nil {
-		p.Life = newLifeLine(it)
-	}
-	return &view{Template: "item", Title: fmt.Sprint("Item ", id), Nav: "Items", Data: p, Live: []string{"main"}}, nil
+	p.Life = newLifeLine(it, c.read.Settings.Promises(it.Exporter))
+	return &view{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil
 }
 
 // Title says whether the item is billed.
@@ -135,10 +131,10 @@ func (c *Console) usageOfItem(r *http.Request) (*view, error) {
 		c.briefly(r.Context(), j)
 	}
 	p := &itemRowsPage{ID: id}
-	v := &view{Template: "rows", Title: fmt.Sprint("Rows of item ", id), Nav: "Items", Data: p, Busy: j.running()}
+	v := &view{Title: fmt.Sprint("Rows of item ", id), Data: p, Busy: j.running()}
 	switch {
 	case v.Busy:
-		v.Live = []string{"main"}
+		v.Live = "main"
 	case isLive(r):
 		v.Redirect = c.link(r.URL.Path)
 	case j.err != nil:

@@ -57,10 +57,8 @@ func (c *Console) items(r *http.Request) (*view, error) {
 	}
 	f.Abandoned, p.Words = true, admin.FilterWords(unpaged(f))
 	if p.Who != "" && p.Words == "" && p.Hour.IsZero() && f.Before == 0 {
-		if found, err := c.findItem(ctx, p.Who); err != nil {
-			return nil, err
-		} else if found != nil {
-			return &view{Redirect: c.link(fmt.Sprint("/items/", found.ID))}, nil
+		if id, err := c.findItem(ctx, p.Who); id != 0 || err != nil {
+			return &view{Redirect: c.link(fmt.Sprint("/items/", id))}, err
 		}
 	}
 	if p.Who != "" && len(f.Meters) == 1 && !p.Hour.IsZero() {
@@ -74,7 +72,7 @@ func (c *Console) items(r *http.Request) (*view, error) {
 	} else {
 		p.Err = p.search(ctx, c.read, f)
 	}
-	return &view{Template: "items", Title: "Items", Nav: "Items", Data: p}, nil
+	return &view{Data: p}, nil
 }
 
 // search finds the items of a query that no window answers.

@@ -73,17 +73,22 @@ func (c *Console) start(name string, work func(context.Context, *job) (any, erro
 	all.byName[name] = j
 	crash.Go(func() {
 		defer func() {
-			if cause := recover(); cause != nil {
-				crash.Tell(c.log, cause)
-				j.err = errors.New("weir has panicked: its log says where; please report it")
-			}
 			stop()
 			j.ended = time.Now()
 			close(j.done)
 		}()
+		defer c.contain(&j.err)
 		j.result, j.err = work(ctx, j)
 	})
 	return j, nil
+}
+
+// contain, if deferred, turns a panic into an error.
+func (c *Console) contain(err *error) {
+	if cause := recover(); cause != nil {
+		crash.Tell(c.log, cause)
+		*err = errors.New("weir has panicked: its log says where; please report it")
+	}
 }
 
 // find returns a job, or nil.

@@ -72,7 +72,7 @@ func (c *Console) lane(r *http.Request) (*view, error) {
 			p.add(member.Report)
 		}
 	}
-	return &view{Template: "lane", Title: "Lane " + p.Name, Nav: "Lanes", Data: p, Live: []string{"main"}}, nil
+	return &view{Title: "Lane " + p.Name, Data: p, Live: "main"}, nil
 }
 
 func (p *lanePage) add(r *monitor.Report) {
@@ -95,4 +95,14 @@ func (p *lanePage) add(r *monitor.Report) {
 			p.Blocked = append(p.Blocked, t)
 		}
 	}
+}
+
+// callTable is a table of calls that have failed.
+type callTable struct {
+	Caption string
+	Calls   []relay.FailedCall
+}
+
+func (*lanePage) Calls(caption string, calls []relay.FailedCall) callTable {
+	return callTable{Caption: caption, Calls: calls}
 }

@@ -76,14 +76,12 @@ func (c *Console) updateOf(r *http.Request, page route) (*update, error) {
 	}
 	u := &update{Now: f.Glance.Now, Go: f.Redirect, Parts: map[string]string{}, Badges: map[string]string{}}
 	for _, entry := range f.Menu() {
-		u.Badges[entry.Key] = entry.Badge
+		u.Badges[entry.Key] = f.Badge(entry)
 	}
-	for _, name := range f.Live {
-		if u.Parts[name], err = c.execute(r, f.Template, name, f.Data); err != nil {
-			return nil, err
-		}
+	if f.Live != "" {
+		u.Parts[f.Live], err = c.execute(r, f.Template, f.Live, f.Data)
 	}
-	if _, whole := u.Parts["main"]; whole {
+	if f.Live == "main" && err == nil {
 		u.Parts["asof"], err = c.execute(r, f.Template, "asof", f)
 	}
 	return u, err

@@ -1,40 +1,26 @@
 package console
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/weir-relay/weir/machine"
 )
 
-type menuEntry struct{ Name, Path, Key, Badge string }
+// Menu returns the entries of the menu.
+func (f *frame) Menu() []menuEntry { return f.console.menu }
 
-// Menu returns the pages, and how much on each needs a person.
-func (f *frame) Menu() []menuEntry {
-	if f.AboveAll() {
-		return []menuEntry{{"Databases", "/", "o", ""}, {"Customers", "/customer", "c", ""}, {"Find", "/items", "i", ""}}
+// Badge returns how much on an entry's page needs a person, or "".
+func (f *frame) Badge(entry menuEntry) string {
+	if entry.badge == nil || f.Glance == nil {
+		return ""
 	}
-	badge := func(n int64) string {
-		switch {
-		case n == 0:
-			return ""
-		case n > machine.GlanceLimit:
-			return number(machine.GlanceLimit) + "+"
-		}
+	switch n := entry.badge(*f.Glance); {
+	case n > machine.GlanceLimit:
+		return number(machine.GlanceLimit) + "+"
+	case n > 0:
 		return number(n)
 	}
-	known := cmp.Or(f.Glance, &machine.Glance{})
-	return []menuEntry{
-		{"Overview", "/", "o", ""},
-		{"Customers", "/customer", "c", ""},
-		{"Queue", "/queue", "q", badge(known.Attention)},
-		{"Lanes", "/lanes", "l", ""},
-		{"Items", "/items", "i", ""},
-		{"Usage", "/usage", "u", ""},
-		{"Reconcile", "/reconcile", "r", badge(known.Drifts)},
-		{"Invoices", "/invoices", "v", ""},
-		{"Record", "/operations", "w", ""},
-	}
+	return ""
 }
 
 // AboveAll reports whether the page is about several databases.

@@ -51,7 +51,7 @@ func New(ctx context.Context, with Config) (*Console, error) {
 	c.close = func() { read.Close(); act.Close() }
 	if label := with.Settings.Label(); label != "" || with.Settings.Labels() == nil {
 		c.read, c.act = admin.Of(read, read.Get(label), c.log), admin.Of(act, act.Get(label), c.log)
-		c.handler = c.router(c.pages(routes))
+		c.handler = c.router(c.mount(eachDatabase))
 		return c, nil
 	}
 	servers := map[string]*server{}
@@ -65,10 +65,10 @@ func New(ctx context.Context, with Config) (*Console, error) {
 			servers[address] = newServer()
 		}
 		servers[address].databases++
-		pages := sync.OnceValue(func() http.Handler { return http.StripPrefix("/db/"+d.Label, one.pages(routes)) })
+		pages := sync.OnceValue(func() http.Handler { return http.StripPrefix("/db/"+d.Label, one.mount(eachDatabase)) })
 		c.databases = append(c.databases, &database{Console: one, pages: pages, server: servers[address]})
 	}
-	pages := c.pages(frontRoutes)
+	pages := c.mount(aboveAll)
 	pages.Handle("/db/{label}/", c.handle(c.serveDatabase))
 	c.handler = c.router(pages)
 	return c, nil

@@ -21,7 +21,7 @@ const listLength = 50
 // operationsPage is the record of what people have done.
 type operationsPage struct {
 	Acts              []*machine.Act
-	Filter            url.Values
+	Query             url.Values
 	Next              int64
 	Asked, Done, Left int
 }
@@ -44,12 +44,12 @@ func actFilter(query url.Values) (f machine.ActFilter, err error) {
 }
 
 func (c *Console) operations(r *http.Request) (*view, error) {
-	p := &operationsPage{Filter: r.URL.Query()}
-	f, err := actFilter(p.Filter)
+	p := &operationsPage{Query: r.URL.Query()}
+	f, err := actFilter(p.Query)
 	if err != nil {
 		return nil, err
 	}
-	p.Filter.Del("before")
+	p.Query.Del("before")
 	f.Limit = listLength + 1
 	if p.Acts, err = machine.Acts(r.Context(), c.read, f); err != nil {
 		return nil, err
@@ -61,14 +61,14 @@ func (c *Console) operations(r *http.Request) (*view, error) {
 	for _, a := range p.Acts {
 		p.Asked, p.Done, p.Left = p.Asked+a.Asked, p.Done+a.Done, p.Left+a.Left
 	}
-	return &view{Template: "operations", Title: "Record", Nav: "Record", Data: p}, nil
+	return &view{Data: p}, nil
 }
 
 func (p *operationsPage) Oldest() *machine.Act { return p.Acts[len(p.Acts)-1] }
 
 func (c *Console) operationsFile(r *http.Request) (*view, error) {
 	f, err := actFilter(r.URL.Query())
-	return &view{File: path.Base(r.URL.Path), Write: func(ctx context.Context, w io.Writer) error {
+	return &view{Write: func(ctx context.Context, w io.Writer) error {
 		acts, err := machine.Acts(ctx, c.act, f)
 		if err != nil {
 			return err
@@ -100,7 +100,7 @@ func (c *Console) operation(r *http.Request) (*view, error) {
 		return nil, notFound("There is no operation %s.", r.PathValue("n"))
 	}
 	p := &operationPage{Act: found[0], Again: r.URL.Query().Has("again"), MayAct: userOf(r).MayAct()}
-	v := &view{Template: "operation", Title: fmt.Sprint("Operation ", id), Nav: "Record", Data: p}
+	v := &view{Title: fmt.Sprint("Operation ", id), Data: p}
 	if p.FinishedAt == nil {
 		if j := c.jobs.find("act " + p.Token); j != nil {
 			if p.Running = j.running(); !p.Running && !errors.Is(j.err, context.Canceled) {
@@ -118,7 +118,7 @@ func (c *Console) operation(r *http.Request) (*view, error) {
 	}
 	c.maskActs(r, p.Act)
 	if p.FinishedAt == nil || isLive(r) {
-		v.Live, v.Busy = []string{"main"}, p.Running
+		v.Live, v.Busy = "main", p.Running
 	}
 	return v, nil
 }

@@ -41,7 +41,7 @@ func (c *Console) overview(r *http.Request) (*view, error) {
 	p.Throughput, p.Heat, p.Ages = t.chart(t.all, sentCurve, committedCurve), t.heat(), t.chart(t.all, oldestCurve)
 	p.Lag, p.Kept = t.chart(t.of(""), lagCurve), t.chart(t.of(""), keptCurve)
 	p.Throughput.Tall = true
-	return &view{Template: "overview", Title: "Overview", Nav: "Overview", Data: p, Live: []string{"main"}}, nil
+	return &view{Data: p, Live: "main"}, nil
 }
 
 // Closes returns when the next invoice closes for which something waits, or nil.

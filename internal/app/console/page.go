@@ -11,23 +11,22 @@ import (
 
 // view is what a page has read.
 type view struct {
-	Template string // the file in templates that defines "main"
-	Title    string
-	Nav      string // the entry of the menu that it belongs to
+	Template string // defaults to the route's
+	Nav      string // defaults to the route's entry of the menu
+	Title    string // defaults to Nav
 	Data     any    // what its templates get
 	Status   int    // 0: 200
 
-	// Live names templates that are sent again when they change. Each fills the element that has its name as id. All who
-	// have the same role share them, so they hold nothing of one person's.
-	Live []string
-	// Watch is the address that is read for them, without the base path. Defaults to the page's own.
+	// Live names a template that is sent again when it changes, and fills the element that has its name as id. All who
+	// have the same role share it, so it holds nothing of one person's.
+	Live string
+	// Watch is the address that is read for it, without the base path. Defaults to the page's own.
 	Watch string
 	// Busy says that the page shows progress: without JavaScript, it loads itself again.
 	Busy bool
 
 	Redirect string // instead of a page: the address to go to
-	// File is, instead of a page, the name of a download. Write writes it.
-	File  string
+	// Write writes, instead of a page, the download that the end of the path names.
 	Write func(context.Context, io.Writer) error
 }
 

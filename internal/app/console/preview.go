@@ -53,7 +53,7 @@ func (p *previewPage) view(status int) *view {
 // previewFile exports whom a preview concerns.
 func (c *Console) previewFile(r *http.Request) (*view, error) {
 	p, err := c.previewed(r)
-	return &view{File: "customers.csv", Write: func(_ context.Context, w io.Writer) error { return admin.ExportBills(w, p.Bills) }}, err
+	return &view{Write: func(_ context.Context, w io.Writer) error { return admin.ExportBills(w, p.Bills) }}, err
 }
 
 // From returns the page on which such previews are asked for, and Back its path.

@@ -52,14 +52,14 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 	f.Attention = true
 	all := unpaged(f)
 	p := &queuePage{Now: now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.masks(r)}
-	v := &view{Template: "queue", Title: "Queue", Nav: "Queue", Data: p}
+	v := &view{Data: p}
 	if n := glanceOf(r).Attention; len(p.Filter) == 0 {
 		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
 	} else {
 		p.Matched, p.Exact, p.ListErr = admin.Count(ctx, c.read, f)
 	}
 	if p.ListErr == nil {
-		v.Live, v.Watch = []string{"fresh"}, "/queue?"+queryOf([]any{p.Filter, "seen", p.Matched})
+		v.Live, v.Watch = "fresh", "/queue?"+queryOf([]any{p.Filter, "seen", p.Matched})
 	}
 	if isLive(r) {
 		p.Fresh = p.Matched - seen
@@ -121,7 +121,7 @@ func (c *Console) export(r *http.Request, attention bool) (*view, error) {
 	}
 	f, err := c.filter(r, r.URL.Query())
 	f.Attention = attention
-	return &view{File: path.Base(r.URL.Path), Write: func(ctx context.Context, w io.Writer) error {
+	return &view{Write: func(ctx context.Context, w io.Writer) error {
 		return admin.Export(ctx, c.act, w, path.Ext(r.URL.Path)[1:], f)
 	}}, err
 }

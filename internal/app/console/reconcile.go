@@ -3,8 +3,10 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -80,7 +82,7 @@ func (c *Console) reconcile(r *http.Request) (*view, error) {
 	for at := f.From; !at.After(f.To); at = at.Add(12 * time.Hour) {
 		p.Axis = append(p.Axis, at)
 	}
-	return &view{Template: "reconcile", Title: "Reconcile", Nav: "Reconcile", Data: p}, nil
+	return &view{Data: p}, nil
 }
 
 // Headline returns the page's answer.
@@ -146,12 +148,7 @@ func (d driftRow) Address() url.Values {
 
 // Uncertain reports whether a candidate is uncertain, and has to be settled first.
 func (d driftRow) Uncertain() bool {
-	for _, state := range d.States {
-		if state == machine.Uncertain {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(slices.Collect(maps.Values(d.States)), machine.Uncertain)
 }
 
 // Lacks reports whether items of the hour can be taken as missing.

@@ -2,91 +2,16 @@ package console
 
 import (
 	"cmp"
-	"crypto/rand"
-	"embed"
 	"encoding/json"
 	"fmt"
 	"html"
-	"html/template"
-	"io/fs"
 	"net/http"
-	"path"
 	"regexp"
 	"strings"
 	"unicode"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/base/units"
 )
-
-// templateFiles has a file for each page. All pages share those whose names begin with _.
-//
-//go:embed templates/*.html
-var templateFiles embed.FS
-
-var funcs = template.FuncMap{
-	"below":     below,
-	"bytes":     units.Bytes,
-	"figure":    figure,
-	"prose":     prose,
-	"rounded":   rounded,
-	"perSecond": perSecond,
-	"atLeast":   atLeast,
-	"some":      some,
-
-	"number":  number,
-	"plural":  plural,
-	"span":    span,
-	"clock":   timeAs("15:04:05"),
-	"minute":  timeAs("15:04"),
-	"day":     timeAs("2 January"),
-	"stamp":   timeAs("2 Jan 15:04"),
-	"moment":  timeAs("2 Jan 15:04:05"),
-	"precise": timeAs("15:04:05.000"),
-	"zone":    func() template.HTML { return zoneTag },
-	"times":   withTimes,
-	"icon":    iconTag,
-	"glyph":   glyphTag,
-	"state":   stateTag,
-	"preview": previewButton,
-	"query":   func(pairs ...any) string { return queryOf(pairs) },
-	"cause":   pgerr.Text,
-	"remedy":  remedy,
-}
-
-// prefixMark stands in links for Console.prefix until a page is complete, so that all databases share the templates. No item can
-// contain it, since it is random and never leaves the process.
-var prefixMark = rand.Text()
-
-func (c *Console) parse() (map[string]*template.Template, error) {
-	shared, err := template.New("").Funcs(funcs).Funcs(template.FuncMap{
-		"link": func(path string, pairs ...any) string {
-			return c.link(prefixMark+strings.TrimPrefix(path, "/"), pairs...)
-		},
-		"provider": func() string { return c.config.Provider("") },
-		"front":    c.link,
-		"asset":    func(name string) string { return c.link("/assets/" + assets()[name].name) },
-		"advise":   func(label, text string) string { return c.config.For(label).Advise(text) },
-	}).ParseFS(templateFiles, "templates/_*.html")
-	if err != nil {
-		return nil, err
-	}
-	files, err := fs.Glob(templateFiles, "templates/[a-z]*.html")
-	if err != nil {
-		return nil, err
-	}
-	all := map[string]*template.Template{}
-	for _, file := range files {
-		page, err := shared.Clone()
-		if err != nil {
-			return nil, err
-		}
-		if all[strings.TrimSuffix(path.Base(file), ".html")], err = page.ParseFS(templateFiles, file); err != nil {
-			return nil, err
-		}
-	}
-	return all, nil
-}
 
 // render sends a whole page.
 func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
@@ -96,7 +21,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 	}
 	f.console, f.User, f.Version, f.Patience = c, userOf(r), c.version, c.patience()
 	switch {
-	case len(f.Live) > 0:
+	case f.Live != "":
 		f.Stream = c.link("/events", "page", cmp.Or(f.Watch, r.URL.RequestURI()))
 	case f.Glance != nil || f.Down:
 		f.Stream = c.link("/events")

@@ -14,12 +14,31 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// route is a page.
+// route declares a page, a download, or the target of a form.
 type route struct {
-	pattern    string // without the base path
-	read       func(*Console, *http.Request) (*view, error)
-	parameters []string // that its address may have; name* allows all that begin with name
+	pattern string // without the base path
+	scope   scope
+
+	menu  string                     // the entry of the menu that it belongs to
+	key   string                     // the shortcut of that entry, if the entry leads here
+	badge func(machine.Glance) int64 // how much on the page needs a person
+
+	read       func(*Console, *http.Request) (*view, error) // answers GET
+	parameters []string                                     // that its address may have; name* allows all that begin with name
+	template   string                                       // its file in templates
+
+	post func(*Console, http.ResponseWriter, *http.Request) error
+	role string // that post needs; "" for any
 }
+
+// scope says which consoles have a route.
+type scope int
+
+const (
+	eachDatabase scope = iota // among several, below /db/LABEL
+	aboveAll                  // only the console above several databases
+	everywhere
+)
 
 // check refuses parameters that the page doesn't know: a mistyped filter would select more than was meant.
 func (page route) check(query string) error {
@@ -71,5 +90,10 @@ func (c *Console) look(r *http.Request, page route) (*frame, error) {
 		return f, err
 	}
 	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, glanceKey{}, glance)))
+	if f.view != nil {
+		f.Template = cmp.Or(f.Template, page.template)
+		f.Nav = cmp.Or(f.Nav, page.menu)
+		f.Title = cmp.Or(f.Title, f.Nav)
+	}
 	return f, err
 }

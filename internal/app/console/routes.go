@@ -3,68 +3,108 @@ package console
 import (
 	"net/http"
 	"strings"
+
+	"github.com/weir-relay/weir/machine"
 )
 
+// routes are all that the console serves to those who have signed in, in the order of the menu.
 var routes = []route{
-	{"/{$}", (*Console).overview, []string{"span"}},
-	{"/lanes", (*Console).firstLane, nil},
-	{"/lanes/{lane}", (*Console).lane, []string{"span"}},
-	{"/usage", (*Console).usage, []string{"span", "from", "tenant", "dim.*"}},
-	{"/usage/{meter}", (*Console).usage, []string{"span", "from", "tenant", "dim.*"}},
-	{"/usage.csv", (*Console).usageFile, []string{"span", "from"}},
-	{"/reconcile", (*Console).reconcile, []string{"lane", "customer", "meter", "from", "to", "items"}},
-	{"/reconcile.csv", (*Console).driftsFile, []string{"lane", "customer", "meter", "from", "to"}},
-	{"/invoices", (*Console).invoices, []string{"lane", "customer", "invoice", "meter", "status", "before"}},
-	{"/customer", (*Console).customer, customerParameters},
-	{"/customer.csv", (*Console).customerFile, customerParameters},
-	{"/customer.json", (*Console).customerFile, customerParameters},
-	{"/search", (*Console).search, []string{"q"}},
-	{"/keys", (*Console).keys, nil},
-	{"/queue", (*Console).queue, anyFilter},
-	{"/queue.csv", (*Console).queueFile, anyFilter},
-	{"/queue.ndjson", (*Console).queueFile, anyFilter},
-	{"/previewing/{name}", (*Console).previewing, nil},
-	{"/previews/{token}", (*Console).preview, nil},
-	{"/previews/{token}/customers.csv", (*Console).previewFile, nil},
-	{"/items", (*Console).items, []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before"}},
-	{"/items.csv", (*Console).itemsFile, []string{"id"}},
-	{"/items.ndjson", (*Console).itemsFile, []string{"id"}},
-	{"/items/{id}", (*Console).item, nil},
-	{"/items/{id}/rows", (*Console).usageOfItem, nil},
-	{"/operations", (*Console).operations, []string{"actor", "item", "before"}},
-	{"/operations.csv", (*Console).operationsFile, []string{"actor", "item", "before"}},
-	{"/operations.ndjson", (*Console).operationsFile, []string{"actor", "item", "before"}},
-	{"/operations/{n}", (*Console).operation, []string{"again"}},
+	{pattern: "/{$}", menu: "Databases", key: "o", template: "databases", read: (*Console).allDatabases,
+		scope: aboveAll},
+	{pattern: "/{$}", menu: "Overview", key: "o", template: "overview", read: (*Console).overview,
+		parameters: []string{"span"}},
+
+	{pattern: "/customer", menu: "Customers", key: "c", template: "customer", read: (*Console).customer,
+		parameters: customerParameters, scope: everywhere},
+	{pattern: "/customer.csv", read: (*Console).customerFile, parameters: customerParameters, scope: everywhere},
+	{pattern: "/customer.json", read: (*Console).customerFile, parameters: customerParameters, scope: everywhere},
+	{pattern: "/search", menu: "Customers", template: "customer", read: (*Console).search,
+		parameters: []string{"q"}, scope: everywhere},
+
+	{pattern: "/queue", menu: "Queue", key: "q", template: "queue", read: (*Console).queue, parameters: anyFilter,
+		badge: func(g machine.Glance) int64 { return g.Attention }},
+	{pattern: "/queue.csv", read: (*Console).queueFile, parameters: anyFilter},
+	{pattern: "/queue.ndjson", read: (*Console).queueFile, parameters: anyFilter},
+
+	{pattern: "/previews", post: (*Console).askForPreview},
+	{pattern: "/previewing/{name}", menu: "Queue", template: "previewing", read: (*Console).previewing},
+	{pattern: "/previews/{token}", read: (*Console).preview, post: (*Console).confirm, role: roleOperate},
+	{pattern: "/previews/{token}/stop", post: (*Console).stopAct, role: roleOperate},
+	{pattern: "/previews/{token}/customers.csv", read: (*Console).previewFile},
+
+	{pattern: "/lanes", menu: "Lanes", key: "l", read: (*Console).firstLane},
+	{pattern: "/lanes/{lane}", menu: "Lanes", template: "lane", read: (*Console).lane, parameters: []string{"span"}},
+
+	{pattern: "/items", menu: "Find", key: "i", template: "find", read: (*Console).findEverywhere,
+		parameters: []string{"q"}, scope: aboveAll},
+	{pattern: "/items", menu: "Items", key: "i", template: "items", read: (*Console).items,
+		parameters: []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before"}},
+	{pattern: "/items.csv", read: (*Console).itemsFile, parameters: []string{"id"}},
+	{pattern: "/items.ndjson", read: (*Console).itemsFile, parameters: []string{"id"}},
+	{pattern: "/items/{id}", menu: "Items", template: "item", read: (*Console).item},
+	{pattern: "/items/{id}/rows", menu: "Items", template: "rows", read: (*Console).usageOfItem},
+
+	{pattern: "/usage", menu: "Usage", key: "u", template: "usage", read: (*Console).usage,
+		parameters: usageParameters},
+	{pattern: "/usage/{meter}", menu: "Usage", template: "usage", read: (*Console).usage, parameters: usageParameters},
+	{pattern: "/usage.csv", read: (*Console).usageFile, parameters: []string{"span", "from"}},
+
+	{pattern: "/reconcile", menu: "Reconcile", key: "r", template: "reconcile", read: (*Console).reconcile,
+		parameters: []string{"lane", "customer", "meter", "from", "to", "items"},
+		badge:      func(g machine.Glance) int64 { return g.Drifts }},
+	{pattern: "/reconcile.csv", read: (*Console).driftsFile,
+		parameters: []string{"lane", "customer", "meter", "from", "to"}},
+
+	{pattern: "/invoices", menu: "Invoices", key: "v", template: "invoices", read: (*Console).invoices,
+		parameters: []string{"lane", "customer", "invoice", "meter", "status", "before"}},
+
+	{pattern: "/operations", menu: "Record", key: "w", template: "operations", read: (*Console).operations,
+		parameters: actParameters},
+	{pattern: "/operations.csv", read: (*Console).operationsFile, parameters: actParameters},
+	{pattern: "/operations.ndjson", read: (*Console).operationsFile, parameters: actParameters},
+	{pattern: "/operations/{n}", menu: "Record", template: "operation", read: (*Console).operation,
+		parameters: []string{"again"}},
+
+	{pattern: "/keys", template: "keys", read: (*Console).keys, scope: everywhere},
+	{pattern: "/signout", post: (*Console).signOut, scope: everywhere},
 }
 
-// frontRoutes are the pages about several databases. Those of each are below /db/LABEL.
-var frontRoutes = []route{
-	{"/{$}", (*Console).allDatabases, nil},
-	{"/items", (*Console).findEverywhere, []string{"q"}},
-	{"/customer", (*Console).customer, customerParameters},
-	{"/customer.csv", (*Console).customerFile, customerParameters},
-	{"/customer.json", (*Console).customerFile, customerParameters},
-	{"/search", (*Console).search, []string{"q"}},
-	{"/keys", (*Console).keys, nil},
-}
+var (
+	anyFilter       = []string{"*"} // admin.ParseFilter checks them: it knows those of weir list
+	usageParameters = []string{"span", "from", "tenant", "dim.*"}
+	actParameters   = []string{"actor", "item", "before"}
+)
 
-// anyFilter leaves the parameters to admin.ParseFilter, which knows those of weir list.
-var anyFilter = []string{"*"}
-
-// pages returns the handler of those who have signed in.
-func (c *Console) pages(routes []route) *http.ServeMux {
-	private, streams := http.NewServeMux(), http.NewServeMux()
+// mount fills the menu, and returns the handler of those who have signed in.
+func (c *Console) mount(within scope) *http.ServeMux {
+	private := http.NewServeMux()
+	streams := http.NewServeMux()
 	for _, page := range routes {
-		private.HandleFunc("GET "+page.pattern, func(w http.ResponseWriter, r *http.Request) { c.servePage(w, r, page) })
-		streams.Handle(page.pattern, c.handle(func(w http.ResponseWriter, r *http.Request) error { return c.stream(w, r, page) }))
+		if page.scope != within && page.scope != everywhere {
+			continue
+		}
+		if page.key != "" {
+			path := strings.TrimSuffix(page.pattern, "{$}")
+			c.menu = append(c.menu, menuEntry{Name: page.menu, Path: path, Key: page.key, badge: page.badge})
+		}
+		if page.read != nil {
+			private.HandleFunc("GET "+page.pattern, func(w http.ResponseWriter, r *http.Request) {
+				c.servePage(w, r, page)
+			})
+			streams.Handle(page.pattern, c.handle(func(w http.ResponseWriter, r *http.Request) error {
+				return c.stream(w, r, page)
+			}))
+		}
+		if page.post != nil {
+			private.Handle("POST "+page.pattern, c.handle(func(w http.ResponseWriter, r *http.Request) error {
+				if page.role == roleOperate && !userOf(r).MayAct() {
+					return errMayNotAct
+				}
+				return page.post(c, w, r)
+			}))
+		}
 	}
 	private.Handle("GET /events", c.serveEvents(streams))
-	if c.read != nil {
-		private.Handle("POST /previews", c.handle(c.askForPreview))
-		private.Handle("POST /previews/{token}", c.handle(c.confirm))
-		private.Handle("POST /previews/{token}/stop", c.handle(c.stopAct))
-	}
-	private.Handle("POST /signout", c.handle(c.signOut))
 	private.Handle("/", c.handle(func(_ http.ResponseWriter, r *http.Request) error {
 		return notFound("There is no page %s.", r.URL.Path)
 	}))
@@ -84,5 +124,5 @@ func (c *Console) router(private http.Handler) http.Handler {
 }
 
 func (c *Console) keys(*http.Request) (*view, error) {
-	return &view{Template: "keys", Title: "Keys"}, nil
+	return &view{Title: "Keys"}, nil
 }

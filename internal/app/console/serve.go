@@ -13,9 +13,14 @@ func (c *Console) servePage(w http.ResponseWriter, r *http.Request, page route) 
 		c.fail(w, r, f, err)
 	case f.Redirect != "":
 		http.Redirect(w, r, f.Redirect, http.StatusSeeOther)
-	case f.File != "":
+	case f.Write != nil:
 		c.download(w, r, f)
 	default:
 		c.render(w, r, f)
 	}
+}
+
+// redirect leads to a page. See queryOf for pairs.
+func (c *Console) redirect(w http.ResponseWriter, r *http.Request, path string, pairs ...any) {
+	http.Redirect(w, r, c.link(path, pairs...), http.StatusSeeOther)
 }

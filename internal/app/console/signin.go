@@ -45,7 +45,7 @@ func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) error {
 	_, known := c.identify(r)
 	switch {
 	case known:
-		http.Redirect(w, r, c.inside(next), http.StatusSeeOther)
+		c.redirect(w, r, inside(next))
 	case code == "":
 		c.render(w, r, c.signInView(http.StatusOK, signInForm{Title: "Sign in to weir.", Next: next}))
 	case c.invitation != nil && c.invitation.redeem(code):
@@ -71,22 +71,22 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) error {
 func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.User, next string) {
 	c.log.Info("signed in to the console", "user", u.Name, "role", u.Role, "from", r.RemoteAddr)
 	http.SetCookie(w, c.cookie(r, newSession(u, time.Now().Add(sessionLength))))
-	http.Redirect(w, r, c.inside(next), http.StatusSeeOther)
+	c.redirect(w, r, inside(next))
 }
 
 func (c *Console) signOut(w http.ResponseWriter, r *http.Request) error {
 	cookie := c.cookie(r, "")
 	cookie.MaxAge = -1
 	http.SetCookie(w, cookie)
-	http.Redirect(w, r, c.front.link("/signin"), http.StatusSeeOther)
+	c.front.redirect(w, r, "/signin")
 	return nil
 }
 
-// inside returns an address of this console, whatever a stranger has written as next.
-func (c *Console) inside(next string) string {
+// inside returns a path of this console, whatever a stranger has written as next.
+func inside(next string) string {
 	u, err := url.Parse(next)
 	if err != nil {
-		return c.link("/")
+		return "/"
 	}
-	return c.link((&url.URL{Path: path.Clean("/" + u.Path), RawQuery: u.Query().Encode()}).RequestURI())
+	return (&url.URL{Path: path.Clean("/" + u.Path), RawQuery: u.Query().Encode()}).RequestURI()
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
 )
 
 // storyPart is a step of an item's story, or a run of attempts that the page folds away.
@@ -59,18 +61,23 @@ func (p storyPart) Setback() bool {
 	return p.Attempt != nil && p.Attempt.Outcome != "accepted" || p.Kind == "uncertain" || p.Kind == "reported"
 }
 
-// lifeLine places an item's attempts on the time for which Stripe recognises it, 1,000 units wide.
+// lifeLine places an item's attempts on the time for which its provider recognises it, 1,000 units wide.
 type lifeLine struct {
+	Provider       provider.Provider
 	First, Forgets time.Time
 	Left           time.Duration
 	Attempts       string // a path with a stroke for each
 	Tried, Now     int
 }
 
-func newLifeLine(it *admin.Item) *lifeLine {
-	l := &lifeLine{First: *it.FirstAttemptAt, Forgets: it.FirstAttemptAt.Add(admin.Remembered)}
+// newLifeLine returns nil unless the item is uncertain, and its provider would still take it after forgetting it.
+func newLifeLine(it *admin.Item, to provider.Provider) *lifeLine {
+	if it.State != machine.Uncertain || it.FirstAttemptAt == nil || !to.Forgetful() {
+		return nil
+	}
+	l := &lifeLine{Provider: to, First: *it.FirstAttemptAt, Forgets: it.FirstAttemptAt.Add(to.Remembers)}
 	x := func(at time.Time) int {
-		return int(1000 * min(1, max(0, at.Sub(l.First).Seconds()/admin.Remembered.Seconds())))
+		return int(1000 * min(1, max(0, at.Sub(l.First).Seconds()/to.Remembers.Seconds())))
 	}
 	var path strings.Builder
 	for _, step := range it.Story {

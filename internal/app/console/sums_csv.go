@@ -16,7 +16,7 @@ func (c *Console) usageFile(r *http.Request) (*view, error) {
 		return nil, err
 	}
 	meters, err := monitor.ReadBalances(r.Context(), c.read, p.From, p.To)
-	return &view{File: "usage.csv", Write: func(_ context.Context, w io.Writer) error { return admin.ExportBalances(w, p.From, p.To, meters) }}, err
+	return &view{Write: func(_ context.Context, w io.Writer) error { return admin.ExportBalances(w, p.From, p.To, meters) }}, err
 }
 
 func (c *Console) driftsFile(r *http.Request) (*view, error) {
@@ -25,5 +25,5 @@ func (c *Console) driftsFile(r *http.Request) (*view, error) {
 		return nil, err
 	}
 	drifts, err := monitor.ReadDrifts(r.Context(), c.read, f, math.MaxInt32)
-	return &view{File: "reconcile.csv", Write: func(_ context.Context, w io.Writer) error { return admin.ExportDrifts(w, drifts) }}, err
+	return &view{Write: func(_ context.Context, w io.Writer) error { return admin.ExportDrifts(w, drifts) }}, err
 }

@@ -75,7 +75,7 @@ func (c *Console) usage(r *http.Request) (*view, error) {
 		return nil, err
 	}
 	p.Rows = t.chart(t.of(""), rowsCurve)
-	return &view{Template: "usage", Title: "Usage", Nav: "Usage", Data: p, Live: []string{"counted"}}, nil
+	return &view{Data: p, Live: "counted"}, nil
 }
 
 // newUsagePage reads the address.

@@ -25,10 +25,6 @@ func userOf(r *http.Request) user {
 	return u
 }
 
-// mayAct returns an error unless the request is an operator's.
-func mayAct(r *http.Request) error {
-	if !userOf(r).MayAct() {
-		return forbidden("Not done: acting needs the role operate.", "You can preview, and send the preview's address to somebody who may act.")
-	}
-	return nil
-}
+// errMayNotAct is returned if somebody with the role read tries to act.
+var errMayNotAct = forbidden("Not done: acting needs the role operate.",
+	"You can preview, and send the preview's address to somebody who may act.")

@@ -1,0 +1,126 @@
+package console
+
+import (
+	"crypto/rand"
+	"embed"
+	"fmt"
+	"html/template"
+	"regexp"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/console/component"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+)
+
+// templateFiles has a file for each page, which is its template "main". All pages share the definitions in the files
+// whose names begin with _.
+//
+//go:embed templates/*.html
+var templateFiles embed.FS
+
+// componentSource defines the elements that templates write with a capital: see package component. The attributes
+// rows, number, code, item, count, with, query and the id of an Item hold a pipeline, and the others hold markup.
+//
+//   - Head is a title with a note. Section and Part, a column of a section, begin with one.
+//   - Table repeats its cells for each of rows, or else holds whole rows. A phone stacks them, unless it is plain.
+//   - Key is the cell that names its row. On a phone it fills a line, unless it is narrow.
+//   - Cell is any other. On a phone it shows its label or column above it, unless it is bare. Only screen readers
+//     get the column of a quiet one.
+//   - Tile is a large figure. A count gets its class unless it is 0. If with is empty, the figure is unknown.
+//   - Filters is a form that sets the page's parameters. A Field takes its value from the page's Query.
+//
+//go:embed components.html
+var componentSource string
+
+// columnClass matches those classes of a cell that the heading of its column needs too.
+var columnClass = regexp.MustCompile(`\b(r|pl|hide|rel|ck)\b`)
+
+var funcs = template.FuncMap{
+	"below":     below,
+	"bytes":     units.Bytes,
+	"figure":    figure,
+	"prose":     prose,
+	"rounded":   rounded,
+	"perSecond": perSecond,
+	"atLeast":   atLeast,
+	"some":      some,
+
+	"number":  number,
+	"plural":  plural,
+	"counted": counted,
+	"current": current,
+	"span":    span,
+	"clock":   timeAs("15:04:05"),
+	"minute":  timeAs("15:04"),
+	"day":     timeAs("2 January"),
+	"stamp":   timeAs("2 Jan 15:04"),
+	"moment":  timeAs("2 Jan 15:04:05"),
+	"precise": timeAs("15:04:05.000"),
+	"zone":    func() template.HTML { return zoneTag },
+	"times":   withTimes,
+	"icon":    iconTag,
+	"glyph":   glyphTag,
+	"state":   stateTag,
+	"preview": previewButton,
+	"query":   func(pairs ...any) string { return queryOf(pairs) },
+	"cause":   pgerr.Text,
+	"remedy":  remedy,
+}
+
+// prefixMark stands in links for Console.prefix until a page is complete, so that all databases share the templates. No item can
+// contain it, since it is random and never leaves the process.
+var prefixMark = rand.Text()
+
+// settingFuncs returns the functions of templates that depend on the settings.
+func (c *Console) settingFuncs() template.FuncMap {
+	link := func(path string, pairs ...any) string {
+		return c.link(prefixMark+strings.TrimPrefix(path, "/"), pairs...)
+	}
+	linkBelow := func(folder string) func(any) string {
+		return func(name any) string { return link(below(folder, plainText(name))) }
+	}
+	return template.FuncMap{
+		"link":          link,
+		"itemLink":      linkBelow("/items"),
+		"laneLink":      linkBelow("/lanes"),
+		"operationLink": linkBelow("/operations"),
+		"customerLink": func(name string, pairs ...any) string {
+			return link("/customer", append(pairs, "q", name)...)
+		},
+		"provider": func() string { return c.config.Provider("") },
+		"front":    c.link,
+		"asset":    func(name string) string { return c.link("/assets/" + assets()[name].name) },
+		"advise":   func(label, text string) string { return c.config.For(label).Advise(text) },
+	}
+}
+
+// parse returns the templates of each page, by the name of its file.
+func (c *Console) parse() (map[string]*template.Template, error) {
+	components, err := component.Parse(componentSource, template.FuncMap{
+		"ofColumn": func(classes string) string { return strings.Join(columnClass.FindAllString(classes, -1), " ") },
+	})
+	if err != nil {
+		return nil, err
+	}
+	shared := template.New("").Funcs(funcs).Funcs(c.settingFuncs())
+	all := map[string]*template.Template{}
+	files, err := templateFiles.ReadDir("templates")
+	for _, file := range files { // sorted, so the shared ones come first
+		name := file.Name()
+		into := shared
+		if !strings.HasPrefix(name, "_") {
+			into = template.Must(shared.Clone()).New("main") // Clone fails only after Execute
+			all[strings.TrimSuffix(name, ".html")] = into
+		}
+		source, _ := templateFiles.ReadFile("templates/" + name) // it is embedded
+		expanded, err := components.Expand(string(source))
+		if err == nil {
+			_, err = into.Parse(expanded)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return all, err
+}
