@@ -88,6 +88,7 @@ func open(ctx context.Context, settings *config.Config, size int, more map[strin
 		if err != nil {
 			return nil, fmt.Errorf("connect to %v: %w", url, err)
 		}
+		pool.PingAfter(20 * time.Millisecond) // shorter than a restart, and longer than the gaps within a page
 		if settings.Several() {
 			return pool.Thrifty(ctx, false)
 		}

@@ -39,7 +39,8 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 	config.MaxConns = int32(size)
 	// By default the pool pings a connection that was idle for a second: before each claim of a single item, and each
 	// check of the slot. A caller that finds the connection dead tries again anyway.
-	config.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool { return p.IdleDuration > time.Minute }
+	s.pingAfter = time.Minute
+	config.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool { return p.IdleDuration > s.pingAfter }
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, err
@@ -47,6 +48,10 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 	s.stale = pool.Reset
 	return &Pool{pool: pool, server: s}, nil
 }
+
+// PingAfter has the pool check, and if need be replace, a connection that was idle for so long. It is for callers that
+// don't try again. Call it before the pool is used.
+func (p *Pool) PingAfter(idle time.Duration) { p.server.pingAfter = idle }
 
 // Close closes all connections, and waits for those in use.
 func (p *Pool) Close() { p.pool.Close() }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -24,6 +25,8 @@ type server struct {
 	chosen bool              // the connection string sets default_query_exec_mode
 	pooled atomic.Bool       // a pooler was found: transactions begin with the settings
 	stale  func()            // called when a connection finds that its server is a standby now
+
+	pingAfter time.Duration // a pool checks a connection that was idle for longer
 }
 
 // ErrStandby is returned for a server that can't be written to; of several hosts, the next one is tried. Test with
