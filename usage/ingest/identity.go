@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -58,13 +59,10 @@ func respell(ctx context.Context, tx pgx.Tx, events []usage.Event, others map[in
 	for i, other := range others {
 		sources, ids = append(sources, events[i].Source, other.source), append(ids, events[i].ID, other.id)
 	}
-	rows, err := tx.Query(ctx, spellingsSQL, sources, ids)
-	if err != nil {
-		return err
-	}
 	recorded := map[identity]bool{}
 	var found identity
-	if _, err := pgx.ForEachRow(rows, []any{&found.source, &found.id}, func() error {
+	rows := fetch.Rows(ctx, tx, "read spellings", spellingsSQL, sources, ids)
+	if err := rows.Each([]any{&found.source, &found.id}, func() error {
 		recorded[found] = true
 		return nil
 	}); err != nil {

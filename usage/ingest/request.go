@@ -60,14 +60,15 @@ func (r *request) limit(tenants []string) {
 	}
 }
 
-// requestError is a request that can't be read at all, with its status.
+// requestError is a request that it wouldn't help to repeat, with its status.
 type requestError struct {
-	status int
+	status  int
+	refused []Refusal // if only these events are refused
 	error
 }
 
 func refuse(status int, format string, args ...any) error {
-	return &requestError{status, fmt.Errorf(format, args...)}
+	return &requestError{status: status, error: fmt.Errorf(format, args...)}
 }
 
 // read reads a request in one of the three content modes of CloudEvents. Plain JSON is an event or a batch,

@@ -81,70 +81,80 @@ func (s *Server) Status() Status {
 
 // ServeHTTP records events, and responds when they are committed, or shows what is counted.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	answer, err := s.serve(w, r)
+	status := http.StatusOK
+	if err != nil {
+		status = http.StatusServiceUnavailable
+		body := failure{Error: err.Error()}
+		if wrong, is := errors.AsType[*requestError](err); is {
+			status = wrong.status
+			body.Refused = wrong.refused
+		} else {
+			w.Header().Set("Retry-After", "1")
+		}
+		if errors.Is(err, errBusy) {
+			s.turnedAway.Add(1)
+			status = http.StatusTooManyRequests
+		}
+		answer = body
+	}
+	if answer == nil {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	json.NewEncoder(w).Encode(answer) //nolint:errcheck // the client has gone
+}
+
+var questions = map[string]question{"/v1/usage": totalsQuestion, SoFarPath: soFarQuestion}
+
+// serve returns the body of the response, or nil for none. After any error but a *requestError, the client tries again.
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) (any, error) {
 	tenants, known := s.authorize(r.Header.Get("Authorization"))
-	events := r.URL.Path == "/v1/events" || r.URL.Path == "/api/v1/events" // the second is OpenMeter's
+	q, asks := questions[r.URL.Path]
+	method := http.MethodPost
+	if asks {
+		method = http.MethodGet
+	}
 	switch {
-	case !events && r.URL.Path != "/v1/usage" && r.URL.Path != SoFarPath:
-		respond(w, http.StatusNotFound, failure{Error: "there are only POST /v1/events, GET /v1/usage and GET " + SoFarPath})
-		return
-	case events && r.Method != http.MethodPost:
-		w.Header().Set("Allow", http.MethodPost)
-		respond(w, http.StatusMethodNotAllowed, failure{Error: "use POST"})
-		return
-	case !events && r.Method != http.MethodGet:
-		w.Header().Set("Allow", http.MethodGet)
-		respond(w, http.StatusMethodNotAllowed, failure{Error: "use GET"})
-		return
+	case !asks && r.URL.Path != "/v1/events" && r.URL.Path != "/api/v1/events": // the second is OpenMeter's
+		return nil, refuse(http.StatusNotFound, "there are only POST /v1/events, GET /v1/usage and GET %s", SoFarPath)
+	case r.Method != method:
+		w.Header().Set("Allow", method)
+		return nil, refuse(http.StatusMethodNotAllowed, "use %s", method)
 	case !known:
 		s.bad.Add(1)
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		respond(w, http.StatusUnauthorized, failure{Error: "send Authorization: Bearer and a token of usage.ingest.token"})
-		return
-	case r.URL.Path == "/v1/usage":
-		s.show(w, r, tenants)
-		return
-	case r.URL.Path == SoFarPath:
-		s.showSoFar(w, r, tenants)
-		return
+		return nil, refuse(http.StatusUnauthorized, "send Authorization: Bearer and a token of usage.ingest.token")
+	case asks:
+		return s.answer(r, q, tenants)
 	case r.ContentLength > s.config.MaxBody:
-		respond(w, http.StatusRequestEntityTooLarge, failure{Error: "the request is too large: send fewer events"})
-		return
+		return nil, refuse(http.StatusRequestEntityTooLarge, "the request is too large: send fewer events")
 	}
-	s.take(w, r, tenants)
+	return nil, s.take(w, r, tenants)
 }
 
 // take reads a request and records the usage of tenants; nil stands for all of them.
-func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) {
+func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) error {
 	b := &body{held: &s.held, most: s.config.MaxHeld}
 	defer b.release()
-	var all *request
-	err := b.open(w, r, s.config.MaxBody)
-	if err == nil {
-		all, err = read(r, s.config.MaxEvents, s.Meters)
+	if err := b.open(w, r, s.config.MaxBody); err != nil {
+		return err
 	}
-	if err == nil {
-		if tenants != nil {
-			all.limit(tenants)
-		}
-		err = s.recorder.record(r.Context(), all)
+	all, err := read(r, s.config.MaxEvents, s.Meters)
+	if err != nil {
+		return err
 	}
-	var wrong *requestError
-	switch {
-	case errors.Is(err, errBusy):
-		s.turnedAway.Add(1)
-		w.Header().Set("Retry-After", "1")
-		respond(w, http.StatusTooManyRequests, failure{Error: err.Error()})
-	case errors.As(err, &wrong):
-		respond(w, wrong.status, failure{Error: err.Error()})
-	case err != nil:
-		w.Header().Set("Retry-After", "1")
-		respond(w, http.StatusServiceUnavailable, failure{Error: err.Error()})
-	case len(all.refused) > 0:
-		s.refused.Add(int64(len(all.refused)))
-		respond(w, http.StatusBadRequest, failure{"some events are not recorded; all others of the request are", all.refused})
-	default:
-		w.WriteHeader(http.StatusNoContent)
+	if tenants != nil {
+		all.limit(tenants)
 	}
+	if err := s.recorder.record(r.Context(), all); err != nil || len(all.refused) == 0 {
+		return err
+	}
+	s.refused.Add(int64(len(all.refused)))
+	err = errors.New("some events are not recorded; all others of the request are")
+	return &requestError{status: http.StatusBadRequest, error: err, refused: all.refused}
 }
 
 // authorize compares with every token, in a time that says nothing of them. It returns the tenants to which the token is
@@ -170,10 +180,4 @@ func (s *Server) authorize(header string) (tenants []string, known bool) {
 type failure struct {
 	Error   string    `json:"error"`
 	Refused []Refusal `json:"refused,omitempty"`
-}
-
-func respond(w http.ResponseWriter, status int, f failure) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(f) //nolint:errcheck // the client has gone
 }

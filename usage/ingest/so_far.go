@@ -2,9 +2,7 @@ package ingest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"math/big"
 	"net/http"
 	"net/url"
@@ -13,9 +11,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // SoFarPath is where a server shows the usage so far.
@@ -42,46 +39,16 @@ SELECT begins, ends, CASE WHEN EXISTS (SELECT FROM weir.tenants WHERE tenant_key
 
 const periodTotalSQL = `SELECT total::text, latest IS NOT NULL, additive IS NOT FALSE FROM weir.period_total($1, $2, $3, $4, true)`
 
-// showSoFar responds with the usage so far in all databases. tenants are those that it may see; nil stands for all.
-func (s *Server) showSoFar(w http.ResponseWriter, r *http.Request, tenants []string) {
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	for name, values := range query {
-		if !slices.Contains([]string{"tenant", "meter", "at"}, name) || len(values) > 1 {
-			err = fmt.Errorf("%.40q: use each of tenant, meter and at once at most", name)
+var soFarQuestion = question{
+	parameters: []string{"tenant", "meter", "at"},
+	times:      []string{"at"},
+	read:       (*Server).soFar,
+	check: func(query url.Values) error {
+		if query.Get("tenant") == "" || query.Get("meter") == "" {
+			return errors.New("tenant or meter is missing")
 		}
-	}
-	tenant, meter := query.Get("tenant"), query.Get("meter")
-	var at *time.Time
-	if query.Has("at") {
-		t, wrong := time.Parse(time.RFC3339, query.Get("at"))
-		if at = &t; wrong != nil {
-			err = fmt.Errorf("at is %.40q: write it as in 2026-03-01T14:03:07Z, and + as %%2B", query.Get("at"))
-		}
-	}
-	if err == nil && (tenant == "" || meter == "") {
-		err = errors.New("tenant or meter is missing")
-	}
-	if err != nil {
-		respond(w, http.StatusBadRequest, failure{Error: err.Error()})
-		return
-	}
-	if tenants != nil && !slices.Contains(tenants, tenant) {
-		respond(w, http.StatusForbidden, failure{Error: "this token may not see the usage of this tenant"})
-		return
-	}
-	found, err := s.soFar(r.Context(), tenant, meter, at)
-	if wrong, is := errors.AsType[*requestError](err); is {
-		respond(w, wrong.status, failure{Error: err.Error()})
-	} else if pg, is := errors.AsType[*pgconn.PgError](err); is && aboutData(pg) {
-		respond(w, http.StatusBadRequest, failure{Error: pg.Message})
-	} else if err != nil {
-		s.recorder.log.Warn("usage can't be shown", "error", err)
-		w.Header().Set("Retry-After", "1")
-		respond(w, http.StatusServiceUnavailable, failure{Error: "the usage can't be read now: ask again"})
-	} else {
-		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(found) //nolint:errcheck // the client has gone
-	}
+		return nil
+	},
 }
 
 // part is what one database says about a tenant's period.
@@ -93,9 +60,14 @@ type part struct {
 	used, additive bool
 }
 
-func (s *Server) soFar(ctx context.Context, tenant, meter string, at *time.Time) (SoFar, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
+// soFar returns the usage so far in all databases.
+func (s *Server) soFar(ctx context.Context, query url.Values) (any, error) {
+	tenant := query.Get("tenant")
+	meter := query.Get("meter")
+	var at *time.Time
+	if given, err := time.Parse(time.RFC3339, query.Get("at")); err == nil {
+		at = &given
+	}
 	var parts []*part
 	for _, d := range s.All {
 		parts = append(parts, &part{Database: d})
@@ -107,19 +79,19 @@ func (s *Server) soFar(ctx context.Context, tenant, meter string, at *time.Time)
 		return tx.QueryRow(ctx, periodSQL, tenant, meter, at).Scan(&p.begins, &p.ends, &p.rank)
 	})
 	if err != nil {
-		return SoFar{}, err
+		return nil, err
 	}
 	best := slices.MaxFunc(parts, func(a, b *part) int { return a.rank - b.rank })
 	for _, p := range parts {
 		if p.rank == best.rank && p.rank > 0 && (!p.begins.Equal(best.begins) || !p.ends.Equal(best.ends)) {
-			return SoFar{}, refuse(http.StatusConflict, "%s and %s have different billing periods for this tenant: give both the same rows in weir.edges", best.Label, p.Label)
+			return nil, refuse(http.StatusConflict, "%s and %s have different billing periods for this tenant: give both the same rows in weir.edges", best.Label, p.Label)
 		}
 	}
 	err = readEach(ctx, parts, func(tx pgx.Tx, p *part) error {
 		return tx.QueryRow(ctx, periodTotalSQL, tenant, meter, best.begins, best.ends).Scan(&p.total, &p.used, &p.additive)
 	})
 	if err != nil {
-		return SoFar{}, err
+		return nil, err
 	}
 	total, err := add(parts, meter)
 	return SoFar{total, best.begins.UTC(), best.ends.UTC()}, err
@@ -152,16 +124,7 @@ func add(parts []*part, meter string) (string, error) {
 
 // readEach calls read in a transaction of each part's database, all at once.
 func readEach(ctx context.Context, parts []*part, read func(pgx.Tx, *part) error) error {
-	errs := make([]error, len(parts))
-	var group crash.Group
-	for i, p := range parts {
-		group.Go(func() {
-			errs[i] = pgx.BeginFunc(ctx, p.DB, func(tx pgx.Tx) error { return read(tx, p) })
-			if errs[i] != nil && p.Label != "" {
-				errs[i] = fmt.Errorf("database %s: %w", p.Label, errs[i])
-			}
-		})
-	}
-	group.Wait()
-	return errors.Join(errs...)
+	return fanout.All(ctx, parts, fanout.Limits{AtOnce: len(parts)}, func(ctx context.Context, _ int, p *part) error {
+		return fanout.Wrap(p.Label, pgx.BeginFunc(ctx, p.DB, func(tx pgx.Tx) error { return read(tx, p) }))
+	})
 }

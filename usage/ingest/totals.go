@@ -1,8 +1,8 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Total is what a tenant's meter has counted in an hour, day or month.
@@ -68,82 +69,42 @@ SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bi
  ORDER BY 1, 2, 3
  LIMIT $8`
 
-// show responds with the totals that a request asks for. tenants are those whose usage it may see; nil stands for all.
-func (s *Server) show(w http.ResponseWriter, r *http.Request, tenants []string) {
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	for name, values := range query {
-		if !slices.Contains([]string{"tenant", "meter", "from", "to", "by", "zone", "group"}, name) || len(values) > 1 {
-			err = fmt.Errorf("%.40q: use each of tenant, meter, from, to, by, zone and group once at most", name)
-		}
-	}
-	for _, name := range []string{"from", "to"} {
-		if _, wrong := time.Parse(time.RFC3339, query.Get(name)); wrong != nil && query.Has(name) {
-			err = fmt.Errorf("%s is %.40q: write it as in 2026-03-01T14:03:07Z, and + as %%2B", name, query.Get(name))
-		}
-	}
-	by, zone := query.Get("by"), query.Get("zone")
-	if by == "" {
-		by = "day"
-	}
-	if zone == "" {
-		zone = "UTC"
-	}
-	switch {
-	case err != nil:
-	case query.Get("tenant") == "":
-		err = errors.New("tenant is missing")
-	case !slices.Contains([]string{"hour", "day", "month"}, by):
-		err = fmt.Errorf("by is %.40q: use hour, day or month", by)
-	case offset.MatchString(zone) && strings.ContainsAny(zone, "123456789"):
-		err = fmt.Errorf("zone is %.40q: use a name such as Asia/Kolkata", zone)
-	}
-	if err != nil {
-		respond(w, http.StatusBadRequest, failure{Error: err.Error()})
-		return
-	}
-	if tenants != nil && !slices.Contains(tenants, query.Get("tenant")) {
-		respond(w, http.StatusForbidden, failure{Error: "this token may not see the usage of this tenant"})
-		return
-	}
-	all, err := s.totals(r.Context(), by, zone, query.Get("group"), query.Get("tenant"), query.Get("meter"), query.Get("from"), query.Get("to"), maxTotals+1)
-	var pg *pgconn.PgError
-	switch {
-	case errors.As(err, &pg) && aboutData(pg):
-		respond(w, http.StatusBadRequest, failure{Error: pg.Message})
-	case err != nil:
-		s.recorder.log.Warn("usage can't be shown", "error", err)
-		w.Header().Set("Retry-After", "1")
-		respond(w, http.StatusServiceUnavailable, failure{Error: "the usage can't be read now: ask again"})
-	case len(all.Usage) > maxTotals:
-		respond(w, http.StatusBadRequest, failure{Error: fmt.Sprintf("there are more than %d totals: ask for a shorter time", maxTotals)})
-	default:
-		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(all) //nolint:errcheck // the client has gone
-	}
-}
-
-func (s *Server) totals(ctx context.Context, args ...any) (report, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	tx, err := s.recorder.db.Begin(ctx)
-	if err != nil {
-		return report{}, fmt.Errorf("begin: %w", err)
-	}
-	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
-	rows, err := tx.Query(ctx, totalsSQL, args...)
-	if err != nil {
-		return report{}, err
-	}
-	all := report{Usage: []Total{}} // none is an empty list, not null
-	var t Total
-	var shifted bool
-	_, err = pgx.ForEachRow(rows, []any{&t.From, &t.Meter, &t.Group, &t.Rows, &t.Total, &shifted}, func() error {
-		t.From = t.From.UTC()
-		all.Usage = append(all.Usage, t)
-		if shifted {
-			all.Warning = shiftedWarning
+var totalsQuestion = question{
+	parameters: []string{"tenant", "meter", "from", "to", "by", "zone", "group"},
+	times:      []string{"from", "to"},
+	read:       (*Server).totals,
+	check: func(query url.Values) error {
+		switch zone := query.Get("zone"); {
+		case query.Get("tenant") == "":
+			return errors.New("tenant is missing")
+		case !slices.Contains([]string{"", "hour", "day", "month"}, query.Get("by")):
+			return fmt.Errorf("by is %.40q: use hour, day or month", query.Get("by"))
+		case offset.MatchString(zone) && strings.ContainsAny(zone, "123456789"):
+			return fmt.Errorf("zone is %.40q: use a name such as Asia/Kolkata", zone)
 		}
 		return nil
+	},
+}
+
+func (s *Server) totals(ctx context.Context, query url.Values) (any, error) {
+	all := report{Usage: []Total{}} // none is an empty list, not null
+	err := pgx.BeginFunc(ctx, s.recorder.db, func(tx pgx.Tx) error {
+		var t Total
+		var shifted bool
+		return fetch.Rows(ctx, tx, "read totals", totalsSQL,
+			cmp.Or(query.Get("by"), "day"), cmp.Or(query.Get("zone"), "UTC"), query.Get("group"),
+			query.Get("tenant"), query.Get("meter"), query.Get("from"), query.Get("to"), maxTotals+1,
+		).Each([]any{&t.From, &t.Meter, &t.Group, &t.Rows, &t.Total, &shifted}, func() error {
+			t.From = t.From.UTC()
+			all.Usage = append(all.Usage, t)
+			if shifted {
+				all.Warning = shiftedWarning
+			}
+			return nil
+		})
 	})
+	if len(all.Usage) > maxTotals {
+		err = refuse(http.StatusBadRequest, "there are more than %d totals: ask for a shorter time", maxTotals)
+	}
 	return all, err
 }
