@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // behindSQL lists the tables whose weir_xact the view of a source reads, and no other source does.
@@ -29,27 +29,26 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 		return nil, fmt.Errorf("%s is no name of a source: weir usage status lists them", source)
 	}
 	view := "weir.source_" + source
-	var gone bool
-	if err := db.QueryRow(ctx, `SELECT to_regclass($1) IS NULL AND EXISTS (SELECT FROM weir.cursors WHERE source = $2 AND since IS NOT NULL)`, view, source).Scan(&gone); err != nil {
-		return nil, fmt.Errorf("look at %s: %w", view, err)
+	step := "look at " + view
+	gone, err := fetch.Value[bool](ctx, db, step, `
+SELECT to_regclass($1) IS NULL AND EXISTS (SELECT FROM weir.cursors WHERE source = $2 AND since IS NOT NULL)`,
+		view, source)
+	if err != nil {
+		return nil, err
 	}
 	if gone && !loseUncounted {
 		return nil, fmt.Errorf("%s is gone, so its last rows can't be counted: create it again, or add --lose-uncounted", view)
 	}
-	var problem string
-	if err := db.QueryRow(ctx, problemSQL, "source_"+source).Scan(&problem); err != nil {
-		return nil, fmt.Errorf("look at %s: %w", view, err)
+	problem, err := fetch.Value[string](ctx, db, step, problemSQL, "source_"+source)
+	if err != nil {
+		return nil, err
 	}
 	if problem != "" && !loseUncounted {
 		return nil, fmt.Errorf("%s: %s; or add --lose-uncounted", view, problem)
 	}
-	rows, err := db.Query(ctx, behindSQL, view)
+	tables, err := fetch.Values[string](ctx, db, step, behindSQL, view)
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", view, err)
-	}
-	tables, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", view, err)
+		return nil, err
 	}
 	p := &Plan{Source: source, Table: view}
 	unguard := "SELECT weir.unguard(" + quoted("source_"+source) + ");"

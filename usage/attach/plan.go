@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Plan is what is left to do. Each step is SQL that can be run by itself, and repeated if it fails.
@@ -123,7 +123,7 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	} else if len(o.Mapping) > 0 || o.TimeZone != "" {
 		p.Steps = append([]string{"-- " + view + " stays as it is. To change the mapping, use CREATE OR REPLACE VIEW."}, p.Steps...)
 	}
-	readers, err := readers(ctx, db)
+	readers, err := fetch.Values[string](ctx, db, "readers of weir.usage", readersSQL)
 	if err != nil {
 		return nil, err
 	}
@@ -149,22 +149,16 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	return p, nil
 }
 
-// readers returns the roles that may read weir.usage: those of relays and of people, and the schema's owner, as whom
+// readersSQL lists the roles that may read weir.usage: those of relays and of people, and the schema's owner, as whom
 // weir.usage_so_far() reads.
-func readers(ctx context.Context, db Queryer) ([]string, error) {
-	rows, err := db.Query(ctx, `
+const readersSQL = `
 SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
   FROM pg_class c
  CROSS JOIN LATERAL aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
  WHERE c.oid = 'weir.usage'::regclass
    AND a.privilege_type = 'SELECT'
    AND (a.grantee <> c.relowner OR pg_get_userbyid(c.relowner) <> current_user)
- ORDER BY 1`)
-	if err != nil {
-		return nil, fmt.Errorf("readers of weir.usage: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
-}
+ ORDER BY 1`
 
 // indexesSQL lists a table and its partitions, from the top down: the name of the index for cuts and of the parent's,
 // whether it exists and is valid, and whether the parent's is valid. A renamed table keeps its index's name.
@@ -198,14 +192,11 @@ SELECT t.name, t.isleaf, quote_ident(t.index), t.path, coalesce(p.path, ''),
 
 // indexes returns the steps that make the indexes by which cuts find new rows.
 func indexes(ctx context.Context, db Queryer, t table) (steps []string, err error) {
-	rows, err := db.Query(ctx, indexesSQL, t.name)
-	if err != nil {
-		return nil, fmt.Errorf("indexes of %s: %w", t.name, err)
-	}
+	rows := fetch.Rows(ctx, db, "indexes of "+t.name, indexesSQL, t.name)
 	var on, index, path, parent string
 	var leaf, exists, valid, complete bool
 	var joins []string
-	_, err = pgx.ForEachRow(rows, []any{&on, &leaf, &index, &path, &parent, &exists, &valid, &complete}, func() error {
+	err = rows.Each([]any{&on, &leaf, &index, &path, &parent, &exists, &valid, &complete}, func() error {
 		const what = " (weir_xact);"
 		switch {
 		case valid:
@@ -222,9 +213,6 @@ func indexes(ctx context.Context, db Queryer, t table) (steps []string, err erro
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, fmt.Errorf("indexes of %s: %w", t.name, err)
-	}
 	slices.Reverse(joins) // an index is complete once those below it are
-	return append(steps, joins...), nil
+	return append(steps, joins...), err
 }

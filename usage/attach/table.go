@@ -7,6 +7,8 @@ import (
 	"regexp"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Queryer is a pgx connection or pool.
@@ -49,14 +51,12 @@ SELECT format('%I.%I', n.nspname, c.relname), c.relname, c.relkind::text,
 
 // look reads what the catalogs say of a table.
 func look(ctx context.Context, db Queryer, name string) (t table, err error) {
-	err = db.QueryRow(ctx, tableSQL, name).Scan(&t.name, &t.plain, &t.kind, &t.citus, &t.column, &t.filled, &t.lacks, &t.attached)
+	err = fetch.Rows(ctx, db, "look at "+name, tableSQL, name).
+		One(&t.name, &t.plain, &t.kind, &t.citus, &t.column, &t.filled, &t.lacks, &t.attached)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return t, fmt.Errorf("there is no table %s: write it with its schema, as in public.requests", name)
 	}
-	if err != nil {
-		return t, fmt.Errorf("look at %s: %w", name, err)
-	}
-	return t, nil
+	return t, err
 }
 
 // word matches the names of sources: they need no quotes in SQL. weir.cursors checks the same.

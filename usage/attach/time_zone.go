@@ -8,8 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // knownZoneSQL takes UTC and the zones that are named after a place. AT TIME ZONE would read CET or
@@ -73,13 +74,9 @@ var castColumn = regexp.MustCompile(`\((?:[^()"]+\.)?("[^"]+"|[\pL\d_]+)\)::time
 // checkCast refuses SQL that casts a timestamp without a zone to one with a zone, where UTC is doubtful. Relays would
 // read it as UTC, whatever the application's zone is.
 func checkCast(ctx context.Context, db Queryer, t table, at string) error {
-	rows, err := db.Query(ctx, "EXPLAIN (VERBOSE) SELECT "+at+" FROM "+t.name)
+	plan, err := fetch.Values[string](ctx, db, "at", "EXPLAIN (VERBOSE) SELECT "+at+" FROM "+t.name)
 	if err != nil {
-		return fmt.Errorf("at: %w", err)
-	}
-	plan, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return fmt.Errorf("at: %w", err)
+		return err
 	}
 	own, err := fields(ctx, db, t, "*")
 	if err != nil {
@@ -97,24 +94,18 @@ func checkCast(ctx context.Context, db Queryer, t table, at string) error {
 }
 
 func checkZone(ctx context.Context, db Queryer, zone string) error {
-	var known bool
-	if err := db.QueryRow(ctx, knownZoneSQL, zone).Scan(&known); err != nil {
-		return fmt.Errorf("look up the time zone: %w", err)
-	}
-	if !known {
+	known, err := fetch.Value[bool](ctx, db, "look up the time zone", knownZoneSQL, zone)
+	if err == nil && !known {
 		return fmt.Errorf("--time-zone %s: write UTC, or a place such as America/Los_Angeles", zone)
 	}
-	return nil
+	return err
 }
 
 func checkUTC(ctx context.Context, db Queryer, t table, at string) error {
-	var doubt string
-	if err := db.QueryRow(ctx, doubtSQL, t.name, at).Scan(&doubt); err != nil {
-		return fmt.Errorf("look for the time zone of %s: %w", t.name, err)
-	}
+	doubt, err := fetch.Value[string](ctx, db, "look for the time zone of "+t.name, doubtSQL, t.name, at)
 	if doubt != "" {
 		return fmt.Errorf("the time %s is a timestamp without a zone, and %s: name the zone in which your "+
 			"application writes it with --time-zone, also if that is UTC", at, doubt)
 	}
-	return nil
+	return err
 }

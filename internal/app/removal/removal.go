@@ -22,6 +22,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
@@ -143,8 +144,8 @@ SELECT EXISTS (SELECT FROM pg_class c
 	if err != nil {
 		return nil, fmt.Errorf("find weir's slots: %w", err)
 	}
-	rows, err := tx.Query(ctx, installedSQL, r.Stream.Publication, r.Stream.Slot, slots)
-	traces, err := machine.Collect("find weir's objects", rows, err, pgx.RowToStructByPos[Trace])
+	traces, err := fetch.Structs[Trace](ctx, tx, "find weir's objects", installedSQL,
+		r.Stream.Publication, r.Stream.Slot, slots)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -49,8 +50,7 @@ func (p *Plan) findUnsent(ctx context.Context, tx pgx.Tx) error {
 		fmt.Sprintf(behindCursorsSQL, "weir.subscriptions", `'subscription_' || name`),
 	} {
 		err := p.look(ctx, tx, "weir's cursors", true, func(tx pgx.Tx) error {
-			rows, err := tx.Query(ctx, sql+" ORDER BY 2")
-			found, err := machine.Collect("read the cursors", rows, err, pgx.RowToStructByPos[waitingPlace])
+			found, err := fetch.Structs[waitingPlace](ctx, tx, "read the cursors", sql+" ORDER BY 2")
 			places = append(places, found...)
 			return err
 		})
