@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -173,13 +174,15 @@ func resendRisk(r *machine.Record) []string {
 		return nil
 	}
 	since := r.Now.Sub(*r.FirstAttemptAt)
-	if r.Exporter != "stripe" {
+	p := provider.Of(r.Exporter) // a lane is usually named after its type
+	if !p.Forgetful() {
 		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
 			"sends to still knows its identifier. Stripe does for 24 hours, Metronome for 34 days; docs/destinations says it for the others.", units.Age(since))}
 	}
-	if since < Remembered {
-		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, Stripe recognises it and doesn't bill it twice.", units.Age(Remembered-since))}
+	if since < p.Remembers {
+		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, %s recognises it and doesn't bill it twice.",
+			units.Age(p.Remembers-since), p.Name)}
 	}
-	return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. Stripe only promises to recognise the item for 24 hours: "+
-		"if it did arrive, --as pending bills it twice.", units.Age(since))}
+	return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. %s only promises to recognise the item for %s: "+
+		"if it did arrive, --as pending bills it twice.", units.Age(since), p.Name, p.Memory())}
 }

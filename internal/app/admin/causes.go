@@ -40,7 +40,7 @@ const customersMost = 20
 // lane returns a lane, or nil if these settings can't send its items to Stripe.
 func (c *causes) lane(name string) *stripeLane {
 	l, known := c.lanes[name]
-	if !known && c.db.isStripe(name) {
+	if !known && c.db.Settings.Promises(name).Lookups {
 		if e, err := lanes.Stripe(c.db.Settings, name, c.db.Logger, nil); err == nil {
 			l = &stripeLane{Exporter: e, windows: &count.Aggregates{DB: c.db}, customers: map[string]bool{}}
 		}
@@ -74,7 +74,7 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 	blind = fmt.Sprintf("in a lane of type %s, only sending shows whether %s is mended; weir doctor checks the lane", settings.Type, code)
 	routed, isRouted := settings.Settings.(interface{ Allows(kind string) bool })
 	switch {
-	case c.db.isStripe(r.Exporter):
+	case c.db.Settings.Promises(r.Exporter).Lookups:
 		return flaw(r), "these settings have no Stripe key for lane " + r.Exporter
 	case c.db.Settings.Bills(r.Exporter):
 		return flaw(r), blind

@@ -46,11 +46,6 @@ func Looker(c *config.Config, log *slog.Logger, db machine.DB) home.Looker {
 	return l
 }
 
-func (db *Database) isStripe(lane string) bool {
-	l := db.Settings.Lanes[lane]
-	return l != nil && l.Type == "stripe"
-}
-
 func deref[T any](p *T) (v T) {
 	if p != nil {
 		v = *p

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -39,7 +38,7 @@ func (d *draft) add(r *machine.Record, result Result) {
 		result.To = machine.None
 	}
 	late := result.To == machine.Pending && d.onWord() && d.late(r)
-	if late && r.Now.Sub(deref(r.FirstAttemptAt)) < Remembered { // later, the action's caution says so
+	if late && r.Now.Sub(deref(r.FirstAttemptAt)) < provider.Default.Remembers { // later, the action's caution says so
 		result.Caution = "its horizon begins anew. If it did arrive, and the provider has forgotten its identifier when it is sent, this bills it twice."
 	}
 	if result.Problem == "" && d.onWord() {
@@ -66,10 +65,10 @@ func (d *draft) add(r *machine.Record, result Result) {
 	}
 	v, u := r.Version(), UsageOf(r)
 	if result.To == machine.Pending {
-		if d.db.isStripe(r.Exporter) && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
+		if d.db.Settings.Promises(r.Exporter).Forgetful() && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
 			d.sends.old++
 		}
-		if risky := d.sends.add(r, u, d.db.isStripe(r.Exporter), d.db.remembers(r.Exporter), late); risky && d.onWord() {
+		if risky := d.sends.add(r, u, d.db.Settings.Promises(r.Exporter).Forgetful(), d.db.Settings.Promises(r.Exporter).Remembers, late); risky && d.onWord() {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}
 	}
@@ -126,15 +125,4 @@ func (d *draft) provider() provider.Provider {
 		}
 	}
 	return cmp.Or(provider.Of(types...), d.db.Settings.Billing(d.Lane))
-}
-
-// remembers returns how long the billing provider of a lane recognises an identifier, or 0 if the lane has none.
-func (db *Database) remembers(lane string) time.Duration {
-	if !db.Settings.Bills(lane) {
-		return 0
-	}
-	if s, ok := db.Settings.Lanes[lane].Settings.(exporter.Forgetful); ok {
-		return s.Remembers()
-	}
-	return Remembered
 }

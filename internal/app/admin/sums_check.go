@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -17,8 +16,8 @@ import (
 // TrySums is the check of weir doctor whether the key of a lane may read its provider's sums. A key that may not is a
 // warning, unless reconciling was asked for, or the lane is strict and the key may not read meters either.
 func TrySums(ctx context.Context, settings *config.Config, lane string, log *slog.Logger) []doctor.Finding {
-	s, isStripe := settings.Lanes[lane].Settings.(*stripe.Settings)
-	strict, provider := isStripe && s.Strict, settings.Provider(lane)
+	strict := settings.Account(lane).Strict
+	provider := settings.Provider(lane)
 	if !settings.Confirms(lane) && !strict {
 		return nil
 	}

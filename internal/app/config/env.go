@@ -3,6 +3,8 @@ package config
 import (
 	"regexp"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // environment returns the WEIR_ variables that are set. An empty one counts as unset, because container tools pass missing
@@ -55,8 +57,8 @@ func variables(path string) []string {
 		return nil
 	}
 	names := []string{variable("lanes", lane, rest[0])}
-	if lane == "stripe" {
-		names = append(names, variable("stripe", rest[0]))
+	if lane == provider.Default.Type {
+		names = append(names, variable(lane, rest[0]))
 	}
 	return names
 }

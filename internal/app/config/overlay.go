@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -93,7 +94,7 @@ var laneName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
 func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 	given := o.entries(n, path, nil)
 	if path == "lanes" && len(given) == 0 {
-		given = map[string]*yaml.Node{"stripe": nil}
+		given = map[string]*yaml.Node{provider.Default.Type: nil}
 	}
 	if path == "databases" {
 		o.labels = slices.SortedFunc(maps.Keys(given), func(a, b string) int {
@@ -126,7 +127,7 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 // lane returns a lane with the settings of its type. It also reads the sections of other types, which have no effect: a lane may
 // be of type null for a while.
 func (o *overlay) lane(n *yaml.Node, path string) *Lane {
-	l := &Lane{Type: "stripe", Order: machine.BestEffort, Horizon: o.Policy.Horizon, History: machine.Setbacks, Remove: "confirmed", Keep: defaultKeep}
+	l := &Lane{Type: provider.Default.Type, Order: machine.BestEffort, Horizon: o.Policy.Horizon, History: machine.Setbacks, Remove: "confirmed", Keep: defaultKeep}
 	given := o.group(reflect.ValueOf(l).Elem(), n, path, o.typeNames()...)
 	others := slices.DeleteFunc(slices.Clone(o.types), func(t exporter.Type) bool {
 		if t.Name != l.Type {

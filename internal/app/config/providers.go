@@ -27,15 +27,7 @@ func (c *Config) Billing(lane string) provider.Provider {
 func (c *Config) Provider(lane string) string { return c.Billing(lane).Name }
 
 // Features returns the event name of each feature in a lane's mapping.
-func (c *Config) Features(lane string) map[string]string {
-	events := map[string]string{}
-	if s := c.stripe(lane); s != nil {
-		for name, feature := range s.Mapping.Features {
-			events[name] = feature.Meter
-		}
-	}
-	return events
-}
+func (c *Config) Features(lane string) map[string]string { return c.Account(lane).features }
 
 // Event returns the name under which a meter of raw usage is sent.
 func (c *Config) Event(meter string) string {
@@ -43,13 +35,30 @@ func (c *Config) Event(meter string) string {
 	return cmp.Or(c.Features(m.Lane)[m.Feature], m.Event, meter)
 }
 
-// stripe returns the settings of a Stripe lane, or nil. Reconciling, http.webhooks and the features of usage are only for these.
-func (c *Config) stripe(lane string) *stripe.Settings {
-	if l, ok := c.Lanes[lane]; ok {
-		s, _ := l.Settings.(*stripe.Settings)
-		return s
+// Account is what a lane's settings say about its account at a provider.
+type Account struct {
+	ID             string // that its items name, or ""
+	MappingVersion string // of its new items
+	Strict         bool   // an error of the account prevents the start
+
+	features               map[string]string
+	pollsReports, webhooks bool
+}
+
+// Account returns the account of a lane. A type without such settings has the defaults.
+func (c *Config) Account(lane string) Account {
+	a := Account{MappingVersion: "1", features: map[string]string{}}
+	if s, ok := cmp.Or(c.Lanes[lane], &Lane{}).Settings.(*stripe.Settings); ok {
+		a.ID = s.Account
+		a.MappingVersion = cmp.Or(s.Mapping.Version, "1")
+		a.Strict = s.Strict
+		a.pollsReports = s.PollErrorReports
+		a.webhooks = s.WebhookSecret.IsSet()
+		for name, feature := range s.Mapping.Features {
+			a.features[name] = feature.Meter
+		}
 	}
-	return nil
+	return a
 }
 
 // Promises returns the billing provider of a lane, which is zero if there is no such lane or it doesn't bill.

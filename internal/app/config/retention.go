@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/machine"
 )
@@ -56,10 +55,8 @@ func (c *Config) Confirms(lane string) bool {
 // ReconcileRequired reports whether a setting asks for reconciling. Otherwise it is on only where key and role allow it.
 func (c *Config) ReconcileRequired() bool {
 	required := c.Origin("reconcile.enabled").Kind != ""
-	for _, l := range c.Lanes {
-		if s, ok := l.Settings.(*stripe.Settings); ok && s.PollErrorReports {
-			required = true
-		}
+	for name := range c.Lanes {
+		required = required || c.Account(name).pollsReports
 	}
 	return required && c.Reconcile.Enabled
 }

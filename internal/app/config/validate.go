@@ -79,9 +79,8 @@ func (c *Config) validateLane(wrong *setting.Problems, name string, l *Lane) {
 	wrong.Check(c.Policy.Lease >= 2*timeout, "policy.lease",
 		"%v is less than twice %s.timeout (%v): another relay could claim an item that is still being sent; raise it, or lower the timeout",
 		c.Policy.Lease, at, timeout)
-	if s := c.stripe(name); s != nil {
-		wrong.Check(!s.PollErrorReports || c.Reconcile.Enabled, at+".poll_error_reports", "needs reconcile.enabled, because the reconciler polls the reports")
-	}
+	wrong.Check(!c.Account(name).pollsReports || c.Reconcile.Enabled, at+".poll_error_reports",
+		"needs reconcile.enabled, because the reconciler polls the reports")
 }
 
 // timeout returns how long one call of a lane may take, or 0 if it has no such setting.
@@ -105,10 +104,7 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 		_, ok := c.Lanes[m.Lane]
 		wrong.Check(ok, at+".lane", "there is no lane %s%s", m.Lane, setting.Text(setting.DidYouMean(m.Lane, slices.Collect(maps.Keys(c.Lanes)))))
 		if ok && m.Feature != "" {
-			s, known := c.stripe(m.Lane), false
-			if s != nil {
-				_, known = s.Mapping.Features[m.Feature]
-			}
+			_, known := c.Features(m.Lane)[m.Feature]
 			wrong.Check(known, at+".feature", "%s is no feature of lanes.%s.stripe.mapping", m.Feature, setting.Text(m.Lane))
 		}
 	}

@@ -19,11 +19,10 @@ import (
 
 // Warnings returns settings that are valid, but probably a mistake.
 func (c *Config) Warnings() []string {
-	var out []string
+	out := c.databaseWarnings()
 	warn := func(path, format string, args ...any) {
 		out = append(out, path+": "+fmt.Sprintf(format, args...))
 	}
-	c.warnDatabases(warn)
 	c.warnTracing(warn)
 	c.warnConsole(warn)
 	if c.Replication.MaxRetainedWAL == 0 {
@@ -78,13 +77,13 @@ func (c *Config) warnLane(name string, l *Lane, warn func(path, format string, a
 		warn(at+".order", "is best_effort, so items may overtake each other on their way to the FIFO queue: set it to per_key")
 	}
 	c.warnHeld(name, warn)
-	if s := c.stripe(name); s != nil && s.WebhookSecret.IsSet() && c.HTTP.Webhooks == "" {
+	if c.Account(name).webhooks && c.HTTP.Webhooks == "" {
 		warn(section+".webhook_secret", "has no effect, because http.webhooks is off")
 	}
 }
 
-// warnDatabases checks the connections to all databases that the settings are for, and says each kind of warning once.
-func (c *Config) warnDatabases(warn func(path, format string, args ...any)) {
+// databaseWarnings checks the connections to all databases that the settings are for, and says each kind of warning once.
+func (c *Config) databaseWarnings() (out []string) {
 	all := []*Config{c}
 	if c.label == "" {
 		for _, label := range c.labels {
@@ -103,12 +102,13 @@ func (c *Config) warnDatabases(warn func(path, format string, args ...any)) {
 		})
 	}
 	for _, k := range kinds {
-		path, text, _ := strings.Cut(first[k], ": ")
+		text := first[k]
 		if others := labels[k][1:]; len(others) > 0 {
 			text += " (likewise for " + Some(others) + ")"
 		}
-		warn(path, "%s", text)
+		out = append(out, text)
 	}
+	return out
 }
 
 // warnConnections checks the encryption and the roles of the connections to one database.
@@ -162,7 +162,7 @@ func unverified(dsn DSN) []string {
 // takesWebhooks reports whether a lane has a secret with which to verify webhooks.
 func (c *Config) takesWebhooks() bool {
 	for name := range c.Lanes {
-		if s := c.stripe(name); s != nil && s.WebhookSecret.IsSet() {
+		if c.Account(name).webhooks {
 			return true
 		}
 	}

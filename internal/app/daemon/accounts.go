@@ -1,31 +1,24 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/metronome"
-	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/exporter/stripe/account"
-	"github.com/weir-relay/weir/exporter/stripe/combinations"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // stripeLanes are the lanes of a running relay that bill. They check their accounts at the start, every hour, and when an
@@ -35,66 +28,28 @@ type stripeLanes struct {
 	all    shards.Set     // all databases that bill to the accounts
 	log    *slog.Logger
 
-	lanes      []*stripeLane
-	metronomes []*metronomeLane
+	lanes      []*billingLane
 	mismatches *prometheus.CounterVec // exporter
 	findings   *prometheus.GaugeVec   // exporter, severity
 }
 
-type stripeLane struct {
-	checkedLane
-	settings *stripe.Settings
-	exporter *stripe.Exporter
-}
-
-// checkedLane is a lane whose account is checked, with any billing provider.
-type checkedLane struct {
-	name     string
+// billingLane is one of them.
+type billingLane struct {
+	*destination
+	lanes.Billing
 	provider string
-	records  lanes.Records
-	log      *slog.Logger
 	findings *prometheus.GaugeVec
-	said     string                          // what was logged last, so that hourly checks don't repeat it
-	issues   atomic.Pointer[[]account.Issue] // of the latest check; nil before the first
-	unknown  atomic.Bool                     // that check has failed
-}
-
-func (s *stripeLanes) checked(name string, records lanes.Records) checkedLane {
-	return checkedLane{name: name, provider: s.config.Provider(name), records: records, log: s.log.With("lane", name), findings: s.findings}
-}
-
-// metronomeLane is a Metronome lane of a running relay. It checks the billable metrics if it sends raw usage.
-type metronomeLane struct {
-	checkedLane
-	exporter *metronome.Exporter
-}
-
-// billing returns the lanes of all providers.
-func (s *stripeLanes) billing() (all []*checkedLane) {
-	for _, l := range s.lanes {
-		all = append(all, &l.checkedLane)
-	}
-	for _, l := range s.metronomes {
-		all = append(all, &l.checkedLane)
-	}
-	return all
 }
 
 func newStripeLanes(c *config.Config, all shards.Set, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
-	s := &stripeLanes{
-		config: c,
-		all:    all,
-		log:    log,
-		mismatches: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "weir", Subsystem: "stripe", Name: "mode_mismatches_total",
-			Help: "Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.",
-		}, []string{"exporter"}),
-		findings: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "stripe", Name: "account_issues",
-			Help: "Issues that the latest check of key, account and meters found, by exporter and severity: error, warning. weir doctor names them.",
-		}, []string{"exporter", "severity"}),
-	}
-	registry.MustRegister(s.mismatches, s.findings)
+	var metrics metric.Set
+	s := &stripeLanes{config: c, all: all, log: log}
+	s.mismatches = metrics.Counter("stripe_mode_mismatches_total",
+		"Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.", "exporter")
+	s.findings = metrics.Gauge("stripe_account_issues",
+		"Issues that the latest check of key, account and meters found, by exporter and severity: error, warning. "+
+			"weir doctor names them.", "exporter", "severity")
+	registry.MustRegister(metrics...)
 	return s
 }
 
@@ -109,26 +64,21 @@ func (s *stripeLanes) on(d *shards.Database) *stripeLanes {
 
 // open makes the exporters of the lanes.
 func (s *stripeLanes) open() error {
+	with := lanes.Running{
+		Sparing:    sparing(s.config),
+		Mismatches: func(lane string) func() { return s.mismatches.WithLabelValues(lane).Inc },
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.config.Lanes)) {
-		if s.config.Lanes[name].Type == "metronome" {
-			made, err := lanes.Metronome(s.config, name, s.log)
-			if err != nil {
-				return err
-			}
-			s.metronomes = append(s.metronomes, &metronomeLane{s.checked(name, made.Records()), made})
-		}
-		settings, ok := s.config.Lanes[name].Settings.(*stripe.Settings)
-		if !ok {
+		if !s.config.Bills(name) {
 			continue
 		}
-		made, err := lanes.Stripe(s.config, name, s.log, func(c *stripe.Config) {
-			mismatches := s.mismatches.WithLabelValues(name)
-			c.OnModeMismatch, c.Sparing = func(string) { mismatches.Inc() }, sparing(s.config)
-		})
+		b, err := lanes.OpenBilling(s.config, name, s.log, with)
 		if err != nil {
 			return err
 		}
-		s.lanes = append(s.lanes, &stripeLane{s.checked(name, made.Records()), settings, made})
+		provider := s.config.Provider(name)
+		d := &destination{name: name, check: "hourly check of the " + provider + " account", log: s.log.With("lane", name)}
+		s.lanes = append(s.lanes, &billingLane{destination: d, Billing: b, provider: provider, findings: s.findings})
 	}
 	return nil
 }
@@ -137,135 +87,82 @@ func (s *stripeLanes) open() error {
 func (s *stripeLanes) sender(name string, db machine.DB) (exporter.Exporter, error) {
 	for _, l := range s.lanes {
 		if l.name == name {
-			return l.exporter.On(machine.NewStore(db, s.config.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db}).Sender(), nil
-		}
-	}
-	for _, l := range s.metronomes {
-		if l.name == name {
-			return l.exporter, nil
+			return l.On(db), nil
 		}
 	}
 	return lanes.New(s.config, name, s.log)
 }
 
-// firstLook limits the check of one account before the start: the relay has to start even if the provider is unreachable.
-const firstLook = 5 * time.Second
-
 // inspect checks the accounts before the first item is sent. It returns an error, which prevents the start, if the
 // account of a strict lane has errors, or if a meter would bill the windows of usage.meters wrongly.
 func (s *stripeLanes) inspect(ctx context.Context) error {
-	for _, l := range s.metronomes {
-		if !l.exporter.SendsUsage() {
-			continue
-		}
-		if _, err := l.inspectFirst(ctx, l.inspect); err != nil {
-			return err
-		}
-	}
 	for _, l := range s.lanes {
-		found, err := l.inspectFirst(ctx, l.exporter.Account().Inspect)
-		if err != nil {
-			return err
+		l.inspect(ctx, firstLook)
+		var wrong []string
+		for _, p := range l.latest() {
+			if p.Code == lanes.WrongFormula {
+				return fmt.Errorf("%s: %s", p.Text, p.Fix)
+			}
+			if p.Broken {
+				wrong = append(wrong, p.Case()+": "+withMeter(p)+": "+p.Fix)
+			}
 		}
-		if wrong := broken(found); l.settings.Strict && len(wrong) > 0 {
-			return fmt.Errorf("lane %s is strict, and its Stripe account has errors: %s", l.name, strings.Join(wrong, "; "))
+		if s.config.Account(l.name).Strict && len(wrong) > 0 {
+			return fmt.Errorf("lane %s is strict, and its %s account has errors: %s",
+				l.name, l.provider, strings.Join(wrong, "; "))
 		}
 	}
 	return nil
 }
 
-// inspectFirst returns the issues of the first check, or an error if a meter would bill windows wrongly.
-func (l *checkedLane) inspectFirst(ctx context.Context, inspect func(context.Context) ([]account.Issue, error)) ([]account.Issue, error) {
-	asking, cancel := context.WithTimeout(ctx, firstLook)
+func (l *billingLane) inspect(ctx context.Context, patience time.Duration) {
+	if l.Inspect == nil {
+		return
+	}
+	asking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	found, err := inspect(asking)
-	if ctx.Err() != nil {
-		return nil, nil
+	if found, err := l.Inspect(asking); ctx.Err() == nil {
+		l.report(found, err)
 	}
-	l.report(found, err)
-	if i := slices.IndexFunc(found, func(f account.Issue) bool { return f.Code == account.WrongFormula }); i >= 0 {
-		return nil, fmt.Errorf("%s: %s", found[i].Detail, found[i].Hint)
-	}
-	return found, nil
 }
 
-// watch keeps checking the accounts until ctx ends.
-func (s *stripeLanes) watch(ctx context.Context) {
-	var all crash.Group
+// jobs keep checking the accounts after inspect.
+func (s *stripeLanes) jobs() (jobs []job.Job) {
+	every := time.Hour * time.Duration(sparing(s.config))
 	for _, l := range s.lanes {
-		all.Go(func() { l.exporter.Account().Watch(ctx, l.report) })
-	}
-	for _, l := range s.metronomes {
-		if l.exporter.SendsUsage() {
-			all.Go(func() { job.Run(ctx, l.log, l.job(time.Hour*time.Duration(sparing(s.config)))) })
+		j := l.job(every, every/12, l.inspect)
+		if l.Watch != nil {
+			j.Run = job.Infallible(func(ctx context.Context) { l.Watch(ctx, l.report) })
+		} else {
+			j.First = j.Pause()
 		}
+		jobs = append(jobs, j)
 	}
-	all.Wait()
+	return jobs
 }
 
-// report sets the metrics from a check, and logs its issues if they are new.
-func (l *checkedLane) report(found []account.Issue, err error) {
-	l.issues.Store(&found)
-	if l.unknown.Store(err != nil); err != nil {
-		text := l.provider + " couldn't be asked about the lane's meters; delivering anyway"
-		if l.provider == "Stripe" {
-			text += ", except windows and negative values until they are known"
-		}
-		l.log.Warn(text, "error", err)
+// report sets the metrics from a check, and logs what is new.
+func (l *billingLane) report(found []health.Problem, err error) {
+	l.unknown.Store(err != nil)
+	if err != nil {
+		l.log.Warn(l.provider+" couldn't be asked about the lane's meters; "+l.Uninspected, "error", err)
 		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
 		return
 	}
-	bySeverity := map[account.Severity]int{}
-	var said strings.Builder
-	for _, f := range found {
-		bySeverity[f.Severity]++
-		fmt.Fprintln(&said, f)
+	if len(found) == 0 && len(l.latest()) > 0 {
+		l.log.Info(l.provider+" accepts the key, and the meters have no issues", "mode", l.Records.Mode())
 	}
-	for _, severity := range []account.Severity{account.Error, account.Warning} {
-		l.findings.WithLabelValues(l.name, string(severity)).Set(float64(bySeverity[severity]))
-	}
-	if said.String() == l.said {
-		return
-	}
-	l.said = said.String()
-	for _, f := range found {
-		level := slog.LevelWarn
-		if f.Severity == account.Error {
-			level = slog.LevelError
-		}
-		l.log.Log(context.Background(), level, f.Detail, "code", f.Code, "meter", f.Meter, "fix", f.Hint)
-	}
-	if len(found) == 0 {
-		l.log.Info(l.provider+" accepts the key, and the meters have no issues", "mode", l.records.Mode())
-	}
+	l.note(found)
+	wrong := len(l.problems())
+	l.findings.WithLabelValues(l.name, "error").Set(float64(wrong))
+	l.findings.WithLabelValues(l.name, "warning").Set(float64(len(found) - wrong))
 }
 
-// problems returns the errors of the latest checks. They may be an hour old, so they don't fail weir doctor.
 func (s *stripeLanes) problems() (all []health.Problem) {
-	for _, l := range s.billing() {
-		for _, f := range *cmp.Or(l.issues.Load(), new([]account.Issue)) {
-			if f.Severity == account.Error {
-				detail := f.Detail
-				if f.Meter != "" {
-					detail = "meter " + f.Meter + ": " + detail
-				}
-				all = append(all, health.Problem{Code: "account." + f.Code, Level: health.Warn, Fix: f.Hint + "; weir doctor checks again at once",
-					Text: fmt.Sprintf("The hourly check of the %s account of lane `%s` has found an error: %s", l.provider, l.name, detail)})
-			}
-		}
+	for _, l := range s.lanes {
+		all = append(all, l.problems()...)
 	}
 	return all
-}
-
-// broken returns the issues that make items fail or bill them wrongly.
-func broken(found []account.Issue) []string {
-	var out []string
-	for _, f := range found {
-		if f.Severity == account.Error {
-			out = append(out, f.String())
-		}
-	}
-	return out
 }
 
 // sparing returns how many times rarer a process checks a provider's account. The relays of the first database do it at the

@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -39,7 +39,7 @@ func TestStripeLaneReports(t *testing.T) {
 	if err := accounts.open(); err != nil {
 		t.Fatal(err)
 	}
-	found := []account.Issue{{Severity: account.Error, Code: "no_meters", Detail: "there are none", Hint: "create one"}}
+	found := []health.Problem{health.New("account.no_meters", health.Bad, "create one", "there are none")}
 	accounts.lanes[0].report(found, nil)
 	accounts.lanes[0].report(found, nil)
 	if n := strings.Count(said.String(), "there are none"); n != 1 {
@@ -66,7 +66,7 @@ weir_stripe_mode_mismatches_total{exporter="stripe"} 0
 	}
 	item := machine.Item{SubjectKind: "usage", Mode: "test", ClaimedAt: time.Now(),
 		Payload: fmt.Appendf(nil, `{"customer": "cus_1", "meter": "m", "value": 1, "timestamp": %d}`, time.Now().Unix())}
-	outcomes := accounts.lanes[0].exporter.Sender().Deliver(t.Context(), []machine.Item{item})
+	outcomes := accounts.lanes[0].Exporter.Deliver(t.Context(), []machine.Item{item})
 	if n := testutil.ToFloat64(accounts.mismatches); n != 1 {
 		t.Errorf("want 1 mismatch, got %v after %+v", n, outcomes)
 	}

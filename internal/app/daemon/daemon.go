@@ -106,8 +106,7 @@ func Run(ctx context.Context, with Config) error {
 		return err
 	}
 	defer events.close()
-	beside.Go(func() { accounts.watch(watching) })
-	beside.Go(func() { job.Run(watching, log, brokers.jobs()...) })
+	beside.Go(func() { job.Run(watching, log, append(accounts.jobs(), brokers.jobs()...)...) })
 	for _, l := range []*listener{status, webhooks, events} {
 		beside.Go(func() {
 			if err := l.serve(); err != nil {

@@ -9,12 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 )
 
 // healthWatch gives the log and the metrics the problems that weir status, weir doctor and the console show.
@@ -31,10 +30,6 @@ type healthWatch struct {
 
 // problemKey tells a problem from others. Its text may change, as with an age or a count.
 type problemKey struct{ code, verdict, lane, meter string }
-
-var problemsDesc = desc("problems",
-	"Open problems, as weir status and weir doctor list them, by code and level: fail, warn, note. Take the maximum over relays.",
-	"code", "level")
 
 func (w *healthWatch) job(lock *sync.Mutex) job.Job {
 	return job.Job{
@@ -86,16 +81,14 @@ func (w *healthWatch) look(ctx context.Context) error {
 	return nil
 }
 
-// Describe implements prometheus.Collector.
-func (w *healthWatch) Describe(to chan<- *prometheus.Desc) { to <- problemsDesc }
-
-// Collect implements prometheus.Collector.
-func (w *healthWatch) Collect(to chan<- prometheus.Metric) {
+func (w *healthWatch) scrape(s metric.Scrape) {
+	problems := s.Series("problems", "Open problems, as weir status and weir doctor list them, by code and level: "+
+		"fail, warn, note. Take the maximum over relays.", "code", "level")
 	counts := map[problemKey]float64{}
 	for _, p := range *cmp.Or(w.open.Load(), new([]health.Problem)) {
 		counts[problemKey{code: p.Code, verdict: p.Verdict()}]++
 	}
 	for key, n := range counts {
-		to <- prometheus.MustNewConstMetric(problemsDesc, prometheus.GaugeValue, n, key.code, key.verdict)
+		problems(n, key.code, key.verdict)
 	}
 }

@@ -42,9 +42,9 @@ func (w *work) invoiceKeepers() *invoiceKeepers {
 	if !c.First() { // the relays of the first database compare the total
 		return k
 	}
-	for _, l := range w.accounts.billing() {
+	for _, l := range w.accounts.lanes {
 		k.keepers = append(k.keepers, &invoice.Keeper{
-			DB: w.Pool, Databases: lanes.Invoiced(w.with.All), Lane: l.name, Records: l.records, Feed: l.records.InvoiceFeed,
+			DB: w.Pool, Databases: lanes.Invoiced(w.with.All), Lane: l.name, Records: l.Records, Feed: l.Records.InvoiceFeed,
 			Reads:        lanes.Lender(c, w.Pool, l.name),
 			Interval:     invoiceRounds * c.Reconcile.Interval,
 			CarryForward: lanes.CarriedForward(c, l.name),

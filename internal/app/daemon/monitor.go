@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -24,6 +25,6 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	var lock sync.Mutex
 	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock))
 	w.loops = append(w.loops, recorder.Run)
-	w.metrics.Add(watch)
+	w.metrics.Add(metric.Scraped(watch.scrape))
 	return recorder
 }

@@ -32,7 +32,7 @@ type calendar struct {
 const learnWithin = 10 * time.Second
 
 // keepCalendar adds the calendar.
-func (w *work) keepCalendar() error {
+func (w *work) keepCalendar() {
 	c := w.Settings
 	k := &calendar{
 		work:     w,
@@ -44,12 +44,8 @@ func (w *work) keepCalendar() error {
 			"Tenants' meters whose billing period differs from their subscription's, up to 20, by exporter. weir doctor names them.",
 			"exporter"),
 	}
-	for _, l := range w.accounts.billing() {
-		learner, err := lanes.Learner(c, w.Pool, w.with.All, l.name, l.records, l.log)
-		if err != nil {
-			return err
-		}
-		if learner != nil {
+	for _, l := range w.accounts.lanes {
+		if learner := lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log); learner != nil {
 			k.learners = append(k.learners, learner)
 		}
 	}
@@ -68,7 +64,6 @@ func (w *work) keepCalendar() error {
 		Pause:   func() time.Duration { return min(time.Until(k.learnAt), time.Minute) },
 		Run:     k.round,
 	})
-	return nil
 }
 
 // round learns periods, and then repeats levels: when that is due, or another database has given this one its edges.

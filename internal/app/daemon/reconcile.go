@@ -6,7 +6,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -24,8 +23,8 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 		return nil, err
 	}
 	out := map[string]*reconcile.Reconciler{}
-	for _, l := range s.billing() {
-		settings := lanes.Reconciling(c, pool, l.name, l.records, s.log)
+	for _, l := range s.lanes {
+		settings := lanes.Reconciling(c, pool, l.name, l.Records, s.log)
 		settings.Databases, settings.Metrics = lanes.Databases(s.all), metrics
 		if !c.Confirms(l.name) {
 			if !lanes.Afterwards(c) {
@@ -33,11 +32,8 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 			}
 			settings.OnlyInDoubt = true
 		}
-		for _, of := range s.lanes {
-			if of.name == l.name && of.settings.PollErrorReports {
-				poller := &reports.Poller{DB: pool, Databases: settings.Databases, Lane: l.name, Exporter: of.exporter, Logger: l.log}
-				settings.Poll = poller.Poll
-			}
+		if l.Poll != nil {
+			l.Poll(&settings, pool)
 		}
 		made, err := reconcile.New(settings)
 		if err != nil {
@@ -48,21 +44,20 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 	return out, nil
 }
 
-// webhooks listens for Stripe's webhooks, if http.webhooks is set.
+// webhooks listens for the providers' webhooks, if http.webhooks is set.
 func (s *stripeLanes) webhooks(c *config.Config) (*listener, error) {
 	if c.HTTP.Webhooks == "" {
 		return &listener{}, nil
 	}
-	var hearing []reports.Lane
+	var all []lanes.Billing
 	for _, l := range s.lanes {
-		if secret := l.settings.WebhookSecret; secret.IsSet() {
-			hearing = append(hearing, reports.Lane{Name: l.name, Exporter: l.exporter, Secret: secret.Reveal})
-		}
+		all = append(all, l.Billing)
 	}
+	handler, hearing := lanes.Webhooks(s.all, all, s.log)
 	socket, err := net.Listen("tcp", c.HTTP.Webhooks)
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.webhooks, or off", c.HTTP.Webhooks, err)
 	}
-	s.log.Info("listening for webhooks", "address", socket.Addr().String(), "lanes", len(hearing))
-	return &listener{socket: socket, server: harden(reports.HandlerOf(lanes.Databases(s.all), hearing, s.log), s.log)}, nil
+	s.log.Info("listening for webhooks", "address", socket.Addr().String(), "lanes", hearing)
+	return &listener{socket: socket, server: harden(handler, s.log)}, nil
 }

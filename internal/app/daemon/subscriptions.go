@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/subscription"
@@ -72,10 +70,6 @@ func (s *subscriptions) look(ctx context.Context) {
 		}
 	}
 	s.status.Store(&now)
-}
-
-func desc(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc("weir_"+name, help, labels, nil)
 }
 
 func (s *subscriptions) scrape(m metric.Scrape) {

@@ -106,15 +106,13 @@ func laneModes(sending []relay.LaneConfig) map[string]string {
 func (s *stripeLanes) meters(c *config.Config, modes map[string]string) json.RawMessage {
 	meters, addresses := maps.Clone(c.Usage.Meters), map[string]count.Address{}
 	for name := range c.Lanes { // those without a mode take any
-		addresses[name] = count.Address{Mode: cmp.Or(modes[name], "test"), MappingVersion: "1"}
+		a := c.Account(name)
+		addresses[name] = count.Address{Account: a.ID, Mode: cmp.Or(modes[name], "test"), MappingVersion: a.MappingVersion}
 	}
-	for _, l := range s.lanes {
-		addresses[l.name] = count.Address{Account: l.settings.Account, Mode: string(l.exporter.Mode()), MappingVersion: cmp.Or(l.settings.Mapping.Version, "1")}
-		for name, m := range meters {
-			if m.Lane == l.name {
-				m.MaxSeries = cmp.Or(m.MaxSeries, count.StripeSeries)
-				meters[name] = m
-			}
+	for name, m := range meters {
+		if c.Promises(m.Lane).LimitsSeries {
+			m.MaxSeries = cmp.Or(m.MaxSeries, count.StripeSeries)
+			meters[name] = m
 		}
 	}
 	return count.Describe(meters, addresses)

@@ -64,9 +64,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w := &work{site: s, relay: r}
 	runner := &job.Runner{Logger: log}
 	recorder := w.record(reconcilers)
-	if err := w.keepCalendar(); err != nil {
-		return nil, err
-	}
+	w.keepCalendar()
 	w.countUsage(recorder)
 	w.follow(subscribed)
 	old := w.remover()

@@ -1,32 +1,43 @@
 package lanes
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // New returns the exporter of a lane, with the settings and secrets of the configuration.
 func New(settings *config.Config, name string, log *slog.Logger) (exporter.Exporter, error) {
-	if settings.Lanes[name].Type == "metronome" {
-		e, err := Metronome(settings, name, log)
-		if err != nil {
-			return nil, err
-		}
-		return e, nil
-	}
-	if _, ok := settings.Lanes[name].Settings.(*stripe.Settings); !ok {
+	if !settings.Bills(name) {
 		return open(settings, name, log, settings.Lanes[name].Settings.New)
 	}
-	e, err := Stripe(settings, name, log, nil)
-	if err != nil {
-		return nil, err
+	b, err := OpenBilling(settings, name, log, Running{})
+	return b.Exporter, err
+}
+
+// levels are those of an exporter's findings.
+var levels = map[exporter.Severity]health.Level{
+	exporter.OK:        health.Passed,
+	exporter.Unchecked: health.Info,
+	exporter.Warning:   health.Warn,
+	exporter.Error:     health.Bad,
+}
+
+func problemOf(code string, f exporter.Finding) health.Problem {
+	return health.New(code, levels[f.Severity], f.Fix, "%s", f.What)
+}
+
+// Check asks an exporter's destination whether it would take items. All results have the same code.
+func Check(ctx context.Context, e exporter.Checked, code string) (found []health.Problem) {
+	for _, f := range e.Check(ctx) {
+		found = append(found, problemOf(code, f))
 	}
-	return e.Sender(), nil
+	return found
 }
 
 // SettingsError is returned if a lane's settings are invalid.
@@ -37,23 +48,6 @@ type SettingsError struct {
 
 func (e *SettingsError) Error() string { return fmt.Sprintf("lane %s: %v", e.Lane, e.Err) }
 func (e *SettingsError) Unwrap() error { return e.Err }
-
-// Stripe returns the exporter of a lane of type stripe, which knows the account too. prepare, if not nil, may first complete the
-// lane's settings.
-func Stripe(settings *config.Config, name string, log *slog.Logger, prepare func(*stripe.Config)) (*stripe.Exporter, error) {
-	s, ok := settings.Lanes[name].Settings.(*stripe.Settings)
-	if !ok {
-		return nil, &SettingsError{name, fmt.Errorf("its type is %s, not stripe", settings.Lanes[name].Type)}
-	}
-	return open(settings, name, log, func(lane exporter.Lane) (*stripe.Exporter, error) {
-		return s.ExporterWith(lane, func(c *stripe.Config) {
-			c.Usage = Uses(settings, name)
-			if prepare != nil {
-				prepare(c)
-			}
-		})
-	})
-}
 
 // open reads a lane's secrets, and makes its exporter.
 func open[E any](settings *config.Config, name string, log *slog.Logger, make func(exporter.Lane) (E, error)) (made E, err error) {

@@ -16,16 +16,15 @@ import (
 )
 
 // Learner returns what learns the billing periods of a lane, or nil if the lane sends no raw usage.
-func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, records reconcile.Records, log *slog.Logger) (*periods.Learner, error) {
+func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, records reconcile.Records, log *slog.Logger) *periods.Learner {
 	var meters []periods.Meter
 	for name, event := range events(c, lane) {
 		m := c.Usage.Meters[name]
 		meters = append(meters, periods.Meter{Name: name, Event: event, Periodic: m.Aggregate == "max" || m.Aggregate == "unique", NeedsCustomer: m.Customers == "table"})
 	}
 	if meters == nil {
-		return nil, nil
+		return nil
 	}
-	r, err := reconcile.New(Reconciling(c, db, lane, records, log))
 	var databases []periods.Database
 	for i, d := range all {
 		databases = append(databases, periods.Database{Label: d.Label, DB: d.Pool, Check: func(ctx context.Context) error {
@@ -39,16 +38,16 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 			return err
 		}})
 	}
-	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: r.Lender()}
+	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane)}
 	switch records := records.(type) {
 	case interface{ Subscriptions() periods.Provider }:
 		l.Provider = records.Subscriptions()
 	case interface{ Schedules() periods.Schedules }:
 		l.Schedules = records.Schedules()
 	default:
-		return nil, err
+		return nil
 	}
-	return l, err
+	return l
 }
 
 // MisreadEdges reports whether one of the relays counts usage and is of release df61312. Such a relay takes every edge for a new

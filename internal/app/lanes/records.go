@@ -2,15 +2,17 @@ package lanes
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
+	"net/http"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/metronome"
+	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -24,20 +26,46 @@ type Records interface {
 	InvoiceFeed() invoice.Feed
 }
 
-// RecordsOf returns the records of the provider to which a lane bills.
-func RecordsOf(c *config.Config, lane string, log *slog.Logger) (Records, error) {
-	if c.Lanes[lane].Type == "metronome" {
-		e, err := Metronome(c, lane, log)
-		if err != nil {
-			return nil, err
+// Billing is a lane's connection to its billing provider.
+type Billing struct {
+	Exporter exporter.Exporter
+	Records  Records
+	// On returns the Exporter for the items of one database.
+	On func(machine.DB) exporter.Exporter
+	// Misfits returns why the provider would bill the lane's meters of raw usage wrongly.
+	Misfits func(context.Context) ([]string, error)
+
+	// Inspect checks the account. It is nil if there is nothing to check.
+	Inspect func(context.Context) ([]health.Problem, error)
+	// Uninspected says what the lane does while Inspect fails.
+	Uninspected string
+	// Watch reports inspections until ctx ends. It is nil unless the exporter sets their pace itself.
+	Watch func(ctx context.Context, report func([]health.Problem, error))
+
+	// Poll makes a reconciler ask for reports of refused events, and Webhook receives them. Either may be nil.
+	Poll    func(*reconcile.Config, *connect.Pool)
+	Webhook *reports.Lane
+}
+
+// Running is what a running relay adds to the settings of a lane.
+type Running struct {
+	Sparing int // routine inspections are so many times rarer
+	// Mismatches returns the function that counts a lane's responses from the wrong mode. It may be nil.
+	Mismatches func(lane string) func()
+}
+
+// WrongFormula is the code of the problem that a meter would bill windows wrongly.
+const WrongFormula = "account.meter_formula"
+
+// Webhooks returns the handler of the lanes' webhooks, and how many lanes take any.
+func Webhooks(all shards.Set, lanes []Billing, log *slog.Logger) (http.Handler, int) {
+	var hearing []reports.Lane
+	for _, b := range lanes {
+		if b.Webhook != nil {
+			hearing = append(hearing, *b.Webhook)
 		}
-		return e.Records(), nil
 	}
-	e, err := Stripe(c, lane, log, nil)
-	if err != nil {
-		return nil, err
-	}
-	return e.Records(), nil
+	return reports.HandlerOf(Databases(all), hearing, log), len(hearing)
 }
 
 // Reconciling returns the settings of a lane's reconciler. One that compares sums also needs Databases.
@@ -46,19 +74,4 @@ func Reconciling(c *config.Config, db reconcile.DB, lane string, records reconci
 	r.DB, r.Exporter, r.Records, r.Owner, r.Logger = db, lane, records, c.Relay.Owner, log
 	r.Label, r.Local, r.PeriodEnds, r.Correct = c.Label(), count.Kind, periodEnds(db), count.Correct
 	return r
-}
-
-// Metronome returns the exporter of a lane of type metronome, which knows the meters of raw usage that the lane sends.
-func Metronome(c *config.Config, lane string, log *slog.Logger) (*metronome.Exporter, error) {
-	s, ok := c.Lanes[lane].Settings.(*metronome.Settings)
-	if !ok {
-		return nil, &SettingsError{lane, fmt.Errorf("its type is %s, not metronome", c.Lanes[lane].Type)}
-	}
-	var uses []metronome.Use
-	for _, name := range slices.Sorted(maps.Keys(c.Usage.Meters)) {
-		if m := c.Usage.Meters[name]; m.Lane == lane {
-			uses = append(uses, metronome.Use{Name: name, Aggregate: m.Aggregate, Event: c.Event(name), Dimensions: m.Dimensions})
-		}
-	}
-	return open(c, lane, log, func(exporter.Lane) (*metronome.Exporter, error) { return metronome.NewFor(*s, uses) })
 }

@@ -21,9 +21,10 @@ type Level string
 
 // The levels.
 const (
-	Info Level = ""     // it ends by itself, or is only worth knowing
-	Warn Level = "warn" // it waits for somebody
-	Bad  Level = "bad"  // it is wrong, or gets worse
+	Passed Level = "ok"   // a check has found nothing wrong, which weir doctor says too
+	Info   Level = ""     // it ends by itself, or is only worth knowing
+	Warn   Level = "warn" // it waits for somebody
+	Bad    Level = "bad"  // it is wrong, or gets worse
 )
 
 // Problem is something that is wrong. Its texts are for people, with names and commands in back quotes.
@@ -83,16 +84,21 @@ func (p Problem) Kind() string {
 	return kind
 }
 
+// Case returns the second part of the code.
+func (p Problem) Case() string { return strings.TrimPrefix(p.Code, p.Kind()+".") }
+
 // Fails reports whether the problem fails weir doctor.
 func (p Problem) Fails() bool { return p.Broken || p.Unbilled }
 
-// Verdict returns the problem's level in weir doctor and in weir_problems: fail, warn or note.
+// Verdict returns the problem's level in weir doctor and in weir_problems: fail, warn, note or ok.
 func (p Problem) Verdict() string {
 	switch {
 	case p.Fails():
 		return "fail"
 	case p.Level == Info:
 		return "note"
+	case p.Level == Passed:
+		return "ok"
 	}
 	return "warn"
 }

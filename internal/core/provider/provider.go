@@ -22,6 +22,7 @@ type Provider struct {
 	LimitsSeries bool   // it takes only so many combinations of dimensions for a customer and meter
 	Aliases      bool   // a customer may have several names
 	Reports      bool   // it reports events that it has refused after accepting them
+	Lookups      bool   // weir can look up whether it would take an item, before sending
 	ReadRights   string // what to do about credentials that may not read its sums
 }
 
@@ -37,6 +38,7 @@ var (
 		InvoiceGrace: time.Hour,
 		LimitsSeries: true,
 		Reports:      true,
+		Lookups:      true,
 		ReadRights:   "let the key read billing meters and meter events",
 	}
 	Metronome = Provider{
@@ -50,11 +52,13 @@ var (
 	}
 	// Default is the provider of a lane that names no type.
 	Default = Stripe
+
+	all = []Provider{Stripe, Metronome}
 )
 
 // Of returns the provider of some types of lanes. For several providers, it has all names and the shortest times.
 func Of(laneTypes ...string) (found Provider) {
-	for _, p := range []Provider{Stripe, Metronome} {
+	for _, p := range all {
 		switch {
 		case !slices.Contains(laneTypes, p.Type):
 		case !found.Bills():
@@ -85,3 +89,11 @@ func (p Provider) Memory() string {
 // Forgetful reports whether it takes usage for longer than it recognises an identifier, so that a
 // late resend bills twice.
 func (p Provider) Forgetful() bool { return p.Remembers < p.OldestUsage }
+
+// Types returns the types of the lanes that bill.
+func Types() (types []string) {
+	for _, p := range all {
+		types = append(types, p.Type)
+	}
+	return types
+}

@@ -13,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -284,8 +283,10 @@ func routeTo(db *admin.Database, s count.Schedule, lane, event, customers string
 			}
 		}
 	}
-	if l, ok := settings.Settings.(*stripe.Settings); ok {
-		route.Account, route.MappingVersion = l.Account, cmp.Or(l.Mapping.Version, "1")
+	if db.Settings.Bills(lane) {
+		account := db.Settings.Account(lane)
+		route.Account = account.ID
+		route.MappingVersion = account.MappingVersion
 	}
 	if event != "" {
 		route.Payload = map[string]string{"meter": event}

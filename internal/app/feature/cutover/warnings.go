@@ -1,7 +1,6 @@
 package cutover
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -63,22 +62,5 @@ func misfits(ctx context.Context, db *admin.Database, s count.Schedule, route *c
 	c, m := *db.Settings, db.Settings.Usage.Meters[s.Meter]
 	m.Lane, m.Aggregate, m.Event, m.Feature = route.Lane, s.Aggregate, route.Payload["meter"], route.Payload["feature"]
 	c.Usage.Meters = map[string]count.Meter{s.Meter: m}
-	if c.Lanes[route.Lane].Type == "metronome" {
-		e, err := lanes.Metronome(&c, route.Lane, db.Logger)
-		if err != nil {
-			return nil, err
-		}
-		issues, err := e.Inspect(ctx)
-		for _, issue := range issues {
-			found = append(found, issue.What+": "+issue.Fix)
-		}
-		return found, err
-	}
-	meters, err := admin.StripeMeters(ctx, &c, db.Logger, false)
-	for _, m := range meters {
-		if m.Status != admin.MeterOK {
-			found = append(found, cmp.Or(m.Problem, "Stripe has no meter with the event_name "+m.Event+": create it, or correct the name"))
-		}
-	}
-	return found, err
+	return lanes.Misfits(ctx, &c, route.Lane, db.Logger)
 }

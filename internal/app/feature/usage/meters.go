@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -28,7 +28,7 @@ meters. It never changes an existing meter. The exit code is 3 if a meter is mis
 			if err != nil {
 				return err
 			}
-			meters, err := admin.StripeMeters(ctx, settings, a.Logger(settings), apply)
+			meters, err := lanes.StripeMeters(ctx, settings, a.Logger(settings), apply)
 			if err != nil && len(meters) == 0 {
 				return err
 			}
@@ -38,14 +38,14 @@ meters. It never changes an existing meter. The exit code is 3 if a meter is mis
 			}
 			// Also after an error: some meters may have been created.
 			printStripeMeters(a.Result(meters), meters, count)
-			return cmp.Or(err, kit.Findings(count[admin.MeterMissing]+count[admin.MeterWrong]))
+			return cmp.Or(err, kit.Findings(count[lanes.MeterMissing]+count[lanes.MeterWrong]))
 		},
 	}
 	c.BoolVar(&apply, "apply", false, "create the missing meters")
 	return c
 }
 
-func printStripeMeters(w kit.Text, meters []admin.StripeMeter, count map[string]int) {
+func printStripeMeters(w kit.Text, meters []lanes.StripeMeter, count map[string]int) {
 	t := w.Table("METER", "AGGREGATE", "LANE", "MODE", "EVENT NAME", "NEEDS FORMULA", "AT STRIPE")
 	for _, m := range meters {
 		t.Row(m.Meter, m.Aggregate, m.Lane, m.Mode, m.Event, m.Formula, m.Status)
@@ -56,10 +56,10 @@ func printStripeMeters(w kit.Text, meters []admin.StripeMeter, count map[string]
 			w.Say("\n%s", m.Problem)
 		}
 	}
-	if n := count[admin.MeterMissing]; n > 0 {
+	if n := count[lanes.MeterMissing]; n > 0 {
 		w.Say("\nStripe lacks %s. Nothing was changed. Add --apply to create what is missing.", units.Plural(n, "meter"))
 	}
-	if n := count[admin.MeterCreated]; n > 0 {
+	if n := count[lanes.MeterCreated]; n > 0 {
 		w.Say("\nCreated %s. Stripe bills a meter once a subscription has a price on it.\n"+
 			"If items were quarantined meanwhile, weir requeue --reason-code meter_unknown sends them.", units.Plural(n, "meter"))
 	}

@@ -1,4 +1,4 @@
-package admin
+package lanes
 
 import (
 	"context"
@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // StripeMeter is a meter of usage.meters, and the meter at Stripe that gets its windows.
@@ -38,11 +40,11 @@ const (
 func StripeMeters(ctx context.Context, c *config.Config, log *slog.Logger, apply bool) ([]StripeMeter, error) {
 	all := []StripeMeter{}
 	for _, lane := range slices.Sorted(maps.Keys(c.Lanes)) {
-		uses := lanes.Uses(c, lane)
-		if len(uses) == 0 {
+		uses := stripeUses(c, lane)
+		if len(uses) == 0 || c.Promises(lane) != provider.Stripe {
 			continue
 		}
-		e, err := lanes.Stripe(c, lane, log, nil)
+		e, err := Stripe(c, lane, log, nil)
 		if err != nil {
 			return all, err
 		}
@@ -106,4 +108,29 @@ func (s StripeMeter) judged(m *account.Meter, u account.Use, a *account.Account)
 		s.Status, s.Problem = MeterWrong, p.Detail
 	}
 	return s
+}
+
+// Stripe returns the exporter of a lane of type stripe, which knows the account too. prepare, if not nil, may first complete the
+// lane's settings.
+func Stripe(settings *config.Config, name string, log *slog.Logger, prepare func(*stripe.Config)) (*stripe.Exporter, error) {
+	s, ok := settings.Lanes[name].Settings.(*stripe.Settings)
+	if !ok {
+		return nil, &SettingsError{name, fmt.Errorf("its type is %s, not stripe", settings.Lanes[name].Type)}
+	}
+	return open(settings, name, log, func(lane exporter.Lane) (*stripe.Exporter, error) {
+		return s.ExporterWith(lane, func(c *stripe.Config) {
+			c.Usage = stripeUses(settings, name)
+			if prepare != nil {
+				prepare(c)
+			}
+		})
+	})
+}
+
+// stripeUses returns the meters of raw usage that a Stripe lane sends, in the order of their names.
+func stripeUses(c *config.Config, lane string) (uses []account.Use) {
+	for _, name := range slices.Sorted(maps.Keys(events(c, lane))) {
+		uses = append(uses, account.Use{Name: name, Aggregate: c.Usage.Meters[name].Aggregate, Event: c.Event(name)})
+	}
+	return uses
 }

@@ -1,0 +1,138 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/relay"
+)
+
+// destination is a provider's account or a broker, which a process checks however many databases it serves.
+type destination struct {
+	name  string // of the lane
+	check string // for a sentence
+	log   *slog.Logger
+
+	found   atomic.Pointer[[]health.Problem] // by the latest check that has got an answer
+	unknown atomic.Bool                      // the latest check has got none
+}
+
+// firstLook limits a check before the start: the relay has to start even if the destination is unreachable.
+const firstLook = 5 * time.Second
+
+// logLevels are those of a check's results. All others are information.
+var logLevels = map[health.Level]slog.Level{health.Bad: slog.LevelError, health.Warn: slog.LevelWarn}
+
+func (d *destination) latest() []health.Problem {
+	return *cmp.Or(d.found.Load(), new([]health.Problem))
+}
+
+// note keeps the results of a check, and logs those that are new.
+func (d *destination) note(found []health.Problem) {
+	for _, p := range found {
+		if slices.Contains(d.latest(), p) {
+			continue
+		}
+		log := d.log.With("code", p.Case())
+		if p.Meter != "" {
+			log = log.With("meter", p.Meter)
+		}
+		if p.Fix != "" {
+			log = log.With("fix", p.Fix)
+		}
+		log.Log(context.Background(), logLevels[p.Level], p.Text)
+	}
+	d.found.Store(&found)
+}
+
+// problems returns the errors of the latest check. They may be an hour old, so they don't fail weir doctor.
+func (d *destination) problems() (all []health.Problem) {
+	for _, found := range d.latest() {
+		if found.Broken && !d.unknown.Load() {
+			p := health.New(found.Code, health.Warn, found.Fix+"; weir doctor checks again at once",
+				"The %s of lane `%s` has found an error: %s", d.check, d.name, withMeter(found))
+			p.Meter = found.Meter
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+func withMeter(p health.Problem) string {
+	if p.Meter == "" {
+		return p.Text
+	}
+	return "meter " + p.Meter + ": " + p.Text
+}
+
+// job runs check every so often, and sooner while the destination isn't known to be right.
+func (d *destination) job(every, sooner time.Duration, check func(context.Context, time.Duration)) job.Job {
+	return job.Job{
+		Run: job.Infallible(func(ctx context.Context) { check(ctx, time.Minute) }),
+		Pause: func() time.Duration {
+			if d.unknown.Load() || len(d.problems()) > 0 {
+				return sooner
+			}
+			return every
+		},
+	}
+}
+
+// brokers are the lanes whose destinations can be set up to lose what they have accepted. No finding stops a lane.
+type brokers []*broker
+
+type broker struct {
+	*destination
+	exporter exporter.Broker
+}
+
+func newBrokers(sending []relay.LaneConfig, log *slog.Logger) (all brokers) {
+	for _, l := range sending {
+		if e, ok := l.Exporter.(exporter.Broker); ok {
+			d := &destination{name: l.Name, check: "check of the broker", log: log.With("lane", l.Name)}
+			all = append(all, &broker{destination: d, exporter: e})
+		}
+	}
+	return all
+}
+
+func (b *broker) inspect(ctx context.Context, patience time.Duration) {
+	asking, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if found := lanes.Check(asking, b.exporter, "account.broker"); ctx.Err() == nil {
+		b.note(found)
+	}
+}
+
+// jobs check each broker now and every hour, or every minute while it has an error.
+func (all brokers) jobs() (jobs []job.Job) {
+	for _, b := range all {
+		jobs = append(jobs, b.job(time.Hour, time.Minute, b.inspect))
+	}
+	return jobs
+}
+
+// once checks all brokers briefly.
+func (all brokers) once(ctx context.Context) {
+	var checking crash.Group
+	for _, b := range all {
+		checking.Go(func() { b.inspect(ctx, firstLook) })
+	}
+	checking.Wait()
+}
+
+func (all brokers) problems() (found []health.Problem) {
+	for _, b := range all {
+		found = append(found, b.problems()...)
+	}
+	return found
+}

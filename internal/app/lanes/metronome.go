@@ -1,0 +1,59 @@
+package lanes
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/metronome"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *slog.Logger) (Billing, error) {
+	var uses []metronome.Use
+	for _, name := range slices.Sorted(maps.Keys(events(c, lane))) {
+		m := c.Usage.Meters[name]
+		uses = append(uses, metronome.Use{Name: name, Aggregate: m.Aggregate, Event: c.Event(name), Dimensions: m.Dimensions})
+	}
+	e, err := open(c, lane, log, func(exporter.Lane) (*metronome.Exporter, error) { return metronome.NewFor(*s, uses) })
+	if err != nil {
+		return Billing{}, err
+	}
+	b := Billing{
+		Exporter: e,
+		Records:  e.Records(),
+		On:       func(machine.DB) exporter.Exporter { return e },
+		Misfits: func(ctx context.Context) (found []string, _ error) {
+			issues, err := e.Inspect(ctx)
+			for _, issue := range issues {
+				found = append(found, issue.What+": "+issue.Fix)
+			}
+			return found, err
+		},
+		Uninspected: "delivering anyway",
+	}
+	if !e.SendsUsage() {
+		return b, nil
+	}
+	b.Inspect = func(ctx context.Context) (found []health.Problem, _ error) {
+		issues, err := e.Inspect(ctx)
+		if errors.Is(err, reconcile.ErrDenied) { // the token may still send
+			return []health.Problem{health.New("account.meters_unreadable", health.Warn,
+				"correct metronome.token, unless it is meant for ingesting only",
+				"the billable metrics aren't checked: %v", err)}, nil
+		}
+		for _, issue := range issues {
+			p := problemOf("account."+issue.Code, issue.Finding)
+			p.Meter = issue.Event
+			found = append(found, p)
+		}
+		return found, err
+	}
+	return b, nil
+}

@@ -1,0 +1,79 @@
+package lanes
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/exporter/stripe/account"
+	"github.com/weir-relay/weir/exporter/stripe/combinations"
+	"github.com/weir-relay/weir/exporter/stripe/reports"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Logger, with Running) (Billing, error) {
+	e, err := Stripe(c, lane, log, func(c *stripe.Config) {
+		c.Sparing = with.Sparing
+		if with.Mismatches != nil {
+			mismatch := with.Mismatches(lane)
+			c.OnModeMismatch = func(string) { mismatch() }
+		}
+	})
+	if err != nil {
+		return Billing{}, err
+	}
+	b := Billing{
+		Exporter: e.Sender(),
+		Records:  e.Records(),
+		On: func(db machine.DB) exporter.Exporter {
+			return e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db}).Sender()
+		},
+		Misfits: func(ctx context.Context) (found []string, _ error) {
+			meters, err := StripeMeters(ctx, c, log, false)
+			for _, m := range meters {
+				if m.Lane == lane && m.Status != MeterOK {
+					missing := "Stripe has no meter with the event_name " + m.Event + ": create it, or correct the name"
+					found = append(found, cmp.Or(m.Problem, missing))
+				}
+			}
+			return found, err
+		},
+		Inspect: func(ctx context.Context) ([]health.Problem, error) {
+			return stripeProblems(e.Account().Inspect(ctx))
+		},
+		Uninspected: "delivering anyway, except windows and negative values until they are known",
+		Watch: func(ctx context.Context, report func([]health.Problem, error)) {
+			e.Account().Watch(ctx, func(issues []account.Issue, err error) { report(stripeProblems(issues, err)) })
+		},
+	}
+	if s.PollErrorReports {
+		b.Poll = func(r *reconcile.Config, db *connect.Pool) {
+			poller := &reports.Poller{DB: db, Databases: r.Databases, Lane: lane, Exporter: e, Logger: log.With("lane", lane)}
+			r.Poll = poller.Poll
+		}
+	}
+	if s.WebhookSecret.IsSet() {
+		b.Webhook = &reports.Lane{Name: lane, Exporter: e, Secret: s.WebhookSecret.Reveal}
+	}
+	return b, nil
+}
+
+func stripeProblems(issues []account.Issue, err error) (found []health.Problem, _ error) {
+	for _, issue := range issues {
+		level := health.Warn
+		if issue.Severity == account.Error {
+			level = health.Bad
+		}
+		p := health.New("account."+issue.Code, level, issue.Hint, "%s", issue.Detail)
+		p.Meter = issue.Meter
+		found = append(found, p)
+	}
+	return found, err
+}
