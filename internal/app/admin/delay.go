@@ -34,12 +34,16 @@ type progress struct {
 	catchUp time.Duration
 	failing int // keys, at least
 	longest schedule.Isolated
+	newest  time.Time // since when the last of the keys that the relays name has failed
 	success time.Time // the latest
 }
 
 func (p *progress) add(r *monitor.LaneReport) {
 	p.failing = max(p.failing, r.Isolated)
 	for _, key := range r.Longest {
+		if key.Since.After(p.newest) {
+			p.newest = key.Since
+		}
 		if p.longest.Since.IsZero() || key.Since.Before(p.longest.Since) {
 			p.longest = key
 		}
@@ -72,6 +76,10 @@ func (p progress) delay(now time.Time) *Delay {
 		d.Fix = "It has stopped reading the log, and hasn't said why. Check that `weir run` runs."
 	case p.failing > 1 && min(now.Sub(p.longest.Since), now.Sub(p.success)) > outageAfter:
 		d.Brief, d.Text = "every send fails", fmt.Sprintf("Lane `%s` gets nothing through.", p.Lane)
+		if p.success.Sub(p.newest) > time.Second { // not a call that was under way
+			d.Brief = "failing for " + units.Plural(p.failing, "key")
+			d.Text = fmt.Sprintf("Lane `%s` keeps %s, although it has sent other items meanwhile.", p.Lane, d.Brief)
+		}
 		d.Fix += " `weir doctor` tries the provider."
 	case age <= behindAfter && p.failing == 0:
 		return nil

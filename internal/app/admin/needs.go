@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -104,6 +103,7 @@ func losses(f *Flow, s *monitor.Safety) (all []health.Problem) {
 	}
 	if s.Unplaced != 0 || usageDrift(f) {
 		lost("lost.usage", "The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
+		all[len(all)-1].Broken = s.Unplaced > 0 // no window will bill those rows
 	}
 	if len(s.Twice) > 0 {
 		all = append(all, health.Problem{Code: "twice.resent", Level: health.Bad, Item: s.Twice[0],
@@ -129,7 +129,7 @@ func troubles(f *Flow) (all []health.Problem) {
 		}
 		for _, t := range r.Report.Troubles {
 			n := health.Problem{Code: "trouble." + string(t.Step), Level: health.Warn, Subject: health.Subject{Lane: t.Lane}, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
-				Cause: strings.TrimSuffix(t.Error, ": run weir doctor"), Fix: cmp.Or(t.Fix, "run `weir doctor`")}
+				Cause: t.Error, Fix: cmp.Or(t.Fix, "run `weir doctor`")}
 			if t.Blocks() {
 				n.Level, n.Text = health.Bad, n.Text+" Items wait."
 			}

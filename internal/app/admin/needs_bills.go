@@ -78,6 +78,7 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 		n := health.Problem{Code: "held." + why.Code, Level: health.Warn, Unbilled: true, Since: &h.Since, By: &h.Closes, Fix: why.Mend,
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		n.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}
+		n.Amount = h.Amount
 		if !strings.Contains(n.Fix, "write-off") && !slices.Contains(heldBetweenDatabases, why.Code) {
 			n.Fix += " To give the usage up, run `weir usage write-off`."
 		}

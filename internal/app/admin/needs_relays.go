@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -22,17 +21,14 @@ func announced(f *Flow) (all []health.Problem) {
 				waits = r.Report.Lanes[name].OldItems
 			}
 			if waits != "" {
-				fix := "See the relay's log."
-				if i := strings.LastIndex(waits, " → "); i >= 0 {
-					waits, fix = waits[:i], waits[i+len(" → "):]
-				}
-				all = append(all, health.Problem{Code: "trouble.lane", Level: health.Bad, Broken: true, Subject: health.Subject{Lane: name}, Fix: fix,
-					Text: fmt.Sprintf("`%s` reports that lane `%s` %s.", r.Owner, name, waits)})
+				all = append(all, health.New("trouble.lane", health.Bad, "See the relay's log.",
+					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}
 			if l.Aside != "" {
-				all = append(all, health.Problem{Code: "trouble.destination", Level: health.Bad, Broken: true, Subject: health.Subject{Lane: name},
-					Text: fmt.Sprintf("`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside),
-					Fix:  "Correct the settings of the relay that is wrong. If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)})
+				fix := "Correct the settings of the relay that is wrong. " +
+					"If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)
+				all = append(all, health.New("trouble.destination", health.Bad, fix,
+					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}
 			if l.Elsewhere > 0 {
 				all = append(all, health.Problem{Code: "copy.identities", Level: health.Bad, Subject: health.Subject{Lane: name},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 )
 
@@ -98,6 +99,30 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil
+}
+
+// Findings returns for weir doctor what is well, what isn't verified, and the Problems of a new inspection.
+func (db *Database) Findings(ctx context.Context) (found []health.Problem) {
+	o, err := db.overview(ctx, inspectAlways)
+	if err != nil {
+		return append(db.inspect(ctx, db.Settings.Replication.Slot), health.Unchecked("Relays and lanes", err))
+	}
+	for _, r := range o.Relays {
+		found = append(found, health.New("relays", health.Passed, "",
+			"%s runs version %s, seen %s ago", r.Owner, r.Version, units.Age(o.Age(r.Heard))))
+	}
+	for _, g := range o.Unverified {
+		p := health.Problem{Code: "gap.unverified", Text: g.Text}
+		if g.Link == Invoiced && o.Invoices.of(g.Lane).Problem != "" {
+			p.Level = health.Warn
+			p.Fix = "relays try again by themselves: see docs/invoices.md for the permissions and requests that they need"
+		}
+		found = append(found, p)
+	}
+	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p health.Problem) bool { return p.Kind() == "unserved" }) {
+		found = append(found, health.New("lanes", health.Passed, "", "every waiting item has a lane"))
+	}
+	return append(found, o.Problems()...)
 }
 
 // Err returns why a part couldn't be read, or nil.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -42,11 +41,7 @@ tests whether commits complete. The exit code is 3 if a check fails.`,
 			settings := a.Settings
 			var providers *doctor.Providers
 			if !offline {
-				providers = doctor.AskProviders(ctx, settings,
-					func(lane string) (exporter.Exporter, error) { return lanes.New(settings, lane, a.Logger(settings)) },
-					func(ctx context.Context, lane string) []doctor.Finding {
-						return admin.TrySums(ctx, settings, lane, a.Logger(settings))
-					})
+				providers = doctor.AskProviders(ctx, settings, a.Logger(settings))
 			}
 			if a.CoversAll() {
 				return report(a, append(examineAll(ctx, a, all, providers), providers.Close()...))

@@ -124,6 +124,9 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 	if got := problems["usage.shared_level"].Subject; got != (health.Subject{Meter: "seats", Tenant: "a", Customer: "cus_1"}) {
 		t.Errorf("the shared level is about %+v", got)
 	}
+	if got := problems["held.unknown_meter"]; got.Tenant != "c" || got.Amount != "7" {
+		t.Errorf("the held usage is %+v", got)
+	}
 	if page := w.get(w.console + "/"); !strings.Contains(page, `Not billed until you act</dt><dd class="warn">3`) {
 		t.Errorf("the overview doesn't count three cases:\n%s", page)
 	}
@@ -139,7 +142,7 @@ func TestEveryCodeShowsEverywhere(t *testing.T) {
 	written := regexp.MustCompile(`(?:Code(?::| =) +|\b(?:[aA]dd|lost|New)\([^"\n]*)"([a-z]+\.[a-z_]+)"`)
 	levels := map[string]doctor.Level{}
 	var planted []health.Problem
-	for _, folder := range []string{"app/admin", "app/daemon", "app/feature/*", "app/monitor", "core/health"} {
+	for _, folder := range []string{"app/admin", "app/daemon", "app/feature/*", "app/lanes", "app/monitor", "core/*"} {
 		files, err := filepath.Glob(filepath.Join(repository, "internal", folder, "*.go"))
 		must(err)
 		for _, file := range files {

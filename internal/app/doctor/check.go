@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/home"
@@ -11,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -20,9 +22,9 @@ import (
 // Doctor runs the checks and collects their findings.
 type Doctor struct {
 	Config     *config.Config
-	Pool       *connect.Pool                   // like the relay's
-	Look       func(machine.DB) home.Looker    // as the relay does
-	Health     func(context.Context) []Finding // what weir knows to be wrong
+	Pool       *connect.Pool                          // like the relay's
+	Look       func(machine.DB) home.Looker           // as the relay does
+	Health     func(context.Context) []health.Problem // what weir knows to be wrong
 	Stream     replication.Config
 	Providers  *Providers // nil: they aren't asked
 	Among      bool       // other databases are examined too: findings have the label, and lack those of Common
@@ -30,8 +32,7 @@ type Doctor struct {
 	Afterwards bool       // a setting needs the tables of reconcilers and webhooks
 	Version    string     // of this program
 
-	db       relay.DB      // nil if the database can't be reached
-	pool     *connect.Pool // the same
+	db       relay.DB // nil if the database can't be reached
 	place    place
 	node     *citus.Node // nil without Citus
 	name     count.Name
@@ -52,18 +53,40 @@ const (
 	Fail Level = "fail" // doesn't work
 )
 
-// Finding is a result of a check.
+// Finding is a result of a check, as weir doctor prints it.
 type Finding struct {
 	Database string `json:"database,omitempty"` // its label, if several were examined
 	Check    string `json:"check"`
-	Code     string `json:"code,omitempty"` // of a health.Problem
+	Code     string `json:"code,omitempty"` // as in health.Problem; "" if all is well
 	Level    Level  `json:"level"`
 	What     string `json:"what"`
 	Fix      string `json:"fix,omitempty"`
 }
 
 func (d *Doctor) add(check string, l Level, fix, format string, args ...any) {
-	d.findings = append(d.findings, Finding{Check: check, Level: l, What: fmt.Sprintf(format, args...), Fix: fix})
+	d.findings = append(d.findings, finding(check, l, fix, format, args...))
+}
+
+// ok reports that a check has found nothing wrong.
+func (d *Doctor) ok(check, format string, args ...any) { d.add(check, OK, "", format, args...) }
+
+// finding returns the result of a check of the set-up, whose code has the first word of the check's name.
+func finding(check string, l Level, fix, format string, args ...any) Finding {
+	f := Finding{Check: check, Level: l, What: fmt.Sprintf(format, args...), Fix: fix}
+	if l != OK {
+		f.Code = "setup." + strings.Fields(check)[0]
+	}
+	return f
+}
+
+// findingOf returns a problem as the result of a check.
+func findingOf(check string, p health.Problem) Finding {
+	plain := strings.NewReplacer("`", "").Replace
+	f := finding(check, Level(p.Verdict()), plain(p.Fix), "%s", plain(strings.TrimSpace(p.Text+" "+p.Cause)))
+	if f.Level != OK {
+		f.Code = p.Code
+	}
+	return f
 }
 
 // trouble reports that a check itself has failed.

@@ -42,7 +42,7 @@ func (d *Doctor) citus(ctx context.Context) {
 	case n.CoordinatorShards:
 		d.add(check, Fail, "move its shards to the workers with citus_drain_node", "the coordinator has shards, whose tenants can't record usage")
 	default:
-		d.add(check, OK, "", "this is a worker, and usage commits with your rows")
+		d.ok(check, "this is a worker, and usage commits with your rows")
 	}
 	if !d.Config.Several() {
 		d.findings = append(d.findings, unlistedWorkers([]*Doctor{d})...)
@@ -65,8 +65,8 @@ func unlistedWorkers(all []*Doctor) (found []Finding) {
 		}
 		for _, worker := range d.node.Workers {
 			if !seen[worker] {
-				found = append(found, Finding{Check: "citus", Level: Fail, Fix: "list it under databases, run weir migrate up, and restart the relays",
-					What: fmt.Sprintf("worker %s isn't in the configuration%s, so its usage isn't billed", worker, unknown)})
+				found = append(found, finding("citus", Fail, "list it under databases, run weir migrate up, and restart the relays",
+					"worker %s isn't in the configuration%s, so its usage isn't billed", worker, unknown))
 			}
 			seen[worker] = true
 		}

@@ -24,7 +24,7 @@ func (d *Doctor) commit(ctx context.Context) {
 			d.add(check, Fail, Explain(err), "fails: %s", pgerr.Text(err))
 			return
 		}
-		d.add(check, OK, "", "completes")
+		d.ok(check, "completes")
 	case <-time.After(5 * time.Second):
 		waits, standbys, err := machine.Unacknowledged(ctx, d.db)
 		switch {
@@ -89,7 +89,7 @@ func (d *Doctor) longTransactions(ctx context.Context, limit time.Duration) {
 		return
 	}
 	if len(found) == 0 || found[0].Age <= limit {
-		d.add(check, OK, "", "none has been open for longer than %v", limit)
+		d.ok(check, "none has been open for longer than %v", limit)
 	}
 	for _, t := range found[:min(3, len(found))] {
 		if t.Age > limit {

@@ -2,9 +2,11 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // inSchema lists the checks that need weir's schema.
@@ -24,9 +26,23 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).subscriptions,
 }
 
+// checks has the check for each kind of problem. The others belong to "lanes".
+var checks = map[string]string{
+	"stopped": "relays", "polling": "relays", "copy": "copy", "old": "old items", "meters": "meters", "slot": "slots",
+	"subscription": "subscriptions", "retention": "retention", "account": "accounts", "thresholds": "thresholds",
+	"periods": "periods", "usage": "usage", "held": "usage", "lost": "audits", "counts": "audits", "unverified": "verification", "unchecked": "health",
+	"twice": "bills", "doubt": "bills", "reason": "bills", "queue": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
+	"relays": "relays", "gap": "not verified",
+}
+
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.
 func (d *Doctor) health(ctx context.Context) {
-	d.findings = append(d.findings, d.Health(ctx)...)
+	for _, p := range d.Health(ctx) {
+		if p.Kind() == "stopped" && p.Since == nil { // no relay has ever run
+			p.Level = health.Info
+		}
+		d.findings = append(d.findings, findingOf(cmp.Or(checks[p.Kind()], "lanes"), p))
+	}
 }
 
 // Examine runs all checks that are possible, and returns their findings. unreachable is the error of the first connection.
@@ -37,10 +53,10 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 	if unreachable != nil {
 		d.add("database", Fail, Explain(unreachable), "%s", pgerr.Text(unreachable))
 		if d.Config.Replication.Enabled && d.Config.Database.ReplicationURL != d.Config.Database.URL {
-			d.reachLog(ctx)
+			d.probe(ctx)
 		}
 	} else {
-		d.db, d.pool = d.Pool, d.Pool
+		d.db = d.Pool
 		d.server(ctx)
 		if d.Config.Label() != "" {
 			d.locate(ctx)

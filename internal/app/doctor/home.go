@@ -18,6 +18,6 @@ func (d *Doctor) home(ctx context.Context) {
 	case found.Kind != home.Same:
 		d.add(check, Note, "", "this database %s; the next relay adopts it", found.Kind)
 	default:
-		d.add(check, OK, "", "this database %s", found.Kind)
+		d.ok(check, "this database %s", found.Kind)
 	}
 }

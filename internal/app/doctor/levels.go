@@ -1,8 +1,6 @@
 package doctor
 
 import (
-	"fmt"
-
 	"github.com/weir-relay/weir/internal/app/monitor"
 )
 
@@ -17,9 +15,9 @@ func sharedLevels(all []*Doctor) (found []Finding) {
 			if other, known := first[line]; !known {
 				first[line] = this
 			} else if other.tenant != this.tenant && other.label != this.label && len(found) < 5 {
-				found = append(found, Finding{Check: "usage", Level: Fail, Fix: monitor.MendSharedLevels,
-					What: fmt.Sprintf("the tenants %q in %s and %q in %s both send a level of %s to customer %q, who is billed only the later one",
-						other.tenant, other.label, this.tenant, this.label, l.Meter, l.Customer)})
+				found = append(found, finding("usage", Fail, monitor.MendSharedLevels,
+					"the tenants %q in %s and %q in %s both send a level of %s to customer %q, who is billed only the later one",
+					other.tenant, other.label, this.tenant, this.label, l.Meter, l.Customer))
 			}
 		}
 	}

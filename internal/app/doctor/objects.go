@@ -53,7 +53,7 @@ func (d *Doctor) whole(ctx context.Context) {
 		return // the check schema has reported it
 	}
 	if len(parts) == 0 {
-		d.add(check, OK, "", "are complete")
+		d.ok(check, "are complete")
 	}
 	for _, p := range parts {
 		l, fix := Fail, p.Statement
@@ -100,6 +100,6 @@ func (d *Doctor) halves(ctx context.Context) {
 		d.add("items", Fail, "run weir mend", "%s without a delivery row, never sent; %s without an item%s",
 			units.Plural(unstaged, "item"), units.Plural(orphaned, "delivery row"), far)
 	default:
-		d.add("items", OK, "", "every item has both its rows%s", far)
+		d.ok("items", "every item has both its rows%s", far)
 	}
 }

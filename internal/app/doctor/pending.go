@@ -3,11 +3,12 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // need is what weir needs of one setting of the server.
@@ -78,10 +79,9 @@ SELECT (SELECT count(*) FROM pg_replication_slots), quote_ident(current_user), `
 		return
 	}
 	needed := map[string]need{}
-	var names []string
 	for _, n := range settingNeeds(slots, onDemand) {
 		if !n.stream || d.Config.Replication.Enabled {
-			needed[n.setting], names = n, append(names, n.setting)
+			needed[n.setting] = n
 		}
 	}
 	next := nextValueSQL
@@ -90,11 +90,8 @@ SELECT (SELECT count(*) FROM pg_replication_slots), quote_ident(current_user), `
 		d.add(check, Note, "run weir doctor as a superuser before you reload or restart the server",
 			"role %s may not read pg_file_settings, so it sees a change of the server's configuration only after a reload", role)
 	}
-	var settings []configured
-	rows, err := d.db.Query(ctx, fmt.Sprintf(configuredSQL, next), names)
-	if err == nil {
-		settings, err = pgx.CollectRows(rows, pgx.RowToStructByPos[configured])
-	}
+	settings, err := fetch.Structs[configured](ctx, d.db, "read settings", fmt.Sprintf(configuredSQL, next),
+		slices.Collect(maps.Keys(needed)))
 	if err != nil {
 		d.trouble(check, err)
 		return

@@ -2,15 +2,18 @@ package doctor
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // Providers asks the destination of each lane whether it would accept items: once, however many databases are examined.
@@ -25,18 +28,11 @@ type provider struct {
 	findings []Finding
 }
 
-// AskProviders returns Providers that ask when a Doctor first needs them. sums tries to read a lane's sums. The caller closes them.
-func AskProviders(ctx context.Context, c *config.Config, open func(lane string) (exporter.Exporter, error), sums func(context.Context, string) []Finding) *Providers {
+// AskProviders returns Providers that ask when a Doctor first needs them. The caller closes them.
+func AskProviders(ctx context.Context, c *config.Config, log *slog.Logger) *Providers {
 	return &Providers{sync.OnceValue(func() (all []provider) {
 		for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
-			check := "lane " + name
-			e, err := open(name)
-			if err != nil {
-				all = append(all, provider{lane: name, findings: []Finding{{Check: check, Level: Fail, What: strings.TrimPrefix(err.Error(), check+": "),
-					Fix: "correct the lane's settings: weir config show says where each one comes from"}}})
-				continue
-			}
-			all = append(all, provider{name, e, append(ask(ctx, check, e), sums(ctx, name)...)})
+			all = append(all, ask(ctx, c, name, log))
 		}
 		return all
 	})}
@@ -52,26 +48,61 @@ func (p *Providers) Close() (found []Finding) {
 			continue
 		}
 		if err := exporter.Close(l.exporter); err != nil {
-			found = append(found, Finding{Check: "lane " + l.lane, Level: Note, What: "its connections couldn't be closed in order: " + err.Error()})
+			found = append(found, finding("lane "+l.lane, Note, "", "its connections couldn't be closed in order: %v", err))
 		}
 	}
 	return found
 }
 
-// levels are those of a provider's findings.
-var levels = map[exporter.Severity]Level{exporter.OK: OK, exporter.Unchecked: Note, exporter.Warning: Warn, exporter.Error: Fail}
+// askWithin limits each question to a destination.
+const askWithin = 30 * time.Second
 
-func ask(ctx context.Context, check string, e exporter.Exporter) (found []Finding) {
-	asked, ok := e.(exporter.Checked)
-	if !ok {
-		return nil
+func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) provider {
+	check := "lane " + lane
+	e, err := lanes.New(c, lane, log)
+	if err != nil {
+		const fix = "correct the lane's settings: weir config show says where each one comes from"
+		return provider{lane: lane, findings: []Finding{finding(check, Fail, fix, "%v", errors.Unwrap(err))}}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	var found []Finding
+	if e, ok := e.(exporter.Checked); ok {
+		ctx, cancel := context.WithTimeout(ctx, askWithin)
+		defer cancel()
+		for _, p := range lanes.Check(ctx, e, "setup.lane") {
+			found = append(found, findingOf(check, p))
+		}
+	}
+	if c.Confirms(lane) || c.Account(lane).Strict {
+		found = append(found, trySums(ctx, c, lane, log))
+	}
+	return provider{lane: lane, exporter: e, findings: found}
+}
+
+// trySums checks whether the key of a lane may read its provider's sums. A key that may not is a warning, unless
+// reconciling was asked for, or the lane is strict and the key may not read meters either.
+func trySums(ctx context.Context, c *config.Config, lane string, log *slog.Logger) Finding {
+	const check = "verification"
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	for _, f := range asked.Check(ctx) {
-		found = append(found, Finding{Check: check, Level: levels[f.Severity], What: f.What, Fix: f.Fix})
+	records, err := lanes.RecordsOf(c, lane, log)
+	if err == nil {
+		err = records.TrySummaries(ctx)
 	}
-	return found
+	p := c.Billing(lane)
+	switch {
+	case err == nil:
+		return finding(check, OK, "", "the key of lane %s may read %s's sums", lane, p.Name)
+	case !errors.Is(err, reconcile.ErrDenied):
+		return finding(check, Note, "", "the sums of lane %s couldn't be tried: %v", lane, err)
+	}
+	f := finding(check, Warn, p.ReadRights, "what %s counts in lane %s isn't verified: %v", p.Name, lane, err)
+	meters, ok := records.(reconcile.Pinger)
+	if c.ReconcileRequired() || c.Account(lane).Strict && ok && meters.Ping(ctx) != nil {
+		f.Level = Fail
+	} else if c.Confirms(lane) {
+		f.Fix += ", or set reconcile.enabled to false"
+	}
+	return f
 }
 
 // providers compares the providers with the database: their clocks, and where its lanes have sent so far.
@@ -95,7 +126,7 @@ func (d *Doctor) providers(ctx context.Context) {
 // Common returns the findings that concern no database: those of the settings, and of the providers unless they are nil.
 func Common(c *config.Config, p *Providers) (found []Finding) {
 	for _, warning := range c.Warnings() {
-		found = append(found, Finding{Check: "config", Level: Warn, What: warning})
+		found = append(found, finding("config", Warn, "", "%s", warning))
 	}
 	if p != nil {
 		for _, l := range p.lanes() {

@@ -1,9 +1,12 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
@@ -28,16 +32,16 @@ func (d *Doctor) rehearse(ctx context.Context) {
 		return
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // nothing is kept
-	// Neither this nor a relay that works on the same rows may block the other for long.
-	if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '5s'`); err != nil {
-		d.hindered(ctx, "begin a transaction", err)
-		return
-	}
-	r := &rehearsal{tx: tx, store: machine.NewStore(tx, d.Config.Policy), lane: d.anyLane(), version: d.Version}
+	r := &rehearsal{tx: tx, store: machine.NewStore(tx, d.Config.Policy), lane: slices.Min(slices.Collect(maps.Keys(d.Config.Lanes))), version: d.Version}
 	for _, step := range []struct {
 		name string
 		do   func(context.Context) error
 	}{
+		{"begin a transaction", func(ctx context.Context) error {
+			// Neither this nor a relay that works on the same rows may block the other for long.
+			_, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '5s'`)
+			return err
+		}},
 		{"stage an item", r.stage},
 		{"claim an item", r.claim},
 		{"settle an item", r.settle},
@@ -54,9 +58,9 @@ func (d *Doctor) rehearse(ctx context.Context) {
 	case r.item == nil:
 		d.add(rehearsalCheck, Note, "", "the role may claim and settle items; this wasn't tried with one, because it may not enqueue and no item is waiting")
 	case r.staged == 0:
-		d.add(rehearsalCheck, OK, "", "a waiting item was claimed and settled in every way, and all of that rolled back")
+		d.ok(rehearsalCheck, "a waiting item was claimed and settled in every way, and all of that rolled back")
 	default:
-		d.add(rehearsalCheck, OK, "", "an item was enqueued, claimed and settled in every way, and all of that rolled back")
+		d.ok(rehearsalCheck, "an item was enqueued, claimed and settled in every way, and all of that rolled back")
 	}
 }
 
@@ -75,7 +79,7 @@ func (d *Doctor) hindered(ctx context.Context, step string, err error) {
 		who, fix = d.culprit(ctx, func(t machine.Transaction) int { return t.Lock }, fix)
 	}
 	if pgerr.Unpublishable(err) {
-		if culprits, err := d.lacks(ctx, unpublishable); err == nil && len(culprits) > 0 {
+		if culprits, err := fetch.Values[string](ctx, d.db, "read publications", unpublishable); err == nil && len(culprits) > 0 {
 			fix = strings.Join(culprits, "; ")
 		}
 	}
@@ -95,14 +99,6 @@ SELECT format('ALTER PUBLICATION %I DROP TABLE weir.deliveries', p.pubname)
   JOIN pg_class c ON c.oid = r.prrelid
  WHERE c.oid = 'weir.deliveries'::regclass AND c.relreplident = 'd' AND p.pubname <> 'weir'
    AND (r.prqual IS NOT NULL OR r.prattrs IS NOT NULL)`
-
-// anyLane returns the name of a configured lane.
-func (d *Doctor) anyLane() string {
-	for name := range d.Config.Lanes {
-		return name
-	}
-	return "stripe"
-}
 
 // rehearsal holds what the steps share.
 type rehearsal struct {
@@ -212,12 +208,7 @@ var errAside = errors.New("rolled back")
 
 // aside calls do and rolls back its changes.
 func aside(ctx context.Context, tx pgx.Tx, do func(pgx.Tx) error) error {
-	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-		if err := do(tx); err != nil {
-			return err
-		}
-		return errAside
-	})
+	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return cmp.Or(do(tx), errAside) })
 	if errors.Is(err, errAside) {
 		return nil
 	}

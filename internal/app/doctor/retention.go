@@ -41,7 +41,7 @@ func (d *Doctor) retention(ctx context.Context) {
 		case !rule.Accepted && !d.Config.Confirms(lane):
 			d.add(check, Note, choose, "lane %s removes only confirmed items, and the relay confirms none: its items stay", lane)
 		default:
-			d.add(check, OK, "", "lane %s removes %s items after %s, and none is overdue", lane, d.Config.Lanes[lane].Remove, keep)
+			d.ok(check, "lane %s removes %s items after %s, and none is overdue", lane, d.Config.Lanes[lane].Remove, keep)
 		}
 	}
 }

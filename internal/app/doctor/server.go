@@ -35,7 +35,7 @@ SELECT current_setting('server_version_num')::int, current_setting('server_versi
 	case major > newestServer:
 		d.add("server", Warn, "check whether there is a newer version of weir", "Postgres %s is newer than %d, the newest with which weir is tested", name, newestServer)
 	default:
-		d.add("server", OK, "", "Postgres %s", name)
+		d.ok("server", "Postgres %s", name)
 	}
 	if encoding != "UTF8" {
 		d.add("encoding", Fail, "use a database with ENCODING 'UTF8'", "is %s, but identities are hashes of UTF-8 text", encoding)
@@ -70,7 +70,7 @@ func (d *Doctor) clock(server, before, after time.Time) {
 		return
 	}
 	if offset.Abs() <= slack+2*time.Second {
-		d.add("clock", OK, "", "the server's clock and this machine's agree within %v", (offset.Abs() + slack).Round(time.Millisecond))
+		d.ok("clock", "the server's clock and this machine's agree within %v", (offset.Abs() + slack).Round(time.Millisecond))
 		return
 	}
 	d.add("clock", Warn, "run a time service on both machines", "the server's clock differs from this machine's by %v: usage near the end of an hour may be billed in the wrong hour", offset.Round(time.Millisecond))
@@ -109,7 +109,7 @@ SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamesp
 	case len(difference.Unknown) > 0:
 		d.add(check, Warn, "use the version of weir that applied them", "is newer than this program, which doesn't know %s", Numbered(difference.Unknown))
 	default:
-		d.add(check, OK, "", "is at version %d", migrations.Latest())
+		d.ok(check, "is at version %d", migrations.Latest())
 	}
 	return true
 }
@@ -127,13 +127,13 @@ SELECT datname, datcollversion, pg_database_collation_actual_version(oid)
 	case err != nil:
 		d.trouble("collation", err)
 	case recorded == nil || actual == nil:
-		d.add("collation", OK, "", "the sort order doesn't depend on the system's libraries")
+		d.ok("collation", "the sort order doesn't depend on the system's libraries")
 	case *recorded != *actual:
 		name := pgx.Identifier{database}.Sanitize()
 		d.add("collation", Warn, fmt.Sprintf("REINDEX DATABASE %s, then ALTER DATABASE %s REFRESH COLLATION VERSION", name, name),
 			"the system's library sorts text by version %s, but the database's indexes were built with %s: weir's are safe, but those of other tables may miss rows "+
 				"and allow duplicates", *actual, *recorded)
 	default:
-		d.add("collation", OK, "", "the system's library sorts text by version %s, as when the indexes were built", *actual)
+		d.ok("collation", "the system's library sorts text by version %s, as when the indexes were built", *actual)
 	}
 }

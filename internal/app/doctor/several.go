@@ -62,7 +62,9 @@ func Compare(all []*Doctor) (found []Finding) {
 	for _, d := range all {
 		c, p := d.Config, d.place
 		fail := func(check, fix, format string, args ...any) {
-			found = append(found, Finding{Database: c.Label(), Check: check, Level: Fail, What: fmt.Sprintf(format, args...), Fix: fix})
+			f := finding(check, Fail, fix, format, args...)
+			f.Database = c.Label()
+			found = append(found, f)
 		}
 		if p.server == "" {
 			continue
@@ -92,8 +94,8 @@ func Compare(all []*Doctor) (found []Finding) {
 	}
 	for _, d := range all {
 		if labels := streaming[d.place.server]; len(labels) >= manySlots && labels[0] == d.Config.Label() {
-			found = append(found, Finding{Check: "databases", Level: Warn, Fix: "set poll to true in their entries in databases",
-				What: fmt.Sprintf("%d databases on one server each need a slot, and each slot reads the whole server's WAL: %s", len(labels), config.Some(labels))})
+			found = append(found, finding("databases", Warn, "set poll to true in their entries in databases",
+				"%d databases on one server each need a slot, and each slot reads the whole server's WAL: %s", len(labels), config.Some(labels)))
 		}
 	}
 	return slices.Concat(found, sameNames(all), sharedLevels(all), unlistedWorkers(all))

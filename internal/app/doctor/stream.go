@@ -59,9 +59,9 @@ SELECT current_setting('wal_level'), `+onDemandSQL+`,
 		d.add("wal_level", Fail, "set wal_level = logical and restart the server (on a managed one, enable logical replication), or set replication.enabled to false",
 			"is %s, so the relay can't read the log, and polls the table instead", level)
 	case level != "logical":
-		d.add("wal_level", OK, "", "is %s, and the server decodes for as long as it has a logical slot", level)
+		d.ok("wal_level", "is %s, and the server decodes for as long as it has a logical slot", level)
 	default:
-		d.add("wal_level", OK, "", "is logical")
+		d.ok("wal_level", "is logical")
 	}
 	if !slot.Exists && usedSlots >= slots {
 		d.add("max_replication_slots", Fail, "raise it and restart the server, or drop a slot that nobody reads", "all %d slots are in use", slots)
@@ -78,7 +78,7 @@ SELECT current_setting('wal_level'), `+onDemandSQL+`,
 	case keep < 1024: // MB
 		d.add("max_slot_wal_keep_size", Warn, "raise it to a few GB", "is only %d MB: if the relay stops for a short time, it loses the slot, and has to count all items again", keep)
 	default:
-		d.add("max_slot_wal_keep_size", OK, "", "is %d MB", keep)
+		d.ok("max_slot_wal_keep_size", "is %d MB", keep)
 	}
 }
 
@@ -97,7 +97,7 @@ func (d *Doctor) publication(ctx context.Context) {
 		d.add("publication", Fail, fix,
 			"%s doesn't publish the columns of weir.deliveries that the relay reads", name)
 	default:
-		d.add("publication", OK, "", "%s publishes weir.deliveries", name)
+		d.ok("publication", "%s publishes weir.deliveries", name)
 	}
 }
 
@@ -127,24 +127,13 @@ func (d *Doctor) slot(ctx context.Context, s replication.SlotInfo) {
 	case s.WALStatus == "unreserved":
 		d.add("slot", Warn, "raise max_slot_wal_keep_size", "the server is about to invalidate %s, for which it keeps %s of WAL", name, units.Bytes(s.RetainedBytes))
 	default:
-		d.add("slot", OK, "", "process %d reads %s; the server keeps %s of WAL for it", s.ActivePID, name, units.Bytes(s.RetainedBytes))
+		d.ok("slot", "process %d reads %s; the server keeps %s of WAL for it", s.ActivePID, name, units.Bytes(s.RetainedBytes))
 	}
 }
 
 // streamPatience limits each check of the stream. A URL may name several hosts, and each that hangs costs the connect
 // timeout, 10 s by default.
 const streamPatience = time.Minute
-
-// reachLog only checks that the relay can connect for replication.
-func (d *Doctor) reachLog(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, streamPatience)
-	defer cancel()
-	if _, _, _, err := replication.Probe(ctx, d.Stream); err != nil {
-		d.add("replication", Fail, probeFix(err), "can't connect for replication: %s", pgerr.Text(err))
-		return
-	}
-	d.add("replication", OK, "", "connects")
-}
 
 // probe connects for replication as the relay does. The catalogs don't say who may do that: managed servers have special roles
 // for it, and there may be a pooler in between.
@@ -155,6 +144,10 @@ func (d *Doctor) probe(ctx context.Context) {
 	source, user, database, err := replication.Probe(ctx, d.Stream)
 	if err != nil {
 		d.add(check, Fail, probeFix(err), "can't connect for replication: %s", pgerr.Text(err))
+		return
+	}
+	if d.db == nil { // there is nothing to compare it with
+		d.ok(check, "connects")
 		return
 	}
 	if d.sameDatabase(ctx, source.SystemID, database) {
@@ -185,7 +178,7 @@ func (d *Doctor) tryStream(ctx context.Context) {
 		}, "wait")
 		d.add(check, Warn, end, "the server creates a slot only after all running transactions have ended; a relay that needs a new slot polls until then%s", who)
 	default:
-		d.add(check, OK, "", "the log can be read, as tried with a temporary slot")
+		d.ok(check, "the log can be read, as tried with a temporary slot")
 	}
 }
 
@@ -211,7 +204,7 @@ SELECT r.rolname = current_user, r.rolsuper,
 	case granted:
 		d.add(check, Warn, "REVOKE its privileges on the tables in schema weir", "%s may use weir's tables, but the stream only needs REPLICATION", role)
 	default:
-		d.add(check, OK, "", "%s has REPLICATION and no other privilege here", role)
+		d.ok(check, "%s has REPLICATION and no other privilege here", role)
 	}
 }
 
@@ -222,7 +215,7 @@ func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (sam
 	var pg *pgconn.PgError
 	switch {
 	case errors.As(err, &pg) && pg.Code == "42501": // a managed server may refuse it
-		d.add("replication", OK, "", "connects")
+		d.ok("replication", "connects")
 	case err != nil:
 		d.trouble("replication", err)
 	case id != system || name != database:
@@ -230,7 +223,7 @@ func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (sam
 			"database.url leads to database %s of system %s, database.replication_url to %s of %s", name, id, database, system)
 		return false
 	default:
-		d.add("replication", OK, "", "connects")
+		d.ok("replication", "connects")
 	}
 	return err == nil || errors.As(err, &pg)
 }

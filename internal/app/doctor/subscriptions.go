@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -41,13 +40,12 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		}
 		switch {
 		case err != nil && err.Error() != s.Problem:
-			problem, mend, _ := strings.Cut(err.Error(), ": ")
-			d.add(check, Fail, mend, "%s: %s", name, problem)
+			d.add(check, Fail, "see docs/subscriptions.md", "%s: %v", name, err)
 		case s.Problem != "" || s.Held > 0: // the check health reports these
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)
 		default:
-			d.add(check, OK, "", "%s has enqueued %s", name, units.Plural(int(s.Items), "item"))
+			d.ok(check, "%s has enqueued %s", name, units.Plural(int(s.Items), "item"))
 		}
 	}
 }

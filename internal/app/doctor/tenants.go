@@ -61,6 +61,6 @@ func sameName(label, other string, n count.Name) Finding {
 	if *n.Name == "" {
 		fix += "; if neither is, run weir usage shard --database " + label + " --separate"
 	}
-	return Finding{Check: "name", Level: Fail, Fix: fix,
-		What: fmt.Sprintf("%s and %s have the same name, so their windows would get the same identifiers: relays hold them", other, label)}
+	return finding("name", Fail, fix,
+		"%s and %s have the same name, so their windows would get the same identifiers: relays hold them", other, label)
 }

@@ -28,7 +28,7 @@ SELECT current_setting('autovacuum')::bool,
 	case dead > 100_000 && dead > live/2:
 		d.add("autovacuum", Warn, "end the transactions listed below, or run VACUUM weir.deliveries", "is behind: weir.deliveries has %d dead and %d live rows", dead, live)
 	default:
-		d.add("autovacuum", OK, "", "keeps up: weir.deliveries has %d dead and %d live rows", dead, live)
+		d.ok("autovacuum", "keeps up: weir.deliveries has %d dead and %d live rows", dead, live)
 	}
 	d.longTransactions(ctx, longTransaction)
 	d.standbyReaders(ctx)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Postgres refuses all writes shortly before the oldest id that isn't frozen reaches the age of idsMost. Autovacuum
@@ -27,19 +28,16 @@ func (d *Doctor) wraparound(ctx context.Context) {
 	const check = "wraparound"
 	var kind, database string
 	var age int64
-	rows, err := d.db.Query(ctx, oldIDsSQL, idsWarn)
-	if err == nil {
-		_, err = pgx.ForEachRow(rows, []any{&kind, &database, &age}, func() error {
-			level := Warn
-			if age >= idsFail {
-				level = Fail
-			}
-			d.add(check, level, fmt.Sprintf("end old transactions, also those in pg_prepared_xacts, drop replication slots that nobody reads, "+
-				"and run VACUUM as a superuser in database %s", pgx.Identifier{database}.Sanitize()),
-				"the %s ids of database %s are near wraparound: within %d million more, the server refuses all writes", kind, database, (idsMost-age)/1e6)
-			return nil
-		})
-	}
+	err := fetch.Rows(ctx, d.db, "read the ages of ids", oldIDsSQL, idsWarn).Each([]any{&kind, &database, &age}, func() error {
+		level := Warn
+		if age >= idsFail {
+			level = Fail
+		}
+		d.add(check, level, fmt.Sprintf("end old transactions, also those in pg_prepared_xacts, drop replication slots that nobody reads, "+
+			"and run VACUUM as a superuser in database %s", pgx.Identifier{database}.Sanitize()),
+			"the %s ids of database %s are near wraparound: within %d million more, the server refuses all writes", kind, database, (idsMost-age)/1e6)
+		return nil
+	})
 	if err != nil {
 		d.trouble(check, err)
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 )
 
-// New returns the exporter of a lane, with the settings and secrets of the configuration.
+// New returns the exporter of a lane, with the settings and secrets of the configuration. Its error is a
+// *SettingsError.
 func New(settings *config.Config, name string, log *slog.Logger) (exporter.Exporter, error) {
 	if !settings.Bills(name) {
 		return open(settings, name, log, settings.Lanes[name].Settings.New)

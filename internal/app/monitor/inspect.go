@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -91,13 +92,12 @@ func checkCombinations(ctx context.Context, in *Inspection) error {
 func checkUnconfirmable(ctx context.Context, in *Inspection) error {
 	var lane string
 	var n int
-	rows, err := in.DB.Query(ctx, `
+	err := fetch.Rows(ctx, in.DB, "count unreadable items", `
 SELECT exporter, sum(cardinality(a.items))
   FROM weir.reconcilers r, unnest('{live,test}'::text[]) m (mode),
        LATERAL (SELECT items FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
  GROUP BY 1
- ORDER BY 1`)
-	err = machine.Each("count unreadable items", rows, err, []any{&lane, &n}, func() error {
+ ORDER BY 1`).Each([]any{&lane, &n}, func() error {
 		in.Add("unverified.unmapped", health.Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
 		return nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -62,8 +63,7 @@ SELECT lower(g), upper(g), (h.adopted_as IN ('` + string(home.Upgrade) + `', '` 
 func (in *Inspection) lostTimes(ctx context.Context) error {
 	var from, to time.Time
 	var harmless bool
-	rows, err := in.DB.Query(ctx, lostTimesSQL)
-	return machine.Each("read lost times", rows, err, []any{&from, &to, &harmless}, func() error {
+	return fetch.Rows(ctx, in.DB, "read lost times", lostTimesSQL).Each([]any{&from, &to, &harmless}, func() error {
 		level := health.Warn
 		if harmless {
 			level = health.Info

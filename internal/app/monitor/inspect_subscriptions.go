@@ -1,9 +1,7 @@
 package monitor
 
 import (
-	"cmp"
 	"context"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -18,8 +16,8 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 		return nil
 	}
 	for _, s := range all {
-		if problem, fix, _ := strings.Cut(s.Problem, ": "); problem != "" {
-			in.Add("subscription.failing", health.Bad, cmp.Or(fix, "see docs/subscriptions.md"), "subscription %s: %s", s.Name, problem)
+		if s.Problem != "" {
+			in.Add("subscription.failing", health.Bad, "see docs/subscriptions.md", "subscription %s: %s", s.Name, s.Problem)
 		}
 		if s.Held > 0 {
 			found := in.Add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -20,8 +19,7 @@ func checkTables(ctx context.Context, in *Inspection) error {
 			return err
 		}
 		for _, unwatched := range all {
-			text, fix, _ := strings.Cut(unwatched, ": ")
-			in.Add("usage.unwatched", health.Warn, fix, "%s", text)
+			in.Add("usage.unwatched", health.Warn, "see docs/tables.md", "%s", unwatched)
 		}
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/home"
@@ -65,8 +64,8 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
-			problem, mend, _ := strings.Cut(s.Problem, ": ")
-			found := in.Add("usage.source", health.Bad, mend, "%s: %s", s.Relation(), problem)
+			found := in.Add("usage.source", health.Bad, "until then, it isn't billed in full: see weir usage status",
+				"%s: %s", s.Relation(), s.Problem)
 			found.Unbilled = true
 		case s.Uncounted && age > uncountedFor:
 			in.Add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))

@@ -4,15 +4,15 @@ import (
 	"context"
 	"encoding/json"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
 // read runs a query of one row, and returns its columns as the fields of T. They travel as JSON, so that one statement
 // can return several lists.
 func read[T any](ctx context.Context, db machine.DB, step, sql string, args ...any) (found T, err error) {
-	var text string
-	rows, err := db.Query(ctx, `SELECT to_json(whole)::text FROM (`+sql+`) whole`, args...)
-	if err := machine.One(step, rows, err, &text); err != nil {
+	text, err := fetch.Value[string](ctx, db, step, `SELECT to_json(whole)::text FROM (`+sql+`) whole`, args...)
+	if err != nil {
 		return found, err
 	}
 	err = json.Unmarshal([]byte(text), &found)

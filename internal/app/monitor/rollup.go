@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -128,7 +129,5 @@ SELECT (SELECT count(*) FROM rollups) + (SELECT count(*) FROM events) + (SELECT 
 
 // Prune removes a batch of old rollups, events and reports, and returns their number.
 func Prune(ctx context.Context, db machine.DB) (removed int64, err error) {
-	rows, err := db.Query(ctx, pruneSQL)
-	err = machine.One("remove old rollups", rows, err, &removed)
-	return removed, err
+	return fetch.Value[int64](ctx, db, "remove old rollups", pruneSQL)
 }

@@ -59,6 +59,7 @@ type Held struct {
 	Reason  string    `json:"reason"` // as in weir usage status
 	Windows int64     `json:"windows"`
 	Rows    int64     `json:"rows"`
+	Amount  string    `json:"amount,omitempty"` // that isn't billed; "" for last values
 	Tenants int64     `json:"tenants"`
 	Tenant  string    `json:"tenant"` // the first of them
 	Since   time.Time `json:"since"`
@@ -71,12 +72,14 @@ const heldSQL = `
 SELECT json_agg(h ORDER BY since, meter)
   FROM (SELECT u.*, ` + closesSQL + ` AS closes
           FROM (SELECT meter, reason, count(*) AS windows, sum(rows) AS rows, count(DISTINCT tenant_key) AS tenants,
+                       trim_scale(sum(amount))::text AS amount,
                        min(tenant_key) AS tenant, min(from_at) AS since, sum(count(*)) OVER () >= $1::integer AS partial
-                  FROM ((SELECT meter, held AS reason, rows, tenant_key, from_at FROM weir.windows WHERE held IS NOT NULL ORDER BY from_at LIMIT $1::integer)
+                  FROM ((SELECT meter, held AS reason, rows, tenant_key, from_at, CASE WHEN aggregate <> 'last' THEN total - emitted END AS amount
+                           FROM weir.windows WHERE held IS NOT NULL ORDER BY from_at LIMIT $1::integer)
                          UNION ALL
                         (SELECT meter, CASE WHEN meter = '' THEN 'invalid'
                                             WHEN EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at) THEN 'window_locked'
-                                            ELSE 'unknown_meter' END, rows, tenant_key, from_at
+                                            ELSE 'unknown_meter' END, rows, tenant_key, from_at, value
                            FROM weir.strays t
                           ORDER BY source, meter
                           LIMIT $1::integer)) w

@@ -78,6 +78,12 @@ func Unchecked(what string, err error) Problem {
 	return New("unchecked.failed", Bad, fix, format, what, pgerr.Text(err))
 }
 
+// In returns the problem as one of a lane.
+func (p Problem) In(lane string) Problem {
+	p.Lane = lane
+	return p
+}
+
 // Kind returns the first part of the code.
 func (p Problem) Kind() string {
 	kind, _, _ := strings.Cut(p.Code, ".")
