@@ -1,7 +1,6 @@
 package nats
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
+	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,19 +24,9 @@ type response struct {
 	err  error
 }
 
-// rule says what a class of responses means.
-type rule struct {
-	name   string
-	covers func(*response) bool
-	kind   exporter.Kind
-	health exporter.Health
-	cost   machine.Cost
-	code   string
-}
-
 // rules classify every response. THE ORDER MATTERS: the first rule that covers the response decides, and the last one covers
 // all.
-var rules = []rule{
+var rules = verdict.Table[response]{
 	{"stored", func(r *response) bool { return r.err == nil && !r.ack.Duplicate },
 		exporter.Accepted, exporter.Healthy, machine.Counted, ""},
 	{"stored by an earlier attempt", func(r *response) bool { return r.err == nil },
@@ -77,7 +67,7 @@ var rules = []rule{
 		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
 	{"no response in time", is(context.DeadlineExceeded),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
-	{"connection lost, or a response that weir doesn't know", func(*response) bool { return true },
+	{"connection lost, or a response that weir doesn't know", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, "no_acknowledgement"},
 }
 
@@ -107,8 +97,7 @@ func refused(r *response) bool {
 
 // classify returns the outcome that a response means. A refusal becomes uncertain if an earlier attempt may have been stored.
 func classify(item *machine.Item, r response) exporter.Outcome {
-	found := &rules[slices.IndexFunc(rules, func(known rule) bool { return known.covers(&r) })]
-	o := exporter.Outcome{Kind: found.kind, Health: found.health, Cost: found.cost, Code: found.code, All: found.health == exporter.RateLimited}
+	o := rules.Of(r)
 	if r.err == nil {
 		o.Ref = fmt.Sprintf("%s/%d", r.ack.Stream, r.ack.Sequence)
 		return o
@@ -116,7 +105,7 @@ func classify(item *machine.Item, r response) exporter.Outcome {
 	if subjectFull(&r) {
 		o = o.ForRoom(item, true)
 	}
-	o.Detail = sanitize.Detail(found.name + ": " + r.err.Error())
+	o.Detail = sanitize.Detail(o.Detail + ": " + r.err.Error())
 	return o.OrUncertain(item, true)
 }
 
@@ -128,10 +117,5 @@ const (
 
 // Codes implements exporter.Coded.
 func (e *Exporter) Codes() []string {
-	all := []string{route.CodeUnlisted, codeNotTaken, codeForbidden}
-	for _, r := range rules {
-		all = append(all, cmp.Or(r.code, exporter.Duplicate))
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
+	return rules.Codes(route.CodeUnlisted, codeNotTaken, codeForbidden)
 }

@@ -9,23 +9,14 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
+	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
 
-// rule says what a class of responses means.
-type rule struct {
-	name   string
-	covers func(*response) bool
-	kind   exporter.Kind
-	health exporter.Health
-	cost   machine.Cost
-	code   string
-}
-
 // rules classify every response. THE ORDER MATTERS: the first rule that covers the response decides, and the last one covers
 // all.
-var rules = []rule{
+var rules = verdict.Table[response]{
 	// No queue has the item.
 	{"the lane doesn't allow the kind", failed(errUnlisted),
 		exporter.Quarantined, exporter.NotCalled, machine.Counted, route.CodeUnlisted},
@@ -45,7 +36,7 @@ var rules = []rule{
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "access_refused"},
 	{"no such exchange", unsent(closed(amqp.NotFound)),
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "no_exchange"},
-	{"never sent: no name, no route, no handshake, no time", unsent(func(*response) bool { return true }),
+	{"never sent: no name, no route, no handshake, no time", unsent(verdict.Always[response]),
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "unreachable"},
 
 	// The server confirms a message that it has returned, too: it is done with it.
@@ -63,7 +54,7 @@ var rules = []rule{
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
 	{"channel or connection closed without a confirm", func(r *response) bool { return r.err != nil },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "closed"},
-	{"a queue didn't take it, perhaps since it is full; others may have", func(*response) bool { return true },
+	{"a queue didn't take it, perhaps since it is full; others may have", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, codeNack},
 }
 
@@ -90,14 +81,9 @@ func unsent(covers func(*response) bool) func(*response) bool {
 
 // classify returns the outcome that a response means.
 func classify(r response) exporter.Outcome {
-	rule := &rules[slices.IndexFunc(rules, func(rule rule) bool { return rule.covers(&r) })]
-	o := exporter.Outcome{Kind: rule.kind, Health: rule.health, Cost: rule.cost, Code: rule.code}
-	switch {
-	case o.Kind == exporter.Accepted:
-	case r.err != nil:
+	o := rules.Of(r)
+	if o.Kind != exporter.Accepted && r.err != nil {
 		o.Detail = sanitize.Detail(r.err.Error())
-	default:
-		o.Detail = rule.name
 	}
 	return o
 }
@@ -121,12 +107,4 @@ func (s *Settings) outcome(item *machine.Item, r response) exporter.Outcome {
 }
 
 // Codes implements exporter.Coded.
-func (*Exporter) Codes() (all []string) {
-	for _, r := range rules {
-		if r.code != "" {
-			all = append(all, r.code)
-		}
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
-}
+func (*Exporter) Codes() []string { return rules.Codes() }

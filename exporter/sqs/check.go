@@ -42,14 +42,14 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 func (e *Exporter) checkQueue(ctx context.Context, report *risk.Report, queue string) {
 	a, r := e.attributes(ctx, queue)
 	keeps := a.seconds("MessageRetentionPeriod")
-	switch rule := ruleFor(&r); {
-	case rule.code == codeMissing:
+	switch o := rules.Of(r); {
+	case o.Code == codeMissing:
 		report.Fail("create it, or correct sqs.queue_url or weir's access to the account", "there is no queue %s", queue)
-	case rule.code == codeForbidden:
+	case o.Code == codeForbidden:
 		report.Skip("allow sqs:GetQueueAttributes; sending doesn't need it", "weir may not read the settings of the queue %s", queue)
-	case rule.health == exporter.Unauthorized:
+	case o.Health == exporter.Unauthorized:
 		e.forget()
-		report.Fail(rule.name, "SQS doesn't let weir in: %s", sanitize.Detail(r.cause()))
+		report.Fail(o.Detail, "SQS doesn't let weir in: %s", sanitize.Detail(r.cause()))
 	case r.err != nil:
 		report.Fail("check the network, and sqs.queue_url", "SQS doesn't show the queue %s: %s", queue, sanitize.Detail(r.cause()))
 	case keeps == 0:
@@ -71,7 +71,7 @@ func (e *Exporter) checkDeadLetters(ctx context.Context, report *risk.Report, qu
 	dead := policy.DeadLetterTargetArn[strings.LastIndexByte(policy.DeadLetterTargetArn, ':')+1:] // it has the same account and region
 	a, r := e.attributes(ctx, dead)
 	switch keeps := a.seconds("MessageRetentionPeriod"); {
-	case ruleFor(&r).code == codeMissing:
+	case rules.Of(r).Code == codeMissing:
 		report.Warn("create it, or correct the RedrivePolicy", "the dead-letter queue %s of %s is missing", dead, queue)
 	case keeps == 0:
 		report.Skip("allow sqs:GetQueueAttributes there", "weir can't read the retention period of the dead-letter queue %s", dead)

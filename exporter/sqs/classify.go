@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
+	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
@@ -22,16 +23,6 @@ type response struct {
 	status int    // of a request that has failed as a whole; 0 if there was no response
 	id     string // of the message, if SQS has taken it
 	err    error  // otherwise
-}
-
-// rule says what a class of responses means.
-type rule struct {
-	name   string
-	covers func(*response) bool
-	kind   exporter.Kind
-	health exporter.Health
-	cost   machine.Cost
-	code   string
 }
 
 var (
@@ -48,7 +39,7 @@ const (
 
 // rules classify every response. THE ORDER MATTERS: the first rule that covers the response decides, and the last one covers
 // all. SQS has two names for many errors: that of its JSON protocol, and the older one, which the SDK prefers.
-var rules = []rule{
+var rules = verdict.Table[response]{
 	{"taken", func(r *response) bool { return r.err == nil },
 		exporter.Accepted, exporter.Healthy, machine.Counted, ""},
 
@@ -101,7 +92,7 @@ var rules = []rule{
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
 	{"trouble at SQS", named("InternalError", "InternalFailure", "ServiceUnavailable"),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "server_error"},
-	{"connection lost, or a response that weir doesn't know", func(*response) bool { return true },
+	{"connection lost, or a response that weir doesn't know", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, "no_acknowledgement"},
 }
 
@@ -128,10 +119,6 @@ func named(names ...string) func(*response) bool {
 	}
 }
 
-func ruleFor(r *response) *rule {
-	return &rules[slices.IndexFunc(rules, func(known rule) bool { return known.covers(r) })]
-}
-
 // cause returns the error without the SDK's preamble, and only its first line: the others may quote a session's token.
 func (r *response) cause() string {
 	err := r.err
@@ -152,23 +139,18 @@ func (r *response) cause() string {
 
 // classify returns the outcome that a response means for an entry.
 func (e *Exporter) classify(n *entry, r response) exporter.Outcome {
-	found := ruleFor(&r)
-	if e.route.Varies() && slices.Contains([]string{codeMissing, codeForbidden, codeKey}, found.code) {
-		return route.Hold(n.item, exporter.Healthy, found.code, fmt.Sprintf("SQS takes nothing for the queue %s: %s", n.queue, found.name))
+	o := rules.Of(r)
+	if e.route.Varies() && slices.Contains([]string{codeMissing, codeForbidden, codeKey}, o.Code) {
+		return route.Hold(n.item, exporter.Healthy, o.Code, fmt.Sprintf("SQS takes nothing for the queue %s: %s", n.queue, o.Detail))
 	}
-	o := exporter.Outcome{Kind: found.kind, Health: found.health, Cost: found.cost, Code: found.code, Ref: r.id, All: found.health == exporter.RateLimited}
+	o.Ref = r.id
 	if r.err != nil {
-		o.Detail = sanitize.Detail(found.name + ": " + r.cause())
+		o.Detail = sanitize.Detail(o.Detail + ": " + r.cause())
 	}
 	return o
 }
 
 // Codes implements exporter.Coded.
 func (*Exporter) Codes() []string {
-	all := []string{route.CodeUnlisted}
-	for _, r := range rules[1:] {
-		all = append(all, r.code)
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
+	return rules.Codes(route.CodeUnlisted)
 }

@@ -73,7 +73,7 @@ func (e *Exporter) send(ctx context.Context, request []*entry) {
 		return
 	}
 	whole, each := e.call(ctx, request)
-	if len(request) > 1 && ruleFor(&whole).kind == exporter.Rejected {
+	if len(request) > 1 && rules.Of(whole).Kind == exporter.Rejected {
 		for i := range request {
 			e.send(ctx, request[i:i+1])
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // connection returns what is wrong with a connection string.
@@ -32,4 +33,9 @@ func (c *Config) connection(dsn DSN) error {
 	}
 	c.secrets.Add(settings.Password) // it may come from a password file
 	return nil
+}
+
+func (c *Config) checkConnection(wrong *setting.Problems, path setting.Path, dsn DSN) {
+	err := c.connection(dsn)
+	wrong.Check(err == nil, path, "%v", err)
 }

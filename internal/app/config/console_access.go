@@ -30,7 +30,6 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 		wrong.Check(setting.Loopback(host) || s.HasUsers(), at+".users", "is missing: a console that other machines can reach needs it, users_file or proxy.user_header")
 	}
 	wrong.Check(basePath.MatchString(s.BasePath), at+".base_path", "%s is not a path: begin and end it with a slash, as in /ops/weir/", s.BasePath)
-	wrong.Check(s.Users == "" || s.UsersFile == "", at+".users_file", "can't be used together with http.console.users: keep one of them")
 	err := c.learnUsers(s.Users)
 	wrong.Check(err == nil, at+".users", "%v", err)
 	wrong.Check((s.CertificateFile == "") == (s.KeyFile == ""), at+".key_file", "and http.console.certificate_file need each other: set both")
@@ -43,8 +42,7 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 	for _, key := range s.Redact {
 		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact", "%s is what pages show of a bill, and can't be hidden: remove it", setting.Text(key))
 	}
-	err = c.connection(s.DatabaseURL)
-	wrong.Check(err == nil, at+".database_url", "%v", err)
+	c.checkConnection(wrong, at+".database_url", s.DatabaseURL)
 }
 
 // ConsoleUsers returns the lines of http.console.users, or of its file.

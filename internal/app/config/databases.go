@@ -112,13 +112,10 @@ func (c *Config) validateDatabases(wrong *setting.Problems) {
 			wrong.Check(false, at+".url", "is also the URL of %s: list each database once", setting.Text(other))
 		}
 		first[d.URL] = label
-		err := c.connection(d.URL)
-		wrong.Check(err == nil, at+".url", "%v", err)
-		err = c.connection(one.HTTP.Console.DatabaseURL)
-		wrong.Check(err == nil, at+".console_url", "%v", err)
+		c.checkConnection(wrong, at+".url", d.URL)
+		c.checkConnection(wrong, at+".console_url", one.HTTP.Console.DatabaseURL)
 		if d.ReplicationURL != d.URL {
-			err = c.connection(d.ReplicationURL)
-			wrong.Check(err == nil, at+".replication_url", "%v", err)
+			c.checkConnection(wrong, at+".replication_url", d.ReplicationURL)
 		}
 		if c.Replication.Validate() == nil && one.Replication.Enabled {
 			wrong.Check(one.Replication.Validate() == nil, at+".slot", "%s can't name a slot: use up to 63 characters from a to z, 0 to 9 and _", one.Replication.Slot)

@@ -3,7 +3,9 @@ package config
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 
@@ -13,7 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
-// held is a secret of a lane, and implements exporter.SecretSource. If it is in a file, it has no text before Open.
+// held is a secret, and implements exporter.SecretSource. If it is in a file, it has no text before Open.
 type held struct {
 	path  string
 	given Secret
@@ -23,6 +25,9 @@ type held struct {
 	check func(string) error
 	now   *Rotating // nil before Open
 }
+
+// warner takes a warning about a setting.
+type warner func(path, format string, args ...any)
 
 // fileSuffix makes the key of a secret the key of its file.
 const fileSuffix = "_file"
@@ -100,14 +105,27 @@ func (c *Config) Open(lane string, changed func(name string, found Secret, err e
 	return nil
 }
 
-func (c *Config) validateHeld(wrong *setting.Problems, lane string) {
-	for _, h := range c.heldBy(lane) {
+// allHeld returns all secrets in effect that may be given as a text or in a file.
+func (c *Config) allHeld() []*held {
+	all := []*held{
+		{path: "tracing.headers", given: c.Tracing.Headers, file: c.Tracing.HeadersFile},
+		{path: "http.console.users", given: c.HTTP.Console.Users, file: c.HTTP.Console.UsersFile},
+		{path: "usage.ingest.token", given: c.Usage.Ingest.Token, file: c.Usage.Ingest.TokenFile},
+	}
+	for _, lane := range slices.Sorted(maps.Keys(c.Lanes)) {
+		all = append(all, c.heldBy(lane)...)
+	}
+	return all
+}
+
+func (c *Config) validateHeld(wrong *setting.Problems) {
+	for _, h := range c.allHeld() {
 		wrong.Check(h.given == "" || h.file == "", setting.Path(h.path+fileSuffix), "can't be used together with %s: keep one of them", setting.Path(h.path))
 	}
 }
 
 // warnFile warns of a file with a secret that weir run will refuse. It may be missing where settings are only checked.
-func warnFile(path, file string, warn func(path, format string, args ...any)) {
+func warnFile(path, file string, warn warner) {
 	if file == "" {
 		return
 	}
@@ -116,11 +134,11 @@ func warnFile(path, file string, warn func(path, format string, args ...any)) {
 	}
 }
 
-func (c *Config) warnHeld(lane string, warn func(path, format string, args ...any)) {
-	for _, h := range c.heldBy(lane) {
+func (c *Config) warnHeld(warn warner) {
+	for _, h := range c.allHeld() {
 		if h.given != "" && c.Origin(h.path).Kind == "file" {
-			key := h.path[strings.LastIndexByte(h.path, '.')+1:]
-			warn(h.path, "is in the configuration file: use the environment or %s%s to keep it out of backups and reviews", key, fileSuffix)
+			warn(h.path, "is in the configuration file: use the environment or %s%s to keep it out of backups and reviews",
+				lastKey(h.path), fileSuffix)
 		}
 		warnFile(h.path+fileSuffix, h.file, warn)
 	}

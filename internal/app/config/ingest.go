@@ -30,7 +30,6 @@ func (c *Config) validateIngest(wrong *setting.Problems) {
 	checkAddress(wrong, at+".listen", i.Listen)
 	wrong.Check(i.Listen == "" || i.Listen != c.HTTP.Listen && i.Listen != c.HTTP.Webhooks, at+".listen", "%s is also http.listen or http.webhooks: use an address of its own", i.Listen)
 	wrong.Check(i.Listen == "" || i.Token != "" || i.TokenFile != "", at+".token", "is missing: usage.ingest.listen needs it, or token_file")
-	wrong.Check(i.Token == "" || i.TokenFile == "", at+".token_file", "can't be used together with usage.ingest.token: keep one of them")
 	if i.Token != "" {
 		err := c.learnTokens(i.Token)
 		wrong.Check(err == nil, at+".token", "%v", err)

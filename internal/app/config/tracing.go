@@ -35,17 +35,12 @@ func (c *Config) validateTracing(wrong *setting.Problems) {
 		wrong.Check(valid, at+".url", "needs http or https, a host and a path, and no password: write it like http://localhost:4318/v1/traces")
 	}
 	wrong.Check(t.Sample >= 0 && t.Sample <= 1, at+".sample", "%v: must be from 0 to 1", t.Sample)
-	wrong.Check(t.Headers == "" || t.HeadersFile == "", at+".headers_file", "can't be used together with tracing.headers: keep one of them")
 	err := c.learnHeaders(t.Headers)
 	wrong.Check(err == nil, at+".headers", "%v", err)
 }
 
-func (c *Config) warnTracing(warn func(path, format string, args ...any)) {
+func (c *Config) warnTracing(warn warner) {
 	t := &c.Tracing
-	if t.Headers != "" && c.Origin("tracing.headers").Kind == "file" {
-		warn("tracing.headers", "is in the configuration file: use the environment or headers_file to keep it out of backups and reviews")
-	}
-	warnFile("tracing.headers_file", t.HeadersFile, warn)
 	if u, err := url.Parse(t.URL); err == nil && u.Scheme == "http" && !setting.Loopback(u.Hostname()) && (t.Headers != "" || t.HeadersFile != "") {
 		warn("tracing.url", "somebody in the network may read tracing.headers: use https")
 	}

@@ -30,6 +30,7 @@ func (c *Config) validate() (errs []error) {
 		for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
 			c.validateLane(&wrong, name, c.Lanes[name])
 		}
+		c.validateHeld(&wrong)
 		c.validateUsage(&wrong)
 		c.validateIngest(&wrong)
 		c.validateInbox(&wrong)
@@ -64,7 +65,6 @@ func (c *Config) validateLane(wrong *setting.Problems, name string, l *Lane) {
 	} else {
 		wrong.Check(err == nil, at, "%v", err)
 	}
-	c.validateHeld(wrong, name)
 	horizon := setting.Path("policy.horizon")
 	if l.Horizon != c.Policy.Horizon {
 		horizon = setting.Path("lanes." + name + ".horizon")
@@ -120,10 +120,8 @@ func (c *Config) validateHTTP(wrong *setting.Problems) {
 func (c *Config) validateDatabase(wrong *setting.Problems) {
 	d := &c.Database
 	wrong.Check(d.PoolSize > 0, "database.pool_size", "%d: must be at least 1", d.PoolSize)
-	err := c.connection(d.URL)
-	wrong.Check(err == nil, "database.url", "%v", err)
+	c.checkConnection(wrong, "database.url", d.URL)
 	if d.ReplicationURL != d.URL {
-		err = c.connection(d.ReplicationURL)
-		wrong.Check(err == nil, "database.replication_url", "%v", err)
+		c.checkConnection(wrong, "database.replication_url", d.ReplicationURL)
 	}
 }

@@ -24,7 +24,8 @@ func (c *Config) Warnings() []string {
 		out = append(out, path+": "+fmt.Sprintf(format, args...))
 	}
 	c.warnTracing(warn)
-	c.warnConsole(warn)
+	c.warnHeld(warn)
+	warnFile("http.console.key_file", c.HTTP.Console.KeyFile, warn)
 	if c.Replication.MaxRetainedWAL == 0 {
 		warn("replication.max_retained_wal", "is off: while nobody reads the slot, the server keeps all its WAL, until its disk is full, unless max_slot_wal_keep_size is set")
 	}
@@ -34,10 +35,6 @@ func (c *Config) Warnings() []string {
 	if c.HTTP.Webhooks != "" && !c.takesWebhooks() {
 		warn("http.webhooks", "has no effect, because no lane has a stripe.webhook_secret")
 	}
-	if c.Usage.Ingest.Token != "" && c.Origin("usage.ingest.token").Kind == "file" {
-		warn("usage.ingest.token", "is in the configuration file: use the environment or token_file to keep it out of backups and reviews")
-	}
-	warnFile("usage.ingest.token_file", c.Usage.Ingest.TokenFile, warn)
 	for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
 		c.warnLane(name, c.Lanes[name], warn)
 	}
@@ -47,7 +44,7 @@ func (c *Config) Warnings() []string {
 	return out
 }
 
-func (c *Config) warnLane(name string, l *Lane, warn func(path, format string, args ...any)) {
+func (c *Config) warnLane(name string, l *Lane, warn warner) {
 	at := "lanes." + name
 	if l.Type == "null" {
 		warn(at+".type", "is null: items are accepted without being sent, and never billed")
@@ -76,7 +73,6 @@ func (c *Config) warnLane(name string, l *Lane, warn func(path, format string, a
 	if q, ok := l.Settings.(interface{ FIFO() bool }); ok && q.FIFO() && l.Order == machine.BestEffort {
 		warn(at+".order", "is best_effort, so items may overtake each other on their way to the FIFO queue: set it to per_key")
 	}
-	c.warnHeld(name, warn)
 	if c.Account(name).webhooks && c.HTTP.Webhooks == "" {
 		warn(section+".webhook_secret", "has no effect, because http.webhooks is off")
 	}
@@ -112,7 +108,7 @@ func (c *Config) databaseWarnings() (out []string) {
 }
 
 // warnConnections checks the encryption and the roles of the connections to one database.
-func (c *Config) warnConnections(warn func(path, format string, args ...any)) {
+func (c *Config) warnConnections(warn warner) {
 	d := &c.Database
 	if pooled := poolerSign(d.ReplicationURL); c.Replication.Enabled && pooled != "" {
 		warn("database.replication_url", "%s looks like a pooler, which doesn't pass on replication: use the server's own address", pooled)
@@ -184,13 +180,4 @@ func poolerSign(dsn DSN) string {
 		}
 	}
 	return ""
-}
-
-func (c *Config) warnConsole(warn func(path, format string, args ...any)) {
-	s := &c.HTTP.Console
-	if s.Users != "" && c.Origin("http.console.users").Kind == "file" {
-		warn("http.console.users", "is in the configuration file: use the environment or users_file to keep it out of backups and reviews")
-	}
-	warnFile("http.console.users_file", s.UsersFile, warn)
-	warnFile("http.console.key_file", s.KeyFile, warn)
 }

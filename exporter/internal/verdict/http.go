@@ -1,0 +1,57 @@
+package verdict
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/transmit"
+	"github.com/weir-relay/weir/machine"
+)
+
+// HTTP is the table of a destination that answers with a status. A rule without a code has http_ and the status.
+type HTTP = Table[transmit.Response]
+
+// NoResponse covers all requests that have got none.
+var NoResponse = HTTP{
+	{"given up before sending", func(a *transmit.Response) bool { return !a.Sent && errors.Is(a.Err, context.Canceled) },
+		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
+	{"never sent: no name, no route, no handshake, no time", func(a *transmit.Response) bool { return !a.Sent },
+		exporter.Retry, exporter.Unreachable, machine.Unsent, "unreachable"},
+	{"given up after sending", func(a *transmit.Response) bool { return errors.Is(a.Err, context.Canceled) },
+		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
+	{"no response in time", func(a *transmit.Response) bool { return errors.Is(a.Err, context.DeadlineExceeded) },
+		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
+	{"connection lost without a response", Status(0),
+		exporter.Retry, exporter.Unreachable, machine.Counted, "connection_lost"},
+}
+
+// Status covers the responses with one of the statuses.
+func Status(statuses ...int) func(*transmit.Response) bool {
+	return func(a *transmit.Response) bool { return slices.Contains(statuses, a.Status) }
+}
+
+// OfHTTP returns the outcome of a response. slowDown is the wait after a rate limit that names none.
+func OfHTTP(rules HTTP, a transmit.Response, slowDown time.Duration) exporter.Outcome {
+	o := rules.Of(a)
+	o.Code = cmp.Or(o.Code, fmt.Sprintf("http_%d", a.Status))
+	switch {
+	case a.Err != nil:
+		o.Detail = sanitize.Detail(a.Err.Error())
+	case o.Kind != exporter.Accepted:
+		o.Detail = sanitize.Detail(o.Detail + ": " + string(a.Body))
+	}
+	switch asked := transmit.RetryAfter(a.Header); {
+	case o.Health == exporter.RateLimited:
+		o.Pause = asked
+		o.After = machine.Jitter(cmp.Or(asked, slowDown))
+	case o.Kind == exporter.Retry:
+		o.After = machine.Jitter(asked)
+	}
+	return o
+}
