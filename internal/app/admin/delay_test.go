@@ -12,25 +12,26 @@ import (
 func TestItemsThatWaitNeedAPerson(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for name, c := range map[string]struct {
-		age                             time.Duration
+		age, idle                       time.Duration
 		keys                            int
 		othersPass, gone, paused, needs bool
 		standstill                      string
 	}{
-		"flows":        {age: time.Second},
-		"a hiccup":     {age: time.Second, keys: 4, standstill: "failing for 4 keys"},
-		"some fail":    {age: 2 * time.Minute, keys: 4, othersPass: true, standstill: "failing for 4 keys"},
-		"all fail":     {age: 2 * time.Minute, keys: 4, needs: true, standstill: "every send fails"},
-		"one is stuck": {age: 6 * time.Minute, keys: 1, othersPass: true, needs: true, standstill: "failing for 1 key"},
-		"old":          {age: 6 * time.Minute, needs: true, standstill: "behind"},
-		"killed":       {age: time.Second, gone: true, needs: true, standstill: "its relay may have died"},
-		"a pause":      {age: 6 * time.Minute, paused: true, standstill: "paused: unreachable"},
-		"a long pause": {age: 2 * time.Hour, paused: true, needs: true, standstill: "paused: unreachable"},
+		"flows":              {age: time.Second},
+		"a hiccup":           {age: time.Second, keys: 4, standstill: "failing for 4 keys"},
+		"some fail":          {age: 2 * time.Minute, keys: 4, othersPass: true, standstill: "failing for 4 keys"},
+		"all fail":           {age: 2 * time.Minute, keys: 4, needs: true, standstill: "every send fails"},
+		"only they are left": {age: 3 * time.Minute, idle: 2 * time.Minute, keys: 4, othersPass: true, needs: true, standstill: "failing for 4 keys"},
+		"one is stuck":       {age: 6 * time.Minute, keys: 1, othersPass: true, needs: true, standstill: "failing for 1 key"},
+		"old":                {age: 6 * time.Minute, needs: true, standstill: "behind"},
+		"killed":             {age: time.Second, gone: true, needs: true, standstill: "its relay may have died"},
+		"a pause":            {age: 6 * time.Minute, paused: true, standstill: "paused: unreachable"},
+		"a long pause":       {age: 2 * time.Hour, paused: true, needs: true, standstill: "paused: unreachable"},
 	} {
 		since := now.Add(-c.age)
 		report := monitor.LaneReport{Isolated: c.keys, Longest: []schedule.Isolated{{Since: since}}}
 		if c.othersPass {
-			report.LastSuccess = &now
+			report.LastSuccess = new(now.Add(-c.idle))
 		}
 		if c.paused {
 			report.Paused, report.Pause = schedule.Unreachable, &relay.Pause{Since: since}

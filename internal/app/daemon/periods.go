@@ -55,7 +55,7 @@ func (w *work) keepCalendar() {
 		}
 	}
 	if len(k.learners)+len(k.repeated) == 0 {
-		return nil
+		return
 	}
 	w.enqueue = append(w.enqueue, k.learnOnce, k.repeat)
 	w.jobs = append(w.jobs, job.Job{

@@ -10,7 +10,7 @@ import (
 // The check skips unknown objects and overloaded functions. A role without grants shows that the lists have none.
 func TestEveryGrantIsChecked(t *testing.T) {
 	t.Parallel()
-	db := pgtest.New(t)
+	db := pgtest.Migrated(t)
 	db.Exec(t, `GRANT USAGE ON SCHEMA weir TO PUBLIC;
 REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM PUBLIC; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`)
 	all := slices.Concat(needsAlways, needsAfterwards, needsUsage, grants("EXECUTE", "record_events"))
