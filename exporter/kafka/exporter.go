@@ -21,13 +21,13 @@ type Exporter struct {
 	idle []*producer // those whose last call succeeded
 }
 
-var (
-	_ exporter.Placed  = (*Exporter)(nil)
-	_ exporter.Scoped  = (*Exporter)(nil)
-	_ exporter.Coded   = (*Exporter)(nil)
-	_ exporter.Ordered = (*Exporter)(nil)
-	_ exporter.Checked = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Placed
+	exporter.Scoped
+	exporter.Coded
+	exporter.Ordered
+	exporter.Checked
+} = (*Exporter)(nil)
 
 const dialTime = 5 * time.Second
 

@@ -26,12 +26,12 @@ type Exporter struct {
 	catalog   *catalog
 }
 
-var (
-	_ exporter.Scoped  = (*Exporter)(nil)
-	_ exporter.Placed  = (*Exporter)(nil)
-	_ exporter.Coded   = (*Exporter)(nil)
-	_ exporter.Checked = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Scoped
+	exporter.Placed
+	exporter.Coded
+	exporter.Checked
+} = (*Exporter)(nil)
 
 const (
 	batch    = 100              // Metronome's limit

@@ -18,12 +18,12 @@ import (
 // Records reads what Metronome has recorded: its sums of usage, and single events. They are safe for concurrent use.
 type Records struct{ e *Exporter }
 
-var (
-	_ reconcile.Records  = Records{}
-	_ reconcile.Matcher  = Records{}
-	_ reconcile.Detailed = Records{}
-	_ reconcile.Finder   = Records{}
-)
+var _ interface {
+	reconcile.Records
+	reconcile.Matcher
+	reconcile.Detailed
+	reconcile.Finder
+} = Records{}
 
 // Records returns the records of the lane's environment.
 func (e *Exporter) Records() Records { return Records{e} }

@@ -33,10 +33,10 @@ type Settings struct {
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
 }
 
-var (
-	_ exporter.Doubtful  = (*Settings)(nil)
-	_ exporter.Forgetful = (*Settings)(nil)
-)
+var _ interface {
+	exporter.Doubtful
+	exporter.Forgetful
+} = (*Settings)(nil)
 
 // Defaults returns settings that lack only the token and its mode.
 func Defaults() *Settings {

@@ -26,12 +26,12 @@ type Exporter struct {
 	denials    denials
 }
 
-var (
-	_ exporter.Placed  = (*Exporter)(nil)
-	_ exporter.Scoped  = (*Exporter)(nil)
-	_ exporter.Coded   = (*Exporter)(nil)
-	_ exporter.Checked = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Placed
+	exporter.Scoped
+	exporter.Coded
+	exporter.Checked
+} = (*Exporter)(nil)
 
 // batch is how many items a call publishes at once. Each has its own message and outcome.
 const batch = 100

@@ -50,10 +50,10 @@ type Settings struct {
 	Timeout time.Duration `yaml:"timeout"`
 }
 
-var (
-	_ exporter.Forgetful = (*Settings)(nil)
-	_ exporter.Doubtful  = (*Settings)(nil)
-)
+var _ interface {
+	exporter.Forgetful
+	exporter.Doubtful
+} = (*Settings)(nil)
 
 // Defaults returns settings that lack the servers, the stream and the subject.
 func Defaults() *Settings {

@@ -21,12 +21,12 @@ type Exporter struct {
 	forbidsKeys atomic.Bool // the server has refused a routing key
 }
 
-var (
-	_ exporter.Placed = (*Exporter)(nil)
-	_ exporter.Scoped = (*Exporter)(nil)
-	_ exporter.Coded  = (*Exporter)(nil)
-	_ exporter.Broker = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Placed
+	exporter.Scoped
+	exporter.Coded
+	exporter.Broker
+} = (*Exporter)(nil)
 
 // batch is the largest number of items in one call.
 const batch = 100

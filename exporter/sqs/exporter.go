@@ -20,12 +20,12 @@ type Exporter struct {
 	client *client // nil before the first call, and after the credentials were refused
 }
 
-var (
-	_ exporter.Placed = (*Exporter)(nil)
-	_ exporter.Scoped = (*Exporter)(nil)
-	_ exporter.Coded  = (*Exporter)(nil)
-	_ exporter.Broker = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Placed
+	exporter.Scoped
+	exporter.Coded
+	exporter.Broker
+} = (*Exporter)(nil)
 
 // New returns an Exporter. It connects to nothing, and doesn't look for credentials.
 func New(s Settings) (*Exporter, error) {

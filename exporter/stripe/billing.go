@@ -10,14 +10,17 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-var (
-	_ exporter.Billing      = (*Exporter)(nil)
-	_ exporter.Billing      = (*Stream)(nil)
-	_ exporter.Credentialed = (*Exporter)(nil)
-	_ exporter.Credentialed = (*Stream)(nil)
-	_ reconcile.Source      = (*Exporter)(nil)
-	_ reconcile.Source      = (*Stream)(nil)
-)
+var _ interface {
+	exporter.Billing
+	exporter.Credentialed
+	reconcile.Source
+} = (*Exporter)(nil)
+
+var _ interface {
+	exporter.Billing
+	exporter.Credentialed
+	reconcile.Source
+} = (*Stream)(nil)
 
 // Remembers implements exporter.Billing.
 func (*Exporter) Remembers() time.Duration { return payload.Remembered }

@@ -35,15 +35,15 @@ type Exporter struct {
 	wrongMode   *atomic.Bool     // set by the first response from the other mode, and never cleared
 }
 
-var (
-	_ exporter.Elastic = (*Exporter)(nil)
-	_ exporter.Keyed   = (*Exporter)(nil)
-	_ exporter.Scoped  = (*Exporter)(nil)
-	_ exporter.Placed  = (*Exporter)(nil)
-	_ exporter.Clocked = (*Exporter)(nil)
-	_ exporter.Coded   = (*Exporter)(nil)
-	_ exporter.Checked = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Elastic
+	exporter.Keyed
+	exporter.Scoped
+	exporter.Placed
+	exporter.Clocked
+	exporter.Coded
+	exporter.Checked
+} = (*Exporter)(nil)
 
 // New returns an Exporter. It doesn't call Stripe; Account().Check does.
 func New(cfg Config) (*Exporter, error) {

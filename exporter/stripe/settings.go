@@ -34,10 +34,10 @@ func Type() exporter.Type {
 	return exporter.Type{Name: "stripe", Settings: func() exporter.Settings { return &Settings{Config: Defaults()} }}
 }
 
-var (
-	_ exporter.Doubtful  = (*Settings)(nil)
-	_ exporter.Forgetful = (*Settings)(nil)
-)
+var _ interface {
+	exporter.Doubtful
+	exporter.Forgetful
+} = (*Settings)(nil)
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {

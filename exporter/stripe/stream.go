@@ -30,13 +30,13 @@ type Stream struct {
 	pace    *rate.Limiter // of all requests, including halves of refused batches
 }
 
-var (
-	_ exporter.Placed  = (*Stream)(nil)
-	_ exporter.Scoped  = (*Stream)(nil)
-	_ exporter.Clocked = (*Stream)(nil)
-	_ exporter.Coded   = (*Stream)(nil)
-	_ exporter.Checked = (*Stream)(nil)
-)
+var _ interface {
+	exporter.Placed
+	exporter.Scoped
+	exporter.Clocked
+	exporter.Coded
+	exporter.Checked
+} = (*Stream)(nil)
 
 // Sender returns what a lane sends with: the Exporter itself or, with Config.Stream, a Stream.
 func (e *Exporter) Sender() exporter.Exporter {

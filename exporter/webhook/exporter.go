@@ -21,12 +21,12 @@ type Exporter struct {
 	now       func() time.Time // for the timestamp of a request, which the receiver compares with its own clock
 }
 
-var (
-	_ exporter.Keyed   = (*Exporter)(nil)
-	_ exporter.Placed  = (*Exporter)(nil)
-	_ exporter.Coded   = (*Exporter)(nil)
-	_ exporter.Checked = (*Exporter)(nil)
-)
+var _ interface {
+	exporter.Keyed
+	exporter.Placed
+	exporter.Coded
+	exporter.Checked
+} = (*Exporter)(nil)
 
 const (
 	// keepIdle is how long a connection is kept without a call. Common servers close idle ones after 5 seconds, and a call

@@ -2,7 +2,6 @@ package account
 
 import (
 	"context"
-	"errors"
 	"net/http"
 
 	sdk "github.com/stripe/stripe-go/v82"
@@ -22,7 +21,7 @@ func (a *Account) HasCustomer(ctx context.Context, id string) (bool, error) {
 		return !customer.Deleted, nil
 	}
 	err = api.ReadError("read customer", err)
-	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusNotFound {
+	if api.Refused(err, http.StatusNotFound) {
 		return false, nil
 	}
 	return false, err

@@ -2,12 +2,10 @@ package evidence
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	sdk "github.com/stripe/stripe-go/v82"
@@ -60,7 +58,7 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 	for _, id := range dueDrafts(p, now) {
 		var in invoiceJSON
 		err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", id), nil, &in)
-		if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusNotFound {
+		if api.Refused(err, http.StatusNotFound) {
 			delete(p.Drafts, id) // it was deleted
 			continue
 		}
@@ -86,13 +84,10 @@ func (r *invoices) list(ctx context.Context, p *invoice.Position, now time.Time,
 		}
 	}
 	for more := true; more; {
-		query := url.Values{"limit": {"100"}, "created[gte]": {strconv.FormatInt(max(p.Since.Unix(), 0), 10)}}
-		if p.After != "" {
-			query.Set("starting_after", p.After)
-		}
+		query := pageAfter(p.After, url.Values{"created[gte]": {unix(p.Since)}})
 		var page listJSON[invoiceJSON]
 		if err := r.get(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
-			if refused, ok := errors.AsType[*api.RefusedError](err); ok && (refused.Status == http.StatusBadRequest || refused.Status == http.StatusNotFound) {
+			if api.Unknown(err) {
 				p.After = "" // it may name a draft that was deleted
 			}
 			return err

@@ -3,10 +3,8 @@ package evidence
 import (
 	"context"
 	"errors"
-	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
@@ -29,19 +27,15 @@ type updateJSON struct {
 func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b *invoice.Budget,
 	note func(event, subscription string, at time.Time, priced map[string]bool),
 ) (next string, err error) {
-	query := url.Values{"type": {"customer.subscription.updated"}, "created[gte]": {strconv.FormatInt(since.Unix(), 10)}}
-	if page != "" {
-		query.Set("starting_after", page)
-	}
+	query := pageAfter(page, url.Values{"type": {"customer.subscription.updated"}, "created[gte]": {unix(since)}})
 	var list listJSON[updateJSON]
 	for _, limit := range []string{"100", "20"} { // 100 updates of many items exceed the size of a response
 		query.Set("limit", limit)
 		err = r.get(ctx, b, "event_read", "/v1/events", query, &list)
-		refused, ok := errors.AsType[*api.RefusedError](err)
-		if ok && page != "" && (refused.Status == http.StatusBadRequest || refused.Status == http.StatusNotFound) {
+		if page != "" && api.Unknown(err) {
 			return r.Updates(ctx, since, "", b, note) // the page's event has expired
 		}
-		if ok || err == nil {
+		if err == nil || errors.As(err, new(*api.RefusedError)) {
 			break
 		}
 	}

@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -40,25 +38,12 @@ func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path 
 	if err := b.Spend(); err != nil {
 		return err
 	}
-	err := r.fetch(ctx, path, query, into)
+	err := r.fetch(ctx, "read "+path, path, query, into)
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
 		err = fmt.Errorf("%w %s: %w", invoice.ErrPermission, permission, refused)
 		r.denied[permission] = err
 	}
 	return err
-}
-
-// fetch makes a GET request.
-func (r *Records) fetch(ctx context.Context, path string, query url.Values, into sdk.LastResponseSetter) error {
-	ctx, cancel := r.api.Bound(ctx)
-	defer cancel()
-	params := &sdk.Params{Context: ctx}
-	r.api.SetAccount(params)
-	service := r.api.V1Invoices
-	if err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into); err != nil {
-		return api.ReadError("read "+path, err)
-	}
-	return nil
 }
 
 // each calls do for the finalized invoices of a list, newest first.
@@ -85,8 +70,8 @@ func (r *invoices) each(ctx context.Context, b *invoice.Budget, query url.Values
 
 // complete reads the lines that an invoice doesn't embed.
 func (r *invoices) complete(ctx context.Context, b *invoice.Budget, in *invoiceJSON) error {
-	if in.Live != (r.account.Mode() == payload.Live) {
-		return fmt.Errorf("stripe: an invoice has livemode %t, and the key is for mode %s: check the URL", in.Live, r.account.Mode())
+	if err := r.checkMode("an invoice", in.Live); err != nil {
+		return err
 	}
 	for in.Lines.HasMore {
 		query := url.Values{"limit": {"100"}}
@@ -114,7 +99,7 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 		return nil
 	}
 	if q.Invoice == "" {
-		query := url.Values{"created[gte]": {strconv.FormatInt(max(q.Since.Unix(), 0), 10)}}
+		query := url.Values{"created[gte]": {unix(q.Since)}}
 		if q.Customer != "" {
 			query.Set("customer", q.Customer)
 		}
@@ -185,7 +170,7 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 		return terms, nil
 	}
 	query := url.Values{
-		"subscription": {l.Subscription}, "created[gte]": {strconv.FormatInt(l.Start.Unix(), 10)}, "created[lte]": {strconv.FormatInt(l.Fixed.Unix(), 10)},
+		"subscription": {l.Subscription}, "created[gte]": {unix(l.Start)}, "created[lte]": {unix(l.Fixed)},
 	}
 	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
 		if in.Reason != thresholdInvoice {

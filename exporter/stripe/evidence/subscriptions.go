@@ -3,18 +3,15 @@ package evidence
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/usage/periods"
 )
 
@@ -25,7 +22,7 @@ type subscriptions struct{ *Records }
 
 // permitted marks an error as periods.ErrDenied if the key is valid, but lacks a permission.
 func permitted(err error, permission string) error {
-	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
+	if api.Refused(err, http.StatusForbidden) {
 		return fmt.Errorf("%w: the key needs the permission %s", periods.ErrDenied, permission)
 	}
 	return err
@@ -43,10 +40,7 @@ func (r subscriptions) Meters(ctx context.Context) (map[string]string, error) {
 
 // page reads 100 objects of a list.
 func page[T any](ctx context.Context, r *Records, path string, query url.Values, after string) (list listJSON[T], err error) {
-	if query.Set("limit", "100"); after != "" {
-		query.Set("starting_after", after)
-	}
-	err = r.fetch(ctx, path, query, &list)
+	err = r.fetch(ctx, "read "+path, path, pageAfter(after, query), &list)
 	list.HasMore = list.HasMore && len(list.Data) > 0
 	return list, err
 }
@@ -67,8 +61,8 @@ func (r subscriptions) List(ctx context.Context, after string) (found []periods.
 // Get implements periods.Provider.
 func (r subscriptions) Get(ctx context.Context, id string) (periods.Subscription, error) {
 	var s subscriptionJSON
-	err := r.fetch(ctx, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
-	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusNotFound {
+	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
+	if api.Refused(err, http.StatusNotFound) {
 		return periods.Subscription{ID: id}, nil
 	}
 	if err == nil {
@@ -79,8 +73,8 @@ func (r subscriptions) Get(ctx context.Context, id string) (periods.Subscription
 
 // complete reads the items that a subscription doesn't embed.
 func (r subscriptions) complete(ctx context.Context, s *subscriptionJSON) error {
-	if s.Live != (r.account.Mode() == payload.Live) {
-		return fmt.Errorf("stripe: a subscription has livemode %t, and the key is for mode %s: check the URL", s.Live, r.account.Mode())
+	if err := r.checkMode("a subscription", s.Live); err != nil {
+		return err
 	}
 	for s.Items.HasMore && len(s.Items.Data) > 0 {
 		more, err := page[itemJSON](ctx, r.Records, "/v1/subscription_items", url.Values{"subscription": {s.ID}}, s.Items.Data[len(s.Items.Data)-1].ID)
@@ -101,7 +95,7 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 			Object subscriptionJSON `json:"object"`
 		} `json:"data"`
 	}
-	query := url.Values{"created[gte]": {strconv.FormatInt(since.Unix(), 10)}}
+	query := url.Values{"created[gte]": {unix(since)}}
 	for i, change := range []string{"created", "updated", "deleted", "paused", "resumed"} {
 		query.Set(fmt.Sprintf("types[%d]", i), "customer.subscription."+change)
 	}

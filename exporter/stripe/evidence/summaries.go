@@ -102,7 +102,7 @@ func (r *Records) TrySummaries(ctx context.Context) error {
 
 // denied marks an error as reconcile.ErrDenied if the key is valid, but lacks a permission.
 func denied(err error) error {
-	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
+	if api.Refused(err, http.StatusForbidden) {
 		return fmt.Errorf("%w: %w", reconcile.ErrDenied, err)
 	}
 	return err
@@ -127,24 +127,17 @@ func (r *Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (m
 	if of.Meter.ID == "" || of.To.Sub(of.From) > reconcile.MaxHours*time.Hour {
 		return nil, fmt.Errorf("stripe: %s: meter %q, %v: need a meter and at most %d hours", step, of.Meter.ID, of.To.Sub(of.From), reconcile.MaxHours)
 	}
-	ctx, cancel := r.api.Bound(ctx)
-	defer cancel()
 	query := url.Values{
 		"customer":              {of.Customer},
-		"start_time":            {strconv.FormatInt(of.From.Unix(), 10)},
-		"end_time":              {strconv.FormatInt(of.To.Unix(), 10)},
+		"start_time":            {unix(of.From)},
+		"end_time":              {unix(of.To)},
 		"value_grouping_window": {"hour"},
 		"limit":                 {strconv.Itoa(reconcile.MaxHours)},
 	}
-	params := &sdk.Params{Context: ctx}
-	r.api.SetAccount(params)
-	// The service's own List returns floats.
-	service := r.api.V1BillingMeterEventSummaries
 	path := sdk.FormatURLPath("/v1/billing/meters/%s/event_summaries", of.Meter.ID)
 	var page summaryPage
-	if err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, &page); err != nil {
-		err = api.ReadError(step, err)
-		if refused, ok := errors.AsType[*api.RefusedError](err); ok && (refused.Status == http.StatusBadRequest || refused.Status == http.StatusNotFound) {
+	if err := r.fetch(ctx, step, path, query, &page); err != nil {
+		if api.Unknown(err) {
 			return nil, fmt.Errorf("%w: %w", reconcile.ErrUnknown, err)
 		}
 		return nil, denied(err)
@@ -154,8 +147,8 @@ func (r *Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (m
 	}
 	out := make(map[int64]decimal.Decimal, len(page.Data))
 	for _, s := range page.Data {
-		if s.Live != (r.account.Mode() == payload.Live) {
-			return nil, fmt.Errorf("stripe: %s: a summary has livemode %t, and the key is for mode %s: check the URL", step, s.Live, r.account.Mode())
+		if err := r.checkMode(step+": a summary", s.Live); err != nil {
+			return nil, err
 		}
 		if _, twice := out[s.Start]; twice || s.Start%3600 != 0 {
 			return nil, fmt.Errorf("stripe: %s: a summary begins at %d, which isn't a full hour, or is there twice", step, s.Start)
@@ -167,4 +160,37 @@ func (r *Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (m
 		out[s.Start] = value
 	}
 	return out, nil
+}
+
+// fetch makes a GET request.
+func (r *Records) fetch(ctx context.Context, step, path string, query url.Values, into sdk.LastResponseSetter) error {
+	ctx, cancel := r.api.Bound(ctx)
+	defer cancel()
+	params := &sdk.Params{Context: ctx}
+	r.api.SetAccount(params)
+	service := r.api.V1Invoices
+	if err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into); err != nil {
+		return api.ReadError(step, err)
+	}
+	return nil
+}
+
+// checkMode refuses an object of the other mode than the key's.
+func (r *Records) checkMode(object string, live bool) error {
+	if live == (r.account.Mode() == payload.Live) {
+		return nil
+	}
+	return fmt.Errorf("stripe: %s has livemode %t, and the key is for mode %s: check the URL", object, live, r.Mode())
+}
+
+// unix returns a time for a query.
+func unix(t time.Time) string { return strconv.FormatInt(max(t.Unix(), 0), 10) }
+
+// pageAfter makes a query ask for the 100 objects after an id, or for "" the first ones.
+func pageAfter(id string, query url.Values) url.Values {
+	query.Set("limit", "100")
+	if id != "" {
+		query.Set("starting_after", id)
+	}
+	return query
 }

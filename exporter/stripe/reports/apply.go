@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/evidence"
 	"github.com/weir-relay/weir/inbox"
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -51,29 +51,20 @@ func Apply(ctx context.Context, db DB, from machine.Destination, report *evidenc
 // applyEverywhere applies a report in each database, since it may name items of any. Each records the failures that name no
 // item. A database that fails doesn't keep the report from the others.
 func applyEverywhere(ctx context.Context, all []reconcile.Database, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) error {
-	errs, places := make([]error, len(all)), make(chan struct{}, databasesAtOnce)
-	var applying crash.Group
-	for i, d := range all {
-		places <- struct{}{}
-		applying.Go(func() {
-			defer func() { <-places }()
-			log := log
-			if d.Label != "" {
-				log = log.With("concerns", d.Label)
-			}
-			_, err := Apply(ctx, d.DB, from, report, log)
-			errs[i] = d.Wrap(err)
-		})
-	}
-	applying.Wait()
+	errs := fanout.Each(ctx, all, fanout.Limits{}, func(ctx context.Context, _ int, d reconcile.Database) error {
+		log := log
+		if d.Label != "" {
+			log = log.With("concerns", d.Label)
+		}
+		_, err := Apply(ctx, d.DB, from, report, log)
+		return d.Wrap(err)
+	})
 	// Rows that a database refuses don't stop a caller, so they must not hide another failure.
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !errors.As(err, new(machine.RowErrors)) }); i >= 0 {
 		return errs[i]
 	}
 	return errors.Join(errs...)
 }
-
-const databasesAtOnce = 32
 
 // orOnly returns all, or else db as the only database.
 func orOnly(all []reconcile.Database, db DB) []reconcile.Database {

@@ -6,17 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/evidence"
+	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/inbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -41,7 +40,7 @@ type Poller struct {
 }
 
 // dueMeter is a meter to poll, and the page to continue with.
-type dueMeter struct{ meter, page string }
+type dueMeter struct{ Meter, Page string }
 
 // Poll asks about the meters that are due. It makes at most budget requests, and returns how many it made.
 func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
@@ -74,7 +73,7 @@ func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
 		more, err := p.ask(ctx, m, budget-made)
 		made += more
 		if err != nil {
-			return made, fmt.Errorf("poll error reports of meter %s: %w", m.meter, err)
+			return made, fmt.Errorf("poll error reports of meter %s: %w", m.Meter, err)
 		}
 	}
 	return made, nil
@@ -83,7 +82,7 @@ func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
 // due returns at most limit meters, those that have waited longest first. A meter with unread pages is due at once, but
 // has no precedence.
 func (p *Poller) due(ctx context.Context, every time.Duration, limit int) ([]dueMeter, error) {
-	rows, err := p.DB.Query(ctx, `
+	return fetch.Structs[dueMeter](ctx, p.DB, "find meters to poll", `
 SELECT m.id, coalesce(p.page, '')
   FROM unnest($2::text[]) AS m (id)
   LEFT JOIN weir.polls p ON p.exporter = $1 AND p.meter = m.id
@@ -92,9 +91,6 @@ SELECT m.id, coalesce(p.page, '')
     OR p.page <> ''
  ORDER BY p.asked_at NULLS FIRST, m.id
  LIMIT $4`, p.Lane, p.meters, every.Seconds(), limit)
-	return machine.Collect("find meters to poll", rows, err, func(row pgx.CollectableRow) (m dueMeter, err error) {
-		return m, row.Scan(&m.meter, &m.page)
-	})
 }
 
 // record records that a meter was polled, and the page to continue with.
@@ -104,7 +100,7 @@ INSERT INTO weir.polls (exporter, meter, page, asked_at)
 VALUES ($1, $2, $3, clock_timestamp())
     ON CONFLICT (exporter, meter) DO UPDATE
    SET page = excluded.page,
-       asked_at = excluded.asked_at`, p.Lane, m.meter, m.page)
+       asked_at = excluded.asked_at`, p.Lane, m.Meter, m.Page)
 	return machine.Wrap("record the poll", err)
 }
 
@@ -113,16 +109,16 @@ VALUES ($1, $2, $3, clock_timestamp())
 // ORDER: for the first page, record the next page, then handle the reports: after a crash, the remaining ones are found
 // from the top again. For any other page, handle the reports first: no later poll reads that page again.
 func (p *Poller) ask(ctx context.Context, m dueMeter, budget int) (made int, err error) {
-	resumed := m.page != ""
+	resumed := m.Page != ""
 	if err := p.record(ctx, m); err != nil { // a meter that fails must not hold up the others
 		return 0, err
 	}
 	for made < budget {
-		top := m.page == ""
+		top := m.Page == ""
 		made++
-		page, next, err := p.Exporter.Records().ErrorReports(ctx, m.meter, m.page)
-		if refused, ok := errors.AsType[*stripe.RefusedError](err); ok && (refused.Status == http.StatusBadRequest || refused.Status == http.StatusNotFound) && resumed {
-			err = errors.Join(err, p.record(ctx, dueMeter{meter: m.meter})) // Stripe has forgotten the page: start from the top next time
+		page, next, err := p.Exporter.Records().ErrorReports(ctx, m.Meter, m.Page)
+		if api.Unknown(err) && resumed {
+			err = errors.Join(err, p.record(ctx, dueMeter{Meter: m.Meter})) // Stripe has forgotten the page: start from the top next time
 		}
 		if err != nil {
 			return made, err
@@ -134,7 +130,7 @@ func (p *Poller) ask(ctx context.Context, m dueMeter, budget int) (made int, err
 		if len(fresh) == 0 && !resumed {
 			next = "" // older reports are known too
 		}
-		m.page, resumed = next, false
+		m.Page, resumed = next, false
 		if top {
 			if err := p.record(ctx, m); err != nil {
 				return made, err

@@ -4,45 +4,29 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // causes finds out whether quarantined items would be quarantined again. It reads those of Stripe lanes as their lane
 // would, and asks Stripe for meters and customers if those were the cause. Of other lanes it knows only the settings.
 type causes struct {
 	db    *Database
-	lanes map[string]*stripeLane
+	lanes map[string]lanes.Lookup
 
 	stays, unknown     int    // items
 	whyStays, whyBlind string // of the first
 }
 
-// stripeLane is a lane, and what Stripe has said about it.
-type stripeLane struct {
-	*stripe.Exporter
-	meters    map[string]*account.Meter // nil until they are read
-	windows   *count.Aggregates
-	customers map[string]bool
-	silent    bool // a request has failed, so no more are made
-}
-
-// customersMost limits the customers that a preview asks for in a lane: each takes a request.
-const customersMost = 20
-
-// lane returns a lane, or nil if these settings can't send its items to Stripe.
-func (c *causes) lane(name string) *stripeLane {
+// lane returns a lane, or nil if these settings can't look its items up.
+func (c *causes) lane(name string) lanes.Lookup {
 	l, known := c.lanes[name]
 	if !known && c.db.Settings.Promises(name).Lookups {
-		if e, err := lanes.Stripe(c.db.Settings, name, c.db.Logger, nil); err == nil {
-			l = &stripeLane{Exporter: e, windows: &count.Aggregates{DB: c.db}, customers: map[string]bool{}}
+		if b, err := lanes.OpenBilling(c.db.Settings, name, c.db.Logger, lanes.Running{}); err == nil {
+			l = b.Lookup(c.db)
 		}
 		c.lanes[name] = l
 	}
@@ -69,13 +53,13 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 		return flaw(r), "these settings have no lane " + r.Exporter
 	}
 	if l := c.lane(r.Exporter); l != nil {
-		return l.try(ctx, r)
+		return lookUp(ctx, l, r)
 	}
 	blind = fmt.Sprintf("in a lane of type %s, only sending shows whether %s is mended; weir doctor checks the lane", settings.Type, code)
 	routed, isRouted := settings.Settings.(interface{ Allows(kind string) bool })
 	switch {
 	case c.db.Settings.Promises(r.Exporter).Lookups:
-		return flaw(r), "these settings have no Stripe key for lane " + r.Exporter
+		return flaw(r), "these settings have no " + c.db.Settings.Provider(r.Exporter) + " key for lane " + r.Exporter
 	case c.db.Settings.Bills(r.Exporter):
 		return flaw(r), blind
 	case isRouted && !routed.Allows(r.SubjectKind):
@@ -88,57 +72,17 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 	return nil, blind
 }
 
-func (l *stripeLane) try(ctx context.Context, r *machine.Record) (p *payload.Problem, blind string) {
-	ev, p := l.Read(payload.Item{Kind: r.SubjectKind, Mode: r.Mode, Account: r.DestinationAccount, MappingVersion: r.MappingVersion, Payload: r.Payload})
-	if p == nil && ev.Cancel == nil {
-		p = payload.Window(time.Unix(ev.Timestamp, 0), r.Now)
-	}
+func lookUp(ctx context.Context, l lanes.Lookup, r *machine.Record) (p *payload.Problem, blind string) {
+	ev, p := l.Event(r)
 	switch place := reasons[r.Code()].place; {
 	case p != nil, place == inSettings:
 		return p, ""
 	case place == inMeter:
-		return l.tryMeter(ctx, r, ev)
+		return l.Meter(ctx, r, ev)
 	case place == inCustomer && ev.Cancel == nil:
-		return l.tryCustomer(ctx, ev.Customer)
+		return l.Customer(ctx, ev.Customer)
 	}
 	return nil, "weir can't check " + r.Code()
-}
-
-func (l *stripeLane) tryMeter(ctx context.Context, r *machine.Record, ev *payload.Event) (*payload.Problem, string) {
-	if l.meters == nil && !l.silent {
-		all, err := l.Account().Meters(ctx)
-		if l.silent = err != nil; !l.silent {
-			l.meters = account.ByEvent(all)
-		}
-	}
-	if l.meters == nil {
-		return nil, "Stripe didn't list its meters: run weir doctor"
-	}
-	if ev.Window {
-		var err error
-		if ev.Aggregate, err = l.windows.Aggregate(ctx, r.SubjectRef); err != nil {
-			return nil, err.Error()
-		}
-	}
-	return l.meters[ev.Meter].Refuses(ev), ""
-}
-
-func (l *stripeLane) tryCustomer(ctx context.Context, id string) (*payload.Problem, string) {
-	if _, asked := l.customers[id]; !asked && !l.silent && len(l.customers) < customersMost {
-		has, err := l.Account().HasCustomer(ctx, id)
-		if l.silent = err != nil; !l.silent {
-			l.customers[id] = has
-		}
-	}
-	switch has, asked := l.customers[id]; {
-	case has:
-		return nil, ""
-	case asked:
-		return payload.Problemf("customer_not_found", "Stripe has no customer %s", id), ""
-	case l.silent:
-		return nil, "Stripe doesn't answer, or the key may not read customers"
-	}
-	return nil, fmt.Sprintf("weir asks Stripe for %d customers at most", customersMost)
 }
 
 func (c *causes) answer() Answer {

@@ -106,8 +106,8 @@ func (d *draft) howLong(ctx context.Context) error {
 		says := "due at once"
 		if waits != "" {
 			a.Warn, says = true, "they wait: "+waits
-		} else if l := d.causes.lane(name); l != nil && l.Sender().Limits().Rate > 0 {
-			limits := l.Sender().Limits()
+		} else if l := d.causes.lane(name); l != nil && l.Limits().Rate > 0 {
+			limits := l.Limits()
 			seconds := math.Ceil(float64(d.sends.lanes[name]) / (limits.Rate * float64(limits.Batch)))
 			says = "about " + units.Age(time.Duration(seconds)*time.Second) + " at its full rate"
 		}

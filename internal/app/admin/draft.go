@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -28,7 +29,7 @@ func newDraft(db *Database, q Request) *draft {
 	return &draft{
 		Preview: &Preview{Action: q.Action.Name, LookedBy: q.Actor, Items: []Result{}, Broken: map[string]error{}},
 		db:      db, request: q, moves: map[Move]int{}, bills: map[Bill]int{},
-		causes: causes{db: db, lanes: map[string]*stripeLane{}},
+		causes: causes{db: db, lanes: map[string]lanes.Lookup{}},
 		sends:  sends{lanes: map[string]int{}, usage: map[string]time.Time{}},
 	}
 }

@@ -21,9 +21,9 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// stripeLanes are the lanes of a running relay that bill. They check their accounts at the start, every hour, and when an
+// billingLanes are the lanes of a running relay that bill. They check their accounts at the start, every hour, and when an
 // item needs it. All databases of a process share them: see on.
-type stripeLanes struct {
+type billingLanes struct {
 	config *config.Config // after on, for that database
 	all    shards.Set     // all databases that bill to the accounts
 	log    *slog.Logger
@@ -41,9 +41,9 @@ type billingLane struct {
 	findings *prometheus.GaugeVec
 }
 
-func newStripeLanes(c *config.Config, all shards.Set, log *slog.Logger, registry prometheus.Registerer) *stripeLanes {
+func newBillingLanes(c *config.Config, all shards.Set, log *slog.Logger, registry prometheus.Registerer) *billingLanes {
 	var metrics metric.Set
-	s := &stripeLanes{config: c, all: all, log: log}
+	s := &billingLanes{config: c, all: all, log: log}
 	s.mismatches = metrics.Counter("stripe_mode_mismatches_total",
 		"Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.", "exporter")
 	s.findings = metrics.Gauge("stripe_account_issues",
@@ -54,7 +54,7 @@ func newStripeLanes(c *config.Config, all shards.Set, log *slog.Logger, registry
 }
 
 // on returns the lanes for the work in one database.
-func (s *stripeLanes) on(d *shards.Database) *stripeLanes {
+func (s *billingLanes) on(d *shards.Database) *billingLanes {
 	one := *s
 	if one.config = d.Settings; d.Label != "" {
 		one.log = s.log.With("database", d.Label)
@@ -63,7 +63,7 @@ func (s *stripeLanes) on(d *shards.Database) *stripeLanes {
 }
 
 // open makes the exporters of the lanes.
-func (s *stripeLanes) open() error {
+func (s *billingLanes) open() error {
 	with := lanes.Running{
 		Sparing:    sparing(s.config),
 		Mismatches: func(lane string) func() { return s.mismatches.WithLabelValues(lane).Inc },
@@ -84,7 +84,7 @@ func (s *stripeLanes) open() error {
 }
 
 // sender returns a lane's exporter for the items of a database.
-func (s *stripeLanes) sender(name string, db machine.DB) (exporter.Exporter, error) {
+func (s *billingLanes) sender(name string, db machine.DB) (exporter.Exporter, error) {
 	for _, l := range s.lanes {
 		if l.name == name {
 			return l.On(db), nil
@@ -95,7 +95,7 @@ func (s *stripeLanes) sender(name string, db machine.DB) (exporter.Exporter, err
 
 // inspect checks the accounts before the first item is sent. It returns an error, which prevents the start, if the
 // account of a strict lane has errors, or if a meter would bill the windows of usage.meters wrongly.
-func (s *stripeLanes) inspect(ctx context.Context) error {
+func (s *billingLanes) inspect(ctx context.Context) error {
 	for _, l := range s.lanes {
 		l.inspect(ctx, firstLook)
 		var wrong []string
@@ -127,7 +127,7 @@ func (l *billingLane) inspect(ctx context.Context, patience time.Duration) {
 }
 
 // jobs keep checking the accounts after inspect.
-func (s *stripeLanes) jobs() (jobs []job.Job) {
+func (s *billingLanes) jobs() (jobs []job.Job) {
 	every := time.Hour * time.Duration(sparing(s.config))
 	for _, l := range s.lanes {
 		j := l.job(every, every/12, l.inspect)
@@ -158,7 +158,7 @@ func (l *billingLane) report(found []health.Problem, err error) {
 	l.findings.WithLabelValues(l.name, "warning").Set(float64(len(found) - wrong))
 }
 
-func (s *stripeLanes) problems() (all []health.Problem) {
+func (s *billingLanes) problems() (all []health.Problem) {
 	for _, l := range s.lanes {
 		all = append(all, l.problems()...)
 	}

@@ -35,7 +35,7 @@ func TestStripeLaneReports(t *testing.T) {
 	}
 	var said strings.Builder
 	registry := prometheus.NewRegistry()
-	accounts := newStripeLanes(loaded, shards.Set{{Settings: loaded}}, slog.New(slog.NewTextHandler(&said, nil)), registry)
+	accounts := newBillingLanes(loaded, shards.Set{{Settings: loaded}}, slog.New(slog.NewTextHandler(&said, nil)), registry)
 	if err := accounts.open(); err != nil {
 		t.Fatal(err)
 	}

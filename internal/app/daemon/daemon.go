@@ -42,7 +42,7 @@ func Run(ctx context.Context, with Config) error {
 	registry := cmp.Or(with.registry, prometheus.NewRegistry())
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(metric.Scraped(with.scrape))
-	accounts := newStripeLanes(c, with.All, log, registry)
+	accounts := newBillingLanes(c, with.All, log, registry)
 	if err := accounts.open(); err != nil {
 		return err
 	}

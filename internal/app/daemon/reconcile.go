@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"fmt"
-	"net"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,7 +13,7 @@ import (
 
 // reconcilers returns the reconcilers of the lanes that bill, by lane. Where reconciling is off, they only compare
 // items that a failover leaves in doubt, and keep the gauges; without raw usage and webhooks such a lane has none.
-func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) (map[string]*reconcile.Reconciler, error) {
+func (s *billingLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) (map[string]*reconcile.Reconciler, error) {
 	if !lanes.Afterwards(c) && !c.ConfirmsAny() {
 		return nil, nil
 	}
@@ -45,7 +44,7 @@ func (s *stripeLanes) reconcilers(c *config.Config, pool *connect.Pool, registry
 }
 
 // webhooks listens for the providers' webhooks, if http.webhooks is set.
-func (s *stripeLanes) webhooks(c *config.Config) (*listener, error) {
+func (s *billingLanes) webhooks(c *config.Config) (*listener, error) {
 	if c.HTTP.Webhooks == "" {
 		return &listener{}, nil
 	}
@@ -54,10 +53,9 @@ func (s *stripeLanes) webhooks(c *config.Config) (*listener, error) {
 		all = append(all, l.Billing)
 	}
 	handler, hearing := lanes.Webhooks(s.all, all, s.log)
-	socket, err := net.Listen("tcp", c.HTTP.Webhooks)
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s: %w: choose another address with http.webhooks, or off", c.HTTP.Webhooks, err)
+	l, err := bind(c.HTTP.Webhooks, "http.webhooks, or off", handler, s.log)
+	if err == nil {
+		s.log.Info("listening for webhooks", "address", l.address(), "lanes", hearing)
 	}
-	s.log.Info("listening for webhooks", "address", socket.Addr().String(), "lanes", hearing)
-	return &listener{socket: socket, server: harden(handler, s.log)}, nil
+	return l, err
 }

@@ -30,7 +30,7 @@ type site struct {
 	alone    bool // the process serves no other, and ends if this one fails
 	with     Config
 	log      *slog.Logger
-	accounts *stripeLanes
+	accounts *billingLanes
 	brokers  brokers
 	sending  []relay.LaneConfig
 	hooks    relay.Hooks
@@ -69,7 +69,7 @@ func (w *work) atHome() bool {
 // sites are all that a process serves, at least one.
 type sites []*site
 
-func newSites(with Config, accounts *stripeLanes, hooks relay.Hooks, registry *prometheus.Registry) (served sites, _ error) {
+func newSites(with Config, accounts *billingLanes, hooks relay.Hooks, registry *prometheus.Registry) (served sites, _ error) {
 	labels := with.Settings.Served()
 	servers := &walend.Servers{}
 	for _, d := range with.All {

@@ -103,7 +103,7 @@ func laneModes(sending []relay.LaneConfig) map[string]string {
 }
 
 // meters returns what the configuration says about the meters of raw usage.
-func (s *stripeLanes) meters(c *config.Config, modes map[string]string) json.RawMessage {
+func (s *billingLanes) meters(c *config.Config, modes map[string]string) json.RawMessage {
 	meters, addresses := maps.Clone(c.Usage.Meters), map[string]count.Address{}
 	for name := range c.Lanes { // those without a mode take any
 		a := c.Account(name)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
@@ -32,6 +33,8 @@ type Billing struct {
 	Records  Records
 	// On returns the Exporter for the items of one database.
 	On func(machine.DB) exporter.Exporter
+	// Lookup returns one for the items of a database. It is nil unless the provider has Lookups.
+	Lookup func(machine.DB) Lookup
 	// Misfits returns why the provider would bill the lane's meters of raw usage wrongly.
 	Misfits func(context.Context) ([]string, error)
 
@@ -45,6 +48,15 @@ type Billing struct {
 	// Poll makes a reconciler ask for reports of refused events, and Webhook receives them. Either may be nil.
 	Poll    func(*reconcile.Config, *connect.Pool)
 	Webhook *reports.Lane
+}
+
+// Lookup finds out whether a provider would take an item, without sending it. Meter and Customer return what speaks
+// against that, or why it is unknown, or neither.
+type Lookup interface {
+	Event(*machine.Record) (*payload.Event, *payload.Problem)
+	Meter(context.Context, *machine.Record, *payload.Event) (_ *payload.Problem, unknown string)
+	Customer(ctx context.Context, id string) (_ *payload.Problem, unknown string)
+	Limits() exporter.Limits
 }
 
 // Running is what a running relay adds to the settings of a lane.

@@ -35,6 +35,9 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		On: func(db machine.DB) exporter.Exporter {
 			return e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db}).Sender()
 		},
+		Lookup: func(db machine.DB) Lookup {
+			return &stripeLookup{Exporter: e, windows: &count.Aggregates{DB: db}, customers: map[string]bool{}}
+		},
 		Misfits: func(ctx context.Context) (found []string, _ error) {
 			meters, err := StripeMeters(ctx, c, log, false)
 			for _, m := range meters {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	sdk "github.com/stripe/stripe-go/v82"
 
@@ -49,3 +50,12 @@ func (err *unreachableError) Error() string {
 }
 
 func (err *unreachableError) Unwrap() error { return err.cause }
+
+// Refused reports whether Stripe has refused a read with one of the statuses.
+func Refused(err error, statuses ...int) bool {
+	refused, ok := errors.AsType[*RefusedError](err)
+	return ok && slices.Contains(statuses, refused.Status)
+}
+
+// Unknown reports whether Stripe doesn't know an object that a read names, in its path or its query.
+func Unknown(err error) bool { return Refused(err, http.StatusBadRequest, http.StatusNotFound) }
