@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -49,11 +50,11 @@ SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''),
 
 // read returns the row, which is zero if there is none, and the server. It doesn't set Server.Reason and Server.Served.
 func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
-	rows, err := l.DB.Query(ctx, readSQL, pause(l.Horizon).Seconds())
 	var absent pgtype.Range[time.Time]
 	var was, is string
 	var since, seen *time.Time
-	err = machine.One("home", rows, err, &was, &r.Copied, &r.Name, &since, &seen, &r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent)
+	err = fetch.Rows(ctx, l.DB, "home", readSQL, pause(l.Horizon).Seconds()).
+		One(&was, &r.Copied, &r.Name, &since, &seen, &r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent)
 	if err != nil {
 		return r, s, err
 	}
@@ -123,15 +124,14 @@ var ErrMoved = errors.New("home: the database has changed since it was checked, 
 //
 // Errors: ErrMoved.
 func (l Looker) Attend(ctx context.Context, home machine.Home) (at time.Time, err error) {
-	rows, err := l.DB.Query(ctx, `
+	err = fetch.Rows(ctx, l.DB, "home: attend", `
 UPDATE weir.home h
    SET seen_at = greatest(seen_at, clock_timestamp()), name = CASE WHEN name = '' THEN $2 ELSE name END, written_at = now(),
        absent = `+absentSQL("$3::float8")+`
  WHERE history = $1
    AND NOT copied
    AND `+machine.HistorySQL+` = $1
-RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds())
-	err = machine.One("home: attend", rows, err, &at)
+RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds()).One(&at)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = fmt.Errorf("home: attend: %w", ErrMoved)
 	}
@@ -205,8 +205,7 @@ SELECT coalesce(extract(epoch FROM max(step)), 0)::float8
 // when it was made until it was put to use. If no relay was ever seen, from is zero and the time counts from the first
 // row; a new installation has no gap.
 func (l Looker) served(ctx context.Context, from, to time.Time) (bool, error) {
-	rows, err := l.DB.Query(ctx, servedSQL, optional(from), to)
 	var longest float64
-	err = machine.One("home", rows, err, &longest)
+	err := fetch.Rows(ctx, l.DB, "home", servedSQL, optional(from), to).One(&longest)
 	return err == nil && longest <= pause(l.Horizon).Seconds(), err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file finds what is old, without an index that every item would pay for.
@@ -35,8 +35,7 @@ SELECT name FROM lanes WHERE name IS NOT NULL`
 
 // AttemptLanes returns the lanes that have recorded attempts.
 func (s *Store) AttemptLanes(ctx context.Context) ([]string, error) {
-	rows, err := s.db.Query(ctx, attemptLanesSQL)
-	return Collect("find old attempts", rows, err, pgx.RowTo[string])
+	return fetch.Values[string](ctx, s.db, "find old attempts", attemptLanesSQL)
 }
 
 const forgetAttemptsSQL = `
@@ -58,7 +57,7 @@ SELECT count(*), coalesce(max(at), $2) FROM gone`
 // ForgetAttempts removes up to n attempts of a lane that are older than keep, from the time from on, and returns where
 // to go on. Items that are open or wait for a person keep theirs.
 func (s *Store) ForgetAttempts(ctx context.Context, lane string, keep time.Duration, from time.Time, n int) (removed int64, next time.Time, err error) {
-	rows, err := s.db.Query(ctx, forgetAttemptsSQL, lane, from, toSeconds(keep), n)
-	err = One("remove old attempts", rows, err, &removed, &next)
+	err = fetch.Rows(ctx, s.db, "remove old attempts", forgetAttemptsSQL, lane, from, toSeconds(keep), n).
+		One(&removed, &next)
 	return removed, next, err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file reads what the provider may have billed otherwise than the items' states say.
@@ -32,6 +32,5 @@ SELECT 'item ' || id || ' waits: ' || last_error
 
 // Unrecorded describes one of the items that wait since weir.combinations refuses their dimensions, if there are any.
 func Unrecorded(ctx context.Context, db DB) ([]string, error) {
-	rows, err := db.Query(ctx, unrecordedSQL)
-	return Collect("find items that wait for weir.combinations", rows, err, pgx.RowTo[string])
+	return fetch.Values[string](ctx, db, "find items that wait for weir.combinations", unrecordedSQL)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // TryCommit commits an empty message to the log, to find out whether commits succeed. The server waits for its standbys
@@ -22,9 +24,7 @@ const ClockMost = 2 * time.Minute
 
 // Now returns the time by the database's clock.
 func Now(ctx context.Context, db DB) (at time.Time, err error) {
-	rows, err := db.Query(ctx, `SELECT clock_timestamp()`)
-	err = One("the database's clock", rows, err, &at)
-	return at, err
+	return fetch.Value[time.Time](ctx, db, "the database's clock", `SELECT clock_timestamp()`)
 }
 
 // ClockError reports that the database's clock differs from another by more than ClockMost.
@@ -54,9 +54,10 @@ const waitsSQL = `(
 // Unacknowledged returns how long commits of this role have waited for a synchronous standby, or 0 if none waits, and
 // the setting synchronous_standby_names. Such a commit is in the log, but nobody sees it until a standby has it too.
 func Unacknowledged(ctx context.Context, db DB) (waits time.Duration, standbys string, err error) {
-	rows, err := db.Query(ctx, `SELECT `+waitsSQL+`, current_setting('synchronous_standby_names')`)
 	var seconds float64
-	err = One("find waiting commits", rows, err, &seconds, &standbys)
+	err = fetch.Rows(ctx, db, "find waiting commits",
+		`SELECT `+waitsSQL+`, current_setting('synchronous_standby_names')`).
+		One(&seconds, &standbys)
 	return fromSeconds(seconds), standbys, err
 }
 

@@ -3,7 +3,7 @@ package machine
 import (
 	"context"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // A history of the database that is lost may have sent an identifier with other content than it has here, and whoever
@@ -40,8 +40,7 @@ SELECT exporter, count(*), (array_agg(id ORDER BY id))[:3]
 
 // InDoubt returns the lanes that have items in doubt.
 func InDoubt(ctx context.Context, db DB) ([]Doubts, error) {
-	rows, err := db.Query(ctx, doubtsSQL, DoubtsMost)
-	return Collect("count items in doubt", rows, err, pgx.RowToStructByPos[Doubts])
+	return fetch.Structs[Doubts](ctx, db, "count items in doubt", doubtsSQL, DoubtsMost)
 }
 
 const vouchSQL = seenSQL + `changed AS (

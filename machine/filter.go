@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Filter selects the items that fit all of its fields. An item fits a list if it has any of its values, and every item
@@ -180,17 +180,15 @@ func (f *Filter) order() string {
 // CountItems returns how many items f selects, up to f.Limit.
 func CountItems(ctx context.Context, db DB, f Filter) (n int64, err error) {
 	s := f.selection()
-	rows, err := db.Query(ctx, `SELECT count(*) FROM (SELECT`+s.ids+` LIMIT `+strconv.Itoa(f.Limit)+`) s`, s.args...)
-	err = One("count items", rows, err, &n)
-	return n, err
+	return fetch.Value[int64](ctx, db, "count items",
+		`SELECT count(*) FROM (SELECT`+s.ids+` LIMIT `+strconv.Itoa(f.Limit)+`) s`, s.args...)
 }
 
 // Beyond returns the id of the first item that f would select after its Limit, or 0 if there is none.
 func Beyond(ctx context.Context, db DB, f Filter) (id int64, err error) {
 	s := f.selection()
-	rows, err := db.Query(ctx, `SELECT coalesce((SELECT id`+s.ids+f.order()+` OFFSET `+strconv.Itoa(f.Limit)+` LIMIT 1), 0)`, s.args...)
-	err = One("count items", rows, err, &id)
-	return id, err
+	return fetch.Value[int64](ctx, db, "count items",
+		`SELECT coalesce((SELECT id`+s.ids+f.order()+` OFFSET `+strconv.Itoa(f.Limit)+` LIMIT 1), 0)`, s.args...)
 }
 
 // Queued are the items that wait for a person in one state and for one reason.
@@ -210,6 +208,5 @@ SELECT state, reason, array_agg(lane ORDER BY lane), sum(items)::bigint, min(old
 
 // Queue counts the items that wait for a person, the most frequent reason first. It reads no other items.
 func Queue(ctx context.Context, db DB) ([]Queued, error) {
-	rows, err := db.Query(ctx, queueSQL)
-	return Collect("count the queue", rows, err, pgx.RowToStructByPos[Queued])
+	return fetch.Structs[Queued](ctx, db, "count the queue", queueSQL)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // oldestSQL selects the age in seconds and the id of the oldest open item of exporter e.name. It reads one row.
@@ -21,14 +23,13 @@ func age(seconds float64) time.Duration { return max(0, fromSeconds(seconds)) }
 
 // Oldest returns the age of the oldest open item of each exporter that has any.
 func (s *Store) Oldest(ctx context.Context, exporters []string) (map[string]time.Duration, error) {
-	rows, err := s.db.Query(ctx, `
-SELECT e.name, o.age
-  FROM unnest($1::text[]) AS e (name)
- CROSS JOIN LATERAL (`+oldestSQL+`) o (age)`, exporters)
 	ages := make(map[string]time.Duration)
 	var exporter string
 	var seconds float64
-	err = Each("oldest open item", rows, err, []any{&exporter, &seconds}, func() error {
+	err := fetch.Rows(ctx, s.db, "oldest open item", `
+SELECT e.name, o.age
+  FROM unnest($1::text[]) AS e (name)
+ CROSS JOIN LATERAL (`+oldestSQL+`) o (age)`, exporters).Each([]any{&exporter, &seconds}, func() error {
 		ages[exporter] = age(seconds)
 		return nil
 	})
@@ -37,9 +38,8 @@ SELECT e.name, o.age
 
 // CountAttention returns how many items wait for a person, of all exporters.
 func CountAttention(ctx context.Context, db DB) (n int64, err error) {
-	rows, err := db.Query(ctx, `SELECT count(*) FROM weir.deliveries WHERE attention`)
-	err = One("items that wait for a person", rows, err, &n)
-	return n, err
+	return fetch.Value[int64](ctx, db, "items that wait for a person",
+		`SELECT count(*) FROM weir.deliveries WHERE attention`)
 }
 
 // ErrUnstaged reports that new items get no row in weir.deliveries, since the trigger that inserts it was dropped or
@@ -54,9 +54,8 @@ const stagedSQL = `
 
 // Staging returns ErrUnstaged if new items get no row in weir.deliveries.
 func (s *Store) Staging(ctx context.Context) error {
-	rows, err := s.db.Query(ctx, `SELECT `+stagedSQL)
 	var there bool
-	if err := One("find the trigger stage", rows, err, &there); err != nil {
+	if err := fetch.Rows(ctx, s.db, "find the trigger stage", `SELECT `+stagedSQL).One(&there); err != nil {
 		return err
 	}
 	if !there {
@@ -70,7 +69,7 @@ const overdueMost = 1000
 
 // Overdue returns one of the oldest open items of exporter that has been due for longer than d, or 0 if there is none.
 func (s *Store) Overdue(ctx context.Context, exporter string, d time.Duration) (id int64, err error) {
-	rows, err := s.db.Query(ctx, `
+	return fetch.Value[int64](ctx, s.db, "overdue items", `
 SELECT coalesce(min(id), 0)
   FROM (SELECT d.id, d.state, d.next_attempt_at, d.lease_expires_at
           FROM weir.deliveries d
@@ -79,6 +78,4 @@ SELECT coalesce(min(id), 0)
          LIMIT $3) d
  WHERE CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END < clock_timestamp() - $2 * interval '1 second'`,
 		exporter, toSeconds(d), overdueMost)
-	err = One("overdue items", rows, err, &id)
-	return id, err
 }

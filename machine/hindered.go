@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file lets weir doctor find rows that a bulk statement couldn't change, and rows that somebody keeps locked.
@@ -44,8 +44,7 @@ SELECT DISTINCT ON (e.item) e.text
 
 // Refused describes some items that Apart couldn't change lately, and that haven't changed since.
 func Refused(ctx context.Context, db DB) ([]string, error) {
-	rows, err := db.Query(ctx, refusedSQL, toSeconds(refusedFor), namedMost)
-	return Collect("read refused items", rows, err, pgx.RowTo[string])
+	return fetch.Values[string](ctx, db, "read refused items", refusedSQL, toSeconds(refusedFor), namedMost)
 }
 
 // LockedRow is an item whose row a transaction keeps locked.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // A StandingHold quarantines each new item of a tenant as Held, in the producer's own transaction. So it holds whichever
@@ -24,12 +26,11 @@ func (h StandingHold) Covers(r *Record) bool {
 
 // StandingHolds returns the holds of the tenants, or all if none is named.
 func StandingHolds(ctx context.Context, db DB, tenants ...string) ([]StandingHold, error) {
-	rows, err := db.Query(ctx, `
+	return fetch.Structs[StandingHold](ctx, db, "read the standing holds", `
 SELECT tenant_key, exporter, since, actor, reason
   FROM weir.holds
  WHERE coalesce(cardinality($1::text[]), 0) = 0 OR tenant_key = ANY ($1)
  ORDER BY 1, 2`, tenants)
-	return Collect("read the standing holds", rows, err, pgx.RowToStructByPos[StandingHold])
 }
 
 // coveredSQL selects the items of the holds $1, $2 that fit a further condition.
@@ -81,13 +82,12 @@ func (s *Store) ReleaseLeft(ctx context.Context, ended []StandingHold, by Operat
 // Producers names the open transactions that have written to the outbox: all for nil, and otherwise those that are among
 // the given ones.
 func Producers(ctx context.Context, db DB, among []string) ([]string, error) {
-	rows, err := db.Query(ctx, `
+	return fetch.Values[string](ctx, db, "find open producers", `
 SELECT virtualtransaction
   FROM pg_locks
  WHERE relation = 'weir.outbox'::regclass AND mode = 'RowExclusiveLock'
    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
    AND (virtualtransaction = ANY ($1::text[])) IS NOT FALSE`, among)
-	return Collect("find open producers", rows, err, pgx.RowTo[string])
 }
 
 func (s *Store) covered(ctx context.Context, holds []StandingHold, condition string) ([]Version, error) {

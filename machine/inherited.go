@@ -1,6 +1,10 @@
 package machine
 
-import "context"
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+)
 
 // inheritedSQL relies on weir.stage(), which fills identity_hash in every schema but the first release's.
 const inheritedSQL = `
@@ -9,7 +13,5 @@ SELECT coalesce((SELECT identity_hash IS NULL FROM weir.deliveries ORDER BY id L
 // Inherited reports whether the database's oldest item was enqueued under the schema of release 77ac999, whose relays
 // never removed items.
 func Inherited(ctx context.Context, db DB) (inherited bool, err error) {
-	rows, err := db.Query(ctx, inheritedSQL)
-	err = One("read the oldest item", rows, err, &inherited)
-	return inherited, err
+	return fetch.Value[bool](ctx, db, "read the oldest item", inheritedSQL)
 }

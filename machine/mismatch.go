@@ -1,6 +1,10 @@
 package machine
 
-import "context"
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+)
 
 // Mismatch has the ids of incomplete items: those that have a row in only one of the two tables.
 type Mismatch struct {
@@ -43,8 +47,8 @@ func (s *Store) compare(ctx context.Context, after int64, limit int, counts Coun
 		State    State
 		Items    int64
 	}
-	rows, err := s.db.Query(ctx, compareSQL, after, limit, counts != nil)
-	err = One("compare outbox and deliveries", rows, err, &next, &found.Unstaged, &found.Orphaned, &groups)
+	err = fetch.Rows(ctx, s.db, "compare outbox and deliveries", compareSQL, after, limit, counts != nil).
+		One(&next, &found.Unstaged, &found.Orphaned, &groups)
 	for _, g := range groups {
 		counts.Add(counts.Name(g.Exporter), g.State, g.Items)
 	}
@@ -73,7 +77,6 @@ func (s *Store) Mismatches(ctx context.Context, each func(Mismatch)) (upTo int64
 // Mend completes items: it inserts missing rows of weir.deliveries, and deletes those that have none in weir.outbox. If
 // another history may have sent an item, longer ago than the provider remembers, Mend quarantines it as unstaged.
 func (s *Store) Mend(ctx context.Context, ids []int64) (staged, removed int64, err error) {
-	rows, err := s.db.Query(ctx, `SELECT staged, removed FROM weir.mend($1)`, ids)
-	err = One("mend", rows, err, &staged, &removed)
+	err = fetch.Rows(ctx, s.db, "mend", `SELECT staged, removed FROM weir.mend($1)`, ids).One(&staged, &removed)
 	return staged, removed, err
 }

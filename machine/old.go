@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // No fingerprint tells every copy of a database from its original. So a row that says "unsent" only proves that this
@@ -182,6 +182,5 @@ SELECT exporter, split_part(last_error, ':', 1), count(*), min(last_error)
 
 // OldItems counts the old items that wait for the provider's sums, or for a person.
 func (s *Store) OldItems(ctx context.Context) ([]OldItems, error) {
-	rows, err := s.db.Query(ctx, oldItemsSQL)
-	return Collect("count old items", rows, err, pgx.RowToStructByPos[OldItems])
+	return fetch.Structs[OldItems](ctx, s.db, "count old items", oldItemsSQL)
 }

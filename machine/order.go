@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Order is the ordering policy of a lane: which items have to wait for earlier ones.
@@ -59,10 +59,9 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 	if !slices.ContainsFunc(items, c.Order.inLine) {
 		return nil, nil
 	}
-	rows, err := s.db.Query(ctx, successorSQL[c.Order], c.Exporter,
+	heads, err := fetch.Values[*int64](ctx, s.db, "successors", successorSQL[c.Order], c.Exporter,
 		column(items, func(it *Item) string { return it.Source }),
 		column(items, func(it *Item) string { return it.OrderKey }))
-	heads, err := Collect("successors", rows, err, pgx.RowTo[*int64])
 	if err != nil {
 		return nil, err
 	}
@@ -77,9 +76,8 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 
 // Halts returns the item behind which a lane with StopTheLine stands still until a person has settled it, or 0.
 func (s *Store) Halts(ctx context.Context, exporter string) (id int64, err error) {
-	rows, err := s.db.Query(ctx, `
+	return id, fetch.Rows(ctx, s.db, "what stops the line", `
 SELECT coalesce((SELECT d.id FROM weir.deliveries d
                   WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0
-                  ORDER BY d.id LIMIT 1), 0)`, exporter)
-	return id, One("what stops the line", rows, err, &id)
+                  ORDER BY d.id LIMIT 1), 0)`, exporter).One(&id)
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // These are the transitions by which people requeue, abandon or hold items that no relay is sending (T9, T11, T12): one
@@ -161,12 +161,11 @@ type Operation struct {
 
 // Operations returns what people did to an item, in the order of time.
 func Operations(ctx context.Context, db DB, id int64) ([]Operation, error) {
-	rows, err := db.Query(ctx, `
+	return fetch.Structs[Operation](ctx, db, "read operations", `
 SELECT at, actor, action, from_state, to_state, reason, coalesce(act_id, 0)
   FROM weir.operations
  WHERE item_id = $1
  ORDER BY id`, id)
-	return Collect("read operations", rows, err, pgx.RowToStructByPos[Operation])
 }
 
 // Replacement is an abandoned item and the item that was enqueued instead.

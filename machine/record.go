@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Record is everything that weir knows about an item: its row of weir.items. Now is the server's time of the query.
@@ -168,8 +170,8 @@ func FindID(ctx context.Context, db DB, name string) (int64, error) {
 	if !ok {
 		return 0, &NameError{name}
 	}
-	rows, err := db.Query(ctx, `SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])
-	ids, err := Collect("find "+name, rows, err, pgx.RowTo[int64])
+	ids, err := fetch.Values[int64](ctx, db, "find "+name,
+		`SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])
 	if err != nil {
 		return 0, err
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Reported is an item that a provider's error report names.
@@ -114,9 +116,9 @@ func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusa
 	var items []named
 	var id int64
 	var identity []byte
-	rows, err := db.Query(ctx, `SELECT id, identity FROM weir.outbox WHERE identity = ANY ($1::bytea[]) ORDER BY id`,
-		column(refusals, func(r *Refusal) []byte { return r.Identity[:] }))
-	err = Each("read reported items", rows, err, []any{&id, &identity}, func() error {
+	err := fetch.Rows(ctx, db, "read reported items",
+		`SELECT id, identity FROM weir.outbox WHERE identity = ANY ($1::bytea[]) ORDER BY id`,
+		column(refusals, func(r *Refusal) []byte { return r.Identity[:] })).Each([]any{&id, &identity}, func() error {
 		items = append(items, named{causes[[32]byte(identity)], id})
 		return nil
 	})

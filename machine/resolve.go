@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // These transitions resolve what a delivery has left open: the provider's records confirm or reject accepted items (T7,
@@ -221,9 +223,10 @@ func (s *Store) operate(ctx context.Context, step string, by Operator, id int64,
 	if len(ids) == 1 {
 		return nil
 	}
-	rows, err := s.db.Query(ctx, `SELECT state, lease_token, abandoned_at IS NOT NULL FROM weir.deliveries WHERE id = $1`, id)
 	current := StateMismatchError{ID: id, Expected: expected}
-	err = One(step, rows, err, &current.Current, &current.Token, &current.Abandoned)
+	err = fetch.Rows(ctx, s.db, step,
+		`SELECT state, lease_token, abandoned_at IS NOT NULL FROM weir.deliveries WHERE id = $1`, id).
+		One(&current.Current, &current.Token, &current.Abandoned)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("%s item %d: %w", step, id, ErrNotFound)
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Remove deletes the rows of finished items with ids in (after, upTo], and announces the deletion to the stream. It
@@ -13,8 +13,9 @@ import (
 // Errors: RowErrors, after the other items are removed.
 func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
 	remove := func(db DB, after, upTo int64) (n int64, err error) {
-		rows, err := db.Query(ctx, removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
-		err = One("remove", rows, err, &n)
+		err := fetch.Rows(ctx, db, "remove",
+			removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned).
+			One(&n)
 		return n, err
 	}
 	failure := Try(ctx, s.db, wholePatience, func(db DB) (err error) { removed, err = remove(db, after, upTo); return err })
@@ -66,10 +67,8 @@ const ahead = `interval '1 hour'`
 // RemovedUntil returns the time up to which a lane may have had usage in accepted items that were removed without a
 // confirmation. It is zero if none were.
 func RemovedUntil(ctx context.Context, db DB, lane string) (until time.Time, err error) {
-	rows, err := db.Query(ctx, `
+	return fetch.Value[time.Time](ctx, db, "read what was removed", `
 SELECT coalesce(max((unconfirmed ->> $1::text)::timestamptz) + `+ahead+`, $2) FROM weir.removals`, lane, until)
-	err = One("read what was removed", rows, err, &until)
-	return until, err
 }
 
 // removeSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
@@ -170,8 +169,8 @@ SELECT c.exporter, CASE WHEN c.abandoned_at IS NULL THEN c.state ELSE 'abandoned
 
 // Removable counts the items that Remove would remove.
 func (s *Store) Removable(ctx context.Context, r Retention, after, upTo int64) ([]Removable, error) {
-	rows, err := s.db.Query(ctx, removableSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
-	return Collect("count finished items", rows, err, pgx.RowToStructByPos[Removable])
+	return fetch.Structs[Removable](ctx, s.db, "count finished items",
+		removableSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
 }
 
 const removableIDsSQL = `

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Scope describes the items of a lane that an exporter can send. The zero Scope is all.
@@ -133,7 +133,7 @@ func (c *Claimer) leaving(sql string, args []any) (string, []any, error) {
 // Producers choose the names. If there are more than 10,000, Unserved reads the first of them, and those of the latest
 // items.
 func (s *Store) Unserved(ctx context.Context, served []string) ([]string, error) {
-	rows, err := s.db.Query(ctx, `
+	return fetch.Values[string](ctx, s.db, "find lanes without a relay", `
 WITH RECURSIVE lanes (exporter, n) AS (
     (SELECT exporter, 1 FROM weir.deliveries WHERE open ORDER BY exporter LIMIT 1)
     UNION ALL
@@ -152,5 +152,4 @@ SELECT l.exporter
    AND waiting.items > 0
  ORDER BY waiting.items DESC, waiting.oldest
  LIMIT 100`, served)
-	return Collect("find lanes without a relay", rows, err, pgx.RowTo[string])
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // To settle an item is to write the outcome of its delivery (T2 to T6). All these statements end with the same fence:
@@ -221,12 +223,11 @@ func (s *Store) Quarantine(ctx context.Context, settles []Hold) ([]int64, error)
 // Overtaken returns how many of the claims are over because their items were claimed again.
 func (s *Store) Overtaken(ctx context.Context, claims []Ref) (n int, err error) {
 	_, ids, tokens := refs(claims)
-	rows, err := s.db.Query(ctx, `
+	return n, fetch.Rows(ctx, s.db, "count late outcomes", `
 SELECT count(*)
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
   JOIN weir.deliveries d ON d.id = s.id
- WHERE d.lease_token <> s.token`, ids, tokens)
-	return n, One("count late outcomes", rows, err, &n)
+ WHERE d.lease_token <> s.token`, ids, tokens).One(&n)
 }
 
 // Standing returns those of the claims that are still valid. After a settle, these are the items that it has skipped.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Lookup returns the status of items that a claim didn't return. An id that is missing from the result isn't visible
@@ -60,9 +62,8 @@ func collectStatuses(step string, rows pgx.Rows, err error) ([]ItemStatus, error
 // The snapshot's own xmax can't serve as next. It is one above the highest id that has ended, and a transaction that
 // hasn't may have a higher one. So SnapshotBounds takes an id itself, which costs one small record in the log.
 func (s *Store) SnapshotBounds(ctx context.Context) (xmin, next uint64, err error) {
-	rows, err := s.db.Query(ctx, `
-SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`)
-	err = One("running transactions", rows, err, &xmin, &next)
+	err = fetch.Rows(ctx, s.db, "running transactions", `
+SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).One(&xmin, &next)
 	return xmin, next, err
 }
 

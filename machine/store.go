@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Store runs the machine's transitions. Each is one method and one statement, for many items at once. A method returns
@@ -70,8 +72,7 @@ func column[T, V any](settles []T, value func(*T) V) []V {
 
 // changed runs a statement, and returns the ids of the rows that it changed.
 func (s *Store) changed(ctx context.Context, step, sql string, args ...any) ([]int64, error) {
-	rows, err := s.db.Query(ctx, sql, args...)
-	return Collect(step, rows, err, pgx.RowTo[int64])
+	return fetch.Values[int64](ctx, s.db, step, sql, args...)
 }
 
 // toSeconds returns d as a parameter: the statements multiply it by interval '1 second'.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -79,8 +80,7 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 	if _, err := from.Exec(ctx, scanSQL); err != nil {
 		return nil, err
 	}
-	rows, err := from.Query(ctx, exportSQL, tenant)
-	windows, err := machine.Collect("read windows", rows, err, pgx.RowToStructByPos[exported])
+	windows, err := fetch.Structs[exported](ctx, from, "read windows", exportSQL, tenant)
 	if err != nil {
 		return nil, err
 	}

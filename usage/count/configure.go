@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -198,8 +199,7 @@ func Differences(ctx context.Context, db machine.DB, plans []Plan) ([]Difference
 	if err != nil {
 		return nil, fmt.Errorf("compare meters: %w", err)
 	}
-	rows, err := db.Query(ctx, differencesSQL, string(text))
-	return machine.Collect("compare meters", rows, err, pgx.RowToStructByPos[Difference])
+	return fetch.Structs[Difference](ctx, db, "compare meters", differencesSQL, string(text))
 }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%f seconds", d.Seconds()) }

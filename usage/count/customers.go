@@ -3,9 +3,7 @@ package count
 import (
 	"context"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // StrayCustomer is a tenant that has no customer in Lane, but one in the lane Unknown.
@@ -23,6 +21,5 @@ SELECT lane, c.tenant_key, c.exporter
 // ReadStrayCustomers returns at most one for each of the billing lanes. A lane is unknown unless it is configured, or a
 // running relay has it.
 func ReadStrayCustomers(ctx context.Context, db Queryer, billing, configured []string) ([]StrayCustomer, error) {
-	rows, err := db.Query(ctx, strayCustomersSQL, billing, configured)
-	return machine.Collect("read weir.customers", rows, err, pgx.RowToStructByPos[StrayCustomer])
+	return fetch.Structs[StrayCustomer](ctx, db, "read weir.customers", strayCustomersSQL, billing, configured)
 }

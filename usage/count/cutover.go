@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -58,8 +59,7 @@ SELECT m.meter, m.aggregate, m.mode,
 
 // ReadSchedules returns the schedule of each meter.
 func ReadSchedules(ctx context.Context, db Queryer) ([]Schedule, error) {
-	rows, err := db.Query(ctx, schedulesSQL)
-	all, err := machine.Collect("read cutovers", rows, err, pgx.RowToStructByPos[Schedule])
+	all, err := fetch.Structs[Schedule](ctx, db, "read cutovers", schedulesSQL)
 	for _, s := range all {
 		for i := range s.Cutovers {
 			s.Cutovers[i].At, s.Cutovers[i].DecidedAt = s.Cutovers[i].At.UTC(), s.Cutovers[i].DecidedAt.UTC()
@@ -215,8 +215,7 @@ SELECT DISTINCT c.tenant_key
 
 // Fellows returns the other tenants of these tenants' customers in a lane.
 func Fellows(ctx context.Context, db Queryer, lane string, tenants []string) ([]string, error) {
-	rows, err := db.Query(ctx, fellowsSQL, lane, tenants)
-	return machine.Collect("find the tenants of the same customers", rows, err, pgx.RowTo[string])
+	return fetch.Values[string](ctx, db, "find the tenants of the same customers", fellowsSQL, lane, tenants)
 }
 
 // Now returns the database's time.
@@ -244,8 +243,7 @@ SELECT tenant_key, meter, from_at, trim_scale(total - shadowed)::text, late_at, 
 
 // ReadOverdue returns the latest windows that have got such usage within a time.
 func ReadOverdue(ctx context.Context, db Queryer, within time.Duration, limit int) ([]Overdue, error) {
-	rows, err := db.Query(ctx, overdueSQL, within.Seconds(), limit)
-	return machine.Collect("find late usage of other reporters", rows, err, pgx.RowToStructByPos[Overdue])
+	return fetch.Structs[Overdue](ctx, db, "find late usage of other reporters", overdueSQL, within.Seconds(), limit)
 }
 
 const strangersSQL = `
@@ -257,6 +255,5 @@ SELECT t
 
 // Strangers returns those of the tenants that have no window, customer or edge.
 func Strangers(ctx context.Context, db Queryer, tenants []string) ([]string, error) {
-	rows, err := db.Query(ctx, strangersSQL, tenants)
-	return machine.Collect("look for the tenants", rows, err, pgx.RowTo[string])
+	return fetch.Values[string](ctx, db, "look for the tenants", strangersSQL, tenants)
 }

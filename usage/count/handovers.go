@@ -4,9 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file reads weir.handovers, which keeps the biller of a tenant's past usage of max and unique when edges change.
@@ -46,6 +44,5 @@ SELECT tenant_key, meter, since, count(*) OVER ()
 
 // ReadParted returns the latest such periods that are under way, or have ended within a time.
 func ReadParted(ctx context.Context, db Queryer, within time.Duration, limit int) ([]Parted, error) {
-	rows, err := db.Query(ctx, partedSQL, within.Seconds(), limit)
-	return machine.Collect("find periods with two billers", rows, err, pgx.RowToStructByPos[Parted])
+	return fetch.Structs[Parted](ctx, db, "find periods with two billers", partedSQL, within.Seconds(), limit)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Listed is one of several databases that bill to the same accounts.
@@ -133,8 +133,7 @@ SELECT tenant_key, coalesce(other, ''), state = 'moved'
 
 // ReadSplit returns at most limit tenants whose windows are held until they are moved.
 func ReadSplit(ctx context.Context, db Queryer, limit int) ([]Split, error) {
-	rows, err := db.Query(ctx, splitTenantsSQL, limit)
-	return machine.Collect("read weir.tenants", rows, err, pgx.RowToStructByPos[Split])
+	return fetch.Structs[Split](ctx, db, "read weir.tenants", splitTenantsSQL, limit)
 }
 
 // Level is a tenant whose level on a meter of last values isn't 0.
@@ -154,6 +153,5 @@ SELECT DISTINCT m.exporter, coalesce(c.customer, w.tenant_key) COLLATE "C", w.me
 
 // ReadLevels returns the levels that the database has counted in the last 35 days, except those of tenants that have left it.
 func ReadLevels(ctx context.Context, db Queryer) ([]Level, error) {
-	rows, err := db.Query(ctx, tenantLevelsSQL)
-	return machine.Collect("read the tenants' levels", rows, err, pgx.RowToStructByPos[Level])
+	return fetch.Structs[Level](ctx, db, "read the tenants' levels", tenantLevelsSQL)
 }

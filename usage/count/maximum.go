@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // WrongMaximum names a row that has made a maximum too high.
@@ -45,8 +45,8 @@ func LowerMaximum(ctx context.Context, tx pgx.Tx, m WrongMaximum) ([]Lowered, er
 	if m.Dimensions == nil {
 		m.Dimensions = map[string]string{}
 	}
-	rows, err := tx.Query(ctx, lowerSQL, m.TenantKey, m.Meter, m.Dimensions, m.At, m.To.String(), m.Enqueued.String())
-	lowered, err := machine.Collect("correct the maximum", rows, err, pgx.RowToStructByPos[Lowered])
+	lowered, err := fetch.Structs[Lowered](ctx, tx, "correct the maximum",
+		lowerSQL, m.TenantKey, m.Meter, m.Dimensions, m.At, m.To.String(), m.Enqueued.String())
 	if err == nil && len(lowered) == 0 {
 		err = fmt.Errorf("%w than %s at %s for this tenant, meter and dimensions", ErrNoMaximum, m.To, m.At.UTC().Format(time.RFC3339))
 		if !m.Enqueued.IsZero() {

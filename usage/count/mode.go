@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -71,8 +72,8 @@ func SetMode(ctx context.Context, db DB, mode string, meters []string, agree fun
 		return nil, fmt.Errorf("set the mode of meters: %w", err)
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // committed, or not agreed to
-	rows, err := tx.Query(ctx, setModeSQL, mode, append([]string{}, meters...))
-	moved, err := machine.Collect("set the mode of meters", rows, err, pgx.RowToStructByPos[Moved])
+	moved, err := fetch.Structs[Moved](ctx, tx, "set the mode of meters",
+		setModeSQL, mode, append([]string{}, meters...))
 	if err != nil || !agree(moved) {
 		return moved, err
 	}

@@ -5,8 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -18,8 +17,7 @@ SELECT p.until
 // PeriodEnds returns, for each tenant, when the billing period or the price ends in which it had usage at its time. The
 // edges of all meters count.
 func PeriodEnds(ctx context.Context, db machine.DB, tenants []string, times []time.Time) ([]time.Time, error) {
-	rows, err := db.Query(ctx, periodEndsSQL, tenants, times)
-	return machine.Collect("read the ends of periods", rows, err, pgx.RowTo[time.Time])
+	return fetch.Values[time.Time](ctx, db, "read the ends of periods", periodEndsSQL, tenants, times)
 }
 
 // FirstPeriodEnd returns the earliest of the PeriodEnds, or zero if there are no tenants.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
@@ -132,8 +133,7 @@ SELECT o.identity, o.id, o.tenant_key, o.payload::text,
 // that the provider has called a duplicate counts as an hour later.
 func collisions(ctx context.Context, d, other Listed) (lost []Lost, err error) {
 	read := func(d Listed, condition string, arg any) ([]sent, error) {
-		rows, err := d.DB.Query(ctx, sentSQL+condition, arg)
-		return machine.Collect("read the items of "+d.Label, rows, err, pgx.RowToStructByPos[sent])
+		return fetch.Structs[sent](ctx, d.DB, "read the items of "+d.Label, sentSQL+condition, arg)
 	}
 	for after := int64(0); ; {
 		page, err := read(d, "o.id > $1 ORDER BY o.id LIMIT 10000", after)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file enqueues an item for each step of weir.thresholds that a tenant's usage reaches. Triggers make the gauges due
@@ -121,8 +121,7 @@ SELECT meter, exporter, count(*), EXISTS (SELECT FROM weir.meters m WHERE m.mete
 
 // ReadThresholds returns the meters and lanes that have thresholds.
 func ReadThresholds(ctx context.Context, db Queryer) ([]Threshold, error) {
-	rows, err := db.Query(ctx, thresholdsSQL)
-	return machine.Collect("read weir.thresholds", rows, err, pgx.RowToStructByPos[Threshold])
+	return fetch.Structs[Threshold](ctx, db, "read weir.thresholds", thresholdsSQL)
 }
 
 // Unjudged is the tenants whose usage of a meter hasn't been compared with their thresholds.
@@ -143,6 +142,5 @@ SELECT meter, count(DISTINCT tenant_key), (min(ARRAY[tenant_key, problem COLLATE
 
 // ReadUnjudged returns the tenants whose items of thresholds are refused, and those that have waited for long.
 func ReadUnjudged(ctx context.Context, db Queryer) ([]Unjudged, error) {
-	rows, err := db.Query(ctx, unjudgedSQL)
-	return machine.Collect("read weir.gauges", rows, err, pgx.RowToStructByPos[Unjudged])
+	return fetch.Structs[Unjudged](ctx, db, "read weir.gauges", unjudgedSQL)
 }

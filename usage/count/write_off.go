@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // HeldFilter selects held usage. An empty field selects all.
@@ -35,6 +35,6 @@ SELECT tenant_key, meter, held, windows, trim_scale(amount)::text
 // WriteOff gives up what the selected windows owed when they were held. Usage that came later is still billed. Windows
 // that only wait for a lock aren't selected. Counting waits until tx ends; roll it back for a preview.
 func WriteOff(ctx context.Context, tx pgx.Tx, f HeldFilter) ([]WrittenOff, error) {
-	rows, err := tx.Query(ctx, writeOffSQL, f.TenantKey, f.Meter, f.Held, given(f.Before))
-	return machine.Collect("write off held usage", rows, err, pgx.RowToStructByPos[WrittenOff])
+	return fetch.Structs[WrittenOff](ctx, tx, "write off held usage",
+		writeOffSQL, f.TenantKey, f.Meter, f.Held, given(f.Before))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -90,9 +91,8 @@ func (f *Finder) Look(ctx context.Context) (found []Found, more bool, err error)
 	var r row
 	var xmin, next uint64
 	lows, highs := f.unread.newestFirst()
-	rows, err := f.DB.Query(ctx, lookSQL, lows, highs, f.Lanes, page)
 	columns := []any{&xmin, &next, &r.id, &r.transaction, &r.lane, &r.due}
-	err = machine.Each("look for new items", rows, err, columns, func() error {
+	err = fetch.Rows(ctx, f.DB, "look for new items", lookSQL, lows, highs, f.Lanes, page).Each(columns, func() error {
 		if r.id != 0 {
 			all = append(all, r)
 		}
