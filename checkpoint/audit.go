@@ -15,6 +15,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -268,17 +270,10 @@ SELECT count(*)
 // If a row is read in that moment, its transaction looks rolled back, and the reader marks the row as dead (a hint
 // bit), for good and for everybody. So a mere read would lose the item.
 func waitUntilVisible(ctx context.Context, tx pgx.Tx) error {
-	for {
-		var n int64
-		if err := tx.QueryRow(ctx, endingSQL).Scan(&n); err != nil || n == 0 {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(time.Millisecond):
-		}
-	}
+	return wait.Until(ctx, time.Millisecond, func() (bool, error) {
+		n, err := fetch.Value[int64](ctx, tx, "wait for commits", endingSQL)
+		return n == 0, err
+	})
 }
 
 // Count adds all items that tx sees to counts. It reads the whole table.
@@ -286,16 +281,17 @@ func Count(ctx context.Context, tx pgx.Tx, counts machine.Counts) error {
 	if _, err := tx.Exec(ctx, "SET LOCAL enable_seqscan = on"); err != nil {
 		return err
 	}
-	return addCounts(ctx, tx, counts, `SELECT exporter, state, count(*) FROM weir.deliveries GROUP BY exporter, state ORDER BY count(*) DESC`)
+	return addCounts(ctx, tx, counts, ``)
 }
 
 // countOpen adds the pending and leased items.
 func countOpen(ctx context.Context, tx pgx.Tx, counts machine.Counts) error {
-	return addCounts(ctx, tx, counts, `SELECT exporter, state, count(*) FROM weir.deliveries WHERE open GROUP BY exporter, state ORDER BY count(*) DESC`)
+	return addCounts(ctx, tx, counts, `WHERE open`)
 }
 
-func addCounts(ctx context.Context, tx pgx.Tx, counts machine.Counts, sql string) error {
-	rows, _ := tx.Query(ctx, sql)
+func addCounts(ctx context.Context, tx pgx.Tx, counts machine.Counts, where string) error {
+	rows, _ := tx.Query(ctx,
+		`SELECT exporter, state, count(*) FROM weir.deliveries `+where+` GROUP BY exporter, state ORDER BY count(*) DESC`)
 	var exporter string
 	var state machine.State
 	var n int64

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -81,10 +82,8 @@ func (c *Counter) Run(ctx context.Context) error {
 			said = err.Error()
 			c.wake()
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, c.interval) != nil {
 			return nil
-		case <-time.After(c.interval):
 		}
 	}
 }

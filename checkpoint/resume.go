@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -43,27 +43,19 @@ func (c *Counter) Resume(ctx context.Context, source replication.Source) (replic
 // Load reads the checkpoint of a slot from its row, for other processes than the relay. found is false if there is
 // none.
 func Load(ctx context.Context, db machine.DB, slot string) (v Checkpoint, found bool, err error) {
-	rows, err := db.Query(ctx, `
-SELECT system_identifier, timeline, lsn::text, counts::text, inexact, updated_at FROM weir.checkpoints WHERE slot = $1`, slot)
-	if err != nil {
-		return Checkpoint{}, false, fmt.Errorf("checkpoint: load: %w", err)
-	}
-	v, err = pgx.CollectExactlyOneRow(rows, func(row pgx.CollectableRow) (Checkpoint, error) {
-		v := Checkpoint{Source: replication.Source{Slot: slot}}
-		var lsn, counts string
-		if err := row.Scan(&v.Source.SystemID, &v.Source.Timeline, &lsn, &counts, &v.Inexact, &v.WrittenAt); err != nil {
-			return Checkpoint{}, err
-		}
-		if v.LSN, err = pglogrepl.ParseLSN(lsn); err != nil {
-			return Checkpoint{}, err
-		}
-		v.Confirmed = v.LSN
-		v.Counts, err = parseCounts(counts)
-		return v, err
-	})
+	var counts string
+	err = fetch.Rows(ctx, db, "checkpoint: load", `
+SELECT system_identifier, timeline, lsn::text, counts::text, inexact, updated_at FROM weir.checkpoints WHERE slot = $1`, slot).
+		One(&v.Source.SystemID, &v.Source.Timeline, &v.LSN, &counts, &v.Inexact, &v.WrittenAt)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return Checkpoint{}, false, nil
+		return v, false, nil
 	}
+	if err != nil {
+		return v, false, err
+	}
+	v.Source.Slot = slot
+	v.Confirmed = v.LSN
+	v.Counts, err = parseCounts(counts)
 	return v.withDeprecated(), true, machine.Wrap("checkpoint: load", err)
 }
 
@@ -160,7 +152,7 @@ func (s ForgottenSlot) Fix() string {
 func Forgotten(ctx context.Context, db interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }, slot string) ([]ForgottenSlot, error) {
-	rows, err := db.Query(ctx, `
+	return fetch.Structs[ForgottenSlot](ctx, db, "find forgotten slots", `
 SELECT s.slot_name::text, coalesce(pg_current_wal_lsn() - s.restart_lsn, 0)::bigint, (to_jsonb(s)->>'inactive_since')::timestamptz, c.slot IS NOT NULL
   FROM pg_replication_slots s
   LEFT JOIN weir.checkpoints c ON c.slot = s.slot_name::text
@@ -172,5 +164,4 @@ SELECT s.slot_name::text, coalesce(pg_current_wal_lsn() - s.restart_lsn, 0)::big
    AND s.restart_lsn IS NOT NULL
    AND (c.slot IS NOT NULL OR s.slot_name::text LIKE '%weir%')
  ORDER BY 2 DESC, 1`, slot)
-	return machine.Collect("find forgotten slots", rows, err, pgx.RowToStructByPos[ForgottenSlot])
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -30,9 +31,10 @@ func ReadDestinations(ctx context.Context, db machine.DB) (Destinations, error) 
 }
 
 func readDestinations(ctx context.Context, db machine.DB, lock string) (all Destinations, err error) {
-	rows, err := db.Query(ctx, `SELECT destinations::text FROM weir.home WHERE one`+lock)
-	var text string
-	err = machine.Each("home: destinations", rows, err, []any{&text}, func() error { return json.Unmarshal([]byte(text), &all) })
+	all, err = fetch.Value[Destinations](ctx, db, "home: destinations", `SELECT destinations FROM weir.home WHERE one`+lock)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, nil
+	}
 	return all, err
 }
 
@@ -163,8 +165,8 @@ func changeDestinations(ctx context.Context, tx machine.DB, name string, change 
 	if err != nil {
 		return fmt.Errorf("home: destinations: %w", err)
 	}
-	rows, err := tx.Query(ctx, changeSQL, string(text))
-	if err = machine.One("home: destinations", rows, err, new(bool)); errors.Is(err, pgx.ErrNoRows) {
+	_, err = fetch.Value[bool](ctx, tx, "home: destinations", changeSQL, string(text))
+	if errors.Is(err, pgx.ErrNoRows) {
 		err = errors.New("home: weir.home has no row: start a relay, which adds it")
 	}
 	return err

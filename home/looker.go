@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
@@ -52,19 +53,13 @@ SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''),
 func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 	var absent pgtype.Range[time.Time]
 	var was, is string
-	var since, seen *time.Time
 	err = fetch.Rows(ctx, l.DB, "home", readSQL, pause(l.Horizon).Seconds()).
-		One(&was, &r.Copied, &r.Name, &since, &seen, &r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent)
+		One(&was, &r.Copied, &r.Name, (*zeronull.Timestamptz)(&r.Since), (*zeronull.Timestamptz)(&r.SeenAt),
+			&r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent)
 	if err != nil {
 		return r, s, err
 	}
 	r.Absent = machine.Span{From: absent.Lower, To: absent.Upper}
-	if since != nil {
-		r.Since = *since
-	}
-	if seen != nil {
-		r.SeenAt = *seen
-	}
 	if was != "" {
 		if r.History, err = parseHistory(was); err != nil {
 			return r, s, err
@@ -106,8 +101,8 @@ SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
 //
 // Errors: ErrMoved.
 func (l Looker) Adopt(ctx context.Context, f Finding, by machine.Operator) error {
-	tag, err := l.DB.Exec(ctx, adoptSQL, f.Record.History.String(), f.Server.History.String(), l.Name, string(f.Kind), by.Actor, by.Reason, optional(f.Record.SeenAt),
-		pause(l.Horizon).Seconds())
+	tag, err := l.DB.Exec(ctx, adoptSQL, f.Record.History.String(), f.Server.History.String(), l.Name, string(f.Kind), by.Actor, by.Reason,
+		zeronull.Timestamptz(f.Record.SeenAt), pause(l.Horizon).Seconds())
 	switch {
 	case err != nil:
 		return fmt.Errorf("home: adopt: %w", err)
@@ -136,14 +131,6 @@ RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds()).One(&at)
 		err = fmt.Errorf("home: attend: %w", ErrMoved)
 	}
 	return at, err
-}
-
-// optional returns t as a parameter: NULL if it is zero.
-func optional(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	return &t
 }
 
 // Finding is the result of Look.
@@ -205,7 +192,6 @@ SELECT coalesce(extract(epoch FROM max(step)), 0)::float8
 // when it was made until it was put to use. If no relay was ever seen, from is zero and the time counts from the first
 // row; a new installation has no gap.
 func (l Looker) served(ctx context.Context, from, to time.Time) (bool, error) {
-	var longest float64
-	err := fetch.Rows(ctx, l.DB, "home", servedSQL, optional(from), to).One(&longest)
+	longest, err := fetch.Value[float64](ctx, l.DB, "home", servedSQL, zeronull.Timestamptz(from), to)
 	return err == nil && longest <= pause(l.Horizon).Seconds(), err
 }

@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -119,18 +118,13 @@ func Leave(ctx context.Context, db machine.DB, me Relay) error {
 
 // Relays returns the relays that are alive.
 func Relays(ctx context.Context, db machine.DB) ([]Relay, error) {
-	rows, err := db.Query(ctx, `
-SELECT owner, version, started_at, seen_at, lanes::text, meters::text
+	rows := fetch.Rows(ctx, db, "home: relays", `
+SELECT owner, version, started_at, seen_at, lanes, meters::text
   FROM weir.relays
  WHERE seen_at > clock_timestamp() - $1 * interval '1 second'
  ORDER BY owner`, PresentFor.Seconds())
-	return machine.Collect("home: relays", rows, err, func(row pgx.CollectableRow) (r Relay, err error) {
-		var lanes, meters string
-		if err := row.Scan(&r.Owner, &r.Version, &r.StartedAt, &r.SeenAt, &lanes, &meters); err != nil {
-			return r, err
-		}
-		r.Meters = json.RawMessage(meters)
-		return r, json.Unmarshal([]byte(lanes), &r.Lanes)
+	return fetch.Fields(rows, func(r *Relay) []any {
+		return []any{&r.Owner, &r.Version, &r.StartedAt, &r.SeenAt, &r.Lanes, (*[]byte)(&r.Meters)}
 	})
 }
 
@@ -171,10 +165,8 @@ func (l Lane) Differs(o Lane) string {
 
 // places returns all facts that decide where a lane's usage goes.
 func (l Lane) places() map[string]string {
-	all := maps.Clone(l.Place)
-	if all == nil {
-		all = map[string]string{}
-	}
+	all := map[string]string{}
+	maps.Copy(all, l.Place)
 	if l.Type != "" {
 		all["type"] = l.Type
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 const first = `
@@ -51,15 +53,8 @@ func record(consumer, messageID string, insert func() (int64, error)) (bool, err
 func Known(ctx context.Context, db interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }, consumer string, messageIDs []string) ([]string, error) {
-	rows, err := db.Query(ctx, `SELECT message_id FROM weir.inbox WHERE consumer = $1 AND message_id = ANY ($2::text[])`, consumer, messageIDs)
-	if err != nil {
-		return nil, fmt.Errorf("inbox: look up messages of %s: %w", consumer, err)
-	}
-	known, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("inbox: look up messages of %s: %w", consumer, err)
-	}
-	return known, nil
+	return fetch.Values[string](ctx, db, "inbox: look up messages of "+consumer,
+		`SELECT message_id FROM weir.inbox WHERE consumer = $1 AND message_id = ANY ($2::text[])`, consumer, messageIDs)
 }
 
 // Querier runs Forget's statements: a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.

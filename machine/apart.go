@@ -3,10 +3,9 @@ package machine
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // A statement about many rows fails as a whole if one row fails: by a constraint, a trigger or a lock. weir doesn't ask
@@ -49,7 +48,7 @@ func Apart[T, R any](ctx context.Context, db DB, rows []T, id func(T) int64, do 
 // error, such as RowErrors, only if it could claim no item.
 func (s *Store) SweepApart(ctx context.Context, c Claimer, limit int) ([]Item, error) {
 	items, err := s.Sweep(ctx, c, 0, limit)
-	if _, answered := errors.AsType[*pgconn.PgError](err); !answered {
+	if pgerr.State(err) == "" {
 		return items, err
 	}
 	var refused RowErrors
@@ -60,9 +59,7 @@ func (s *Store) SweepApart(ctx context.Context, c Claimer, limit int) ([]Item, e
 			break
 		}
 		parts, failure := Apart(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]Item, error) {
-			other := *s
-			other.db = db
-			return other.Claim(ctx, c, ids)
+			return s.on(db).Claim(ctx, c, ids)
 		})
 		items = append(items, slices.Concat(parts...)...)
 		if err = refused.Keep(failure); err != nil {

@@ -34,9 +34,12 @@ type ClockError struct {
 }
 
 func (e *ClockError) Error() string {
-	return fmt.Sprintf("the database's clock is %v %s %s: usage stamped by it is %s",
-		e.Ahead.Abs().Round(time.Second), map[bool]string{true: "ahead of", false: "behind"}[e.Ahead > 0], e.Of,
-		map[bool]string{true: "billed in a later hour, and beyond 5 minutes kept back until its time comes", false: "billed in an earlier hour"}[e.Ahead > 0])
+	format := "the database's clock is %v behind %s: usage stamped by it is billed in an earlier hour"
+	if e.Ahead > 0 {
+		format = "the database's clock is %v ahead of %s: usage stamped by it is billed in a later hour, " +
+			"and beyond 5 minutes kept back until its time comes"
+	}
+	return fmt.Sprintf(format, e.Ahead.Abs().Round(time.Second), e.Of)
 }
 
 // Fix returns what to do.
@@ -54,11 +57,10 @@ const waitsSQL = `(
 // Unacknowledged returns how long commits of this role have waited for a synchronous standby, or 0 if none waits, and
 // the setting synchronous_standby_names. Such a commit is in the log, but nobody sees it until a standby has it too.
 func Unacknowledged(ctx context.Context, db DB) (waits time.Duration, standbys string, err error) {
-	var seconds float64
 	err = fetch.Rows(ctx, db, "find waiting commits",
 		`SELECT `+waitsSQL+`, current_setting('synchronous_standby_names')`).
-		One(&seconds, &standbys)
-	return fromSeconds(seconds), standbys, err
+		One((*secondsColumn)(&waits), &standbys)
+	return waits, standbys, err
 }
 
 // UnacknowledgedError reports that commits wait for a synchronous standby. Test with errors.As.

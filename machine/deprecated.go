@@ -40,8 +40,8 @@ func (s *Store) Running(ctx context.Context) (xmin, next uint64, err error) {
 
 // Deprecated: use Lookup.
 func (s *Store) Look(ctx context.Context, ids []int64) ([]Sight, error) {
-	rows, err := s.db.Query(ctx, `SELECT id, state, `+dueIn+`, false FROM weir.deliveries WHERE id = ANY ($1::bigint[])`, ids)
-	return collectStatuses("look up items", rows, err)
+	return s.statuses(ctx, "look up items",
+		`SELECT id, state, `+dueIn+`, false FROM weir.deliveries WHERE id = ANY ($1::bigint[])`, ids)
 }
 
 // Deprecated: use NextDue.

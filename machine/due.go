@@ -8,9 +8,9 @@ import (
 // pair is a statement that gets the ids of its items, and one that scans for them.
 type pair struct{ byID, byScan string }
 
-// ofOrders makes a pair of statements for each ordering policy.
-func ofOrders(make func(Order) pair) map[Order]pair {
-	all := map[Order]pair{"": make("")}
+// ofOrders makes the statements for each ordering policy.
+func ofOrders[T any](make func(Order) T) map[Order]T {
+	all := map[Order]T{"": make("")}
 	for _, o := range Orders {
 		all[o] = make(o)
 	}

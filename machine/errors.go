@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -33,12 +34,7 @@ func (c Cause) String() string {
 }
 
 // code returns Code as columns hold it, never "".
-func (c Cause) code() string {
-	if code := cleanText(c.Code, maxCode); code != "" {
-		return code
-	}
-	return "unknown"
-}
+func (c Cause) code() string { return cmp.Or(cleanText(c.Code, maxCode), "unknown") }
 
 // cleanText returns s as one line of at most n characters. Characters that don't print become spaces: line ends, NUL,
 // which Postgres refuses, and marks that reverse the text after them on a terminal.
@@ -73,11 +69,7 @@ type TransitionError struct {
 }
 
 func (e *TransitionError) Error() string {
-	from := e.From
-	if from == None {
-		from = "none"
-	}
-	return fmt.Sprintf("machine: no transition %s --%s-->", from, e.Event)
+	return fmt.Sprintf("machine: no transition %s --%s-->", cmp.Or(e.From, "none"), e.Event)
 }
 
 // StateMismatchError reports that an item isn't in the expected state. Current and Token are its state and lease_token,

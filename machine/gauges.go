@@ -54,14 +54,11 @@ const stagedSQL = `
 
 // Staging returns ErrUnstaged if new items get no row in weir.deliveries.
 func (s *Store) Staging(ctx context.Context) error {
-	var there bool
-	if err := fetch.Rows(ctx, s.db, "find the trigger stage", `SELECT `+stagedSQL).One(&there); err != nil {
-		return err
-	}
-	if !there {
+	there, err := fetch.Value[bool](ctx, s.db, "find the trigger stage", `SELECT `+stagedSQL)
+	if err == nil && !there {
 		return ErrUnstaged
 	}
-	return nil
+	return err
 }
 
 // overdueMost limits how many of the oldest open items Overdue reads.

@@ -2,10 +2,9 @@ package machine
 
 import (
 	"context"
-	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Glance is what every page of the console shows of a database.
@@ -36,10 +35,8 @@ SELECT clock_timestamp(), current_database()::text,
        (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE ` + DiffersSQL + ` LIMIT $1) d)`
 
 // ReadGlance reads a Glance in one statement.
-func ReadGlance(ctx context.Context, db DB) (Glance, error) {
-	rows, err := db.Query(ctx, glanceSQL, GlanceLimit+1)
-	if err != nil {
-		return Glance{}, fmt.Errorf("count what needs a person: %w", err)
-	}
-	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[Glance])
+func ReadGlance(ctx context.Context, db DB) (g Glance, err error) {
+	err = fetch.Rows(ctx, db, "count what needs a person", glanceSQL, GlanceLimit+1).
+		One(&g.Now, &g.Database, &g.Attention, &g.Drifts)
+	return g, err
 }

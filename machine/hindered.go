@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // This file lets weir doctor find rows that a bulk statement couldn't change, and rows that somebody keeps locked.
@@ -64,9 +65,8 @@ func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
 	if err != nil || len(holders) == 0 {
 		return nil, err
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(lockedFor):
+	if err := wait.For(ctx, lockedFor); err != nil {
+		return nil, err
 	}
 	still, err := Transactions(ctx, db)
 	if err != nil {
@@ -77,9 +77,12 @@ func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
 			continue
 		}
 		_ = Try(ctx, db, Patience{Statement: wholePatience.Statement, Lock: partPatience.Lock}, func(db DB) error {
-			var id int64
-			rows, err := db.Query(ctx, `SELECT id FROM weir.deliveries WHERE xmax::text = $1 LIMIT 1`, t.xid)
-			return Each("find locked items", rows, err, []any{&id}, func() error { locked = append(locked, LockedRow{id, t}); return nil })
+			id, err := fetch.Value[int64](ctx, db, "find locked items",
+				`SELECT id FROM weir.deliveries WHERE xmax::text = $1 LIMIT 1`, t.xid)
+			if err == nil {
+				locked = append(locked, LockedRow{ID: id, By: t})
+			}
+			return err
 		})
 	}
 	return locked, ctx.Err()

@@ -4,7 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // History says which attempts a lane records in weir.attempts. The database records takeovers in any case.
@@ -107,31 +109,23 @@ SELECT a.item_id, a.lease_token, a.number, a.relay, a.claimed_at, a.at, a.second
 
 // Attempts returns the recorded attempts of an item, oldest first.
 func Attempts(ctx context.Context, db DB, id int64) ([]Attempt, error) {
-	rows, err := db.Query(ctx, attemptsSQL+`
+	return readAttempts(ctx, db, `
    AND a.item_id = $1
  ORDER BY a.lease_token`, id)
-	return Collect("read attempts", rows, err, readAttempt)
 }
 
 // LaneAttempts returns up to limit of the attempts that a lane has recorded since a time, newest first.
 func LaneAttempts(ctx context.Context, db DB, lane string, since time.Time, limit int) ([]Attempt, error) {
-	rows, err := db.Query(ctx, attemptsSQL+`
+	return readAttempts(ctx, db, `
    AND a.exporter = $1
    AND a.at >= $2
  ORDER BY a.at DESC
  LIMIT $3`, lane, since, limit)
-	return Collect("read attempts", rows, err, readAttempt)
 }
 
-func readAttempt(row pgx.CollectableRow) (a Attempt, err error) {
-	var claimed, takenOver *time.Time
-	err = row.Scan(&a.ItemID, &a.Token, &a.Number, &a.Relay, &claimed, &a.At, &a.Seconds, &a.Outcome, &a.Code, &a.Detail,
-		&a.ProviderRef, &a.MayHaveArrived, &takenOver)
-	if claimed != nil {
-		a.ClaimedAt = *claimed
-	}
-	if takenOver != nil {
-		a.TakenOverAt = *takenOver
-	}
-	return a, err
+func readAttempts(ctx context.Context, db DB, which string, args ...any) ([]Attempt, error) {
+	return fetch.Fields(fetch.Rows(ctx, db, "read attempts", attemptsSQL+which, args...), func(a *Attempt) []any {
+		return []any{&a.ItemID, &a.Token, &a.Number, &a.Relay, (*zeronull.Timestamptz)(&a.ClaimedAt), &a.At, &a.Seconds,
+			&a.Outcome, &a.Code, &a.Detail, &a.ProviderRef, &a.MayHaveArrived, (*zeronull.Timestamptz)(&a.TakenOverAt)}
+	})
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -92,13 +90,8 @@ SELECT virtualtransaction
 
 func (s *Store) covered(ctx context.Context, holds []StandingHold, condition string) ([]Version, error) {
 	tenants, lanes := holdKeys(holds)
-	rows, err := s.db.Query(ctx, coveredSQL+condition, tenants, lanes)
-	return Collect("find the tenant's items", rows, err, func(row pgx.CollectableRow) (v Version, err error) {
-		var identity []byte
-		err = row.Scan(&v.ID, &v.Token, &identity)
-		copy(v.Identity[:], identity)
-		return v, err
-	})
+	rows := fetch.Rows(ctx, s.db, "find the tenant's items", coveredSQL+condition, tenants, lanes)
+	return fetch.Fields(rows, func(v *Version) []any { return []any{&v.ID, &v.Token, (*identityColumn)(&v.Identity)} })
 }
 
 func holdKeys(holds []StandingHold) (tenants, lanes []string) {

@@ -14,9 +14,7 @@ import (
 // Marked returns a store whose statements CancelMarked finds. mark must be unique, and only of letters and digits. The
 // store's Try takes no transaction.
 func (s *Store) Marked(mark string) *Store {
-	other := *s
-	other.db = marked{s.db, comment(mark)}
-	return &other
+	return s.on(marked{s.db, comment(mark)})
 }
 
 func comment(mark string) string { return "/* " + mark + " */" }

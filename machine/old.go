@@ -69,9 +69,8 @@ SELECT EXISTS (
 
 // MayHaveOld reports whether an exporter has open items that may be old by their own times, whatever those of their usage.
 func (s *Store) MayHaveOld(ctx context.Context, exporter string, a Age) (found bool, err error) {
-	rows, err := s.db.Query(ctx, mayHaveOldSQL, exporter, toSeconds(a.Memory-time.Hour)) // Exposed rounds down
-	err = One("look for old items", rows, err, &found)
-	return found, err
+	// Exposed rounds down to the hour.
+	return fetch.Value[bool](ctx, s.db, "look for old items", mayHaveOldSQL, exporter, toSeconds(a.Memory-time.Hour))
 }
 
 // Finding is what a reading of the provider's sums says about old pending items.

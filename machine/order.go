@@ -76,8 +76,8 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 
 // Halts returns the item behind which a lane with StopTheLine stands still until a person has settled it, or 0.
 func (s *Store) Halts(ctx context.Context, exporter string) (id int64, err error) {
-	return id, fetch.Rows(ctx, s.db, "what stops the line", `
+	return fetch.Value[int64](ctx, s.db, "what stops the line", `
 SELECT coalesce((SELECT d.id FROM weir.deliveries d
                   WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0
-                  ORDER BY d.id LIMIT 1), 0)`, exporter).One(&id)
+                  ORDER BY d.id LIMIT 1), 0)`, exporter)
 }

@@ -19,12 +19,6 @@ type Version struct {
 	Identity [32]byte
 }
 
-// seen returns the arrays of items that the statements unnest.
-func seen(items []Version) (ids, tokens []int64, identities [][]byte) {
-	items, ids, tokens = refs(items)
-	return ids, tokens, column(items, func(s *Version) []byte { return s.Identity[:] })
-}
-
 // seenSQL finds the items. Values that the caller doesn't know are NULL.
 const seenSQL = `
 WITH seen AS MATERIALIZED (
@@ -144,7 +138,8 @@ func (s *Store) operateAll(ctx context.Context, step string, by Operator, sql st
 	if err := by.Validate(); err != nil {
 		return nil, fmt.Errorf("%s: %w", step, err)
 	}
-	ids, tokens, identities := seen(items)
+	items, ids, tokens := refs(items)
+	identities := column(items, func(v *Version) []byte { return v.Identity[:] })
 	return s.changed(ctx, step, sql, append([]any{ids, tokens, identities, by.Actor, by.Reason, nil}, more...)...)
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Shown is an item as a preview has shown it, and where it would go.
@@ -125,12 +127,9 @@ func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (
 
 // takePortion removes and returns the next portion of a preview's items.
 func takePortion(ctx context.Context, tx pgx.Tx, token string, digests []string) ([]Shown, error) {
-	rows, err := tx.Query(ctx, takeShownSQL, token, Portion, toSeconds(ProofLife))
-	shown, err := Collect("read the preview's items", rows, err, func(row pgx.CollectableRow) (s Shown, err error) {
-		var identity []byte
-		err = row.Scan(&s.ID, &s.Token, &identity, &s.From, &s.To, &s.Why)
-		copy(s.Identity[:], identity)
-		return s, err
+	rows := fetch.Rows(ctx, tx, "read the preview's items", takeShownSQL, token, Portion, toSeconds(ProofLife))
+	shown, err := fetch.Fields(rows, func(s *Shown) []any {
+		return []any{&s.ID, &s.Token, (*identityColumn)(&s.Identity), &s.From, &s.To, &s.Why}
 	})
 	if err != nil {
 		return nil, err
@@ -146,14 +145,15 @@ func takePortion(ctx context.Context, tx pgx.Tx, token string, digests []string)
 // lockShown locks items, and returns those that are still as they were shown, and the others.
 func lockShown(ctx context.Context, tx DB, shown []Shown) (same []Recovery, left []LeftItem, err error) {
 	shown, ids, tokens := refs(shown)
-	rows, err := tx.Query(ctx, lockShownSQL, ids, tokens,
+	locked, err := fetch.Structs[LeftItem](ctx, tx, "lock the preview's items", lockShownSQL, ids, tokens,
 		column(shown, func(s *Shown) []byte { return s.Identity[:] }),
 		column(shown, func(s *Shown) string { return string(s.From) }))
-	changes := map[int64]string{}
-	var row LeftItem
-	err = Each("lock the preview's items", rows, err, []any{&row.ID, &row.Now}, func() error { changes[row.ID] = row.Now; return nil })
 	if err != nil {
 		return nil, nil, err
+	}
+	changes := map[int64]string{}
+	for _, row := range locked {
+		changes[row.ID] = row.Now
 	}
 	for _, s := range shown {
 		switch now, there := changes[s.ID]; {

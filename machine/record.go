@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -170,13 +171,10 @@ func FindID(ctx context.Context, db DB, name string) (int64, error) {
 	if !ok {
 		return 0, &NameError{name}
 	}
-	ids, err := fetch.Values[int64](ctx, db, "find "+name,
+	id, err := fetch.Value[int64](ctx, db, "find "+name,
 		`SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])
-	if err != nil {
-		return 0, err
-	}
-	if len(ids) == 0 {
+	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, ErrNotFound)
 	}
-	return ids[0], nil
+	return id, err
 }

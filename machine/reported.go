@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,7 +32,7 @@ func lockReported(ctx context.Context, tx DB, from Destination, identities [][32
 	if len(identities) == 0 {
 		return nil, nil
 	}
-	rows, err := tx.Query(ctx, `
+	rows := fetch.Rows(ctx, tx, "read reported items", `
 SELECT d.id, o.identity, d.state
   FROM weir.outbox o
   JOIN weir.deliveries d ON d.id = o.id
@@ -41,13 +42,7 @@ SELECT d.id, o.identity, d.state
    AND o.mode = $4
  ORDER BY d.id
    FOR UPDATE OF d`, column(identities, func(i *[32]byte) []byte { return i[:] }), from.Exporter, from.Account, from.Mode)
-	return Collect("read reported items", rows, err, func(row pgx.CollectableRow) (r Reported, err error) {
-		var identity []byte
-		if err = row.Scan(&r.ID, &identity, &r.State); err == nil {
-			copy(r.Identity[:], identity)
-		}
-		return r, err
-	})
+	return fetch.Fields(rows, func(r *Reported) []any { return []any{&r.ID, (*identityColumn)(&r.Identity), &r.State} })
 }
 
 // Original is the status of an item that a correction refers to.
@@ -74,20 +69,13 @@ func (s *Store) Original(ctx context.Context, identifier string) (Original, erro
 	if !ok {
 		return Original{}, fmt.Errorf("original %q: %w", identifier, ErrNotFound)
 	}
-	rows, err := s.db.Query(ctx, originalSQL, identity[:])
-	found, err := Collect("original", rows, err, func(row pgx.CollectableRow) (o Original, err error) {
-		var age float64
-		err = row.Scan(&o.State, &o.Exporter, &o.Account, &o.Mode, &age)
-		o.Age = time.Duration(age * float64(time.Second))
-		return o, err
-	})
-	switch {
-	case err != nil:
-		return Original{}, fmt.Errorf("original: %w", err)
-	case len(found) == 0:
-		return Original{}, fmt.Errorf("original %s: %w", identifier, ErrNotFound)
+	var o Original
+	err := fetch.Rows(ctx, s.db, "original", originalSQL, identity[:]).
+		One(&o.State, &o.Exporter, &o.Account, &o.Mode, (*secondsColumn)(&o.Age))
+	if errors.Is(err, pgx.ErrNoRows) {
+		err = fmt.Errorf("original %s: %w", identifier, ErrNotFound)
 	}
-	return found[0], nil
+	return o, err
 }
 
 // ParseIdentifier returns the identity of an identifier. ok is false if the identifier isn't weir's.

@@ -183,10 +183,8 @@ SELECT d.id
 // Risked returns the uncertain items that were recovered with RiskAccepted before. They may have arrived earlier than
 // their first_attempt_at says.
 func Risked(ctx context.Context, db DB) (map[int64]bool, error) {
-	rows, err := db.Query(ctx, riskedSQL, RiskAccepted)
-	risked := map[int64]bool{}
-	var id int64
-	return risked, Each("read earlier recoveries", rows, err, []any{&id}, func() error { risked[id] = true; return nil })
+	ids, err := fetch.Values[int64](ctx, db, "read earlier recoveries", riskedSQL, RiskAccepted)
+	return setOf(ids), err
 }
 
 // RecoverAll settles uncertain items, each by its own evidence (T8). It returns the ids that it changed. Items that
@@ -217,11 +215,8 @@ func (s *Store) operate(ctx context.Context, step string, by Operator, id int64,
 		return fmt.Errorf("%s item %d: %w", step, id, err)
 	}
 	ids, err := s.changed(ctx, step, sql, args...)
-	if err != nil {
+	if err != nil || len(ids) == 1 {
 		return err
-	}
-	if len(ids) == 1 {
-		return nil
 	}
 	current := StateMismatchError{ID: id, Expected: expected}
 	err = fetch.Rows(ctx, s.db, step,

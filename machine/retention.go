@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -12,17 +14,14 @@ import (
 //
 // Errors: RowErrors, after the other items are removed.
 func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
-	remove := func(db DB, after, upTo int64) (n int64, err error) {
-		err := fetch.Rows(ctx, db, "remove",
-			removeSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned).
-			One(&n)
-		return n, err
+	remove := func(db DB, after, upTo int64) (int64, error) {
+		return fetch.Value[int64](ctx, db, "remove", removeSQL, r.args(after, upTo)...)
 	}
 	failure := Try(ctx, s.db, wholePatience, func(db DB) (err error) { removed, err = remove(db, after, upTo); return err })
 	if failure == nil {
 		return removed, nil
 	}
-	ids, err := s.changed(ctx, "remove", finishedIDsSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
+	ids, err := s.changed(ctx, "remove", finishedIDsSQL, r.args(after, upTo)...)
 	if err != nil {
 		return 0, failure
 	}
@@ -74,13 +73,7 @@ SELECT coalesce(max((unconfirmed ->> $1::text)::timestamptz) + `+ahead+`, $2) FR
 // removeSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
 // only the key. The next removal deletes that row, and carries on what RemovedUntil reads.
 const removeSQL = `
-WITH rest AS MATERIALIZED (
-    SELECT c.id
-      FROM weir.deliveries c
-     WHERE c.id > $1
-       AND c.id <= $2
-       AND ` + finished + `
-     ORDER BY c.id
+WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
        FOR UPDATE SKIP LOCKED
 ), gone AS (
     DELETE FROM weir.deliveries d USING rest WHERE d.id = rest.id
@@ -124,11 +117,9 @@ type Retention struct {
 	Lane string
 }
 
-func (r Retention) at() *time.Time {
-	if r.At.IsZero() {
-		return nil
-	}
-	return &r.At
+// args returns the parameters of a statement with the condition finished. bound is its highest id, or its limit.
+func (r Retention) args(after, bound int64) []any {
+	return []any{after, bound, toSeconds(r.Keep), r.Accepted, zeronull.Timestamptz(r.At), r.Lane, r.KeepAbandoned}
 }
 
 // RemoveAll is Remove for all ids, in steps of span ids. It skips gaps. If it fails, the items that it has removed stay
@@ -170,7 +161,7 @@ SELECT c.exporter, CASE WHEN c.abandoned_at IS NULL THEN c.state ELSE 'abandoned
 // Removable counts the items that Remove would remove.
 func (s *Store) Removable(ctx context.Context, r Retention, after, upTo int64) ([]Removable, error) {
 	return fetch.Structs[Removable](ctx, s.db, "count finished items",
-		removableSQL, after, upTo, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
+		removableSQL, r.args(after, upTo)...)
 }
 
 const removableIDsSQL = `
@@ -185,7 +176,7 @@ SELECT c.id
 // RemovableRecords returns up to limit of the items that Remove would remove, oldest first, from the one after the item
 // after on.
 func (s *Store) RemovableRecords(ctx context.Context, r Retention, after int64, limit int) ([]*Record, error) {
-	ids, err := s.changed(ctx, "find finished items", removableIDsSQL, after, limit, toSeconds(r.Keep), r.Accepted, r.at(), r.Lane, r.KeepAbandoned)
+	ids, err := s.changed(ctx, "find finished items", removableIDsSQL, r.args(after, int64(limit))...)
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}

@@ -2,11 +2,8 @@ package machine
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -109,20 +106,12 @@ RETURNING d.id, d.state`
 // item becomes uncertain (T4). Retry returns the items that it changed.
 func (s *Store) Retry(ctx context.Context, settles []Postponement) ([]Postponed, error) {
 	settles, ids, tokens := refs(settles)
-	rows, err := s.db.Query(ctx, s.settle(retrySQL), ids, tokens,
+	return fetch.Structs[Postponed](ctx, s.db, "retry", s.settle(retrySQL), ids, tokens,
 		column(settles, func(p *Postponement) string { return p.Cause.String() }),
 		column(settles, func(p *Postponement) int32 { return p.refund() }),
 		column(settles, func(p *Postponement) bool { return p.First && p.Cost == Unsent }),
 		column(settles, func(p *Postponement) float64 { return toSeconds(p.Delay) }),
 		s.policy.MaxAttempts, toSeconds(s.policy.Horizon), s.home.History)
-	if err != nil {
-		return nil, fmt.Errorf("retry: %w", err)
-	}
-	postponed, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Postponed])
-	if err != nil {
-		return nil, fmt.Errorf("retry: %w", err)
-	}
-	return postponed, nil
 }
 
 func (p *Postponement) refund() int32 {
@@ -223,26 +212,24 @@ func (s *Store) Quarantine(ctx context.Context, settles []Hold) ([]int64, error)
 // Overtaken returns how many of the claims are over because their items were claimed again.
 func (s *Store) Overtaken(ctx context.Context, claims []Ref) (n int, err error) {
 	_, ids, tokens := refs(claims)
-	return n, fetch.Rows(ctx, s.db, "count late outcomes", `
+	return fetch.Value[int](ctx, s.db, "count late outcomes", `
 SELECT count(*)
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
   JOIN weir.deliveries d ON d.id = s.id
- WHERE d.lease_token <> s.token`, ids, tokens).One(&n)
+ WHERE d.lease_token <> s.token`, ids, tokens)
 }
 
 // Standing returns those of the claims that are still valid. After a settle, these are the items that it has skipped.
 func (s *Store) Standing(ctx context.Context, claims []Ref) (map[Ref]bool, error) {
 	_, ids, tokens := refs(claims)
-	rows, err := s.db.Query(ctx, `
+	valid, err := fetch.Structs[Ref](ctx, s.db, "find unsettled items", `
 SELECT d.id, d.lease_token
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
   JOIN weir.deliveries d ON d.id = s.id
  WHERE d.lease_token = s.token
    AND d.state = 'leased'
    AND `+atHome("$3"), ids, tokens, s.home.History)
-	standing := map[Ref]bool{}
-	var ref Ref
-	return standing, Each("find unsettled items", rows, err, []any{&ref.ID, &ref.Token}, func() error { standing[ref] = true; return nil })
+	return setOf(valid), err
 }
 
 var renewSQL = `

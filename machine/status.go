@@ -5,29 +5,22 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Lookup returns the status of items that a claim didn't return. An id that is missing from the result isn't visible
 // yet, or was deleted.
 func (s *Store) Lookup(ctx context.Context, c Claimer, ids []int64) ([]ItemStatus, error) {
-	rows, err := s.db.Query(ctx, lookupSQL[c.Order], c.Exporter, ids)
-	return collectStatuses("look up items", rows, err)
+	return s.statuses(ctx, "look up items", lookupSQL[c.Order], c.Exporter, ids)
 }
 
-var lookupSQL = func() map[Order]string {
-	all := map[Order]string{}
-	for _, o := range append(Orders, "") {
-		all[o] = `
+var lookupSQL = ofOrders(func(o Order) string {
+	return `
 SELECT c.id, c.state, ` + dueIn + `, c.open AND NOT (true` + isFirst[o] + `)
   FROM weir.deliveries c
  WHERE c.id = ANY ($2::bigint[])
    AND c.exporter = $1`
-	}
-	return all
-}()
+})
 
 // ItemStatus is the result of Lookup for one item.
 type ItemStatus struct {
@@ -45,13 +38,9 @@ type ItemStatus struct {
 const dueIn = `extract(epoch FROM least(CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END,
                                     clock_timestamp() + interval '1 year') - clock_timestamp())::float8`
 
-func collectStatuses(step string, rows pgx.Rows, err error) ([]ItemStatus, error) {
-	return Collect(step, rows, err, func(row pgx.CollectableRow) (ItemStatus, error) {
-		var v ItemStatus
-		var due float64
-		err := row.Scan(&v.ID, &v.State, &due, &v.Behind)
-		v.DueIn = time.Duration(due * float64(time.Second))
-		return v, err
+func (s *Store) statuses(ctx context.Context, step, sql string, args ...any) ([]ItemStatus, error) {
+	return fetch.Fields(fetch.Rows(ctx, s.db, step, sql, args...), func(v *ItemStatus) []any {
+		return []any{&v.ID, &v.State, (*secondsColumn)(&v.DueIn), &v.Behind}
 	})
 }
 
@@ -98,8 +87,7 @@ SELECT c.id, state, ` + dueIn + `, false
 // them, since no change in the log will announce them. Items that have been due for longer than since are left out, as
 // are those that wait behind others in their line.
 func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, limit int) ([]ItemStatus, error) {
-	rows, err := s.db.Query(ctx, nextDueSQL[c.Order], c.Exporter, limit, toSeconds(since), c.From)
-	return collectStatuses("items due next", rows, err)
+	return s.statuses(ctx, "items due next", nextDueSQL[c.Order], c.Exporter, limit, toSeconds(since), c.From)
 }
 
 // dueShow returns the columns from which an exporter makes an item's key. It leaves out large payloads, since it may
@@ -137,20 +125,11 @@ func (s *Store) due(ctx context.Context, c Claimer, sql string, show func(*Item)
 			return fmt.Errorf("find due items: %w", err)
 		}
 	}
-	rows, err := s.db.Query(ctx, sql, args...)
-	if err != nil {
-		return fmt.Errorf("find due items: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var it Item
-		var identity []byte
-		if err := rows.Scan(&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
-			&it.MappingVersion, &identity, &it.InsertedAt, (*[]byte)(&it.Payload)); err != nil {
-			return fmt.Errorf("find due items: %w", err)
-		}
-		copy(it.Identity[:], identity)
-		show(&it)
-	}
-	return Wrap("find due items", rows.Err())
+	var it Item
+	columns := []any{&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
+		&it.MappingVersion, (*identityColumn)(&it.Identity), &it.InsertedAt, (*[]byte)(&it.Payload)}
+	return fetch.Rows(ctx, s.db, "find due items", sql, args...).Each(columns, func() error {
+		show(new(it))
+		return nil
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -51,6 +52,13 @@ func (s *Store) Within(horizon time.Duration) *Store {
 	return &other
 }
 
+// on returns the same store for another connection or transaction.
+func (s *Store) on(db DB) *Store {
+	other := *s
+	other.db = db
+	return &other
+}
+
 // refs returns a copy of settles in the order of their ids, and their claims as the two arrays that the statements
 // unnest. Since all statements lock rows in this order, they can't deadlock.
 func refs[T interface{ claim() Ref }](settles []T) (sorted []T, ids, tokens []int64) {
@@ -70,6 +78,14 @@ func column[T, V any](settles []T, value func(*T) V) []V {
 	return out
 }
 
+func setOf[T comparable](list []T) map[T]bool {
+	set := map[T]bool{}
+	for _, member := range list {
+		set[member] = true
+	}
+	return set
+}
+
 // changed runs a statement, and returns the ids of the rows that it changed.
 func (s *Store) changed(ctx context.Context, step, sql string, args ...any) ([]int64, error) {
 	return fetch.Values[int64](ctx, s.db, step, sql, args...)
@@ -79,6 +95,22 @@ func (s *Store) changed(ctx context.Context, step, sql string, args ...any) ([]i
 func toSeconds(d time.Duration) float64 { return d.Seconds() }
 
 func fromSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// secondsColumn reads a number of seconds into a Duration.
+type secondsColumn time.Duration
+
+func (d *secondsColumn) ScanFloat64(seconds pgtype.Float8) error {
+	*d = secondsColumn(fromSeconds(seconds.Float64))
+	return nil
+}
+
+// identityColumn reads an identity.
+type identityColumn [32]byte
+
+func (i *identityColumn) ScanBytes(identity []byte) error {
+	copy(i[:], identity)
+	return nil
+}
 
 // maxStep limits a step, so that a bigint has room for about 16 million claims of one item.
 const maxStep = 1 << 40

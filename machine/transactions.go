@@ -2,14 +2,13 @@ package machine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // Transaction is an open transaction, of a session or prepared, for which others may wait.
@@ -78,16 +77,9 @@ SELECT o.virtualtransaction,
 
 // Transactions returns the open transactions of others. Those that have been open longest come first.
 func Transactions(ctx context.Context, db DB) (found []Transaction, err error) {
-	rows, err := db.Query(ctx, transactionsSQL)
-	if err == nil {
-		found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (t Transaction, err error) {
-			var age float64
-			err = row.Scan(&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &t.xid, &age)
-			t.Age = time.Duration(age * float64(time.Second))
-			return t, err
-		})
-	}
-	return found, Wrap("find open transactions", err)
+	return fetch.Fields(fetch.Rows(ctx, db, "find open transactions", transactionsSQL), func(t *Transaction) []any {
+		return []any{&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &t.xid, (*secondsColumn)(&t.Age)}
+	})
 }
 
 // Holders returns the transactions whose locks keep others from writing to weir's tables.
@@ -100,10 +92,7 @@ func Holders(ctx context.Context, db DB) ([]Transaction, error) {
 const lockNotAvailable = "55P03"
 
 // IsLocked reports whether a statement failed because somebody else has locked a row or table for too long.
-func IsLocked(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && pg.Code == lockNotAvailable
-}
+func IsLocked(err error) bool { return pgerr.Is(err, lockNotAvailable) }
 
 // Unlocked returns a store whose settles skip rows that somebody else has locked, such as a person with SELECT … FOR
 // UPDATE. Otherwise one locked row would delay all other outcomes of the same statement. These settles lock
@@ -149,7 +138,7 @@ func (l Lock) String() string {
 // Deprecated: use Standing, and RowErrors.Explain.
 func (s *Store) Locks(ctx context.Context, claims []Ref) ([]Lock, error) {
 	_, ids, tokens := refs(claims)
-	rows, err := s.db.Query(ctx, `
+	rows := fetch.Rows(ctx, s.db, "find who has locked items", `
 SELECT d.id, coalesce(a.pid, 0), coalesce(a.usename::text, ''), coalesce(a.application_name, ''),
        coalesce(extract(epoch FROM clock_timestamp() - a.xact_start), 0)::float8
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
@@ -157,11 +146,7 @@ SELECT d.id, coalesce(a.pid, 0), coalesce(a.usename::text, ''), coalesce(a.appli
   LEFT JOIN pg_locks l ON l.locktype = 'transactionid' AND l.granted AND l.transactionid = d.xmax
   LEFT JOIN pg_stat_activity a ON a.pid = l.pid
  ORDER BY d.id`, ids, tokens)
-	return Collect("find who has locked items", rows, err, func(row pgx.CollectableRow) (Lock, error) {
-		var l Lock
-		var seconds float64
-		err := row.Scan(&l.ID, &l.PID, &l.User, &l.Application, &seconds)
-		l.For = time.Duration(seconds * float64(time.Second))
-		return l, err
+	return fetch.Fields(rows, func(l *Lock) []any {
+		return []any{&l.ID, &l.PID, &l.User, &l.Application, (*secondsColumn)(&l.For)}
 	})
 }

@@ -49,11 +49,7 @@ func Try(ctx context.Context, db DB, p Patience, do func(DB) error) error {
 
 // Try is the function Try, for the transitions of s.
 func (s *Store) Try(ctx context.Context, p Patience, do func(*Store) error) error {
-	return Try(ctx, s.db, p, func(db DB) error {
-		other := *s
-		other.db = db
-		return do(&other)
-	})
+	return Try(ctx, s.db, p, func(db DB) error { return do(s.on(db)) })
 }
 
 // These are the limits of Apart: for all rows together, and for a part of them after that has failed.

@@ -2,11 +2,12 @@ package migrations
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/pressly/goose/v3"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Difference is how a database's schema differs from this program's migrations.
@@ -23,13 +24,10 @@ type Queryer interface {
 
 // Compare returns how the schema of db differs. It writes nothing, and only needs to read weir.migrations.
 func Compare(ctx context.Context, db Queryer) (d Difference, err error) {
-	rows, err := db.Query(ctx, `SELECT DISTINCT version_id FROM `+versions+` WHERE is_applied AND version_id > 0 ORDER BY version_id`)
+	applied, err := fetch.Values[int64](ctx, db, "compare the schema's version",
+		`SELECT DISTINCT version_id FROM `+versions+` WHERE is_applied AND version_id > 0 ORDER BY version_id`)
 	if err != nil {
-		return d, fmt.Errorf("compare the schema's version: %w", err)
-	}
-	applied, err := pgx.CollectRows(rows, pgx.RowTo[int64])
-	if err != nil {
-		return d, fmt.Errorf("compare the schema's version: %w", err)
+		return d, err
 	}
 	ours := numbers()
 	for _, n := range ours {

@@ -2,9 +2,10 @@ package migrations
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // dependentsSQL finds the user's objects that would make a missing migration fail, and the objects that depend on
@@ -66,13 +67,22 @@ SELECT o.type, o.identity,
 
 // refuseDependents returns an error that names each object of the user's that would stop a migration, and the fix. weir
 // doesn't drop such objects itself: a migration that failed later would leave the user without them.
-func refuseDependents(ctx context.Context, db *sql.DB) error {
-	d, err := findDependents(ctx, db)
-	if err != nil {
-		return fmt.Errorf("look for objects that depend on weir's tables: %w", err)
+func refuseDependents(ctx context.Context, db Queryer) error {
+	all, err := fetch.Structs[dependent](ctx, db, "look for objects that depend on weir's tables", dependentsSQL)
+	if len(all) == 0 {
+		return err
 	}
-	if len(d.moves)+len(d.drops)+len(d.others) == 0 {
-		return nil
+	var moves, views, drops, others []string
+	for _, d := range all {
+		switch {
+		case d.Move != "":
+			moves = append(moves, d.Move)
+		case d.Kind == "view" || d.Kind == "materialized view":
+			views = append(views, "--table='"+strings.ReplaceAll(d.Name, "'", `'\''`)+"'")
+			drops = append(drops, "DROP "+strings.ToUpper(d.Kind)+" "+d.Name+";")
+		default:
+			others = append(others, d.Kind+" "+d.Name)
+		}
 	}
 	text := "nothing was changed, because objects of yours depend on keys or columns that the migrations change."
 	section := func(lines []string, heading string) {
@@ -80,45 +90,19 @@ func refuseDependents(ctx context.Context, db *sql.DB) error {
 			text += "\n" + heading + "\n  " + strings.Join(lines, "\n  ")
 		}
 	}
-	section(d.moves, "Point these foreign keys at weir.deliveries, which has one row with the same id for each item:")
-	section(d.others, "Save the definitions of these objects and drop them. Create them again after the migration, except for "+
+	section(moves, "Point these foreign keys at weir.deliveries, which has one row with the same id for each item:")
+	section(others, "Save the definitions of these objects and drop them. Create them again after the migration, except for "+
 		"foreign keys to weir.outbox, which must refer to weir.deliveries (id):")
-	if len(d.drops) > 0 {
-		section([]string{"pg_dump --file=views.sql " + strings.Join(d.views, " ") + ` "$WEIR_DATABASE_URL"`},
+	if len(drops) > 0 {
+		section([]string{"pg_dump --file=views.sql " + strings.Join(views, " ") + ` "$WEIR_DATABASE_URL"`},
 			"Save these views with their owners and grants. After the migration, restore them with psql --file=views.sql:")
-		section(d.drops, "Drop the saved views:")
+		section(drops, "Drop the saved views:")
 	}
 	return fmt.Errorf("%s\nThen run weir migrate up again", text)
 }
 
-// dependents holds the lines of the fix.
-type dependents struct {
-	moves  []string // statements that repoint foreign keys
-	views  []string // arguments of pg_dump
-	drops  []string // statements that drop the views
-	others []string // descriptions
-}
-
-func findDependents(ctx context.Context, db *sql.DB) (d dependents, err error) {
-	rows, err := db.QueryContext(ctx, dependentsSQL)
-	if err != nil {
-		return d, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var kind, name, move string
-		if err := rows.Scan(&kind, &name, &move); err != nil {
-			return d, err
-		}
-		switch {
-		case move != "":
-			d.moves = append(d.moves, move)
-		case kind == "view" || kind == "materialized view":
-			d.views = append(d.views, "--table='"+strings.ReplaceAll(name, "'", `'\''`)+"'")
-			d.drops = append(d.drops, "DROP "+strings.ToUpper(kind)+" "+name+";")
-		default:
-			d.others = append(d.others, kind+" "+name)
-		}
-	}
-	return d, rows.Err()
+// dependent is a row of dependentsSQL.
+type dependent struct {
+	Kind, Name string
+	Move       string // the statement that repoints a foreign key
 }

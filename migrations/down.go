@@ -2,7 +2,6 @@ package migrations
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"regexp"
 	"strings"
@@ -12,11 +11,11 @@ import (
 
 // Down reverts the newest migration of the database at url. The data of its tables is lost.
 func Down(ctx context.Context, url string) error {
-	return with(ctx, url, Options{}.withDefaults(), func(db *sql.DB, p *goose.Provider) error {
-		if ever, err := migrated(ctx, db); !ever {
+	return with(ctx, url, Options{}.withDefaults(), func(s session) error {
+		if ever, err := migrated(ctx, s); !ever {
 			return err
 		}
-		_, err := p.Down(ctx)
+		_, err := s.goose.Down(ctx)
 		if errors.Is(err, goose.ErrNoNextVersion) {
 			return nil
 		}
@@ -28,12 +27,12 @@ var dropsTables = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.[^;]
 
 // Deletes returns the tables with rows that reverting a migration would drop.
 func Deletes(ctx context.Context, url string, number int64) (filled []string, err error) {
-	err = with(ctx, url, nil, func(db *sql.DB, p *goose.Provider) error {
-		for _, s := range p.ListSources() {
-			if s.Version != number {
+	err = with(ctx, url, nil, func(s session) error {
+		for _, file := range s.goose.ListSources() {
+			if file.Version != number {
 				continue
 			}
-			text, err := files.ReadFile(s.Path)
+			text, err := files.ReadFile(file.Path)
 			if err != nil {
 				return err
 			}
@@ -41,8 +40,8 @@ func Deletes(ctx context.Context, url string, number int64) (filled []string, er
 			for _, drop := range dropsTables.FindAllStringSubmatch(down, -1) {
 				for table := range strings.SplitSeq(drop[1], ", ") {
 					var has bool
-					if err = db.QueryRowContext(ctx, `SELECT pg_catalog.to_regclass($1) IS NOT NULL`, table).Scan(&has); err == nil && has {
-						err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+table+`)`).Scan(&has)
+					if err = s.QueryRow(ctx, `SELECT pg_catalog.to_regclass($1) IS NOT NULL`, table).Scan(&has); err == nil && has {
+						err = s.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+table+`)`).Scan(&has)
 					}
 					if err != nil {
 						return err

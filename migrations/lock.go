@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // lock lets one process at a time migrate. It locks the table of the versions, in a separate transaction that stays
@@ -27,8 +28,7 @@ func (l *lock) Lock(ctx context.Context, db *sql.DB) error {
 	defer cancel()
 	for told := ""; ; {
 		err := l.try(ctx, db)
-		var pg *pgconn.PgError
-		if err == nil || !errors.As(err, &pg) || pg.Code != "55P03" {
+		if !pgerr.Is(err, "55P03") {
 			return err
 		}
 		holder, err := holderOf(ctx, db)
@@ -39,11 +39,9 @@ func (l *lock) Lock(ctx context.Context, db *sql.DB) error {
 			told = holder
 			l.waiting(holder)
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("another session has locked table %s: %s: wait until it has finished, or end it with "+
 				"pg_terminate_backend: %w", versions, told, context.Cause(ctx))
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

@@ -18,11 +18,12 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 //go:embed *.sql
@@ -48,68 +49,68 @@ func UpTelling(ctx context.Context, url string, waiting func(holder string)) err
 func UpWith(ctx context.Context, url string, o Options) error {
 	var known string // objects, whose privileges are what people gave
 	var changed bool
-	return with(ctx, url, o.withDefaults(), func(db *sql.DB, p *goose.Provider) error {
-		if err := refuseRenamed(ctx, db); err != nil {
+	return with(ctx, url, o.withDefaults(), func(s session) error {
+		if err := refuseRenamed(ctx, s); err != nil {
 			return err
 		}
-		if err := refuseCoordinator(ctx, db); err != nil {
+		if err := refuseCoordinator(ctx, s); err != nil {
 			return err
 		}
 		if known == "" {
-			if err := checkPublished(ctx, db, o); err != nil {
+			if err := checkPublished(ctx, s, o); err != nil {
 				return err
 			}
-			if err := refuseDependents(ctx, db); err != nil {
+			if err := refuseDependents(ctx, s); err != nil {
 				return err
 			}
-			if err := db.QueryRowContext(ctx, objectsSQL).Scan(&known); err != nil {
+			if err := s.QueryRow(ctx, objectsSQL).Scan(&known); err != nil {
 				return err
 			}
 		}
-		if err := createVersions(ctx, db); err != nil {
+		if err := createVersions(ctx, s); err != nil {
 			return err
 		}
-		news, err := p.Up(ctx)
+		news, err := s.goose.Up(ctx)
 		_, partly := errors.AsType[*goose.PartialError](err)
 		if changed = changed || partly || len(news) > 0; changed {
-			err = cmp.Or(err, seal(ctx, db, known)) // also after a failure: the next run takes these objects for known
+			err = cmp.Or(err, seal(ctx, s, known)) // also after a failure: the next run takes these objects for known
 		}
 		if err != nil {
 			return err
 		}
-		return publish(ctx, db)
+		return publish(ctx, s)
 	})
 }
 
 // seal takes back what Postgres has granted by itself on objects that aren't known.
-func seal(ctx context.Context, db *sql.DB, known string) (err error) {
+func seal(ctx context.Context, s session, known string) (err error) {
 	// Another process may be going on where this one gave way, and two can't change a function at once.
 	alone := &lock{waiting: func(string) {}}
-	if err := alone.Lock(ctx, db); err != nil {
+	if err := alone.Lock(ctx, s.db); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, alone.Unlock(ctx, db)) }()
+	defer func() { err = errors.Join(err, alone.Unlock(ctx, s.db)) }()
 	// If PUBLIC could execute them, anybody could use them as triggers of their own tables, and some functions run with
 	// the owner's rights.
-	if _, err := db.ExecContext(ctx, `REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`); err != nil {
+	if _, err := s.db.ExecContext(ctx, `REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`); err != nil {
 		return fmt.Errorf("revoke functions from PUBLIC: %w", err)
 	}
-	return undefault(ctx, db, known)
+	return undefault(ctx, s, known)
 }
 
 // Status returns all migrations, the oldest first. It writes nothing.
 func Status(ctx context.Context, url string) ([]Version, error) {
 	var versions []Version
-	err := with(ctx, url, nil, func(db *sql.DB, p *goose.Provider) error {
-		for _, s := range p.ListSources() {
-			versions = append(versions, Version{Number: s.Version, Name: name(s.Path)})
+	err := with(ctx, url, nil, func(s session) error {
+		for _, file := range s.goose.ListSources() {
+			versions = append(versions, Version{Number: file.Version, Name: name(file.Path)})
 		}
-		if ever, err := migrated(ctx, db); !ever {
+		if ever, err := migrated(ctx, s); !ever {
 			return err
 		}
-		all, err := p.Status(ctx)
-		for i, s := range all {
-			versions[i].Applied = s.State == goose.StateApplied
+		all, err := s.goose.Status(ctx)
+		for i, migration := range all {
+			versions[i].Applied = migration.State == goose.StateApplied
 		}
 		return err
 	})
@@ -125,9 +126,16 @@ func name(file string) string {
 // versions is the table in which goose keeps the versions.
 const versions = "weir.migrations"
 
-// with opens the database, and calls do with a provider of the embedded migrations, again if it doesn't get a lock. If
+// session is an open database, with the embedded migrations.
+type session struct {
+	Queryer
+	db    *sql.DB // the same connections, as goose needs them
+	goose *goose.Provider
+}
+
+// with opens the database, and calls do with it, again if it doesn't get a lock. If
 // o is nil, it calls it once and takes no lock: a read-only role lacks the privilege.
-func with(ctx context.Context, url string, o *Options, do func(*sql.DB, *goose.Provider) error) error {
+func with(ctx context.Context, url string, o *Options, do func(session) error) error {
 	settings := map[string]string{"lock_timeout": "5s"} // a reader fails soon if the table is locked
 	if o != nil {
 		settings["lock_timeout"] = fmt.Sprint(o.LockTimeout.Milliseconds())
@@ -150,10 +158,11 @@ func with(ctx context.Context, url string, o *Options, do func(*sql.DB, *goose.P
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
+	s := session{Queryer: pool, db: db, goose: provider}
 	if o == nil {
-		err = do(db, provider)
+		err = do(s)
 	} else {
-		err = o.retry(ctx, db, func() error { return do(db, provider) })
+		err = o.retry(ctx, db, func() error { return do(s) })
 	}
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
@@ -184,9 +193,8 @@ func suitable(version int, encoding string) error {
 }
 
 // migrated reports whether the database has ever been migrated: whether goose's table exists.
-func migrated(ctx context.Context, db *sql.DB) (ever bool, err error) {
-	err = db.QueryRowContext(ctx, `SELECT to_regclass('weir.migrations') IS NOT NULL`).Scan(&ever)
-	return ever, err
+func migrated(ctx context.Context, db Queryer) (bool, error) {
+	return fetch.Value[bool](ctx, db, "look for "+versions, `SELECT to_regclass('weir.migrations') IS NOT NULL`)
 }
 
 // dropLeftoverSQL drops the publication that DROP SCHEMA leaves behind, since the first migration creates it. One that
@@ -207,19 +215,19 @@ END
 $$`
 
 // createVersions creates the schema and goose's table in it, so that the table exists before anybody locks it.
-func createVersions(ctx context.Context, db *sql.DB) error {
-	if ever, err := migrated(ctx, db); ever || err != nil {
+func createVersions(ctx context.Context, s session) error {
+	if ever, err := migrated(ctx, s); ever || err != nil {
 		return err
 	}
 	// If two processes do this at once, one may fail with a duplicate: IF NOT EXISTS checks before it creates.
-	if _, err := db.ExecContext(ctx, `CREATE SCHEMA IF NOT EXISTS weir`); err != nil && !duplicate(err) {
+	if _, err := s.db.ExecContext(ctx, `CREATE SCHEMA IF NOT EXISTS weir`); err != nil && !duplicate(err) {
 		return fmt.Errorf("create schema weir: %w", err)
 	}
 	store, err := database.NewStore(goose.DialectPostgres, versions)
 	if err != nil {
 		return err
 	}
-	tx, err := db.BeginTx(ctx, nil)
+	tx, err := s.db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -240,7 +248,4 @@ func createVersions(ctx context.Context, db *sql.DB) error {
 }
 
 // duplicate reports whether another process has created it meanwhile.
-func duplicate(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && (pg.Code == "23505" || pg.Code == "42P06" || pg.Code == "42P07" || pg.Code == "42710")
-}
+func duplicate(err error) bool { return pgerr.Is(err, "23505", "42P06", "42P07", "42710") }

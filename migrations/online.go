@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Options say how a migration shares the database with producers and relays.
@@ -45,17 +45,13 @@ func (o Options) withDefaults() *Options {
 func (o *Options) retry(ctx context.Context, db *sql.DB, do func() error) error {
 	for began := time.Now(); ; {
 		err := do()
-		if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "55P03" && pg.Code != "40P01" {
+		if !pgerr.Is(err, "55P03", "40P01") {
 			return err
 		}
 		holder := "unknown"
 		_ = db.QueryRowContext(ctx, oldestSQL).Scan(&holder) // it may have ended
 		o.Blocked(holder)
-		select {
-		case <-ctx.Done():
-		case <-time.After(2 * o.LockTimeout):
-		}
-		if ctx.Err() != nil || time.Since(began) > patience {
+		if wait.For(ctx, 2*o.LockTimeout) != nil || time.Since(began) > patience {
 			return fmt.Errorf("weir's tables stay in use, longest by %s: end that transaction, or allow a longer lock timeout, and migrate again: %w", holder, err)
 		}
 		_, _ = db.ExecContext(ctx, vacateSQL) // if it fails, so does the next try

@@ -2,13 +2,12 @@ package migrations
 
 import (
 	"context"
-	"database/sql"
 	_ "embed" // privileges.txt
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Privilege says what a role may do with an object of the schema.
@@ -57,15 +56,7 @@ SELECT concat(o.kind, ' ', o.name) COLLATE "C" AS object, CASE h.grantee WHEN 0 
 
 // Privileges returns who may do what with each object of the schema.
 func Privileges(ctx context.Context, db Queryer) ([]Privilege, error) {
-	rows, err := db.Query(ctx, privilegesSQL)
-	if err != nil {
-		return nil, fmt.Errorf("read the privileges: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Privilege])
-	if err != nil {
-		return nil, fmt.Errorf("read the privileges: %w", err)
-	}
-	return all, nil
+	return fetch.Structs[Privilege](ctx, db, "read the privileges", privilegesSQL)
 }
 
 // documented has the privileges that docs/roles.md grants, by object and role. A test writes it.
@@ -132,27 +123,12 @@ SELECT format('REVOKE %s ON %s %s FROM %s', string_agg(DISTINCT a.privilege_type
 
 // undefault takes back what ALTER DEFAULT PRIVILEGES gave to others on new objects. It is meant for the application's
 // own tables; on weir's it would let producers change what is billed.
-func undefault(ctx context.Context, db *sql.DB, known string) error {
-	rows, err := db.QueryContext(ctx, undefaultSQL, known)
-	if err != nil {
-		return fmt.Errorf("read default privileges: %w", err)
-	}
-	defer rows.Close()
-	var revokes []string
-	for rows.Next() {
-		var revoke string
-		if err := rows.Scan(&revoke); err != nil {
-			return fmt.Errorf("read default privileges: %w", err)
-		}
-		revokes = append(revokes, revoke)
-	}
-	if err := rows.Err(); err != nil {
-		return fmt.Errorf("read default privileges: %w", err)
-	}
+func undefault(ctx context.Context, s session, known string) error {
+	revokes, err := fetch.Values[string](ctx, s, "read default privileges", undefaultSQL, known)
 	if len(revokes) == 0 {
-		return nil
+		return err
 	}
-	if _, err := db.ExecContext(ctx, strings.Join(revokes, ";\n")); err != nil {
+	if _, err := s.db.ExecContext(ctx, strings.Join(revokes, ";\n")); err != nil {
 		return fmt.Errorf("revoke default privileges: %w", err)
 	}
 	return nil

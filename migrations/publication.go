@@ -2,13 +2,14 @@ package migrations
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // publish restores the publication that the relay reads, named weir.
-func publish(ctx context.Context, db *sql.DB) error {
-	if _, err := db.ExecContext(ctx, publishSQL); err != nil {
+func publish(ctx context.Context, s session) error {
+	if _, err := s.db.ExecContext(ctx, publishSQL); err != nil {
 		return fmt.Errorf("publication weir: %w", err)
 	}
 	return nil
@@ -53,10 +54,7 @@ SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1 AND pubinsert AND p
 
 // Published reports whether the publication name has everything that a relay reads.
 func Published(ctx context.Context, db Queryer, name string) (yes bool, err error) {
-	if err := db.QueryRow(ctx, publishedSQL, name).Scan(&yes); err != nil {
-		return false, fmt.Errorf("check publication %s: %w", name, err)
-	}
-	return yes, nil
+	return fetch.Value[bool](ctx, db, "check publication "+name, publishedSQL, name)
 }
 
 // The publication still refers to the table if that, or its schema, was renamed.
@@ -74,21 +72,15 @@ SELECT coalesce(min(CASE WHEN to_regnamespace('weir') IS NULL THEN format('ALTER
 // Renamed returns the statement that gives the schema, or its table of deliveries, its old name back; "" if it still
 // has it, or never existed.
 func Renamed(ctx context.Context, db Queryer) (fix string, err error) {
-	if err := db.QueryRow(ctx, renamedSQL).Scan(&fix); err != nil {
-		return "", fmt.Errorf("look for a renamed schema: %w", err)
-	}
-	return fix, nil
+	return fetch.Value[string](ctx, db, "look for a renamed schema", renamedSQL)
 }
 
 // refuseRenamed returns an error if the schema was renamed: a second one must not be created beside the one that has
 // the items.
-func refuseRenamed(ctx context.Context, db *sql.DB) error {
-	var fix string
-	if err := db.QueryRowContext(ctx, renamedSQL).Scan(&fix); err != nil {
-		return fmt.Errorf("look for a renamed schema: %w", err)
-	}
+func refuseRenamed(ctx context.Context, db Queryer) error {
+	fix, err := Renamed(ctx, db)
 	if fix != "" {
 		return fmt.Errorf("weir's tables have another name or schema now: %s", fix)
 	}
-	return nil
+	return err
 }

@@ -2,9 +2,10 @@ package migrations
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // sweepingSQL lists the publications that take in every new table of the schema weir, each with the
@@ -29,17 +30,20 @@ SELECT quote_ident(pubname),
 
 // checkPublished tells of the publications whose subscribers a migration may stop: a subscriber stops at
 // the first row of a table that it lacks. It refuses a first installation, and only warns of an upgrade.
-func checkPublished(ctx context.Context, db *sql.DB, o Options) error {
-	names, fixes, err := sweeping(ctx, db)
-	if err != nil {
-		return fmt.Errorf("look for publications that would include weir's tables: %w", err)
-	}
-	if len(names) == 0 || o.AllowPublished {
-		return nil
+func checkPublished(ctx context.Context, db Queryer, o Options) error {
+	all, err := fetch.Structs[struct{ Name, Fix string }](ctx, db,
+		"look for publications that would include weir's tables", sweepingSQL)
+	if len(all) == 0 || o.AllowPublished {
+		return err
 	}
 	version, err := installed(ctx, db)
 	if err != nil {
-		return fmt.Errorf("read the schema's version: %w", err)
+		return err
+	}
+	var names, fixes []string
+	for _, p := range all {
+		names = append(names, p.Name)
+		fixes = append(fixes, p.Fix)
 	}
 	publications := strings.Join(names, ", ")
 	switch {
@@ -55,28 +59,10 @@ func checkPublished(ctx context.Context, db *sql.DB, o Options) error {
 	return nil
 }
 
-func sweeping(ctx context.Context, db *sql.DB) (names, fixes []string, err error) {
-	rows, err := db.QueryContext(ctx, sweepingSQL)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var name, fix string
-		if err := rows.Scan(&name, &fix); err != nil {
-			return nil, nil, err
-		}
-		names = append(names, name)
-		fixes = append(fixes, fix)
-	}
-	return names, fixes, rows.Err()
-}
-
 // installed returns the latest migration that the database has, or 0.
-func installed(ctx context.Context, db *sql.DB) (version int64, err error) {
+func installed(ctx context.Context, db Queryer) (version int64, err error) {
 	if ever, err := migrated(ctx, db); !ever {
 		return 0, err
 	}
-	err = db.QueryRowContext(ctx, `SELECT coalesce(max(version_id), 0) FROM `+versions).Scan(&version)
-	return version, err
+	return fetch.Value[int64](ctx, db, "read the schema's version", `SELECT coalesce(max(version_id), 0) FROM `+versions)
 }

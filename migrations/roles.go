@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	_ "embed" // grants.txt
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // grants is the one source of all privileges. docs/roles.md links to it, and privileges.txt is its effect.
@@ -109,7 +107,7 @@ func (r *Role) create(ctx context.Context, tx pgx.Tx) error {
 		return err
 	})
 	// Roles are the server's: the grant in another database may have been first.
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == "23505" || pg.Code == "42710") {
+	if duplicate(err) {
 		r.Created = false
 	} else if err != nil {
 		return fmt.Errorf("role %s is missing: have an administrator run %s: %w", r.Name, create, err)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Part is one object of the schema, or one property of it.
@@ -74,15 +74,7 @@ SELECT 9, 'view ' || relname, format('CREATE VIEW weir.%I AS %s', relname, pg_ge
 func Parts(ctx context.Context, db Queryer) ([]Part, error) { return parts(ctx, db, "name, statement") }
 
 func parts(ctx context.Context, db Queryer, columns string) ([]Part, error) {
-	rows, err := db.Query(ctx, strings.Replace(partsSQL, ":columns", columns, 1))
-	if err != nil {
-		return nil, fmt.Errorf("read the schema: %w", err)
-	}
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Part])
-	if err != nil {
-		return nil, fmt.Errorf("read the schema: %w", err)
-	}
-	return found, nil
+	return fetch.Structs[Part](ctx, db, "read the schema", strings.Replace(partsSQL, ":columns", columns, 1))
 }
 
 // created returns the parts of schema.

@@ -1,5 +1,7 @@
 package outbox
 
+import "github.com/weir-relay/weir/internal/base/anytx"
+
 // Postgres plans to scan an outbox that was small at its last ANALYZE, and keeps that plan while the outbox grows. A bulk
 // would then read the whole table, and its own new rows, for each item. So its statements run with settings that allow
 // only the index.
@@ -17,9 +19,11 @@ SELECT jsonb_object_agg(key, before)::text
 
 // forBulk applies byIndex. It returns a runner whose statements have other texts, and so other plans, than those of small
 // calls, and a function that gives the caller's transaction its settings back.
-func forBulk(run runner) (_ runner, restore func() error, _ error) {
+func forBulk(run anytx.Runner) (_ anytx.Runner, restore func() error, _ error) {
 	var before string
-	err := run(swapSettings, byIndex, func(scan scan) error { return scan(&before) })
-	marked := func(query, given string, each func(scan) error) error { return run("/* bulk */"+query, given, each) }
-	return marked, func() error { return run(swapSettings, before, func(scan) error { return nil }) }, err
+	err := run(swapSettings, byIndex, func(scan anytx.Scan) error { return scan(&before) })
+	marked := func(query, given string, each func(anytx.Scan) error) error {
+		return run("/* bulk */"+query, given, each)
+	}
+	return marked, func() error { return run(swapSettings, before, func(anytx.Scan) error { return nil }) }, err
 }

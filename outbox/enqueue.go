@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/anytx"
 )
 
 // Enqueue writes items to the outbox as part of tx: the relay sends them once tx commits, and they never existed if it
@@ -20,19 +22,7 @@ import (
 // means that nothing was sent to Postgres. An error from Postgres has aborted tx. It is an ErrPayloadMismatch too if
 // another transaction enqueued the item at the same moment: repeat the transaction to learn which item it is.
 func Enqueue(ctx context.Context, tx pgx.Tx, items ...Item) ([]Receipt, error) {
-	return enqueue(ctx, items, func(query, given string, each func(scan) error) error {
-		rows, err := tx.Query(ctx, query, given)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			if err := each(rows.Scan); err != nil {
-				return err
-			}
-		}
-		return rows.Err()
-	})
+	return enqueue(ctx, items, anytx.Pgx(ctx, tx))
 }
 
 // Receipt identifies an enqueued item.
@@ -44,25 +34,8 @@ type Receipt struct {
 
 // EnqueueSQL is Enqueue for database/sql, with any Postgres driver.
 func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, error) {
-	return enqueue(ctx, items, func(query, given string, each func(scan) error) error {
-		rows, err := tx.QueryContext(ctx, query, given)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			if err := each(rows.Scan); err != nil {
-				return err
-			}
-		}
-		return rows.Err()
-	})
+	return enqueue(ctx, items, anytx.SQL(ctx, tx))
 }
-
-type scan func(columns ...any) error
-
-// runner runs a statement with its one parameter, and calls each for every row.
-type runner func(query, given string, each func(scan) error) error
 
 // The items travel as one JSON text: every driver can send it, and new items take one round trip, however many they are.
 // OFFSET 0 and LIMIT 1 keep a look-up by index for each item. A plain join could be planned, and cached, as a scan of the
@@ -113,7 +86,7 @@ type line struct {
 }
 
 // enqueue is Enqueue for any driver.
-func enqueue(ctx context.Context, items []Item, run runner) (receipts []Receipt, err error) {
+func enqueue(ctx context.Context, items []Item, run anytx.Runner) (receipts []Receipt, err error) {
 	items, end := traced(ctx, items)
 	defer func() { end(err) }()
 	lines, firsts, err := encode(items)
@@ -135,11 +108,11 @@ func enqueue(ctx context.Context, items []Item, run runner) (receipts []Receipt,
 }
 
 // write runs the statements until each item has its id.
-func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
+func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, error) {
 	var mismatched []Mismatch
 	var skipping bool
 	receipts := make([]Receipt, len(lines))
-	inserted := func(scan scan) error {
+	inserted := func(scan anytx.Scan) error {
 		var id int64
 		var identity []byte
 		if err := scan(&id, &identity, &skipping); err != nil {
@@ -152,7 +125,7 @@ func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
 		receipts[n] = Receipt{id, "weir_" + lines[n].Hash, false}
 		return nil
 	}
-	found := func(scan scan) error {
+	found := func(scan anytx.Scan) error {
 		var n int
 		var id int64
 		var mismatch bool
@@ -198,9 +171,9 @@ func write(lines []line, firsts map[string]int, run runner) ([]Receipt, error) {
 }
 
 // voidSkipped empties the receipts of the rows that the schema has taken back.
-func voidSkipped(receipts []Receipt, run runner) error {
+func voidSkipped(receipts []Receipt, run anytx.Runner) error {
 	gone := map[int64]bool{}
-	err := run(skipped, "weir.skipped", func(scan scan) error {
+	err := run(skipped, "weir.skipped", func(scan anytx.Scan) error {
 		var id int64
 		err := scan(&id)
 		gone[id] = true

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -120,31 +121,19 @@ func NewPool(ctx context.Context, url string, lanes, size int) (*connect.Pool, e
 }
 
 func (c Config) withDefaults() Config {
-	if c.Policy == (machine.Policy{}) {
-		c.Policy = machine.DefaultPolicy()
-	}
+	c.Policy = cmp.Or(c.Policy, machine.DefaultPolicy())
 	if c.Owner == "" {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%s:%d", host, os.Getpid())
 	}
-	if c.PollInterval == 0 {
-		c.PollInterval = time.Second
-	}
-	if c.SweepInterval == 0 {
-		c.SweepInterval = 10 * time.Minute
-	}
-	if c.AuditInterval == 0 {
-		c.AuditInterval = 6 * time.Hour
-	}
-	if c.Grace == 0 {
-		c.Grace = 30 * time.Second
-	}
+	c.PollInterval = cmp.Or(c.PollInterval, time.Second)
+	c.SweepInterval = cmp.Or(c.SweepInterval, 10*time.Minute)
+	c.AuditInterval = cmp.Or(c.AuditInterval, 6*time.Hour)
+	c.Grace = cmp.Or(c.Grace, 30*time.Second)
 	if c.Registerer == nil {
 		c.Registerer = prometheus.NewRegistry()
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
 }
 

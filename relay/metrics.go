@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/core/metric"
 )
 
 // metrics has the counters and histograms of the relay's own steps; collector.go has the gauges. No label contains
@@ -32,15 +33,11 @@ type metrics struct {
 var latencies = []float64{.00025, .0005, .00075, .001, .0015, .002, .003, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300}
 
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
-	var all []prometheus.Collector
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		c := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "weir", Name: name, Help: help}, labels)
-		all = append(all, c)
-		return c
-	}
+	var all metric.Set
+	counter := all.Counter
 	histogram := func(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 		h := prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "weir", Name: name, Help: help, Buckets: buckets}, labels)
-		all = append(all, h)
+		all.Add(h)
 		return h
 	}
 	m := &metrics{
@@ -58,12 +55,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		stale:        counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or settled, by exporter.", "exporter"),
 		rateWait:     counter("rate_limit_wait_seconds_total", "Seconds that the lane has waited for its own rate limit, by exporter.", "exporter"),
 	}
-	for _, c := range all {
-		if err := reg.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	return m, all.Register(reg)
 }
 
 // laneMetrics has the metrics of one lane, whose labels are looked up only once.

@@ -2,14 +2,11 @@ package relay
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -130,10 +127,7 @@ func (r *Relay) follow(ctx context.Context) error {
 }
 
 // refused reports whether the server refuses the user, password or database.
-func refused(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "28") || pg.Code == "3D000")
-}
+func refused(err error) bool { return pgerr.Is(err, "28", "3D000") }
 
 // tick requests a sweep of the whole table every SweepInterval, in case a wake was lost.
 func (r *Relay) tick(ctx context.Context) {

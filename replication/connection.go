@@ -77,7 +77,7 @@ func (c *connection) identify(ctx context.Context) (Source, error) {
 	defer cancel()
 	id, err := pglogrepl.IdentifySystem(ctx, c.pg.PgConn())
 	switch {
-	case sqlState(err) == syntaxError:
+	case pgerr.State(err) == syntaxError:
 		return Source{}, permanent(errors.New("identify system: the other end takes no replication commands"),
 			"a pooler may stand between: point the replication URL straight at the server")
 	case err != nil:
@@ -106,7 +106,7 @@ func (c *connection) checkServer(ctx context.Context) error {
 // noSlot returns the error for a slot that the server didn't create. The setting wal_level only explains a refusal, and
 // never predicts one: Postgres 19 decodes with wal_level = replica too.
 func (c *connection) noSlot(err error) error {
-	if sqlState(err) == notInState && c.level != "logical" {
+	if pgerr.State(err) == notInState && c.level != "logical" {
 		return permanent(fmt.Errorf("the server doesn't decode with wal_level = %s: %w", c.level, err),
 			"set wal_level = logical and restart the server; until then items are found by sweeping")
 	}

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -37,7 +36,7 @@ type ending struct {
 // begun to read from the slot. again reports whether to replace the slot: the server lists it as usable, but keeps
 // failing to read it.
 func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake bool) {
-	state := sqlState(err)
+	state := pgerr.State(err)
 	if state != e.state || at > e.furthest {
 		e.times = 0
 	}
@@ -45,7 +44,7 @@ func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake b
 	e.times++
 	fix := pgerr.Fix(err) // one SQLSTATE may have several causes
 	e.fix, e.news = fix, fix != e.fix
-	if e.times < recreateAfter || !reading || passing(state) || !e.remade.IsZero() && now.Sub(e.remade) < recreateEvery {
+	if e.times < recreateAfter || !reading || passing(err) || !e.remade.IsZero() && now.Sub(e.remade) < recreateEvery {
 		return false
 	}
 	e.remade, e.times, e.furthest = now, 0, 0
@@ -53,19 +52,14 @@ func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake b
 }
 
 // passing reports whether an error is about the server or the connection, and not about the slot's log.
-func passing(state string) bool {
-	for _, class := range []string{
+func passing(err error) bool {
+	return pgerr.State(err) == "" || pgerr.Is(err,
 		"08", // connections
 		"40", // conflicts with others
 		"53", // memory, disk, connections
 		"57", // shutdowns and timeouts
 		objectInUse,
-	} {
-		if strings.HasPrefix(state, class) {
-			return true
-		}
-	}
-	return state == ""
+	)
 }
 
 // mode returns the stream's mode between two sessions.

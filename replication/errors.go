@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
@@ -80,18 +78,10 @@ func classify(err error) error {
 	if errors.Is(err, errPositionStore) {
 		return err // its SQLSTATEs come from another connection
 	}
-	state := sqlState(err)
 	for _, h := range hints {
-		if state != "" && state[:min(len(state), len(h.state))] == h.state {
+		if pgerr.Is(err, h.state) {
 			return permanent(err, cmp.Or(h.hint, pgerr.Fix(err)))
 		}
 	}
 	return err
-}
-
-func sqlState(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
 }

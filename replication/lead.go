@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
-
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -123,7 +123,7 @@ func (c *connection) lock(ctx context.Context) (bool, error) {
 	c.config.Logger.Error("replication: a session that is no relay holds the slot's lock", "pid", h.PID, "role", h.Role, "application", h.Application,
 		"hint", fmt.Sprintf("weir goes on without the lock; ask the session's owner why it takes it, and end it: SELECT pg_terminate_backend(%d)", h.PID))
 	_, err = c.pg.PgConn().Exec(ctx, fmt.Sprintf("CREATE_REPLICATION_SLOT %.58s_lock TEMPORARY PHYSICAL", c.config.Slot)).ReadAll()
-	if sqlState(err) == duplicateObject {
+	if pgerr.State(err) == duplicateObject {
 		return false, nil
 	}
 	if err != nil {

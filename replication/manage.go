@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -114,8 +115,8 @@ type Rehearsal struct {
 	Full bool
 	// Waited reports that the slot wasn't created in time: the server still waits for running transactions.
 	Waited bool
-	// Standby is set if nothing was tried, since a relay would poll.
-	Standby *StandbyError
+	// Standby is set if nothing was tried, since a relay would poll. It is an error, whose Fix says what to do.
+	Standby *standbyError
 }
 
 // rehearsalWait bounds the wait for running transactions.
@@ -155,7 +156,7 @@ func Rehearse(ctx context.Context, config Config) (r Rehearsal, err error) {
 	defer cancel()
 	_, err = pglogrepl.ParseCreateReplicationSlot(c.pg.PgConn().Exec(making, "CREATE_REPLICATION_SLOT "+name+" TEMPORARY LOGICAL pgoutput (SNAPSHOT 'nothing')"))
 	switch {
-	case sqlState(err) == limitExceeded:
+	case pgerr.State(err) == limitExceeded:
 		r.Full = true
 		return r, nil
 	case err != nil && making.Err() != nil && ctx.Err() == nil:

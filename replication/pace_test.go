@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 func playPaced(t *testing.T, script func(*fake)) {
@@ -119,7 +121,7 @@ func TestEndDuringAPause(t *testing.T) {
 		"server shuts down": {func(f *fake) {
 			b, _ := (&pgproto3.ErrorResponse{Severity: "FATAL", Code: "57P01"}).Encode(nil)
 			f.write(b)
-		}, func(err error) bool { return sqlState(err) == "57P01" }, readPause},
+		}, func(err error) bool { return pgerr.State(err) == "57P01" }, readPause},
 		"connection lost": {func(f *fake) { f.conn.Close() }, func(err error) bool { return err != nil && !errors.Is(err, errSilent) }, readPause},
 		"silence":         {func(*fake) {}, func(err error) bool { return errors.Is(err, errSilent) }, time.Minute},
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
@@ -187,9 +188,7 @@ func (r *receiver) finish(ctx context.Context) error {
 	r.wire.writeTimeout = r.config.FlushTimeout
 	var flushed error
 	if store, ok := r.positions.(Flusher); ok {
-		if flushed = store.Flush(ctx); flushed != nil {
-			flushed = fmt.Errorf("flush the position store: %w", flushed)
-		}
+		flushed = machine.Wrap("flush the position store", store.Flush(ctx))
 	}
 	told := r.tell(time.Now(), false)
 	if told == nil {

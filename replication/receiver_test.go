@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
@@ -218,7 +219,7 @@ func TestOtherEnds(t *testing.T) {
 		bytes []byte
 		want  func(error) bool
 	}{
-		{"terminated", encode(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "57P01"}), func(err error) bool { return sqlState(err) == "57P01" }},
+		{"terminated", encode(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "57P01"}), func(err error) bool { return pgerr.State(err) == "57P01" }},
 		{"ended", encode(&pgproto3.CopyDone{}), func(err error) bool { return errors.Is(err, errEnded) }},
 		{"unknown CopyData", raw{'d'}.int32(5).byte('z'), func(err error) bool { var d *pgoutput.DecodeError; return errors.As(err, &d) }},
 		{"empty CopyData", raw{'d'}.int32(4), func(err error) bool { var d *pgoutput.DecodeError; return errors.As(err, &d) }},

@@ -6,10 +6,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
-
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -34,7 +33,7 @@ func (s *Stream) Run(ctx context.Context) error {
 			s.state.enter(Stopped, "shut down")
 			return nil
 		}
-		if why, ok := errors.AsType[*StandbyError](err); ok {
+		if why, ok := errors.AsType[*standbyError](err); ok {
 			s.stayAway(ctx, why)
 			failures = 0
 			continue
@@ -73,7 +72,7 @@ func (s *Stream) permanent(err error) bool {
 		return true
 	case errors.Is(err, errRetainedWAL):
 		s.recreateFor = ReasonRetainedWAL
-	case errors.Is(err, errUnpublished), sqlState(err) == undefinedObject && !s.streamed.IsZero():
+	case errors.Is(err, errUnpublished), pgerr.State(err) == undefinedObject && !s.streamed.IsZero():
 		// The session had checked that the publication exists. So the slot begins before it was created, and reads with
 		// the catalog of that time: only a new slot sees the publication.
 		s.recreateFor = ReasonPublication
@@ -88,7 +87,7 @@ func (s *Stream) runSession(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch crash.Group
-	watch.Go(func() { s.watchSlot(ctx, cancel) })
+	watch.Go(func() { cancel(s.watchSlot(ctx)) })
 	err := s.session(ctx)
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
@@ -98,13 +97,11 @@ func (s *Stream) runSession(ctx context.Context) error {
 	return classify(err)
 }
 
-// watchSlot checks the slot and the publication every StatusInterval, on another connection. It ends the session if the
+// watchSlot checks the slot and the publication every StatusInterval, on another connection. It returns an error if the
 // slot retains too much, if the publication leaves something out, or if synchronous_standby_names matches the stream,
 // which the stream itself would never show.
-func (s *Stream) watchSlot(ctx context.Context, end context.CancelCauseFunc) {
-	tick := time.NewTicker(s.config.StatusInterval)
-	defer tick.Stop()
-	for {
+func (s *Stream) watchSlot(ctx context.Context) error {
+	return wait.Until(ctx, s.config.StatusInterval, func() (bool, error) {
 		info, err := Inspect(ctx, s.config.DB, s.config.Slot)
 		if err == nil {
 			s.state.sawSlot(info)
@@ -114,35 +111,24 @@ func (s *Stream) watchSlot(ctx context.Context, end context.CancelCauseFunc) {
 		case err != nil:
 			s.log.Debug("replication: slot status unknown", "error", err)
 		case s.config.MaxRetainedWAL > 0 && info.RetainedBytes > s.config.MaxRetainedWAL && (mode == Streaming || mode == Creating):
-			end(errRetainedWAL)
-			return
+			return false, errRetainedWAL
 		}
 		if mode == Streaming {
 			if err := checkPublication(ctx, s.config.DB, s.config.Publication); errors.Is(err, errIncomplete) {
-				end(err)
-				return
+				return false, err
 			}
 			err := checkStandbyNames(ctx, s.config.DB, *s.application.Load())
-			if why, ok := errors.AsType[*StandbyError](err); ok {
-				end(why)
-				return
+			if why, ok := errors.AsType[*standbyError](err); ok {
+				return false, why
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
+		return false, nil
+	})
 }
 
 // backoff returns the pause after so many failures in a row.
 func (c Config) backoff(failures int) time.Duration {
-	delay := c.BackoffMin
-	for ; failures > 0 && delay < c.BackoffMax; failures-- {
-		delay *= 2
-	}
-	return machine.Jitter(min(delay, c.BackoffMax))
+	return machine.Policy{BackoffBase: c.BackoffMin, BackoffMax: c.BackoffMax}.Backoff(failures + 1)
 }
 
 // Compare tells the stream that the server had flushed its log up to end, at a time by this process's clock. The lag

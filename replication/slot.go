@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
@@ -66,7 +67,7 @@ func (c *connection) drop(ctx context.Context, slot string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.FlushTimeout)
 	defer cancel()
 	_, err := c.pg.PgConn().Exec(ctx, "DROP_REPLICATION_SLOT "+slot).ReadAll()
-	if err != nil && sqlState(err) != undefinedObject {
+	if err != nil && pgerr.State(err) != undefinedObject {
 		return fmt.Errorf("drop slot: %w", err)
 	}
 	return nil

@@ -38,27 +38,26 @@ func NamesStandby(setting, application string) bool {
 	})
 }
 
-// StandbyError reports that the server would take the stream for a synchronous standby. Test with
-// errors.As.
-type StandbyError struct {
+// standbyError reports that the server would take the stream for a synchronous standby.
+type standbyError struct {
 	Setting     string // synchronous_standby_names
 	Application string // the stream's application_name
 }
 
-func (e *StandbyError) Error() string {
+func (e *standbyError) Error() string {
 	return fmt.Sprintf("synchronous_standby_names is '%s', so the server would take weir's stream (%s) "+
 		"for a synchronous standby", e.Setting, e.Application)
 }
 
 // Fix returns what to do.
-func (e *StandbyError) Fix() string {
+func (e *standbyError) Fix() string {
 	if NamesStandby(e.Setting, "") {
 		return "to have weir stream, list your standbys by name in place of *"
 	}
 	return "to have weir stream, take that name off the list, or give the replication URL another application_name"
 }
 
-// checkStandbyNames returns a *StandbyError if the server's setting matches application.
+// checkStandbyNames returns a *standbyError if the server's setting matches application.
 func checkStandbyNames(ctx context.Context, db DB, application string) error {
 	ctx, cancel := brief(ctx)
 	defer cancel()
@@ -68,7 +67,7 @@ func checkStandbyNames(ctx context.Context, db DB, application string) error {
 		return fmt.Errorf("read synchronous_standby_names: %w", err)
 	}
 	if NamesStandby(setting, application) {
-		return &StandbyError{Setting: setting, Application: application}
+		return &standbyError{Setting: setting, Application: application}
 	}
 	return nil
 }
@@ -78,13 +77,13 @@ func (c *connection) application() string {
 	return c.pg.PgConn().ParameterStatus("application_name")
 }
 
-// giveWay returns a *StandbyError if the stream must not begin. It then drops the slot, for which
+// giveWay returns a *standbyError if the stream must not begin. It then drops the slot, for which
 // the server would keep WAL that nobody reads.
 func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) error {
 	application := c.application()
 	s.application.Store(&application)
 	err := checkStandbyNames(ctx, c.pg, application)
-	if _, named := errors.AsType[*StandbyError](err); !named {
+	if _, named := errors.AsType[*standbyError](err); !named {
 		return err
 	}
 	if slot.Exists {
@@ -98,7 +97,7 @@ func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) erro
 
 // stayAway returns when it is time for another session: if the setting no longer matches, if the
 // connection breaks, or if a slot exists that has to be dropped.
-func (s *Stream) stayAway(ctx context.Context, why *StandbyError) {
+func (s *Stream) stayAway(ctx context.Context, why *standbyError) {
 	reason := why.Error() + "; " + why.Fix()
 	if s.pollsFor != reason {
 		s.log.Warn("replication: polling instead of streaming", "reason", why.Error(), "hint", why.Fix())
@@ -118,7 +117,7 @@ func (s *Stream) stayAway(ctx context.Context, why *StandbyError) {
 		if err != nil || slot.Exists {
 			return
 		}
-		still, named := errors.AsType[*StandbyError](checkStandbyNames(ctx, conn, why.Application))
+		still, named := errors.AsType[*standbyError](checkStandbyNames(ctx, conn, why.Application))
 		if !named || *still != *why {
 			return
 		}

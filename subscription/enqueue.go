@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // enqueuer turns a page of staged rows into items.
@@ -55,11 +57,7 @@ SELECT ctid::text, key, xact::text, error IS NOT NULL
 
 // run enqueues the staged rows that are next, up to limit.
 func (e *enqueuer) run(ctx context.Context, limit int) error {
-	rows, err := e.tx.Query(ctx, pageSQL, e.name, limit)
-	if err != nil {
-		return err
-	}
-	page, err := pgx.CollectRows(rows, pgx.RowToStructByPos[staged])
+	page, err := fetch.Structs[staged](ctx, e.tx, "read staged rows", pageSQL, e.name, limit)
 	if err != nil {
 		return err
 	}

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Status is what has become of the rows of a subscription.
@@ -48,24 +47,12 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
 
 // ReadStatus returns the status of each subscription of the database. It reads no rows of their views.
 func ReadStatus(ctx context.Context, db DB) ([]Status, error) {
-	all, err := readStatus(ctx, db)
+	tx, err := begin(ctx, db)
 	if err != nil {
 		return nil, fmt.Errorf("subscriptions: %w", err)
 	}
-	return all, nil
-}
-
-func readStatus(ctx context.Context, db DB) ([]Status, error) {
-	tx, err := begin(ctx, db)
-	if err != nil {
-		return nil, err
-	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
-	rows, err := tx.Query(ctx, statusSQL)
-	if err != nil {
-		return nil, err
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Status])
+	all, err := fetch.Structs[Status](ctx, tx, "subscriptions", statusSQL)
 	for i, s := range all {
 		if _, err := readCursor(ctx, tx, s.Name); errors.Is(err, errCopied) || errors.Is(err, errRewound) {
 			all[i].Problem = err.Error()

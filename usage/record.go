@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/anytx"
 )
 
 // Record writes raw usage to weir.usage in the producer's transaction.
@@ -35,39 +37,13 @@ const existing Reason = "existing"
 // If events can't be recorded because of their IDs, the error is a *RefusedError, the others are recorded, and tx is
 // usable. An error that wraps a *FieldError means that nothing was sent to Postgres. Any other error has aborted tx.
 func Record(ctx context.Context, tx pgx.Tx, events ...Event) (int, error) {
-	return record(events, func(query, given string, each func(scan) error) error {
-		rows, err := tx.Query(ctx, query, given)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			if err := each(rows.Scan); err != nil {
-				return err
-			}
-		}
-		return rows.Err()
-	})
+	return record(events, anytx.Pgx(ctx, tx))
 }
 
 // RecordSQL is Record for database/sql, with any Postgres driver.
 func RecordSQL(ctx context.Context, tx *sql.Tx, events ...Event) (int, error) {
-	return record(events, func(query, given string, each func(scan) error) error {
-		rows, err := tx.QueryContext(ctx, query, given)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			if err := each(rows.Scan); err != nil {
-				return err
-			}
-		}
-		return rows.Err()
-	})
+	return record(events, anytx.SQL(ctx, tx))
 }
-
-type scan func(columns ...any) error
 
 // line is an event in the form that the statements read.
 type line struct {
@@ -75,7 +51,7 @@ type line struct {
 	Event
 }
 
-func record(events []Event, run func(query, given string, each func(scan) error) error) (int, error) {
+func record(events []Event, run anytx.Runner) (int, error) {
 	if len(events) == 0 {
 		return 0, nil
 	}
@@ -97,7 +73,7 @@ func record(events []Event, run func(query, given string, each func(scan) error)
 	}
 	recorded := len(events)
 	var refused []Refusal
-	err = run(query, string(given), func(scan scan) error {
+	err = run(query, string(given), func(scan anytx.Scan) error {
 		var n int
 		var reason Reason
 		if err := scan(&n, &reason); err != nil {

@@ -2,10 +2,11 @@ package count
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // Adoption is what becomes of the usage in a copy of a database.
@@ -21,19 +22,20 @@ type Adoption struct {
 // Adopt lets a database go on counting that was filled by a dump or a subscription at copiedAt, if agree says yes to
 // what that means. While it asks, producers wait.
 func Adopt(ctx context.Context, db DB, copiedAt time.Time, agree func(Adoption) bool) (a Adoption, err error) {
+	defer func() { err = machine.Wrap("adopt usage", err) }()
 	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {
-		return a, fmt.Errorf("adopt usage: %w", err)
+		return a, err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // committed, or not agreed to
 	if _, err := tx.Exec(ctx, `SET LOCAL enable_seqscan = on; SET LOCAL plan_cache_mode = auto`); err != nil {
-		return a, fmt.Errorf("adopt usage: %w", err)
+		return a, err
 	}
 	if err := tx.QueryRow(ctx, `SELECT coalesce(sum(rows), 0)::bigint FROM weir.usage_partitions WHERE emptied_at IS NULL`).Scan(&a.Expected); err != nil {
-		return a, fmt.Errorf("adopt usage: %w", err)
+		return a, err
 	}
 	if err := tx.QueryRow(ctx, `SELECT counted, uncounted, written_here FROM weir.adopt_usage($1)`, copiedAt).Scan(&a.Counted, &a.Uncounted, &a.WrittenHere); err != nil {
-		return a, fmt.Errorf("adopt usage: %w", err)
+		return a, err
 	}
 	if !agree(a) {
 		return a, nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
@@ -44,9 +45,9 @@ func (w *Aggregates) Aggregate(ctx context.Context, subjectRef string) (string, 
 	if err != nil {
 		return "", nil // no window begins then
 	}
-	rows, err := w.DB.Query(ctx, aggregateAtSQL, parts[1], from)
+	aggregate, err = fetch.Value[string](ctx, w.DB, "read weir.meters", aggregateAtSQL, parts[1], from)
 	// The role of a relay that counts no usage need not read weir.meters.
-	if err = machine.One("read weir.meters", rows, err, &aggregate); err != nil && !pgerr.Missing(err) {
+	if err != nil && !pgerr.Missing(err) {
 		return "", err
 	}
 	if w.known == nil || len(w.known) >= maxAggregates {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Audit is the usage of a source and meter on its way to the provider. Values are exact decimals.
@@ -146,26 +148,15 @@ func audit(ctx context.Context, db DB, source string) ([]Audit, error) {
 	if _, err := tx.Exec(ctx, `LOCK TABLE `+relation(source)+` IN ACCESS SHARE MODE; SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL seq_page_cost = 1; SET LOCAL plan_cache_mode = auto`); err != nil {
 		return nil, err
 	}
-	rows, err := tx.Query(ctx, fmt.Sprintf(auditSQL, rowsSQL(source, countedSQL)), source)
+	counted := rowsSQL(source, countedSQL)
+	audits, err := fetch.Structs[Audit](ctx, tx, "sums", fmt.Sprintf(auditSQL, counted), source)
 	if err != nil {
 		return nil, err
 	}
-	audits, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Audit])
-	if err != nil {
-		return nil, err
-	}
-	return audits, auditLevels(ctx, tx, source, audits)
-}
-
-// auditLevels fills in Misweighed.
-func auditLevels(ctx context.Context, tx pgx.Tx, source string, audits []Audit) error {
-	var wrong map[string]int64
-	sql := statement("weigh", variables{"source": "$1::text", "rows": rowsSQL(source, countedSQL)})
-	if err := tx.QueryRow(ctx, sql, source).Scan(&wrong); err != nil {
-		return fmt.Errorf("levels: %w", err)
-	}
+	weighSQL := statement("weigh", variables{"source": "$1::text", "rows": counted})
+	wrong, err := fetch.Value[map[string]int64](ctx, tx, "levels", weighSQL, source)
 	for i := range audits {
 		audits[i].Misweighed = wrong[audits[i].Meter]
 	}
-	return nil
+	return audits, err
 }

@@ -62,7 +62,7 @@ func blame(ctx context.Context, db DB, cause error, tables ...string) error {
 		return cause
 	}
 	var who string
-	_ = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) { // else nobody is named
+	_ = reading(ctx, db, func(tx pgx.Tx) (err error) { // else nobody is named
 		var read []uint32
 		if err = tx.QueryRow(ctx, readTablesSQL).Scan(&read); err == nil {
 			who, err = holder(ctx, tx, tables, read...)

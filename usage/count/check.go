@@ -4,14 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -51,21 +50,12 @@ func check(ctx context.Context, databases []Listed, patience time.Duration) (all
 		all = append(all, &checked{Listed: d})
 	}
 	each := func(do func(context.Context, *checked) error) (complete bool) {
-		errs, places := make([]error, len(all)), make(chan struct{}, 32)
-		var group crash.Group
-		for i, d := range all {
-			if errs[i] = d.err; d.err != nil {
-				continue
+		errs := fanout.Each(ctx, all, fanout.Limits{Within: patience}, func(ctx context.Context, _ int, d *checked) error {
+			if d.err != nil {
+				return d.err
 			}
-			places <- struct{}{}
-			group.Go(func() {
-				defer func() { <-places }()
-				ctx, cancel := context.WithTimeout(ctx, patience)
-				defer cancel()
-				errs[i] = do(ctx, d)
-			})
-		}
-		group.Wait()
+			return do(ctx, d)
+		})
 		for i, d := range all {
 			d.err = errs[i]
 		}
@@ -105,9 +95,7 @@ func check(ctx context.Context, databases []Listed, patience time.Duration) (all
 	})
 	var failed []error
 	for _, d := range all {
-		if d.err != nil {
-			failed = append(failed, fmt.Errorf("database %s: %w", d.Label, d.err))
-		}
+		failed = append(failed, fanout.Wrap(d.Label, d.err))
 	}
 	return all, errors.Join(failed...)
 }
@@ -188,10 +176,7 @@ func (d *checked) tell(ctx context.Context, n Name, changes []change) error {
 	if n == d.name && len(changes) == 0 {
 		return nil
 	}
-	return pgx.BeginTxFunc(ctx, d.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
-		if err := interrupt(ctx, tx, d.Label); err != nil {
-			return err
-		}
+	return interrupting(ctx, d.DB, d.Label, func(tx pgx.Tx) error {
 		var b pgx.Batch
 		if n != d.name {
 			b.Queue(nameCheckedSQL, n.Name, n.CheckedAs, n.Twin)
@@ -209,7 +194,7 @@ const uncheckedSQL = `SELECT EXISTS (SELECT FROM weir.windows WHERE held IS NOT 
 
 // Unchecked reports whether windows are held until a Check.
 func Unchecked(ctx context.Context, db DB) (waits bool, err error) {
-	err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+	err = reading(ctx, db, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, uncheckedSQL).Scan(&waits)
 	})
 	return waits, machine.Wrap("look for unchecked windows", err)

@@ -49,8 +49,7 @@ func (c *Counter) compare(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-	}
-	if slices.ContainsFunc(found, mine) { // also if nothing has changed: another relay may have stored the same meanwhile
+		// Also if nothing has changed: another relay may have stored the same meanwhile.
 		if found, err = c.differences(ctx, plans); err != nil {
 			return err
 		}
@@ -64,7 +63,7 @@ func (c *Counter) compare(ctx context.Context) error {
 }
 
 func (c *Counter) differences(ctx context.Context, plans []Plan) (found []Difference, err error) {
-	err = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+	err = reading(ctx, c.DB, func(tx pgx.Tx) error {
 		found, err = Differences(ctx, tx, plans)
 		return err
 	})

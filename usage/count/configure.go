@@ -128,7 +128,7 @@ func Configure(ctx context.Context, db DB, meters json.RawMessage, others []Plan
 	if err != nil {
 		return 0, fmt.Errorf("configure meters: %w", err)
 	}
-	err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, func(tx pgx.Tx) error {
+	err = writing(ctx, db, func(tx pgx.Tx) error {
 		// One relay at a time: of two that start together, the second one sees what the first has stored.
 		if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '2s'; LOCK TABLE weir.meters IN SHARE ROW EXCLUSIVE MODE`); err != nil {
 			return err

@@ -308,16 +308,14 @@ func (c *Counter) add(done Cut, took time.Duration) {
 
 // survey reads the progress into the status, and logs drift that is new, whichever relay has found it.
 func (c *Counter) survey(ctx context.Context) {
-	var err error
+	var p Progress
+	err := reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
+		p, err = ReadProgress(ctx, tx)
+		return err
+	})
 	defer c.change(func(s *Status) { s.Known = err == nil })
-	tx, err := c.DB.BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
 	if err != nil {
 		return // the next cut says so
-	}
-	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
-	p, err := ReadProgress(ctx, tx)
-	if err != nil {
-		return
 	}
 	var held, open int64
 	for _, w := range p.Waiting {
@@ -336,19 +334,6 @@ func (c *Counter) survey(ctx context.Context) {
 	}
 	c.status.Held, c.status.Open, c.status.Drift, c.status.InDoubt = held, open, len(p.Drift) > 0, p.InDoubt
 	c.drift = p.Drift
-}
-
-// run runs a statement in a transaction of its own.
-func (c *Counter) run(ctx context.Context, sql string, args ...any) error {
-	tx, err := c.DB.BeginTx(ctx, pgx.TxOptions{})
-	if err != nil {
-		return err
-	}
-	if _, err := tx.Exec(ctx, sql, args...); err != nil {
-		_ = tx.Rollback(context.WithoutCancel(ctx)) // the connection may be gone
-		return err
-	}
-	return tx.Commit(ctx)
 }
 
 func (c *Counter) log() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }

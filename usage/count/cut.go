@@ -233,7 +233,7 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 	if work.limits {
 		crossed, err := cross(ctx, tx)
 		if err != nil {
-			return done, err
+			return done, fmt.Errorf("thresholds: %w", err)
 		}
 		done.add(crossed)
 	}

@@ -220,8 +220,8 @@ func Fellows(ctx context.Context, db Queryer, lane string, tenants []string) ([]
 
 // Now returns the database's time.
 func Now(ctx context.Context, db Queryer) (now time.Time, err error) {
-	err = db.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&now)
-	return now.UTC(), machine.Wrap("read the database's time", err)
+	now, err = fetch.Value[time.Time](ctx, db, "read the database's time", `SELECT clock_timestamp()`)
+	return now.UTC(), err
 }
 
 // Overdue is another reporter's usage that has arrived after weir took over from it. weir doesn't bill it.

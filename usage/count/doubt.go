@@ -2,10 +2,8 @@ package count
 
 import (
 	"context"
-	"fmt"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,9 +23,5 @@ SELECT coalesce(named[1], ''), coalesce(named[2], ''), count(*), min(d.id)
 
 // ReadDoubts returns the meters that have items in doubt.
 func ReadDoubts(ctx context.Context, db Queryer) ([]Doubt, error) {
-	rows, err := db.Query(ctx, doubtsSQL)
-	if err != nil {
-		return nil, fmt.Errorf("count items in doubt: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Doubt])
+	return fetch.Structs[Doubt](ctx, db, "count items in doubt", doubtsSQL)
 }

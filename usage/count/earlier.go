@@ -12,11 +12,11 @@ import (
 // gatherIDs copies the tenant's event ids from the earlier databases to db.
 func gatherIDs(ctx context.Context, earlier []Listed, db DB, tenant string) error {
 	for _, d := range earlier {
-		err := pgx.BeginTxFunc(ctx, d.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(from pgx.Tx) error {
+		err := reading(ctx, d.DB, func(from pgx.Tx) error {
 			if _, err := from.Exec(ctx, scanSQL); err != nil {
 				return err
 			}
-			return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, func(to pgx.Tx) error {
+			return writing(ctx, db, func(to pgx.Tx) error {
 				return pipe(ctx, from, to, eventsInSQL, eventsOutSQL, tenant)
 			})
 		})

@@ -2,7 +2,6 @@ package count
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -28,23 +27,23 @@ SELECT least(min(next_at), (` + nextAccrualSQL + `)) AS next_at FROM weir.window
 // emit enqueues at most items items, and notes in done what it did and when the next window is due.
 func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done *Cut) error {
 	if _, err := tx.Exec(ctx, emitPlanSQL); err != nil {
-		return fmt.Errorf("emit: %w", err)
+		return err
 	}
 	var any, skipped bool
 	var late []int64
 	var since []time.Time
 	if err := tx.QueryRow(ctx, a.in(emitSQL), modes, items).Scan(&done.Items, &done.Held, &any, &late, &since, &skipped); err != nil {
-		return fmt.Errorf("emit: %w", err)
+		return err
 	}
 	if skipped {
-		return fmt.Errorf("emit: %w", errSkipped)
+		return errSkipped
 	}
 	if err := machine.Backdate(ctx, tx, late, since); err != nil {
-		return fmt.Errorf("emit: %w", err)
+		return err
 	}
 	var next *time.Time
 	if err := tx.QueryRow(ctx, `SELECT next_at, coalesce(next_at <= now(), false) FROM (`+a.in(nextSQL)+`) n`, modes).Scan(&next, &done.More); err != nil {
-		return fmt.Errorf("emit: %w", err)
+		return err
 	}
 	if next != nil {
 		done.Next = *next

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // ErrBusy is returned by Cut if another relay is cutting or has just done so, or if somebody has locked the usage.
@@ -39,12 +41,8 @@ func (e *CopiedError) Error() string {
 
 // busy adds ErrBusy to errors that mean it.
 func busy(err error) error {
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
-		switch pg.Code {
-		case "40001", "40P01", "55P03": // serialization_failure, deadlock_detected, lock_not_available
-			return fmt.Errorf("%w: %w", ErrBusy, err)
-		}
+	if pgerr.Is(err, "40001", "40P01", "55P03") { // serialization_failure, deadlock_detected, lock_not_available
+		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
 	return err
 }

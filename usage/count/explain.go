@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Explanation is the window behind an item, and its rows as far as they are kept. Values are exact decimals.
@@ -76,17 +78,12 @@ func Explain(ctx context.Context, db Queryer, item int64, limit int) (e Explanat
 	if err != nil {
 		return e, fmt.Errorf("explain item %d: %w", item, err)
 	}
-	rows, err := db.Query(ctx, fmt.Sprintf(windowRowsSQL, rowsSQL(e.Source, countedSQL)), e.Source, e.TenantKey, e.Meter, e.From, last, e.Dimensions, limit, names)
-	if err != nil {
-		return e, fmt.Errorf("explain item %d: %w", item, err)
-	}
+	rows := fetch.Rows(ctx, db, fmt.Sprint("explain item ", item), fmt.Sprintf(windowRowsSQL, rowsSQL(e.Source, countedSQL)),
+		e.Source, e.TenantKey, e.Meter, e.From, last, e.Dimensions, limit, names)
 	var row Row
-	_, err = pgx.ForEachRow(rows, []any{&row.At, &row.Value, &row.Dimensions, &row.Key, &e.Kept}, func() error {
+	err = rows.Each([]any{&row.At, &row.Value, &row.Dimensions, &row.Key, &e.Kept}, func() error {
 		e.Rows = append(e.Rows, row)
 		return nil
 	})
-	if err != nil {
-		return e, fmt.Errorf("explain item %d: %w", item, err)
-	}
-	return e, nil
+	return e, err
 }

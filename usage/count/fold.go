@@ -26,7 +26,7 @@ type grouped struct {
 func fold(ctx context.Context, tx pgx.Tx, a aside, source string, from, to cursor.Snapshot, except []uint64, s *grouped, strays, locks bool) (rows int64, err error) {
 	g, err := readGrouping(ctx, tx)
 	if err != nil {
-		return 0, fmt.Errorf("meters: %w", err)
+		return 0, err
 	}
 	values := g.variables()
 	if s != nil && s.grouping == g && len(without(s.ids, from.Running)) == 0 {

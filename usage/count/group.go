@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // grouping says what a cut computes for each row, which is all that matters for its speed. The meters' settings are
@@ -35,13 +37,13 @@ SELECT (SELECT coalesce('CASE ' || string_agg(branch, ' ') || ' ELSE ''1 hour'' 
 // readGrouping returns what the configured meters need.
 func readGrouping(ctx context.Context, tx pgx.Tx) (g grouping, err error) {
 	err = tx.QueryRow(ctx, groupingSQL).Scan(&g.width, &g.dimensions, &g.keys, &g.counts, &g.maxima, &g.lasts)
-	return g, err
+	return g, machine.Wrap("meters", err)
 }
 
 // never is the condition for what no meter needs.
 const never = "false"
 
-// variables returns the grouping as variables of fold.sql, for a fold without a sum.
+// variables returns the grouping as variables of fold.sql, for a fold without a sum, strays, locks or tenants aside.
 func (g grouping) variables() variables {
 	return variables{
 		"width": g.width, "dimensions": when(g.dimensions, "r.dimensions"), "keys": when(g.keys, "r.key"), "grouped_by": g.by(),
@@ -49,6 +51,7 @@ func (g grouping) variables() variables {
 		"maxima": g.maxima, "any_maxima": strconv.FormatBool(g.maxima != never),
 		"lasts": g.lasts, "any_lasts": strconv.FormatBool(g.lasts != never),
 		"any_summed": "false", "summed_rows": "TABLE rows",
+		"strays": "false", "locks": "false", "aside": "false",
 	}
 }
 

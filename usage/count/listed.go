@@ -2,12 +2,12 @@ package count
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Listed is one of several databases that bill to the same accounts.
@@ -42,10 +42,9 @@ SELECT database_name, coalesce(checked_as, ''), coalesce(twin, ''),
 
 // ReadName reads a database's name.
 func ReadName(ctx context.Context, db Queryer) (n Name, err error) {
-	if err := db.QueryRow(ctx, nameSQL).Scan(&n.Name, &n.CheckedAs, &n.Twin, &n.Server, &n.Gauges); err != nil {
-		return n, fmt.Errorf("read the database's name: %w", err)
-	}
-	return n, nil
+	err = fetch.Rows(ctx, db, "read the database's name", nameSQL).
+		One(&n.Name, &n.CheckedAs, &n.Twin, &n.Server, &n.Gauges)
+	return n, err
 }
 
 // The states of a tenant in a database. Only here are its windows of max, unique, last and time_weighted billed.
@@ -65,6 +64,14 @@ type stay struct {
 	Other   string     `json:"-"`
 }
 
+// leftAt returns when the tenant left, or nil if it hasn't.
+func (s stay) leftAt() *time.Time {
+	if s.State != moved {
+		return nil
+	}
+	return s.MovedAt
+}
+
 func (s stay) same(o stay) bool {
 	return s.State == o.State && s.Moves == o.Moves && (s.MovedAt == o.MovedAt || s.MovedAt != nil && o.MovedAt != nil && s.MovedAt.Equal(*o.MovedAt))
 }
@@ -80,16 +87,12 @@ SELECT k, coalesce(t.state, 'unchecked'), coalesce(t.moves, 0), t.moved_at, coal
 
 // readStays returns the rows of a query of weir.tenants, by tenant.
 func readStays(ctx context.Context, db Queryer, sql string, args ...any) (map[string]stay, error) {
-	rows, _ := db.Query(ctx, sql, args...)
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[stay])
-	if err != nil {
-		return nil, fmt.Errorf("read weir.tenants: %w", err)
-	}
+	found, err := fetch.Structs[stay](ctx, db, "read weir.tenants", sql, args...)
 	stays := map[string]stay{}
 	for _, s := range found {
 		stays[s.Tenant] = s
 	}
-	return stays, nil
+	return stays, err
 }
 
 // interruptSQL waits for a running cut, and keeps further ones out. One that has taken its snapshot already fails, so no
@@ -101,10 +104,18 @@ UPDATE weir.cursors SET cut = cut + 1 WHERE source = 'usage'`
 
 // interrupt makes tx the only writer of windows. The windows that it makes belong to the database with that label.
 func interrupt(ctx context.Context, tx pgx.Tx, label string) error {
-	if _, err := tx.Exec(ctx, labelSQL(label)+interruptSQL); err != nil {
-		return fmt.Errorf("lock the cursor: %w", err)
-	}
-	return nil
+	_, err := tx.Exec(ctx, labelSQL(label)+interruptSQL)
+	return machine.Wrap("lock the cursor", err)
+}
+
+// interrupting runs do in a transaction that has interrupted counting.
+func interrupting(ctx context.Context, db DB, label string, do func(pgx.Tx) error) error {
+	return writing(ctx, db, func(tx pgx.Tx) error {
+		if err := interrupt(ctx, tx, label); err != nil {
+			return err
+		}
+		return do(tx)
+	})
 }
 
 // labelSQL tells the statements and triggers of a transaction that the database is one of several. The configuration

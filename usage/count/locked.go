@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // This file keeps a window whose item is locked or refused from stopping the others. fold.sql deals with locked
@@ -37,13 +37,15 @@ UPDATE weir.windows
 // somebody else has written it in a transaction that is still open, or the database refuses it.
 func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, a aside, done *Cut) error {
 	try := func(n int) error {
-		return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return emit(ctx, tx, a, c.modes(), n, done) })
+		return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+			return machine.Wrap("emit", emit(ctx, tx, a, c.modes(), n, done))
+		})
 	}
 	all := cmp.Or(c.Items, 10000)
 	for n := min(cmp.Or(c.part, all), all); ; n = max(n/2, 1) {
 		err := try(n)
-		var pg *pgconn.PgError
-		locked, cause := errors.As(err, &pg) && pg.Code == "55P03", dataError(err) // lock_not_available
+		locked := machine.IsLocked(err)
+		cause := dataError(err)
 		if errors.Is(err, errSkipped) {
 			cause = errSkipped.Error()
 		}
@@ -68,9 +70,6 @@ func (c *Cutter) emitFree(ctx context.Context, tx pgx.Tx, a aside, done *Cut) er
 		if err == nil && !locked && tag.RowsAffected() == 0 {
 			err = errSkipped
 		}
-		if err != nil {
-			return fmt.Errorf("hold a window whose item can't be written: %w", err)
-		}
-		return nil
+		return machine.Wrap("hold a window whose item can't be written", err)
 	}
 }

@@ -50,15 +50,13 @@ func ReadUncounted(ctx context.Context, db Queryer) (map[string]int64, error) {
 	for _, source := range sources {
 		var meter string
 		var n int64
-		rows, err := db.Query(ctx, fmt.Sprintf(uncountedSQL, relation(source)), source)
-		if err == nil {
-			_, err = pgx.ForEachRow(rows, []any{&meter, &n}, func() error {
-				uncounted[meter] += n
-				return nil
-			})
-		}
+		rows := fetch.Rows(ctx, db, "uncounted rows of "+relation(source), fmt.Sprintf(uncountedSQL, relation(source)), source)
+		err := rows.Each([]any{&meter, &n}, func() error {
+			uncounted[meter] += n
+			return nil
+		})
 		if err != nil {
-			return nil, fmt.Errorf("uncounted rows of %s: %w: weir doctor names the fix", relation(source), err)
+			return nil, fmt.Errorf("%w: weir doctor names the fix", err)
 		}
 	}
 	return uncounted, nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -73,7 +74,7 @@ func (m Move) read(ctx context.Context, d Listed) (s side, err error) {
 		err = fmt.Errorf("the role %s lacks the privileges for a move: use a member of both weir_relay and weir_operator, or the schema's owner", role)
 	}
 	if err != nil {
-		return s, machine.Wrap("database "+d.Label, err)
+		return s, fanout.Wrap(d.Label, err)
 	}
 	stays, err := readStays(ctx, d.DB, staysSQL, []string{m.Tenant})
 	if s.stay = stays[m.Tenant]; err == nil {
@@ -82,7 +83,7 @@ func (m Move) read(ctx context.Context, d Listed) (s side, err error) {
 	if err == nil {
 		err = d.DB.QueryRow(ctx, customersSQL, m.Tenant).Scan(&s.customers)
 	}
-	return s, machine.Wrap("database "+d.Label, err)
+	return s, fanout.Wrap(d.Label, err)
 }
 
 // Handover is a move that Plan has found possible.
@@ -125,7 +126,7 @@ func (m Move) Plan(ctx context.Context) (h *Handover, err error) {
 		err = m.checkKnown(ctx)
 	}
 	if err != nil {
-		return nil, machine.Wrap("database "+m.From.Label, err)
+		return nil, fanout.Wrap(m.From.Label, err)
 	}
 	return h, h.askThirds(ctx)
 }
@@ -230,12 +231,8 @@ func (h *Handover) stay(ctx context.Context, tx pgx.Tx, was side, state, other s
 //
 // A window can be counted again only where its rows are. So From first gets the edges that To has, but for stale ones.
 func (h *Handover) Leave(ctx context.Context, tx pgx.Tx) error {
-	var since *time.Time
-	if h.to.State == moved {
-		since = h.to.MovedAt
-	}
-	err := pgx.BeginTxFunc(ctx, h.To.DB, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(to pgx.Tx) error {
-		return pipe(ctx, to, tx, edgesBackSQL, edgesOutSQL, h.Tenant, since)
+	err := reading(ctx, h.To.DB, func(to pgx.Tx) error {
+		return pipe(ctx, to, tx, edgesBackSQL, edgesOutSQL, h.Tenant, h.to.leftAt())
 	})
 	if err != nil {
 		return fmt.Errorf("copy the tenant's edges from %s: %w", h.To.Label, err)
@@ -267,7 +264,7 @@ func (h *Handover) Carry(ctx context.Context) error {
 	}
 	var windows []exported
 	err := pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(from pgx.Tx) error {
-		return pgx.BeginTxFunc(ctx, h.To.DB, pgx.TxOptions{}, func(to pgx.Tx) (err error) {
+		return writing(ctx, h.To.DB, func(to pgx.Tx) (err error) {
 			if windows, err = carry(ctx, from, to, h.Tenant, h.To.Label, h.from.stay, h.to.stay); err != nil {
 				return err
 			}
@@ -281,10 +278,7 @@ func (h *Handover) Carry(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("copy the tenant to %s: %w", h.To.Label, err)
 	}
-	err = pgx.BeginTxFunc(ctx, h.From.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
-		if err := interrupt(ctx, tx, h.From.Label); err != nil {
-			return err
-		}
+	err = interrupting(ctx, h.From.DB, h.From.Label, func(tx pgx.Tx) error {
 		if tag, err := tx.Exec(ctx, leftSQL, h.Tenant, max(h.from.Moves, h.to.Moves)+1); err != nil || tag.RowsAffected() == 0 {
 			return err // a later move is at the windows
 		}

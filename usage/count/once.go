@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.
@@ -15,7 +17,7 @@ import (
 // It returns an error if usage is left uncounted, or if rows differ from what was counted. It does the rest all the same.
 func (c *Counter) Once(ctx context.Context) error {
 	err := c.countAll(ctx)
-	if ended := c.run(ctx, endedSQL); ended != nil {
+	if ended := execAlone(ctx, c.DB, endedSQL); ended != nil {
 		return cmp.Or(err, fmt.Errorf("find windows that have ended: %w", ended))
 	}
 	if err == nil {
@@ -62,9 +64,6 @@ func (c *Counter) countAll(ctx context.Context) error {
 		default:
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(min(cmp.Or(c.Interval, time.Second), time.Second)):
-		}
+		_ = wait.For(ctx, min(cmp.Or(c.Interval, time.Second), time.Second)) // the next round notices the end
 	}
 }

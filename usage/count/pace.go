@@ -110,7 +110,7 @@ func (p *pacer) rests(ctx context.Context, db DB, log *slog.Logger) bool {
 	}
 	was := p.holder
 	var rests bool
-	err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
+	err := reading(ctx, db, func(tx pgx.Tx) (err error) {
 		rests, err = p.decide(ctx, tx)
 		return err
 	})

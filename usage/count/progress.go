@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Progress is how far the usage of a database is counted, and what waits to be billed.
@@ -106,14 +105,8 @@ func ReadProgress(ctx context.Context, db Queryer) (p Progress, err error) {
 	for _, d := range doubts {
 		p.InDoubt += d.Items
 	}
-	rows, err := db.Query(ctx, waitingSQL)
-	if err != nil {
-		return p, fmt.Errorf("usage: %w", err)
-	}
-	if p.Waiting, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Waiting]); err != nil {
-		return p, fmt.Errorf("usage: %w", err)
-	}
-	return p, nil
+	p.Waiting, err = fetch.Structs[Waiting](ctx, db, "usage", waitingSQL)
+	return p, err
 }
 
 func progress(ctx context.Context, db Queryer, source string) (s SourceProgress, err error) {

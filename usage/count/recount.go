@@ -24,7 +24,7 @@ SELECT EXISTS (SELECT FROM weir.edges WHERE learnt IS NOT NULL AND at <= now()),
 // are still there. keep is Counter.Keep. It runs beside the cuts, and reads weir.usage only if there is such a window.
 func Recount(ctx context.Context, db DB, keep time.Duration) error {
 	run := func(sql string) error {
-		return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, func(tx pgx.Tx) error {
+		return writing(ctx, db, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '2s'; SET LOCAL jit = off`)
 			if err == nil {
 				_, err = tx.Exec(ctx, sql, keep.Seconds())
@@ -33,7 +33,7 @@ func Recount(ctx context.Context, db DB, keep time.Duration) error {
 		})
 	}
 	var learnt, moved bool
-	err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+	err := reading(ctx, db, func(tx pgx.Tx) error {
 		return machine.Wrap("look for late edges", tx.QueryRow(ctx, concernedSQL).Scan(&learnt, &moved))
 	})
 	if moved {

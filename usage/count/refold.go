@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -41,7 +42,7 @@ func refold(ctx context.Context, tx pgx.Tx, tenant string) error {
 	}
 	g, err := readGrouping(ctx, tx)
 	if err != nil {
-		return fmt.Errorf("meters: %w", err)
+		return err
 	}
 	for _, source := range sources {
 		values := g.variables()
@@ -51,7 +52,7 @@ func refold(ctx context.Context, tx pgx.Tx, tenant string) error {
 		var skipped bool
 		err := tx.QueryRow(ctx, statement("divided", values), source, tenant).Scan(&spans, &taken)
 		if err == nil && taken > 0 {
-			values["rows"], values["strays"], values["locks"], values["aside"] = fmt.Sprintf(spannedSQL, values["rows"]), "false", "false", "false"
+			values["rows"] = fmt.Sprintf(spannedSQL, values["rows"])
 			if err = tx.QueryRow(ctx, statement("fold", values), source, tenant, spans).Scan(&folded, nil, &skipped); err == nil {
 				_, err = tx.Exec(ctx, refoldedSQL, tenant)
 			}
@@ -84,18 +85,12 @@ SELECT DISTINCT w.tenant_key
 // refoldMoved is for the edges that a tenant gets while it is in two databases, or after its move.
 func refoldMoved(ctx context.Context, db DB, keep time.Duration) error {
 	var tenants []string
-	err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		rows, err := tx.Query(ctx, dividedSQL, keep.Seconds())
-		tenants, err = machine.Collect("find divided windows", rows, err, pgx.RowTo[string])
+	err := reading(ctx, db, func(tx pgx.Tx) (err error) {
+		tenants, err = fetch.Values[string](ctx, tx, "find divided windows", dividedSQL, keep.Seconds())
 		return err
 	})
 	for _, tenant := range tenants {
-		err = errors.Join(err, pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, func(tx pgx.Tx) error {
-			if err := interrupt(ctx, tx, ""); err != nil {
-				return err
-			}
-			return refold(ctx, tx, tenant)
-		}))
+		err = errors.Join(err, interrupting(ctx, db, "", func(tx pgx.Tx) error { return refold(ctx, tx, tenant) }))
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file deals with a server whose transaction ids went backwards, as after pg_resetwal -x. Its new rows get ids that
@@ -32,14 +33,12 @@ SELECT coalesce(bool_or(inserted_at > pg_postmaster_start_time() AND pg_visible_
 
 // reused returns a CopiedError if the ids went backwards and have caught up again while no relay ran.
 func reused(ctx context.Context, tx pgx.Tx, counted cursor.Snapshot) error {
-	var found bool
-	if err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, counted, counted.Xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found); err != nil {
-		return fmt.Errorf("look for reused transaction ids: %w", err)
-	}
+	found, err := fetch.Value[bool](ctx, tx, "look for reused transaction ids",
+		fmt.Sprintf(reusedSQL, counted, counted.Xmax), pgx.QueryExecModeSimpleProtocol)
 	if found {
 		return &CopiedError{Own}
 	}
-	return nil
+	return err
 }
 
 // latchSQL has Postgres compute copied again, which makes it true.
@@ -53,10 +52,7 @@ UPDATE weir.cursors
 // cause.
 func (c *Cutter) latch(ctx context.Context, cause error) error {
 	if _, is := errors.AsType[*CopiedError](cause); is {
-		_ = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{}, func(tx pgx.Tx) error { // the next cut tries again
-			_, err := tx.Exec(ctx, latchSQL, cmp.Or(c.Source, Own))
-			return err
-		})
+		_ = execAlone(ctx, c.DB, latchSQL, cmp.Or(c.Source, Own)) // the next cut tries again
 	}
 	return cause
 }

@@ -2,10 +2,11 @@ package count
 
 import (
 	"context"
-	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Series is what is counted of a tenant's meter for one combination of dimensions. Values are exact decimals.
@@ -53,21 +54,6 @@ func ReadSeries(ctx context.Context, db Queryer, f Filter, limit int) ([]Series,
 	if dimensions == nil {
 		dimensions = map[string]string{}
 	}
-	rows, err := db.Query(ctx, seriesSQL, f.TenantKey, f.Meter, dimensions, given(f.From), given(f.To), limit)
-	if err != nil {
-		return nil, fmt.Errorf("series: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Series])
-	if err != nil {
-		return nil, fmt.Errorf("series: %w", err)
-	}
-	return all, nil
-}
-
-// given returns nil for the zero time.
-func given(at time.Time) *time.Time {
-	if at.IsZero() {
-		return nil
-	}
-	return &at
+	return fetch.Structs[Series](ctx, db, "series", seriesSQL,
+		f.TenantKey, f.Meter, dimensions, zeronull.Timestamptz(f.From), zeronull.Timestamptz(f.To), limit)
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Own is the source whose rows producers insert into weir.usage. All others are tables that somebody has attached:
@@ -17,6 +19,24 @@ type DB interface {
 	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 }
 
+// reading runs do in a read-only transaction.
+func reading(ctx context.Context, db DB, do func(pgx.Tx) error) error {
+	return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, do)
+}
+
+// writing runs do in a transaction.
+func writing(ctx context.Context, db DB, do func(pgx.Tx) error) error {
+	return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, do)
+}
+
+// execAlone runs a statement in a transaction of its own.
+func execAlone(ctx context.Context, db DB, sql string, args ...any) error {
+	return writing(ctx, db, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, sql, args...)
+		return err
+	})
+}
+
 // Queryer is a pgx connection or pool.
 type Queryer interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
@@ -25,18 +45,11 @@ type Queryer interface {
 
 // ReadSources returns the names of the sources: the attached ones, then Own.
 func ReadSources(ctx context.Context, db Queryer) ([]string, error) {
-	rows, err := db.Query(ctx, `SELECT source FROM weir.cursors ORDER BY source`)
-	if err != nil {
-		return nil, fmt.Errorf("sources: %w", err)
-	}
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("sources: %w", err)
-	}
+	names, err := fetch.Values[string](ctx, db, "sources", `SELECT source FROM weir.cursors ORDER BY source`)
 	if i := slices.Index(names, Own); i >= 0 {
 		names = append(slices.Delete(names, i, i+1), Own)
 	}
-	return names, nil
+	return names, err
 }
 
 // relation returns the table or view that has a source's rows. weir.cursors takes only names that need no quotes.

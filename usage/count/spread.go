@@ -3,14 +3,13 @@ package count
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -130,10 +129,12 @@ func (s *Spread) round(ctx context.Context) (pages [][]gauge, err error) {
 		s.after = make([]gauge, len(s.All))
 	}
 	size := max(spreadPage/len(s.All), 1)
-	pages, err = s.ask(ctx, pageSQL, func(i int) []gauge {
-		s.after[i].N = size
-		return s.after[i : i+1]
-	})
+	var starts [][]gauge
+	for _, after := range s.after {
+		after.N = size
+		starts = append(starts, []gauge{after})
+	}
+	pages, err = s.ask(ctx, pageSQL, starts)
 	if err != nil {
 		return pages, err
 	}
@@ -146,7 +147,7 @@ func (s *Spread) round(ctx context.Context) (pages [][]gauge, err error) {
 	for n := range asked {
 		asked[n].N = n
 	}
-	known, err := s.ask(ctx, holdersOfSQL, func(int) []gauge { return asked })
+	known, err := s.ask(ctx, holdersOfSQL, slices.Repeat([][]gauge{asked}, len(s.All)))
 	if err != nil {
 		return pages, err
 	}
@@ -154,7 +155,7 @@ func (s *Spread) round(ctx context.Context) (pages [][]gauge, err error) {
 	if err := s.tell(ctx, silenceSQL, v.silenced); err != nil {
 		return pages, err
 	}
-	parts, err := s.ask(ctx, partsOfSQL, func(i int) []gauge { return v.wanted[i] })
+	parts, err := s.ask(ctx, partsOfSQL, v.wanted)
 	if err != nil {
 		return pages, err
 	}
@@ -163,7 +164,7 @@ func (s *Spread) round(ctx context.Context) (pages [][]gauge, err error) {
 
 // ask runs a query in each database for which there are gauges, and returns its rows by database. Only the query's main
 // SELECT may begin a line.
-func (s *Spread) ask(ctx context.Context, sql string, given func(database int) []gauge) ([][]gauge, error) {
+func (s *Spread) ask(ctx context.Context, sql string, given [][]gauge) ([][]gauge, error) {
 	found := make([][]gauge, len(s.All))
 	with := strings.LastIndex(sql, "\nSELECT ")
 	sql = sql[:with] + "\nSELECT coalesce(json_agg(r), '[]') FROM (" + sql[with:] + ") r"
@@ -174,7 +175,7 @@ func (s *Spread) ask(ctx context.Context, sql string, given func(database int) [
 
 // tell runs a statement that writes gauges.
 func (s *Spread) tell(ctx context.Context, sql string, given [][]gauge) error {
-	return s.each(ctx, pgx.ReadWrite, func(i int) []gauge { return given[i] }, func(ctx context.Context, tx pgx.Tx, i int, gauges string) error {
+	return s.each(ctx, pgx.ReadWrite, given, func(ctx context.Context, tx pgx.Tx, i int, gauges string) error {
 		if err := interrupt(ctx, tx, s.All[i].Label); err != nil {
 			return err
 		}
@@ -184,28 +185,18 @@ func (s *Spread) tell(ctx context.Context, sql string, given [][]gauge) error {
 }
 
 // each calls do in a transaction of each database for which there are gauges, with those as JSON.
-func (s *Spread) each(ctx context.Context, access pgx.TxAccessMode, given func(int) []gauge, do func(context.Context, pgx.Tx, int, string) error) error {
-	errs, places := make([]error, len(s.All)), make(chan struct{}, 32)
-	var group crash.Group
-	for i, d := range s.All {
-		gauges := given(i)
-		if len(gauges) == 0 {
-			continue
+func (s *Spread) each(ctx context.Context, access pgx.TxAccessMode, given [][]gauge, do func(context.Context, pgx.Tx, int, string) error) error {
+	return fanout.All(ctx, s.All, fanout.Limits{Within: s.Patience}, func(ctx context.Context, i int, d Listed) error {
+		if len(given[i]) == 0 {
+			return nil
 		}
-		text, _ := json.Marshal(gauges) // all of it has been JSON: it can't fail
-		places <- struct{}{}
-		group.Go(func() {
-			defer func() { <-places }()
-			ctx, cancel := context.WithTimeout(ctx, s.Patience)
-			defer cancel()
-			errs[i] = machine.Wrap("compare the thresholds of database "+d.Label, pgx.BeginTxFunc(ctx, d.DB, pgx.TxOptions{AccessMode: access}, func(tx pgx.Tx) error {
-				if _, err := tx.Exec(ctx, `SET LOCAL enable_seqscan = off; SET LOCAL jit = off`); err != nil {
-					return err
-				}
-				return do(ctx, tx, i, string(text))
-			}))
+		text, _ := json.Marshal(given[i]) // all of it has been JSON: it can't fail
+		err := pgx.BeginTxFunc(ctx, d.DB, pgx.TxOptions{AccessMode: access}, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, `SET LOCAL enable_seqscan = off; SET LOCAL jit = off`); err != nil {
+				return err
+			}
+			return do(ctx, tx, i, string(text))
 		})
-	}
-	group.Wait()
-	return errors.Join(errs...)
+		return machine.Wrap("compare the thresholds of database "+d.Label, err)
+	})
 }

@@ -74,7 +74,7 @@ func (s *sum) read(ctx context.Context, tx pgx.Tx) error {
 		return errSumming
 	}
 	if s.grouping, err = readGrouping(ctx, tx); err != nil {
-		return fmt.Errorf("meters: %w", err)
+		return err
 	}
 	values := s.grouping.variables()
 	values["rows"] = rowsSQL(Own, among(s.ids))

@@ -2,13 +2,11 @@ package count
 
 import (
 	"context"
-	"fmt"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // KnowsTenant reports whether a tenant has counted usage, a customer or an edge.
 func KnowsTenant(ctx context.Context, db Queryer, tenant string) (known bool, err error) {
-	if err := db.QueryRow(ctx, `SELECT weir.knows_tenant($1)`, tenant).Scan(&known); err != nil {
-		return false, fmt.Errorf("look for tenant %s: %w", tenant, err)
-	}
-	return known, nil
+	return fetch.Value[bool](ctx, db, "look for tenant "+tenant, `SELECT weir.knows_tenant($1)`, tenant)
 }

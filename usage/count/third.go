@@ -4,8 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // This file asks the databases that take no part in a move what they know of its tenant.
@@ -30,45 +29,33 @@ SELECT max(at)
  WHERE tenant_key = $1 AND ($2::timestamptz IS NULL OR added_at >= $2) AND at <= now() + interval '1 hour' AND at <> ALL ($3::timestamptz[])`
 
 // readThirds reads all databases but from and to.
-func readThirds(ctx context.Context, tenant string, from, to Listed, all []Listed) (thirds []third, _ error) {
+func readThirds(ctx context.Context, tenant string, from, to Listed, all []Listed) (thirds []*third, _ error) {
 	edges, used := []time.Time{}, false
 	for _, d := range []Listed{from, to} {
 		var own []time.Time
 		var windows bool
 		if err := d.DB.QueryRow(ctx, ownEdgesSQL, tenant).Scan(&own, &windows); err != nil {
-			return nil, machine.Wrap("database "+d.Label, err)
+			return nil, fanout.Wrap(d.Label, err)
 		}
 		edges, used = append(edges, own...), used || windows
 	}
 	for _, d := range all {
 		if d.Label != from.Label && d.Label != to.Label {
-			thirds = append(thirds, third{Listed: d})
+			thirds = append(thirds, &third{Listed: d})
 		}
 	}
-	var group crash.Group
-	places := make(chan struct{}, 32)
-	for i := range thirds {
-		places <- struct{}{}
-		group.Go(func() {
-			defer func() { <-places }()
-			thirds[i].err = machine.Wrap("database "+thirds[i].Label, thirds[i].read(ctx, tenant, used, edges))
-		})
-	}
-	group.Wait()
+	fanout.Each(ctx, thirds, fanout.Limits{Within: 10 * time.Second}, func(ctx context.Context, _ int, d *third) error {
+		d.err = fanout.Wrap(d.Label, d.read(ctx, tenant, used, edges))
+		return nil
+	})
 	return thirds, nil
 }
 
 // read looks for other edges than these, if the move has usage. Edges from before the tenant left a database are stale there.
 func (d *third) read(ctx context.Context, tenant string, used bool, edges []time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
 	stays, err := readStays(ctx, d.DB, staysSQL, []string{tenant})
 	if d.stay = stays[tenant]; err != nil || !used {
 		return err
 	}
-	var since *time.Time
-	if d.State == moved {
-		since = d.MovedAt
-	}
-	return d.DB.QueryRow(ctx, lackedSQL, tenant, since, edges).Scan(&d.edge)
+	return d.DB.QueryRow(ctx, lackedSQL, tenant, d.leftAt(), edges).Scan(&d.edge)
 }

@@ -2,7 +2,6 @@ package count
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -53,26 +52,24 @@ func cross(ctx context.Context, tx pgx.Tx) (c crossing, err error) {
 		var gauges []string
 		c.left = time.Since(began) > gaugesFor
 		if err := tx.QueryRow(ctx, dueGaugesSQL, !c.left, gaugesAtOnce).Scan(&gauges); err != nil {
-			return c, fmt.Errorf("thresholds: %w", err)
+			return c, err
 		}
 		if len(gauges) == 0 {
 			break
 		}
 		if first {
 			if _, err := tx.Exec(ctx, crossPlanSQL); err != nil {
-				return c, fmt.Errorf("thresholds: %w", err)
+				return c, err
 			}
 		}
 		// If the tries run out, other gauges share a refused one's wait the next time.
 		rand.Shuffle(len(gauges), func(i, j int) { gauges[i], gauges[j] = gauges[j], gauges[i] })
 		if err := c.compare(ctx, gauges); err != nil {
-			return c, fmt.Errorf("thresholds: %w", err)
+			return c, err
 		}
 	}
-	if err := tx.QueryRow(ctx, nextGaugeSQL).Scan(&c.next); err != nil {
-		return c, fmt.Errorf("thresholds: %w", err)
-	}
-	return c, nil
+	err = tx.QueryRow(ctx, nextGaugeSQL).Scan(&c.next)
+	return c, err
 }
 
 // compare halves the gauges until those are alone for which cross.sql fails.

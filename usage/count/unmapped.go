@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
 	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // unmapped are the transactions for whose rows the view of an attached table fails, as by a cast or a division by zero.
@@ -91,7 +92,7 @@ func (u *unmapped) bisect(ctx context.Context, tx pgx.Tx, source string, ids []u
 // dataError returns the message of an error that a row can cause, and "" for others.
 func dataError(err error) string {
 	// A view may raise any error. These classes are the server's: connection, transaction, resources, locks, operator, system.
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && !slices.Contains([]string{"08", "25", "40", "53", "55", "57", "58"}, pg.Code[:2]) {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && !pgerr.Is(err, "08", "25", "40", "53", "55", "57", "58") {
 		return fmt.Sprintf("%.200s", pg.Message)
 	}
 	return ""

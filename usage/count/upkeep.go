@@ -36,7 +36,7 @@ func (c *Counter) extend(ctx context.Context) {
 		return
 	}
 	c.asking = false
-	err := pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
+	err := writing(ctx, c.DB, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, extendSQL).Scan(&c.asking)
 	})
 	if err != nil && !c.short && ctx.Err() == nil {
@@ -66,7 +66,7 @@ func (c *Counter) retain(ctx context.Context, cuts <-chan struct{}) {
 func (c *Counter) trim(ctx context.Context, pause time.Duration) {
 	steps := func(sql string, keep time.Duration) error {
 		return wait.Until(ctx, pause, func() (done bool, err error) {
-			err = pgx.BeginTxFunc(ctx, c.DB, pgx.TxOptions{}, func(tx pgx.Tx) error {
+			err = writing(ctx, c.DB, func(tx pgx.Tx) error {
 				return tx.QueryRow(ctx, sql, seconds(keep)).Scan(&done)
 			})
 			return done, err

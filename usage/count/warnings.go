@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
@@ -20,10 +22,7 @@ type Warning struct {
 // ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
 func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 	rows, err := db.Query(ctx, statement("warnings", nil))
-	if err != nil {
-		return nil, fmt.Errorf("warnings about usage: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (w Warning, err error) {
+	all, err := machine.Collect("warnings about usage", rows, err, func(row pgx.CollectableRow) (w Warning, err error) {
 		var at time.Time
 		var number, omitted int64
 		if err := row.Scan(&w.Kind, &w.Meter, &w.TenantKey, &at, &number, &omitted); err != nil {
@@ -36,7 +35,7 @@ func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 		return w, nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("warnings about usage: %w", err)
+		return nil, err
 	}
 	shifted, err := readShifted(ctx, db)
 	if err != nil {

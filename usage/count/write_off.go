@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -36,5 +37,5 @@ SELECT tenant_key, meter, held, windows, trim_scale(amount)::text
 // that only wait for a lock aren't selected. Counting waits until tx ends; roll it back for a preview.
 func WriteOff(ctx context.Context, tx pgx.Tx, f HeldFilter) ([]WrittenOff, error) {
 	return fetch.Structs[WrittenOff](ctx, tx, "write off held usage",
-		writeOffSQL, f.TenantKey, f.Meter, f.Held, given(f.Before))
+		writeOffSQL, f.TenantKey, f.Meter, f.Held, zeronull.Timestamptz(f.Before))
 }

@@ -13,7 +13,7 @@ type DB interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }
 
-// Result is a query that has been sent, or has failed. It holds its connection until One or Each has read it.
+// Result is a query that has been sent, or has failed. It holds its connection until it is read.
 type Result struct {
 	step string
 	rows pgx.Rows
@@ -58,6 +58,14 @@ func Values[T any](ctx context.Context, db DB, step, sql string, args ...any) ([
 // Structs returns all rows. The exported fields of T are the columns, in their order.
 func Structs[T any](ctx context.Context, db DB, step, sql string, args ...any) ([]T, error) {
 	return collect(Rows(ctx, db, step, sql, args...), pgx.RowToStructByPos[T])
+}
+
+// Fields returns all rows of a result. columns says which fields of a T they go into.
+func Fields[T any](r Result, columns func(*T) []any) ([]T, error) {
+	return collect(r, func(row pgx.CollectableRow) (value T, err error) {
+		err = row.Scan(columns(&value)...)
+		return value, err
+	})
 }
 
 func collect[T any](r Result, read pgx.RowToFunc[T]) (all []T, _ error) {

@@ -3,6 +3,7 @@ package pgerr
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -145,4 +146,17 @@ const replicaIdentity = "CheckCmdReplicaIdentity"
 func Unpublishable(err error) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && pg.Routine == replicaIdentity
+}
+
+// State returns the SQLSTATE of an error, or "" if it isn't the server's.
+func State(err error) string {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return pg.Code
+	}
+	return ""
+}
+
+// Is reports whether an error has one of the SQLSTATEs. Two characters stand for their whole class.
+func Is(err error, states ...string) bool {
+	return slices.ContainsFunc(states, func(state string) bool { return strings.HasPrefix(State(err), state) })
 }
