@@ -1,12 +1,14 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -16,27 +18,22 @@ import (
 // clearsOld reports whether the lane asks the provider about old items.
 func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil && !l.old.leaves }
 
-// watchOld clears old items whenever the lane finds some, until ctx ends.
-func (l *lane) watchOld(ctx context.Context) {
-	for again := l.awaitsSums(ctx); ; {
-		var due <-chan time.Time
-		if again > 0 {
-			due = time.After(again)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.old.found:
-		case <-due:
-		}
+// clearing clears old items whenever the lane finds some, and after first unless that is 0.
+func (l *lane) clearing(first time.Duration) job.Job {
+	when := job.Job{First: cmp.Or(first, job.Never), Wake: l.old.found}
+	return job.Paced(when, func(ctx context.Context) time.Duration {
 		if l.home.wait(ctx) == nil || !l.turn(ctx) {
-			return
+			return job.Never
 		}
 		done, err := l.clearOld(ctx)
-		if again = done.Again; err != nil || done.Cleared+done.Uncertain == 0 {
+		if err != nil || done.Cleared+done.Uncertain == 0 {
 			wait(ctx, time.Second)
 		}
-	}
+		if done.Again <= 0 {
+			return job.Never
+		}
+		return done.Again
+	})
 }
 
 // awaitsSums returns a short time if an earlier process may have handed back old items, and otherwise zero.

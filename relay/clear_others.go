@@ -6,18 +6,19 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// watchOthers clears the old items of the other databases until ctx ends.
-func (l *lane) watchOthers(ctx context.Context) {
-	for l.home.wait(ctx) != nil && l.turn(ctx) {
-		wait(ctx, l.clearOthers(ctx))
-		if ctx.Err() != nil {
-			return
+// clearingOthers clears the old items of the other databases.
+func (l *lane) clearingOthers() job.Job {
+	return job.Paced(job.Job{}, func(ctx context.Context) time.Duration {
+		if l.home.wait(ctx) == nil || !l.turn(ctx) {
+			return job.Never
 		}
-	}
+		return l.clearOthers(ctx)
+	})
 }
 
 // othersRetry is the pause after old items of another database couldn't be cleared.

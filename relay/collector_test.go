@@ -127,7 +127,7 @@ func TestGaugesOfAStatus(t *testing.T) {
 	c.relay.compared.Store(true)
 	c.relay.census.Store(&census{counts: machine.Counts{}})
 	s.Forgotten = []checkpoint.ForgottenSlot{{Name: "old", RetainedBytes: 10}}
-	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) { c.collect(s, out) }))
+	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) { c.metrics(s).Collect(out) }))
 	read := map[string]float64{
 		"replication_lag_bytes": 2, "slot_safe_wal_bytes": 3, "slot_retained_bytes": 4, "checkpoint_lag_bytes": 5, "state_count_drift": 6,
 		`incomplete_items{missing="delivery"}`: 7, `incomplete_items{missing="intent"}`: 8, `oldest_open_age_seconds{exporter="line"}`: 9,

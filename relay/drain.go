@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 )
@@ -36,7 +37,7 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 	defer beside.Wait()
 	defer leave()
 	beside.Go(func() { r.peers.run(present, r.lanes, time.Now().Add(home.PresentEvery)) })
-	beside.Go(func() { r.home.run(present, r.worked()) })
+	beside.Go(func() { job.Run(present, r.log, r.home.job(r.worked())) })
 
 	errs := []error{r.store.Staging(ctx)}
 	for _, enqueue := range first {

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -36,7 +38,9 @@ type homeWatch struct {
 	base    *machine.Store
 	log     *slog.Logger
 	trouble *troubles
-	signal  chan struct{} // has a token if somebody suspects a change
+	signal  chan struct{} // wakes the job
+
+	suspected atomic.Bool // the next run of the job has to check
 
 	mu       sync.Mutex
 	store    *machine.Store // nil if the relay may not send, or doesn't know yet
@@ -90,6 +94,7 @@ func (h *homeWatch) latest() HomeStatus {
 
 // suspect requests a check, since connections broke, or due rows couldn't be claimed.
 func (h *homeWatch) suspect() {
+	h.suspected.Store(true)
 	select {
 	case h.signal <- struct{}{}:
 	default:
@@ -103,15 +108,17 @@ const (
 	homeLeast    = 100 * time.Millisecond // in any case
 )
 
-// run checks the history until ctx ends. worked reports whether anything was sent since its last call: only then does
+// job checks the history. worked reports whether anything was sent since its last call: only then does
 // weir.home need an update.
-func (h *homeWatch) run(ctx context.Context, worked func() bool) {
-	looked, suspected := time.Time{}, false
-	for ctx.Err() == nil {
-		if suspected || worked() || h.current() == nil || time.Since(looked) >= min(homeInterval, h.base.Policy().Horizon/4) {
+func (h *homeWatch) job(worked func() bool) job.Job {
+	var looked time.Time
+	var failed bool
+	every := min(homeInterval, h.base.Policy().Horizon/4)
+	return job.Paced(job.Job{Wake: h.signal, Least: homeLeast}, func(ctx context.Context) time.Duration {
+		if h.suspected.Swap(false) || failed || worked() || h.current() == nil || time.Since(looked) >= every {
 			looked = time.Now()
 			err := h.check(ctx)
-			suspected = err != nil // after a failed check, the database may return as a copy
+			failed = err != nil // after a failed check, the database may return as a copy
 			switch {
 			case err == nil:
 				h.trouble.works(h.log, "", StepHome)
@@ -123,18 +130,11 @@ func (h *homeWatch) run(ctx context.Context, worked func() bool) {
 				h.trouble.failed(h.log, "", StepHome, "nothing is sent until the database's history is known", err)
 			}
 		}
-		wait(ctx, homeLeast)
-		interval := attendEvery(h.base.Policy())
-		if suspected || h.current() == nil {
-			interval = awayInterval
+		if failed || h.current() == nil {
+			return awayInterval
 		}
-		select {
-		case <-ctx.Done():
-		case <-h.signal:
-			suspected = true
-		case <-time.After(interval):
-		}
-	}
+		return homeLeast + attendEvery(h.base.Policy())
+	})
 }
 
 // attend records in weir.home that a relay works here.
@@ -232,10 +232,8 @@ func (h *homeWatch) update(store *machine.Store, status HomeStatus) {
 
 // wait waits for d, or until ctx ends.
 func wait(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-time.After(d):
 	}
 }

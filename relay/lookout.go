@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/walend"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay/internal/arrivals"
 	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
@@ -59,20 +60,11 @@ func newLookout(r *Relay) *lookout {
 	return o
 }
 
-// run keeps the lookout until ctx ends.
-func (o *lookout) run(ctx context.Context) {
-	defer o.dropFloors()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		case <-o.news.signal:
-		}
-		timer.Reset(time.Until(o.step(ctx)))
-	}
+// job keeps the lookout. Call dropFloors when it has ended.
+func (o *lookout) job() job.Job {
+	return job.Paced(job.Job{Wake: o.news.signal}, func(ctx context.Context) time.Duration {
+		return time.Until(o.step(ctx))
+	})
 }
 
 // step does what is due, and returns when the next step is.

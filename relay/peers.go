@@ -9,12 +9,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -26,8 +28,9 @@ const glanceEvery = time.Second
 
 // run reports to weir.relays that the relay is alive, from next until ctx ends. Then it removes the relay.
 func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
-	for swept := time.Now(); ctx.Err() == nil; {
-		if now := time.Now(); !now.Before(p.nextReading(next)) || p.free(ctx) {
+	swept := time.Now()
+	step := func(ctx context.Context) time.Duration {
+		if now := time.Now(); p.hurried.Swap(false) || !now.Before(p.nextReading(next)) || p.free(ctx) {
 			next = now.Add(home.PresentEvery)
 			if err := p.report(ctx, lanes); err == nil {
 				p.trouble.works(p.log, "", StepRelays)
@@ -43,18 +46,12 @@ func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 			}
 			swept = now
 		}
-		pause := time.Until(p.nextReading(next))
 		if !p.sends() {
-			pause = min(pause, glanceEvery)
+			return glanceEvery
 		}
-		wait(ctx, glanceEvery)
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause - glanceEvery):
-		case <-p.news:
-			next = time.Now()
-		}
+		return time.Until(p.nextReading(next))
 	}
+	job.Run(ctx, p.log, job.Paced(job.Job{Wake: p.news, Least: glanceEvery}, step))
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	_ = home.Leave(ctx, p.db, p.self()) // if it fails, the others notice after home.PresentFor
@@ -62,6 +59,7 @@ func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 
 // hurry makes the next report come soon.
 func (p *presence) hurry() {
+	p.hurried.Store(true)
 	select {
 	case p.news <- struct{}{}:
 	default:
@@ -207,7 +205,8 @@ type presence struct {
 	store   *machine.Store
 	log     *slog.Logger
 	trouble *troubles
-	news    chan struct{} // has a token if a report should not wait
+	news    chan struct{} // wakes the job
+	hurried atomic.Bool   // a report should not wait
 
 	view
 	me       home.Relay // as the others know it; its maps are never changed

@@ -28,6 +28,11 @@ func (r *Relay) Run(ctx context.Context) error {
 	claiming, stopClaims := context.WithCancelCause(ctx)
 	defer stopClaims(nil)
 
+	lookout := newLookout(r)
+	defer lookout.dropFloors()
+	sweeps := job.Job{Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
+	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.home.job(r.worked())}
+
 	var stream, lanes crash.Group
 	stream.Go(func() { _ = r.counter.Run(streaming) })
 	// Until all calls have ended, no other relay may take over.
@@ -38,7 +43,7 @@ func (r *Relay) Run(ctx context.Context) error {
 				stopClaims(err)
 			}
 		})
-		lanes.Go(func() { job.Run(claiming, r.log, r.recount(time.Minute)) })
+		jobs = append(jobs, r.recount(time.Minute))
 	} else {
 		r.log.Warn("not streaming; polling instead", "every", r.config.PollInterval)
 	}
@@ -48,16 +53,13 @@ func (r *Relay) Run(ctx context.Context) error {
 		l.queue.RequestSweep()
 		lanes.Go(func() { l.run(claiming, r.config.Grace) })
 		if l.clearsOld() {
-			lanes.Go(func() { l.watchOld(claiming) })
+			lanes.Go(func() { job.Run(claiming, l.log, l.clearing(l.awaitsSums(claiming))) })
 			if l.old.others != nil {
-				lanes.Go(func() { l.watchOthers(claiming) })
+				jobs = append(jobs, l.clearingOthers())
 			}
 		}
 	}
-	lanes.Go(func() { r.tick(claiming) })
-	lanes.Go(func() { newLookout(r).run(claiming) })
-	lanes.Go(func() { r.watch(claiming) })
-	lanes.Go(func() { r.home.run(claiming, r.worked()) })
+	lanes.Go(func() { job.Run(claiming, r.log, jobs...) })
 	lanes.Go(func() { r.welcome(claiming) })
 
 	<-claiming.Done()
@@ -129,14 +131,13 @@ func (r *Relay) follow(ctx context.Context) error {
 // refused reports whether the server refuses the user, password or database.
 func refused(err error) bool { return pgerr.Is(err, "28", "3D000") }
 
-// tick requests a sweep of the whole table every SweepInterval, in case a wake was lost.
-func (r *Relay) tick(ctx context.Context) {
-	for wait(ctx, r.config.SweepInterval); ctx.Err() == nil; wait(ctx, r.config.SweepInterval) {
-		for _, l := range r.lanes {
-			l.floor.Store(0)
-			l.queue.RequestSweep()
-		}
+// sweepAll requests a sweep of the whole table, in case a wake was lost.
+func (r *Relay) sweepAll(context.Context) error {
+	for _, l := range r.lanes {
+		l.floor.Store(0)
+		l.queue.RequestSweep()
 	}
+	return nil
 }
 
 // PassResult has the numbers of items that Pass or Drain has handled. An item counts once for each claim.

@@ -211,10 +211,7 @@ func (t *troubles) hindrance(patience time.Duration) (worst Trouble, found bool)
 func (t *troubles) list() []Trouble {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	out := make([]Trouble, 0, len(t.open))
-	for _, trouble := range t.open {
-		out = append(out, trouble)
-	}
+	out := slices.AppendSeq([]Trouble{}, maps.Values(t.open))
 	slices.SortFunc(out, func(a, b Trouble) int {
 		return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Lane, b.Lane), cmp.Compare(a.Step, b.Step))
 	})

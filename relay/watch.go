@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -36,62 +37,67 @@ const (
 
 // watch checks regularly which items wait, and whether the relay could claim: an idle relay would find out only with
 // the next item.
-func (r *Relay) watch(ctx context.Context) {
-	every := r.checkEvery()
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	var unaudited error
-	var rested, compared time.Time
-	for checks := 0; ; checks++ {
-		began := time.Now()
-		people := checks%peopleEvery == 0 && began.After(rested)
+func (r *Relay) watch() job.Job {
+	w := &watcher{Relay: r, every: r.checkEvery()}
+	return job.Job{
+		Run:     w.check,
+		Failure: "items not audited; delivery doesn't need it",
+		Pause:   func() time.Duration { return w.every - time.Since(w.began) },
+	}
+}
+
+// watcher is what one check leaves for the next.
+type watcher struct {
+	*Relay
+	every    time.Duration
+	checks   int
+	began    time.Time // the latest check
+	rested   time.Time // from then on the dear checks may run again
+	schemaAt time.Time // when the schema was last compared
+}
+
+// check makes the checks that are due, whose failures are troubles. It returns the result of the audit of items.
+func (w *watcher) check(ctx context.Context) error {
+	w.began = time.Now()
+	people := w.checks%peopleEvery == 0 && w.began.After(w.rested)
+	w.checks++
+	if people {
+		if w.began.Sub(w.schemaAt) >= schemaEvery*w.every || w.trouble.fails("", StepSchema) {
+			w.schemaAt = w.began
+			w.compareSchema(ctx)
+		}
+		w.lookForSlots(ctx)
+	}
+	audit := job.ErrNotDue
+	switch err := w.checkItems(ctx, w.every, people); {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil && !errors.Is(err, machine.ErrUnstaged):
+		w.trouble.failed(w.log, "", StepLook, "the relay can't read or claim items", w.named(ctx, err))
+		for _, l := range w.lanes {
+			l.seen.Store(nil)
+		}
+	default:
+		w.trouble.works(w.log, "", StepLook)
+		if err != nil {
+			w.trouble.failed(w.log, "", StepStage, "new items are not sent", err)
+		} else {
+			w.trouble.works(w.log, "", StepStage)
+		}
+		if w.takeCensus(ctx) {
+			audit = w.auditItems(ctx, w.every-w.every/6, true)
+		} else if people {
+			audit = w.auditItems(ctx, peopleEvery*w.every-w.every/2, false)
+		}
 		if people {
-			if began.Sub(compared) >= schemaEvery*every || r.trouble.fails("", StepSchema) {
-				compared = began
-				r.compareSchema(ctx)
-			}
-			r.lookForSlots(ctx)
-		}
-		err := r.checkItems(ctx, every, people)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case errors.Is(err, machine.ErrUnstaged):
-			r.trouble.works(r.log, "", StepLook)
-			r.trouble.failed(r.log, "", StepStage, "new items are not sent", err)
-		case err != nil:
-			r.trouble.failed(r.log, "", StepLook, "the relay can't read or claim items", r.named(ctx, err))
-			for _, l := range r.lanes {
-				l.seen.Store(nil)
-			}
-		default:
-			r.trouble.works(r.log, "", StepLook)
-			r.trouble.works(r.log, "", StepStage)
-		}
-		if err == nil || errors.Is(err, machine.ErrUnstaged) {
-			was := unaudited
-			if r.takeCensus(ctx) {
-				unaudited = r.auditItems(ctx, every-every/6, true)
-			} else if people {
-				unaudited = r.auditItems(ctx, peopleEvery*every-every/2, false)
-			}
-			if unaudited != nil && was == nil && ctx.Err() == nil {
-				r.log.Warn("items not audited; delivery doesn't need it", "error", unaudited)
-			}
-			if people {
-				rested = time.Now().Add(min(peopleRest*time.Since(began), peopleRestMost))
-			}
-		}
-		r.supervise()
-		for _, l := range r.lanes {
-			l.observers.emit(laneChecked(time.Now()))
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+			w.rested = time.Now().Add(min(peopleRest*time.Since(w.began), peopleRestMost))
 		}
 	}
+	w.supervise()
+	for _, l := range w.lanes {
+		l.observers.emit(laneChecked(time.Now()))
+	}
+	return audit
 }
 
 // supervise reports troubles of the stream that don't end it. The others are follow's.

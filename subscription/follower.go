@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/job"
 )
 
 // Follower cuts a subscription whenever it may have new rows. Several relays may follow the same one.
@@ -21,6 +22,7 @@ type Follower struct {
 	interval time.Duration
 	log      *slog.Logger
 	wakes    chan struct{}
+	woken    atomic.Bool
 	failure  string    // that was logged last
 	busy     time.Time // since when each cut has found the cursor locked
 }
@@ -35,6 +37,10 @@ func NewFollower(db DB, name string, config Config, log *slog.Logger) *Follower 
 
 // Wake makes the follower look now. It returns at once.
 func (f *Follower) Wake() {
+	f.woken.Store(true)
+	if f.Failing.Load() {
+		return // an error for each row would fill the server's log
+	}
 	select {
 	case f.wakes <- struct{}{}:
 	default: // it will look anyway
@@ -49,19 +55,10 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 	var seen uint64
 	var pause time.Duration
 	var next time.Time
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		wakes := f.wakes
-		if f.Failing.Load() {
-			wakes = nil // an error for each row would fill the server's log
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-wakes:
-			pause, next = 0, time.Time{}
-		case <-timer.C:
+	step := func(ctx context.Context) time.Duration {
+		if !f.Failing.Load() && f.woken.Swap(false) {
+			pause = 0
+			next = time.Time{}
 		}
 		if at := position(); at == 0 || at != seen || f.Failing.Load() {
 			seen, pause, next = at, min(pause, f.interval), time.Time{}
@@ -71,8 +68,9 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 			pause = min(max(2*pause, 2*time.Millisecond), heartbeat)
 			next = time.Now().Add(pause)
 		}
-		timer.Reset(min(time.Until(next), f.interval))
+		return min(time.Until(next), f.interval)
 	}
+	job.Run(ctx, f.log, job.Paced(job.Job{Wake: f.wakes}, step))
 }
 
 // Drain cuts until nothing is left, or until another relay is at it. It must not be called while Run runs.

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -53,9 +54,9 @@ type Counter struct {
 	short     bool          // they did, and none could be made
 	asking    bool          // they do, and a standby has yet to answer
 	pacer     pacer         // leaves out cuts while an old snapshot is open
-	cuts      chan struct{} // tells retain that a cut has succeeded
+	cuts      chan struct{} // tells retention that a cut has succeeded
 	summed    chan struct{} // tells Run that a sum has ended
-	beside    crash.Group   // retain, and sums
+	beside    crash.Group   // retention, and sums
 	locker    string        // who had locked windows at the latest cut
 	rival     time.Time     // since when somebody else has been at the usage
 	timeouts  int           // how many cuts in a row have waited for a lock in vain
@@ -108,7 +109,7 @@ func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	c.summed = make(chan struct{}, 1)
 	c.large.rows = cmp.Or(c.large.rows, largeRows)
-	c.beside.Go(func() { c.retain(ctx, c.cuts) })
+	c.beside.Go(func() { job.Run(ctx, c.log(), c.retention(trimPause)) })
 
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
 	defer tick.Stop()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 )
 
 // Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.
@@ -25,7 +26,8 @@ func (c *Counter) Once(ctx context.Context) error {
 	} else {
 		c.count(ctx, 0) // for the other sources; it doesn't wait for a lock again
 	}
-	c.trim(ctx, time.Millisecond)
+	runner := job.Runner{Logger: c.log()}
+	runner.Once(ctx, c.retention(time.Millisecond))
 	if len(c.drift) > 0 {
 		err = errors.Join(err, fmt.Errorf("rows of usage differ from what was counted (%s): %s", strings.Join(c.drift, "; "), MendDrift))
 	}

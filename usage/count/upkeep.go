@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -46,24 +47,20 @@ func (c *Counter) extend(ctx context.Context) {
 	c.extended, c.short = time.Now(), err != nil
 }
 
-// retain trims after a cut, at most every trimEvery, until ctx ends. It runs beside the cuts, since it reads all rows
-// once more.
-func (c *Counter) retain(ctx context.Context, cuts <-chan struct{}) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-cuts:
-		}
-		c.trim(ctx, trimPause)
-		if wait.For(ctx, trimEvery) != nil {
-			return
-		}
+// retention trims after a cut, at most every trimEvery. It runs beside the cuts, since it reads all rows once more.
+func (c *Counter) retention(pause time.Duration) job.Job {
+	return job.Job{
+		Run:     func(ctx context.Context) error { return c.trim(ctx, pause) },
+		Failure: "old usage stays; trying again",
+		First:   job.Never,
+		Every:   job.Never,
+		Wake:    c.cuts,
+		Least:   trimEvery,
 	}
 }
 
 // trim compares the rows of full partitions with what was counted of them, and removes old partitions and windows.
-func (c *Counter) trim(ctx context.Context, pause time.Duration) {
+func (c *Counter) trim(ctx context.Context, pause time.Duration) error {
 	steps := func(sql string, keep time.Duration) error {
 		return wait.Until(ctx, pause, func() (done bool, err error) {
 			err = writing(ctx, c.DB, func(tx pgx.Tx) error {
@@ -80,9 +77,7 @@ func (c *Counter) trim(ctx context.Context, pause time.Duration) {
 	if c.KeepWindows > 0 {
 		err = errors.Join(err, steps(`SELECT weir.trim_windows($1::text::interval) = 0`, c.KeepWindows), thin(ctx, c.DB, c.KeepWindows, pause))
 	}
-	if err != nil && ctx.Err() == nil {
-		c.log().Warn("old usage stays; trying again", "retry_in", trimEvery, "error", err)
-	}
+	return err
 }
 
 var thinSQL = statement("thin", variables{"keep": "$1"})

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"sync"
 	"time"
 
@@ -33,11 +34,19 @@ type Job struct {
 	Pause  func() time.Duration // the same, for a job whose pace depends on what it has found
 	Within time.Duration        // limits a run; 0: nothing does
 
+	// Wake ends a pause early.
+	Wake <-chan struct{}
+	// Least is the start of each pause after a run. Neither Wake nor a failure shortens it.
+	Least time.Duration
+
 	// Ready reports whether the job may run. One that is due waits for it. Defaults to always.
 	Ready func() bool
 	// Lock is held during a run. Jobs that share one need only one connection between them.
 	Lock *sync.Mutex
 }
+
+// Never is the pause of a job that only Wake starts.
+const Never = time.Duration(math.MaxInt64)
 
 // ErrNotDue is what Run returns if it wasn't this relay's turn. It is neither a failure nor a recovery.
 var ErrNotDue = errors.New("not due")
@@ -78,8 +87,9 @@ func (r *Runner) Run(ctx context.Context, jobs ...Job) {
 		r.jobs = append(r.jobs, one)
 		r.mu.Unlock()
 		all.Go(func() {
-			for pause := j.First; wait.For(ctx, pause) == nil; {
-				pause = r.run(ctx, one)
+			for pause := j.First; j.rest(ctx, pause); {
+				pause = r.run(ctx, one) - j.Least
+				_ = wait.For(ctx, j.Least) // rest notices the end of ctx
 			}
 		})
 	}
@@ -108,6 +118,16 @@ func (r *Runner) run(ctx context.Context, j *running) time.Duration {
 		return min(pause, retryAfter)
 	}
 	return pause
+}
+
+// rest waits for the end of a pause, and reports whether the job goes on.
+func (j *Job) rest(ctx context.Context, pause time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-j.Wake:
+	case <-time.After(pause):
+	}
+	return ctx.Err() == nil
 }
 
 func (j *Job) call(ctx context.Context) error {
@@ -163,4 +183,12 @@ func Infallible(run func(context.Context)) func(context.Context) error {
 		run(ctx)
 		return nil
 	}
+}
+
+// Paced returns a job whose step reports its failures itself, and returns the pause until the next one.
+func Paced(j Job, step func(context.Context) time.Duration) Job {
+	var pause time.Duration
+	j.Run = Infallible(func(ctx context.Context) { pause = step(ctx) })
+	j.Pause = func() time.Duration { return pause }
+	return j
 }
