@@ -73,7 +73,7 @@ func TestCountOutlivesStatementTimeout(t *testing.T) {
 		done <- result{counts, err}
 	}()
 	r.eventually(func() error { return r.blocked(1) })
-	wait(t, 400*time.Millisecond)
+	letRun(t, 400*time.Millisecond)
 	if err := lock.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func TestCountsAreExactAtEveryPosition(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 99))
 		stop := traffic(t, r.pool, seed, 3, true)
 		for range 4 {
-			wait(t, time.Duration(200+random.IntN(400))*time.Millisecond)
+			letRun(t, time.Duration(200+random.IntN(400))*time.Millisecond)
 			r.stop()
 			before := r.row()
 			if confirmed := r.confirmed(); confirmed != before.LSN {
@@ -47,8 +47,8 @@ func TestCountsAreExactAtEveryPosition(t *testing.T) {
 	}
 }
 
-// wait lets the traffic run: the test must pass at any moment of it.
-func wait(t *testing.T, d time.Duration) {
+// letRun lets the traffic run: the test must pass at any moment of it.
+func letRun(t *testing.T, d time.Duration) {
 	select {
 	case <-t.Context().Done():
 	case <-time.After(d):

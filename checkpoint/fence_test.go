@@ -135,7 +135,7 @@ func TestSupersededIsNotRepeated(t *testing.T) {
 	go func() { done <- b.Run(ctx) }()
 	commit(b, 200, insert)
 	r.eventually(func() error { return r.logged("belongs to another slot now", 1) })
-	wait(t, 100*time.Millisecond)
+	letRun(t, 100*time.Millisecond)
 	if err := r.logged("belongs to another slot now", 1); err != nil {
 		t.Error(err)
 	}

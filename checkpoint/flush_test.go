@@ -43,7 +43,7 @@ $$BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60); RE
 			row := r.row()
 			r.insert("stripe", "meanwhile", 5)
 			r.counted()
-			wait(t, 300*time.Millisecond) // many writes and status updates could have been
+			letRun(t, 300*time.Millisecond) // many writes and status updates could have been
 			if got := r.counter.Confirmed(); got != row.LSN {
 				t.Errorf("the counter confirms %v, the row is at %v", got, row.LSN)
 			}
@@ -105,7 +105,7 @@ func TestWritesAreRare(t *testing.T) {
 	r.insert("last", "a", 1)
 	r.durable()
 	before = r.updates()
-	wait(t, 3*time.Second)
+	letRun(t, 3*time.Second)
 	if idle := r.updates() - before; idle > 0 {
 		t.Errorf("%d writes while idle", idle)
 	}

@@ -106,7 +106,7 @@ func kill(t *testing.T, r *rig, after time.Duration) {
 				for scan.Scan() {
 				}
 			}()
-			wait(t, after)
+			letRun(t, after)
 			return
 		}
 	}

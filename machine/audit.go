@@ -5,6 +5,8 @@ import (
 	"context"
 	"reflect"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Incomplete counts the items that lack one of their two rows: see Mismatch.
@@ -78,8 +80,8 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	var is latest
 	var resting bool
 	began := time.Now()
-	rows, err := s.db.Query(ctx, readAuditSQL, toSeconds(rest), count)
-	if err := One(step, rows, err, &now, &is.Newest, &is.Accepted, &a, &at, &resting); err != nil {
+	rows := fetch.Rows(ctx, s.db, step, readAuditSQL, toSeconds(rest), count)
+	if err := rows.One(&now, &is.Newest, &is.Accepted, &a, &at, &resting); err != nil {
 		return a.Audited, err
 	}
 	if count && at != nil && is != a.latest {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Deprecated: use StateCounts.
@@ -84,8 +86,8 @@ func (s *Store) Newest(ctx context.Context, exporter string, after, bulk int64, 
 	var id int64
 	var wanted bool
 	highest = after
-	rows, err := s.db.Query(ctx, newestSQL, exporter, after, bulk, limit)
-	err = Each("find the newest items", rows, err, []any{&id, &wanted}, func() error {
+	rows := fetch.Rows(ctx, s.db, "find the newest items", newestSQL, exporter, after, bulk, limit)
+	err = rows.Each([]any{&id, &wanted}, func() error {
 		if highest = max(highest, id); wanted {
 			due = append(due, id)
 		}

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Mapping is how an exporter turns the features that items name into meters. The claim that begins an item's first
@@ -105,8 +107,8 @@ func (s *Store) recallRules(ctx context.Context, items []Item) error {
 	}
 	var id int64
 	var rule []byte
-	rows, err := s.db.Query(ctx, featureRulesSQL, ids)
-	return Each("read the mappings of earlier attempts", rows, err, []any{&id, &rule}, func() error {
+	rows := fetch.Rows(ctx, s.db, "read the mappings of earlier attempts", featureRulesSQL, ids)
+	return rows.Each([]any{&id, &rule}, func() error {
 		retries[id].FeatureRule = rule
 		return nil
 	})

@@ -181,14 +181,14 @@ func Replaced(ctx context.Context, db DB, all []Replacement, by Operator) error 
 	gone, added := column(all, func(r *Replacement) int64 { return r.Old }), column(all, func(r *Replacement) int64 { return r.New })
 	var ids []int64
 	var since []time.Time
-	rows, err := db.Query(ctx, replacedSinceSQL, gone, added)
-	if err := One("read the replaced items", rows, err, &ids, &since); err != nil {
+	rows := fetch.Rows(ctx, db, "read the replaced items", replacedSinceSQL, gone, added)
+	if err := rows.One(&ids, &since); err != nil {
 		return err
 	}
 	if err := Backdate(ctx, db, ids, since); err != nil {
 		return err
 	}
-	_, err = db.Exec(ctx, `
+	_, err := db.Exec(ctx, `
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 SELECT $1, 'replace', l.id, 'quarantined', l.state, l.text || ': ' || $4
   FROM unnest($2::bigint[], $3::bigint[]) WITH ORDINALITY r (gone, added, n)

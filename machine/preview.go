@@ -87,8 +87,9 @@ func KeepPreview(ctx context.Context, tx pgx.Tx, token string, summary any, item
 //
 // Errors: ErrNoPreview.
 func ReadPreview(ctx context.Context, db DB, token string, summary any) (at, now time.Time, err error) {
-	rows, err := db.Query(ctx, `SELECT shown, made_at, clock_timestamp() FROM weir.previews WHERE token = $1`, token)
-	if err = One("read the preview", rows, err, summary, &at, &now); errors.Is(err, pgx.ErrNoRows) {
+	rows := fetch.Rows(ctx, db, "read the preview",
+		`SELECT shown, made_at, clock_timestamp() FROM weir.previews WHERE token = $1`, token)
+	if err = rows.One(summary, &at, &now); errors.Is(err, pgx.ErrNoRows) {
 		err = ErrNoPreview
 	}
 	return at, now, err

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // ErrUnchanged reports that a statement ended without an error, but skipped a row that met its conditions. Test with
@@ -112,8 +114,8 @@ SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE id = d.id FOR UPDATE SKIP L
 func (e *RowError) explain(ctx context.Context, db DB) error {
 	var locked bool
 	var xmax, triggers string
-	rows, err := db.Query(ctx, obstaclesSQL, e.ID)
-	if err := One("find what keeps an item", rows, err, &locked, &xmax, &triggers); err != nil {
+	rows := fetch.Rows(ctx, db, "find what keeps an item", obstaclesSQL, e.ID)
+	if err := rows.One(&locked, &xmax, &triggers); err != nil {
 		return err
 	}
 	if triggers != "" {

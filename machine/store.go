@@ -161,25 +161,16 @@ func Wrap(step string, err error) error {
 }
 
 // Collect returns the rows of a query, which may have failed. Like One and Each, it names the step in its error.
-func Collect[T any](step string, rows pgx.Rows, err error, read pgx.RowToFunc[T]) (found []T, _ error) {
-	if err == nil {
-		found, err = pgx.CollectRows(rows, read)
-	}
-	return found, Wrap(step, err)
+func Collect[T any](step string, rows pgx.Rows, err error, read pgx.RowToFunc[T]) ([]T, error) {
+	return fetch.Collect(fetch.Of(step, rows, err), read)
 }
 
 // One reads the only row of a query into columns.
 func One(step string, rows pgx.Rows, err error, columns ...any) error {
-	if err == nil {
-		_, err = pgx.CollectExactlyOneRow(rows, func(row pgx.CollectableRow) (struct{}, error) { return struct{}{}, row.Scan(columns...) })
-	}
-	return Wrap(step, err)
+	return fetch.Of(step, rows, err).One(columns...)
 }
 
 // Each reads the rows of a query into columns, one after the other, and calls do for each.
 func Each(step string, rows pgx.Rows, err error, columns []any, do func() error) error {
-	if err == nil {
-		_, err = pgx.ForEachRow(rows, columns, do)
-	}
-	return Wrap(step, err)
+	return fetch.Of(step, rows, err).Each(columns, do)
 }

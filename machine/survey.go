@@ -3,6 +3,8 @@ package machine
 import (
 	"context"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Survey is what a relay regularly reads from the database, with one statement.
@@ -44,8 +46,10 @@ func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) 
 	var oldest *float64
 	var first, uncertain, rejected, quarantined int64
 	before := time.Now()
-	rows, err := s.db.Query(ctx, surveySQL, exporters, attentionMost)
-	err = Each("survey", rows, err, []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &first, &uncertain, &rejected, &quarantined}, func() error {
+	rows := fetch.Rows(ctx, s.db, "survey", surveySQL, exporters, attentionMost)
+	columns := []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &first,
+		&uncertain, &rejected, &quarantined}
+	err := rows.Each(columns, func() error {
 		if oldest != nil {
 			v.Oldest[exporter] = age(*oldest)
 			v.First[exporter] = first

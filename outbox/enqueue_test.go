@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/weir-relay/weir/internal/base/anytx"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -252,7 +253,7 @@ func TestPayloadIsExact(t *testing.T) {
 // A run without results must not repeat for ever.
 func TestRunsAreBounded(t *testing.T) {
 	n := 0
-	_, err := enqueue(t.Context(), []Item{usage("usage:1")}, func(string, string, func(scan) error) error { n++; return nil })
+	_, err := enqueue(t.Context(), []Item{usage("usage:1")}, func(string, string, func(anytx.Scan) error) error { n++; return nil })
 	if err == nil || n != 2*runs || !strings.Contains(err.Error(), "item 0 (usage:1)") {
 		t.Errorf("want an error that names the item after %d runs of both statements, got %v after %d statements", runs, err, n)
 	}

@@ -34,7 +34,7 @@ func (l *lane) clearSharedNow(ctx context.Context) {
 	}
 }
 
-// clearOldNow clears the old items that can be cleared now, for a lane without watchOld. It returns how many it changed.
+// clearOldNow clears the old items that can be cleared now, for a lane without its jobs. It returns how many it changed.
 func (l *lane) clearOldNow(ctx context.Context) (changed int, err error) {
 	if !l.clearsOld() {
 		return 0, nil

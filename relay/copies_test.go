@@ -150,7 +150,7 @@ func (c copied) test(t *testing.T, provider *forgetful) {
 		if !strings.Contains(log.String(), "nothing is sent: this database "+c.kind.String()) {
 			t.Errorf("the log doesn't say it:\n%s", log.String())
 		}
-		if got := metric(t, metrics, "weir_sending_disabled"); got != 1 {
+		if got := metricValue(t, metrics, "weir_sending_disabled"); got != 1 {
 			t.Errorf("weir_sending_disabled is %v", got)
 		}
 		provider.bills(t, "settled", "open", "lost")
@@ -192,7 +192,7 @@ func (c copied) test(t *testing.T, provider *forgetful) {
 	if c.kind == home.Same {
 		twice = 2 * usages // what was open, and what was reported again
 	}
-	if got := metric(t, metrics, "weir_sent_elsewhere_total"); got != twice {
+	if got := metricValue(t, metrics, "weir_sent_elsewhere_total"); got != twice {
 		t.Errorf("%v items were seen to be sent elsewhere, want %v", got, twice)
 	}
 	if said := strings.Contains(log.String(), "another database has sent an item with the same identity"); said != (twice > 0) {
@@ -203,7 +203,7 @@ func (c copied) test(t *testing.T, provider *forgetful) {
 	}
 }
 
-func metric(t *testing.T, from prometheus.Gatherer, name string) float64 {
+func metricValue(t *testing.T, from prometheus.Gatherer, name string) float64 {
 	t.Helper()
 	families, err := from.Gather()
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -41,7 +42,7 @@ func TestWhatComesBackIsLookedAt(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		h.run(ctx, func() bool { return false })
+		job.Run(ctx, h.log, h.job(func() bool { return false }))
 	}()
 	defer func() { cancel(); <-done }()
 	if h.wait(ctx) == nil {

@@ -2,7 +2,6 @@ package relay
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -181,7 +180,15 @@ func (t *troubles) of(lane string, step Step) (Trouble, bool) {
 }
 
 // errPassedOver is what is left to explain overdue items when no statement fails.
-var errPassedOver = errors.New("another session has locked its row, or a trigger on weir.deliveries undoes the update: run weir doctor")
+var errPassedOver error = passedOverError{}
+
+type passedOverError struct{}
+
+func (passedOverError) Error() string {
+	return "another session has locked its row, or a trigger on weir.deliveries undoes the update"
+}
+
+func (passedOverError) Fix() string { return "run weir doctor" }
 
 // cause returns why the due items of a lane wait. An error that the database has returned lately, such as a full disk,
 // is evidence, and so comes before a guess.

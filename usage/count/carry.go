@@ -100,10 +100,12 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 	if err := interrupt(ctx, to, label); err != nil {
 		return nil, err
 	}
-	if err := carryLimits(ctx, from, to, tenant, left, arrives); err != nil {
+	// Once its settings have arrived, they may have been changed there.
+	unsent := left.State != moved || arrives.State == moved || arrives.Moves == 0
+	if err := carryLimits(ctx, from, to, tenant, arrives, unsent); err != nil {
 		return nil, err
 	}
-	if left.State != moved || arrives.State == moved || arrives.Moves == 0 { // else they have arrived, and may have been changed since
+	if unsent {
 		if arrives.State == moved && left.Moves > 0 { // else they have never arrived where it comes from
 			_, err = to.Exec(ctx, staleSQL, tenant, arrives.MovedAt)
 		}
@@ -171,12 +173,12 @@ INSERT INTO weir.thresholds AS t SELECT * FROM jsonb_populate_recordset(NULL::we
 )
 
 // carryLimits copies a tenant's crossings, and its own thresholds unless they have arrived before. The later of two holds.
-func carryLimits(ctx context.Context, from, to pgx.Tx, tenant string, left, arrives stay) error {
+func carryLimits(ctx context.Context, from, to pgx.Tx, tenant string, arrives stay, unsent bool) error {
 	err := pipe(ctx, from, to, crossingsInSQL, crossingsOutSQL, tenant)
 	if err == nil && arrives.State == moved {
 		_, err = to.Exec(ctx, staleThresholdsSQL, tenant, arrives.MovedAt)
 	}
-	if err == nil && (left.State != moved || arrives.State == moved || arrives.Moves == 0) {
+	if err == nil && unsent {
 		err = pipe(ctx, from, to, thresholdsInSQL, thresholdsOutSQL, tenant)
 	}
 	return machine.Wrap("thresholds", err)

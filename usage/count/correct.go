@@ -2,10 +2,11 @@ package count
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // Correct has windows emit the difference between what the provider has billed and what their items say. items are the
@@ -14,10 +15,7 @@ import (
 // which window the surplus belongs to.
 func Correct(ctx context.Context, tx pgx.Tx, items []int64, surplus decimal.Decimal) (bool, error) {
 	tag, err := tx.Exec(ctx, correctSQL, items, surplus.String())
-	if err != nil {
-		return false, fmt.Errorf("correct windows: %w", err)
-	}
-	return tag.RowsAffected() > 0, nil
+	return tag.RowsAffected() > 0, machine.Wrap("correct windows", err)
 }
 
 // Kind is the subject_kind of the items of windows.

@@ -97,10 +97,7 @@ SELECT cut
 
 // lock keeps other cuts out. It fails if one of them has moved the cursor.
 func (c position) lock(ctx context.Context, tx pgx.Tx) error {
-	if err := tx.QueryRow(ctx, lockSQL, c.source, c.cut).Scan(&c.cut); err != nil {
-		return fmt.Errorf("lock the cursor: %w", err)
-	}
-	return nil
+	return machine.Wrap("lock the cursor", tx.QueryRow(ctx, lockSQL, c.source, c.cut).Scan(&c.cut))
 }
 
 const moveSQL = `

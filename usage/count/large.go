@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // large keeps a large transaction of weir.usage from delaying the others. The cursor lists it as running, as it does
@@ -58,8 +58,8 @@ func (l *large) find(ctx context.Context, tx pgx.Tx, from cursor.Snapshot, w wor
 		return nil, nil
 	}
 	sql := fmt.Sprintf(largeSQL, slices.Min(ids), slices.Max(ids), l.rows)
-	return fetch.Value[[]uint64](ctx, tx, "look for large transactions",
-		sql, pgx.QueryExecModeSimpleProtocol, "{"+cursor.List(ids)+"}")
+	err = tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol, "{"+cursor.List(ids)+"}").Scan(&found)
+	return found, machine.Wrap("look for large transactions", err)
 }
 
 // divide decides about the transactions that a cut in a history has found. No window emits while one of them waits. So

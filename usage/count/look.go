@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // work says what the next cut has to do.
@@ -44,13 +44,13 @@ SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AN
 // look finds out what there is to do. It writes nothing: the log of a database in which nothing happens stays as it is.
 func look(ctx context.Context, tx pgx.Tx, a aside, source, modes string, from, to cursor.Snapshot) (w work, err error) {
 	sql := fmt.Sprintf(a.in(lookSQL), from.Xmax, to.Xmax, among(from.Running), from.Xmin, to.Xmin, relation(source), source)
-	err = fetch.Rows(ctx, tx, "look for usage", sql, pgx.QueryExecModeSimpleProtocol, modes).
-		One(&w.first, &w.late, &w.strays, &w.due, (*zeronull.Timestamptz)(&w.next), &w.closed, &w.flush, &w.others,
+	err = tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol, modes).
+		Scan(&w.first, &w.late, &w.strays, &w.due, (*zeronull.Timestamptz)(&w.next), &w.closed, &w.flush, &w.others,
 			&w.limits, &w.gauges, &w.levels)
 	if source != Own { // the cut of weir.usage does it
 		w.due, w.closed, w.gauges = false, false, false
 	}
-	return w, err
+	return w, machine.Wrap("look for usage", err)
 }
 
 func (w work) any() bool {

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // This file deals with a server whose transaction ids went backwards, as after pg_resetwal -x. Its new rows get ids that
@@ -33,12 +33,12 @@ SELECT coalesce(bool_or(inserted_at > pg_postmaster_start_time() AND pg_visible_
 
 // reused returns a CopiedError if the ids went backwards and have caught up again while no relay ran.
 func reused(ctx context.Context, tx pgx.Tx, counted cursor.Snapshot) error {
-	found, err := fetch.Value[bool](ctx, tx, "look for reused transaction ids",
-		fmt.Sprintf(reusedSQL, counted, counted.Xmax), pgx.QueryExecModeSimpleProtocol)
+	var found bool
+	err := tx.QueryRow(ctx, fmt.Sprintf(reusedSQL, counted, counted.Xmax), pgx.QueryExecModeSimpleProtocol).Scan(&found)
 	if found {
 		return &CopiedError{Own}
 	}
-	return err
+	return machine.Wrap("look for reused transaction ids", err)
 }
 
 // latchSQL has Postgres compute copied again, which makes it true.

@@ -47,12 +47,11 @@ func (c *Counter) cut(ctx context.Context) (Cut, error) {
 
 // sources returns the cutters of the attached tables, and then that of weir.usage.
 func (c *Counter) sources(ctx context.Context) (all []*Cutter, err error) {
-	tx, err := c.DB.BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
-	if err != nil {
-		return nil, err
-	}
-	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
-	names, err := ReadSources(ctx, tx)
+	var names []string
+	err = reading(ctx, c.DB, func(tx pgx.Tx) error {
+		names, err = ReadSources(ctx, tx)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // newest describes the newest rows of an attached table. No column says when a row was written, but
@@ -107,9 +108,9 @@ func readShifted(ctx context.Context, db Queryer) ([]shiftedView, error) {
 	if err != nil || len(sources) < 2 {
 		return nil, err
 	}
-	var offsets []time.Duration
-	if err := db.QueryRow(ctx, offsetsSQL).Scan(&offsets); err != nil {
-		return nil, fmt.Errorf("time zones: %w", err)
+	offsets, err := fetch.Value[[]time.Duration](ctx, db, "time zones", offsetsSQL)
+	if err != nil {
+		return nil, err
 	}
 	var all []shiftedView
 	for _, source := range sources {

@@ -23,6 +23,11 @@ type Result struct {
 // Rows sends a query.
 func Rows(ctx context.Context, db DB, step, sql string, args ...any) Result {
 	rows, err := db.Query(ctx, sql, args...)
+	return Of(step, rows, err)
+}
+
+// Of returns the result of a query that the caller has sent.
+func Of(step string, rows pgx.Rows, err error) Result {
 	return Result{step: step, rows: rows, err: err}
 }
 
@@ -52,23 +57,24 @@ func Value[T any](ctx context.Context, db DB, step, sql string, args ...any) (va
 
 // Values returns the only column of all rows.
 func Values[T any](ctx context.Context, db DB, step, sql string, args ...any) ([]T, error) {
-	return collect(Rows(ctx, db, step, sql, args...), pgx.RowTo[T])
+	return Collect(Rows(ctx, db, step, sql, args...), pgx.RowTo[T])
 }
 
 // Structs returns all rows. The exported fields of T are the columns, in their order.
 func Structs[T any](ctx context.Context, db DB, step, sql string, args ...any) ([]T, error) {
-	return collect(Rows(ctx, db, step, sql, args...), pgx.RowToStructByPos[T])
+	return Collect(Rows(ctx, db, step, sql, args...), pgx.RowToStructByPos[T])
 }
 
 // Fields returns all rows of a result. columns says which fields of a T they go into.
 func Fields[T any](r Result, columns func(*T) []any) ([]T, error) {
-	return collect(r, func(row pgx.CollectableRow) (value T, err error) {
+	return Collect(r, func(row pgx.CollectableRow) (value T, err error) {
 		err = row.Scan(columns(&value)...)
 		return value, err
 	})
 }
 
-func collect[T any](r Result, read pgx.RowToFunc[T]) (all []T, _ error) {
+// Collect returns what read makes of each row.
+func Collect[T any](r Result, read pgx.RowToFunc[T]) (all []T, _ error) {
 	if r.err == nil {
 		all, r.err = pgx.CollectRows(r.rows, read)
 	}
