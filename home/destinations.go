@@ -31,7 +31,8 @@ func ReadDestinations(ctx context.Context, db machine.DB) (Destinations, error) 
 }
 
 func readDestinations(ctx context.Context, db machine.DB, lock string) (all Destinations, err error) {
-	all, err = fetch.Value[Destinations](ctx, db, "home: destinations", `SELECT destinations FROM weir.home WHERE one`+lock)
+	all, err = fetch.Value[Destinations](ctx, db, "home: destinations",
+		`SELECT destinations FROM weir.home WHERE one`+lock)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}

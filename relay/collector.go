@@ -158,7 +158,8 @@ func collectTroubles(m metric.Scrape, s Status) {
 			" a lane: claim, sweep, due, settle, place, row. Steps of the relay, without an exporter: commit, "+
 			"look, home, stage, stream, checkpoint, relays, schema, clock, attend.", "exporter", "step")
 	fails := func(lane string, step Step) float64 {
-		return metric.Flag(slices.ContainsFunc(s.Troubles, func(t Trouble) bool { return t.Lane == lane && t.Step == step }))
+		is := func(t Trouble) bool { return t.Lane == lane && t.Step == step }
+		return metric.Flag(slices.ContainsFunc(s.Troubles, is))
 	}
 	for _, step := range Steps {
 		if !step.ofLane() {

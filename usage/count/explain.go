@@ -78,7 +78,8 @@ func Explain(ctx context.Context, db Queryer, item int64, limit int) (e Explanat
 	if err != nil {
 		return e, fmt.Errorf("explain item %d: %w", item, err)
 	}
-	rows := fetch.Rows(ctx, db, fmt.Sprint("explain item ", item), fmt.Sprintf(windowRowsSQL, rowsSQL(e.Source, countedSQL)),
+	rows := fetch.Rows(ctx, db, fmt.Sprint("explain item ", item),
+		fmt.Sprintf(windowRowsSQL, rowsSQL(e.Source, countedSQL)),
 		e.Source, e.TenantKey, e.Meter, e.From, last, e.Dimensions, limit, names)
 	var row Row
 	err = rows.Each([]any{&row.At, &row.Value, &row.Dimensions, &row.Key, &e.Kept}, func() error {

@@ -50,7 +50,8 @@ func ReadUncounted(ctx context.Context, db Queryer) (map[string]int64, error) {
 	for _, source := range sources {
 		var meter string
 		var n int64
-		rows := fetch.Rows(ctx, db, "uncounted rows of "+relation(source), fmt.Sprintf(uncountedSQL, relation(source)), source)
+		rows := fetch.Rows(ctx, db, "uncounted rows of "+relation(source),
+			fmt.Sprintf(uncountedSQL, relation(source)), source)
 		err := rows.Each([]any{&meter, &n}, func() error {
 			uncounted[meter] += n
 			return nil
