@@ -54,7 +54,9 @@ BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo
 
 # Go compiles each package once for each set of flags. So all targets, and the builds that tests start, use one of two
 # sets: that of the released binary, or the race detector's. With -trimpath, checkouts share their builds too.
-export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null)) -trimpath
+# Programs link faster without information for debuggers.
+SHARED := -trimpath -ldflags=-w
+export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null)) $(SHARED)
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help

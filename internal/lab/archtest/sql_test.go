@@ -13,7 +13,7 @@ import (
 )
 
 // statementless lists the packages that contain no SQL statement at all: they call those that do.
-var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/app/bulk"}
+var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/app/bulk", "internal/app/kit"}
 
 // owners lists the packages whose SQL may name weir's tables. All others may only read catalogs.
 var owners = []struct {
@@ -25,6 +25,8 @@ var owners = []struct {
 	{"checkpoint", "", "it keeps positions and counts, and counts items"},
 	{"reconcile", "", "it compares items with the provider's records"},
 	{"invoice", "", "it compares items with the provider's invoices, keeps the results, and enqueues the usage that it carries forward"},
+	{"internal/core/ledger", "", "it only reads what was sent"},
+	{"internal/core/allowance", "reconcilers", "it counts the requests to a provider"},
 	{"home", "", "it finds out which copy of the database this is"},
 	{"usage/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},
 	{"subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},
@@ -85,7 +87,7 @@ func TestSQL(t *testing.T) {
 				if !statement.MatchString(text) {
 					return true
 				}
-				if slices.Contains(statementless, name) {
+				if slices.Contains(statementless, name) || within(name, "internal/app/feature") {
 					t.Errorf("%v: SQL: call a package that has the statement", fset.Position(n.Pos()))
 				} else if found := table.FindStringSubmatch(text); found != nil && !owns(name, found[2]) {
 					t.Errorf("%v: SQL on weir.%s: move the statement to the package to which the table belongs", fset.Position(n.Pos()), found[2])

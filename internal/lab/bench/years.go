@@ -28,7 +28,7 @@ const (
 	// restSQL puts off all timers that the database schedules. Those of every minute are due.
 	restSQL = `
 UPDATE weir.audits SET next_at = now() + CASE WHEN kind IN ('items', 'problems') THEN interval '0' ELSE interval '50 minutes' END;
-UPDATE weir.reconcilers SET next_pass_at = now() + interval '50 minutes', invoices_next_at = now() + interval '50 minutes', passes = 1`
+UPDATE weir.reconcilers SET next_pass_at = now() + interval '14 minutes', invoices_next_at = now() + interval '50 minutes', passes = 1`
 	restedSQL = `SELECT count(*) = 2 FROM weir.audits WHERE kind IN ('items', 'problems') AND (kind = 'items' OR at > $1)`
 
 	usageDue = `
