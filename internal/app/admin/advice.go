@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -90,9 +89,6 @@ func warned(r *machine.Record, advice ...string) []string {
 	}
 	return advice
 }
-
-// Remembered is the time for which Stripe promises to recognise an identifier.
-const Remembered = 24 * time.Hour
 
 // command returns a line that can be pasted into a shell. Its purpose is a comment.
 func command(why, format string, args ...any) string {
