@@ -3,6 +3,9 @@ package count
 import (
 	"embed"
 	"regexp"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // statements are the long statements of this package. Each runs in psql, with the values that its \set lines give.
@@ -17,6 +20,9 @@ var (
 	setLine  = regexp.MustCompile(`\\set .*\n`)
 	variable = regexp.MustCompile(`::?\w+`) // also matches casts, so that their types aren't taken for variables
 )
+
+// billingTypes lists the types of the lanes that bill, for IN.
+var billingTypes = "'" + strings.Join(provider.Types(), "', '") + "'"
 
 // statement returns the file sql/NAME.sql with its variables replaced. As in psql, other words after a colon stay.
 func statement(name string, values variables) string {

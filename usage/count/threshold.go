@@ -22,7 +22,7 @@ const (
 	gaugeTries = 60
 )
 
-var crossSQL = statement("cross", variables{"gauges": "$1"})
+var crossSQL = statement("cross", variables{"gauges": "$1", "billing": billingTypes})
 
 // crossPlanSQL has deferred constraints judge the windows' items now, and each later item at once.
 const crossPlanSQL = `SET CONSTRAINTS ALL IMMEDIATE; SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin = on; SET LOCAL enable_sort = on`

@@ -21,7 +21,7 @@ type Warning struct {
 
 // ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
 func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
-	rows, err := db.Query(ctx, statement("warnings", nil))
+	rows, err := db.Query(ctx, statement("warnings", variables{"billing": billingTypes}))
 	all, err := machine.Collect("warnings about usage", rows, err, func(row pgx.CollectableRow) (w Warning, err error) {
 		var at time.Time
 		var number, omitted int64

@@ -4,13 +4,14 @@
 --
 -- An item has nothing that depends on when the step was found. So after a failover, the same item is made again.
 \set gauges '''{"(0,1)"}'''
+\set billing '''stripe'''
 WITH due AS MATERIALIZED (
     SELECT ctid AS place, * FROM weir.gauges WHERE ctid = ANY (:gauges::text[]::tid[])
 ), billing AS MATERIALIZED ( -- the lanes of providers take only usage
     SELECT lane
       FROM (SELECT DISTINCT ON (l.key) l.key AS lane, l.value ->> 'type' AS type FROM weir.relays r, jsonb_each(r.lanes) l ORDER BY l.key, r.seen_at DESC) l
       FULL JOIN (SELECT 'stripe' AS lane) s USING (lane)
-     WHERE coalesce(type, lane) IN ('stripe', 'metronome')
+     WHERE coalesce(type, lane) IN (:billing)
 ), open AS MATERIALIZED (
     SELECT d.place, json_agg(json_build_object('exporter', t.exporter, 'quantity', t.quantity, 'step', t.step)) AS steps
       FROM due d, LATERAL (

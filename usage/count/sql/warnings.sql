@@ -1,6 +1,7 @@
 -- Finds usage that is counted and looks wrong: a kind, a meter, a tenant, a time and a number for each finding. It
 -- returns 10 findings of a kind at most, and with the last one how many are left out. It reads the windows that are open,
 -- recent or in the future, and those of the last 35 days only if a meter is quiet.
+\set billing '''stripe'''
 WITH waiting AS MATERIALIZED (
     SELECT source, tenant_key, meter, from_at, dimensions, aggregate, total, emitted, written_off, last_at, held
       FROM weir.windows
@@ -52,7 +53,7 @@ WITH waiting AS MATERIALIZED (
       JOIN meters m USING (meter)
      WHERE w.aggregate <> 'last' AND total <> emitted AND dimensions <> '{}'
        AND coalesce((SELECT r.lanes -> m.exporter ->> 'type' FROM weir.relays r WHERE r.lanes ? m.exporter ORDER BY r.seen_at DESC LIMIT 1),
-                    m.exporter) IN ('stripe', 'metronome')
+                    m.exporter) IN (:billing)
        AND EXISTS (SELECT FROM jsonb_each_text(dimensions::jsonb) d WHERE length(d.value) NOT BETWEEN 1 AND 100 OR d.value <> btrim(d.value))
      GROUP BY meter, tenant_key
      UNION ALL
