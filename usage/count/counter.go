@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -109,7 +108,7 @@ func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	c.summed = make(chan struct{}, 1)
 	c.large.rows = cmp.Or(c.large.rows, largeRows)
-	c.beside.Go(func() { job.Run(ctx, c.log(), c.retention(trimPause)) })
+	c.beside.Go(func() { c.retain(ctx) })
 
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
 	defer tick.Stop()

@@ -47,7 +47,10 @@ func (c *Counter) extend(ctx context.Context) {
 	c.extended, c.short = time.Now(), err != nil
 }
 
-// retention trims after a cut, at most every trimEvery. It runs beside the cuts, since it reads all rows once more.
+// retain trims until ctx ends. It runs beside the cuts, since it reads all rows once more.
+func (c *Counter) retain(ctx context.Context) { job.Run(ctx, c.log(), c.retention(trimPause)) }
+
+// retention trims after a cut, at most every trimEvery.
 func (c *Counter) retention(pause time.Duration) job.Job {
 	return job.Job{
 		Run:     func(ctx context.Context) error { return c.trim(ctx, pause) },
