@@ -13,7 +13,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 
-# What each mutant takes away. README.md describes the limits.
+# What each mutant takes away. doc.go describes the limits.
 #
 #   fence, fence-billed  the settle's comparison of the token; twice, for the rule itself and for the bill that follows
 #   state                the settle's comparison of the state: a settle repeated after a lost answer overwrites

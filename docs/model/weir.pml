@@ -5,7 +5,7 @@
  * authoritative; what a worker holds in hand may be old. Time passes in ticks, and only ages and rests of time are kept, so that runs are endless and states finite.
  * Every step that one SQL statement makes is one atomic step here; between two steps anybody may do anything,
  * a worker may stand still for any time, and the clock may run. Labels and comments name the rows T0 to T11 of
- * machine/state.go. README.md has the properties and the assumptions.
+ * machine/state.go. README.md has the properties, and doc.go the assumptions.
  *
  * What is abstracted, and why that is allowed:
  *
