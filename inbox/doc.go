@@ -34,4 +34,16 @@
 //
 // First needs USAGE on schema weir, and INSERT on the columns consumer and message_id of weir.inbox; Receive needs
 // EXECUTE on weir.receive instead. Functions that read need SELECT on the table, and those that forget also DELETE.
+//
+// # Content and privileges
+//
+// Pass only what is the same in each delivery: the payload, which is the data of a CloudEvent. If a sender changes the
+// content of its repeats, as Stripe's webhooks do, use inbox.First, or insert consumer and message_id with ON CONFLICT
+// DO NOTHING. Those records have no digest of the content, so every later message counts as a repeat.
+//
+// The role weir_consumer may call weir.receive and insert two columns, and nothing else. So it can't read, age or
+// remove a record. It can record a message under another consumer's name, and that consumer then skips the message:
+// consumers that don't trust each other need databases of their own.
+//
+// Pruning needs SELECT and DELETE on the table, as the relay's role has them.
 package inbox

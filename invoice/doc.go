@@ -35,4 +35,168 @@
 // If the provider refuses a request, or the requests are used up, the report has what was read until then, and says why
 // it is incomplete; a Keeper continues there in its next round. An error of the database ends the comparison. After a
 // crash, another Keeper repeats the round once its turn has expired.
+//
+// # weir's number
+//
+// For each line, weir adds up the lane's items for that customer and meter in the line's period, by the meter's
+// formula. Items count even if they are unsent or wait for a person. Abandoned and cancelled items don't, and a
+// negative total counts as 0. Held windows count too, unless they are held for lack of a customer. The level of a
+// "last" meter comes from the windows, unless the line has an item that you enqueued, replaced, abandoned or cancelled.
+//
+// Periods are matched by the minute, and the lines of a price's tiers are added up. If Stripe shows no fraction, a
+// difference of less than 1 can't be seen. If the price divides the quantity, either number is accepted, and a note
+// says which one was compared.
+//
+// Causes are inferred from the items' states and times, so the database's clock must agree with the provider's. "Up to"
+// marks a cause that may account for only a part of its amount.
+//
+// # Why a line is not compared
+//
+//   - The invoice is void, a threshold invoice, or was created before the line's period ended.
+//   - Retention may have removed items of the period, or the lane can't read an item that may belong to it.
+//   - The meter was replaced, or counts only one event in an hour or a day.
+//   - The key may not read something, or --max-requests is reached.
+//   - The line differs, but that may be on purpose: it is a trial or the invoice item of a removed price, its period
+//     has threshold invoices, or another line bills the same meter.
+//   - The lane has no usage at all for the line, so another lane or program has reported it. weir invoices shows such a
+//     line as different, but it fails no check.
+//
+// A line that equals the items can still be in doubt. It is then not compared, and fails the same checks as a
+// difference. That happens if usage was counted across its bounds, or if a carried correction exceeds the period's
+// usage.
+//
+// For a line that another job has reported to, weir's number includes what weir counted in shadow mode. If the line has
+// something else, the cause is old_reporter. If weir began to count within the period, it can't know the job's part:
+// the line is then not compared, unless it lacks some of weir's own items. A line without any item of weir's fails no
+// check.
+//
+// # Carrying
+//
+// Carrying enqueues the usage once, as an ordinary item of the kind carry with the database's current time. The next
+// invoice bills it at that period's price and tiers, and its comparison expects it. The item has the tenant and the
+// dimensions of the line's first item. A meter with the formula "count" gets one item for each event. A correction that
+// missed its invoice is carried as a negative value; Stripe never bills less than 0, so a quiet period may swallow it,
+// which is then listed again.
+//
+// Only usage that the provider has accepted is carried. Nothing is carried:
+//
+//   - for a meter with the formula "last", or a line that shows the usage rounded to its price's units, such as
+//     thousands;
+//   - for an invoice that is void or has credit notes, which weir reads again first;
+//   - if another line bills the same meter in that period, or the usage's feature is mapped to another meter;
+//   - of a "max" or "unique" meter, if the provider has dropped it: another line may bill the same seats or keys;
+//   - if the meter may have had no price at the time. Stripe's events tell, if a relay reads them within 30 days;
+//   - if no subscription would bill it now, or within three minutes of a period's bound.
+//
+// A restore or failover can lose the record of a carry. So relays then leave earlier invoices to a person, and the
+// preview warns of that: first check whether the provider's sum for the current period exceeds what weir sent. It also
+// warns, and needs a person, if weir has no record of a feature's meter.
+//
+// # Usage without a line
+//
+// Once a day, relays look for usage that no line covers and no coming invoice will. It is a difference with the cause
+// no_line if the subscription may have had a price for the meter by then, as after a price change in classic mode, a
+// removed item, or a cancellation without a last invoice. A flexible subscription is judged after its period.
+//
+// Usage from a trial or a pause, from before a subscription or its first price for the meter, or of an invoice that
+// stays a draft, is stored as not compared, with its amount. It fails no check. Neither does a "max" or "unique" from
+// before a price change, if the new price's line bills at least as much.
+//
+// # Several databases
+//
+// Of a tenant who has moved, the level of the database with the latest usage counts. One identity with different
+// amounts counts twice, and the one that the provider has dropped shows as rejected.
+//
+// If a database can't be reached within 10 seconds, or is a copy that isn't adopted, nothing is compared, carried or
+// written off. The stored results stay, and the commands, weir doctor and weir status say "not compared" and name the
+// database. Relays try again every minute, and ask the provider nothing until all databases answer.
+//
+// Carried usage is enqueued in the first database. You may reorder the list, or join databases that ran alone: each
+// comparison reads what every database has carried or written off, and the next round moves unsettled lines into the
+// first one. A database that ran alone may have written off another one's usage as more_at_provider. Such a write-off
+// counts only up to the line's real difference. After a restore or failover of any listed database, earlier invoices
+// are left to a person, since that database may have been the first.
+//
+// # Metronome
+//
+// A line is all that one usage invoice bills for a product: its tiers, groups, rates and commits are added up. It
+// belongs to the customer's id, and has the items that name the id or any ingest alias. --customer takes either. Give
+// it with --invoice too, or weir has to search all customers.
+//
+//   - If the product converts the quantity, the line is converted back to the meter's unit. A note has the invoice's
+//     number.
+//   - If the product rounds it, a difference of less than one step for each group and rate can't be seen. Nothing is
+//     carried.
+//   - If the product has pricing groups, nothing is carried, since the usage could get another group's price.
+//   - If several metrics divide an event type by its properties, their products are one line, and nothing is carried. A
+//     difference that the items don't explain is not compared.
+//   - If a metric has SQL, several event types, or another aggregation, the line is not compared.
+//   - A consolidated invoice isn't read, and a negative total is compared as it is shown.
+//
+// Quantities are floats there, so weir trusts 14 digits, and 9 decimals of the product's unit.
+//
+// Metronome doesn't say when it finalized an invoice. weir assumes 24 hours after the period's end. If your account has
+// another grace period, differences are still exact, but their causes may be less_at_provider or "up to". carry_forward
+// then leaves them to a person.
+//
+// Moving an alias moves its past usage, but changes no finalized invoice. So the earlier lines of both customers can
+// differ. Write those differences off: the usage is already billed.
+//
+// If usage was already carried from an invoice that is then regenerated, it is now billed twice. weir lists that as
+// regenerated, and weir invoices carry takes it back with a negative item in the current period. With carry_forward,
+// relays do that by themselves. They notice it within a day, for periods that ended in the last 80 days. After you
+// regenerate an older invoice, run weir invoices with a --since that covers it.
+//
+// Metronome lists invoices only by customer. Relays ask about the customers that the lane's items name, with three
+// requests each, and read the products once in such a round:
+//
+//   - when they first see the customer, and when an invoice is due;
+//   - daily, while the customer has an unsettled line or a recent carry;
+//   - in turn with the others: one customer every second round, and each at most daily. That finds void invoices, and
+//     contracts that have ended early.
+//
+// With billing periods, that is about five requests for each customer and period, and 3,000 a month for the turns. The
+// default reconcile.read_allowance is Stripe's limit. Raise it if you have more than a few hundred customers: turns are
+// twice as fast while 16,000 requests are left, and so on.
+//
+// # What it doesn't see
+//
+//   - Unsent usage that followed a tenant to a customer who had no subscription at its time. It is stored as not
+//     compared, and fails no check. So flush before you change a tenant's customer.
+//   - Credit notes, and usage that you billed by hand. Write the difference off.
+//   - That a Stripe invoice was voided after it was compared, until weir invoices or weir invoices carry reads it
+//     again.
+//   - Invoices from more than 40 days before a relay first compared any, and those on a test clock. weir invoices reads
+//     them with --since or --customer.
+//   - Usage for a period that ended more than 80 days ago. The provider refuses it, so its item waits for a person.
+//   - Other lanes, and databases that aren't listed. If two send to the same customer and meter, the line differs for
+//     both.
+//   - An item that was enqueued more than 35 days before its line's period. If it was sent, the line differs.
+//
+// # Cost
+//
+// Relays take turns. A round is due every four reconcile.interval, which is an hour by default, by the database's
+// clock. weir run --once runs a round that is due. A copy of the database runs none until it is adopted.
+//
+// Requests come from reconcile.read_allowance, even if reconciling is off, and leave a fifth of it. These are Stripe's:
+//
+//   - New invoices take one request a round for every 100, or one a day if the lane has had no item for 40 days.
+//   - A draft takes one when it is due. If it stays a draft, it takes ever fewer, down to one a week.
+//   - A price is read once. An invoice with more than ten lines takes one more request for every 100.
+//   - A line that lacks usage takes two, once. Carrying it takes about five, for the preview and again for the
+//     confirmation.
+//   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
+//     updates.
+//   - A key that may not read invoices is tried once in six hours.
+//
+// A line is compared again from what is stored, without a request. A round reads the items of the customers that have a
+// new invoice, late usage or an unsettled line. Once a day it reads those of all customers, for the lines that are
+// unsettled or ended in the last 80 days. An index keeps it from reading the items of earlier years, except for a
+// customer whose usage without a line is recent or unsettled. Usage that is on no line on purpose is added up over the
+// last 80 days.
+//
+// With several databases, a round holds one connection to each, and each sorts the items that it returns.
+//
+// weir invoices without --customer or --invoice reads all items of the lane. That command's requests are deducted from
+// the allowance if its role may write weir.reconcilers.
 package invoice

@@ -89,7 +89,7 @@ func TestTakeoverNeedsNoHistory(t *testing.T) {
 	f.claimed(id)
 }
 
-// The figures of docs/performance.md, taken as in TestLogWrittenPerItem.
+// The figures of internal/lab/bench/README.md, taken as in TestLogWrittenPerItem.
 func TestLogWrittenPerAttempt(t *testing.T) {
 	pgtest.Long(t)
 	c := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}})

@@ -40,4 +40,20 @@
 //
 // The producer's role needs USAGE on schema weir, INSERT on the columns of weir.outbox except id and inserted_at, and
 // SELECT on its columns id, identity and payload. A plain INSERT without this package doesn't need SELECT.
+//
+// # Isolation, checks and privileges
+//
+// Enqueueing works at every isolation level. Under SERIALIZABLE, new items and new raw usage add no conflicts between
+// transactions. Looking up a repeat is a read like any other, and so is each enqueue while the outbox has items from
+// release 0.1.0.
+//
+// The check of payloads applies to the lanes that running relays announce as type stripe, and to the lane stripe unless
+// one gives it another type. While no relay runs, items of other lanes enter unchecked. The relay checks each before it
+// sends it, but allows more than 50 dimensions if they are short. In every lane, a payload has at most 1 MiB.
+//
+//   - A producer can read payloads only with the grants for weir.enqueue(). Without them it can still test a guess,
+//     since enqueuing an item again with another payload is an error.
+//   - Nobody needs UPDATE on weir.outbox: a trigger refuses it even to the owner. The database also refuses to delete
+//     only one of an item's two rows.
+//   - The relay's role may act on items, since its console does. Only weir replace ID --mode test needs more.
 package outbox

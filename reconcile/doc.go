@@ -73,4 +73,66 @@
 // A round that fails saves its results so far; the next one continues. If a relay dies during a round, another relay
 // takes over once the interval is over. After a crash between two portions or databases, the bucket holds the first, and
 // the items of the second still wait.
+//
+// # Settings and the allowance
+//
+// By default, relays compare all Stripe and Metronome lanes, unless one has "remove: accepted". If the key may not read
+// sums, weir doctor warns; with reconcile.enabled set to true, it fails. If reconcile.enabled isn't set,
+// poll_error_reports on any lane counts as true. Where nothing is compared, the verdict says so.
+//
+//   - Old items may use nine tenths of the allowance in a burst. weir begins with the customers whose billing period
+//     ends soonest.
+//   - Comparing accepted items and polling for error reports take at most reconcile.requests_per_hour. They slow down
+//     as the allowance is used, and leave about half of it for a burst. By default they make 7 requests an hour in the
+//     long run, which keeps up with 700 busy customers on one meter. Customers whose items have waited longest come
+//     first.
+//
+// Commands such as weir recover have their own limit, --max-requests. They and the relay's reads of the list of meters
+// don't count towards the allowance.
+//
+// A round reads the items that were accepted since the last one, the hours that it compares, and the items that are
+// open or uncertain. It never reads all accepted items again. While a transaction that has changed weir.deliveries
+// stays open, newly accepted items wait, and the relay logs a warning; producers' transactions don't count. Items that
+// the lane's mapping couldn't read are tried again once after each restart.
+//
+// If the database's clock is set back by more than reconcile.grace, rounds may miss the items of that time. weir
+// reconcile --apply reads all accepted items, and confirms those too.
+//
+// # Cases with several databases
+//
+//   - Suppose that the first database has no relay. The other databases' relays report not compared after three
+//     intervals and a minute.
+//   - Suppose that a producer enqueues the same item in two databases. It counts once, as at Stripe. If Stripe billed
+//     both, because they were sent more than a day apart, the hour differs.
+//   - Suppose that two items have one identity, but another value or time. Both count. Stripe has dropped one, so the
+//     hour differs.
+//   - Suppose that a cancellation is in another database than its item. It is quarantined as original_ineligible:
+//     enqueue it where the item is. If you release it instead, the total includes it.
+//   - Suppose that Stripe reports an error. weir applies the report in each database. A webhook gets 503, and Stripe
+//     repeats it, until all have it. A relay that receives webhooks connects to all databases, so send them to the
+//     first database's relays.
+//
+// Acknowledge a surplus once, in any database. If Stripe lacks items of several databases, use --missing in each.
+//
+// A clone has copies of the original's confirmed sums, until you make it a shard. If more usage arrives for such an
+// hour before that, the total has them twice, and the hour differs.
+//
+// # Other reporters
+//
+// In shadow mode, each round compares one customer, in turns. It compares ten for three hours after a cutover, and then
+// one for 35 days, or 70 for max and unique. It knows only customers that have windows or a row in weir.customers.
+//
+// After a cutover, every other request is for one of the busiest customers. So a job that reports everything is noticed
+// within two rounds of its usage reaching the provider's sums, however many customers you have. One that reports only a
+// few is noticed when one of them has its turn, when ordinary reconciliation gets to the hour, or on the invoice. weir
+// doctor says how many customers haven't had a turn.
+//
+// # Raw usage in doubt
+//
+// After a failover, a difference needs a person in these cases:
+//
+//   - The hour has several series or the end of a billing period, so the sum doesn't tell which window differs.
+//   - The meter bills "max" or "unique".
+//   - The hour has more than 12 other unconfirmed items, or the loss of some of those would explain the difference too.
+//   - The lane has no sums that weir can read. Only weir list --in-doubt shows these items.
 package reconcile

@@ -27,4 +27,12 @@
 // A cut that dies is rolled back, and the next one finds the same rows. If a failover loses a cut, its items come again
 // with the same identities. A row that can't become an item is held with the server's error, and tried again every
 // minute. After a dump, the transaction ids of the rows mean something else: there a cut refuses to work.
+//
+// # The view
+//
+//   - Several items. The view may have several rows with the same key, such as one for each lane. They become items
+//     together.
+//   - Joins. The view may join other tables. Their rows make no items.
+//   - Order. If keys rise, as those of a sequence do, a row that committed before another one was written becomes an
+//     item first. Only a held row comes later.
 package subscription

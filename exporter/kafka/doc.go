@@ -20,4 +20,20 @@
 //   - If the brokers refuse a batch, weir sends its halves, until the record that they refuse stands alone.
 //   - If items select their topics, one is quarantined for its topic only before its record has left.
 //   - An item that follows another is never written without it. They leave together only for the same partition.
+//
+// # Responses
+//
+//   - After MESSAGE_TOO_LARGE or INVALID_RECORD, the item is rejected.
+//   - After SASL_AUTHENTICATION_FAILED or TOPIC_AUTHORIZATION_FAILED, the item waits until you have corrected user,
+//     password or the permissions: the lane pauses.
+//   - After NOT_ENOUGH_REPLICAS or KAFKA_STORAGE_ERROR, the item waits without using up attempts, until the lane's
+//     horizon. With "repeat: false", it becomes uncertain.
+//   - After POLICY_VIOLATION or THROTTLING_QUOTA_EXCEEDED, the item waits, and the lane with it.
+//
+// In a lane with an order, the items of a run leave together while they have the same record key. If the brokers refuse
+// one, none behind it is written before that item is settled. Runs of several keys may share a batch, so a failure can
+// also use an attempt of other keys' items.
+//
+// Kafka lanes ask the brokers about the topics before each batch. If the brokers don't say what weir may do, an item
+// for a forbidden topic uses up its attempts, and becomes uncertain.
 package kafka

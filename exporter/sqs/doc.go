@@ -19,4 +19,19 @@
 //   - If SQS refuses a request for its content, weir sends each of its messages alone.
 //   - SQS may refuse one message of a request and take the next. So the exporter isn't exporter.Ordered, and no request
 //     to a FIFO queue has two items with the same order key.
+//
+// # Responses
+//
+//   - An item is rejected for InvalidMessageContents or InvalidParameterValue, or if it exceeds 1 MiB with its
+//     attributes.
+//   - The lane waits while it is throttled, and pauses if its credentials, its access or the queue's KMS key are
+//     refused.
+//   - After QueueDoesNotExist, the item waits until the queue is created.
+//
+// ContentBasedDeduplication doesn't matter, since weir's deduplication id takes precedence. Set MaximumMessageSize high
+// enough for your payloads and their attributes.
+//
+// Requests go to the host of queue_url, which may be a VPC endpoint or another server with SQS's JSON protocol. If the
+// host names no region, set AWS_REGION. AWS_CA_BUNDLE and HTTPS_PROXY apply; AWS_ENDPOINT_URL and the SDK's settings
+// for retries don't.
 package sqs

@@ -127,4 +127,37 @@
 // If a response comes from the other mode than the key's (livemode), the item is accepted, since Stripe has it. But the
 // Exporter logs the mismatch, calls Config.OnModeMismatch, and from then on sends nothing and reports
 // exporter.Unauthorized.
+//
+// # Responses
+//
+//   - If the answer is created, or "an event already exists" with its identifier, the item is accepted.
+//   - After a timeout, a 5xx, or a missing or unreadable answer, the item is sent again with the same identifier, and
+//     becomes uncertain at policy.horizon.
+//   - If the answer is 429 or 409, the item is sent again later.
+//   - If the answer is 401 or 403, the item waits, and the lane pauses until the key works.
+//   - If the usage is older than 35 days, or its value is invalid, the item is rejected.
+//   - If Stripe lacks the meter or the customer, or refuses for another reason, the item is quarantined.
+//
+// # Changes of meters and mappings
+//
+// A relay reads the meters at its start, every hour, and before it sends windows or negative values (up to 960 times in
+// 30 days). So if you replace a meter under steady traffic, restart the relays, or they may take an hour to notice. If
+// Stripe is unreachable at the start, windows and negative values wait until the meters can be read. If the key may not
+// read meters, they are sent unchecked.
+//
+// An item stays with the meter of its first attempt: retries and all comparisons use the rule that weir.mappings keeps
+// for it. So you can map a feature to another meter without changing past invoices. To cancel or correct usage from
+// before that, name its meter in the payload. For an item that an earlier release has sent, weir assumes the first
+// mapping that it stored, so upgrade and run the relays before you change the mapping.
+//
+// To bill an item that is over the limit of combinations, replace it with one that has no dimensions, or another meter.
+// weir counts only what it has sent itself, in weir.combinations. When you upgrade, the count begins with the latest
+// million items that name a meter. If you create a meter again under the same event name, delete its rows there and
+// restart the relays.
+//
+// # Failures that reports don't name
+//
+// An item that a report names becomes rejected. But a report names only a few of its events, and for the stream it may
+// name a whole batch. weir reports those other failures, and weir reconcile finds the hours that lack usage. The
+// failures are resolved once every item that was accepted before the report is confirmed or rejected.
 package stripe

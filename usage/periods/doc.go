@@ -15,4 +15,63 @@
 // others know, and lists all subscriptions, before it replaces any of their periods.
 //
 // Every step can be repeated, so a relay may die at any point. All times are the database's or the provider's.
+//
+// # Requests
+//
+// Relays ask Stripe for new events once every reconcile.interval. They also list all subscriptions once a day, or less
+// often if there are more than 300. Each request counts towards reconcile.read_allowance. Without events, weir notices
+// a new price only at the next listing. Subscriptions on a test clock aren't listed, and the phases of a schedule are
+// learnt as they begin.
+//
+// Metronome's edges come from each contract's start, end and schedule of usage statements. Metronome reports no
+// changes, and lists contracts only by customer. So relays ask, with two requests each:
+//
+//   - about a new customer within one reconcile.interval. A customer is new once weir.customers or a tenant's first
+//     usage names it. One without a contract is asked about again soon, and then ever more rarely;
+//   - about each customer when its period ends;
+//   - about all in turn, one every third interval. With 100 customers, a contract that you end or replace is noticed
+//     within about three days. A larger allowance makes that faster, and announcing the change makes it unnecessary.
+//
+// A contract's periods hold for all of the lane's meters. If contracts overlap, relays also read the customer's
+// invoices, the products and the billable metrics, to see which contract bills which meter.
+//
+// A new rate is no edge. Rates begin on full hours, where windows end anyway. But a gain of "max" or "unique" may be
+// sent after that hour, and get the new rate. To prevent that, insert an edge of the kind price.
+//
+// # Late edges
+//
+// If an edge is learnt late but within usage.keep, weir reads the rows of the windows across it again. It splits those
+// of "sum", "count" and "last", and each side sends its difference. A window stays whole if it comes from an attached
+// table, has an item in the edge's minute, or has sent a level after the edge. It is then billed in the later period,
+// and the comparison reports the lines that this leaves in doubt. To avoid that, announce a change.
+//
+// For "max" and "unique", whatever such a window has sent since the edge counts as already billed in the later period.
+// The same applies to the period that is under way when weir first learns periods. If the period began within
+// usage.keep, weir reads weir.usage once more and bills it exactly. Otherwise, and for attached tables and corrected
+// maxima, the period's bill is what was already sent or what is counted afterwards, whichever is greater. That is exact
+// for "max". For "unique" it can be too little: 5 keys before and 3 others afterwards bill 5.
+//
+// # Repeated levels
+//
+// Stripe bills nothing for a period without an event, and Metronome may not. With "repeat: true", a meter of the
+// aggregate "last" sends each tenant's level again in every period, within reconcile.interval of its start. That stops
+// when the level is 0 or the subscription ends. A new price in flexible mode doesn't repeat it.
+//
+// If a whole period passes while no relay runs or the provider can't be read, or if the key may not read subscriptions
+// and you insert no edges, a period's level can be missed. The comparison of invoices reports that as missed_level.
+//
+// # Several databases
+//
+// Another database's customers are those in its weir.customers, and those of its tenants that have windows or have
+// moved there. So a tenant's first usage in a database gets its edges up to one reconcile.interval late, and is then
+// split or recounted. To have the edges ahead, insert the tenant's row into weir.customers when you create the tenant,
+// even if the tenant is its own customer. Edges that you insert hold only in their database.
+//
+//   - If a database is down, or is a copy that isn't adopted, it gets its edges in a later round, and the others get
+//     theirs now. weir doctor warns for the first database.
+//   - If no relay serves the first database, known edges still hold. weir doctor warns for each other database after
+//     two intervals and a minute, and fails after an hour or three intervals, whichever is longer.
+//
+// Each database's own relays recount its windows, and repeat its levels. They don't repeat the level of a tenant who
+// has left.
 package periods

@@ -16,4 +16,18 @@
 //   - A transaction_id counts at most once in 34 days, with the content that came first. The response doesn't show a repeat.
 //   - An event is accepted even if no customer or metric matches it.
 //   - Config.Clock decides everything.
+//
+// # Making an invoice
+//
+// The sandbox takes Metronome's own calls. GET /v1/customers and GET /v1/billable-metrics give the ids that you need.
+// Times are full hours.
+//
+//   - POST /v1/contract-pricing/products/create with name, billable_metric_id, "type": "USAGE".
+//   - POST /v1/contract-pricing/rate-cards/create with name.
+//   - POST /v1/contract-pricing/rate-cards/addRate with rate_card_id, product_id, starting_at, price, "rate_type":
+//     "FLAT", "entitled": true.
+//   - POST /v1/contracts/create with customer_id, rate_card_id, starting_at.
+//
+// Send usage, move the clock with POST /_sandbox/clock and {"advance":"768h"}, and run weir invoices. The sandbox also
+// has contracts/updateEndDate, invoices/void and invoices/regenerate.
 package sandbox

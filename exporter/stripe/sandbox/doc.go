@@ -41,4 +41,7 @@
 //	POST   seed {"meters":[…],"customers":[…]}
 //	POST   publish                          close error reports and deliver webhooks now
 //	POST   reset
+//
+// Where Stripe's documentation is silent, ledger/behaviour.go has a switch for each reading. --invoice-readings sets
+// those in invoicing/rules.go.
 package sandbox

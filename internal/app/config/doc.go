@@ -20,4 +20,14 @@
 // # Failures
 //
 // All problems are reported together, each with its place, so that they can be fixed at once.
+//
+// # Strictness
+//
+//   - An unknown key or variable is an error that names the place and the nearest known one. An empty variable counts
+//     as unset. Variables can change a lane, but can't create one.
+//
+// Whoever can write to the files with secrets or settings decides where your usage goes. So weir refuses a secret,
+// configuration or connection file that anybody but its own user and root can change or replace, also through a parent
+// folder. Folders with the sticky bit, such as /tmp, are fine, and a file that is mounted into a container may have any
+// owner.
 package config

@@ -20,4 +20,31 @@
 // # Failures
 //
 // If one of several databases fails, the report has the others, and names it. If all fail, Read returns an error.
+//
+// # Formats
+//
+// The console's page takes the parameters q, at, meter, lane, hour, skip, rows=true and next. All but q are also flags
+// of weir explain. For max and unique, a day or an hour shows the rise that weir has reported in it. step.go explains
+// the code of each difference.
+//
+// Report describes the fields; quantities are exact decimals in strings. An error has the status 400, 403, 404 or 503,
+// and in JSON the field "error". If unread_databases is there, the figures are incomplete. http.console.redact also
+// hides dimensions and keys here.
+//
+// The CSV has a line for each figure. Filter by the column "level" before you add them up. Text that a spreadsheet
+// would run as a formula begins with an apostrophe.
+//
+// # Limits
+//
+//   - Everything above the rows comes from windows and items. So the time depends on their number, and not on the rows.
+//     For a customer with more than about 50,000 items in a period, raise http.console.query_timeout.
+//   - Rows are kept for usage.keep; the totals still include them afterwards. If windows or items are removed, the page
+//     goes by what is left, and says so.
+//   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2
+//     million rows of all tenants for a page. Rows that came much later can take several pages to find.
+//   - A tenant that has only items of its own, and no row in weir.customers, is looked for in the newest 20,000 items.
+//   - A producer's own items are taken to add up, until an invoice line shows the meter's formula.
+//   - Items that were enqueued more than 35 days before their period or 80 days after it may be missed.
+//   - These show as unexplained: an item that two databases have both sent, and a "max", "unique" or "last" window with
+//     items in two periods.
 package explain

@@ -16,4 +16,13 @@
 //
 // The startup packet contains only what every pooler accepts. weir refuses a pooler in statement mode: it has no
 // transactions.
+//
+// # Settings and poolers
+//
+// Settings of roles and databases (ALTER ROLE … SET), such as short timeouts or a read-only default, don't affect weir.
+// Each session sets what it needs, including search_path = pg_catalog, pg_temp, so a trigger of yours on weir's tables
+// must set its own search_path. weir works as the role that logs in, unless the connection string has role=.
+//
+//   - If a connection ends without a reason, read the pooler's log: the server may have refused the pooler.
+//   - Through a pooler, Postgres plans each claim again, so a claim takes two to three times as long.
 package connect
