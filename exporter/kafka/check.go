@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -28,7 +27,8 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	defer cancel()
 	p, err := e.connect(ctx)
 	if err != nil {
-		return []exporter.Finding{{What: "no broker lets weir in: " + sanitize.Detail(err.Error()), Fix: "check the network, and kafka.brokers, tls, sasl, user and password"}}
+		return risk.Failed("check the network, and kafka.brokers, tls, sasl, user and password",
+			"no broker lets weir in: %v", err)
 	}
 	defer p.close()
 	var r risk.Report
@@ -36,14 +36,14 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	for _, name := range names {
 		t := topicInfo{name: name}
 		if err := t.readReplicas(ctx, p); err != nil {
-			r.Fail("create it, or correct kafka.topic or weir's permissions", "the topic %s can't be used: %s", name, sanitize.Detail(err.Error()))
+			r.Fail("create it, or correct kafka.topic or weir's permissions", "the topic %s can't be used: %s", name, err)
 			continue
 		}
 		err := t.readSettings(ctx, p)
 		t.judge(&r)
 		switch {
 		case err != nil:
-			r.Skip("give weir the permission DescribeConfigs on the topic", "whether topic %s loses records, since its settings can't be read: %s", name, sanitize.Detail(err.Error()))
+			r.Skip("give weir the permission DescribeConfigs on the topic", "whether topic %s loses records, since its settings can't be read: %s", name, err)
 		case len(t.unknown) > 0:
 			r.Skip("look them up in the service's documentation", "%s of topic %s, which the brokers don't report", strings.Join(t.unknown, ", "), name)
 		}

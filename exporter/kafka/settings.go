@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
-	"github.com/weir-relay/weir/internal/base/secure"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
@@ -69,21 +69,18 @@ func (s *Settings) Allows(kind string) bool { return s.route().Allows(kind) }
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
-	var wrong setting.Problems
+	var wrong valid.Problems
 	wrong.Check(len(s.Brokers) > 0, "brokers", "is missing: set the address of at least one broker, host:port")
 	for _, b := range s.Brokers {
 		host, port, err := net.SplitHostPort(b)
 		wrong.Check(err == nil && host != "" && port != "", "brokers", "%s is not an address: write host:port", b)
 	}
 	wrong.Check(s.Topic != "", "topic", "is missing: set the topic to which items are sent")
-	s.route().Validate(&wrong, "topic")
+	s.route().Validate(&wrong.Problems, "topic")
 	for _, topic := range s.route().Names() {
 		wrong.Check(topic == "" || topics.MatchString(topic), "topic", "%s is not a topic: use letters, digits, '.', '_' and '-'", topic)
 	}
-	err := s.CA.Require(secure.CheckCA)
-	wrong.Check(err == nil, "ca", "%v", err)
-	err = s.Certificate.Require(secure.CheckCertificate)
-	wrong.Check(err == nil, "certificate", "%v", err)
+	wrong.Certificates(s.CA, s.Certificate)
 	wrong.Check(s.TLS || !s.CA.IsSet() && !s.Certificate.IsSet(), "tls", "is false, but there is a certificate: set it to true, or remove ca and certificate")
 	wrong.Word("sasl", s.SASL, "none", "plain", "scram_sha_256", "scram_sha_512")
 	wrong.Check((s.SASL != "none") == (s.User != ""), "user", "needs sasl, and sasl needs a user: set both or none")

@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/risk"
 	"github.com/weir-relay/weir/exporter/metronome/internal/api"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // Check implements exporter.Checked. It tries the token by listing the billable metrics, and checks those.
@@ -14,14 +14,14 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	issues, err := e.Inspect(ctx)
 	switch status := api.Status(err); {
 	case status == http.StatusUnauthorized:
-		return []exporter.Finding{{What: "Metronome refuses the token", Fix: "correct metronome.token"}}
+		return risk.Failed("correct metronome.token", "Metronome refuses the token")
 	case status == http.StatusForbidden:
 		return []exporter.Finding{{
 			Severity: exporter.Warning, What: "the token may not list billable metrics, so weir can't tell whether it is valid, or whether they fit its events",
 			Fix: "correct metronome.token, unless it is meant for ingesting only",
 		}}
 	case err != nil:
-		return []exporter.Finding{{What: sanitize.Detail(err.Error()), Fix: "check the network and metronome.url, or try again later"}}
+		return risk.Failed("check the network and metronome.url, or try again later", "%v", err)
 	}
 	found := []exporter.Finding{{Severity: exporter.OK, What: "Metronome accepts the token"}}
 	for _, issue := range issues {

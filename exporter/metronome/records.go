@@ -3,7 +3,6 @@ package metronome
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -98,7 +97,7 @@ func (r Records) Details(ctx context.Context, of reconcile.SummaryRequest) (d re
 	}
 	d.Aliases = slices.DeleteFunc(append(customer.Aliases, customer.ID), func(name string) bool { return name == of.Customer })
 	d.Sums, err = r.hours(ctx, customer.ID, strings.Split(of.Meter.ID, ","), of.From, of.To)
-	if status := api.Status(err); status == http.StatusBadRequest || status == http.StatusNotFound {
+	if api.Unknown(err) {
 		err = fmt.Errorf("%w: %w", reconcile.ErrUnknown, err)
 	}
 	return d, denied(err)
@@ -150,7 +149,7 @@ func (r Records) TrySummaries(ctx context.Context) error {
 	}
 	if metrics := r.e.catalog.list(); err == nil && len(metrics) > 0 {
 		_, err = r.hours(ctx, nobody, []string{metrics[0].ID}, time.Now().Add(-time.Hour), time.Now())
-		if status := api.Status(err); status == http.StatusBadRequest || status == http.StatusNotFound {
+		if api.Unknown(err) {
 			return nil
 		}
 	}

@@ -2,12 +2,11 @@ package metronome
 
 import (
 	"errors"
-	"net/url"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -45,19 +44,18 @@ func Defaults() *Settings {
 
 // Validate implements exporter.Settings. The token may be missing: commands that send nothing don't need it.
 func (s *Settings) Validate() error {
-	var wrong setting.Problems
-	err := s.Token.Require(checkToken)
-	wrong.Check(err == nil, "token", "%v", err)
+	var wrong valid.Problems
+	wrong.Secret("token", s.Token, checkToken)
 	wrong.Check(s.Mode == "live" || s.Mode == "test", "mode", "must be live, if the token is for production, or test, if it is for a sandbox")
-	u, err := url.Parse(s.URL)
-	bare := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http") && strings.TrimSuffix(s.URL, "/") == u.Scheme+"://"+u.Host
+	u, bare := valid.URL(s.URL, "https", "http")
+	bare = bare && strings.TrimSuffix(s.URL, "/") == u.Scheme+"://"+u.Host
 	wrong.Check(bare, "url", "is not the address of an API: write https://host, without a path")
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
 	return wrong.Err()
 }
 
 func checkToken(text string) error {
-	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	if !valid.Visible(text) {
 		return errors.New("is not a token: write it without Bearer, spaces or line ends")
 	}
 	return nil
@@ -65,10 +63,8 @@ func checkToken(text string) error {
 
 // Warnings implements exporter.Doubtful.
 func (s *Settings) Warnings() error {
-	var doubts setting.Problems
-	if u, err := url.Parse(s.URL); err == nil {
-		doubts.Check(u.Scheme == "https" || setting.Loopback(u.Hostname()), "url", "the token is sent to %s unencrypted: use https", setting.Text(u.Host))
-	}
+	var doubts valid.Problems
+	doubts.Encrypted("url", s.URL, "http", "the token is")
 	return doubts.Err()
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 var _ exporter.Broker = (*Exporter)(nil)
@@ -26,11 +25,12 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	var unfit *unfitError
 	switch {
 	case errors.As(err, &unfit):
-		return []exporter.Finding{{What: unfit.what, Fix: unfit.fix}}
+		return risk.Failed(unfit.fix, "%v", unfit.what)
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return []exporter.Finding{{What: "there is no stream " + e.settings.Stream, Fix: "create it, or correct stream"}}
+		return risk.Failed("create it, or correct stream", "there is no stream %v", e.settings.Stream)
 	case err != nil:
-		return []exporter.Finding{{What: "the stream can't be reached: " + sanitize.Detail(err.Error()), Fix: "check servers, the credentials and their permissions"}}
+		return risk.Failed("check servers, the credentials and their permissions",
+			"the stream can't be reached: %v", err)
 	}
 	var r risk.Report
 	config := &c.stream.Config

@@ -8,7 +8,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -40,7 +39,7 @@ func judge(r *risk.Report, c *jetstream.StreamConfig) {
 	}
 	if c.MaxMsgsPerSubject > 0 && !c.DiscardNewPerSubject { // discard: new alone doesn't apply to this limit
 		r.Add(failsIf(unread || c.MaxMsgsPerSubject == 1), set("max_msgs_per_subject: -1, or discard: new and discard_new_per_subject: true"),
-			"stream %s keeps only the last %s of each subject, read or not", c.Name, units.Plural(int(c.MaxMsgsPerSubject), "message"))
+			"stream %s keeps only the last %s of each subject, read or not", c.Name, units.Plural(c.MaxMsgsPerSubject, "message"))
 	}
 	if c.AllowRollup {
 		r.Warn(set("allow_rollup_hdrs: false"), "stream %s allows rollups: a message of any other publisher can erase it", c.Name)
@@ -63,7 +62,7 @@ func (e *Exporter) interest(ctx context.Context, r *risk.Report, stream *jetstre
 	consumers, err := e.consumers(ctx)
 	switch {
 	case err != nil && stream.State.Consumers > 0:
-		r.Skip("let weir publish to $JS.API.CONSUMER.LIST."+name, "whether a consumer of stream %s is interested in each subject: %s", name, sanitize.Detail(err.Error()))
+		r.Skip("let weir publish to $JS.API.CONSUMER.LIST."+name, "whether a consumer of stream %s is interested in each subject: %s", name, err)
 		return
 	case len(consumers) > 0 && stream.Config.SubjectTransform != nil:
 		r.Skip("compare their filters with the transformed subjects", "whether a consumer of stream %s is interested in each subject, since the stream transforms them", name)

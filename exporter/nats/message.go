@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -23,7 +24,7 @@ func (s *Settings) selects() bool { return s.route().Varies() || strings.Contain
 func validSubject(text string) bool {
 	text = strings.Replace(text, tenant, "x", 1)
 	for token := range strings.SplitSeq(text, ".") {
-		if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("*>{}", r) }) {
+		if token == "" || !valid.Visible(token) || strings.ContainsAny(token, "*>{}") {
 			return false
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
-	"github.com/weir-relay/weir/internal/base/secure"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
@@ -68,7 +68,7 @@ func (s *Settings) Allows(kind string) bool { return s.route().Allows(kind) }
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
-	var wrong setting.Problems
+	var wrong valid.Problems
 	wrong.Check(len(s.Servers) > 0, "servers", "is missing: name the servers, such as nats://host:4222")
 	for _, server := range s.Servers {
 		u, err := url.Parse(server)
@@ -77,21 +77,15 @@ func (s *Settings) Validate() error {
 	}
 	wrong.Check(s.Stream != "", "stream", "is missing: name the JetStream stream")
 	wrong.Check(s.Subject != "", "subject", "is missing: name a subject of the stream")
-	s.route().Validate(&wrong, "subject")
+	s.route().Validate(&wrong.Problems, "subject")
 	for _, subject := range s.route().Names() {
 		wrong.Check(subject == "" || validSubject(subject), "subject",
 			"%s is not a subject to send to: write words with dots between them, without wildcards; only {tenant_key} and {kind} can be filled in", subject)
 	}
 	wrong.Check(s.User == "" || s.Password.IsSet(), "password", "is missing: user needs it")
 	wrong.Check(!s.Credentials.IsSet() || !s.Password.IsSet(), "credentials", "can't be used together with password: keep one of them")
-	for _, secret := range []struct {
-		path  setting.Path
-		value exporter.Secret
-		check func(string) error
-	}{{"credentials", s.Credentials, checkCredentials}, {"ca", s.CA, secure.CheckCA}, {"certificate", s.Certificate, secure.CheckCertificate}} {
-		err := secret.value.Require(secret.check)
-		wrong.Check(err == nil, secret.path, "%v", err)
-	}
+	wrong.Secret("credentials", s.Credentials, checkCredentials)
+	wrong.Certificates(s.CA, s.Certificate)
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
 	return wrong.Err()
 }

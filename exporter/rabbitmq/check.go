@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // Stores implements exporter.Broker.
@@ -24,7 +23,8 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	defer cancel()
 	l, err := dial(ctx, s)
 	if err != nil {
-		return []exporter.Finding{{What: "RabbitMQ takes no items: " + classify(response{err: err}).Detail, Fix: "check the server, and the lane's url, user and password"}}
+		return risk.Failed("check the server, and the lane's url, user and password",
+			"RabbitMQ takes no items: %v", classify(response{err: err}).Detail)
 	}
 	defer l.close()
 	defer l.until(ctx)()
@@ -35,7 +35,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 		r.Skip("set management_url", "%s: AMQP doesn't tell", unread)
 	} else if host, err := readHost(ctx, s); err != nil {
 		l.look(&r, s)
-		r.Skip("correct management_url, and give the user the tag management", "%s: %s", unread, sanitize.Detail(err.Error()))
+		r.Skip("correct management_url, and give the user the tag management", "%s: %s", unread, err)
 	} else {
 		major, _, _ := strings.Cut(fmt.Sprint(l.connection.Properties["version"]), ".")
 		n, err := strconv.Atoi(major)
@@ -61,7 +61,7 @@ func (l *link) look(r *risk.Report, s *Settings) {
 		case hasCode(err, amqp.ResourceLocked):
 			r.Fail(fixFleeting, "%s is exclusive: it is deleted with its messages when its consumer leaves", what)
 		case err != nil: // RabbitMQ 4.2.6 and 4.3.0 tell only users who may configure it
-			r.Skip("set management_url", "whether %s exists: %s", what, sanitize.Detail(err.Error()))
+			r.Skip("set management_url", "whether %s exists: %s", what, err)
 		}
 	}
 	switch {

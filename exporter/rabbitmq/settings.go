@@ -2,14 +2,12 @@ package rabbitmq
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
-	"github.com/weir-relay/weir/internal/base/secure"
-	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 )
 
 // Type makes lanes of type rabbitmq.
@@ -66,23 +64,20 @@ func (s *Settings) Allows(kind string) bool { return s.route().Allows(kind) }
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
-	var wrong setting.Problems
-	u, err := url.Parse(s.URL)
-	whole := err == nil && u.Host != "" && (u.Scheme == "amqps" || u.Scheme == "amqp") && u.RawQuery == "" && u.Fragment == ""
+	var wrong valid.Problems
+	u, whole := valid.URL(s.URL, "amqps", "amqp")
+	whole = whole && u.RawQuery == ""
 	wrong.Check(s.URL != "", "url", "is missing: set the server's address, amqps://host/vhost")
 	wrong.Check(s.URL == "" || whole, "url", "is not an address of RabbitMQ: write amqps://host/vhost")
 	wrong.Check(!whole || u.User == nil, "url", "has a user in it: set user and password instead")
 	wrong.Check(s.User != "", "user", "is missing: set the user as whom weir logs in")
 	wrong.Check(s.Password.IsSet(), "password", "is missing: set it, or password_file")
-	err = s.CA.Require(secure.CheckCA)
-	wrong.Check(err == nil, "ca", "%v", err)
-	err = s.Certificate.Require(secure.CheckCertificate)
-	wrong.Check(err == nil, "certificate", "%v", err)
+	wrong.Certificates(s.CA, s.Certificate)
 	wrong.Check(len(s.Exchange) <= maxShort, "exchange", "is longer than %d bytes", maxShort)
-	s.route().Validate(&wrong, "routing_key")
+	s.route().Validate(&wrong.Problems, "routing_key")
 	wrong.Check(!slices.ContainsFunc(s.route().Names(), func(key string) bool { return len(key) > maxShort }), "routing_key", "is longer than %d bytes", maxShort)
-	m, err := url.Parse(s.ManagementURL)
-	plain := err == nil && m.Host != "" && (m.Scheme == "https" || m.Scheme == "http") && m.User == nil && m.RawQuery == "" && m.Fragment == ""
+	m, plain := valid.URL(s.ManagementURL, "https", "http")
+	plain = plain && m.User == nil && m.RawQuery == ""
 	wrong.Check(s.ManagementURL == "" || plain, "management_url", "is not an address of the management plugin: write https://host:15671, without a user")
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
 	return wrong.Err()
@@ -90,13 +85,9 @@ func (s *Settings) Validate() error {
 
 // Warnings implements exporter.Doubtful.
 func (s *Settings) Warnings() error {
-	var doubts setting.Problems
-	if u, err := url.Parse(s.URL); err == nil {
-		doubts.Check(u.Scheme == "amqps" || setting.Loopback(u.Hostname()), "url", "items and the password are sent to %s unencrypted: use amqps", setting.Text(u.Host))
-	}
-	if u, err := url.Parse(s.ManagementURL); err == nil {
-		doubts.Check(u.Scheme != "http" || setting.Loopback(u.Hostname()), "management_url", "the password is sent to %s unencrypted: use https", setting.Text(u.Host))
-	}
+	var doubts valid.Problems
+	doubts.Encrypted("url", s.URL, "amqp", "items and the password are")
+	doubts.Encrypted("management_url", s.ManagementURL, "http", "the password is")
 	return doubts.Err()
 }
 

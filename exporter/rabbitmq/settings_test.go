@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-func valid() *Settings {
+func validSettings() *Settings {
 	s := Defaults()
 	s.URL, s.User, s.Password, s.Exchange = "amqps://rabbit.example.com/billing", "weir", exporter.NewSecret("hunter2"), "usage"
 	return s
@@ -27,7 +27,7 @@ func TestValidate(t *testing.T) {
 		"management_url: is not":   func(s *Settings) { s.ManagementURL = "https://weir:hunter2@rabbit.example.com" },
 		"concurrency: 0":           func(s *Settings) { s.Concurrency = 0 },
 	} {
-		s := valid()
+		s := validSettings()
 		change(s)
 		err := s.Validate()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -41,7 +41,7 @@ func TestValidate(t *testing.T) {
 
 func TestWarnings(t *testing.T) {
 	for url, warns := range map[string]bool{"amqp://rabbit.example.com/": true, "amqps://rabbit.example.com/": false, "amqp://localhost/": false} {
-		s := valid()
+		s := validSettings()
 		s.URL = url
 		if err := s.Warnings(); (err != nil) != warns {
 			t.Errorf("%s: got %v", url, err)

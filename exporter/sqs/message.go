@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -75,7 +76,7 @@ func body(payload string) string {
 // group returns an item's message group: its order key, or else its tenant; or the digest of one that SQS doesn't allow.
 func group(item *machine.Item) string {
 	key := cmp.Or(item.OrderKey, item.TenantKey)
-	if key == "" || len(key) > maxGroup || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	if key == "" || len(key) > maxGroup || !valid.Visible(key) {
 		return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(key)))
 	}
 	return key

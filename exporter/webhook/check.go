@@ -2,12 +2,11 @@ package webhook
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/exporter/internal/risk"
 )
 
 // tolerance is how far the clocks of sender and receiver may differ before receivers refuse signatures.
@@ -20,19 +19,18 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodHead, e.settings.URL, nil)
 	if err != nil {
-		return []exporter.Finding{{What: sanitize.Detail(err.Error()), Fix: "correct webhook.url"}}
+		return risk.Failed("correct webhook.url", "%v", err)
 	}
 	response, err := e.transport.RoundTrip(r)
 	if err != nil {
-		return []exporter.Finding{{What: "the receiver can't be reached: " + sanitize.Detail(err.Error()), Fix: "check the network, webhook.url and webhook.networks"}}
+		return risk.Failed("check the network, webhook.url and webhook.networks",
+			"the receiver can't be reached: %v", err)
 	}
 	response.Body.Close()
 	date, err := http.ParseTime(response.Header.Get("Date"))
 	if ahead := e.now().Sub(date).Round(time.Second); err == nil && ahead.Abs() > tolerance {
-		return []exporter.Finding{{
-			What: fmt.Sprintf("this machine's clock and the receiver's differ by %v: it will refuse signatures", ahead.Abs()),
-			Fix:  "synchronise the clocks of both",
-		}}
+		return risk.Failed("synchronise the clocks of both",
+			"this machine's clock and the receiver's differ by %v: it will refuse signatures", ahead.Abs())
 	}
 	return []exporter.Finding{{Severity: exporter.OK, What: "the receiver responds at " + r.URL.Host}}
 }

@@ -2,10 +2,10 @@ package webhook
 
 import (
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
@@ -70,9 +70,9 @@ func Defaults() *Settings {
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
-	var wrong setting.Problems
-	u, err := url.Parse(s.URL)
-	whole := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http") && u.User == nil && u.Fragment == ""
+	var wrong valid.Problems
+	u, whole := valid.URL(s.URL, "https", "http")
+	whole = whole && u.User == nil
 	wrong.Check(s.URL != "", "url", "is missing: set the address to which items are sent")
 	wrong.Check(s.URL == "" || whole, "url", "is not an address: write https://host/path; secrets belong in token or secret")
 	allowed, err := parseNetworks(s.Networks)
@@ -81,16 +81,11 @@ func (s *Settings) Validate() error {
 		err := allowed.checkHost(u.Hostname())
 		wrong.Check(err == nil, "url", "%v", err)
 	}
-	err = s.Secret.Require(func(text string) error { _, err := parseKeys(text); return err })
-	wrong.Check(err == nil, "secret", "%v", err)
-	err = s.Token.Require(checkToken)
-	wrong.Check(err == nil, "token", "%v", err)
-	for _, f := range []struct {
-		path setting.Path
-		text string
-	}{{"source", s.Source}, {"event_type", s.EventType}} {
-		wrong.Check(strings.IndexFunc(f.text, func(r rune) bool { return r <= ' ' || r > '~' }) < 0, f.path, "%s: use visible ASCII characters", f.text)
-	}
+	wrong.Secret("secret", s.Secret, func(text string) error { _, err := parseKeys(text); return err })
+	wrong.Secret("token", s.Token, checkToken)
+	const invisible = "%s: use visible ASCII characters"
+	wrong.Check(valid.Visible(s.Source), "source", invisible, s.Source)
+	wrong.Check(valid.Visible(s.EventType), "event_type", invisible, s.EventType)
 	wrong.Check(s.Format == Standard || s.Source != "", "source", "is missing: source and id together identify an event")
 	wrong.Check(s.MaxBody > 0, "max_body", "%d: must be above 0", s.MaxBody)
 	wrong.Check(s.Concurrency >= 0, "concurrency", "%d: must be at least 1, or 0 for the default", s.Concurrency)
@@ -100,12 +95,12 @@ func (s *Settings) Validate() error {
 
 // Warnings implements exporter.Doubtful.
 func (s *Settings) Warnings() error {
-	var doubts setting.Problems
+	var doubts valid.Problems
 	u, err := url.Parse(s.URL)
 	if err != nil {
 		return nil
 	}
-	doubts.Check(u.Scheme == "https" || setting.Loopback(u.Hostname()), "url", "items are sent to %s unencrypted: use https", setting.Text(u.Host))
+	doubts.Encrypted("url", s.URL, "http", "items are")
 	doubts.Check(s.Secret.IsSet() || s.Token.IsSet() || setting.Loopback(u.Hostname()), "secret", "is not set: whoever knows the address can send the receiver made-up items")
 	return doubts.Err()
 }

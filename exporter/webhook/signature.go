@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/exporter/internal/valid"
 )
 
 // keys are the signing keys: one, or during a rotation the old and the new one.
@@ -46,7 +48,7 @@ func (k keys) sign(id string, at time.Time, body []byte) string {
 }
 
 func checkToken(text string) error {
-	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	if !valid.Visible(text) {
 		return errors.New("is not a token: use visible ASCII characters without spaces")
 	}
 	return nil

@@ -32,8 +32,13 @@ func (r *Report) Skip(fix, format string, args ...any) {
 	r.Add(exporter.Unchecked, fix, "not checked: "+format, args...)
 }
 
-// Add adds a finding, unless the report has it.
+// Add adds a finding, unless the report has it. It shortens the errors among args, and removes their secrets.
 func (r *Report) Add(s exporter.Severity, fix, format string, args ...any) {
+	for i, arg := range args {
+		if err, ok := arg.(error); ok {
+			args[i] = sanitize.Detail(err.Error())
+		}
+	}
 	f := exporter.Finding{Severity: s, What: sanitize.Line(fmt.Sprintf(format, args...)), Fix: sanitize.Line(fix)}
 	if !slices.Contains(r.found, f) {
 		r.found = append(r.found, f)
@@ -64,5 +69,12 @@ func (r *Report) Or(format string, args ...any) []exporter.Finding {
 	if len(r.found) == 0 {
 		r.Add(exporter.OK, "", format, args...)
 	}
+	return r.found
+}
+
+// Failed returns the findings of a check that can't go on.
+func Failed(fix, format string, args ...any) []exporter.Finding {
+	var r Report
+	r.Fail(fix, format, args...)
 	return r.found
 }

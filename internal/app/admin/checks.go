@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -96,7 +95,7 @@ func (d *draft) howLong(ctx context.Context) error {
 	}
 	a := Answer{Question: "How long?"}
 	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(d.sends.lanes)) {
+	for name := range sorted.Map(d.sends.lanes) {
 		waits := "no relay runs it"
 		for _, r := range relays {
 			if l, runs := r.Lanes[name]; runs && waits != "" {

@@ -61,9 +61,9 @@ func unserved(f *Flow) (all []health.Problem) {
 		if l.Runs() || l.Since == nil || !f.Runs() && !l.Unknown() {
 			continue
 		}
-		n := health.Problem{Code: "unserved.lane", Level: health.Bad, Broken: l.Unknown(), Subject: health.Subject{Lane: l.Lane}, Since: l.Since, By: l.Closes,
+		n := health.Problem{Code: "unserved.lane", Level: health.Bad, Broken: l.Unknown(), Since: l.Since, By: l.Closes,
 			Text: fmt.Sprintf("%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane),
-			Fix:  "Configure the lane, or correct the producer's `exporter`."}
+			Fix:  "Configure the lane, or correct the producer's `exporter`."}.In(l.Lane)
 		if l.Source != "" {
 			n.Fix = fmt.Sprintf("The first is from source `%s`. %s", l.Source, n.Fix)
 		}
@@ -128,8 +128,8 @@ func troubles(f *Flow) (all []health.Problem) {
 			add(health.Problem{Code: "trouble.copy", Level: health.Bad, Text: fmt.Sprintf("`%s` sends nothing from this copy of the database.", r.Owner), Fix: r.Report.Away + "."})
 		}
 		for _, t := range r.Report.Troubles {
-			n := health.Problem{Code: "trouble." + string(t.Step), Level: health.Warn, Subject: health.Subject{Lane: t.Lane}, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
-				Cause: t.Error, Fix: cmp.Or(t.Fix, "run `weir doctor`")}
+			n := health.Problem{Code: "trouble." + string(t.Step), Level: health.Warn, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
+				Cause: t.Error, Fix: cmp.Or(t.Fix, "run `weir doctor`")}.In(t.Lane)
 			if t.Blocks() {
 				n.Level, n.Text = health.Bad, n.Text+" Items wait."
 			}
@@ -147,11 +147,11 @@ func standstills(f *Flow) (all []health.Problem) {
 	for _, l := range f.Lanes {
 		switch {
 		case l.HaltedBy != 0:
-			all = append(all, health.Problem{Code: "halted.lane", Level: health.Warn, Broken: true, Subject: health.Subject{Lane: l.Lane}, Item: l.HaltedBy, By: l.Closes,
+			all = append(all, health.Problem{Code: "halted.lane", Level: health.Warn, Broken: true, Item: l.HaltedBy, By: l.Closes,
 				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
-				Fix:  "The lane keeps its order, and continues when that item is settled."})
+				Fix:  "The lane keeps its order, and continues when that item is settled."}.In(l.Lane))
 		case l.Paused != nil:
-			n := health.Problem{Code: "paused.lane", Subject: health.Subject{Lane: l.Lane}, Since: &l.Paused.Pause.Since}
+			n := health.Problem{Code: "paused.lane", Since: &l.Paused.Pause.Since}.In(l.Lane)
 			text := fmt.Sprintf("`%s` is paused, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
 			n.Text, n.Fix = "No action needed: lane "+text, "No attempts are used up, and nothing is lost. It tries again by itself"
 			if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {

@@ -100,8 +100,8 @@ func unverifiable(f *Flow) (all []health.Problem) {
 			continue
 		}
 		v := l.Relays[i].Report.Verifying
-		n := health.Problem{Code: "unverified.sums", Level: health.Warn, Subject: health.Subject{Lane: l.Lane}, Cause: v.Error, Fix: "weir tries again by itself.",
-			Text: fmt.Sprintf("The items of lane `%s` can't be compared with %s's sums. They are still sent.", l.Lane, l.Provider())}
+		n := health.Problem{Code: "unverified.sums", Level: health.Warn, Cause: v.Error, Fix: "weir tries again by itself.",
+			Text: fmt.Sprintf("The items of lane `%s` can't be compared with %s's sums. They are still sent.", l.Lane, l.Provider())}.In(l.Lane)
 		if v.Denied {
 			n.Fix = "Grant the permission, or set `reconcile.enabled` to false."
 		}

@@ -2,10 +2,10 @@ package admin
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -14,8 +14,7 @@ import (
 // that is embedded in another program.
 func announced(f *Flow) (all []health.Problem) {
 	for _, r := range f.Relays {
-		for _, name := range slices.Sorted(maps.Keys(r.Lanes)) {
-			l := r.Lanes[name]
+		for name, l := range sorted.Map(r.Lanes) {
 			waits := l.Waits
 			if r.Report != nil { // it is newer, and has the lane's troubles and its pause
 				waits = r.Report.Lanes[name].OldItems
@@ -31,10 +30,10 @@ func announced(f *Flow) (all []health.Problem) {
 					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}
 			if l.Elsewhere > 0 {
-				all = append(all, health.Problem{Code: "copy.identities", Level: health.Bad, Subject: health.Subject{Lane: name},
+				all = append(all, health.Problem{Code: "copy.identities", Level: health.Bad,
 					Text: fmt.Sprintf("Another database sends items with the same identities: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
 					Fix: "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
-						"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."})
+						"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."}.In(name))
 			}
 		}
 	}

@@ -3,9 +3,7 @@ package config
 import (
 	"errors"
 	"io/fs"
-	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 
@@ -13,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // held is a secret, and implements exporter.SecretSource. If it is in a file, it has no text before Open.
@@ -112,7 +111,7 @@ func (c *Config) allHeld() []*held {
 		{path: "http.console.users", given: c.HTTP.Console.Users, file: c.HTTP.Console.UsersFile},
 		{path: "usage.ingest.token", given: c.Usage.Ingest.Token, file: c.Usage.Ingest.TokenFile},
 	}
-	for _, lane := range slices.Sorted(maps.Keys(c.Lanes)) {
+	for lane := range sorted.Map(c.Lanes) {
 		all = append(all, c.heldBy(lane)...)
 	}
 	return all

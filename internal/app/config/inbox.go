@@ -1,12 +1,11 @@
 package config
 
 import (
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // Inbox says which records of weir.inbox the relay removes.
@@ -37,7 +36,7 @@ func (c *Config) Repeats(consumer string) (longest time.Duration) {
 }
 
 func (c *Config) validateInbox(wrong *setting.Problems) {
-	for _, name := range slices.Sorted(maps.Keys(c.Inbox.Consumers)) {
+	for name := range sorted.Map(c.Inbox.Consumers) {
 		keep := c.Inbox.Consumers[name].Keep
 		wrong.Check(keep > c.Repeats(name), setting.Path("inbox.consumers."+name+".keep"),
 			"%v: a message may come again for %v, and would take effect twice: lengthen it", keep, c.Repeats(name))

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -39,7 +40,7 @@ type Flag struct {
 // all sets all settings, and reports variables and flags that match none.
 func (o *overlay) all(text []byte) {
 	o.group(reflect.ValueOf(o.Config).Elem(), o.parse(text), "")
-	for _, name := range slices.Sorted(maps.Keys(o.env)) {
+	for name := range sorted.Map(o.env) {
 		from := Origin{"env", name}
 		if !variableName.MatchString(name) {
 			from.Place = prefix + redact.Quote(name)
@@ -102,7 +103,7 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 		})
 	}
 	what := map[string]string{"lanes": "lane name", "databases": "label"}[path]
-	for _, name := range slices.Sorted(maps.Keys(given)) {
+	for name := range sorted.Map(given) {
 		if what != "" && !laneName.MatchString(name) {
 			o.refuse(o.place(given[name]), path, redact.Quote(name)+" is not a valid "+what+": use up to 63 characters from a to z, 0 to 9 and _, and begin with a letter")
 			continue

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,8 +20,8 @@ const defaultKeep = 400 * 24 * time.Hour
 
 // Removals returns the rules of the lanes that remove items, in the order of their names.
 func (c *Config) Removals() (rules []machine.Retention) {
-	for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
-		if l := c.Lanes[name]; l.Remove != "never" {
+	for name, l := range sorted.Map(c.Lanes) {
+		if l.Remove != "never" {
 			accepted := l.Remove == "accepted"
 			rules = append(rules, machine.Retention{Lane: name, Keep: l.Keep, Accepted: accepted, KeepAbandoned: !accepted})
 		}

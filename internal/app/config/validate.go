@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -27,8 +28,8 @@ func (c *Config) validate() (errs []error) {
 		wrong.Add("policy", c.Policy.Validate())
 		wrong.Check(c.Reconcile.Allowance >= 0, "reconcile.read_allowance", "%d: must be at least 1, or 0 for the default", c.Reconcile.Allowance)
 		wrong.Check(c.Reconcile.RequestsPerHour > 0, "reconcile.requests_per_hour", "%d: must be at least 1", c.Reconcile.RequestsPerHour)
-		for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
-			c.validateLane(&wrong, name, c.Lanes[name])
+		for name, l := range sorted.Map(c.Lanes) {
+			c.validateLane(&wrong, name, l)
 		}
 		c.validateHeld(&wrong)
 		c.validateUsage(&wrong)
@@ -99,8 +100,8 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 	wrong.Add("usage", count.ValidateMeters(c.Usage.Meters))
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
 		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, and late usage needs its window", c.Usage.KeepWindows)
-	for _, name := range slices.Sorted(maps.Keys(c.Usage.Meters)) {
-		m, at := c.Usage.Meters[name], setting.Path("usage.meters."+name)
+	for name, m := range sorted.Map(c.Usage.Meters) {
+		at := setting.Path("usage.meters." + name)
 		_, ok := c.Lanes[m.Lane]
 		wrong.Check(ok, at+".lane", "there is no lane %s%s", m.Lane, setting.Text(setting.DidYouMean(m.Lane, slices.Collect(maps.Keys(c.Lanes)))))
 		if ok && m.Feature != "" {

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -35,7 +35,7 @@ func (c *Config) Warnings() []string {
 	if c.HTTP.Webhooks != "" && !c.takesWebhooks() {
 		warn("http.webhooks", "has no effect, because no lane has a stripe.webhook_secret")
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
+	for name := range sorted.Map(c.Lanes) {
 		c.warnLane(name, c.Lanes[name], warn)
 	}
 	if need := len(c.Lanes) + 2; c.Database.PoolSize < need {

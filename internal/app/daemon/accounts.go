@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -68,7 +67,7 @@ func (s *billingLanes) open() error {
 		Sparing:    sparing(s.config),
 		Mismatches: func(lane string) func() { return s.mismatches.WithLabelValues(lane).Inc },
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.config.Lanes)) {
+	for name := range sorted.Map(s.config.Lanes) {
 		if !s.config.Bills(name) {
 			continue
 		}

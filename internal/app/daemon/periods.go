@@ -3,13 +3,13 @@ package daemon
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/usage/count"
@@ -49,7 +49,7 @@ func (w *work) keepCalendar() {
 			k.learners = append(k.learners, learner)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Usage.Meters)) {
+	for name := range sorted.Map(c.Usage.Meters) {
 		if c.Usage.Meters[name].Repeat {
 			k.repeated = append(k.repeated, name)
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/internal/core/fanout"
@@ -94,7 +94,7 @@ func newSites(with Config, accounts *billingLanes, hooks relay.Hooks, registry *
 
 // openLanes makes an exporter for each configured lane.
 func (s *site) openLanes() error {
-	for _, name := range slices.Sorted(maps.Keys(s.Settings.Lanes)) {
+	for name := range sorted.Map(s.Settings.Lanes) {
 		made, err := s.accounts.sender(name, s.Pool)
 		if err != nil {
 			return err

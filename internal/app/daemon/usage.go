@@ -102,8 +102,8 @@ func laneModes(sending []relay.LaneConfig) map[string]string {
 	return modes
 }
 
-// meters returns what the configuration says about the meters of raw usage.
-func (s *billingLanes) meters(c *config.Config, modes map[string]string) json.RawMessage {
+// describeMeters returns what the configuration says about the meters of raw usage.
+func describeMeters(c *config.Config, modes map[string]string) json.RawMessage {
 	meters, addresses := maps.Clone(c.Usage.Meters), map[string]count.Address{}
 	for name := range c.Lanes { // those without a mode take any
 		a := c.Account(name)

@@ -38,7 +38,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Lanes:         sending,
 		Home:          c.Home,
 		Version:       s.with.Version,
-		Meters:        accounts.meters(c, laneModes(sending)),
+		Meters:        describeMeters(c, laneModes(sending)),
 		Missing:       func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
 		Owner:         c.Relay.Owner,
 		Servers:       s.servers,

@@ -89,9 +89,12 @@ func findingOf(check string, p health.Problem) Finding {
 	return f
 }
 
-// trouble reports that a check itself has failed.
-func (d *Doctor) trouble(check string, err error) {
-	d.add(check, Fail, Explain(err), "can't be checked: %s", pgerr.Text(err))
+// failed adds the finding that a check itself has failed, if there is an error, and reports whether there is.
+func (d *Doctor) failed(check string, err error) bool {
+	if err != nil {
+		d.add(check, Fail, Explain(err), "can't be checked: %s", pgerr.Text(err))
+	}
+	return err != nil
 }
 
 // UnreachableError is returned if a database can't be reached.

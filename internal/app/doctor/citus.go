@@ -16,9 +16,7 @@ func (d *Doctor) citus(ctx context.Context) {
 		move    = "list the workers under databases instead, as docs/citus.md shows"
 	)
 	n, err := citus.Look(ctx, d.db)
-	if err != nil {
-		d.trouble(check, err)
-	}
+	d.failed(check, err)
 	if d.node = n; n == nil {
 		return
 	}

@@ -28,8 +28,7 @@ func (d *Doctor) commit(ctx context.Context) {
 	case <-time.After(5 * time.Second):
 		waits, standbys, err := machine.Unacknowledged(ctx, d.db)
 		switch {
-		case err != nil:
-			d.trouble(check, err)
+		case d.failed(check, err):
 		case waits > 0 && d.blameStream(ctx, check, standbys):
 		case waits > 0:
 			stalled := &machine.UnacknowledgedError{Standbys: standbys}
@@ -84,8 +83,7 @@ const longTransaction = 10 * time.Minute
 func (d *Doctor) longTransactions(ctx context.Context, limit time.Duration) {
 	const check = "transactions"
 	found, err := machine.Transactions(ctx, d.db)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	if len(found) == 0 || found[0].Age <= limit {

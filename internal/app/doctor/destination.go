@@ -15,8 +15,7 @@ func (d *Doctor) destination(ctx context.Context, name string, e exporter.Export
 	}
 	check := "lane " + name
 	known, err := home.ReadDestinations(ctx, d.db)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	ours := relay.Describe(d.Config.Lanes[name].Type, e)
@@ -25,8 +24,7 @@ func (d *Doctor) destination(ctx context.Context, name string, e exporter.Export
 		return
 	}
 	relays, err := home.Relays(ctx, d.db)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	for _, scope := range known.Beyond(name, ours) {

@@ -11,8 +11,7 @@ func (d *Doctor) home(ctx context.Context) {
 	const check = "home"
 	found, err := d.Look(d.db).Look(ctx)
 	switch {
-	case err != nil:
-		d.trouble(check, err)
+	case d.failed(check, err):
 	case !found.Kind.Goes():
 		d.add(check, Fail, "run weir adopt, which says more", "this database %s: relays send nothing from it", found.Kind)
 	case found.Kind != home.Same:

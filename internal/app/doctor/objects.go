@@ -94,8 +94,7 @@ func (d *Doctor) halves(ctx context.Context) {
 		far, err = fmt.Sprintf(" up to id %d, where the check ran out of time; weir mend checks all items", upTo), nil
 	}
 	switch {
-	case err != nil:
-		d.trouble("items", err)
+	case d.failed("items", err):
 	case unstaged+orphaned > 0:
 		d.add("items", Fail, "run weir mend", "%s without a delivery row, never sent; %s without an item%s",
 			units.Plural(unstaged, "item"), units.Plural(orphaned, "delivery row"), far)

@@ -74,8 +74,7 @@ func (d *Doctor) pending(ctx context.Context) {
 SELECT (SELECT count(*) FROM pg_replication_slots), quote_ident(current_user), `+onDemandSQL+`,
        has_table_privilege('pg_file_settings', 'SELECT') AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')`).
 		Scan(&slots, &role, &onDemand, &readable)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	needed := map[string]need{}
@@ -92,8 +91,7 @@ SELECT (SELECT count(*) FROM pg_replication_slots), quote_ident(current_user), `
 	}
 	settings, err := fetch.Structs[configured](ctx, d.db, "read settings", fmt.Sprintf(configuredSQL, next),
 		slices.Collect(maps.Keys(needed)))
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	for _, s := range settings {

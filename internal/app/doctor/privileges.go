@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -18,8 +17,7 @@ import (
 func (d *Doctor) privileges(ctx context.Context) {
 	var usage bool
 	var role string
-	if err := d.db.QueryRow(ctx, `SELECT has_schema_privilege('weir', 'USAGE'), current_user`).Scan(&usage, &role); err != nil {
-		d.trouble("privileges", err)
+	if err := d.db.QueryRow(ctx, `SELECT has_schema_privilege('weir', 'USAGE'), current_user`).Scan(&usage, &role); d.failed("privileges", err) {
 		return
 	}
 	if !usage {
@@ -28,7 +26,7 @@ func (d *Doctor) privileges(ctx context.Context) {
 	}
 	missing, err := d.lacks(ctx, d.relayNeeds())
 	var commands []string
-	for _, command := range slices.Sorted(maps.Keys(commandNeeds)) {
+	for command := range sorted.Map(commandNeeds) {
 		lacking, failed := d.lacks(ctx, commandNeeds[command])
 		err = cmp.Or(err, failed)
 		for _, privilege := range lacking {
@@ -36,8 +34,7 @@ func (d *Doctor) privileges(ctx context.Context) {
 		}
 	}
 	switch {
-	case err != nil:
-		d.trouble("privileges", err)
+	case d.failed("privileges", err):
 	case len(missing) > 0:
 		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/roles.md", pgx.Identifier{role}.Sanitize()),
 			"role %s lacks %s", role, strings.Join(missing, ", "))
@@ -51,7 +48,7 @@ func (d *Doctor) privileges(ctx context.Context) {
 // producers looks for roles that may set columns of weir.outbox and weir.usage that producers must not set.
 func (d *Doctor) producers(ctx context.Context) {
 	const check = "producers"
-	sound := true
+	before := len(d.findings)
 	for _, table := range []struct{ name, harm string }{
 		{"weir.outbox", "a producer that chooses low ids gets its items sent before others"},
 		{"weir.usage", "a row with a wrong xact is counted twice, or never"},
@@ -63,19 +60,14 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
  ORDER BY 1`, table.name)
 		names := strings.Join(roles, ", ")
 		switch {
-		case err != nil:
-			d.trouble(check, err)
+		case d.failed(check, err):
 		case len(roles) > 0:
 			d.add(check, Warn, fmt.Sprintf("REVOKE INSERT ON %s FROM %s, then grant the columns that docs/roles.md lists", table.name, names),
 				"%s may insert every column of %s: %s", names, table.name, table.harm)
-		default:
-			continue
 		}
-		sound = false
 	}
 	excess, err := migrations.Excess(ctx, d.db)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	beyond := map[string][]string{}
@@ -84,12 +76,11 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 			beyond[p.Role] = append(beyond[p.Role], p.Object+": "+may)
 		}
 	}
-	for _, role := range slices.Sorted(maps.Keys(beyond)) {
-		sound = false
+	for role := range sorted.Map(beyond) {
 		d.add(check, Warn, fmt.Sprintf("REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
 			"then grant what docs/roles.md lists for it", role), "%s may do more than docs/roles.md grants: %s", role, strings.Join(beyond[role], "; "))
 	}
-	if sound {
+	if len(d.findings) == before {
 		d.ok(check, "only the owner may choose the ids and times of items and usage")
 	}
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -31,7 +30,7 @@ type provider struct {
 // AskProviders returns Providers that ask when a Doctor first needs them. The caller closes them.
 func AskProviders(ctx context.Context, c *config.Config, log *slog.Logger) *Providers {
 	return &Providers{sync.OnceValue(func() (all []provider) {
-		for _, name := range slices.Sorted(maps.Keys(c.Lanes)) {
+		for name := range sorted.Map(c.Lanes) {
 			all = append(all, ask(ctx, c, name, log))
 		}
 		return all

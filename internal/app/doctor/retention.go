@@ -15,9 +15,7 @@ const oldestChecked = 100_000
 func (d *Doctor) retention(ctx context.Context) {
 	const check = "retention"
 	rules, unasked, err := d.Config.RemovalsIn(ctx, d.db)
-	if err != nil {
-		d.trouble(check, err)
-	}
+	d.failed(check, err)
 	for _, lane := range unasked {
 		d.add(check, Note, "to remove old items, set lanes."+lane+".remove", "lane %s keeps all items, since the database comes from release 77ac999", lane)
 	}
@@ -30,14 +28,13 @@ func (d *Doctor) retention(ctx context.Context) {
 		rule.Keep += retention.SettledWithin + 2*d.Config.Retention.Interval // by then a relay has come by
 		old, err := retention.Count(ctx, machine.NewStore(d.db, d.Config.Policy), rule, oldestChecked)
 		switch {
-		case err != nil:
-			d.trouble(check, err)
+		case d.failed(check, err):
 			return
 		case old.Due > 0:
 			d.add(check, Warn, "start a relay with these settings; if one runs, its log says why, and weir migrate roles grants what it lacks",
-				"nothing removes the old items of lane %s: at least %s stayed for more than %s", lane, units.Plural(int(old.Due), "item"), keep)
+				"nothing removes the old items of lane %s: at least %s stayed for more than %s", lane, units.Plural(old.Due, "item"), keep)
 		case old.Unconfirmed > 0:
-			d.add(check, Warn, choose, "lane %s keeps at least %s for more than %s, since nothing confirms them", lane, units.Plural(int(old.Unconfirmed), "accepted item"), keep)
+			d.add(check, Warn, choose, "lane %s keeps at least %s for more than %s, since nothing confirms them", lane, units.Plural(old.Unconfirmed, "accepted item"), keep)
 		case !rule.Accepted && !d.Config.Confirms(lane):
 			d.add(check, Note, choose, "lane %s removes only confirmed items, and the relay confirms none: its items stay", lane)
 		default:

@@ -25,8 +25,7 @@ SELECT current_setting('server_version_num')::int, current_setting('server_versi
        pg_is_in_recovery(), current_setting('synchronous_commit'), current_setting('synchronous_standby_names'), clock_timestamp()`).
 		Scan(&version, &name, &encoding, &standby, &synchronous, &standbys, &clock)
 	after := time.Now()
-	if err != nil {
-		d.trouble("server", err)
+	if d.failed("server", err) {
 		return
 	}
 	switch major := version / 10000; {
@@ -82,15 +81,13 @@ func (d *Doctor) schema(ctx context.Context) bool {
 	var present bool
 	err := d.db.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'weir' AND c.relname = 'deliveries')`).Scan(&present)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return false
 	}
 	if !present {
 		renamed, err := migrations.Renamed(ctx, d.db)
 		switch {
-		case err != nil:
-			d.trouble(check, err)
+		case d.failed(check, err):
 		case renamed != "":
 			d.add(check, Fail, renamed, "somebody has renamed or moved weir's tables")
 		default:
@@ -102,8 +99,7 @@ SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamesp
 	switch {
 	case pgerr.Missing(err):
 		d.add(check, Note, "", "exists; its version is unknown, because this role may not read weir.migrations")
-	case err != nil:
-		d.trouble(check, err)
+	case d.failed(check, err):
 	case len(difference.Missing) > 0:
 		d.add(check, Fail, "run weir migrate up", "is older than this program: it lacks %s", Numbered(difference.Missing))
 	case len(difference.Unknown) > 0:
@@ -124,8 +120,7 @@ SELECT datname, datcollversion, pg_database_collation_actual_version(oid)
   FROM pg_database
  WHERE datname = current_database()`).Scan(&database, &recorded, &actual)
 	switch {
-	case err != nil:
-		d.trouble("collation", err)
+	case d.failed("collation", err):
 	case recorded == nil || actual == nil:
 		d.ok("collation", "the sort order doesn't depend on the system's libraries")
 	case *recorded != *actual:

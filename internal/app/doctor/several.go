@@ -24,8 +24,7 @@ func (d *Doctor) locate(ctx context.Context) {
 	var started time.Time
 	var port string
 	err := d.db.QueryRow(ctx, `SELECT pg_postmaster_start_time(), current_setting('port'), current_database()`).Scan(&started, &port, &d.place.database)
-	if err != nil {
-		d.trouble("databases", err)
+	if d.failed("databases", err) {
 		return
 	}
 	d.place.server = fmt.Sprint(started.UnixMicro(), ":", port)

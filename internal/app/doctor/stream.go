@@ -21,8 +21,7 @@ import (
 func (d *Doctor) stream(ctx context.Context) {
 	defer d.Turns.take(d.place.server)()
 	slot, err := replication.Inspect(ctx, d.db, d.Config.Replication.Slot)
-	if err != nil {
-		d.trouble("slot", err)
+	if d.failed("slot", err) {
 		return
 	}
 	d.walSettings(ctx, slot)
@@ -50,8 +49,7 @@ SELECT current_setting('wal_level'), `+onDemandSQL+`,
        current_setting('max_wal_senders')::int, (SELECT count(*) FROM pg_stat_replication),
        (SELECT setting::bigint FROM pg_settings WHERE name = 'max_slot_wal_keep_size')`).
 		Scan(&level, &onDemand, &slots, &usedSlots, &senders, &usedSenders, &keep)
-	if err != nil {
-		d.trouble("wal_level", err)
+	if d.failed("wal_level", err) {
 		return
 	}
 	switch {
@@ -87,8 +85,7 @@ func (d *Doctor) publication(ctx context.Context) {
 	name := d.Config.Replication.Publication
 	published, err := migrations.Published(ctx, d.db, name)
 	switch {
-	case err != nil:
-		d.trouble("publication", err)
+	case d.failed("publication", err):
 	case !published:
 		fix := "run weir migrate up, which recreates it"
 		if name != "weir" {
@@ -105,8 +102,7 @@ func (d *Doctor) publication(ctx context.Context) {
 func (d *Doctor) slot(ctx context.Context, s replication.SlotInfo) {
 	name := d.Config.Replication.Slot
 	var database string
-	if err := d.db.QueryRow(ctx, `SELECT current_database()`).Scan(&database); err != nil {
-		d.trouble("slot", err)
+	if err := d.db.QueryRow(ctx, `SELECT current_database()`).Scan(&database); d.failed("slot", err) {
 		return
 	}
 	switch {
@@ -196,8 +192,7 @@ SELECT r.rolname = current_user, r.rolsuper,
  WHERE r.rolname = $1`, role).Scan(&same, &super, &granted)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows): // a managed server or a pooler may use another name for it
-	case err != nil:
-		d.trouble(check, err)
+	case d.failed(check, err):
 	case same: // config warns of it
 	case super:
 		d.add(check, Warn, fmt.Sprintf("ALTER ROLE %s NOSUPERUSER REPLICATION", pgx.Identifier{role}.Sanitize()), "%s is a superuser, but the stream only needs REPLICATION", role)
@@ -216,8 +211,7 @@ func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (sam
 	switch {
 	case errors.As(err, &pg) && pg.Code == "42501": // a managed server may refuse it
 		d.ok("replication", "connects")
-	case err != nil:
-		d.trouble("replication", err)
+	case d.failed("replication", err):
 	case id != system || name != database:
 		d.add("replication", Fail, "set both to the same database",
 			"database.url leads to database %s of system %s, database.replication_url to %s of %s", name, id, database, system)

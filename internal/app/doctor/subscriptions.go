@@ -2,10 +2,9 @@ package doctor
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/subscription"
 )
@@ -16,7 +15,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 	all, err := subscription.ReadStatus(ctx, d.db)
 	if err != nil {
 		if len(d.Config.Subscriptions) > 0 || !pgerr.Missing(err) { // a relay that follows none need not read them
-			d.trouble(check, err)
+			d.failed(check, err)
 		}
 		return
 	}
@@ -27,8 +26,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 	for _, s := range all {
 		found[s.Name] = s
 	}
-	for _, name := range slices.Sorted(maps.Keys(found)) {
-		s := found[name]
+	for name, s := range sorted.Map(found) {
 		_, follows := d.Config.Subscriptions[name]
 		var err error
 		if follows {
@@ -45,7 +43,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)
 		default:
-			d.ok(check, "%s has enqueued %s", name, units.Plural(int(s.Items), "item"))
+			d.ok(check, "%s has enqueued %s", name, units.Plural(s.Items, "item"))
 		}
 	}
 }

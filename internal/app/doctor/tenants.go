@@ -12,22 +12,18 @@ import (
 func (d *Doctor) tenants(ctx context.Context) {
 	const check = "tenants"
 	var err error
-	if d.name, err = count.ReadName(ctx, d.db); err != nil {
-		d.trouble(check, err)
+	if d.name, err = count.ReadName(ctx, d.db); d.failed(check, err) {
 		return
 	}
 	if d.name.Twin != "" && !d.Among {
 		d.findings = append(d.findings, sameName(d.Config.Label(), d.name.Twin, d.name))
 	}
 	if d.Among {
-		if d.levels, err = count.ReadLevels(ctx, d.db); err != nil {
-			d.trouble(check, err)
-		}
+		d.levels, err = count.ReadLevels(ctx, d.db)
+		d.failed(check, err)
 	}
 	split, err := count.ReadSplit(ctx, d.db, 10)
-	if err != nil {
-		d.trouble(check, err)
-	}
+	d.failed(check, err)
 	for _, t := range split {
 		move := fmt.Sprintf("weir usage move %s --database %s --to %s", sanitize.Argument(t.TenantKey), d.Config.Label(), t.Other)
 		if t.Moved {

@@ -2,10 +2,9 @@ package doctor
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -16,8 +15,7 @@ func (d *Doctor) usage(ctx context.Context) {
 		return
 	}
 	missing, err := d.lacks(ctx, needsUsage)
-	if err != nil {
-		d.trouble(check, err)
+	if d.failed(check, err) {
 		return
 	}
 	if len(missing) > 0 {
@@ -32,8 +30,7 @@ func (d *Doctor) usage(ctx context.Context) {
 
 // series warns of meters that may send Stripe more combinations of dimensions than it takes.
 func (d *Doctor) series() {
-	for _, name := range slices.Sorted(maps.Keys(d.Config.Usage.Meters)) {
-		m := d.Config.Usage.Meters[name]
+	for name, m := range sorted.Map(d.Config.Usage.Meters) {
 		if d.Config.Promises(m.Lane).LimitsSeries && m.MaxSeries > count.StripeSeries && len(m.Dimensions) > 0 && m.Aggregate != "last" {
 			d.add("usage", Warn, "remove max_series, and use fewer dimensions or split the meter",
 				"usage.meters.%s.max_series is %d, but Stripe takes only %d combinations of dimensions for a customer and meter", name, m.MaxSeries, count.StripeSeries)

@@ -19,8 +19,7 @@ SELECT current_setting('autovacuum')::bool,
   LEFT JOIN pg_stat_user_tables s ON s.relid = c.oid
  WHERE c.oid = 'weir.deliveries'::regclass`).Scan(&on, &table, &dead, &live)
 	switch {
-	case err != nil:
-		d.trouble("autovacuum", err)
+	case d.failed("autovacuum", err):
 	case !on:
 		d.add("autovacuum", Fail, "set autovacuum = on", "is off on this server, so weir's tables grow with every delivery")
 	case !table:

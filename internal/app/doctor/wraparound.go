@@ -38,7 +38,5 @@ func (d *Doctor) wraparound(ctx context.Context) {
 			"the %s ids of database %s are near wraparound: within %d million more, the server refuses all writes", kind, database, (idsMost-age)/1e6)
 		return nil
 	})
-	if err != nil {
-		d.trouble(check, err)
-	}
+	d.failed(check, err)
 }

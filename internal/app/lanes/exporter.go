@@ -56,10 +56,10 @@ func open[E any](settings *config.Config, name string, log *slog.Logger, make fu
 	changed := func(secret string, found config.Secret, err error) {
 		Reread(log, "the "+strings.ReplaceAll(secret[strings.LastIndexByte(secret, '.')+1:], "_", " "))(found, err)
 	}
-	if err := settings.Open(name, changed); err != nil {
-		return made, &SettingsError{name, err}
+	if err = settings.Open(name, changed); err == nil {
+		made, err = make(exporter.Lane{Name: name, Logger: log})
 	}
-	if made, err = make(exporter.Lane{Name: name, Logger: log}); err != nil {
+	if err != nil {
 		return made, &SettingsError{name, err}
 	}
 	return made, nil

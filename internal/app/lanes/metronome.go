@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -17,9 +16,9 @@ import (
 
 func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *slog.Logger) (Billing, error) {
 	var uses []metronome.Use
-	for _, name := range slices.Sorted(maps.Keys(events(c, lane))) {
+	for name, event := range sorted.Map(events(c, lane)) {
 		m := c.Usage.Meters[name]
-		uses = append(uses, metronome.Use{Name: name, Aggregate: m.Aggregate, Event: c.Event(name), Dimensions: m.Dimensions})
+		uses = append(uses, metronome.Use{Name: name, Aggregate: m.Aggregate, Event: event, Dimensions: m.Dimensions})
 	}
 	e, err := open(c, lane, log, func(exporter.Lane) (*metronome.Exporter, error) { return metronome.NewFor(*s, uses) })
 	if err != nil {

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -39,7 +39,7 @@ const (
 // changes a meter that exists.
 func StripeMeters(ctx context.Context, c *config.Config, log *slog.Logger, apply bool) ([]StripeMeter, error) {
 	all := []StripeMeter{}
-	for _, lane := range slices.Sorted(maps.Keys(c.Lanes)) {
+	for lane := range sorted.Map(c.Lanes) {
 		uses := stripeUses(c, lane)
 		if len(uses) == 0 || c.Promises(lane) != provider.Stripe {
 			continue
@@ -129,8 +129,8 @@ func Stripe(settings *config.Config, name string, log *slog.Logger, prepare func
 
 // stripeUses returns the meters of raw usage that a Stripe lane sends, in the order of their names.
 func stripeUses(c *config.Config, lane string) (uses []account.Use) {
-	for _, name := range slices.Sorted(maps.Keys(events(c, lane))) {
-		uses = append(uses, account.Use{Name: name, Aggregate: c.Usage.Meters[name].Aggregate, Event: c.Event(name)})
+	for name, event := range sorted.Map(events(c, lane)) {
+		uses = append(uses, account.Use{Name: name, Aggregate: c.Usage.Meters[name].Aggregate, Event: event})
 	}
 	return uses
 }

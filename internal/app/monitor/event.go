@@ -125,7 +125,7 @@ func (j *journal) lane(s *sample, was, l *relay.LaneStatus) {
 	}
 	for _, state := range machine.States {
 		if n := l.Attention[state]; n > 0 && was.Attention != nil && was.Attention[state] == 0 {
-			j.tell(s, Event{Kind: string(state), Lane: l.Name, Level: health.Warn}, "%s of lane `%s` became %s.", units.Plural(int(n), "item"), l.Name, state)
+			j.tell(s, Event{Kind: string(state), Lane: l.Name, Level: health.Warn}, "%s of lane `%s` became %s.", units.Plural(n, "item"), l.Name, state)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func checkRefused(ctx context.Context, in *Inspection) error {
 func checkOldItems(ctx context.Context, in *Inspection) error {
 	all, err := machine.NewStore(in.DB, machine.DefaultPolicy()).OldItems(ctx)
 	for _, o := range all {
-		items, recoverAll := units.Plural(int(o.Items), "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
+		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
 		switch o.Code {
 		case machine.CodeAwaitingSums:
 			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them",

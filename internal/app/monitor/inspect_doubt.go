@@ -31,7 +31,7 @@ func (in *Inspection) itemsInDoubt(ctx context.Context) error {
 	relays, err := home.Relays(ctx, in.DB)
 	counted := int64(0)
 	for _, d := range all {
-		items, ids := units.Plural(int(d.Items), "item"), strings.ReplaceAll(strings.Trim(fmt.Sprint(d.First), "[]"), " ", ", ")
+		items, ids := units.Plural(d.Items, "item"), strings.ReplaceAll(strings.Trim(fmt.Sprint(d.First), "[]"), " ", ", ")
 		if counted += d.Items; counted == machine.DoubtsMost {
 			items = "at least " + items
 		}

@@ -21,7 +21,7 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 		}
 		if s.Held > 0 {
 			found := in.Add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",
-				"subscription %s: %s can't become items", s.Name, units.Plural(int(s.Held), "row"))
+				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Unbilled = true
 		}
 	}

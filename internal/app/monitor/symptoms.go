@@ -2,10 +2,10 @@ package monitor
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -87,8 +87,8 @@ func (m episodes) follow(now time.Time, found []symptom) (all, fresh []health.Pr
 		}
 		m[s.Text].last = now
 	}
-	for _, text := range slices.Sorted(maps.Keys(m)) {
-		switch e := m[text]; {
+	for text, e := range sorted.Map(m) {
+		switch {
 		case now.Sub(e.last) > e.fades:
 			delete(m, text)
 		case e.last.Sub(e.first) >= e.after:

@@ -63,6 +63,11 @@ func Denied(err error) bool {
 	return Status(err) == http.StatusUnauthorized || Status(err) == http.StatusForbidden
 }
 
+// Unknown reports whether Metronome doesn't know an object that a request names.
+func Unknown(err error) bool {
+	return Status(err) == http.StatusBadRequest || Status(err) == http.StatusNotFound
+}
+
 type meterKey struct{}
 
 // Metered returns a context in which each request, and so each page, first calls spend. An error of spend is the request's.
