@@ -178,8 +178,6 @@ func (d *Decision) warn(why string) {
 	d.Warning = strings.TrimPrefix(d.Warning+"; "+why, "; ")
 }
 
-const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.reconcilers WHERE exporter = $1), '{}')`
-
 // refresh compares a line again with what the provider says now. It returns nil if the line is gone.
 func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscription, b *Budget) (*Stored, error) {
 	report, err := Compare(ctx, *c, Query{Invoice: s.Invoice, Customer: s.Customer, Since: s.Start, MaxRequests: b.Max - b.Used})
@@ -203,7 +201,8 @@ func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscri
 		return nil, err
 	}
 	if s.Invoice == "" {
-		if _, err := c.unlined(ctx, []string{s.Customer}, subscriptions, &p, now); err != nil {
+		search := surveyor{Config: c, progress: &p, now: now, subscriptions: subscriptions}
+		if _, err := search.unlined(ctx, []string{s.Customer}); err != nil {
 			return nil, err
 		}
 	}

@@ -96,20 +96,20 @@ func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, on
 	}
 	out := []Result{}
 	for _, l := range lines {
-		r := Result{Line: l, Meter: names[l.MeterID], Status: NotCompared, Why: l.Skip}
+		f := facts{Line: lineFacts(l), Meter: names[l.MeterID], Why: l.Skip}
+		f.Formula = meters[f.Meter].Formula
 		switch {
-		case only != "" && r.Meter != "" && r.Meter != only:
+		case only != "" && f.Meter != "" && f.Meter != only:
 			continue
-		case r.Why != "":
+		case f.Why != "":
 		case noMeters != nil:
-			r.Why = "the meters couldn't be read: " + noMeters.Error()
-		case r.Meter == "":
-			r.Why = "the meter " + l.MeterID + " no longer takes events, or is unknown"
-		case meters[r.Meter].Formula == "":
-			r.Why = "the meter doesn't count every event by sum, count or last"
+			f.Why = "the meters couldn't be read: " + noMeters.Error()
+		case f.Meter == "":
+			f.Why = "the meter " + l.MeterID + " no longer takes events, or is unknown"
+		case f.Formula == "":
+			f.Why = "the meter doesn't count every event by sum, count or last"
 		}
-		r.facts = facts{Line: lineFacts(l), Meter: r.Meter, Formula: meters[r.Meter].Formula, Why: r.Why}
-		out = append(out, r)
+		out = append(out, f.fresh())
 	}
 	return out
 }

@@ -31,16 +31,12 @@ SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
       + (SELECT coalesce(sum(total), 0)
            FROM (SELECT max(total) AS total FROM weir.windows w
                   WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate IN ('max', 'unique') AND w.shadowed IS NOT NULL
-                    AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND NOT l.moved
-                  GROUP BY dimensions) series))::text
-  FROM (SELECT *, EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = lines.tenant_key AND t.state = 'moved') AS moved -- its new database has these
-          FROM lines, LATERAL (
-               SELECT min(at) AS opens, max(at) AS closes
-                 FROM unnest(ARRAY[begins, ends]) b, LATERAL (
-                      SELECT coalesce(max(e.at), b) AS at FROM weir.edges e
-                       WHERE e.tenant_key = lines.tenant_key AND e.at >= b AND e.at < b + interval '1 minute' AND (lines.meter = ANY (e.meters)) IS NOT FALSE) e) exact
-         WHERE meter IN (SELECT meter FROM weir.cutovers)
-        OFFSET 0) l,
+                    AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND NOT l.moved -- else its new database has them
+                  GROUP BY dimensions) series))
+  FROM (SELECT n, customer, tenant_key, meter, begins, ends, moved, min(at) AS opens, max(at) AS closes
+          FROM bounds
+         WHERE meter = ANY (ARRAY(SELECT DISTINCT meter FROM weir.cutovers))
+         GROUP BY 1, 2, 3, 4, 5, 6, 7) l,
        (SELECT array_agg(source) AS names FROM weir.cursors) s,
        LATERAL (SELECT t.at, a.configured, a.mapping_version
                   FROM (SELECT at, jsonb_populate_record(NULL::weir.windows, jsonb_build_object('tenant_key', l.tenant_key, 'meter', l.meter, 'from_at', at, 'revision', 0)) AS w

@@ -42,7 +42,7 @@ type waiver struct {
 }
 
 const waiversSQL = `
-SELECT customer, invoice, part, written_off::text, facts -> 'Shared'
+SELECT customer, invoice, part, written_off, facts -> 'Shared'
   FROM weir.invoice_lines
  WHERE exporter = $1 AND mode = $2 AND customer = ANY ($3)
    AND (written_off <> 0 OR (facts #>> '{Shared,Seen}')::numeric <> 0)`
@@ -54,8 +54,9 @@ func (c *Config) waivers(ctx context.Context, customers []string) ([]map[[3]stri
 		all[i] = map[[3]string]waiver{}
 		var key [3]string
 		var w waiver
-		rows, err := d.DB.Query(ctx, waiversSQL, c.Lane, c.Records.Mode(), customers)
-		return machine.Each("read what was written off", rows, err, []any{&key[0], &key[1], &key[2], &w.amount, &w.shared}, func() error {
+		rows := fetch.Rows(ctx, d.DB, "read what was written off",
+			waiversSQL, c.Lane, c.Records.Mode(), customers)
+		return rows.Each([]any{&key[0], &key[1], &key[2], &w.amount, &w.shared}, func() error {
 			all[i][key], w.shared = w, nil
 			return nil
 		})

@@ -23,10 +23,9 @@ const overlapping = "8"
 const levelsSQL = linesSQL + `
 SELECT l.tenant_key,
        a.address || jsonb_build_object('customer', coalesce(own.customer, next.customer, a.configured ->> 'customer')),
-       a.mapping_version, moment.at, l.n, l.meter, (v.newest).last_at, true, v.level::text
-  FROM lines l
-  JOIN bounds opens ON (opens.n, opens.tenant_key, opens.meter, opens.opens) = (l.n, l.tenant_key, l.meter, true)
-  JOIN bounds closes ON (closes.n, closes.tenant_key, closes.meter, closes.opens) = (l.n, l.tenant_key, l.meter, false)
+       a.mapping_version, moment.at, l.n, l.meter, (v.newest).last_at, true, v.level
+  FROM (SELECT * FROM bounds WHERE opens) l
+  JOIN (SELECT * FROM bounds WHERE NOT opens) closes USING (n, tenant_key, meter)
  CROSS JOIN LATERAL (
        WITH RECURSIVE series (dimensions) AS (
            SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last'
@@ -41,7 +40,7 @@ SELECT l.tenant_key,
          FROM unnest(series.list) s, LATERAL (
               SELECT * FROM weir.windows w
                WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND ` + hasLevelSQL + `
-                 AND w.from_at > opens.at - interval '1 hour' AND w.from_at < closes.at AND w.last_at >= opens.at AND coalesce(w.first_at, w.from_at) < closes.at
+                 AND w.from_at > l.at - interval '1 hour' AND w.from_at < closes.at AND w.last_at >= l.at AND coalesce(w.first_at, w.from_at) < closes.at
                  AND (w.destination ->> 'customer' = l.customer) IS NOT FALSE
                ORDER BY w.from_at DESC
                LIMIT ` + overlapping + `) w
@@ -51,13 +50,13 @@ SELECT l.tenant_key,
        SELECT w.destination ->> 'customer' AS customer
          FROM unnest(series.list) s, LATERAL (
               SELECT * FROM weir.windows w
-               WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.from_at >= opens.at
+               WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND w.aggregate = 'last' AND w.from_at >= l.at
                ORDER BY w.from_at
                LIMIT 1) w
         WHERE own.last_at IS NULL
         ORDER BY w.from_at
         LIMIT 1) next ON true
- CROSS JOIN LATERAL (SELECT coalesce(own.last_at + interval '1 microsecond', opens.at) AS at) moment
+ CROSS JOIN LATERAL (SELECT coalesce(own.last_at + interval '1 microsecond', l.at) AS at) moment
  CROSS JOIN LATERAL (
        SELECT sum(total) FILTER (WHERE (names = newest_names) IS NOT FALSE) AS level, (array_agg(whole ORDER BY last_at DESC))[1] AS newest
          FROM (SELECT w.*, first_value(w.names) OVER (ORDER BY w.last_at DESC) AS newest_names
@@ -75,10 +74,10 @@ SELECT l.tenant_key,
           AND (count(*) = cardinality(array_remove(series.list, '{"": ""}')) OR NOT EXISTS (SELECT FROM weir.past_windows p WHERE p.meter = l.meter))) v
  CROSS JOIN LATERAL weir.address(v.newest) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
-   AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = l.tenant_key AND t.state = 'moved') -- its new database has all levels
+   AND NOT l.moved -- its new database has all levels
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
             ELSE EXISTS (SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins)
-                 AND coalesce(opens.kind = 'period', l.whole) END`
+                 AND coalesce(l.kind = 'period', l.whole) END`
 
 // addLevels adds a line's level to its tally if no item has it.
 func (c *comparison) addLevels(ctx context.Context) error {

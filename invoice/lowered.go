@@ -14,7 +14,7 @@ import (
 // that the line begins at that change. A window that is due may still take its surplus back.
 // The windows of a tenant who has moved count in the new database.
 const surplusSQL = linesSQL + `
-SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens, s.surplus::text
+SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens, s.surplus
   FROM (SELECT * FROM bounds WHERE kind = 'price' OFFSET 0) b, weir.period(b.tenant_key, b.meter, b.at) p,
        LATERAL (SELECT a.address, max(a.mapping_version) AS mapping_version, sum(w.emitted) - max(w.total) AS surplus
                   FROM weir.windows w, weir.address(w) a
@@ -23,7 +23,7 @@ SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens,
                  GROUP BY w.dimensions, a.address
                 HAVING bool_or(w.lowered) AND bool_and(w.next_at IS NULL)) s
  WHERE s.surplus > 0 AND s.address ->> 'lane' = $1 AND s.address ->> 'mode' = $2
-   AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = b.tenant_key AND t.state = 'moved')`
+   AND NOT b.moved`
 
 // moveSurpluses takes each such surplus from the tally of the old price, and adds it to that of the new one.
 func (c *comparison) moveSurpluses(ctx context.Context) error {

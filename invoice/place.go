@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -70,12 +71,10 @@ func newAccounts(stored []Result, subscriptions []Subscription, drafts map[strin
 	return accounts
 }
 
-// directory has the customer that each alias means.
-type directory map[string]string
-
-// newDirectory prefers what the subscriptions say, since an alias may have moved.
-func newDirectory(stored []Result, subscriptions []Subscription) directory {
-	d := directory{}
+// directory returns the customer that each alias means, and the aliases of each customer, in order. It prefers what the
+// subscriptions say, since an alias may have moved.
+func directory(stored []Result, subscriptions []Subscription) (map[string]string, map[string][]string) {
+	d := map[string]string{}
 	for i := range stored {
 		for _, alias := range stored[i].Aliases {
 			d[alias] = stored[i].Customer
@@ -86,16 +85,11 @@ func newDirectory(stored []Result, subscriptions []Subscription) directory {
 			d[alias] = s.Customer
 		}
 	}
-	return d
-}
-
-// aliases returns the aliases of each customer, in order.
-func (d directory) aliases() map[string][]string {
 	all := map[string][]string{}
 	for _, alias := range slices.Sorted(maps.Keys(d)) {
 		all[d[alias]] = append(all[d[alias]], alias)
 	}
-	return all
+	return d, all
 }
 
 // covers returns the time whose usage a line accounts for. One that was fixed before its period ended has none, and
@@ -139,9 +133,7 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 		if priced = true; !span.End.After(u.At) && span.End.After(after) {
 			after = span.End
 		}
-		if span.End.After(last) {
-			last = span.End
-		}
+		last = ledger.Later(last, span.End)
 	}
 	p = unsubscribed
 	waits, goesOn := false, false

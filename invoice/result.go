@@ -186,22 +186,20 @@ var meanings = map[Code]string{
 }
 
 func customersOf(lines []Result) []string {
-	customers := []string{}
+	var customers []string
 	for i := range lines {
 		customers = append(customers, lines[i].Customer)
 	}
-	slices.Sort(customers)
-	return slices.Compact(customers)
+	return ledger.Names(customers)
 }
 
 // namesOf returns all names by which items may mean the lines' customers.
 func namesOf(lines []Result) []string {
-	names := []string{}
+	var names []string
 	for i := range lines {
 		names = append(names, lines[i].names()...)
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return ledger.Names(names)
 }
 
 // part tells the lines of an invoice apart, or a customer's usage without a line.
@@ -211,6 +209,9 @@ func (r *Result) part() string {
 	}
 	return fmt.Sprintf("%s/%s/%d/%d", r.Item, r.Price, r.Start.Unix(), r.End.Unix())
 }
+
+// key tells the lines of all invoices apart.
+func (r *Result) key() string { return r.Invoice + "/" + r.part() }
 
 // lacks returns how much usage a line lacks. Causes are exact where the line has lost its fraction.
 func (r *Result) lacks() (sum decimal.Decimal) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -110,8 +111,8 @@ func (r *round) prepareVisits(ctx context.Context) error {
 	v.interval, v.watched = r.Interval, map[string]time.Time{}
 	var customer string
 	var since time.Time
-	rows, err := r.DB.Query(ctx, watchedSQL, r.Lane, r.Mode, r.now.Add(-2*lookBack))
-	return machine.Each("read invoice lines", rows, err, []any{&customer, &since}, func() error {
+	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-2*lookBack))
+	return rows.Each([]any{&customer, &since}, func() error {
 		v.watched[customer] = since
 		return nil
 	})
@@ -128,15 +129,15 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 	if err != nil {
 		return err
 	}
-	isNew, hasGap := map[[2]string]bool{}, map[string]bool{}
+	isNew, hasGap := map[string]bool{}, map[string]bool{}
 	for i := range news {
-		isNew[[2]string{news[i].Invoice, news[i].part()}] = true
+		isNew[news[i].key()] = true
 	}
 	lines := slices.Clone(news)
 	for i := range stored {
 		if s := &stored[i]; s.Invoice == "" {
 			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
-		} else if !isNew[[2]string{s.Invoice, s.part()}] {
+		} else if !isNew[s.key()] {
 			lines = append(lines, s.facts.fresh())
 		}
 	}
@@ -148,10 +149,10 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 		r.unread = cmp.Or(r.unread, unread)
 		for i := range lines {
 			l := &lines[i]
-			if l.lacksTimely() && isNew[[2]string{l.Invoice, l.part()}] {
+			if l.lacksTimely() && isNew[l.key()] {
 				r.followPrices(ctx)
 			}
-			if isNew[[2]string{l.Invoice, l.part()}] && (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
+			if isNew[l.key()] && (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
 				r.Watched = append(r.Watched, l.Customer)
 			}
 		}
@@ -196,12 +197,14 @@ func (r *round) followPrices(ctx context.Context) {
 
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
+	search := surveyor{Config: &r.config, progress: &r.progress, now: r.now}
 	if sweep && !r.ActiveAt.IsZero() {
 		share := r.share()
 		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
 		r.budget.Used += share.Used
 		if r.Unswept = ""; unread == nil {
-			r.Watched, err = r.config.sweepUnlined(ctx, subscriptions, &r.progress, r.now)
+			search.subscriptions = subscriptions
+			r.Watched, err = search.sweep(ctx)
 			return err
 		}
 		r.Unswept = "usage without a line isn't looked for: " + words(unread)
@@ -211,19 +214,19 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 		drafted[d.Customer] = true
 	}
 	var asked, later []string
-	var subscriptions []Subscription
 	for _, customer := range r.Watched {
 		if drafted[customer] || r.unread != nil {
 			later = append(later, customer)
 		} else if found, unread := r.feed.Subscriptions(ctx, customer, r.budget); unread != nil {
 			later, r.unread = append(later, customer), unread
 		} else {
-			asked, subscriptions = append(asked, customer), append(subscriptions, found...)
+			asked = append(asked, customer)
+			search.subscriptions = append(search.subscriptions, found...)
 		}
 	}
 	if asked != nil {
 		r.followPrices(ctx)
-		asked, err = r.config.unlined(ctx, asked, subscriptions, &r.progress, r.now)
+		asked, err = search.unlined(ctx, asked)
 	}
 	r.Watched = append(later, asked...)
 	return err

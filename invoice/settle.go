@@ -48,12 +48,12 @@ func PlanWriteOff(s *Stored) *Settlement {
 
 const settleSQL = `
 UPDATE weir.invoice_lines
-   SET carried = carried + $2::text::numeric,
-       carries = carries + ($2::text::numeric <> 0)::integer,
-       written_off = written_off + $3::text::numeric
+   SET carried = carried + $2::numeric,
+       carries = carries + ($2::numeric <> 0)::integer,
+       written_off = written_off + $3::numeric
  WHERE id = $1
    AND unsettled
-   AND (lacks, carries, written_off, carried) = ($4::text::numeric, $5, $6::text::numeric, $7::text::numeric)`
+   AND (lacks, carries, written_off, carried) = ($4::numeric, $5, $6::numeric, $7::numeric)`
 
 // carrySQL enqueues $4 items, and records them.
 const carrySQL = `
@@ -76,7 +76,7 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 	if s.model == nil {
 		carried, writtenOff = writtenOff, carried
 	}
-	tag, err := tx.Exec(ctx, settleSQL, l.ID, carried.String(), writtenOff.String(), l.Lacks.String(), l.carries, l.WrittenOff.String(), l.Carried.String())
+	tag, err := tx.Exec(ctx, settleSQL, l.ID, carried, writtenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried)
 	want := int64(1)
 	if err == nil && tag.RowsAffected() == 1 && s.model != nil {
 		it, ref := s.model, fmt.Sprint(l.carryRef(), l.carries+1)

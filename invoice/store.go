@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -90,7 +91,7 @@ func (f *facts) fresh() Result {
 // items that retention removes ($13).
 const storeSQL = `
 INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried, carries, written_off)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::text::numeric, $14::text::numeric, $15, $16::text::numeric)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::numeric, $14::numeric, $15, $16::numeric)
     ON CONFLICT (exporter, mode, customer, invoice, part) DO UPDATE
    SET (meter, period_start, period_end, status, result, facts, lacks, compared_at) =
        (excluded.meter, excluded.period_start, excluded.period_end, excluded.status, excluded.result, excluded.facts, excluded.lacks, now()),
@@ -98,7 +99,7 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, 
        carries = greatest(l.carries, excluded.carries),
        written_off = l.written_off + excluded.written_off
  WHERE ((l.result, l.facts) <> (excluded.result, excluded.facts) OR excluded.carries >= l.carries AND (l.carried, l.carries) <> (excluded.carried, excluded.carries))
-   AND l.written_off = coalesce($17::text::numeric, l.written_off)
+   AND l.written_off = coalesce($17::numeric, l.written_off)
    AND NOT $13`
 
 // Store keeps the results of a complete report. A line for which the lane has no usage at all is stored as not compared:
@@ -107,15 +108,14 @@ func Store(ctx context.Context, c Config, report *Report) error {
 	if report.Incomplete != "" {
 		return nil
 	}
-	var prices priceHistory
-	if err := c.DB.QueryRow(ctx, priceHistorySQL, c.Lane).Scan(&prices); err != nil {
+	var p progress
+	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, &p); err != nil {
 		return machine.Wrap("read the history of prices", err)
 	}
-	return c.store(ctx, report.Lines, &prices)
+	return c.store(ctx, report.Lines, &p.Prices)
 }
 
-const priceHistorySQL = `
-SELECT coalesce((SELECT invoices_progress -> 'price_history' FROM weir.reconcilers WHERE exporter = $1), '{}')`
+const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.reconcilers WHERE exporter = $1), '{}')`
 
 // store keeps results. prices may be nil if all of them are gaps.
 func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory) (err error) {
@@ -150,7 +150,7 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 			return err
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
-			string(r.Status), string(result), string(facts), r.lacks().String(), r.forgotten, r.carried.String(), r.carryCount, more.String(), own)
+			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own)
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}
@@ -170,12 +170,12 @@ func (c *Config) load(ctx context.Context, customers []string, since time.Time) 
 	if customers != nil {
 		sql, args = sql+` AND customer = ANY ($4)`, append(args, customers)
 	}
-	rows, err := c.DB.Query(ctx, sql+` ORDER BY id + 0`, args...) // not by walking the primary key
-	return machine.Collect("read invoice lines", rows, err, func(row pgx.CollectableRow) (Result, error) {
+	// The expression keeps the planner from walking the primary key.
+	rows := fetch.Rows(ctx, c.DB, "read invoice lines", sql+` ORDER BY id + 0`, args...)
+	return fetch.Collect(rows, func(row pgx.CollectableRow) (Result, error) {
 		var r Result
-		var f facts
-		err := row.Scan(&r, &f)
-		r.Line, r.facts = Line(f.Line), f
+		err := row.Scan(&r, &r.facts)
+		r.Line = Line(r.facts.Line)
 		return r, err
 	})
 }

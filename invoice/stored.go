@@ -96,7 +96,7 @@ type Filter struct {
 }
 
 const listSQL = `
-SELECT id, exporter, mode, result, facts, carries, lacks::text, carried::text, written_off::text, unsettled, compared_at,
+SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, unsettled, compared_at,
        ` + uncomparedSQL + `
   FROM weir.invoice_lines
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
@@ -111,11 +111,12 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	if f.Unsettled { // a prepared plan must be able to use their index
 		sql = strings.Replace(sql, "unsettled OR NOT $6", "unsettled AND $6", 1)
 	}
-	rows, err := db.Query(ctx, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
-	return machine.Collect("list invoice lines", rows, err, func(row pgx.CollectableRow) (s Stored, err error) {
-		var f facts
-		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &f, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt, &s.Uncompared)
-		s.Item, s.facts, s.Settled = f.Line.Item, f, s.flawed() && !s.Unsettled
+	rows := fetch.Rows(ctx, db, "list invoice lines",
+		sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
+		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt, &s.Uncompared)
+		s.Item = s.facts.Line.Item
+		s.Settled = s.flawed() && !s.Unsettled
 		return s, err
 	})
 }
@@ -123,19 +124,19 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 // Recall adds to a report what only the stored results know: which differences are settled, and which usage has no line.
 func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter})
-	settled := map[[2]string]decimal.Decimal{}
+	settled := map[string]decimal.Decimal{}
 	for _, s := range stored {
 		if s.Invoice == "" && s.Status == NotCompared && !s.Unsettled {
 			report.Excused = append(report.Excused, s)
 		} else if !s.Unsettled {
-			settled[[2]string{s.Invoice, s.part()}] = s.Lacks
+			settled[s.key()] = s.Lacks
 		} else if s.Invoice == "" {
 			report.Unlined = append(report.Unlined, s)
 		}
 	}
 	for i := range report.Lines {
 		r := &report.Lines[i]
-		lacks, known := settled[[2]string{r.Invoice, r.part()}]
+		lacks, known := settled[r.key()]
 		r.Settled = known && r.flawed() && lacks.Equal(r.lacks())
 	}
 	return err

@@ -1,9 +1,9 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -30,9 +30,7 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 	note := func(u *ledger.Entry) {
 		mu.Lock()
 		defer mu.Unlock()
-		if at, known := earliest[u.Customer]; !known || u.At.Before(at) {
-			earliest[u.Customer] = u.At
-		}
+		earliest[u.Customer] = ledger.Earlier(cmp.Or(earliest[u.Customer], u.At), u.At)
 	}
 	err = r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		top, err := fetch.Value[int64](ctx, d.DB, "read the latest item",
@@ -74,10 +72,11 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 	if r.Seen, r.SeenIn = seen[""], nil; r.config.several() {
 		r.SeenIn = seen
 	}
-	names := slices.Collect(maps.Keys(earliest))
-	times := make([]time.Time, len(names))
-	for i, name := range names {
-		times[i] = earliest[name]
+	var names []string
+	var times []time.Time
+	for name, at := range earliest {
+		names = append(names, name)
+		times = append(times, at)
 	}
 	if _, visits := r.feed.(*visitor); visits {
 		names = r.Position.follow(names, r.now)

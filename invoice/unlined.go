@@ -35,25 +35,32 @@ type survey struct {
 	forgotten time.Time
 }
 
-// unlined stores the usage without a line of some customers, whose subscriptions it gets. It returns those for whom it is too
-// early to tell.
-func (c *Config) unlined(ctx context.Context, customers []string, subscriptions []Subscription, p *progress, now time.Time) (early []string, err error) {
-	s, err := c.survey(ctx, customers, subscriptions, p, p.From, now)
+// surveyor looks for usage without a line.
+type surveyor struct {
+	*Config
+	*progress
+	now           time.Time
+	subscriptions []Subscription // of the customers that it is asked about
+}
+
+// unlined stores the usage without a line of some customers. It returns those for whom it is too early to tell.
+func (c surveyor) unlined(ctx context.Context, customers []string) (early []string, err error) {
+	s, err := c.survey(ctx, customers, c.From)
 	if err != nil {
 		return nil, err
 	}
 	return s.early, c.keep(ctx, s)
 }
 
-// sweepUnlined is unlined for all customers. It reads older usage only of those who have recent usage that waits for a person.
-func (c *Config) sweepUnlined(ctx context.Context, subscriptions []Subscription, p *progress, now time.Time) (early []string, err error) {
-	since := now.Add(-2 * lookBack)
-	if !since.After(p.From) {
-		return c.unlined(ctx, nil, subscriptions, p, now)
+// sweep is unlined for all customers. It reads older usage only of those who have recent usage that waits for a person.
+func (c surveyor) sweep(ctx context.Context) (early []string, err error) {
+	since := c.now.Add(-2 * lookBack)
+	if !since.After(c.From) {
+		return c.unlined(ctx, nil)
 	}
-	s, err := c.survey(ctx, nil, subscriptions, p, since, now)
+	s, err := c.survey(ctx, nil, since)
 	if err == nil { // with all their lines, which tell whether they ever had a price
-		s, err = c.survey(ctx, s.customers(func(*Result) bool { return true }), subscriptions, p, since, now)
+		s, err = c.survey(ctx, s.customers(func(*Result) bool { return true }), since)
 	}
 	if err != nil {
 		return nil, err
@@ -66,13 +73,13 @@ func (c *Config) sweepUnlined(ctx context.Context, subscriptions []Subscription,
 	if err := c.keep(ctx, s); err != nil {
 		return nil, err
 	}
-	_, err = c.unlined(ctx, whole, subscriptions, p, now)
+	_, err = c.unlined(ctx, whole)
 	return s.early, err
 }
 
 // customers returns those for whom it is too early to tell, or who have a new or stored gap that fits.
 func (s *survey) customers(fits func(*Result) bool) []string {
-	found := append([]string{}, s.early...)
+	var found []string
 	for key, g := range s.gaps {
 		if fits(&g.Result) {
 			found = append(found, key[0])
@@ -83,26 +90,25 @@ func (s *survey) customers(fits func(*Result) bool) []string {
 			found = append(found, customer)
 		}
 	}
-	slices.Sort(found)
-	return slices.Compact(found)
+	return ledger.Names(s.early, found)
 }
 
 // survey reads the usage of some customers and all their lines, or for nil everybody's usage and recent lines.
-func (c *Config) survey(ctx context.Context, customers []string, subscriptions []Subscription, p *progress, since, now time.Time) (*survey, error) {
+func (c surveyor) survey(ctx context.Context, customers []string, since time.Time) (*survey, error) {
 	meters, err := c.Records.MetersByEvent(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var linesSince time.Time
-	if customers == nil && since.After(p.From) {
+	if customers == nil && since.After(c.From) {
 		linesSince = since
 	}
 	stored, err := c.load(ctx, customers, linesSince)
 	if err != nil {
 		return nil, err
 	}
-	known := newDirectory(stored, subscriptions)
-	items, aliases := ledger.OfAnyCustomer, known.aliases()
+	known, aliases := directory(stored, c.subscriptions)
+	items := ledger.OfAnyCustomer
 	if customers != nil {
 		names := slices.Clone(customers)
 		for _, customer := range customers {
@@ -110,8 +116,8 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 		}
 		items = ledger.OfCustomers(names)
 	}
-	asked := slices.Sorted(slices.Values(customers))
-	s := &survey{since: since, accounts: newAccounts(stored, subscriptions, p.Position.Drafts, &p.Prices), gaps: map[[2]string]*gap{}}
+	asked := ledger.Names(customers)
+	s := &survey{since: since, accounts: newAccounts(stored, c.subscriptions, c.Position.Drafts, &c.Prices), gaps: map[[2]string]*gap{}}
 	carries := map[string][]*ledger.Entry{} // by customer
 	s.forgotten, err = c.eachEntry(ctx, since, items, func(it *ledger.Entry) {
 		if it.Kind != ledger.Used {
@@ -126,7 +132,7 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 			m.Formula == "" || it.At.Before(since) || it.Abandoned || it.Cancel != nil && !it.Cancel.Abandoned {
 			return
 		}
-		why, after := s.accounts[it.Customer].place(it.Usage, m.ID, now)
+		why, after := s.accounts[it.Customer].place(it.Usage, m.ID, c.now)
 		if why == tooEarly && !slices.Contains(s.early, it.Customer) {
 			s.early = append(s.early, it.Customer)
 		}
@@ -135,7 +141,7 @@ func (c *Config) survey(ctx context.Context, customers []string, subscriptions [
 		}
 		priced := priceShown
 		if why == lost {
-			priced = s.accounts[it.Customer].pricing(unlinedUsage{Entry: it, meterID: m.ID}, p.From)
+			priced = s.accounts[it.Customer].pricing(unlinedUsage{Entry: it, meterID: m.ID}, c.From)
 		}
 		if priced == priceAbsent {
 			why = unpriced

@@ -89,8 +89,8 @@ func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budge
 			continue
 		}
 		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-lookBack))
-		if oldest, watched := v.watched[id]; watched && oldest.Before(since) {
-			since = oldest
+		if oldest, watched := v.watched[id]; watched {
+			since = ledger.Earlier(since, oldest)
 		}
 		a, failed := v.Account(ctx, id, since, b)
 		if failed == nil {

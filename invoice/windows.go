@@ -16,16 +16,17 @@ import (
 // items name, and $8 says which lines are Sharp.
 const linesSQL = `
 WITH lines AS MATERIALIZED (
-    SELECT l.*, t.tenant_key, m.meter
-      FROM unnest($3::text[], $4::timestamptz[], $5::timestamptz[], $6::bool[], $8::bool[]) WITH ORDINALITY l (customer, begins, ends, whole, sharp, n),
+    SELECT l.*, t.tenant_key, m.meter,
+           EXISTS (SELECT FROM weir.tenants WHERE tenant_key = t.tenant_key AND state = 'moved') AS moved
+      FROM unnest($3::text[], $4::timestamptz[], $5::timestamptz[], $6::bool[], $8::bool[]) WITH ORDINALITY l (customer, begins, ends, whole, cuts, n),
            LATERAL (SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(l.customer) AND c.customer = l.customer AND c.exporter = $1
                      UNION
                     SELECT l.customer
                      UNION
                     SELECT jsonb_object_keys($7::text::jsonb -> l.customer)) t,
            (SELECT meter FROM weir.meters WHERE exporter = $1 UNION SELECT meter FROM weir.cutovers WHERE route ->> 'lane' = $1) m
-), bounds AS MATERIALIZED (
-    SELECT l.n, l.tenant_key, l.meter, b = l.begins AS opens, coalesce(e.at, b) AS at, e.kind, l.sharp AND coalesce(e.at, b) = b AS sharp
+), bounds AS (
+    SELECT l.*, b = l.begins AS opens, coalesce(e.at, b) AS at, e.kind, l.cuts AND coalesce(e.at, b) = b AS sharp
       FROM lines l
      CROSS JOIN unnest(ARRAY[l.begins, l.ends]) b
       LEFT JOIN LATERAL (

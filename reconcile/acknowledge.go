@@ -24,13 +24,9 @@ func (f *Comparison) Fingerprint(decision string) string {
 	h := sha256.New()
 	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.bucket.confirmed.Events, f.bucket.confirmed.Sum)
 	claims := map[string][]machine.Ref{} // they were read in the order of the server's plan, which may change
-	for _, p := range f.bucket.portions {
-		for _, s := range p.shares {
-			claims[p.in.Label] = append(claims[p.in.Label], s.Ref)
-		}
-	}
-	for _, list := range claims {
-		slices.SortFunc(list, func(a, b machine.Ref) int { return cmp.Compare(a.ID, b.ID) })
+	byID := func(a, b share) int { return cmp.Compare(a.ID, b.ID) }
+	for _, s := range slices.SortedFunc(slices.Values(f.bucket.shares), byID) {
+		claims[s.in.Label] = append(claims[s.in.Label], s.Ref)
 	}
 	fmt.Fprintln(h, claims)
 	for _, d := range f.Doubts {
@@ -49,7 +45,7 @@ WITH noted AS (
        AND resolved_at IS NULL
 )
 INSERT INTO weir.acknowledgements (exporter, mode, meter, customer, hour, actor, reason, expected, found, events, value, last_at, last_value, was_at, was_value)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8::text::numeric, $9::text::numeric, $10, $11::text::numeric, $12, $13::text::numeric, $14, $15::text::numeric)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8::numeric, $9::numeric, $10, $11::numeric, $12, $13::numeric, $14, $15::numeric)
 RETURNING id`
 
 // Acknowledgeable returns why the provider's surplus in the bucket can't be acknowledged, or nil if it can.
@@ -95,21 +91,21 @@ func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machi
 		events = difference.IntPart()
 	case Last:
 		// The hour's end is later than any of its items.
-		end, text := f.Hour.Add(3599e9), f.Found.String()
-		lastAt, lastValue = &end, &text
+		lastAt = new(f.Hour.Add(3599e9))
+		lastValue = new(f.Found.String())
 	default:
 		value = difference
 	}
 	if err := r.recordDrift(ctx, tx, f); err != nil {
 		return 0, err
 	}
-	err = fenced(ctx, tx, errChanged, addToBucketSQL, r.args(f.Key, events, value.String(), lastAt, lastValue,
-		known.Events, known.Sum.String())...)
+	err = fenced(ctx, tx, errChanged, addToBucketSQL, r.args(f.Key, events, value, lastAt, lastValue,
+		known.Events, known.Sum)...)
 	if err != nil {
 		return 0, err
 	}
 	err = tx.QueryRow(ctx, acknowledgeSQL, r.args(f.Key, by.Actor, by.Reason,
-		f.Expected.String(), f.Found.String(), events, value.String(), lastAt, lastValue, wasAt, wasValue)...).Scan(&id)
+		f.Expected, f.Found, events, value, lastAt, lastValue, wasAt, wasValue)...).Scan(&id)
 	return id, err
 }
 
@@ -235,8 +231,8 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 // evenSQL notes what weir expects without the rejected items. The next round compares the hour, and resolves it.
 const evenSQL = `
 UPDATE weir.drifts
-   SET expected = $6::text::numeric,
-       found = $7::text::numeric,
+   SET expected = $6::numeric,
+       found = $7::numeric,
        side = 'weir',
        next_check_at = clock_timestamp()
  WHERE ` + keySQL + `
@@ -265,7 +261,7 @@ func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[]) AS i (id)`, rejected, by.Actor, by.Reason+"; evidence: "+m.cause.Detail)
 		if err == nil {
-			_, err = tx.Exec(ctx, evenSQL, r.args(f.Key, f.Found.Add(m.rest).String(), f.Found.String())...)
+			_, err = tx.Exec(ctx, evenSQL, r.args(f.Key, f.Found.Add(m.rest), f.Found)...)
 		}
 		return err
 	})
@@ -277,11 +273,9 @@ SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[])
 
 // elsewhere returns the most that the accepted items of the other databases can make up.
 func (f *Comparison) elsewhere(label string) (most decimal.Decimal) {
-	for _, p := range f.bucket.portions {
-		for _, s := range p.shares {
-			if w := weight(s.Value, f.Formula); p.in.Label != label && !s.back && !s.repeats && w.IsPositive() {
-				most = most.Add(w)
-			}
+	for _, s := range f.bucket.shares {
+		if w := weight(s.Value, f.Formula); s.in.Label != label && !s.back && !s.repeats && w.IsPositive() {
+			most = most.Add(w)
 		}
 	}
 	return most

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
@@ -13,10 +12,10 @@ import (
 
 // deductAliases does that for the buckets of a response.
 func (all sites) deductAliases(ctx context.Context, a response, covered map[Key]*bucket) error {
-	if len(a.aliases) == 0 || a.err != nil || a.meter.Formula == Last { // levels replace each other: that is a difference
+	if len(a.Aliases) == 0 || a.err != nil || a.meter.Formula == Last { // levels replace each other: that is a difference
 		return nil
 	}
-	names := slices.Compact(slices.Sorted(slices.Values(a.aliases)))
+	names := ledger.Names(a.Aliases)
 	others := map[Key]*bucket{}
 	sharing := map[*bucket][]*bucket{}
 	for _, k := range keysIn(covered, a.request) {

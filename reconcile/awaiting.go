@@ -52,9 +52,7 @@ func (r *site) enterAccepted(ctx context.Context) error {
 		return err
 	} else if len(open) > 0 {
 		r.config.Logger.Warn("reconcile: newly accepted items wait for a transaction that changes weir.deliveries", "database", r.Label, "transactions", open)
-		if seen.Before(r.limit) {
-			r.limit = seen
-		}
+		r.limit = ledger.Earlier(r.limit, seen)
 		return nil
 	}
 	for ; seen.Before(r.limit); seen = end {
@@ -120,8 +118,8 @@ func (r *site) writeEntries(ctx context.Context, buckets map[Key]*bucket, unread
 	fence string, args ...any) error {
 	var rows [][]any
 	for k, b := range buckets {
-		for _, p := range b.portions {
-			rows = append(rows, []any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour, b.oldest, p.ids()})
+		for _, p := range b.portions() {
+			rows = append(rows, []any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour, b.oldest, p.ids})
 		}
 	}
 	for part := range slices.Chunk(unreadable, portionSize) {
@@ -164,19 +162,14 @@ const unreadableSQL = `weir.awaiting WHERE exporter = $1 AND mode IN ('live', 't
 func (r *site) relistUnreadable(ctx context.Context) error {
 	entries, err := fetch.Values[int64](ctx, r.DB, "find unreadable items",
 		`SELECT id FROM `+unreadableSQL+` AND id > $3 ORDER BY id`,
-		r.config.Exporter, r.config.Records.Mode(), r.reread[r.Label])
+		r.config.Exporter, r.config.Records.Mode(), r.relisted[r.Label])
 	for _, id := range entries {
 		if err := r.relist(ctx, id); err != nil {
 			return err
 		}
-		r.reread[r.Label] = id
+		r.relisted[r.Label] = id
 	}
 	return err
-}
-
-func (r *site) countUnreadable(ctx context.Context) (n int64, err error) {
-	err = r.DB.QueryRow(ctx, `SELECT coalesce(sum(cardinality(items)), 0)::bigint FROM `+unreadableSQL, r.config.Exporter, r.config.Records.Mode()).Scan(&n)
-	return n, machine.Wrap("count unreadable items", err)
 }
 
 // finishedSQL is the condition that all items of o, an entry, have left accepted.

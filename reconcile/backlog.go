@@ -194,7 +194,7 @@ func (r *site) accountItem(b *oldBucket, e *ledger.Entry, age machine.Age) (foun
 // values sums up the values of any number of items, in constant memory.
 type values struct {
 	n        int
-	first    []decimal.Decimal // up to maxDoubts of them
+	first    []UncertainItem // up to maxDoubts of them
 	sum      decimal.Decimal
 	least    decimal.Decimal // above zero; zero if there is none
 	negative bool
@@ -203,7 +203,7 @@ type values struct {
 
 func (v *values) add(value decimal.Decimal) {
 	if v.n++; v.n <= maxDoubts {
-		v.first = append(v.first, value)
+		v.first = append(v.first, UncertainItem{Value: value})
 	}
 	v.sum, v.negative = v.sum.Add(value), v.negative || value.IsNegative()
 	if value.IsPositive() && (v.least.IsZero() || value.LessThan(v.least)) {
@@ -216,6 +216,5 @@ func (v values) weights(f Formula) values {
 	if f != Count {
 		return v
 	}
-	one := decimal.NewFromInt(1)
-	return values{n: v.n, first: slices.Repeat([]decimal.Decimal{one}, len(v.first)), sum: decimal.NewFromInt(int64(v.n)), least: one, cancels: v.cancels}
+	return values{n: v.n, sum: decimal.NewFromInt(int64(v.n)), least: decimal.NewFromInt(1), cancels: v.cancels}
 }

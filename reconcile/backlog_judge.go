@@ -38,7 +38,7 @@ func (b *oldBucket) judge(formula Formula, found decimal.Decimal) (v Verdict, wh
 		return NotCounted, "", false
 	case rising && !surplus.IsNegative() && (old.least.IsZero() || surplus.IsZero() || found.LessThan(expected.Add(old.least)) && !same(found, expected.Add(old.least))):
 		return NotCounted, "", false
-	case old.n+open.n <= maxDoubts && noneCounted(old.first, open.first, expected, found):
+	case old.n+open.n <= maxDoubts && b.noneCounted(formula, expected, found):
 		return NotCounted, "", false
 	case b.moving && !(rising && found.GreaterThan(expected.Add(open.sum)) && !same(found, expected.Add(open.sum))):
 		return CannotTell, why + "; more of the hour is on its way", true
@@ -49,11 +49,10 @@ func (b *oldBucket) judge(formula Formula, found decimal.Decimal) (v Verdict, wh
 }
 
 // noneCounted reports whether some of the other items make up the provider's sum, and no combination with an old one does.
-func noneCounted(old, others []decimal.Decimal, expected, found decimal.Decimal) bool {
-	var doubts []UncertainItem
-	for _, value := range slices.Concat(old, others) {
-		doubts = append(doubts, UncertainItem{Value: value})
-	}
-	decide(doubts, Sum, nil, expected, found)
-	return !slices.ContainsFunc(doubts[:len(old)], func(d UncertainItem) bool { return d.Verdict != NotCounted && !d.Value.IsZero() })
+func (b *oldBucket) noneCounted(formula Formula, expected, found decimal.Decimal) bool {
+	doubts := slices.Concat(b.old.first, b.open.first)
+	decide(doubts, formula, nil, expected, found)
+	return !slices.ContainsFunc(doubts[:b.old.n], func(d UncertainItem) bool {
+		return d.Verdict != NotCounted && !weight(d.Value, formula).IsZero()
+	})
 }

@@ -57,27 +57,22 @@ func fenced(ctx context.Context, db machine.DB, stale error, sql string, args ..
 type portion struct {
 	in     *site
 	shares []share
-}
-
-func (p portion) ids() []int64 {
-	ids := make([]int64, len(p.shares))
-	for i, s := range p.shares {
-		ids[i] = s.ID
-	}
-	return ids
+	ids    []int64
 }
 
 // share is what one accepted item adds to its bucket.
 type share struct {
 	machine.Ref // the claim under which it was accepted
 	ledger.Event
+	in      *site
 	sibling *ledger.Sibling
 	back    bool // it cancels this usage
 	repeats bool // it adds nothing: a twin counts in its place, or it is void
 }
 
-// tally adds up shares.
-func tally(shares []share) (t ledger.Total) {
+// tally adds shares to a total.
+func tally(known ledger.Total, shares []share) (t ledger.Total) {
+	t.Plus(known)
 	for _, s := range shares {
 		switch {
 		case s.repeats:
@@ -106,41 +101,42 @@ type bucket struct {
 	confirmed ledger.Total            // by earlier rounds
 	sites     sites                   // the databases that have anything of it, by label
 	parts     map[string]ledger.Total // what each of them has confirmed
-	portions  []portion
-	items     int             // in them
-	oldest    time.Time       // when the first of them was accepted
-	shared    bool            // the provider's sum also has what weir sent under another name of the customer
-	aliased   decimal.Decimal // how much that is
-	drifted   bool            // a drift is unresolved
-	inFlight  bool            // an item may be on its way to the provider, or may have arrived only just now
-	until     time.Time       // when it can be compared, as far as that is known
-	doubts    []UncertainItem // uncertain items
-	reported  []UncertainItem // uncertain items that the sum needn't decide: an error report names them, or they have a twin
-	refused   []UncertainItem // rejected items, for an explanation
+	shares    []share                 // of its accepted items
+	oldest    time.Time               // when the first of them was accepted
+	shared    bool                    // the provider's sum also has what weir sent under another name of the customer
+	aliased   decimal.Decimal         // how much that is
+	drifted   bool                    // a drift is unresolved
+	inFlight  bool                    // an item may be on its way to the provider, or may have arrived only just now
+	until     time.Time               // when it can be compared, as far as that is known
+	doubts    []UncertainItem         // uncertain items
+	reported  []UncertainItem         // uncertain items that the sum needn't decide: an error report names them, or they have a twin
+	refused   []UncertainItem         // rejected items, for an explanation
 }
 
 // add adds an accepted item: usage, or the cancellation of usage.
 func (b *bucket) add(in *site, s share) {
-	if n := len(b.portions); n == 0 || b.portions[n-1].in != in || len(b.portions[n-1].shares) == portionSize {
-		b.portions = append(b.portions, portion{in: in})
-	}
-	p := &b.portions[len(b.portions)-1]
-	p.shares = append(p.shares, s)
-	b.items++
+	s.in = in
+	b.shares = append(b.shares, s)
 	b.concerns(in)
 }
 
-func (b *bucket) waitsSince(t time.Time) {
-	if b.oldest.IsZero() || t.Before(b.oldest) {
-		b.oldest = t
+// portions divides the accepted items, and keeps their order.
+func (b *bucket) portions() (all []portion) {
+	for i, s := range b.shares {
+		if i == 0 || b.shares[i-1].in != s.in || len(all[len(all)-1].ids) == portionSize {
+			all = append(all, portion{in: s.in})
+		}
+		p := &all[len(all)-1]
+		p.shares = append(p.shares, s)
+		p.ids = append(p.ids, s.ID)
 	}
+	return all
 }
+
+func (b *bucket) waitsSince(t time.Time) { b.oldest = ledger.Earlier(cmp.Or(b.oldest, t), t) }
 
 // concerns notes that a database has something of the bucket.
 func (b *bucket) concerns(d *site) {
-	if b.parts == nil {
-		b.parts = map[string]ledger.Total{}
-	}
 	if !slices.Contains(b.sites, d) {
 		b.sites = append(b.sites, d)
 		slices.SortFunc(b.sites, func(x, y *site) int { return cmp.Compare(x.Label, y.Label) })
@@ -149,23 +145,16 @@ func (b *bucket) concerns(d *site) {
 
 // ids returns the accepted items of one database.
 func (b *bucket) ids(label string) (ids []int64) {
-	for _, p := range b.portions {
-		if p.in.Label == label {
-			ids = append(ids, p.ids()...)
+	for _, s := range b.shares {
+		if s.in.Label == label {
+			ids = append(ids, s.ID)
 		}
 	}
 	return ids
 }
 
 // expected returns what weir has sent into the bucket.
-func (b *bucket) expected() ledger.Total {
-	var t ledger.Total
-	t.Plus(b.confirmed)
-	for _, p := range b.portions {
-		t.Plus(tally(p.shares))
-	}
-	return t
-}
+func (b *bucket) expected() ledger.Total { return tally(b.confirmed, b.shares) }
 
 // UncertainItem is an item that the provider may or may not have counted.
 type UncertainItem struct {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -50,11 +51,18 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 	ctx, cancel := r.bound(ctx)
 	defer cancel()
 	began := time.Now()
-	left, mine, err := r.beginBurst(ctx, min(20*time.Second, age.Memory))
-	if err != nil || !mine {
+	burst, err := turn.Task{
+		DB: r.keeper(), Column: turn.OldItems, Key: r.config.Exporter,
+		Lease: min(20*time.Second, age.Memory), Longest: time.Minute,
+	}.Take(ctx, nil)
+	if err != nil || !burst.Mine {
+		return done, machine.Wrap("read the allowance", err)
+	}
+	defer func() { err = errors.Join(err, machine.Wrap("end the turn", burst.End(ctx, 0, ""))) }()
+	left, err := r.allowance().Burst(ctx)
+	if err != nil {
 		return done, err
 	}
-	defer func() { err = errors.Join(err, r.endBurst(ctx)) }()
 	all, err := r.reach(ctx) // only with the turn: the lanes of all databases may be waiting for it
 	if err != nil {
 		return done, err
@@ -77,7 +85,7 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 	}
 	// Reading weir's rows must not take most of the time.
 	responses, asking := c.ask(ctx, requests, max(time.Second, 2*time.Since(began)))
-	if err := errors.Join(r.deduct(ctx, len(responses), 0), c.judge(ctx, responses)); err != nil {
+	if err := errors.Join(r.allowance().Spend(ctx, len(responses), 0), c.judge(ctx, responses)); err != nil {
 		return done, r.clearing.waste(err)
 	}
 	var refused machine.RowErrors

@@ -35,7 +35,7 @@ func (c *clearance) ask(ctx context.Context, requests []request, span time.Durat
 	if len(requests) == 0 {
 		return nil, nil
 	}
-	known, err := c.meters(ctx)
+	meterOf, err := c.meters(ctx)
 	if errors.Is(err, ErrDenied) {
 		c.giveUp(requests, err.Error())
 		return nil, nil
@@ -44,7 +44,7 @@ func (c *clearance) ask(ctx context.Context, requests []request, span time.Durat
 	}
 	var askable []response
 	for _, q := range c.inTurn(requests) {
-		if m, _ := known.of(q.meter); m.ID != "" {
+		if m, _ := meterOf(q.meter); m.ID != "" {
 			askable = append(askable, response{request: q, meter: m})
 			continue
 		}
@@ -103,7 +103,7 @@ func (c *clearance) burst(ctx context.Context, requests []response, span time.Du
 		a := requests[0]
 		calls.Go(func() {
 			defer func() { <-slots }()
-			a = c.read(ctx, a.request, a.meter)
+			a = c.read(ctx, a)
 			mu.Lock()
 			defer mu.Unlock()
 			if a.err == nil || errors.Is(a.err, ErrUnknown) {

@@ -56,7 +56,7 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 	for _, a := range responses {
 		for _, k := range keysIn(buckets, a.request) {
 			b, rested := buckets[k], c.clearing.rests[k].times
-			switch verdict, why, later := b.judge(a.meter.Formula, a.sums[k.Hour.Unix()]); {
+			switch verdict, why, later := b.judge(a.meter.Formula, a.Sums[k.Hour.Unix()]); {
 			case a.err != nil:
 				c.leave(k, b, machine.CodeUnverified, a.err.Error())
 			case b.twin != "":
@@ -65,11 +65,11 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 				cleared.IDs = append(cleared.IDs, b.ids...)
 				delete(c.old, k)
 			case verdict == Counted:
-				c.leave(k, b, machine.CodeAlreadyCounted, fmt.Sprintf("%s: %s", describe(k), why))
+				c.leave(k, b, machine.CodeAlreadyCounted, describe(k)+": "+why)
 			case later && rested < mostRests:
 				c.clearing.rests[k] = rest{c.now.Add(max(c.config.Grace, time.Second)<<rested + time.Second), rested + 1, 0}
 			default:
-				c.leave(k, b, machine.CodeUnverified, fmt.Sprintf("%s: %s", describe(k), why))
+				c.leave(k, b, machine.CodeUnverified, describe(k)+": "+why)
 			}
 		}
 	}

@@ -56,7 +56,7 @@ func (r *site) group(ctx context.Context, s scope, buckets map[Key]*bucket,
 func at(buckets map[Key]*bucket, k Key) *bucket {
 	b := buckets[k]
 	if b == nil {
-		b = &bucket{Key: k}
+		b = &bucket{Key: k, parts: map[string]ledger.Total{}}
 		buckets[k] = b
 	}
 	return b

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shopspring/decimal"
-
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -36,7 +34,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 	}
 	report := &Examination{Early: map[int64]time.Time{}}
 	uncertain := map[Key]bool{}
-	asked := all
+	asked := all.sites
 	if q.Items != nil {
 		asked = sites{own}
 	}
@@ -79,7 +77,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 	if asking != nil && made > 0 {
 		report.Skipped-- // it has failed
 	}
-	if report.Comparisons, err = r.examine(ctx, all, buckets, responses, whole); err != nil {
+	if report.Comparisons, err = all.examine(ctx, buckets, responses, whole); err != nil {
 		return nil, err
 	}
 	if q.Uncertain {
@@ -91,7 +89,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 			return nil, err
 		}
 	}
-	searches, err := r.weighLosses(ctx, all, report.Comparisons)
+	searches, err := all.weighLosses(ctx, report.Comparisons)
 	if err != nil {
 		return nil, err
 	}
@@ -104,14 +102,14 @@ func (r *Reconciler) comparable(ctx context.Context, requests []request) ([]resp
 	if len(requests) == 0 {
 		return nil, nil, nil
 	}
-	meters, err := r.meters(ctx)
+	meterOf, err := r.meters(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	var found []response
 	others := map[string]int{}
 	for _, q := range requests {
-		if m, known := meters.of(q.meter); m.Formula != "" {
+		if m, known := meterOf(q.meter); m.Formula != "" {
 			found = append(found, response{request: q, meter: m})
 		} else {
 			r.warnIncomparable(q.meter, known)
@@ -137,9 +135,6 @@ func keysIn[V any](m map[Key]V, q request) (keys []Key) {
 	}
 	return keys
 }
-
-// covers reports whether one of the buckets is among its hours.
-func (q request) covers(buckets map[Key]*bucket) bool { return keysIn(buckets, q) != nil }
 
 // plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get
 // no request of their own.
@@ -173,11 +168,8 @@ func plan(buckets map[Key]*bucket, skip map[Key]bool) []request {
 type response struct {
 	request
 	meter Meter
-	sums  map[int64]decimal.Decimal
-	err   error // ErrUnknown, wrapped, or nil
-
-	requests int
-	aliases  []string // see Details
+	Details
+	err error // ErrUnknown, wrapped, or nil
 }
 
 // ask makes the requests until budget is used up, and returns how many that took. Requests for meters that can't be compared, or
@@ -188,8 +180,8 @@ func (r *Reconciler) ask(ctx context.Context, requests []request, budget int) (r
 		if made >= budget {
 			break
 		}
-		a := r.read(ctx, q.request, q.meter)
-		if made += a.requests; a.err != nil && !errors.Is(a.err, ErrUnknown) {
+		a := r.read(ctx, q)
+		if made += a.Requests; a.err != nil && !errors.Is(a.err, ErrUnknown) {
 			// Keep the responses so far: they were paid for.
 			return responses, made, fmt.Errorf("read the usage of %s on meter %s: %w", q.customer, q.series.meter, a.err)
 		}
@@ -200,39 +192,39 @@ func (r *Reconciler) ask(ctx context.Context, requests []request, budget int) (r
 
 // examine compares the buckets that the responses cover with the total of all databases. With foreign, it includes hours in
 // which only others have reported usage.
-func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bucket, responses []response, foreign bool) ([]Comparison, error) {
+func (r *pass) examine(ctx context.Context, buckets map[Key]*bucket, responses []response, foreign bool) ([]Comparison, error) {
 	if len(responses) == 0 {
 		return nil, nil
 	}
 	covered := map[Key]*bucket{}
 	for _, a := range responses {
-		if err := all.addConfirmed(ctx, a.request, scope{}, buckets); err != nil {
+		if err := r.addConfirmed(ctx, a.request, scope{}, buckets); err != nil {
 			return nil, err
 		}
 		for hour := a.from; hour < a.to; hour += 3600 {
 			k := a.at(hour)
-			if found, there := a.sums[hour]; buckets[k] != nil || foreign && there {
+			if found, there := a.Sums[hour]; buckets[k] != nil || foreign && there {
 				covered[k] = at(buckets, k)
 				covered[k].answer = answer{formula: a.meter.Formula, found: found, refusal: a.err}
 			}
 		}
 	}
-	err := all.drifted(ctx, scope{among: covered}, func(d drift) {
+	err := r.drifted(ctx, scope{among: covered}, func(d drift) {
 		covered[d.Key].drifted = true
 		covered[d.Key].concerns(d.in)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := all.reread(ctx, covered); err != nil {
+	if err := r.reread(ctx, covered); err != nil {
 		return nil, err
 	}
 	for _, a := range responses {
-		if err := all.deductAliases(ctx, a, covered); err != nil {
+		if err := r.deductAliases(ctx, a, covered); err != nil {
 			return nil, err
 		}
 	}
-	past, err := all.ledger().Removal(ctx, r.config.Keep)
+	past, err := r.ledger().Removal(ctx, r.config.Keep)
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +232,7 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 	for _, b := range covered {
 		f := judge(b, b.formula, b.found)
 		if b.refusal != nil {
-			f = unknown(b, b.formula, b.refusal)
+			f = unknown(b)
 		}
 		if f.Status == Differs { // show the provider's own sum
 			f.Expected, f.Found = f.Expected.Add(b.aliased), f.Found.Add(b.aliased)
@@ -249,8 +241,8 @@ func (r *Reconciler) examine(ctx context.Context, all sites, buckets map[Key]*bu
 			continue
 		}
 		if f.label = r.config.Label; len(b.sites) == 0 {
-			b.concerns(all.get(f.label))
-		} else if len(all) > 1 {
+			b.concerns(r.get(f.label))
+		} else if len(r.sites) > 1 {
 			for _, d := range b.sites {
 				f.Databases = append(f.Databases, d.Label)
 			}
@@ -375,8 +367,8 @@ func (e *Examination) withDeprecated() *Examination {
 }
 
 // conclude confirms or records what so many requests have found. It returns how many more it has made.
-func (r *Reconciler) conclude(ctx context.Context, all sites, findings []Comparison, made int) (searches int, err error) {
-	if searches, err = r.weighLosses(ctx, all, findings); err == nil {
+func (r *pass) conclude(ctx context.Context, findings []Comparison, made int) (searches int, err error) {
+	if searches, err = r.weighLosses(ctx, findings); err == nil {
 		err = r.spend(ctx, searches)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -47,7 +48,7 @@ func (r *Reconciler) correct(ctx context.Context, f *Comparison) (agrees bool, e
 		if stable {
 			return nil
 		}
-		return d.DB.QueryRow(ctx, stableSQL, r.args(f.Key, f.Expected.String(), f.Found.String())...).Scan(&stable)
+		return d.DB.QueryRow(ctx, stableSQL, r.args(f.Key, f.Expected, f.Found)...).Scan(&stable)
 	})
 	if err != nil || !stable {
 		return false, machine.Wrap("read drift", err)
@@ -115,9 +116,9 @@ SELECT exporter, meter, customer, hour, trim_scale(value)::text, count(*) OVER (
 
 // Refunds returns the largest of the recent refunds, and how many there are.
 func Refunds(ctx context.Context, db machine.DB, within time.Duration, limit int) (largest []Refund, total int, err error) {
+	rows := fetch.Rows(ctx, db, "read refunds", refundsSQL, within.Seconds(), limit)
 	var r Refund
-	rows, err := db.Query(ctx, refundsSQL, within.Seconds(), limit)
-	err = machine.Each("read refunds", rows, err, []any{&r.Lane, &r.Meter, &r.Customer, &r.Hour, &r.Amount, &total}, func() error {
+	err = rows.Each([]any{&r.Lane, &r.Meter, &r.Customer, &r.Hour, &r.Amount, &total}, func() error {
 		largest = append(largest, r)
 		return nil
 	})
@@ -166,16 +167,16 @@ SELECT EXISTS (
         WHERE ` + keySQL + `
           AND resolved_at IS NULL
           AND next_check_at <= clock_timestamp()
-          AND expected = $6::text::numeric
-          AND found = $7::text::numeric)`
+          AND expected = $6::numeric
+          AND found = $7::numeric)`
 
 // fromLost returns the items in doubt whose difference can be billed, and the items that the provider may have dropped, as
 // what the sum would lack without them. An item in doubt is among those too, unless the provider has said that it had it:
 // otherwise weir would send a dropped item again and again. It returns none if an item has a twin: then a person decides.
 func (r *Reconciler) fromLost(ctx context.Context, b *bucket) (lost []*ledger.Entry, others []UncertainItem, err error) {
-	for _, p := range b.portions {
+	for _, p := range b.portions() {
 		known := map[int64]bool{}
-		err := p.in.part().Each(ctx, ledger.InDoubt.Among(p.ids()), func(e *ledger.Entry) {
+		err := p.in.part().Each(ctx, ledger.InDoubt.Among(p.ids), func(e *ledger.Entry) {
 			known[e.ID] = e.Duplicate
 			if e.Duplicate || r.config.Local == "" || e.SubjectKind == r.config.Local {
 				lost = append(lost, e)

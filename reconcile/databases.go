@@ -27,6 +27,14 @@ type site struct {
 // sites are all databases, in the order of Config.Databases. A single database is a list of one.
 type sites []*site
 
+// pass is one round, examination or burst, once it has reached all databases.
+type pass struct {
+	*Reconciler
+	sites
+	number int64 // of a round
+	budget int   // the requests that a round has left
+}
+
 // own returns the database of Config.DB, without asking it anything.
 func (r *Reconciler) own() *site {
 	return &site{Reconciler: r, Database: Database{r.config.Label, r.config.DB, r.config.PeriodEnds}}
@@ -56,10 +64,10 @@ func (r *Reconciler) bound(ctx context.Context) (context.Context, context.Cancel
 	return context.WithTimeout(ctx, max(workTimeout, r.config.Interval))
 }
 
-// reach returns all databases, once each has told its time.
+// reach begins a pass, once each database has told its time.
 //
 // Errors: ErrNotCompared, if there are several.
-func (r *Reconciler) reach(ctx context.Context) (sites, error) {
+func (r *Reconciler) reach(ctx context.Context) (*pass, error) {
 	all := make(sites, len(r.config.Databases))
 	for i, d := range r.config.Databases {
 		if all[i] = (&site{Reconciler: r, Database: d}); d.Label == r.config.Label {
@@ -67,8 +75,9 @@ func (r *Reconciler) reach(ctx context.Context) (sites, error) {
 		}
 		all[i].all = all
 	}
+	p := &pass{Reconciler: r, sites: all}
 	if len(all) == 1 {
-		return all, all[0].readClock(ctx)
+		return p, all[0].readClock(ctx)
 	}
 	err := fanout.All(ctx, all, fanout.Limits{Within: reachTimeout}, func(ctx context.Context, _ int, d *site) error {
 		if err := d.checkHome(ctx); err != nil {
@@ -79,7 +88,7 @@ func (r *Reconciler) reach(ctx context.Context) (sites, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w, since the provider's sums cover all databases: %w", ErrNotCompared, err)
 	}
-	return all, nil
+	return p, nil
 }
 
 // readClock reads the database's time: Grace is compared with timestamps that the database wrote.

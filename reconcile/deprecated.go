@@ -49,19 +49,9 @@ type querier = interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }
 
-// queryOnly passes a querier to a function that takes a DB and only calls Query.
-type queryOnly struct {
-	DB
-	querier querier
-}
-
-func (q queryOnly) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	return q.querier.Query(ctx, sql, args...)
-}
-
 // Deprecated: use CountUnresolved.
 func CountOpen(ctx context.Context, db querier, exporter string) (Open, error) {
-	all, err := CountUnresolved(ctx, queryOnly{querier: db})
+	all, err := countUnresolved(ctx, db)
 	u := all[exporter]
 	return Open{u.ProviderHasMore, u.WeirHasMore, u.Unclear, u.ReportedFailures}, err
 }

@@ -9,31 +9,30 @@ import (
 
 // duplicated returns the buckets with items in doubt, and the requests that cover them. There are none but for a while
 // after a failover.
-func (r *Reconciler) duplicated(ctx context.Context, all sites) (buckets map[Key]*bucket, requests []request, err error) {
-	s := scope{to: all.over()}
+func (r *pass) duplicated(ctx context.Context) (buckets map[Key]*bucket, requests []request, err error) {
+	s := scope{to: r.over()}
 	candidates, since := map[Key]*bucket{}, s.to
-	err = all.eachUsed(ctx, ledger.InDoubt, func(e *ledger.Entry) {
+	err = r.eachUsed(ctx, ledger.InDoubt, func(e *ledger.Entry) {
 		if k := keyOf(e); s.contains(k) {
-			if at(candidates, k).waitsSince(e.Accepted); k.Hour.Before(since) {
-				since = k.Hour
-			}
+			at(candidates, k).waitsSince(e.Accepted)
+			since = ledger.Earlier(since, k.Hour)
 		}
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	skip, err := all.addDueDrifts(ctx, s, map[Key]*bucket{})
+	skip, err := r.addDueDrifts(ctx, s, map[Key]*bucket{})
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := all.skipInFlight(ctx, candidates, skip); err != nil {
+	if err := r.skipInFlight(ctx, candidates, skip); err != nil {
 		return nil, nil, err
 	}
 	if requests = plan(candidates, skip); len(requests) == 0 {
 		return nil, nil, nil
 	}
 	s.among = candidates
-	buckets, err = all.collect(ctx, s, ledger.Awaiting(since.Add(-mostAhead)))
+	buckets, err = r.collect(ctx, s, ledger.Awaiting(since.Add(-mostAhead)))
 	return buckets, requests, err
 }
 
@@ -42,12 +41,12 @@ const mostAhead = 25 * time.Hour
 
 // hurryDuplicates makes the first candidates of the buckets with items that a lost history may have sent with other values:
 // their bill stays wrong until they are compared, so they don't wait behind a backlog.
-func (r *Reconciler) hurryDuplicates(ctx context.Context, all sites, s scope, candidates map[Key]*bucket) error {
+func (r *pass) hurryDuplicates(ctx context.Context, s scope, candidates map[Key]*bucket) error {
 	if r.config.Correct == nil || len(candidates) == 0 {
 		return nil
 	}
-	return all.eachUsed(ctx, ledger.InDoubt.Latest(mostHurried), func(e *ledger.Entry) {
-		if k := keyOf(e); s.contains(k) && (candidates[k] != nil || e.Accepted.Before(all.get(e.Database).limit)) {
+	return r.eachUsed(ctx, ledger.InDoubt.Latest(mostHurried), func(e *ledger.Entry) {
+		if k := keyOf(e); s.contains(k) && (candidates[k] != nil || e.Accepted.Before(r.get(e.Database).limit)) {
 			at(candidates, k).oldest = time.Unix(0, 0)
 		}
 	})

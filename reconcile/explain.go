@@ -37,11 +37,11 @@ func (f *Comparison) explain(ctx context.Context) error {
 			add(d, "rejected, but the provider may have counted it")
 		}
 	}
-	for _, p := range f.bucket.portions {
+	for _, p := range f.bucket.portions() {
 		if len(f.Candidates) == maxCandidates {
 			break
 		}
-		err := sites{p.in}.eachUsed(ctx, ledger.ByID(p.ids()), func(e *ledger.Entry) {
+		err := sites{p.in}.eachUsed(ctx, ledger.ByID(p.ids), func(e *ledger.Entry) {
 			switch d := p.in.uncertain(e); {
 			case e.State != machine.Accepted:
 			case e.Resent && f.Formula != Last && f.adds(d):

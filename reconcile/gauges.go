@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // updateGauges sets the gauges, whether this relay ran the round or another did. If it can't read them, it removes them.
@@ -12,7 +14,8 @@ func (r *Reconciler) updateGauges(ctx context.Context) error {
 	var unreadable int64
 	all, err := CountUnresolved(ctx, r.config.DB)
 	if err == nil {
-		unreadable, err = r.own().countUnreadable(ctx)
+		unreadable, err = fetch.Value[int64](ctx, r.config.DB, "count unreadable items",
+			`SELECT coalesce(sum(cardinality(items)), 0)::bigint FROM `+unreadableSQL, lane, r.config.Records.Mode())
 	}
 	if err != nil {
 		for _, gauge := range []*prometheus.GaugeVec{m.drift, m.reportedFailures, m.unreadable} {

@@ -21,7 +21,7 @@ func judge(b *bucket, formula Formula, found decimal.Decimal) Comparison {
 	sent := b.expected()
 	numbers := sent.Numbers(formula)
 	f := Comparison{
-		Key: b.Key, Formula: formula, Found: found, Items: b.items, Confirmed: b.confirmed.Events,
+		Key: b.Key, Formula: formula, Found: found, Items: len(b.shares), Confirmed: b.confirmed.Events,
 		Doubts: b.doubts, bucket: b,
 	}
 	if len(numbers) == 0 {
@@ -57,13 +57,13 @@ func judge(b *bucket, formula Formula, found decimal.Decimal) Comparison {
 }
 
 // unknown returns the comparison of a bucket whose sum the provider refuses to tell.
-func unknown(b *bucket, formula Formula, why error) Comparison {
-	f := judge(b, formula, decimal.Zero)
+func unknown(b *bucket) Comparison {
+	f := judge(b, b.formula, decimal.Zero)
 	if b.drifted && f.Status == Agrees && f.Items == 0 && f.Confirmed == 0 && len(f.Doubts) == 0 {
 		return f // its items were rejected: nothing is left to compare
 	}
 	f.refused = f.Status == Differs
-	f.Status, f.Why, f.Found = Unclear, why.Error(), decimal.Zero
+	f.Status, f.Why, f.Found = Unclear, b.refusal.Error(), decimal.Zero
 	leaveUnclear(f.Doubts, f.Why)
 	return f
 }
@@ -112,13 +112,13 @@ func decide(doubts []UncertainItem, formula Formula, latest []ledger.Event, expe
 		d, bit := &doubts[i], uint32(1)<<i
 		switch {
 		case solutions == 0:
-			d.Verdict, d.Why = CannotTell, fmt.Sprintf("the provider has %s, weir sent %s, and no combination of the uncertain items makes up the difference", found, expected)
+			d.settle(CannotTell, "the provider has %s, weir sent %s, and no combination of the uncertain items makes up the difference", found, expected)
 		case all&bit != 0:
-			d.Verdict, d.Why = Counted, fmt.Sprintf("the provider has %s: the accepted items make %s, and the difference needs this item's %s", found, expected, weight(d.Value, formula))
+			d.settle(Counted, "the provider has %s: the accepted items make %s, and the difference needs this item's %s", found, expected, weight(d.Value, formula))
 		case some&bit == 0:
-			d.Verdict, d.Why = NotCounted, fmt.Sprintf("the provider has %s: the accepted items make %s, and this item's %s is not in the difference", found, expected, weight(d.Value, formula))
+			d.settle(NotCounted, "the provider has %s: the accepted items make %s, and this item's %s is not in the difference", found, expected, weight(d.Value, formula))
 		default:
-			d.Verdict, d.Why = CannotTell, fmt.Sprintf("the provider has %s, weir sent %s: the difference is possible with this item and without it", found, expected)
+			d.settle(CannotTell, "the provider has %s, weir sent %s: the difference is possible with this item and without it", found, expected)
 		}
 		if some&bit != 0 && !weight(d.Value, formula).IsZero() {
 			clear = false
@@ -150,11 +150,11 @@ func decideMany(doubts []UncertainItem, formula Formula, expected, found decimal
 		d := &doubts[i]
 		switch {
 		case oneSign && none:
-			d.Verdict, d.Why = NotCounted, fmt.Sprintf("the provider has %s, exactly the accepted items: it has none of the %d uncertain ones", found, len(doubts))
+			d.settle(NotCounted, "the provider has %s, exactly the accepted items: it has none of the %d uncertain ones", found, len(doubts))
 		case oneSign && every:
-			d.Verdict, d.Why = Counted, fmt.Sprintf("the provider has %s: the accepted items' %s and all of the %d uncertain ones", found, expected, len(doubts))
+			d.settle(Counted, "the provider has %s: the accepted items' %s and all of the %d uncertain ones", found, expected, len(doubts))
 		default:
-			d.Verdict, d.Why = CannotTell, fmt.Sprintf("%d items are uncertain: too many to try their combinations", len(doubts))
+			d.settle(CannotTell, "%d items are uncertain: too many to try their combinations", len(doubts))
 		}
 	}
 	return oneSign && none
@@ -174,14 +174,20 @@ func decideLast(doubts []UncertainItem, latest []ledger.Event, expected, found d
 		leaveUnclear(doubts, "the last value is the same with this item and without it")
 		return false
 	case same(d.Value, found):
-		d.Verdict, d.Why = Counted, fmt.Sprintf("the provider's last value is %s, this item's", found)
+		d.settle(Counted, "the provider's last value is %s, this item's", found)
 		return false
 	case same(expected, found):
-		d.Verdict, d.Why = NotCounted, fmt.Sprintf("the provider's last value is %s, that of the item before it", found)
+		d.settle(NotCounted, "the provider's last value is %s, that of the item before it", found)
 		return true
 	}
 	leaveUnclear(doubts, fmt.Sprintf("the provider's last value is %s, neither this item's nor that of the one before", found))
 	return true
+}
+
+// settle sets the item's verdict, and its reason.
+func (d *UncertainItem) settle(v Verdict, format string, args ...any) {
+	d.Verdict = v
+	d.Why = fmt.Sprintf(format, args...)
 }
 
 func leaveUnclear(doubts []UncertainItem, why string) {

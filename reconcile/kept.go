@@ -16,11 +16,11 @@ import (
 // weighLosses says of the comparisons what a failover has to do with them. Where the provider can be searched, it looks
 // up the items in doubt, since equal sums don't show dimensions, and no sum shows an event in another hour. It returns
 // how many requests that took.
-func (r *Reconciler) weighLosses(ctx context.Context, all sites, findings []Comparison) (made int, err error) {
+func (r *pass) weighLosses(ctx context.Context, findings []Comparison) (made int, err error) {
 	var losses []loss
 	var items []machine.Item
 	var of []*Comparison // of each item
-	err = all.each(func(d *site) error {
+	err = r.each(func(d *site) error {
 		if len(findings) == 0 {
 			return nil
 		}
@@ -61,7 +61,7 @@ func (r *Reconciler) weighLosses(ctx context.Context, all sites, findings []Comp
 				"See docs/failover.md before you send anything again"
 		}
 	}
-	found, made, failure := r.findAll(ctx, items, all[0].now)
+	found, made, failure := r.findAll(ctx, items, r.sites[0].now)
 	otherValue := map[*Comparison]string{} // the dimensions of an item whose event has another value
 	for i, f := range of {
 		switch event, known := found[items[i].Identity]; {

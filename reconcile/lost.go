@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -53,11 +54,11 @@ func (r *site) around(ctx context.Context, l *loss) ([][2]string, error) {
 	found := map[[2]string]bool{}
 	args := []any{r.config.Exporter, r.config.Records.Mode(), l.From.Add(-24 * time.Hour), l.To.Add(24 * time.Hour)}
 	var name [2]string
-	rows, err := r.DB.Query(ctx, comparedAroundSQL, args...)
-	if err := machine.Each("read compared series", rows, err, []any{&name[0], &name[1]}, func() error { found[name] = true; return nil }); err != nil {
+	rows := fetch.Rows(ctx, r.DB, "read compared series", comparedAroundSQL, args...)
+	if err := rows.Each([]any{&name[0], &name[1]}, func() error { found[name] = true; return nil }); err != nil {
 		return nil, err
 	}
-	err = r.part().EachWindow(ctx, ledger.Windows{SQL: countedAroundSQL, Args: args[2:]}, func(_ string, u Usage) {
+	err := r.part().EachWindow(ctx, ledger.Windows{SQL: countedAroundSQL, Args: args[2:]}, func(_ string, u Usage) {
 		found[[2]string{u.Meter, u.Customer}] = true
 	})
 	if err != nil {
@@ -71,8 +72,8 @@ const progressSQL = `UPDATE weir.reconcilers SET lost_until = coalesce($2, lost_
 
 // compareLost compares the hours of a loss for as many series as the budget allows, and records those that differ. It
 // returns how many requests that took.
-func (r *Reconciler) compareLost(ctx context.Context, all sites, budget int) (made int, err error) {
-	d, l, err := all.nextLoss(ctx)
+func (r *pass) compareLost(ctx context.Context, budget int) (made int, err error) {
+	d, l, err := r.nextLoss(ctx)
 	if err != nil || l == nil || budget <= 0 {
 		return 0, err
 	}
@@ -92,7 +93,7 @@ func (r *Reconciler) compareLost(ctx context.Context, all sites, budget int) (ma
 			break
 		}
 	}
-	buckets, err := all.collect(ctx, scope{among: wanted}, ledger.Awaiting(l.From.Add(-mostAhead)))
+	buckets, err := r.collect(ctx, scope{among: wanted}, ledger.Awaiting(l.From.Add(-mostAhead)))
 	if err != nil {
 		return 0, err
 	}
@@ -104,12 +105,12 @@ func (r *Reconciler) compareLost(ctx context.Context, all sites, budget int) (ma
 			responses, l.After, left = append(responses, some...), left[0][:], left[1:]
 		}
 	}
-	findings, err := r.examine(ctx, all, buckets, responses, true)
+	findings, err := r.examine(ctx, buckets, responses, true)
 	if err != nil {
 		return made, errors.Join(asking, err)
 	}
 	findings = slices.DeleteFunc(findings, func(f Comparison) bool { return f.Status != Differs })
-	searches, err := r.conclude(ctx, all, findings, made)
+	searches, err := r.conclude(ctx, findings, made)
 	if made += searches; err != nil {
 		return made, errors.Join(asking, err)
 	}
@@ -117,7 +118,7 @@ func (r *Reconciler) compareLost(ctx context.Context, all sites, budget int) (ma
 	if len(left) == 0 {
 		until, l.After = &l.Ended, nil
 	}
-	if err = r.enrol(ctx, d.DB); err == nil {
+	if err = r.rounds(d.DB).Enrol(ctx); err == nil {
 		_, err = d.DB.Exec(ctx, progressSQL, r.config.Exporter, until, l.After)
 	}
 	return made, errors.Join(asking, machine.Wrap("record what is compared of a lost time", d.Wrap(err)))

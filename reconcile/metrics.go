@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Metrics holds the metrics of the reconcilers of all lanes. Create one, and share it between the Reconcilers.
@@ -80,13 +80,16 @@ type Unresolved struct {
 // CountUnresolved counts what Drifts and ReportedFailures list, by lane, including lanes that are no longer configured.
 // Lanes without anything unresolved are missing.
 func CountUnresolved(ctx context.Context, db DB) (map[string]Unresolved, error) {
-	rows, err := db.Query(ctx, unresolvedSQL)
+	return countUnresolved(ctx, db)
+}
+
+func countUnresolved(ctx context.Context, db fetch.DB) (map[string]Unresolved, error) {
+	rows := fetch.Rows(ctx, db, "count drifts", unresolvedSQL)
 	out := map[string]Unresolved{}
 	var lane string
 	var o Unresolved
-	err = machine.Each("count drifts", rows, err, []any{&lane, &o.ProviderHasMore, &o.WeirHasMore, &o.Unclear, &o.ReportedFailures}, func() error {
+	return out, rows.Each([]any{&lane, &o.ProviderHasMore, &o.WeirHasMore, &o.Unclear, &o.ReportedFailures}, func() error {
 		out[lane] = o
 		return nil
 	})
-	return out, err
 }

@@ -49,33 +49,15 @@ type Found struct {
 	Elsewhere bool
 }
 
-// meters are the provider's meters.
-type meters struct {
-	byEvent map[string]Meter
-	records Records
-}
-
-// of returns the meter of an event, and whether the provider has one.
-func (all meters) of(event string) (Meter, bool) {
-	m, known := all.byEvent[event]
-	if matcher, ok := all.records.(Matcher); ok && !known {
-		return matcher.MeterFor(event), true
-	}
-	return m, known
-}
-
-// read asks the provider for the sums of a request. A read counts as at least one request.
-func (r *Reconciler) read(ctx context.Context, q request, m Meter) response {
-	a := response{request: q, meter: m}
-	of := SummaryRequest{m, q.customer, time.Unix(q.from, 0).UTC(), time.Unix(q.to, 0).UTC()}
+// read completes a response with the provider's sums. A read counts as at least one request.
+func (r *Reconciler) read(ctx context.Context, a response) response {
+	of := SummaryRequest{a.meter, a.customer, time.Unix(a.from, 0).UTC(), time.Unix(a.to, 0).UTC()}
 	if records, ok := r.config.Records.(Detailed); ok {
-		var d Details
-		d, a.err = records.Details(ctx, of)
-		a.sums, a.requests, a.aliases = d.Sums, d.Requests, d.Aliases
+		a.Details, a.err = records.Details(ctx, of)
 	} else {
-		a.sums, a.err = r.config.Records.Summaries(ctx, of)
+		a.Sums, a.err = r.config.Records.Summaries(ctx, of)
 	}
-	a.requests = max(a.requests, 1)
-	r.metrics.requests.Add(float64(a.requests))
+	a.Requests = max(a.Requests, 1)
+	r.metrics.requests.Add(float64(a.Requests))
 	return a
 }

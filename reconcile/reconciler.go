@@ -19,7 +19,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,9 +27,8 @@ type Reconciler struct {
 	config   Config
 	metrics  laneMetrics
 	clearing clearing
-	burst    turn.Turn // of the latest Clear
 	made     time.Time
-	reread   map[string]int64 // by database: the last entry of unreadable items that a round of this process has read
+	relisted map[string]int64 // by database: the last entry of unreadable items that a round of this process has read
 
 	events     sync.Map     // Found, by identifier and payload of items in doubt
 	remembered atomic.Int64 // how many were stored there
@@ -197,20 +195,27 @@ func New(c Config) (*Reconciler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reconciler{config: c, metrics: c.Metrics.lane(c.Exporter), warned: map[string]bool{}, made: time.Now(), reread: map[string]int64{}}, nil
+	return &Reconciler{config: c, metrics: c.Metrics.lane(c.Exporter), warned: map[string]bool{}, made: time.Now(), relisted: map[string]int64{}}, nil
 }
 
-// meters returns the provider's meters. Those that have become comparable are no longer left out.
-func (r *Reconciler) meters(ctx context.Context) (meters, error) {
+// meters returns what looks up an event's meter at the provider. Those that have become comparable are no longer left
+// out.
+func (r *Reconciler) meters(ctx context.Context) (func(event string) (m Meter, known bool), error) {
 	byEvent, err := r.config.Records.MetersByEvent(ctx)
-	all := meters{byEvent, r.config.Records}
 	if err != nil {
-		return all, err
+		return nil, err
+	}
+	of := func(event string) (Meter, bool) {
+		m, known := byEvent[event]
+		if matcher, ok := r.config.Records.(Matcher); ok && !known {
+			return matcher.MeterFor(event), true
+		}
+		return m, known
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.warned, func(meter string, _ bool) bool { m, _ := all.of(meter); return m.Formula != "" })
-	return all, nil
+	maps.DeleteFunc(r.warned, func(meter string, _ bool) bool { m, _ := of(meter); return m.Formula != "" })
+	return of, nil
 }
 
 func (r *Reconciler) warnedMeters() []string {

@@ -9,14 +9,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
 // The bucket must still hold what was compared: of two rounds at the same time, only one succeeds.
 const addToBucketSQL = `
 INSERT INTO weir.buckets AS b (exporter, mode, meter, customer, hour, events, value, last_at, last_value)
-VALUES ($1, $2, $3, $4, $5, $6, $7::text::numeric, $8, $9::text::numeric)
+VALUES ($1, $2, $3, $4, $5, $6, $7::numeric, $8, $9::numeric)
     ON CONFLICT (exporter, mode, meter, customer, hour) DO UPDATE
    SET events = b.events + excluded.events,
        value = b.value + excluded.value,
@@ -24,7 +23,7 @@ VALUES ($1, $2, $3, $4, $5, $6, $7::text::numeric, $8, $9::text::numeric)
        last_value = excluded.last_value,
        updated_at = clock_timestamp()
  WHERE b.events = $10
-   AND b.value = $11::text::numeric`
+   AND b.value = $11::numeric`
 
 const resolveSQL = `
 UPDATE weir.drifts
@@ -47,7 +46,7 @@ func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int,
 		if repeats && len(refused) > 0 {
 			break
 		}
-		for _, p := range f.bucket.portions {
+		for _, p := range f.bucket.portions() {
 			shares := slices.DeleteFunc(slices.Clone(p.shares), func(s share) bool { return s.repeats != repeats })
 			if len(shares) == 0 {
 				continue
@@ -74,7 +73,7 @@ func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share)
 	known := f.bucket.parts[r.Label]
 	var changed error
 	confirm := func(tx machine.DB, shares []share) (int, error) {
-		claims, tally := make([]machine.Ref, len(shares)), tally(shares)
+		claims := make([]machine.Ref, len(shares))
 		for i, s := range shares {
 			claims[i] = s.Ref
 		}
@@ -87,12 +86,10 @@ func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share)
 			changed = errChanged
 			return 0, changed
 		}
-		var next ledger.Total
-		next.Plus(known)
-		next.Plus(tally)
+		next := tally(known, shares)
 		lastAt, lastValue := latest(next, f.Found)
-		tag, err := tx.Exec(ctx, addToBucketSQL, r.args(f.Key, tally.Events,
-			tally.Sum.String(), lastAt, lastValue, known.Events, known.Sum.String())...)
+		tag, err := tx.Exec(ctx, addToBucketSQL, r.args(f.Key, next.Events-known.Events,
+			next.Sum.Sub(known.Sum), lastAt, lastValue, known.Events, known.Sum)...)
 		if err != nil {
 			return 0, fmt.Errorf("add to the bucket: %w", err)
 		}
@@ -114,7 +111,7 @@ func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share)
 // A bucket that differs is compared again after a delay that doubles, up to a day.
 const recordDriftSQL = `
 INSERT INTO weir.drifts AS d (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
-VALUES ($1, $2, $3, $4, $5, $6, $7::text::numeric, $8::text::numeric, $9, $10, $11, clock_timestamp() + $12 * interval '1 second')
+VALUES ($1, $2, $3, $4, $5, $6, $7::numeric, $8::numeric, $9, $10, $11, clock_timestamp() + $12 * interval '1 second')
     ON CONFLICT (exporter, mode, meter, customer, hour) DO UPDATE
    SET formula = excluded.formula,
        expected = excluded.expected,
@@ -161,6 +158,6 @@ func (r *site) recordDrift(ctx context.Context, db machine.DB, f *Comparison) er
 		return fmt.Errorf("record drift: %w", err)
 	}
 	_, err = db.Exec(ctx, recordDriftSQL, r.args(f.Key, string(f.Formula),
-		f.Expected.String(), f.Found.String(), f.Side(), why, string(text), r.config.Interval.Seconds())...)
+		f.Expected, f.Found, f.Side(), why, string(text), r.config.Interval.Seconds())...)
 	return machine.Wrap("record drift", err)
 }

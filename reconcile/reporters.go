@@ -71,7 +71,7 @@ func (r *Reconciler) CompareReporters(ctx context.Context, q Query) (*Reporters,
 	})
 	report := &Reporters{Series: []SeriesSums{}}
 	for i, h := range list {
-		s, made, err := r.compareHanded(ctx, all, h, q, q.MaxRequests-report.Requests)
+		s, made, err := all.compareHanded(ctx, h, q, q.MaxRequests-report.Requests)
 		if report.Requests += made; errors.Is(err, errNoRequests) {
 			report.Skipped = len(list) - i
 			break
@@ -86,9 +86,9 @@ func (r *Reconciler) CompareReporters(ctx context.Context, q Query) (*Reporters,
 var errNoRequests = errors.New("no requests are left")
 
 // compareHanded compares one series, unless that needs more requests than the budget.
-func (r *Reconciler) compareHanded(ctx context.Context, all sites, h *handed, q Query, budget int) (s SeriesSums, made int, err error) {
+func (r *pass) compareHanded(ctx context.Context, h *handed, q Query, budget int) (s SeriesSums, made int, err error) {
 	s = SeriesSums{Customer: h.customer, Meter: h.meter, Differ: []HourSums{}, Doubled: []HourSums{}}
-	to := hourOf(all[0].now) + 3600
+	to := hourOf(r.sites[0].now) + 3600
 	if !q.To.IsZero() {
 		to = min(to, hourOf(q.To))
 	}
@@ -99,16 +99,16 @@ func (r *Reconciler) compareHanded(ctx context.Context, all sites, h *handed, q 
 	if budget < 1 || (to-from-1)/(MaxHours*3600) >= int64(budget) {
 		return s, 0, errNoRequests
 	}
-	meters, err := r.meters(ctx)
+	meterOf, err := r.meters(ctx)
 	if err != nil {
 		return s, 0, err
 	}
-	meter, _ := meters.of(h.meter)
+	meter, _ := meterOf(h.meter)
 	if s.formula = meter.Formula; s.formula == "" {
 		s.Why = "the provider has no such meter, or its sums can't be compared"
 		return s, 0, nil
 	}
-	hours, err := all.owners(ctx, h, from, to, !q.From.IsZero())
+	hours, err := r.owners(ctx, h, from, to, !q.From.IsZero())
 	if err != nil {
 		return s, 0, err
 	}
@@ -119,24 +119,27 @@ func (r *Reconciler) compareHanded(ctx context.Context, all sites, h *handed, q 
 		return s, 0, nil
 	}
 	found, names := map[int64]decimal.Decimal{}, []string{h.customer}
-	for begin, end := hours[0].at, hours[len(hours)-1].at+3600; begin < end; begin += MaxHours * 3600 {
-		a := r.read(ctx, request{series: h.series, from: begin, to: min(begin+MaxHours*3600, end)}, meter)
-		if made += a.requests; errors.Is(a.err, ErrUnknown) {
+	from = hours[0].at
+	to = hours[len(hours)-1].at + 3600
+	for begin := from; begin < to; begin += MaxHours * 3600 {
+		part := request{series: h.series, from: begin, to: min(begin+MaxHours*3600, to)}
+		a := r.read(ctx, response{request: part, meter: meter})
+		if made += a.Requests; errors.Is(a.err, ErrUnknown) {
 			s.Why = a.err.Error()
 			return s, made, nil
 		} else if a.err != nil {
 			return s, made, fmt.Errorf("read the usage of %s on meter %s: %w", h.customer, h.meter, a.err)
 		}
-		maps.Copy(found, a.sums)
-		names = slices.Compact(slices.Sorted(slices.Values(append(names, a.aliases...))))
+		maps.Copy(found, a.Sums)
+		names = ledger.Names(names, a.Aliases)
 	}
-	if whole := h.under(names); whole != h { // the sums include the customer's other names
-		if hours, err = all.owners(ctx, whole, hours[0].at, hours[len(hours)-1].at+3600, !q.From.IsZero()); err != nil {
+	if whole := h.under(names); len(whole.feeds) > len(h.feeds) { // the sums include the customer's other names
+		if hours, err = r.owners(ctx, whole, from, to, !q.From.IsZero()); err != nil {
 			return s, made, err
 		}
 	}
 	s.compareShadow(hours, found)
-	return s, made, all.findDoubled(ctx, h, names, &s, hours, found)
+	return s, made, r.findDoubled(ctx, h, names, &s, hours, found)
 }
 
 // compareShadow compares the hours that another job bills. A level holds at the provider until the next one.

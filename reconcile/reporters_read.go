@@ -3,6 +3,8 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -10,36 +12,36 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/machine"
 )
 
 // handed is a series whose meter of raw usage has cutovers.
 type handed struct {
 	series
-	tenants, meters map[*site][]string // pairs of raw usage that go to it
-	shadow          bool               // another job bills it now
-	periodic        bool               // it bills a maximum or unique keys
-	since           time.Time          // the cutover that holds now, or when that was made if later; zero if there was none
-	rows            int64              // in this hour and the one before
-	usedAt          time.Time          // the start of its latest window
-	all             map[series]*handed // the lane's
+	feeds    []feed
+	shadow   bool               // another job bills it now
+	periodic bool               // it bills a maximum or unique keys
+	since    time.Time          // the cutover that holds now, or when that was made if later; zero if there was none
+	rows     int64              // in this hour and the one before
+	usedAt   time.Time          // the start of its latest window
+	all      map[series]*handed // the lane's
+	place    string             // in the order of turns
 }
 
-// under returns the series together with those of its customer's other names, or h if there are none.
+// feed is a tenant's meter of raw usage that goes to a series.
+type feed struct {
+	in            *site
+	tenant, meter string
+}
+
+// under returns the series together with those of its customer's other names.
 func (h *handed) under(names []string) *handed {
-	whole := &handed{series: h.series, periodic: h.periodic, tenants: map[*site][]string{}, meters: map[*site][]string{}}
-	parts := 0
+	whole := &handed{periodic: h.periodic}
 	for _, name := range names {
 		if part := h.all[series{h.mode, h.meter, name}]; part != nil {
-			parts++
-			for d := range part.tenants {
-				whole.tenants[d], whole.meters[d] = append(whole.tenants[d], part.tenants[d]...), append(whole.meters[d], part.meters[d]...)
-			}
+			whole.feeds = append(whole.feeds, part.feeds...)
 		}
-	}
-	if parts == 1 {
-		return h
 	}
 	return whole
 }
@@ -93,10 +95,11 @@ func (all sites) handed(ctx context.Context) ([]*handed, error) {
 		return d.part().EachWindow(ctx, pairs, func(tenant string, u Usage) {
 			s := series{mode: d.config.Records.Mode(), meter: u.Meter, customer: u.Customer}
 			if found[s] == nil {
-				found[s] = &handed{series: s, all: found, tenants: map[*site][]string{}, meters: map[*site][]string{}}
+				place := fmt.Sprintf("%x", sha256.Sum256([]byte(s.meter+"/"+s.customer)))
+				found[s] = &handed{series: s, all: found, place: place}
 			}
 			h := found[s]
-			h.tenants[d], h.meters[d] = append(h.tenants[d], tenant), append(h.meters[d], meter)
+			h.feeds = append(h.feeds, feed{in: d, tenant: tenant, meter: meter})
 			h.shadow, h.periodic, h.rows = h.shadow || shadow, h.periodic || periodic, h.rows+n
 			h.since = ledger.Later(h.since, since.Time)
 			h.usedAt = ledger.Later(h.usedAt, used.Time)
@@ -113,7 +116,8 @@ func busiest(a, b *handed) int {
 // owned is an hour of a series that has one reporter.
 type owned struct {
 	at     int64
-	shadow bool            // another job bills it; else this lane does, after a cutover
+	shadow bool            // another job bills it
+	billed bool            // this lane does, after a cutover
 	used   bool            // it has windows
 	total  decimal.Decimal // what those count, or the level at the hour's end
 }
@@ -121,9 +125,10 @@ type owned struct {
 // ownersSQL says for the tenants $2 on the meters $3 and each hour from $4 to $5 who bills all of it, and what weir has
 // counted. Unless $6 is true, the hours before shadow mode began belong to nobody, since weir wasn't counting.
 const ownersSQL = `
-SELECT hour, bool_and(a.at IS NOT NULL AND a.route IS NULL AND b.route IS NULL AND ($6 OR isfinite(a.at) OR hour >= a.decided_at)),
+SELECT extract(epoch FROM hour)::bigint,
+       bool_and(a.at IS NOT NULL AND a.route IS NULL AND b.route IS NULL AND ($6 OR isfinite(a.at) OR hour >= a.decided_at)),
        bool_and((isfinite(a.at) AND a.route ->> 'lane' = $1 AND b.route ->> 'lane' = $1) IS TRUE),
-       bool_or(w.used), coalesce(sum(coalesce(w.total, l.level)), 0)::text
+       bool_or(w.used), coalesce(sum(coalesce(w.total, l.level)), 0)
   FROM (SELECT *, EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = p.tenant_key AND t.state = 'moved') AS moved -- its new database has all levels
           FROM unnest($2::text[], $3::text[]) p (tenant_key, meter)) p,
        generate_series($4::timestamptz, $5::timestamptz - interval '1 hour', '1 hour') hour,
@@ -139,40 +144,42 @@ SELECT hour, bool_and(a.at IS NOT NULL AND a.route IS NULL AND b.route IS NULL A
                          WHERE a.route IS NULL AND NOT p.moved
                            AND (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND w.aggregate = 'last' AND w.from_at < hour + interval '1 hour'
                          ORDER BY dimensions, last_at DESC) latest) l
- GROUP BY hour`
+ GROUP BY hour
+ ORDER BY hour`
 
 // owners returns the hours that can be compared, in order. Another job's hours must be over, and weir's needn't.
 func (all sites) owners(ctx context.Context, h *handed, from, to int64, early bool) ([]owned, error) {
-	hours := map[int64]*owned{}
-	theirs, ours := map[int64]int{}, map[int64]int{}
+	var hours []owned
 	err := all.each(func(d *site) error {
-		if len(h.tenants[d]) == 0 {
+		var tenants, meters []string
+		for _, f := range h.feeds {
+			if f.in == d {
+				tenants = append(tenants, f.tenant)
+				meters = append(meters, f.meter)
+			}
+		}
+		if tenants == nil {
 			return nil
 		}
-		var hour time.Time
-		var shadow, billed, used bool
-		var total decimal.Decimal
-		rows, err := d.DB.Query(ctx, ownersSQL, d.config.Exporter, h.tenants[d], h.meters[d], time.Unix(from, 0), time.Unix(to, 0), early)
-		return machine.Each("read who bills which hour", rows, err, []any{&hour, &shadow, &billed, &used, &total}, func() error {
-			at := hour.Unix()
-			if hours[at] == nil {
-				hours[at] = &owned{at: at}
-			}
-			hours[at].used, hours[at].total = hours[at].used || used, hours[at].total.Add(total)
-			if shadow {
-				theirs[at]++
-			} else if billed {
-				ours[at]++
-			}
-			return nil
+		rows := fetch.Rows(ctx, d.DB, "read who bills which hour",
+			ownersSQL, d.config.Exporter, tenants, meters, time.Unix(from, 0), time.Unix(to, 0), early)
+		found, err := fetch.Fields(rows, func(o *owned) []any {
+			return []any{&o.at, &o.shadow, &o.billed, &o.used, &o.total}
 		})
-	})
-	var list []owned
-	for _, at := range slices.Sorted(maps.Keys(hours)) {
-		o := hours[at]
-		if o.shadow = theirs[at] == len(h.tenants); o.shadow && !h.periodic && at < all.over().Unix() || ours[at] == len(h.tenants) {
-			list = append(list, *o)
+		if err != nil {
+			return err
 		}
-	}
-	return list, err
+		for i, other := range hours { // each database returns every hour
+			o := &found[i]
+			o.shadow = o.shadow && other.shadow
+			o.billed = o.billed && other.billed
+			o.used = o.used || other.used
+			o.total = o.total.Add(other.total)
+		}
+		hours = found
+		return nil
+	})
+	return slices.DeleteFunc(hours, func(o owned) bool {
+		return !o.billed && (!o.shadow || h.periodic || o.at >= all.over().Unix())
+	}), err
 }

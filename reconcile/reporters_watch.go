@@ -3,9 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -79,11 +77,11 @@ SELECT coalesce(md5(string_agg(jsonb_build_array(meter, tenant_key, extract(epoc
           FROM weir.cutovers) c`
 
 // watchReporters is a round's part around cutovers. Its failure is stored for weir doctor, and stops nothing else.
-func (r *Reconciler) watchReporters(ctx context.Context, all sites, round int64) {
+func (r *pass) watchReporters(ctx context.Context) {
 	var digests, unlike []string
 	var active bool
 	var since *time.Time
-	err := all.each(func(d *site) error {
+	err := r.each(func(d *site) error {
 		var digest string
 		var needs bool
 		var earliest *time.Time
@@ -101,16 +99,16 @@ func (r *Reconciler) watchReporters(ctx context.Context, all sites, round int64)
 		err = machine.NewStore(r.config.DB, machine.DefaultPolicy()).Recall(ctx, watchKind+r.config.Exporter, &w)
 	}
 	if err == nil {
-		w.Lane, w.At, w.Interval, w.Unlike, w.Error = r.config.Exporter, all[0].now, r.config.Interval, unlike, ""
+		w.Lane, w.At, w.Interval, w.Unlike, w.Error = r.config.Exporter, r.sites[0].now, r.config.Interval, unlike, ""
 		if !active {
 			w.Series, w.Seen, w.Differ, w.Meters = 0, 0, nil, nil
-		} else if err := r.sample(ctx, all, round, &w); err != nil {
+		} else if err := r.sample(ctx, &w); err != nil {
 			w.Error = err.Error()
 		}
 		if since != nil {
 			w.Since = *since
 		}
-		err = all.each(func(d *site) error {
+		err = r.each(func(d *site) error {
 			return machine.NewStore(d.DB, machine.DefaultPolicy()).Remember(ctx, watchKind+r.config.Exporter, w)
 		})
 	}
@@ -120,12 +118,12 @@ func (r *Reconciler) watchReporters(ctx context.Context, all sites, round int64)
 }
 
 // sample compares the series whose turn it is, and notes the results in w.
-func (r *Reconciler) sample(ctx context.Context, all sites, round int64, w *Watch) error {
-	list, err := all.handed(ctx)
+func (r *pass) sample(ctx context.Context, w *Watch) error {
+	list, err := r.handed(ctx)
 	if err != nil {
 		return err
 	}
-	now := all[0].now
+	now := r.sites[0].now
 	list = slices.DeleteFunc(list, func(h *handed) bool {
 		if h.periodic {
 			return h.shadow || now.Sub(h.since) > 2*watchFor
@@ -159,25 +157,20 @@ func (r *Reconciler) sample(ctx context.Context, all sites, round int64, w *Watc
 	if requests = min(requests, left, len(list)); requests == 0 {
 		return cmp.Or(err, errors.New("reconcile.read_allowance is used up"))
 	}
-	places := map[*handed]string{}
-	for _, h := range list {
-		places[h] = fmt.Sprintf("%x", sha256.Sum256([]byte(h.meter+"/"+h.customer)))
-	}
-	slices.SortFunc(list, func(a, b *handed) int { return cmp.Compare(places[a], places[b]) })
-	next := max(0, slices.IndexFunc(list, func(h *handed) bool { return places[h] > w.Turn }))
+	slices.SortFunc(list, func(a, b *handed) int { return cmp.Compare(a.place, b.place) })
+	next := max(0, slices.IndexFunc(list, func(h *handed) bool { return h.place > w.Turn }))
 	asked := map[*handed]bool{}
-	for n := int(round) * requests; len(asked) < requests; n++ {
+	for n := int(r.number) * requests; len(asked) < requests; n++ {
 		var h *handed
 		if n%2 == 0 && len(busy) > 0 && requests < len(list) {
 			h = busy[n/2%len(busy)]
 		} else {
 			h = list[next%len(list)]
-			next, w.Turn, w.Seen = next+1, places[h], min(w.Seen+1, len(list))
+			next, w.Turn, w.Seen = next+1, h.place, min(w.Seen+1, len(list))
 		}
-		if !asked[h] {
-			if asked[h] = true; err == nil {
-				err = r.watchSeries(ctx, all, h, w)
-			}
+		if !asked[h] && err == nil {
+			asked[h] = true
+			err = r.watchSeries(ctx, h, w)
 		}
 		if err != nil {
 			w.Seen = max(0, w.Seen-1)
@@ -187,8 +180,8 @@ func (r *Reconciler) sample(ctx context.Context, all sites, round int64, w *Watc
 	return nil
 }
 
-func (r *Reconciler) watchSeries(ctx context.Context, all sites, h *handed, w *Watch) error {
-	s, made, err := r.compareHanded(ctx, all, h, Query{}, 1)
+func (r *pass) watchSeries(ctx context.Context, h *handed, w *Watch) error {
+	s, made, err := r.compareHanded(ctx, h, Query{}, 1)
 	if err = errors.Join(err, r.Lender().Spend(ctx, made)); err != nil {
 		return err
 	}
@@ -204,12 +197,12 @@ func (r *Reconciler) watchSeries(ctx context.Context, all sites, h *handed, w *W
 	r.config.Logger.Error("reconcile: another job still reports after the cutover", "customer", s.Customer, "meter", s.Meter,
 		"hours", len(s.Doubled), "hint", "stop that job, and run weir usage compare")
 	known := map[Key]bool{}
-	err = all[:1].drifted(ctx, scope{meter: h.meter, customer: h.customer}, func(d drift) { known[d.Key] = true })
+	err = r.sites[:1].drifted(ctx, scope{meter: h.meter, customer: h.customer}, func(d drift) { known[d.Key] = true })
 	for _, d := range s.Doubled {
 		if k := h.at(d.Hour.Unix()); err == nil && !known[k] {
 			// A level that isn't weir's is a surplus, whether it is higher or lower.
-			_, err = all[0].DB.Exec(ctx, recordDriftSQL, r.args(k, string(s.formula),
-				d.Weir.String(), d.Provider.String(), "provider", "another job seems to report after the cutover", "[]", r.config.Interval.Seconds())...)
+			_, err = r.sites[0].DB.Exec(ctx, recordDriftSQL, r.args(k, string(s.formula),
+				d.Weir, d.Provider, "provider", "another job seems to report after the cutover", "[]", r.config.Interval.Seconds())...)
 		}
 	}
 	return machine.Wrap("record drift", err)

@@ -25,10 +25,8 @@ func (all sites) reread(ctx context.Context, buckets map[Key]*bucket) error {
 			s.Found = found
 			siblings = append(siblings, s)
 		}
-		for _, p := range b.portions {
-			for i, s := range p.shares {
-				add(s.sibling, func(string, bool) { p.shares[i].repeats = true })
-			}
+		for i, s := range b.shares {
+			add(s.sibling, func(string, bool) { b.shares[i].repeats = true })
 		}
 		for i, d := range b.doubts {
 			add(d.sibling, b.doubts[i].repeat)
@@ -51,12 +49,10 @@ func (all sites) reread(ctx context.Context, buckets map[Key]*bucket) error {
 // repeat decides an item by its twin in a database.
 func (d *UncertainItem) repeat(database string, removed bool) {
 	d.repeats = true
-	d.Verdict = Counted
-	d.Why = "database " + database + " has sent the same item, and the provider has accepted it"
+	d.settle(Counted, "database %s has sent the same item, and the provider has accepted it", database)
 	if removed {
-		d.Verdict = CannotTell
-		d.Why = "database " + database +
-			" had an item with the same identity: look for its identifier in the provider's log of requests"
+		d.settle(CannotTell, "database %s had an item with the same identity: "+
+			"look for its identifier in the provider's log of requests", database)
 	}
 }
 
@@ -110,8 +106,7 @@ func (r *site) addDoubt(b *bucket, e *ledger.Entry, named map[[32]byte]string) {
 	case e.State == machine.Rejected:
 		b.refused = append(b.refused, d)
 	case isNamed:
-		d.Verdict = Reported
-		d.Why = "the provider's error report names it: " + code
+		d.settle(Reported, "the provider's error report names it: %s", code)
 		b.reported = append(b.reported, d)
 	default:
 		b.doubts = append(b.doubts, d)

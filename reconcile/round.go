@@ -102,76 +102,72 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 	return min(taken.Wait, r.config.Interval), err
 }
 
-// election is a round that this reconciler runs.
-type election struct {
-	number int64
-	budget int // requests
-}
-
 // half returns half of the budget. An odd request goes to each half in turn.
-func (t election) half() int { return (t.budget + int(t.number%2)) / 2 }
+func (r *pass) half() int { return (r.budget + int(r.number%2)) / 2 }
 
 // round polls for error reports, and compares as many buckets as the budget allows, those that have waited longest
 // first.
 //
 // ORDER: weir's accepted items are collected, then the provider is asked, then weir's own rows are read again. An item
 // that may have reached the provider in between has left a trace by then, and its bucket is postponed.
-func (r *Reconciler) round(ctx context.Context) (err error) {
-	var t election
-	if t.number, t.budget, err = r.allowance().Round(ctx, r.config.Owner, r.config.Interval); err != nil {
-		return err
-	}
-	all, err := r.reach(ctx)
+func (r *Reconciler) round(ctx context.Context) error {
+	number, budget, err := r.allowance().Round(ctx, r.config.Owner, r.config.Interval)
 	if err != nil {
 		return err
 	}
-	lost, err := r.compareLost(ctx, all, t.half())
-	t.budget = max(t.budget-lost, 0)
-	return errors.Join(err, r.compareItems(ctx, t, all))
+	p, err := r.reach(ctx)
+	if err != nil {
+		return err
+	}
+	p.number = number
+	p.budget = budget
+	lost, err := p.compareLost(ctx, p.half())
+	p.budget = max(budget-lost, 0)
+	return errors.Join(err, p.compareItems(ctx))
 }
 
 // compareItems is the part of a round that begins with weir's items.
-func (r *Reconciler) compareItems(ctx context.Context, t election, all sites) error {
+func (r *pass) compareItems(ctx context.Context) error {
 	if r.config.OnlyInDoubt {
-		buckets, requests, err := r.duplicated(ctx, all)
+		buckets, requests, err := r.duplicated(ctx)
 		if err != nil || len(requests) == 0 {
 			return err
 		}
-		return r.compare(ctx, t, all, buckets, requests)
+		return r.compare(ctx, buckets, requests)
 	}
-	r.watchReporters(ctx, all, t.number)
+	r.watchReporters(ctx)
 	if r.config.Poll == nil {
-		return r.compareWaiting(ctx, t, all)
+		return r.compareWaiting(ctx)
 	}
 	// Half of the budget is for the sums.
-	made, polling := r.config.Poll(ctx, t.half())
-	t.budget -= made
-	return errors.Join(polling, r.spend(ctx, made), r.compareWaiting(ctx, t, all))
+	made, polling := r.config.Poll(ctx, r.half())
+	r.budget -= made
+	return errors.Join(polling, r.spend(ctx, made), r.compareWaiting(ctx))
 }
 
 // mostChoices is how often a round chooses its buckets, while it finds entries whose items have left them.
 const mostChoices = 100
 
-func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) error {
-	if err := all[1:].each(func(d *site) error { return r.enrol(ctx, d.DB) }); err != nil {
+func (r *pass) compareWaiting(ctx context.Context) error {
+	if err := r.sites[1:].each(func(d *site) error { return r.rounds(d.DB).Enrol(ctx) }); err != nil {
 		return err
 	}
-	if err := all.each(func(d *site) error { return d.resolveReported(ctx) }); err != nil {
+	if err := r.each(func(d *site) error { return d.resolveReported(ctx) }); err != nil {
 		return err
 	}
-	if err := all.each(func(d *site) error { return d.enterAccepted(ctx) }); err != nil {
+	if err := r.each(func(d *site) error { return d.enterAccepted(ctx) }); err != nil {
 		return err
 	}
 	var buckets map[Key]*bucket
 	var requests []request
 	entries := map[*site][]int64{}
-	for again, n := t.budget > 0, 0; again && n < mostChoices; n++ {
-		chosen, candidates, err := r.choose(ctx, all, t.budget)
+	for again, n := r.budget > 0, 0; again && n < mostChoices; n++ {
+		chosen, candidates, err := r.choose(ctx)
 		if err != nil {
 			return err
 		}
 		buckets, again = map[Key]*bucket{}, false
-		err = all.each(func(d *site) (err error) {
+		err = r.each(func(d *site) (err error) {
 			var stale bool
 			entries[d], stale, err = d.load(ctx, chosen, buckets)
 			again = again || stale
@@ -185,22 +181,22 @@ func (r *Reconciler) compareWaiting(ctx context.Context, t election, all sites) 
 				at(buckets, k)
 			}
 		}
-		requests = slices.DeleteFunc(chosen, func(q request) bool { return !q.covers(buckets) })
+		requests = slices.DeleteFunc(chosen, func(q request) bool { return keysIn(buckets, q) == nil })
 	}
-	compared := r.compare(ctx, t, all, buckets, requests)
-	tidied := all.each(func(d *site) error { return errors.Join(d.removeFinished(ctx, entries[d]), d.removeOld(ctx, t)) })
+	compared := r.compare(ctx, buckets, requests)
+	tidied := r.each(func(d *site) error { return errors.Join(d.removeFinished(ctx, entries[d]), d.removeOld(ctx, r.number)) })
 	if compared != nil && !errors.As(compared, new(machine.RowErrors)) {
 		return errors.Join(compared, tidied)
 	}
-	return errors.Join(compared, tidied, all[1:].each(func(d *site) error {
-		_, err := d.DB.Exec(ctx, noteRoundSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(max(t.budget, 0)))
+	return errors.Join(compared, tidied, r.sites[1:].each(func(d *site) error {
+		_, err := d.DB.Exec(ctx, noteRoundSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(max(r.budget, 0)))
 		return machine.Wrap("record the round", err)
 	}))
 }
 
 // compare asks the provider, and confirms or records what it finds.
-func (r *Reconciler) compare(ctx context.Context, t election, all sites, buckets map[Key]*bucket, requests []request) error {
-	most := min(len(requests), t.budget) // spent ahead: another relay's round begins if this one outlasts the interval
+func (r *pass) compare(ctx context.Context, buckets map[Key]*bucket, requests []request) error {
+	most := min(len(requests), r.budget) // spent ahead: another relay's round begins if this one outlasts the interval
 	if err := r.spend(ctx, most); err != nil {
 		return err
 	}
@@ -208,11 +204,11 @@ func (r *Reconciler) compare(ctx context.Context, t election, all sites, buckets
 	if err := r.spend(ctx, made-most); err != nil {
 		return errors.Join(asking, err)
 	}
-	findings, err := r.examine(ctx, all, buckets, responses, false)
+	findings, err := r.examine(ctx, buckets, responses, false)
 	if err != nil {
 		return errors.Join(asking, err)
 	}
-	_, err = r.conclude(ctx, all, findings, made)
+	_, err = r.conclude(ctx, findings, made)
 	return errors.Join(asking, err)
 }
 
@@ -220,8 +216,8 @@ func (r *Reconciler) compare(ctx context.Context, t election, all sites, buckets
 const cleanupInterval = 96
 
 // removeOld removes what is too old to be compared again. An hour that differs waits for a person, and stays.
-func (r *site) removeOld(ctx context.Context, t election) error {
-	if t.number%cleanupInterval != 0 {
+func (r *site) removeOld(ctx context.Context, round int64) error {
+	if round%cleanupInterval != 0 {
 		return nil
 	}
 	const agreed = `hour < now() - $2 * interval '1 second'

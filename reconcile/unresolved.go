@@ -44,7 +44,7 @@ type Listing struct {
 // Drifts returns the recorded drifts, the oldest hours first.
 func Drifts(ctx context.Context, db DB, l Listing) ([]Drift, error) {
 	drifts, err := fetch.Structs[Drift](ctx, db, "list drifts", `
-SELECT exporter, mode, meter, customer, hour, formula, expected::text, found::text, side, why, candidates, checks, found_at, checked_at,
+SELECT exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, checks, found_at, checked_at,
        resolved_at, acknowledged_by, acknowledge_reason,
        (SELECT max(a.id)
           FROM weir.acknowledgements a
@@ -195,14 +195,13 @@ SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.rep
 
 // reportedCodes returns the codes of unresolved reported failures, by the identity of the item that the report names.
 func (r *site) reportedCodes(ctx context.Context) (map[[32]byte]string, error) {
-	rows, err := r.DB.Query(ctx, `
+	rows := fetch.Rows(ctx, r.DB, "read reported failures", `
 SELECT identity, code FROM weir.suspects WHERE exporter = $1 AND settled_at IS NULL AND identity IS NOT NULL`, r.config.Exporter)
 	out := map[[32]byte]string{}
 	var identity []byte
 	var code string
-	err = machine.Each("read reported failures", rows, err, []any{&identity, &code}, func() error {
+	return out, rows.Each([]any{&identity, &code}, func() error {
 		out[[32]byte(identity)] = code
 		return nil
 	})
-	return out, err
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file chooses the buckets of a round from weir.awaiting, and reads their items.
@@ -46,12 +45,13 @@ const spareEntries = 1000
 
 // waiting adds the buckets that have waited longest, without their items, and the number of items of each.
 func (r *site) waiting(ctx context.Context, s scope, removed time.Time, budget int, buckets map[Key]*bucket, items map[Key]int64) error {
-	rows, err := r.DB.Query(ctx, waitingSQL, r.config.Exporter, r.warnedMeters(), s.to, removed, r.config.Keep.Seconds(),
+	rows := fetch.Rows(ctx, r.DB, "read waiting buckets",
+		waitingSQL, r.config.Exporter, r.warnedMeters(), s.to, removed, r.config.Keep.Seconds(),
 		min(budget+spareEntries, r.config.MaxItems), budget)
 	var k Key
 	var oldest time.Time
 	var n int64
-	return machine.Each("read waiting buckets", rows, err, []any{new(int64), &k.Mode, &k.Meter, &k.Customer, &k.Hour, &oldest, &n}, func() error {
+	return rows.Each([]any{new(int64), &k.Mode, &k.Meter, &k.Customer, &k.Hour, &oldest, &n}, func() error {
 		k.Hour = k.Hour.UTC()
 		at(buckets, k).waitsSince(oldest)
 		items[k] += n
@@ -60,29 +60,29 @@ func (r *site) waiting(ctx context.Context, s scope, removed time.Time, budget i
 }
 
 // choose returns the requests that the budget allows, and the buckets that they were chosen from.
-func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (requests []request, candidates map[Key]*bucket, err error) {
+func (r *pass) choose(ctx context.Context) (requests []request, candidates map[Key]*bucket, err error) {
 	if len(r.warnedMeters()) > 0 { // they may have been created since
 		if _, err := r.meters(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
-	past, err := all.ledger().Removal(ctx, r.config.Keep)
+	past, err := r.ledger().Removal(ctx, r.config.Keep)
 	if err != nil {
 		return nil, nil, err
 	}
-	s, items := scope{to: all.over()}, map[Key]int64{}
+	s, items := scope{to: r.over()}, map[Key]int64{}
 	candidates = map[Key]*bucket{}
-	if err := all.each(func(d *site) error { return d.waiting(ctx, s, past.Items, budget, candidates, items) }); err != nil {
+	if err := r.each(func(d *site) error { return d.waiting(ctx, s, past.Items, r.budget, candidates, items) }); err != nil {
 		return nil, nil, err
 	}
-	skip, err := all.addDueDrifts(ctx, s, candidates)
+	skip, err := r.addDueDrifts(ctx, s, candidates)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := r.hurryDuplicates(ctx, all, s, candidates); err != nil {
+	if err := r.hurryDuplicates(ctx, s, candidates); err != nil {
 		return nil, nil, err
 	}
-	if err := all.skipInFlight(ctx, candidates, skip); err != nil {
+	if err := r.skipInFlight(ctx, candidates, skip); err != nil {
 		return nil, nil, err
 	}
 	for k, b := range candidates { // as the oldest, forgotten buckets would always come first
@@ -94,7 +94,7 @@ func (r *Reconciler) choose(ctx context.Context, all sites, budget int) (request
 		for _, k := range keysIn(items, q.request) {
 			held += items[k]
 		}
-		if len(requests) == budget || len(requests) > 0 && held > int64(r.config.MaxItems) {
+		if len(requests) == r.budget || len(requests) > 0 && held > int64(r.config.MaxItems) {
 			break
 		}
 		requests = append(requests, q.request)

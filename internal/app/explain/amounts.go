@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // amounts adds up a book whose items add up: that of any aggregate but last.
@@ -38,8 +40,8 @@ func (b *book) amounts() *tally {
 			b.leave(t, w, w.rest())
 		}
 		t.rows += w.rows
-		t.Steps.add(WrittenOff, "", w.writtenOff.Neg())
-		t.Steps.add(Corrected, "", w.corrected.Sub(w.ignored))
+		t.Steps.add(WrittenOff, w.writtenOff.Neg())
+		t.Steps.add(Corrected, w.corrected.Sub(w.ignored))
 		t.Sent = t.Sent.Sub(w.ignored)
 		p := promised[w.in]
 		promised[w.in] = promise{p.quantity.Add(w.emitted).Add(w.corrected), p.items + w.items}
@@ -81,14 +83,14 @@ func (b *book) amounts() *tally {
 func (l *Ledger) send(i *items, quantity decimal.Decimal) {
 	switch i.kind {
 	case carry:
-		l.Steps.add(Carried, "", quantity)
+		l.Steps.add(Carried, quantity)
 	case replacement:
-		l.Steps.add(Replacement, "", quantity)
+		l.Steps.add(Replacement, quantity)
 	}
 	if i.fate == "" {
 		l.Sent = l.Sent.Add(quantity)
 	} else {
-		l.Steps.add(i.fate, "", quantity.Neg())
+		l.Steps.add(i.fate, quantity.Neg())
 	}
 }
 
@@ -104,14 +106,12 @@ func (b *book) addPeaks(t *tally, peaks map[[4]string][]*window) {
 			if rest = rest.Sub(w.emitted).Sub(w.writtenOff); w.held != "" || w.due && !cause.due {
 				cause = w
 			}
-			if w.last.After(latest) {
-				latest = w.last
-			}
+			latest = ledger.Later(latest, w.last)
 		}
 		if cause.repriced && !cause.due {
-			t.Steps.add(EarlierPrice, "", rest.Neg())
+			t.Steps.add(EarlierPrice, rest.Neg())
 		} else if cause.lowered && !cause.due && rest.IsNegative() {
-			t.Steps.add(Corrected, "the maximum was lowered, but this stays on the line of the period's earlier price", rest.Neg())
+			t.Steps.addFor(Corrected, "the maximum was lowered, but this stays on the line of the period's earlier price", rest.Neg())
 		} else {
 			b.leave(t, cause, rest)
 		}
@@ -131,9 +131,8 @@ var crumbs = decimal.New(1, -6)
 // leave names what windows haven't sent. If they aren't going to, it stays without a name.
 func (b *book) leave(t *tally, w *window, rest decimal.Decimal) {
 	if w.due || w.shadowed() {
-		code, why := b.pending(w)
-		t.Steps.add(code, why, rest.Neg())
+		b.pending(t, w, rest.Neg())
 	} else if rest.Abs().LessThan(crumbs) {
-		t.Steps.add(Rounded, "", rest.Neg())
+		t.Steps.add(Rounded, rest.Neg())
 	}
 }

@@ -16,7 +16,7 @@ func (b *book) tally() (t *tally) {
 	} else {
 		t = b.amounts()
 	}
-	t.Steps.add(b.nameless(), "", t.Sent.Sub(t.Steps.after(t.Total)))
+	t.Steps.add(b.nameless(), t.Sent.Sub(t.Steps.after(t.Total)))
 	t.Steps = t.Steps.worded(b.provider)
 	return t
 }
@@ -96,10 +96,12 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 		}
 	}
 	for _, l := range b.lines {
-		if l.Invoice == "" && l.Start.Before(b.To) && l.End.After(b.From) && !l.Lacks.IsZero() {
+		switch {
+		case l.Invoice != "" || !l.Start.Before(b.To) || !l.End.After(b.From):
+		case !l.Lacks.IsZero():
 			outcome := (&Invoice{Carried: l.Carried, WrittenOff: l.WrittenOff, Undecided: l.Open()}).Outcome()
 			note("%s, used between %s and %s, is on no invoice. %s", Number(l.Lacks), moment(l.Start), moment(l.End), outcome)
-		} else if l.Invoice == "" && l.Start.Before(b.To) && l.End.After(b.From) && l.Why != "" {
+		case l.Why != "":
 			note("Usage between %s and %s is on no invoice: %s.", moment(l.Start), moment(l.End), l.Why)
 		}
 	}

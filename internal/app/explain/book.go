@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // book is the facts about one account in one span.
@@ -64,23 +66,22 @@ func (b *book) quantity(i *items) decimal.Decimal {
 
 // hourOf returns the hour of the book that has a time, or is nearest to it.
 func (b *book) hourOf(at time.Time) time.Time {
-	if at.Before(b.From) {
-		at = b.From
-	} else if !at.Before(b.To) {
+	if !at.Before(b.To) {
 		at = b.To.Add(-time.Second)
 	}
-	return at.UTC().Truncate(time.Hour)
+	return ledger.Later(at, b.From).UTC().Truncate(time.Hour)
 }
 
-// pending returns the step for usage that a window hasn't sent, and is yet to send or leaves to another program.
-func (b *book) pending(w *window) (Code, string) {
+// pending adds the step for usage that a window hasn't sent, and is yet to send or leaves to another program.
+func (b *book) pending(t *tally, w *window, quantity decimal.Decimal) {
 	switch {
 	case w.shadowed():
-		return BeforeWeir, ""
+		t.Steps.add(BeforeWeir, quantity)
 	case w.held == "":
-		return Unsent, ""
+		t.Steps.add(Unsent, quantity)
+	default:
+		t.Steps.addFor(Held, b.heldFor(w.held), quantity)
 	}
-	return Held, b.heldFor(w.held)
 }
 
 // tally is what a book adds up to.

@@ -9,16 +9,19 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
 // surroundings is what a database knows before the usage is read.
 type surroundings struct {
-	now           time.Time
-	first, latest *time.Time      // of the customers' usage
-	backdated     bool            // some items were enqueued long after their usage
-	periods       map[string]span // by weir's meter; "" for any other
+	now       time.Time
+	tenants   []string        // of the customers
+	cancelled []string        // identifiers
+	used      []time.Time     // of the customers' first and latest usage, among others
+	backdated bool            // some items were enqueued long after their usage
+	periods   map[string]span // by weir's meter; "" for any other
 
 	itemsGone   map[string]time.Time // by lane: earlier items may have been removed; nil if none was
 	windowsGone bool                 // some were removed
@@ -43,7 +46,7 @@ type sample struct {
 	Enqueued time.Time
 }
 
-// extend makes first and latest include the time of an item, if it has a plausible one.
+// extend notes the time of an item, if it has a plausible one.
 func (s *surroundings) extend(item sample) {
 	fields, _ := payload.Parse(item.Payload)
 	second, problem := fields.Time("timestamp")
@@ -52,12 +55,7 @@ func (s *surroundings) extend(item sample) {
 		return
 	}
 	s.backdated = s.backdated || item.Enqueued.Sub(at) > usualLateness
-	if s.first == nil || at.Before(*s.first) {
-		s.first = &at
-	}
-	if s.latest == nil || at.After(*s.latest) {
-		s.latest = &at
-	}
+	s.used = append(s.used, at)
 }
 
 // lostItems reports whether a lane's items for usage of a time may have been removed.
@@ -96,9 +94,10 @@ type window struct {
 }
 
 // adds reports whether the totals of such windows add up.
-func (w *window) adds() bool {
-	return w.aggregate != "last" && w.aggregate != "max" && w.aggregate != "unique"
-}
+func (w *window) adds() bool { return w.aggregate != "last" && !w.peak() }
+
+// peak reports whether the window has a maximum or unique keys, which are billed once for each period.
+func (w *window) peak() bool { return w.aggregate == "max" || w.aggregate == "unique" }
 
 // shadowed reports whether weir only counts the window, and another program reports its usage.
 func (w *window) shadowed() bool { return w.destination.Shadow != nil }
@@ -106,14 +105,15 @@ func (w *window) shadowed() bool { return w.destination.Shadow != nil }
 // rest returns what the window hasn't sent or written off.
 func (w *window) rest() decimal.Decimal { return w.total.Sub(w.emitted).Sub(w.writtenOff) }
 
-func (d *source) readWindows(ctx context.Context, db machine.DB, tenants []string, bounds []time.Time) error {
+func (d *source) readWindows(ctx context.Context, db machine.DB, bounds []time.Time) error {
 	d.windows = nil
 	for _, sql := range []string{metersSQL + sumsSQL, seriesSQL} {
-		rows, err := db.Query(ctx, sql, tenants, bounds)
-		found, err := machine.Collect("read windows", rows, err, func(row pgx.CollectableRow) (*window, error) {
+		rows := fetch.Rows(ctx, db, "read windows", sql, ledger.Names(d.tenants), bounds)
+		found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (*window, error) {
 			w := &window{in: d}
 			columns := []any{&w.meter, &w.aggregate, &w.destination, &w.at, &w.dimensions, &w.source, &w.tenant, &w.first, &w.last, &w.rows,
-				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held, &w.names, &w.repriced, &w.begins, &w.ignored, &w.lowered}
+				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held,
+				&w.ignored, &w.names, &w.repriced, &w.begins, &w.lowered}
 			return w, row.Scan(columns[:len(row.FieldDescriptions())]...)
 		})
 		if err != nil {
@@ -151,8 +151,8 @@ func (d *source) resolveFeatures(ctx context.Context, db machine.DB) error {
 	}
 	var n int
 	var meter string
-	rows, err := db.Query(ctx, featureMetersSQL, lanes, features, times)
-	return machine.Each("read the meters of features", rows, err, []any{&n, &meter}, func() error {
+	rows := fetch.Rows(ctx, db, "read the meters of features", featureMetersSQL, lanes, features, times)
+	return rows.Each([]any{&n, &meter}, func() error {
 		sent[n-1].destination.Meter = meter
 		return nil
 	})
@@ -186,8 +186,9 @@ type items struct {
 }
 
 func (d *source) readItems(ctx context.Context, db machine.DB, customers []string, bounds []time.Time, cancelled []string, fixed []time.Time) (err error) {
-	rows, err := db.Query(ctx, itemsSQL+itemSumsSQL, customers, bounds, cancelled, d.lateness(), fixed, d.lostWindows(bounds[0]))
-	d.items, err = machine.Collect("read items", rows, err, func(row pgx.CollectableRow) (*items, error) {
+	rows := fetch.Rows(ctx, db, "read items",
+		itemsSQL+itemSumsSQL, customers, bounds, cancelled, d.lateness(), fixed, d.lostWindows(bounds[0]))
+	d.items, err = fetch.Collect(rows, func(row pgx.CollectableRow) (*items, error) {
 		i := &items{in: d}
 		a := &i.account
 		return i, row.Scan(&a.lane, &a.mode, &a.customer, &a.meter, &i.feature, &i.kind, &i.at, &i.dimensions, &i.tenant, &i.fate, &i.attempted,

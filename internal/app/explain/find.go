@@ -7,11 +7,13 @@ import (
 	"sync"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // recentSQL finds the customers of a tenant that only has items of its own. No index leads to them, so it looks at the newest.
+// It has the columns of name.sql.
 const recentSQL = `
-SELECT DISTINCT payload ->> 'customer'
+SELECT array_agg(DISTINCT payload ->> 'customer'), count(*) > 0, false
   FROM (SELECT tenant_key, payload FROM weir.outbox ORDER BY id DESC LIMIT 20000) o
  WHERE tenant_key = $1 AND payload ->> 'customer' <> ''`
 
@@ -20,27 +22,27 @@ func (r *reader) find(ctx context.Context) error {
 	name := r.q.Name
 	var mu sync.Mutex
 	var tenant, customer bool
-	found := func(customers []string, isTenant, isCustomer bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		r.Customers, tenant, customer = append(r.Customers, customers...), tenant || isTenant, customer || isCustomer
+	ask := func(step, sql string, name any) error {
+		return r.sources.each(ctx, func(ctx context.Context, d *source) error {
+			var customers []string
+			var isTenant, isCustomer bool
+			err := fetch.Rows(ctx, d.Pool, step, sql, name).One(&customers, &isTenant, &isCustomer)
+			mu.Lock()
+			defer mu.Unlock()
+			r.Customers = ledger.Names(r.Customers, customers)
+			tenant = tenant || isTenant
+			customer = customer || isCustomer
+			return err
+		})
 	}
-	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
-		var customers []string
-		var isTenant, isCustomer bool
-		err := fetch.Rows(ctx, d.Pool, "find the customer", metersSQL+nameSQL, []string{name}).
-			One(&customers, &isTenant, &isCustomer)
-		found(customers, isTenant, isCustomer)
-		return err
-	})
-	if err != nil {
+	if err := ask("find the customer", metersSQL+nameSQL, []string{name}); err != nil {
 		return err
 	}
 	if customer {
 		r.Customers = append(r.Customers, name)
 	}
 	if tenant || customer {
-		if r.Kind = "customer"; tenant && !slices.Equal(distinct(r.Customers), []string{name}) {
+		if r.Kind = "customer"; tenant && !slices.Equal(ledger.Names(r.Customers), []string{name}) {
 			r.Kind, r.Tenants = "tenant", []string{name}
 		}
 		return r.readLines(ctx, linesOfCustomersSQL, r.Customers)
@@ -54,11 +56,7 @@ func (r *reader) find(ctx context.Context) error {
 		}
 		return err
 	}
-	err = r.sources.each(ctx, func(ctx context.Context, d *source) error {
-		customers, err := fetch.Values[string](ctx, d.Pool, "find the tenant", recentSQL, name)
-		found(customers, len(customers) > 0, false)
-		return err
-	})
+	err := ask("find the tenant", recentSQL, name)
 	switch failed := r.sources.failures(); {
 	case err != nil:
 		return err
@@ -75,15 +73,9 @@ func (r *reader) find(ctx context.Context) error {
 func (r *reader) readLines(ctx context.Context, sql string, which any) error {
 	return r.sources.each(ctx, func(ctx context.Context, d *source) (err error) {
 		if d == r.sources.all[0] {
-			r.lines, err = readLines(ctx, d.Pool, sql, which, r.config.aliasedLanes())
+			rows := fetch.Rows(ctx, d.Pool, "read invoice lines", sql, which, r.config.aliasedLanes())
+			r.lines, err = fetch.Collect(rows, scanLine)
 		}
 		return err
 	})
-}
-
-// distinct sorts names, and returns each once. It never returns nil.
-func distinct(names []string) []string {
-	names = append([]string{}, names...)
-	slices.Sort(names)
-	return slices.Compact(names)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/machine"
 )
 
 // The limits of an hour's list of items.
@@ -23,7 +23,7 @@ const (
 
 // listSQL follows items.sql.
 const listSQL = `
-SELECT id, tenant_key, at, coalesce(value, 0)::text, coalesce(dimensions::text, ''), state, kind, fate, first_attempt_at
+SELECT id, tenant_key, at, coalesce(value, 0), coalesce(dimensions::text, ''), state, kind, fate, first_attempt_at
   FROM items
  WHERE (exporter, mode) = ($5, $6) AND (meter = $7 OR meter = '' AND feature = ANY ($8))
  ORDER BY at, id
@@ -65,18 +65,11 @@ func (r *reader) readHour(ctx context.Context) error {
 func (b *book) ledgerOf(hour *book, bill *Bill) Ledger {
 	part := *hour
 	part.windows = slices.DeleteFunc(slices.Clone(hour.windows), func(w *window) bool { return w.adds() && w.dimensions != nil })
-	if !slices.ContainsFunc(b.windows, func(w *window) bool { return w.aggregate == "max" || w.aggregate == "unique" }) {
+	if !slices.ContainsFunc(b.windows, (*window).peak) {
 		return part.tally().Ledger
 	}
 	// Such windows span the period, so the hour's part is what its items have, and what no item has yet.
-	var l Ledger
-	for _, day := range bill.Days {
-		for _, h := range day.Hours {
-			if h.Hour.Equal(b.hourOf(hour.From)) {
-				l.Total = h.Quantity
-			}
-		}
-	}
+	l := Ledger{Total: b.tally().hours[b.hourOf(hour.From)]}
 	for _, i := range hour.items {
 		if i.dimensions == nil {
 			l.send(i, b.quantity(i))
@@ -91,7 +84,7 @@ func (b *book) ledgerOf(hour *book, bill *Bill) Ledger {
 	if code == Unexplained && b.lostItems() && !bill.Steps.has(Unexplained) {
 		l.Sent = l.Steps.after(l.Total)
 	}
-	l.Steps.add(code, "", l.Sent.Sub(l.Steps.after(l.Total)))
+	l.Steps.add(code, l.Sent.Sub(l.Steps.after(l.Total)))
 	l.Steps = l.Steps.worded(b.provider)
 	return l
 }
@@ -110,16 +103,17 @@ func (r *reader) listItems(ctx context.Context, hour *book, into *Detail) error 
 		if len(features) == 0 {
 			return nil
 		}
-		rows, err := d.Pool.Query(ctx, itemsSQL+listSQL, r.aliases.of(hour.account), []time.Time{hour.From, hour.To}, r.cancelled, d.lateness(),
-			hour.lane, hour.mode, hour.meter, distinct(features), r.q.Skip+PageOfItems+1)
-		found, err := machine.Collect("list items", rows, err, func(row pgx.CollectableRow) (Item, error) {
+		rows := fetch.Rows(ctx, d.Pool, "list items",
+			itemsSQL+listSQL, r.aliases.of(hour.account), []time.Time{hour.From, hour.To}, r.cancelled, d.lateness(),
+			hour.lane, hour.mode, hour.meter, ledger.Names(features), r.q.Skip+PageOfItems+1)
+		found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (Item, error) {
 			i := Item{Database: d.Label}
 			var kind string
 			var fate Code
 			var attempted *time.Time
 			err := row.Scan(&i.ID, &i.Tenant, &i.At, &i.Quantity, &i.Dimensions, &i.State, &kind, &fate, &attempted)
 			i.At, i.Dimensions, i.Status = i.At.UTC(), pairs(i.Dimensions, hour.hide), status(kind, fate)
-			if l := hour.line; fate == "" && l != nil && l.bills() && attempted != nil && l.timed() && !attempted.Before(l.closed()) {
+			if l := hour.line; fate == "" && l != nil && l.bills() && l.missedBy(attempted) {
 				i.Status += ", too late for the invoice"
 			}
 			if hour.formula == "count" && kind != ofWindow && kind != copied {

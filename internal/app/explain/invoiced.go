@@ -30,12 +30,12 @@ func (b *book) invoiced(t *tally) *Invoice {
 	rest := func() decimal.Decimal { return l.Quantity.Sub(steps.after(t.Sent)) }
 	late, doubtful := b.timing(t)
 	if l.bills() {
-		steps.add(Late, "", late) // the items know better than a comparison that may be an hour old
+		steps.add(Late, late) // the items know better than a comparison that may be an hour old
 	}
 	var left decimal.Decimal // to another program
 	if l.bills() && slices.ContainsFunc(b.windows, (*window).shadowed) {
 		left = t.Steps.of(BeforeWeir).Neg()
-		steps.add(OldReporter, "", left)
+		steps.add(OldReporter, left)
 	}
 	if l.facts.Divided && l.facts.Line.DivideBy > 1 {
 		usage := steps.after(t.Sent)
@@ -43,45 +43,43 @@ func (b *book) invoiced(t *tally) *Invoice {
 		if l.facts.Line.RoundUp && part.IsPositive() {
 			packages = packages.Add(decimal.NewFromInt(1))
 		}
-		steps.add(Divided, fmt.Sprintf("the invoice counts in packages of %d", l.facts.Line.DivideBy), packages.Sub(usage))
+		steps.addFor(Divided, fmt.Sprintf("the invoice counts in packages of %d", l.facts.Line.DivideBy), packages.Sub(usage))
 	}
 	if l.Status == invoice.Differs {
 		for code, stored := range causes {
-			steps.add(code, "", l.caused(surely, stored...))
+			steps.add(code, l.caused(surely, stored...))
 		}
 		// The comparison also knows of items that were first sent in time, and accepted too late.
 		if stored := l.caused(surely, invoice.Late); late.IsZero() || !l.facts.Divided && b.knowsLater(t, stored, late) {
-			steps.add(Late, "", stored.Sub(late))
+			steps.add(Late, stored.Sub(late))
 		}
 	}
 	if usage := steps.after(t.Sent); usage.IsNegative() && l.Quantity.IsZero() {
-		steps.add(BelowZero, "", usage.Neg())
+		steps.add(BelowZero, usage.Neg())
 	}
 	if b.mayHaveArrived(rest(), doubtful) || b.levelled() && slices.ContainsFunc(b.items, b.mayBeTheLevel) {
-		steps.add(Arrived, "", rest())
+		steps.add(Arrived, rest())
 	}
 	if gone := l.Expected.Decimal.Sub(t.Total); l.Expected.Valid && gone.IsPositive() && rest().IsPositive() && b.lostItems() {
-		steps.add(Removed, "", decimal.Min(gone, rest()))
+		steps.add(Removed, decimal.Min(gone, rest()))
 	}
 	switch open := rest(); {
-	case open.Abs().LessThan(crumbs), l.facts.Line.Truncated && open.IsNegative() && open.GreaterThan(decimal.NewFromInt(-1)):
-		steps.add(Rounded, "", open)
-	case open.LessThan(l.facts.Line.Less) && open.Neg().LessThan(l.facts.Line.More):
-		steps.add(Rounded, "", open)
-	case l.Status == invoice.Differs && isPart(open, l.caused(possibly, invoice.Late, invoice.JustBefore, invoice.DuringGrace)):
-		steps.add(Late, "", open)
-	case l.Status == invoice.Equal && open.Equal(steps.of(Late).Neg()): // they correct usage that the line lacks too
-		steps.add(Late, "", open)
+	case open.Abs().LessThan(crumbs), l.facts.Line.Truncated && open.IsNegative() && open.GreaterThan(decimal.NewFromInt(-1)),
+		open.LessThan(l.facts.Line.Less) && open.Neg().LessThan(l.facts.Line.More):
+		steps.add(Rounded, open)
+	case l.Status == invoice.Differs && isPart(open, l.caused(possibly, invoice.Late, invoice.JustBefore, invoice.DuringGrace)),
+		l.Status == invoice.Equal && open.Equal(steps.of(Late).Neg()): // they correct usage that the line lacks too
+		steps.add(Late, open)
 	case !left.IsZero() && !b.partial && (b.levelled() || !open.Add(left).IsNegative()):
-		steps.add(OldDifference, "", open)
+		steps.add(OldDifference, open)
 	case b.foreign(t) && b.beforeWeir():
-		steps.add(BeforeWeir, "the period ended before weir had any usage of this customer", open)
+		steps.addFor(BeforeWeir, "the period ended before weir had any usage of this customer", open)
 	case b.foreign(t):
-		steps.add(SomebodyElse, "", open)
+		steps.add(SomebodyElse, open)
 	case l.Status == invoice.NotCompared:
-		steps.add(NotCompared, l.Why, open)
+		steps.addFor(NotCompared, l.Why, open)
 	default:
-		steps.add(b.nameless(), "", open)
+		steps.add(b.nameless(), open)
 	}
 	return &Invoice{l.Invoice, steps.worded(b.provider), l.Quantity, l.Status, l.Carried, l.WrittenOff, l.Open(), l.ComparedAt.UTC()}
 }
@@ -120,7 +118,7 @@ func (i *items) doubtful() bool {
 
 // beforeWeir reports whether the customer's first usage in weir is after the book's.
 func (b *book) beforeWeir() bool {
-	return !slices.ContainsFunc(b.sources, func(d *source) bool { return d.first != nil && d.first.Before(b.To) })
+	return !slices.ContainsFunc(b.sources, func(d *source) bool { return slices.ContainsFunc(d.used, b.To.After) })
 }
 
 // timing returns what the line lacks of the items that were first sent after it was fixed, and what it may have of those that
@@ -128,7 +126,7 @@ func (b *book) beforeWeir() bool {
 func (b *book) timing(t *tally) (late, doubtful decimal.Decimal) {
 	var level *items // the latest that was in time
 	for _, i := range b.items {
-		inTime := !b.line.timed() || i.attempted == nil || i.attempted.Before(b.line.closed())
+		inTime := !b.line.missedBy(i.attempted)
 		switch {
 		case i.dimensions != nil:
 		case i.fate == "" && !inTime:

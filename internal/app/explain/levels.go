@@ -11,6 +11,7 @@ import (
 // of the latest item.
 func (b *book) levels() *tally {
 	t := newTally()
+	var latest *items
 	var items []*items
 	for _, i := range b.items {
 		if i.dimensions == nil && i.readable > 0 {
@@ -19,6 +20,7 @@ func (b *book) levels() *tally {
 	}
 	slices.SortStableFunc(items, byLast)
 	for _, i := range items {
+		latest = i
 		if i.fate == "" {
 			t.Sent = i.level
 		}
@@ -28,23 +30,21 @@ func (b *book) levels() *tally {
 		for _, i := range items {
 			t.hours[b.hourOf(i.at)], t.rebuilt = i.level, t.rebuilt || i.kind == ofWindow
 		}
-		if len(items) > 0 {
-			latest := items[len(items)-1]
+		if latest != nil {
 			t.use(latest.in, latest.tenant, latest.level)
 		}
 	}
 	lacks := t.Sent.Sub(t.Total)
 	switch {
-	case len(items) > 0 && items[len(items)-1].fate != "" && (cause == nil || items[len(items)-1].level.Equal(t.Total)):
-		t.Steps.add(items[len(items)-1].fate, "", lacks)
+	case latest != nil && latest.fate != "" && (cause == nil || latest.level.Equal(t.Total)):
+		t.Steps.add(latest.fate, lacks)
 	case cause != nil && (cause.due || cause.shadowed()):
-		code, why := b.pending(cause)
-		t.Steps.add(code, why, lacks)
+		b.pending(t, cause, lacks)
 	case len(t.tenants) > 1:
-		t.Steps.add(SharedLevel, "", lacks)
+		t.Steps.add(SharedLevel, lacks)
 	case cause != nil:
-		t.Steps.add(WrittenOff, "", lacks)
-	case len(items) == 0 && len(b.windows) > 0 && b.windows[0].in.lostItems(b.lane, b.From):
+		t.Steps.add(WrittenOff, lacks)
+	case latest == nil && len(b.windows) > 0 && b.windows[0].in.lostItems(b.lane, b.From):
 		t.Sent, t.removed = t.Total, t.Total
 	}
 	return t

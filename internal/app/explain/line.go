@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -9,7 +8,6 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/machine"
 )
 
 // account is where usage is billed. Its meter is the provider's.
@@ -55,8 +53,13 @@ func (l *line) bills() bool {
 	return l.Invoice != "" && l.facts.Why == "" && l.ReplacedBy == "" && !l.ahead()
 }
 
-// timed reports whether it is known when the line was fixed.
-func (l *line) timed() bool { return !l.facts.Line.Fixed.IsZero() && !l.facts.Line.Estimated }
+// missedBy reports whether a first attempt, if there was one, is known to be too late for the line.
+func (l *line) missedBy(attempt *time.Time) bool {
+	return attempt != nil && !l.facts.Line.Fixed.IsZero() && !l.facts.Line.Estimated && !attempt.Before(l.closed())
+}
+
+// closed returns the time from which a first attempt is too late for the line. The provider's times are whole seconds.
+func (l *line) closed() time.Time { return l.facts.Line.Fixed.Add(time.Second) }
 
 // linesSQL steps through the lanes, so that the table's key leads to a customer's lines.
 const linesSQL = `
@@ -65,7 +68,7 @@ WITH RECURSIVE lanes (exporter) AS (
      UNION ALL
     SELECT (SELECT min(exporter) FROM weir.invoice_lines WHERE exporter > l.exporter) FROM lanes l WHERE l.exporter IS NOT NULL
 )
-SELECT exporter, mode, customer, meter, result, facts, lacks::text, carried::text, written_off::text, unsettled, compared_at
+SELECT exporter, mode, customer, meter, result, facts, lacks, carried, written_off, unsettled, compared_at
   FROM weir.invoice_lines
  WHERE exporter = ANY (ARRAY(TABLE lanes)) AND mode = ANY ('{live,test}')`
 
@@ -79,14 +82,12 @@ const (
  ORDER BY period_end DESC, meter, id DESC`
 )
 
-// readLines returns stored lines, the latest first. aliased are the lanes whose customers may have aliases.
-func readLines(ctx context.Context, db machine.DB, sql string, which any, aliased []string) ([]*line, error) {
-	rows, err := db.Query(ctx, sql, which, aliased)
-	return machine.Collect("read invoice lines", rows, err, func(row pgx.CollectableRow) (*line, error) {
-		l := &line{}
-		a := &l.account
-		return l, row.Scan(&a.lane, &a.mode, &a.customer, &a.meter, &l.Result, &l.facts, &l.Lacks, &l.Carried, &l.WrittenOff, &l.Unsettled, &l.ComparedAt)
-	})
+// scanLine reads a row of linesSQL.
+func scanLine(row pgx.CollectableRow) (*line, error) {
+	l := &line{}
+	a := &l.account
+	return l, row.Scan(&a.lane, &a.mode, &a.customer, &a.meter, &l.Result, &l.facts,
+		&l.Lacks, &l.Carried, &l.WrittenOff, &l.Unsettled, &l.ComparedAt)
 }
 
 // Whether a cause accounts for all of its amount, or for any part of it: see invoice.Cause.Possible.

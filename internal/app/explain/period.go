@@ -94,9 +94,6 @@ func (c *calendar) fixed() []time.Time {
 	return ordered(times)
 }
 
-// closed returns the time from which a first attempt is too late for the line. The provider's times are whole seconds.
-func (l *line) closed() time.Time { return l.facts.Line.Fixed.Add(time.Second) }
-
 func ordered(times []time.Time) []time.Time {
 	times = append([]time.Time{}, times...)
 	slices.SortFunc(times, time.Time.Compare)

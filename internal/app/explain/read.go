@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -50,7 +49,7 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 		return nil, err
 	}
 	r.joinAliases()
-	r.Customers = distinct(r.Customers)
+	r.Customers = ledger.Names(r.Customers)
 	at := cmp.Or(q.At, q.Hour)
 	err := r.readPeriods(ctx, at)
 	if _, latest := r.extent(); err == nil && len(r.books) == 0 && at.IsZero() && r.Kind != "invoice" && !latest.IsZero() && latest.Before(r.At) {
@@ -105,36 +104,36 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 	if !at.IsZero() {
 		moment = &at
 	}
-	var mu sync.Mutex
-	tenants := map[*source][]string{}
-	r.cancelled = []string{}
 	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
-		var theirs, cancelled []string
 		var samples []sample
-		rows, err := d.Pool.Query(ctx, tenantsSQL, r.Customers, moment)
-		if err := machine.One("read the tenants", rows, err, &theirs, &samples, &cancelled); err != nil {
+		err := fetch.Rows(ctx, d.Pool, "read the tenants", tenantsSQL, r.Customers, moment).
+			One(&d.tenants, &samples, &d.cancelled)
+		if err != nil {
 			return err
 		}
-		theirs = distinct(append(theirs, r.Tenants...))
-		s := &d.surroundings
+		d.tenants = ledger.Names(d.tenants, r.Tenants)
 		err = fetch.Rows(ctx, d.Pool, "read the billing periods",
-			metersSQL+surroundingsSQL, theirs, r.Customers, moment).
-			One(&s.now, &s.first, &s.latest, &s.periods, &s.itemsGone, &s.windowsGone, &s.rowsGone, &s.uncounted)
+			metersSQL+surroundingsSQL, d.tenants, r.Customers, moment).
+			One(&d.now, &d.used, &d.periods, &d.itemsGone, &d.windowsGone, &d.rowsGone, &d.uncounted)
 		for _, item := range samples {
-			s.extend(item)
+			d.extend(item)
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		tenants[d], r.cancelled = theirs, append(r.cancelled, cancelled...)
 		return err
 	})
 	if err != nil {
 		return err
 	}
+	r.cancelled = nil
+	for _, d := range r.sources.all {
+		r.cancelled = ledger.Names(r.cancelled, d.cancelled)
+	}
 	for _, d := range r.sources.read() {
 		for meter, s := range d.periods {
+			s.From = s.From.UTC().Truncate(time.Minute)
+			s.To = s.To.UTC().Truncate(time.Minute)
+			d.periods[meter] = s
 			if before, has := c.periods[meter]; !has || s.Known && !before.Known {
-				c.periods[meter] = span{s.From.UTC().Truncate(time.Minute), s.To.UTC().Truncate(time.Minute), s.Known}
+				c.periods[meter] = s
 			}
 		}
 	}
@@ -154,13 +153,12 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 			if err := d.readItems(ctx, tx, r.Customers, bounds, r.cancelled, c.fixed()); err != nil {
 				return err
 			}
-			theirs := tenants[d]
 			for _, i := range d.items { // a tenant may have had this customer only then
 				if i.kind == ofWindow && i.dimensions == nil {
-					theirs = append(theirs, i.tenant)
+					d.tenants = append(d.tenants, i.tenant)
 				}
 			}
-			return d.readWindows(ctx, tx, distinct(theirs), bounds)
+			return d.readWindows(ctx, tx, bounds)
 		})
 	})
 	if err == nil {
@@ -176,9 +174,7 @@ func (r *reader) now() time.Time { return r.sources.read()[0].now.UTC() }
 func (r *reader) extent() (first, latest time.Time) {
 	var times []time.Time
 	for _, d := range r.sources.read() {
-		if d.first != nil && d.latest != nil {
-			times = append(times, *d.first, *d.latest)
-		}
+		times = append(times, d.used...)
 	}
 	for _, l := range r.lines {
 		if l.bills() {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -43,7 +43,7 @@ func (b *book) trails(hour *book) (all []*trail) {
 		switch {
 		case w.rows == 0:
 			continue
-		case w.aggregate == "max" || w.aggregate == "unique":
+		case w.peak():
 			from, to, rows = ledger.Later(from, hour.From), ledger.Earlier(to, hour.To.Add(-time.Microsecond)), -1
 			if to.Before(from) {
 				continue
@@ -56,8 +56,8 @@ func (b *book) trails(hour *book) (all []*trail) {
 			i, all = len(all), append(all, &trail{in: w.in, source: w.source, from: from, to: to})
 		}
 		t := all[i]
-		t.tenants = distinct(append(t.tenants, w.tenant))
-		t.meters = distinct(append(t.meters, w.meter))
+		t.tenants = ledger.Names(append(t.tenants, w.tenant))
+		t.meters = ledger.Names(append(t.meters, w.meter))
 		t.from = ledger.Earlier(t.from, from, to)
 		t.to = ledger.Later(t.to, from, to)
 		if rows < 0 || t.rows < 0 {
@@ -98,7 +98,7 @@ SELECT coalesce(max(lo), 0) FROM halves`
 // the counted ones that belong to the hour, and the last one in any case. Each has its number within its transaction.
 const readSQL = `
 SELECT xact::text::bigint, n - first + 1, n = $3::bigint + $4::bigint, wanted, coalesce(tenant_key, ''), coalesce(at, now()),
-       coalesce(value, 0)::text, coalesce(dimensions::text, ''), coalesce(key, '')
+       coalesce(value, 0), coalesce(dimensions::text, ''), coalesce(key, '')
   FROM (SELECT *, (tenant_key = ANY ($5) AND meter = ANY ($6) AND at BETWEEN $7 AND $8
                    AND pg_visible_in_snapshot(xact, (SELECT snapshot FROM weir.cursors WHERE source = $9))
                    AND pg_visible_in_snapshot(xact, (SELECT since FROM weir.cursors WHERE source = $9)) IS NOT TRUE) IS TRUE AS wanted
@@ -161,8 +161,8 @@ func findRows(ctx context.Context, trails []*trail, next string, hide []string) 
 // read adds the rows of one stretch to the page, and moves the cursor. It reports whether the trail has ended.
 func (t *trail) read(ctx context.Context, c *cursor, page *Rows, hide []string) (ended bool, err error) {
 	if c.start == 0 {
-		rows, err := t.in.Pool.Query(ctx, fmt.Sprintf(bisectSQL, t.relation()), t.from)
-		if err := machine.One("find the hour's rows", rows, err, &c.start); err != nil || c.start == 0 {
+		rows := fetch.Rows(ctx, t.in.Pool, "find the hour's rows", fmt.Sprintf(bisectSQL, t.relation()), t.from)
+		if err := rows.One(&c.start); err != nil || c.start == 0 {
 			return true, err
 		}
 		c.xact = c.start
@@ -175,10 +175,11 @@ func (t *trail) read(ctx context.Context, c *cursor, page *Rows, hide []string) 
 	if t.rows > c.found {
 		room = int(min(int64(room), t.rows-c.found))
 	}
-	rows, err := t.in.Pool.Query(ctx, fmt.Sprintf(readSQL, t.relation()), c.xact, below, c.skip, stretch, t.tenants, t.meters, t.from, t.to, t.source, room)
+	rows := fetch.Rows(ctx, t.in.Pool, "read the hour's rows",
+		fmt.Sprintf(readSQL, t.relation()), c.xact, below, c.skip, stretch, t.tenants, t.meters, t.from, t.to, t.source, room)
 	var row Row
 	var last, wanted, more bool
-	err = machine.Each("read the hour's rows", rows, err, []any{&c.xact, &c.skip, &last, &wanted, &row.Tenant, &row.At, &row.Value, &row.Dimensions, &row.Key}, func() error {
+	err = rows.Each([]any{&c.xact, &c.skip, &last, &wanted, &row.Tenant, &row.At, &row.Value, &row.Dimensions, &row.Key}, func() error {
 		if wanted {
 			if row.Key != "" && slices.Contains(hide, "key") {
 				row.Key = hidden

@@ -3,9 +3,10 @@ package explain
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // sort makes a book for each account and period that has usage or a line.
@@ -17,8 +18,8 @@ func (r *reader) sort(c *calendar) {
 		}
 		return whole[a]
 	}
-	elsewhere := map[[2]string]bool{} // tenant and customer
-	levels := map[*window]*book{}     // by whom they are billed; nil for a customer that isn't shown
+	r.Notes = nil
+	levels := map[*window]*book{} // by whom they are billed; nil for a customer that isn't shown
 	for _, d := range r.sources.read() {
 		for _, w := range d.windows {
 			text := func(field any) string { s, _ := field.(string); return s }
@@ -30,7 +31,9 @@ func (r *reader) sort(c *calendar) {
 				b = of(a)
 				b.windows = append(b.windows, w)
 			} else if slices.Contains(r.Tenants, w.tenant) && c.periods[""].has(w.at) {
-				elsewhere[[2]string{w.tenant, a.customer}] = true
+				r.Notes = ledger.Names(r.Notes, []string{fmt.Sprintf(
+					"Some of the usage of %s in this period went to another customer, %s, and isn't shown here.",
+					w.tenant, a.customer)})
 			}
 			if w.aggregate == "last" {
 				levels[w] = b
@@ -72,10 +75,6 @@ func (r *reader) sort(c *calendar) {
 	slices.SortFunc(r.books, func(a, b *book) int {
 		return cmp.Or(cmp.Compare(a.meter, b.meter), cmp.Compare(a.customer, b.customer), a.From.Compare(b.From), cmp.Compare(a.lane, b.lane), cmp.Compare(a.mode, b.mode))
 	})
-	r.Notes = nil
-	for _, pair := range slices.SortedFunc(maps.Keys(elsewhere), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
-		r.Notes = append(r.Notes, fmt.Sprintf("Some of the usage of %s in this period went to another customer, %s, and isn't shown here.", pair[0], pair[1]))
-	}
 }
 
 // mostListed limits Report.Invoices.
@@ -86,7 +85,7 @@ func (r *reader) frame() {
 	from, to := r.At, r.At
 	if len(r.Bills) == 0 && !r.At.IsZero() {
 		s := r.sources.read()[0].periods[""]
-		from, to = s.From.UTC().Truncate(time.Minute), s.To.UTC().Truncate(time.Minute)
+		from, to = s.From, s.To
 	}
 	for i, b := range r.Bills { // by the shortest period, so that none is passed over
 		if i == 0 || b.From.After(from) {
@@ -111,7 +110,7 @@ func (r *reader) frame() {
 			r.Invoices = append(r.Invoices, Listed{l.Invoice, l.account.meter, l.Start.UTC(), l.End.UTC(), l.Quantity, l.Status, l.Unsettled})
 		}
 	}
-	r.Tenants, r.Unread = distinct(r.Tenants), r.sources.unread()
+	r.Tenants, r.Unread = ledger.Names(r.Tenants), r.sources.unread()
 	if first := r.sources.all[0]; first.err != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("Invoices may be missing here: database %s keeps them, and can't be read.", first.Label))
 	}

@@ -103,8 +103,11 @@ func position(code Code) int {
 // Steps has no step with the quantity 0.
 type Steps []Step
 
-// add adds to the step with a code and a reason. The reason "" is the code's usual one.
-func (s *Steps) add(code Code, why string, quantity decimal.Decimal) {
+// add adds to the step with a code and its usual reason.
+func (s *Steps) add(code Code, quantity decimal.Decimal) { s.addFor(code, "", quantity) }
+
+// addFor adds to the step with a code and a reason.
+func (s *Steps) addFor(code Code, why string, quantity decimal.Decimal) {
 	i := slices.IndexFunc(*s, func(step Step) bool { return step.Code == code && step.Why == why })
 	if i < 0 {
 		i, *s = len(*s), append(*s, Step{Code: code, Why: why})

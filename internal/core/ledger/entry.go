@@ -89,6 +89,13 @@ func (e *Entry) Name() string {
 	return fmt.Sprintf("item %d of database %s", e.ID, e.Database)
 }
 
+// Names returns the names of some lists in order, each once. It never returns nil, which would be NULL in a statement.
+func Names(lists ...[]string) []string {
+	names := append([]string{}, slices.Concat(lists...)...)
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // Earlier returns the earliest of some times.
 func Earlier(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
 

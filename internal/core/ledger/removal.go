@@ -32,12 +32,10 @@ func (p Part) itemsRemovedUntil(ctx context.Context, keep time.Duration) (time.T
 	if err != nil {
 		return until, err
 	}
-	var at time.Time
-	rows, err := p.DB.Query(ctx, removedSQL, p.Lane, keep.Seconds())
-	err = machine.Each("read what was removed", rows, err, []any{&at}, func() error {
+	times, err := fetch.Values[time.Time](ctx, p.DB, "read what was removed", removedSQL, p.Lane, keep.Seconds())
+	for _, at := range times {
 		until = Later(until, at.Add(ahead))
-		return nil
-	})
+	}
 	return until, err
 }
 

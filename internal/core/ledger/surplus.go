@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -16,7 +17,7 @@ const (
 )
 
 const surplusesSQL = `
-SELECT item, sum(value)::text
+SELECT item, sum(value)
   FROM weir.acknowledgements,
        CAST(substring(reason FROM '^` + CorrectedItem + `(\d{1,18})` + CorrectedReason + `$') AS bigint) item
  WHERE exporter = $1
@@ -34,8 +35,8 @@ func Surpluses(ctx context.Context, db machine.DB,
 	all := map[int64]decimal.Decimal{}
 	var item int64
 	var amount decimal.Decimal
-	rows, err := db.Query(ctx, surplusesSQL, lane, mode, since)
-	return all, machine.Each("read corrections after failovers", rows, err, []any{&item, &amount}, func() error {
+	rows := fetch.Rows(ctx, db, "read corrections after failovers", surplusesSQL, lane, mode, since)
+	return all, rows.Each([]any{&item, &amount}, func() error {
 		all[item] = amount
 		return nil
 	})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Formula is how a meter turns events into one number.
@@ -84,7 +84,7 @@ func (t Total) Numbers(f Formula) (numbers []decimal.Decimal) {
 }
 
 const confirmedSQL = `
-SELECT hour, events, value::text, last_at, last_value::text
+SELECT hour, events, value, last_at, last_value
   FROM weir.buckets
  WHERE (exporter, mode, meter, customer) = ($1, $2, $3, $4)
    AND hour >= $5
@@ -98,9 +98,10 @@ func (p Part) Confirmed(ctx context.Context, mode, meter, customer string, from,
 	var t Total
 	var lastAt *time.Time
 	var last decimal.NullDecimal
-	rows, err := p.DB.Query(ctx, confirmedSQL, p.Lane, mode, meter, customer, time.Unix(from, 0), time.Unix(to, 0))
+	rows := fetch.Rows(ctx, p.DB, "read buckets",
+		confirmedSQL, p.Lane, mode, meter, customer, time.Unix(from, 0), time.Unix(to, 0))
 	columns := []any{&hour, &t.Events, &t.Sum, &lastAt, &last}
-	return totals, machine.Each("read buckets", rows, err, columns, func() error {
+	return totals, rows.Each(columns, func() error {
 		t.Latest = nil
 		if lastAt != nil && last.Valid {
 			t.Latest = []Event{{Value: last.Decimal, At: *lastAt}}

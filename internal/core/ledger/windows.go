@@ -52,8 +52,8 @@ func (p Part) EachWindow(ctx context.Context, w Windows, do func(tenant string, 
 		&it.TenantKey, nil, nil, nil,
 	}
 	args := append([]any{p.Lane, it.Mode}, w.Args...)
-	rows, err := p.DB.Query(ctx, fmt.Sprintf(itemOfWindowSQL, w.Sent, w.SQL), args...)
-	return machine.Each("read windows", rows, err, append(columns, w.Columns...), func() error {
+	rows := fetch.Rows(ctx, p.DB, "read windows", fmt.Sprintf(itemOfWindowSQL, w.Sent, w.SQL), args...)
+	return rows.Each(append(columns, w.Columns...), func() error {
 		if u, kind := p.Count(&it); kind == Used {
 			do(it.TenantKey, u)
 		}
@@ -63,7 +63,7 @@ func (p Part) EachWindow(ctx context.Context, w Windows, do func(tenant string, 
 
 // heldSQL returns what each held window owes. One without a customer is on nobody's bill.
 const heldSQL = `
-SELECT w.tenant_key, a.address, a.mapping_version, w.last_at, w.owed::text
+SELECT w.tenant_key, a.address, a.mapping_version, w.last_at, w.owed
   FROM weir.windows w, weir.address(w) a
  WHERE w.held IS NOT NULL AND w.held <> 'no_customer' AND w.owed IS NOT NULL AND w.last_at >= $3
    AND a.address ->> 'lane' = $1

@@ -4,7 +4,7 @@
 -- A payload may contain anything, so no text is cast before it has matched. An item without a time that can be read is placed
 -- where it was enqueued, and has no value. The items of windows are weir's own and many, so they get a cheaper test.
 WITH read AS (
-    SELECT o.id, o.exporter, o.mode, o.tenant_key, o.subject_kind, o.subject_ref, o.mapping_version, o.identity, o.inserted_at, o.payload,
+    SELECT o.*,
            CASE WHEN o.subject_kind = 'window' AND o.payload ->> 'timestamp' COLLATE "C" LIKE '20__-__-__T__:__:__Z'
                   OR o.payload ->> 'timestamp' COLLATE "C" ~ ('^(20[0-9][0-9]-((0[1-9]|1[0-2])-(0[1-9]|1[0-9]|2[0-8])|(0[13-9]|1[0-2])-(29|30)|(0[13578]|1[02])-31)'
                      || '|20([02468][048]|[13579][26])-02-29)T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:[.][0-9]{1,12})?(Z|[-+](0[0-9]|1[0-5]):[0-5][0-9])$')

@@ -11,4 +11,11 @@ WITH RECURSIVE sources (source) AS (
      WHERE s.meter IS NOT NULL
 ), meters AS MATERIALIZED (
     SELECT * FROM steps WHERE meter <> ''
+), latest AS ( -- window of each
+    SELECT (SELECT w FROM weir.windows w
+             WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter)
+             ORDER BY w.from_at DESC
+             LIMIT 1) AS w
+      FROM meters m
+    OFFSET 0
 )

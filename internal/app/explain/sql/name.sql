@@ -1,12 +1,7 @@
 -- Follows meters.sql, whose only tenant is a name. Returns the customers of a tenant with that name, whether there is such a
 -- tenant, and whether there is such a customer.
 , billed AS MATERIALIZED (
-    SELECT (SELECT (SELECT a.address ->> 'customer' FROM weir.address(w) a)
-              FROM weir.windows w
-             WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter)
-             ORDER BY w.from_at DESC
-             LIMIT 1) AS customer
-      FROM meters m
+    SELECT (SELECT a.address ->> 'customer' FROM weir.address(w) a) AS customer FROM latest
      UNION ALL
     SELECT customer FROM weir.customers WHERE tenant_key = ANY ($1)
      UNION ALL

@@ -48,18 +48,17 @@
             WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (s.source, s.tenant_key, s.meter, s.from_at, s.dimensions))) AS of
       FROM (SELECT DISTINCT ON (tenant_key, meter, from_at) * FROM windows WHERE destination IS NULL) s
 ), placed AS NOT MATERIALIZED (
-    SELECT source, tenant_key, meter, aggregate, dimensions, at, first_at, last_at, rows, total, emitted, corrected, written_off, items, due, held, repaired,
-           destination, CASE WHEN destination IS NULL THEN (SELECT of FROM addresses) ->> concat_ws(' ', meter, from_at, tenant_key) END COLLATE "C" AS address,
+    SELECT *, CASE WHEN destination IS NULL THEN (SELECT of FROM addresses) ->> concat_ws(' ', meter, from_at, tenant_key) END COLLATE "C" AS address,
            width_bucket(at, $2) AS part
       FROM windows
      WHERE at >= $2[1] AND at < $2[cardinality($2)]
 )
-SELECT meter, aggregate, coalesce(destination, address::jsonb, '{}'), min(at), NULL, source, tenant_key, min(first_at), max(last_at), sum(rows)::bigint, sum(total)::text,
-       sum(emitted)::text, sum(corrected)::text, sum(written_off)::text, sum(items)::bigint, due, coalesce(held, ''), '', false, min(at),
-       coalesce(sum(corrected) FILTER (WHERE repaired), 0)::text
+SELECT meter, aggregate, coalesce(destination, address::jsonb, '{}'), min(at), NULL, source, tenant_key, min(first_at), max(last_at), sum(rows)::bigint, sum(total),
+       sum(emitted), sum(corrected), sum(written_off), sum(items)::bigint, due, coalesce(held, ''),
+       coalesce(sum(corrected) FILTER (WHERE repaired), 0)
   FROM placed
  GROUP BY meter, aggregate, destination, address, part, date_bin('1 hour', at, '2000-01-01Z'), source, tenant_key, due, held
  UNION ALL
-SELECT meter, aggregate, coalesce(destination, address::jsonb, '{}'), min(at), dimensions, '', '', min(at), min(at), 0, sum(total)::text, '0', '0', '0', 0, false, '', '', false, min(at), '0'
+SELECT meter, aggregate, coalesce(destination, address::jsonb, '{}'), min(at), dimensions, '', '', min(at), min(at), 0, sum(total), 0, 0, 0, 0, false, '', 0
   FROM placed
  GROUP BY meter, aggregate, destination, address, part, dimensions

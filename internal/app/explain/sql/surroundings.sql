@@ -2,10 +2,6 @@
 -- type surroundings. $3 is a moment in the periods, or NULL for now.
 , moment AS (
     SELECT date_trunc('minute', coalesce($3::timestamptz, now())) + interval '59 seconds' AS at -- periods are matched by the minute
-), times AS MATERIALIZED (
-    SELECT (SELECT min(w.from_at) FROM weir.windows w WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter)) AS first,
-           (SELECT w.last_at FROM weir.windows w WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter) ORDER BY w.from_at DESC LIMIT 1) AS latest
-      FROM meters m
 ), periods AS ( -- The tenants of a customer share its periods, so a few of them do.
     SELECT m.meter, p.begins, p.ends, p.anchor IS NOT NULL AS known, 1 AS rank, t.tenant_key
       FROM (SELECT t AS tenant_key FROM unnest($1::text[]) t ORDER BY EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = t) DESC, t LIMIT 3) t,
@@ -14,7 +10,10 @@
     SELECT NULL, begins, ends, true, 2, '' FROM weir.periods, moment WHERE customer = ANY ($2::text[]) AND begins <= at AND at < ends
 )
 SELECT now(),
-       (SELECT min(first) FROM times), (SELECT max(latest) FROM times),
+       array_remove(ARRAY[
+           (SELECT min((SELECT min(w.from_at) FROM weir.windows w
+                         WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter))) FROM meters m),
+           (SELECT max((w).last_at) FROM latest)], NULL),
        (SELECT json_object_agg(coalesce(meter, ''), json_build_object('from', begins, 'to', ends, 'known', known))
           FROM (SELECT DISTINCT ON (meter) * FROM periods ORDER BY meter, known DESC, rank, tenant_key, begins) p),
        -- Items go in the order of their age, so the oldest that a lane has left tells how far that has got.
