@@ -2,13 +2,12 @@ package attach
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -24,10 +23,8 @@ func Apply(ctx context.Context, conn *pgx.Conn, p *Plan, done func(step string))
 			if err == nil {
 				return true, nil
 			}
-			_, _ = conn.Exec(ctx, `ROLLBACK`) // the connection may be gone
-			var pg *pgconn.PgError
-			if errors.As(err, &pg) && (pg.Code == "55P03" || pg.Code == "55006") && // lock_not_available, object_in_use
-				time.Now().Before(until) {
+			_, _ = conn.Exec(ctx, `ROLLBACK`)                                // the connection may be gone
+			if pgerr.Is(err, "55P03", "55006") && time.Now().Before(until) { // lock_not_available, object_in_use
 				return false, nil
 			}
 			return false, err

@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,20 +9,21 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // columns are those of weir.usage that a mapping may name, in its order. A mapping may also name dimensions.NAME.
 var columns = []string{"tenant_key", "meter", "value", "at", "dimensions", "key"}
 
-// kinds says how an expression of a type becomes a column's. %s is the expression. A column takes no other types.
+// kinds has the casts by which an expression of a type becomes a column's. A column takes no other types.
 var kinds = map[string]map[uint32]string{
 	"value": {
-		pgtype.Int2OID: "%s::numeric", pgtype.Int4OID: "%s::numeric", pgtype.Int8OID: "%s::numeric", pgtype.NumericOID: "%s::numeric",
-		pgtype.Float4OID: "%s::numeric", pgtype.Float8OID: "%s::numeric",
+		pgtype.Int2OID: "::numeric", pgtype.Int4OID: "::numeric", pgtype.Int8OID: "::numeric", pgtype.NumericOID: "::numeric",
+		pgtype.Float4OID: "::numeric", pgtype.Float8OID: "::numeric",
 	},
-	"at":         {pgtype.TimestamptzOID: "%s", pgtype.TimestampOID: "%s"},
-	"dimensions": {pgtype.JSONBOID: "%s", pgtype.JSONOID: "%s::jsonb"},
+	"at":         {pgtype.TimestamptzOID: "", pgtype.TimestampOID: ""},
+	"dimensions": {pgtype.JSONBOID: "", pgtype.JSONOID: "::jsonb"},
 }
 
 // hints say what to map a column to if its type is another one.
@@ -33,20 +35,15 @@ var hints = map[string]string{
 
 // columnsSQL returns the lines of the view: each column of weir.usage, from the SQL that is mapped to it. It also
 // returns the SQL of the column at.
-func columnsSQL(ctx context.Context, db Queryer, t table, source string, o Options) (view, at string, err error) {
-	mapping := o.Mapping
-	own, err := fields(ctx, db, t, "*")
+func (t table) columnsSQL(ctx context.Context, source string, o Options) (view, at string, err error) {
+	own, err := t.types(ctx)
 	if err != nil {
 		return "", "", err
 	}
-	named := map[string]bool{}
-	for _, f := range own {
-		named[f.Name] = true
-	}
 	given, dimensions := map[string]string{}, []string{}
-	for _, column := range slices.Sorted(maps.Keys(mapping)) {
-		sql := mapping[column]
-		if named[sql] {
+	for _, column := range slices.Sorted(maps.Keys(o.Mapping)) {
+		sql := o.Mapping[column]
+		if own[sql] != 0 {
 			sql = pgx.Identifier{sql}.Sanitize()
 		} else {
 			sql = "(" + sql + ")"
@@ -70,23 +67,17 @@ func columnsSQL(ctx context.Context, db Queryer, t table, source string, o Optio
 	defaults := map[string]string{"meter": quoted(source), "value": "1", "dimensions": "'{}'::jsonb", "key": "NULL::text"}
 	var lines []string
 	for _, column := range columns {
-		sql := given[column]
-		if sql == "" && named[column] {
-			sql = column
+		if own[column] != 0 {
+			defaults[column] = column
 		}
-		if sql == "" {
-			sql = defaults[column]
-		}
+		sql := cmp.Or(given[column], defaults[column])
 		if sql == "" {
 			return "", "", fmt.Errorf("%s has no column %s: say which one it is, as in --map %s=NAME", t.name, column, column)
 		}
-		if sql, err = typed(ctx, db, t, column, sql); err != nil {
+		if sql, err = t.typed(ctx, column, sql, o); err != nil {
 			return "", "", err
 		}
 		if column == "at" {
-			if sql, err = zoned(ctx, db, t, sql, o); err != nil {
-				return "", "", err
-			}
 			at = sql
 		}
 		lines = append(lines, sql+" AS "+column)
@@ -95,43 +86,47 @@ func columnsSQL(ctx context.Context, db Queryer, t table, source string, o Optio
 }
 
 // typed converts an expression to the type of a column.
-func typed(ctx context.Context, db Queryer, t table, column, sql string) (string, error) {
-	found, err := fields(ctx, db, t, sql)
+func (t table) typed(ctx context.Context, column, sql string, o Options) (string, error) {
+	found, err := t.fields(ctx, sql)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", column, err)
 	}
 	if len(found) != 1 {
 		return "", fmt.Errorf("%s: %s isn't one column", column, sql)
 	}
-	convert, ok := kinds[column][found[0].DataTypeOID]
-	if kinds[column] == nil {
-		convert, ok = "%s::text", true
-	}
-	if !ok {
+	from := found[0].DataTypeOID
+	cast, ok := kinds[column][from]
+	switch {
+	case kinds[column] == nil:
+		return sql + "::text", nil
+	case !ok:
 		return "", fmt.Errorf("%s: %s has another type: %s", column, sql, hints[column])
+	case column == "at":
+		return t.zoned(ctx, sql, from == pgtype.TimestamptzOID, o)
 	}
-	return fmt.Sprintf(convert, sql), nil
+	return sql + cast, nil
 }
 
-// field is a column of a query's result.
-type field struct {
-	Name        string
-	DataTypeOID uint32
+// types returns the types of the table's columns, by name.
+func (t table) types(ctx context.Context) (map[string]uint32, error) {
+	own, err := t.fields(ctx, "*")
+	types := map[string]uint32{}
+	for _, f := range own {
+		types[f.Name] = f.DataTypeOID
+	}
+	return types, err
 }
 
 // fields returns the columns that SQL has in a query of the table. It reads no rows.
-func fields(ctx context.Context, db Queryer, t table, sql string) (all []field, err error) {
-	rows, err := db.Query(ctx, "SELECT "+sql+" FROM "+t.name+" LIMIT 0")
+func (t table) fields(ctx context.Context, sql string) ([]pgconn.FieldDescription, error) {
+	rows, err := t.db.Query(ctx, "SELECT "+sql+" FROM "+t.name+" LIMIT 0")
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	for rows.Next() { // there are none
 	}
-	for _, f := range rows.FieldDescriptions() {
-		all = append(all, field{f.Name, f.DataTypeOID})
-	}
-	return all, rows.Err()
+	return slices.Clone(rows.FieldDescriptions()), rows.Err()
 }
 
 // quoted returns a text as SQL.

@@ -79,26 +79,26 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	}
 	var was existing
 	if len(t.lacks) == 0 { // the last step checks the name too, but by then the table is changed
-		if was, err = lookUp(ctx, db, source, t, o); err != nil {
+		if was, err = t.lookUp(ctx, source, o); err != nil {
 			return nil, err
 		}
 	} else { // the plan is for another role, and this one may not even read the cursors
 		_ = db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.cursors WHERE source = $1)`, source).Scan(&was.cursor)
 	}
-	if _, err := fields(ctx, db, t, "("+cmp.Or(o.Final, "true")+") IS TRUE"); err != nil && t.kind != "v" {
+	if _, err := t.fields(ctx, "("+cmp.Or(o.Final, "true")+") IS TRUE"); err != nil && t.kind != "v" {
 		return nil, fmt.Errorf("--final needs a condition on the columns of %s: %w", t.name, err)
 	}
 	p := &Plan{Source: source, Table: t.name, Lacks: t.lacks}
 	var last []string
 	if t.kind != "v" {
 		if !t.column {
-			step, err := addMark(ctx, db, t, o.AllowPublished)
+			step, err := t.addMark(ctx, o.AllowPublished)
 			if err != nil {
 				return nil, err
 			}
 			p.Steps = append(p.Steps, step)
 		}
-		indexes, err := indexes(ctx, db, t)
+		indexes, err := t.indexes(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -110,7 +110,7 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	view := "weir.source_" + source
 	var lines, at string
 	if keep := len(t.attached) > 0 && len(o.Mapping) == 0 && o.Since.IsZero(); !keep {
-		if lines, at, err = columnsSQL(ctx, db, t, source, o); err != nil {
+		if lines, at, err = t.columnsSQL(ctx, source, o); err != nil {
 			return nil, err
 		}
 	}
@@ -191,8 +191,8 @@ SELECT t.name, t.isleaf, quote_ident(t.index), t.path, coalesce(p.path, ''),
  ORDER BY t.level, t.name`
 
 // indexes returns the steps that make the indexes by which cuts find new rows.
-func indexes(ctx context.Context, db Queryer, t table) (steps []string, err error) {
-	rows := fetch.Rows(ctx, db, "indexes of "+t.name, indexesSQL, t.name)
+func (t table) indexes(ctx context.Context) (steps []string, err error) {
+	rows := fetch.Rows(ctx, t.db, "indexes of "+t.name, indexesSQL, t.name)
 	var on, index, path, parent string
 	var leaf, exists, valid, complete bool
 	var joins []string

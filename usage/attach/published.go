@@ -10,13 +10,13 @@ import (
 
 // addMark returns the step that gives a table its column weir_xact, or an error if that would stop a
 // subscriber. The step checks again, since it may be kept and run on another database.
-func addMark(ctx context.Context, db Queryer, t table, allowPublished bool) (string, error) {
+func (t table) addMark(ctx context.Context, allowPublished bool) (string, error) {
 	add := "ALTER TABLE " + t.name + " ADD COLUMN weir_xact xid8 NOT NULL DEFAULT '0';"
 	if allowPublished {
 		return transaction(add), nil
 	}
 	check := "SELECT weir.refuse_published(" + quoted(t.name) + ", 'weir_xact');"
-	err := db.QueryRow(ctx, check).Scan(nil)
+	err := t.db.QueryRow(ctx, check).Scan(nil)
 	pg, _ := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case err == nil, pg != nil && pg.Code == "42501": // the plan is for a role with more privileges

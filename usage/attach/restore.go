@@ -20,10 +20,10 @@ SELECT v.view IS NOT NULL, to_regclass('weir.source_' || $1) IS NOT NULL, coales
   LEFT JOIN weir.views v ON v.view = 'source_' || $1`
 
 // lookUp reads what there is of a source, and returns an error if the table can't become or remain that source.
-func lookUp(ctx context.Context, db Queryer, source string, t table, o Options) (e existing, err error) {
+func (t table) lookUp(ctx context.Context, source string, o Options) (e existing, err error) {
 	var named, used bool
 	var sharer string
-	if err := db.QueryRow(ctx, existingSQL, source, t.name).Scan(&e.cursor, &e.view, &e.final, &named, &used, &sharer); err != nil {
+	if err := t.db.QueryRow(ctx, existingSQL, source, t.name).Scan(&e.cursor, &e.view, &e.final, &named, &used, &sharer); err != nil {
 		return e, fmt.Errorf("look at the source %s: %w", source, err)
 	}
 	switch {

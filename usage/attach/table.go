@@ -19,6 +19,8 @@ type Queryer interface {
 
 // table is what the catalogs say of a table or view.
 type table struct {
+	db Queryer // that has it
+
 	name     string // quoted, with its schema
 	plain    string
 	kind     string   // as in pg_class.relkind
@@ -51,6 +53,7 @@ SELECT format('%I.%I', n.nspname, c.relname), c.relname, c.relkind::text,
 
 // look reads what the catalogs say of a table.
 func look(ctx context.Context, db Queryer, name string) (t table, err error) {
+	t.db = db
 	err = fetch.Rows(ctx, db, "look at "+name, tableSQL, name).
 		One(&t.name, &t.plain, &t.kind, &t.citus, &t.column, &t.filled, &t.lacks, &t.attached)
 	if errors.Is(err, pgx.ErrNoRows) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -45,25 +44,24 @@ SELECT CASE WHEN EXISTS (SELECT FROM filled WHERE expression ~* '''(etc/)?(utc|g
 
 // zoned returns the SQL of the column at with a time zone. It asks for the zone if the table's times
 // have none, and may not be in UTC: they would be billed hours early or late.
-func zoned(ctx context.Context, db Queryer, t table, at string, o Options) (string, error) {
-	found, err := fields(ctx, db, t, at)
-	if err != nil {
-		return "", fmt.Errorf("at: %w", err)
-	}
-	if found[0].DataTypeOID != pgtype.TimestampOID {
-		if o.TimeZone != "" {
-			return "", fmt.Errorf("the time %s has a zone already: leave out --time-zone", at)
-		}
-		if len(t.attached) == 0 || !o.Since.IsZero() {
-			err = checkCast(ctx, db, t, at)
-		}
-		return at, err
-	}
+func (t table) zoned(ctx context.Context, at string, hasZone bool, o Options) (_ string, err error) {
 	switch {
+	case o.TimeZone != "" && hasZone:
+		err = fmt.Errorf("the time %s has a zone already: leave out --time-zone", at)
 	case o.TimeZone != "":
-		err = checkZone(ctx, db, o.TimeZone)
-	case len(t.attached) == 0 || !o.Since.IsZero(): // else the view stays, and nothing uses this SQL
-		err = checkUTC(ctx, db, t, at)
+		var known bool
+		known, err = fetch.Value[bool](ctx, t.db, "look up the time zone", knownZoneSQL, o.TimeZone)
+		if err == nil && !known {
+			err = fmt.Errorf("--time-zone %s: write UTC, or a place such as America/Los_Angeles", o.TimeZone)
+		}
+	case len(t.attached) > 0 && o.Since.IsZero(): // the view stays, and nothing uses this SQL
+	case hasZone:
+		err = t.checkCast(ctx, at)
+	default:
+		err = t.checkUTC(ctx, at)
+	}
+	if hasZone {
+		return at, err
 	}
 	return at + " AT TIME ZONE " + quoted(cmp.Or(o.TimeZone, "UTC")), err
 }
@@ -73,36 +71,28 @@ var castColumn = regexp.MustCompile(`\((?:[^()"]+\.)?("[^"]+"|[\pL\d_]+)\)::time
 
 // checkCast refuses SQL that casts a timestamp without a zone to one with a zone, where UTC is doubtful. Relays would
 // read it as UTC, whatever the application's zone is.
-func checkCast(ctx context.Context, db Queryer, t table, at string) error {
-	plan, err := fetch.Values[string](ctx, db, "at", "EXPLAIN (VERBOSE) SELECT "+at+" FROM "+t.name)
+func (t table) checkCast(ctx context.Context, at string) error {
+	plan, err := fetch.Values[string](ctx, t.db, "at", "EXPLAIN (VERBOSE) SELECT "+at+" FROM "+t.name)
 	if err != nil {
 		return err
 	}
-	own, err := fields(ctx, db, t, "*")
+	own, err := t.types(ctx)
 	if err != nil {
 		return err
 	}
 	for _, cast := range castColumn.FindAllStringSubmatch(strings.Join(plan, "\n"), -1) {
-		if !slices.Contains(own, field{strings.Trim(cast[1], `"`), pgtype.TimestampOID}) {
+		if own[strings.Trim(cast[1], `"`)] != pgtype.TimestampOID {
 			continue
 		}
-		if err := checkUTC(ctx, db, t, cast[1]); err != nil {
+		if err := t.checkUTC(ctx, cast[1]); err != nil {
 			return fmt.Errorf("%w. Leave out the cast, or write %s AT TIME ZONE '…' in its place", err, cast[1])
 		}
 	}
 	return nil
 }
 
-func checkZone(ctx context.Context, db Queryer, zone string) error {
-	known, err := fetch.Value[bool](ctx, db, "look up the time zone", knownZoneSQL, zone)
-	if err == nil && !known {
-		return fmt.Errorf("--time-zone %s: write UTC, or a place such as America/Los_Angeles", zone)
-	}
-	return err
-}
-
-func checkUTC(ctx context.Context, db Queryer, t table, at string) error {
-	doubt, err := fetch.Value[string](ctx, db, "look for the time zone of "+t.name, doubtSQL, t.name, at)
+func (t table) checkUTC(ctx context.Context, at string) error {
+	doubt, err := fetch.Value[string](ctx, t.db, "look for the time zone of "+t.name, doubtSQL, t.name, at)
 	if doubt != "" {
 		return fmt.Errorf("the time %s is a timestamp without a zone, and %s: name the zone in which your "+
 			"application writes it with --time-zone, also if that is UTC", at, doubt)

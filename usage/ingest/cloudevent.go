@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -111,9 +112,6 @@ func reworded(err error) error {
 	if !errors.As(err, &field) {
 		return err
 	}
-	name := field.Field
-	if attribute := map[string]string{"tenant_key": "subject", "meter": "type", "at": "time", "event_id": "id"}[name]; attribute != "" {
-		name = attribute
-	}
-	return &usage.FieldError{Field: name, Problem: field.Problem}
+	names := map[string]string{"tenant_key": "subject", "meter": "type", "at": "time", "event_id": "id"}
+	return &usage.FieldError{Field: cmp.Or(names[field.Field], field.Field), Problem: field.Problem}
 }

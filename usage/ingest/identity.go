@@ -47,17 +47,21 @@ SELECT e.source, e.event_id
                       WHERE source = g.source AND event_id = g.event_id
                       LIMIT 1) e`
 
-// respell gives events their other identity, by index, where only that one is recorded or is being recorded with them.
-func respell(ctx context.Context, tx pgx.Tx, events []usage.Event, others map[int]identity) error {
-	if len(others) == 0 {
+// respell gives events the other identity of their entries, where only that one is recorded or is being recorded with
+// them.
+func respell(ctx context.Context, tx pgx.Tx, events []usage.Event, entries []*entry) error {
+	var sources, ids []string
+	for _, e := range entries {
+		if e.other != nil {
+			sources = append(sources, e.Source, e.other.source)
+			ids = append(ids, e.ID, e.other.id)
+		}
+	}
+	if ids == nil {
 		return nil
 	}
 	if _, err := tx.Exec(ctx, spellingLockSQL); err != nil {
 		return err
-	}
-	var sources, ids []string
-	for i, other := range others {
-		sources, ids = append(sources, events[i].Source, other.source), append(ids, events[i].ID, other.id)
 	}
 	recorded := map[identity]bool{}
 	var found identity
@@ -70,7 +74,7 @@ func respell(ctx context.Context, tx pgx.Tx, events []usage.Event, others map[in
 	}
 	for i := range events {
 		e := &events[i]
-		if other, has := others[i]; has && recorded[other] && !recorded[identity{e.Source, e.ID}] {
+		if other := entries[i].other; other != nil && recorded[*other] && !recorded[identity{e.Source, e.ID}] {
 			e.Source, e.ID = other.source, other.id
 		}
 		recorded[identity{e.Source, e.ID}] = true

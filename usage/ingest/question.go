@@ -58,6 +58,6 @@ func (s *Server) answer(r *http.Request, q question, tenants []string) (any, err
 	if pg, is := errors.AsType[*pgconn.PgError](err); is && aboutData(pg) {
 		return nil, refuse(http.StatusBadRequest, "%s", pg.Message)
 	}
-	s.recorder.log.Warn("usage can't be shown", "error", err)
+	s.log.Warn("usage can't be shown", "error", err)
 	return nil, errors.New("the usage can't be read now: ask again")
 }

@@ -24,51 +24,64 @@ type Refusal struct {
 	Error string `json:"error"`
 }
 
-// request holds the events of a request. places are their indexes in it, since invalid ones are missing.
+// request holds the events of a request.
 type request struct {
-	events  []usage.Event
-	places  []int
+	meters  map[string]*Meter
+	events  []*entry // the valid ones
 	refused []Refusal
-	others  map[int]identity // by place: see identity.go
+	done    chan error // gets the result of their transaction
 }
 
-func (r *request) add(index int, event *cloudEvent, err error, meters map[string]*Meter) {
-	var e usage.Event
+// entry is a valid event of a request.
+type entry struct {
+	usage.Event
+	of    *request
+	place int       // its index in the request
+	other *identity // nil if it has only one: see identity.go
+}
+
+func (e *entry) refuse(why string) {
+	e.of.refused = append(e.of.refused, Refusal{Index: e.place, ID: e.ID, Error: why})
+}
+
+func (r *request) add(event *cloudEvent, err error) {
+	e := &entry{of: r, place: len(r.events) + len(r.refused)}
 	if err == nil {
-		e, err = event.usage(meters)
+		e.Event, err = event.usage(r.meters)
 	}
 	if err != nil {
-		r.refused = append(r.refused, Refusal{index, event.ID, err.Error()})
+		e.ID = event.ID
+		e.refuse(err.Error())
 		return
 	}
-	r.events, r.places = append(r.events, e), append(r.places, index)
 	if event.other != (identity{e.Source, e.ID}) && event.other.storable() {
-		r.others[index] = event.other
+		e.other = new(event.other)
 	}
+	r.events = append(r.events, e)
 }
 
 // limit refuses the events of all but some tenants.
 func (r *request) limit(tenants []string) {
-	events, places := r.events, r.places
-	r.events, r.places = nil, nil
-	for i, e := range events {
-		if slices.Contains(tenants, e.TenantKey) {
-			r.events, r.places = append(r.events, e), append(r.places, places[i])
-		} else {
-			r.refused = append(r.refused, Refusal{places[i], e.ID, "subject is a tenant whose usage this token may not record"})
+	r.events = slices.DeleteFunc(r.events, func(e *entry) bool {
+		foreign := !slices.Contains(tenants, e.TenantKey)
+		if foreign {
+			e.refuse("subject is a tenant whose usage this token may not record")
 		}
-	}
+		return foreign
+	})
 }
 
-// requestError is a request that it wouldn't help to repeat, with its status.
+// requestError is a request that it wouldn't help to repeat, with the status and the body of its response.
 type requestError struct {
 	status  int
-	refused []Refusal // if only these events are refused
-	error
+	Message string    `json:"error"`
+	Refused []Refusal `json:"refused,omitempty"` // if only these events are refused
 }
 
+func (e *requestError) Error() string { return e.Message }
+
 func refuse(status int, format string, args ...any) error {
-	return &requestError{status: status, error: fmt.Errorf(format, args...)}
+	return &requestError{status: status, Message: fmt.Sprintf(format, args...)}
 }
 
 // read reads a request in one of the three content modes of CloudEvents. Plain JSON is an event or a batch,
@@ -89,7 +102,7 @@ func read(r *http.Request, most int, meters map[string]*Meter) (*request, error)
 	body = bytes.TrimPrefix(body, []byte("\ufeff"))
 	list := bytes.HasPrefix(bytes.TrimSpace(body), []byte("["))
 	plain := !binary && kind == "application/json"
-	all := &request{others: map[int]identity{}}
+	all := &request{meters: meters}
 	switch {
 	case kind == "application/cloudevents-batch+json", plain && list:
 		var events []json.RawMessage // each is read strictly: a bad one doesn't stop the others
@@ -99,16 +112,13 @@ func read(r *http.Request, most int, meters map[string]*Meter) (*request, error)
 		if len(events) > most {
 			return nil, refuse(http.StatusRequestEntityTooLarge, "the request has %d events: send up to %d", len(events), most)
 		}
-		for i, text := range events {
-			event, err := structured(text)
-			all.add(i, event, err, meters)
+		for _, text := range events {
+			all.add(structured(text))
 		}
 	case kind == "application/cloudevents+json", plain:
-		event, err := structured(body)
-		all.add(0, event, err, meters)
+		all.add(structured(body))
 	default:
-		event, err := fromHeaders(r.Header, body)
-		all.add(0, event, err, meters)
+		all.add(fromHeaders(r.Header, body))
 	}
 	return all, nil
 }

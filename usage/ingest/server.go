@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"context"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/json"
@@ -46,22 +45,23 @@ type Server struct {
 	// All are the databases over which the usage so far adds up, if there are several. Set them before the first request.
 	All []Database
 
-	config   Config
-	tokens   func() []string
-	recorder recorder
+	config  Config
+	tokens  func() []string
+	db      DB
+	log     *slog.Logger
+	waiting chan *request
+	failing bool // as was logged last; only Run's goroutine uses it
 
-	held                     atomic.Int64 // bytes
-	refused, turnedAway, bad atomic.Int64
+	held                        atomic.Int64 // bytes
+	recorded, existing, commits atomic.Int64
+	refused, turnedAway, bad    atomic.Int64
 }
 
 // New returns a server. Whoever sends one of the tokens may record any usage, or after a token with " tenants=a,b" that of
 // these tenants. The server asks for the tokens at each request.
 func New(config Config, db DB, tokens func() []string, log *slog.Logger) *Server {
-	return &Server{config: config, tokens: tokens, recorder: recorder{db: db, log: log, waiting: make(chan *pending, 1000)}}
+	return &Server{config: config, tokens: tokens, db: db, log: log, waiting: make(chan *request, 1000)}
 }
-
-// Run records events until ctx ends. End it after the last request: others would wait in vain.
-func (s *Server) Run(ctx context.Context) { s.recorder.run(ctx) }
 
 // Status counts what a server has done since it started.
 type Status struct {
@@ -74,7 +74,7 @@ type Status struct {
 // Status returns the counts.
 func (s *Server) Status() Status {
 	return Status{
-		Recorded: s.recorder.recorded.Load(), Existing: s.recorder.existing.Load(), Refused: s.refused.Load(), Commits: s.recorder.commits.Load(),
+		Recorded: s.recorded.Load(), Existing: s.existing.Load(), Refused: s.refused.Load(), Commits: s.commits.Load(),
 		TurnedAway: s.turnedAway.Load(), Unauthorized: s.bad.Load(), Held: s.held.Load(),
 	}
 }
@@ -84,19 +84,16 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer, err := s.serve(w, r)
 	status := http.StatusOK
 	if err != nil {
-		status = http.StatusServiceUnavailable
-		body := failure{Error: err.Error()}
-		if wrong, is := errors.AsType[*requestError](err); is {
-			status = wrong.status
-			body.Refused = wrong.refused
-		} else {
+		failure := &requestError{status: http.StatusServiceUnavailable, Message: err.Error()}
+		if !errors.As(err, &failure) {
 			w.Header().Set("Retry-After", "1")
 		}
+		status = failure.status
 		if errors.Is(err, errBusy) {
 			s.turnedAway.Add(1)
 			status = http.StatusTooManyRequests
 		}
-		answer = body
+		answer = failure
 	}
 	if answer == nil {
 		w.WriteHeader(http.StatusNoContent)
@@ -149,12 +146,12 @@ func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) 
 	if tenants != nil {
 		all.limit(tenants)
 	}
-	if err := s.recorder.record(r.Context(), all); err != nil || len(all.refused) == 0 {
+	if err := s.record(r.Context(), all); err != nil || len(all.refused) == 0 {
 		return err
 	}
 	s.refused.Add(int64(len(all.refused)))
-	err = errors.New("some events are not recorded; all others of the request are")
-	return &requestError{status: http.StatusBadRequest, error: err, refused: all.refused}
+	return &requestError{status: http.StatusBadRequest, Refused: all.refused,
+		Message: "some events are not recorded; all others of the request are"}
 }
 
 // authorize compares with every token, in a time that says nothing of them. It returns the tenants to which the token is
@@ -174,10 +171,4 @@ func (s *Server) authorize(header string) (tenants []string, known bool) {
 		}
 	}
 	return tenants, known && strings.EqualFold(scheme, "Bearer")
-}
-
-// failure is the body of a response that isn't a success.
-type failure struct {
-	Error   string    `json:"error"`
-	Refused []Refusal `json:"refused,omitempty"`
 }

@@ -28,13 +28,13 @@ func TestGroupCommit(t *testing.T) {
 	for i := range requests {
 		all.Go(func() {
 			one := &request{}
-			one.add(0, &cloudEvent{SpecVersion: "1.0", ID: fmt.Sprint(i), Source: "s", Type: "m", Subject: "t"}, nil, nil)
-			if err := s.recorder.record(t.Context(), one); err != nil {
+			one.add(&cloudEvent{SpecVersion: "1.0", ID: fmt.Sprint(i), Source: "s", Type: "m", Subject: "t"}, nil)
+			if err := s.record(t.Context(), one); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	pgtest.Eventually(t, 10*time.Second, func() bool { return len(s.recorder.waiting) == requests })
+	pgtest.Eventually(t, 10*time.Second, func() bool { return len(s.waiting) == requests })
 	start(t, s)
 	all.Wait()
 	if got := s.Status(); got.Commits != 1 || got.Recorded != requests {
@@ -164,7 +164,7 @@ func TestBackpressure(t *testing.T) {
 			}
 		})
 	}
-	pgtest.Eventually(t, 10*time.Second, func() bool { return len(s.recorder.waiting) == 3 })
+	pgtest.Eventually(t, 10*time.Second, func() bool { return len(s.waiting) == 3 })
 	if status, said := post(t, server.URL, structuredType, event("3")); status != 429 || !strings.HasPrefix(said, "1") {
 		t.Errorf("want 429 and Retry-After, got %d %s", status, said)
 	}

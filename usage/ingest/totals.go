@@ -88,7 +88,7 @@ var totalsQuestion = question{
 
 func (s *Server) totals(ctx context.Context, query url.Values) (any, error) {
 	all := report{Usage: []Total{}} // none is an empty list, not null
-	err := pgx.BeginFunc(ctx, s.recorder.db, func(tx pgx.Tx) error {
+	err := pgx.BeginFunc(ctx, s.db, func(tx pgx.Tx) error {
 		var t Total
 		var shifted bool
 		return fetch.Rows(ctx, tx, "read totals", totalsSQL,

@@ -25,16 +25,16 @@ type Meter struct {
 	NeedsCustomer bool `json:"needs_customer"`
 }
 
-// derive brings a database's weir.edges in line with its weir.periods and weir.customers. ids are the provider's meters by event
-// name. With give, the database first gets the periods of its customers.
-func (l *Learner) derive(ctx context.Context, db DB, ids map[string]string, give bool) error {
+// derive brings a database's weir.edges in line with its weir.periods and weir.customers.
+// With give, the database first gets the periods of its customers.
+func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	type identified struct {
 		Meter
 		ID string `json:"id"`
 	}
 	meters := []identified{}
-	for _, m := range l.Meters {
-		if id := ids[m.Event]; id != "" {
+	for _, m := range r.Meters {
+		if id := r.meters[m.Event]; id != "" {
 			meters = append(meters, identified{m, id})
 		}
 	}
@@ -42,20 +42,20 @@ func (l *Learner) derive(ctx context.Context, db DB, ids map[string]string, give
 	if err != nil {
 		return err
 	}
-	several, level := len(l.Databases) > 1, pgx.ReadCommitted
+	several, level := len(r.Databases) > 1, pgx.ReadCommitted
 	if several { // the edges of a tenant who is moved here meanwhile must not be judged without its periods
 		level = pgx.RepeatableRead
 	}
 	err = locked(ctx, db, level, func(tx pgx.Tx) (err error) {
 		var customers []string // nil: all
 		if several {
-			customers, err = l.customers(ctx, tx)
+			customers, err = r.customers(ctx, tx)
 		}
 		if err == nil && give {
-			err = l.copyPeriods(ctx, tx, customers)
+			err = r.copyPeriods(ctx, tx, customers)
 		}
 		if err == nil {
-			_, err = tx.Exec(ctx, edgesSQL, l.Lane, string(text), customers)
+			_, err = tx.Exec(ctx, edgesSQL, r.Lane, string(text), customers)
 		}
 		return err
 	})
@@ -77,10 +77,10 @@ SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
  UNION
 SELECT l.value COLLATE "C" FROM weir.edges e, jsonb_each_text(e.learnt) l WHERE e.learnt IS NOT NULL AND e.at > now() - interval '35 days'`
 
+// customers is never nil without an error, since edges.sql takes nil for all.
 func (l *Learner) customers(ctx context.Context, tx pgx.Tx) ([]string, error) {
-	found, err := fetch.Values[string](ctx, tx, "read the tenants' customers",
+	return fetch.Values[string](ctx, tx, "read the tenants' customers",
 		customersSQL, l.Lane, slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer }))
-	return append([]string{}, found...), err
 }
 
 const ofCustomersSQL = `SELECT coalesce(jsonb_agg(p), '[]')::text FROM weir.periods p WHERE exporter = $1 AND customer = ANY ($2::text[])`

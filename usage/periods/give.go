@@ -17,9 +17,9 @@ const (
 	maxBehind   = 10 // how many databases State.Behind names
 )
 
-// giveAll gives each other database the periods of its own customers, and their edges. ids are the provider's meters by event
-// name, or nil if they are unknown. One that fails gets them in a later round.
-func (r *round) giveAll(ctx context.Context, ids map[string]string) {
+// giveAll gives each other database the periods of its own customers, and their edges.
+// One that fails gets them in a later round.
+func (r *round) giveAll(ctx context.Context) {
 	if len(r.Databases) < 2 {
 		return
 	}
@@ -36,7 +36,7 @@ func (r *round) giveAll(ctx context.Context, ids map[string]string) {
 	failed := fanout.Each(ctx, others, limits, func(ctx context.Context, i int, d Database) (err error) {
 		if err = d.check(ctx); err == nil {
 			defer places.Take()()
-			taken[i], err = r.give(ctx, d, mine, ids)
+			taken[i], err = r.give(ctx, d, mine)
 		}
 		return fanout.Wrap(d.Label, err)
 	})
@@ -66,7 +66,7 @@ INSERT INTO weir.audits (kind, next_at, at, result) VALUES ($1, now(), now(), ($
 
 // give brings one database up to date with mine, the state of the first. If the database has periods that another one has
 // learnt, give takes those over instead, and returns until when they were followed.
-func (r *round) give(ctx context.Context, d Database, mine State, ids map[string]string) (followed *time.Time, err error) {
+func (r *round) give(ctx context.Context, d Database, mine State) (followed *time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, giveWithin)
 	defer cancel()
 	var theirs State
@@ -87,11 +87,11 @@ func (r *round) give(ctx context.Context, d Database, mine State, ids map[string
 	if current {
 		told.Term, told.Followed = mine.Term, mine.Followed
 	}
-	if ids != nil {
-		if err := r.derive(ctx, d.DB, ids, current); err != nil {
+	if r.meters != nil {
+		if err := r.derive(ctx, d.DB, current); err != nil {
 			return nil, err
 		}
-		if told.Conflicts, err = r.conflicts(ctx, d.DB, ids); err != nil {
+		if told.Conflicts, err = r.conflicts(ctx, d.DB); err != nil {
 			return nil, err
 		}
 	}

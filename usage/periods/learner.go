@@ -94,9 +94,8 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	} else if r.state.Term == "" {
 		r.state.Term = l.Databases[0].Label + " " + r.now.Format(time.RFC3339)
 	}
-	ids, err := r.run(ctx)
-	next = r.note(err, retry)
-	if r.giveAll(ctx, ids); r.again {
+	next = r.note(r.run(ctx), retry)
+	if r.giveAll(ctx); r.again {
 		next = min(next, time.Second)
 	}
 	text, err := json.Marshal(r.state)
@@ -108,29 +107,29 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	return next, machine.Wrap("record how far billing periods are learnt", err)
 }
 
-// run reads, and derives the edges from whatever is known then: tenants may have changed customers. It returns the provider's
-// meters by event name, if it could read them.
-func (r *round) run(ctx context.Context) (ids map[string]string, err error) {
+// run reads, and derives the edges from whatever is known then: tenants may have changed customers.
+func (r *round) run(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, roundWithin)
 	defer cancel()
 	read := r.read
 	if r.Schedules != nil {
 		read = r.visit
-		ids, err = r.Schedules.Meters(ctx)
+		r.meters, err = r.Schedules.Meters(ctx)
 	} else {
-		ids, err = r.Provider.Meters(ctx)
+		r.meters, err = r.Provider.Meters(ctx)
 	}
 	if err != nil {
-		return nil, err
+		r.meters = nil
+		return err
 	}
 	if r.left, err = r.Allowance.Left(ctx); err != nil {
-		return ids, err
+		return err
 	}
 	unread := read(ctx)
-	if err = r.derive(ctx, r.DB, ids, false); err == nil {
-		r.state.Conflicts, err = r.conflicts(ctx, r.DB, ids)
+	if err = r.derive(ctx, r.DB, false); err == nil {
+		r.state.Conflicts, err = r.conflicts(ctx, r.DB)
 	}
-	return ids, cmp.Or(err, unread)
+	return cmp.Or(err, unread)
 }
 
 // note records the outcome of a round, logs it if it is new, and returns the time until the next.

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 const (
@@ -27,6 +29,7 @@ type round struct {
 	left  int  // requests
 	again bool // the next round is needed soon
 
+	meters  map[string]string         // the provider's, by event name; nil if they couldn't be read
 	changes map[string][]Subscription // that it has read, by subscription
 }
 
@@ -73,16 +76,13 @@ func (r *round) listingDue() bool {
 
 // follow applies the changes since the last round.
 func (r *round) follow(ctx context.Context) error {
-	since := r.now
-	if !r.state.Followed.IsZero() {
-		since = r.state.Followed
-	}
+	since := cmp.Or(r.state.Followed, r.now).Add(-overlap)
 	states := map[string][]Subscription{}
 	for page, more := "", true; more; more = page != "" {
 		if err := r.spend(ctx); err != nil {
 			return err
 		}
-		found, next, err := r.Provider.Changes(ctx, since.Add(-overlap), page)
+		found, next, err := r.Provider.Changes(ctx, since, page)
 		if err != nil {
 			return err
 		}
@@ -114,7 +114,9 @@ func (r *round) follow(ctx context.Context) error {
 
 // list applies the present state of all subscriptions, and asks about those that are no longer listed.
 func (r *round) list(ctx context.Context) error {
-	running, err := r.running(ctx, cmp.Or(r.state.Missed, r.now))
+	running, err := fetch.Values[string](ctx, r.DB, "read billing periods",
+		`SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > $2`,
+		r.Lane, cmp.Or(r.state.Missed, r.now))
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
@@ -19,11 +17,8 @@ SELECT result, substr(kind, length($1) + 1), now()
 
 // States returns the state of each lane that has had a round recently.
 func States(ctx context.Context, db machine.DB) ([]State, error) {
-	rows, err := db.Query(ctx, statesSQL, kind)
-	return machine.Collect("read how far billing periods are learnt", rows, err, func(row pgx.CollectableRow) (s State, err error) {
-		err = row.Scan(&s, &s.Lane, &s.Now)
-		return s, err
-	})
+	rows := fetch.Rows(ctx, db, "read how far billing periods are learnt", statesSQL, kind)
+	return fetch.Fields(rows, func(s *State) []any { return []any{s, &s.Lane, &s.Now} })
 }
 
 // Conflict is a running period of a subscription that weir bills in other bounds. The line of a maximum or of unique
@@ -57,12 +52,12 @@ SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt 
  ORDER BY 1, 2, 4
  LIMIT 20`
 
-// conflicts returns the first 20 conflicts. ids are the provider's meters by event name.
-func (l *Learner) conflicts(ctx context.Context, db DB, ids map[string]string) ([]Conflict, error) {
+// conflicts returns the first 20 conflicts.
+func (r *round) conflicts(ctx context.Context, db DB) ([]Conflict, error) {
 	byName := map[string]string{}
-	for _, m := range l.Meters {
-		byName[m.Name] = ids[m.Event]
+	for _, m := range r.Meters {
+		byName[m.Name] = r.meters[m.Event]
 	}
 	text, _ := json.Marshal(byName) // a map of texts: it can't fail
-	return fetch.Structs[Conflict](ctx, db, "compare edges with subscriptions", conflictsSQL, l.Lane, string(text))
+	return fetch.Structs[Conflict](ctx, db, "compare edges with subscriptions", conflictsSQL, r.Lane, string(text))
 }

@@ -82,12 +82,6 @@ func (l *Learner) update(ctx context.Context, ids []string, change func(id strin
 	}))
 }
 
-// running returns the subscriptions that have a period which hadn't ended at a time.
-func (l *Learner) running(ctx context.Context, at time.Time) ([]string, error) {
-	return fetch.Values[string](ctx, l.DB, "read billing periods",
-		`SELECT DISTINCT subscription FROM weir.periods WHERE exporter = $1 AND ends > $2`, l.Lane, at)
-}
-
 // Database is one of several that bill to the same account.
 type Database struct {
 	Label string

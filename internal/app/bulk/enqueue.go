@@ -30,20 +30,21 @@ func (e *Enqueue) check(r *Record[outbox.Item]) error {
 	return e.Sendable(r.Item)
 }
 
-func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.Item]) (done landed, err error) {
+func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.Item]) ([]outcome, error) {
+	done := make([]outcome, len(records))
 	items := make([]outbox.Item, len(records))
 	for i := range records {
 		items[i] = records[i].Item
 	}
 	others, err := resaved.OtherVersions(ctx, tx, items)
 	if err != nil {
-		return landed{}, err
+		return nil, err
 	}
 	var sent []int
 	for i, it := range items {
 		if version, ok := others[i]; ok {
-			done.refused = append(done.refused, refusal{i, fmt.Sprintf("exists with the mapping_version %s, which a spreadsheet may have saved as %s: "+
-				"write %[1]s, or to send the item again, a version that is another number", version, it.MappingVersion), false})
+			done[i].refused = fmt.Sprintf("exists with the mapping_version %s, which a spreadsheet may have saved as %s: "+
+				"write %[1]s, or to send the item again, a version that is another number", version, it.MappingVersion)
 			continue
 		}
 		items[len(sent)] = it
@@ -55,28 +56,26 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 	receipts, err := outbox.Enqueue(ctx, tx, items...)
 	var mismatch *outbox.PayloadMismatchError
 	if err != nil && !errors.As(err, &mismatch) {
-		return landed{}, err
+		return nil, err
 	}
-	for _, r := range receipts {
-		if r.Existing {
-			done.existing++
-		}
+	e.fresh = len(others) == 0
+	for i, r := range receipts {
+		done[sent[i]].existing = r.Existing
+		e.fresh = e.fresh && !r.Existing
 	}
 	if mismatch != nil {
 		same, err := resaved.SameAmounts(ctx, tx, items, mismatch.Items)
 		if err != nil {
-			return landed{}, err
+			return nil, err
 		}
 		for n, m := range mismatch.Items {
 			if slices.Contains(same, n) {
 				continue
 			}
-			done.existing--
-			done.refused = append(done.refused, refusal{sent[m.Index], fmt.Sprintf("item %d already exists with another payload, and stays as it is: "+
-				"to bill a changed amount, enqueue the difference with a new subject_ref", m.ID), true})
+			done[sent[m.Index]].refused = fmt.Sprintf("item %d already exists with another payload, and stays as it is: "+
+				"to bill a changed amount, enqueue the difference with a new subject_ref", m.ID)
 		}
 	}
-	e.fresh = done.existing == 0 && done.refused == nil
 	return done, nil
 }
 
@@ -101,17 +100,9 @@ func copied(ctx context.Context, tx pgx.Tx, items []outbox.Item) bool {
 
 // Complete sets the fields that the line of an item omits.
 func Complete(item *outbox.Item, defaults outbox.Item) {
-	for _, f := range []struct{ value, fallback *string }{
-		{&item.TenantKey, &defaults.TenantKey},
-		{&item.SubjectKind, &defaults.SubjectKind},
-		{&item.Exporter, &defaults.Exporter},
-		{&item.DestinationAccount, &defaults.DestinationAccount},
-		{&item.Mode, &defaults.Mode},
-		{&item.MappingVersion, &defaults.MappingVersion},
-		{&item.Source, &defaults.Source},
-	} {
-		if *f.value == "" {
-			*f.value = *f.fallback
+	for _, key := range Items.keys {
+		if text := textOf(item, key); text != nil && *text == "" {
+			*text = *textOf(&defaults, key)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/bulk/ledger"
@@ -39,15 +39,6 @@ func Open[T any](ctx context.Context, kind Kind[T], data *io.SectionReader, path
 		err = inputError("read %s: %w: the file may be damaged or cut off", path, err)
 	}
 	return f, err
-}
-
-// uncompressed returns the name of a file without its folder and the extension of its compression.
-func uncompressed(path string) string {
-	name := filepath.Base(path)
-	if ext := filepath.Ext(name); slices.Contains([]string{".gz", ".zst", ".bz2"}, strings.ToLower(ext)) {
-		return strings.TrimSuffix(name, ext)
-	}
-	return name
 }
 
 // detect settles what the beginning of the file shows: its format, its delimiter and its header.
@@ -89,6 +80,9 @@ func (f *File[T]) detect() error {
 	return err
 }
 
+// compression matches the extension of a compressed file.
+var compression = regexp.MustCompile(`\.(gz|zst|bz2)$`)
+
 // isJSON decides by the content. The extension only decides which errors a file gets that is neither JSON nor CSV.
 func isJSON(head []byte, path string, h header) bool {
 	text := bytes.TrimSpace(head)
@@ -98,7 +92,7 @@ func isJSON(head []byte, path string, h header) bool {
 	case h.line != 0:
 		return false
 	}
-	switch strings.ToLower(filepath.Ext(uncompressed(path))) {
+	switch filepath.Ext(compression.ReplaceAllString(strings.ToLower(path), "")) {
 	case ".ndjson", ".jsonl", ".json":
 		return true
 	case ".csv", ".tsv":
@@ -132,14 +126,14 @@ func (f *File[T]) survey(ctx context.Context) error {
 
 // each reads the file from its beginning. It writes the bytes that it has read to progress.
 func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Record[T]) error) error {
-	in, err := f.rows(io.TeeReader(io.NewSectionReader(f.data, 0, f.data.Size()), progress))
+	read, err := f.rows(io.TeeReader(io.NewSectionReader(f.data, 0, f.data.Size()), progress))
 	charset := singleByte(f.dialect.Encoding)
 	for index := 0; err == nil; index++ {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		var next row
-		if next, err = in.next(); isEnd(err) {
+		if next, err = read(); isEnd(err) {
 			return nil
 		} else if err != nil {
 			break
@@ -165,20 +159,21 @@ func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Recor
 func isEnd(err error) bool { return errors.Is(err, io.EOF) }
 
 func (f *File[T]) rows(raw io.Reader) (rows, error) {
+	objects := &objects{columns: f.columns}
 	text, _, err := unpack(raw, f.dialect.Encoding)
 	switch {
 	case err != nil:
 		return nil, err
 	case f.refused != nil:
-		corrected, err := corrections(f.refused, f.columns)
-		return &jsonLines{split(text, nil), f.kind.noun, corrected}, err
+		corrected, err := corrections(f.refused, objects)
+		return jsonLines(text, f.kind.noun, corrected), err
 	case f.dialect.Format == "csv":
 		table := newCSV(text, f.dialect.Delimiter, f.dialect.Escaped)
 		err := table.begin(f.dialect.HeaderLine, f.columns)
 		f.header = table.header
-		return table, err
+		return table.next, err
 	case f.spanning:
-		return &jsonValues{strict.NewValues(text, maxRecord), (&objects{columns: f.columns}).row}, nil
+		return jsonValues(strict.NewValues(text, maxRecord), objects), nil
 	}
-	return &jsonLines{split(text, nil), f.kind.noun, (&objects{columns: f.columns}).row}, nil
+	return jsonLines(text, f.kind.noun, objects.row), nil
 }

@@ -18,13 +18,14 @@ type header struct {
 	above     int // the line of a row above it that is too full for a title, or 0
 }
 
+var usualDelimiters = []string{",", ";", "\t", "|"}
+
 // findHeader returns the first row of head that names columns, with the delimiter under which it names the most.
 func findHeader(head []byte, c *columns, d Dialect) (best header) {
-	delimiters := []string{",", ";", "\t", "|"}
+	delimiters := usualDelimiters
 	if d.Delimiter != "" {
 		delimiters = []string{d.Delimiter}
 	}
-	best.delimiter = delimiters[0]
 	for _, delimiter := range delimiters {
 		if h := headerBy(delimiter, head, c, d.HeaderLine); h.known > best.known {
 			best = h
@@ -42,15 +43,8 @@ func headerBy(delimiter string, head []byte, c *columns, line int) header {
 		if p.from == 0 {
 			break
 		}
-		known, filled := 0, 0
-		for _, name := range fields {
-			if strings.TrimSpace(name) != "" {
-				filled++
-			}
-			if _, err := c.resolve(name, "column"); err == nil {
-				known++
-			}
-		}
+		known := countFunc(fields, c.knows)
+		filled := countFunc(fields, filled)
 		switch {
 		case line != 0 && p.from == line:
 			return header{delimiter, line, known, 0}
@@ -66,10 +60,24 @@ func headerBy(delimiter string, head []byte, c *columns, line int) header {
 	return header{}
 }
 
+func (c *columns) knows(name string) bool {
+	_, err := c.resolve(name, "column")
+	return err == nil
+}
+
+func countFunc(fields []string, counts func(string) bool) (n int) {
+	for _, field := range fields {
+		if counts(field) {
+			n++
+		}
+	}
+	return n
+}
+
 // likelyDelimiter returns the delimiter that the first line has most often, so that an error can name its columns.
 func likelyDelimiter(head []byte) string {
 	first, _, _ := bytes.Cut(head, []byte("\n"))
-	return slices.MaxFunc([]string{",", ";", "\t", "|"}, func(a, b string) int {
+	return slices.MaxFunc(usualDelimiters, func(a, b string) int {
 		return bytes.Count(first, []byte(a)) - bytes.Count(first, []byte(b))
 	})
 }
@@ -102,12 +110,7 @@ func (r *csvRows) isHeader(fields []string) bool {
 	if slices.ContainsFunc(fields, func(field string) bool { return field != "" && digits(field[:1]) }) {
 		return false // as nearly all records
 	}
-	known := 0
-	for _, name := range fields {
-		if _, err := r.columns.resolve(name, "column"); err == nil {
-			known++
-		}
-	}
+	known := countFunc(fields, r.columns.knows)
 	return known >= 2 && 2*known > len(fields)
 }
 

@@ -50,8 +50,11 @@ func (im *Import) mark(r *Record[usage.Event], f finding) {
 	im.found = append(append(im.found, make([]finding, r.index-len(im.found))...), f)
 }
 
-func (im *Import) is(r *Record[usage.Event], f finding) bool {
-	return r.index < len(im.found) && im.found[r.index] == f
+func (im *Import) finding(r *Record[usage.Event]) finding {
+	if r.index < len(im.found) {
+		return im.found[r.index]
+	}
+	return 0
 }
 
 // maxImportName leaves room for the prefix of a source.
@@ -164,7 +167,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 }
 
 func (im *Import) check(r *Record[usage.Event]) error {
-	if im.is(r, recorded) {
+	if im.finding(r) == recorded {
 		return nil
 	}
 	if err := identifiable(r.Item, im.Name); err != nil {
@@ -176,19 +179,20 @@ func (im *Import) check(r *Record[usage.Event]) error {
 	return im.Billable(r.Item)
 }
 
-func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Event]) (done landed, err error) {
+func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Event]) ([]outcome, error) {
+	done := make([]outcome, len(records))
 	batch := &im.batch
 	batch.Reset()
 	var sent []int
 	for i := range records {
-		switch r := &records[i]; {
-		case im.is(r, recorded):
-			done.existing++
-		case im.is(r, changed):
-			done.refused = append(done.refused, refusal{i, usage.Different.String(), true})
-		case im.is(r, lapsed):
-			done.refused = append(done.refused, refusal{i, "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
-				"import only the lines that you know to be missing, with another --name and --backfill", false})
+		switch r := &records[i]; im.finding(r) {
+		case recorded:
+			done[i].existing = true
+		case changed:
+			done[i] = outcome{existing: true, refused: usage.Different.String()}
+		case lapsed:
+			done[i].refused = "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
+				"import only the lines that you know to be missing, with another --name and --backfill"
 		default:
 			batch.Add(r.Item, r.index, r.refused)
 			sent = append(sent, i)
@@ -199,16 +203,16 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 	}
 	refused, err := im.ledger.Record(ctx, tx, batch)
 	for _, r := range refused {
-		why := r.Reason.String()
+		o := &done[sent[r.Index]]
 		switch r.Reason {
 		case ledger.Existing:
-			done.existing++
-			continue
+			o.existing = true
 		case usage.Forgotten:
-			why = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): " +
+			o.refused = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): " +
 				"if you are sure that it isn't, add --backfill, which may count it again if it is"
+		default:
+			*o = outcome{existing: r.Reason == usage.Different, refused: r.Reason.String()}
 		}
-		done.refused = append(done.refused, refusal{sent[r.Index], why, r.Reason == usage.Different})
 	}
 	return done, err
 }

@@ -59,41 +59,35 @@ func (o *objects) add(name, value string, isString bool) error {
 }
 
 // jsonLines reads one object from each line, so that a bad line doesn't affect the next.
-type jsonLines struct {
-	in   *splitter
-	noun string
-	row  func(line int, text []byte) row
-}
-
-func (l *jsonLines) next() (row, error) {
-	for {
-		p, err := l.in.next()
-		if err != nil {
-			return row{}, err
-		}
-		if p.long {
-			return row{line: p.from, err: fmt.Errorf("is longer than %s: write one %s a line", units.Bytes(maxRecord), l.noun)}, nil
-		}
-		if text := bytes.TrimSpace(bytes.TrimPrefix(p.text, []byte(byteOrderMark))); len(text) > 0 {
-			return l.row(p.from, text), nil
+func jsonLines(text io.Reader, noun string, read func(line int, text []byte) row) rows {
+	in := split(text, nil)
+	return func() (row, error) {
+		for {
+			p, err := in.next()
+			if err != nil {
+				return row{}, err
+			}
+			if p.long {
+				return row{line: p.from, err: fmt.Errorf("is longer than %s: write one %s a line", units.Bytes(maxRecord), noun)}, nil
+			}
+			if text := bytes.TrimSpace(bytes.TrimPrefix(p.text, []byte(byteOrderMark))); len(text) > 0 {
+				return read(p.from, text), nil
+			}
 		}
 	}
 }
 
 // jsonValues reads objects that stand in arrays or follow each other. After a mistake of syntax nobody can tell where
 // the next object begins, so such a mistake ends the input.
-type jsonValues struct {
-	in  *strict.Values
-	row func(line int, text []byte) row
-}
-
-func (v *jsonValues) next() (row, error) {
-	value, line, err := v.in.Next()
-	switch {
-	case errors.Is(err, io.EOF):
-		return row{}, err
-	case err != nil:
-		return row{}, inputError("the JSON can't be read beyond line %d: %v", line, err)
+func jsonValues(in *strict.Values, o *objects) rows {
+	return func() (row, error) {
+		value, line, err := in.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return row{}, err
+		case err != nil:
+			return row{}, inputError("the JSON can't be read beyond line %d: %v", line, err)
+		}
+		return o.row(line, value), nil
 	}
-	return v.row(line, value), nil
 }

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/usage"
 )
@@ -21,20 +21,14 @@ type Target[T any] interface {
 	plan(context.Context, *File[T], *connect.Pool, *Origin) error
 	// check completes a record, and returns why it must not be loaded. It runs while put does.
 	check(*Record[T]) error
-	put(context.Context, pgx.Tx, []Record[T]) (landed, error)
+	// put returns an outcome for each record.
+	put(context.Context, pgx.Tx, []Record[T]) ([]outcome, error)
 }
 
-// landed is what became of the items of a transaction that are in the database now, or were before. The others are new.
-type landed struct {
-	existing int
-	refused  []refusal
-}
-
-// refusal is an item that isn't in the database.
-type refusal struct {
-	index    int
-	why      string
-	mismatch bool // there is another item in its place
+// outcome is what became of a record. The zero value says that it is inserted.
+type outcome struct {
+	existing bool   // the database has had an item with its identity
+	refused  string // why the record isn't in the database
 }
 
 // Options are the options of Load.
@@ -76,7 +70,15 @@ func Load[T any](ctx context.Context, f *File[T], target Target[T], db *connect.
 	default:
 		l.begin = db.Begin
 	}
-	err := l.load(ctx, f)
+	err := f.batches(ctx, o.Progress, o.Batch, target.check, func(batch []Record[T]) error {
+		l.Read += int64(len(batch))
+		return l.put(ctx, slices.DeleteFunc(batch, func(r Record[T]) bool {
+			if r.Err != nil {
+				l.count(r, outcome{refused: r.Err.Error()})
+			}
+			return r.Err != nil
+		}))
+	})
 	return l.Summary, err
 }
 
@@ -89,47 +91,40 @@ type loader[T any] struct {
 	begin  func(context.Context) (pgx.Tx, error) // nil if records are only checked
 }
 
-func (l *loader[T]) load(ctx context.Context, f *File[T]) error {
-	return f.batches(ctx, l.Progress, l.Batch, l.target.check, func(batch []Record[T]) error {
-		l.Read += int64(len(batch))
-		batch = slices.DeleteFunc(batch, func(r Record[T]) bool {
-			if r.Err != nil {
-				l.bad(r, r.Err)
-			}
-			return r.Err != nil
-		})
-		if len(batch) == 0 {
-			return nil
-		}
-		return l.put(ctx, batch)
-	})
-}
-
-// bad counts and reports a record that isn't loaded.
-func (l *loader[T]) bad(r Record[T], err error) {
-	l.Bad++
-	l.report(r, err.Error())
-}
-
-func (l *loader[T]) report(r Record[T], problem string) {
-	l.Report(Refused{r.Line, problem, r.Input, r.refused, &l.origin})
+// count counts a record, and reports it if it is refused.
+func (l *loader[T]) count(r Record[T], o outcome) {
+	switch {
+	case o.existing && o.refused != "":
+		l.Mismatched++
+	case o.existing:
+		l.Existing++
+	case o.refused != "":
+		l.Bad++
+	default:
+		l.Inserted++
+	}
+	if o.refused != "" {
+		l.Report(Refused{r.Line, o.refused, r.Input, r.refused, &l.origin})
+	}
 }
 
 // put loads a batch in one transaction. One bad record would fail the others, so if a batch fails because of its
 // data, put halves it until the bad records stand alone.
 func (l *loader[T]) put(ctx context.Context, batch []Record[T]) error {
-	if l.begin == nil {
+	if l.begin == nil || len(batch) == 0 {
 		l.Valid += int64(len(batch))
 		return nil
 	}
-	err := l.attempt(ctx, batch)
+	const attempts = 5 // of a transaction that conflicts with another one
+	err := l.transact(ctx, batch)
+	for n := 1; n < attempts && pgerr.Is(err, "40001", "40P01", "WE001"); n++ {
+		err = l.transact(ctx, batch)
+	}
 	switch {
-	case err == nil:
-		return nil
 	case !aboutData(err):
 		return err
 	case len(batch) == 1:
-		l.bad(batch[0], err)
+		l.count(batch[0], outcome{refused: err.Error()})
 		return nil
 	}
 	half := len(batch) / 2
@@ -137,18 +132,6 @@ func (l *loader[T]) put(ctx context.Context, batch []Record[T]) error {
 		return err
 	}
 	return l.put(ctx, batch[half:])
-}
-
-// attempt repeats a transaction that conflicts with another one.
-func (l *loader[T]) attempt(ctx context.Context, batch []Record[T]) error {
-	const attempts = 5
-	for n := 1; ; n++ {
-		err := l.transact(ctx, batch)
-		var pg *pgconn.PgError
-		if n == attempts || !errors.As(err, &pg) || !slices.Contains([]string{"40001", "40P01", "WE001"}, pg.Code) {
-			return err
-		}
-	}
 }
 
 func (l *loader[T]) transact(ctx context.Context, batch []Record[T]) error {
@@ -164,16 +147,8 @@ func (l *loader[T]) transact(ctx context.Context, batch []Record[T]) error {
 	if err := tx.Commit(ctx); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
-	l.Existing += int64(done.existing)
-	l.Inserted += int64(len(batch) - done.existing - len(done.refused))
-	slices.SortFunc(done.refused, func(a, b refusal) int { return a.index - b.index })
-	for _, r := range done.refused {
-		if r.mismatch {
-			l.Mismatched++
-		} else {
-			l.Bad++
-		}
-		l.report(batch[r.index], r.why)
+	for i, r := range batch {
+		l.count(r, done[i])
 	}
 	if l.DryRun {
 		l.Valid = l.Inserted + l.Existing
@@ -185,12 +160,6 @@ func (l *loader[T]) transact(ctx context.Context, batch []Record[T]) error {
 // aboutData reports whether err is about the records, not about the database: data exceptions, violated constraints,
 // exceeded limits of the program.
 func aboutData(err error) bool {
-	var item *outbox.FieldError
-	var event *usage.FieldError
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
-		class := pg.Code[:2]
-		return class == "22" || class == "23" || class == "54"
-	}
-	return errors.As(err, &item) || errors.As(err, &event)
+	return pgerr.Is(err, "22", "23", "54") ||
+		errors.As(err, new(*outbox.FieldError)) || errors.As(err, new(*usage.FieldError))
 }

@@ -54,9 +54,7 @@ type row struct {
 }
 
 // rows yields the rows of an input, then io.EOF. Any other error ends the input.
-type rows interface {
-	next() (row, error)
-}
+type rows func() (row, error)
 
 // cell is a value under one of the schema's keys.
 type cell struct {

@@ -35,19 +35,15 @@ func originOf(head []byte) *Origin {
 		if strict.Unmarshal(line, &r) != nil || r.Line == 0 {
 			continue
 		}
-		if r.Origin == nil {
-			return &Origin{}
-		}
-		return r.Origin
+		return cmp.Or(r.Origin, &Origin{})
 	}
 	return nil
 }
 
 // corrections returns a function that reads the input of a refused line as its file was read.
-func corrections(from *Origin, c *columns) (func(int, []byte) row, error) {
-	objects := &objects{columns: c}
+func corrections(from *Origin, objects *objects) (func(int, []byte) row, error) {
 	table := newCSV(strings.NewReader(""), from.Delimiter, from.Escaped)
-	if err := table.name(from.Header, c); err != nil {
+	if err := table.name(from.Header, objects.columns); err != nil {
 		return nil, err
 	}
 	return func(line int, text []byte) (corrected row) {

@@ -2,16 +2,10 @@ package citus
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
-
-// DB is a pgx connection or pool.
-type DB interface {
-	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-}
 
 // Node is what a database with the extension citus knows of its cluster. A worker is written as host:port/database.
 type Node struct {
@@ -58,20 +52,19 @@ SELECT coalesce((SELECT name FROM workers JOIN pg_dist_local_group USING (groupi
 var function = regexp.MustCompile(`(?s)FUNCTION weir_citus\.(\w+)\(.*?\$\$(.*?)\$\$`)
 
 // Look returns nil for a database without Citus.
-func Look(ctx context.Context, db DB) (*Node, error) {
-	var citus bool
-	if err := db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'citus')`).Scan(&citus); err != nil || !citus {
+func Look(ctx context.Context, db fetch.DB) (*Node, error) {
+	const step = "read the metadata of Citus"
+	citus, err := fetch.Value[bool](ctx, db, step, `SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'citus')`)
+	if !citus {
 		return nil, err
 	}
 	var names, bodies []string
 	for _, f := range function.FindAllStringSubmatch(schema, -1) {
 		names, bodies = append(names, f[1]), append(bodies, f[2])
 	}
-	var n Node
-	err := db.QueryRow(ctx, nodeSQL, names, bodies).
-		Scan(&n.Worker, &n.Workers, &n.Distributed, &n.CoordinatorShards, &n.Managed, &n.Outdated, &n.Undelegated, &n.Apart)
+	nodes, err := fetch.Structs[Node](ctx, db, step, nodeSQL, names, bodies)
 	if err != nil {
-		return nil, fmt.Errorf("read the metadata of Citus: %w", err)
+		return nil, err
 	}
-	return &n, nil
+	return &nodes[0], nil
 }

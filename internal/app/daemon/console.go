@@ -12,9 +12,9 @@ import (
 
 // pages is the console and its listener.
 type pages struct {
-	listener
-	console *console.Console // nil if switched off
-	origin  string           // such as http://127.0.0.1:9465
+	*listener
+	console *console.Console
+	origin  string // such as http://127.0.0.1:9465
 }
 
 const (
@@ -42,9 +42,6 @@ func Console(ctx context.Context, with Config, actor string, show func(address s
 // consoleOfRelay returns the console of weir run. It has no code to sign in with: that would stand in the relay's log.
 func consoleOfRelay(ctx context.Context, with Config) (*pages, error) {
 	settings := with.Settings.HTTP.Console
-	if settings.Listen == "" {
-		return &pages{}, nil
-	}
 	if !settings.HasUsers() {
 		return nil, &config.Error{Problem: "http.console.users is missing, so nobody could sign in: set it, users_file or proxy.user_header; " +
 			"or set http.console.listen to off and run weir console, which prints an address that signs you in"}
@@ -70,8 +67,8 @@ func listenForPeople(ctx context.Context, with Config, address string) (*pages, 
 		c.Close()
 		return nil, err
 	}
-	l.most = maxBrowsers
-	p := &pages{listener: *l, console: c, origin: "http://" + l.address()}
+	l.server.ConnState = limitConnections(maxBrowsers)
+	p := &pages{listener: l, console: c, origin: "http://" + l.address()}
 	p.server.MaxHeaderBytes = 64 << 10 // a proxy passes its cookies on, which hold tokens and groups
 	if secured != nil {
 		p.server.TLSConfig, p.origin = secured, "https://"+l.address()
@@ -108,16 +105,7 @@ func (p *pages) run(ctx context.Context) error {
 	return p.serve()
 }
 
-// beside is run beside a relay, which goes on if the console fails.
-func (p *pages) beside(ctx context.Context, log *slog.Logger) {
-	if err := p.run(ctx); err != nil {
-		log.Error("the console has stopped; items are still sent", "error", err, "hint", "run weir console, or restart the relay")
-	}
-}
-
 func (p *pages) close() {
-	if p.console != nil {
-		p.listener.close()
-		p.console.Close()
-	}
+	p.listener.close()
+	p.console.Close()
 }

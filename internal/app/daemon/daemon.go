@@ -14,7 +14,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 )
@@ -39,84 +38,89 @@ func Run(ctx context.Context, with Config) error {
 	for _, warning := range c.Warnings() {
 		log.Warn(warning)
 	}
-	registry := cmp.Or(with.registry, prometheus.NewRegistry())
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	registry.MustRegister(metric.Scraped(with.scrape))
-	accounts := newBillingLanes(c, with.All, log, registry)
-	if err := accounts.open(); err != nil {
+	p := &process{Config: with}
+	p.registry = cmp.Or(p.registry, prometheus.NewRegistry())
+	p.registry.MustRegister(metric.Scraped(p.scrape),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	p.accounts = newBillingLanes(c, p.All, log, p.registry)
+	if err := p.accounts.open(); err != nil {
 		return err
 	}
-	hooks, stopTracing, err := startTracing(with)
+	if c.Tracing.URL != "" {
+		stop, err := p.startTracing()
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	err := p.openSites()
+	defer p.served.close()
 	if err != nil {
 		return err
 	}
-	defer stopTracing()
-	served, err := newSites(with, accounts, hooks, registry)
-	if err != nil {
-		return err
-	}
-	defer served.close()
-	rates := shareRates(served, len(with.All))
-	if only := served[0]; only.alone { // somebody is watching the start, and should hear of mistakes at once
-		if err := only.prepare(ctx); err != nil {
+	rates := p.shareRates()
+	first := p.served[0]
+	if first.alone { // somebody is watching the start, and should hear of mistakes at once
+		if err := first.prepare(ctx); err != nil {
 			return err
 		}
 	}
-	if err := accounts.inspect(ctx); err != nil {
+	if err := p.accounts.inspect(ctx); err != nil {
 		return err
 	}
-	brokers := newBrokers(served[0].sending, log)
-	for _, s := range served {
-		s.brokers = brokers
-	}
-	var beside crash.Group
-	defer beside.Wait()
+	p.brokers = newBrokers(first.sending, log)
+	defer p.beside.Wait()
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
-	beside.Go(func() { job.Run(watching, log, rates.jobs()...) })
-	if with.Once {
-		brokers.once(ctx)
-		return served.each(ctx, (*site).once)
+	p.beside.Go(func() { job.Run(watching, log, rates...) })
+	if p.Once {
+		p.brokers.once(ctx)
+		return p.served.each(ctx, (*site).attempt)
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	pages, err := consoleOfRelay(ctx, with)
-	if err != nil {
-		return err
-	}
-	defer pages.close()
-	status, err := listen(c.HTTP.Listen, served, registry, log)
-	if err != nil {
-		return err
-	}
-	defer status.close()
-	if status.server != nil {
-		status.server.Handler = with.Guard(status.server.Handler)
-	}
-	first := with.All[0]
-	webhooks, err := accounts.on(first).webhooks(first.Settings)
-	if err != nil {
-		return err
-	}
-	defer webhooks.close()
-	recording, endRecording := context.WithCancel(context.Background()) // open requests finish first
-	defer endRecording()
-	events, err := listenForEvents(recording, with, served, &beside)
-	if err != nil {
-		return err
-	}
-	defer events.close()
-	beside.Go(func() { job.Run(watching, log, append(accounts.jobs(), brokers.jobs()...)...) })
-	for _, l := range []*listener{status, webhooks, events} {
-		beside.Go(func() {
-			if err := l.serve(); err != nil {
-				stop(err)
+	return p.serve(watching)
+}
+
+// serve opens the listeners that the settings name, and runs the relays until ctx ends or a listener fails.
+func (p *process) serve(ctx context.Context) error {
+	c := p.Settings
+	if c.HTTP.Console.Listen != "" {
+		pages, err := consoleOfRelay(ctx, p.Config)
+		if err != nil {
+			return err
+		}
+		defer pages.close()
+		p.beside.Go(func() {
+			if err := pages.run(ctx); err != nil {
+				p.Logger.Error("the console has stopped; items are still sent", "error", err,
+					"hint", "run weir console, or restart the relay")
 			}
 		})
 	}
-	beside.Go(func() { pages.beside(watching, log) })
-	err = served.each(ctx, (*site).run)
-	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {
+	recording, endRecording := context.WithCancel(context.Background()) // open requests finish first
+	defer endRecording()
+	relaying, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	for _, one := range []struct {
+		address string
+		listen  func(string) (*listener, error)
+	}{
+		{c.HTTP.Listen, p.listen},
+		{c.HTTP.Webhooks, p.listenForWebhooks},
+		{c.Usage.Ingest.Listen, func(at string) (*listener, error) { return p.listenForEvents(recording, at) }},
+	} {
+		if one.address == "" {
+			continue
+		}
+		l, err := one.listen(one.address)
+		if err != nil {
+			return err
+		}
+		defer l.close()
+		p.beside.Go(func() { stop(l.serve()) })
+	}
+	p.beside.Go(func() { job.Run(ctx, p.Logger, append(p.accounts.jobs(), p.brokers.jobs()...)...) })
+	err := p.served.each(relaying, (*site).run)
+	if cause := context.Cause(relaying); err == nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
 	return err

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -12,65 +13,72 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
-// deprecatedMetrics has the metrics of release 77ac999 that have another name. A deprecated metric may lack one label of
-// its successor: it then has the series with one value of that label, or without a value, their sum.
-var deprecatedMetrics = []struct{ name, from, label, value string }{
-	{"weir_attention", "weir_attention_items", "state", ""},
-	{"weir_lane_later", "weir_lane_queue_items", "kind", "timer"},
-	{"weir_lane_ready", "weir_lane_queue_items", "kind", "ready"},
-	{name: "weir_lane_held", from: "weir_lane_claimed_items"},
-	{name: "weir_lane_sweeping", from: "weir_lane_sweep_pending"},
-	{name: "weir_lane_window", from: "weir_lane_concurrency_limit"},
-	{name: "weir_oldest_pending_age_seconds", from: "weir_oldest_open_age_seconds"},
-	{name: "weir_reconcile_confirmed_total", from: "weir_reconcile_confirmed_items_total"},
-	{name: "weir_reconcile_drift", from: "weir_reconcile_drift_hours"},
-	{name: "weir_reconcile_passes_total", from: "weir_reconcile_rounds_total"},
-	{name: "weir_reconcile_reads_total", from: "weir_reconcile_requests_total"},
-	{name: "weir_reconcile_suspects", from: "weir_reconcile_reported_failures"},
-	{name: "weir_reconcile_unreadable", from: "weir_reconcile_unreadable_items"},
-	{name: "weir_settled_total", from: "weir_settled_items_total"},
-	{name: "weir_stripe_findings", from: "weir_stripe_account_issues"},
-	{name: "weir_stripe_mode_mismatch_total", from: "weir_stripe_mode_mismatches_total"},
-	{name: "weir_wakes_unseen_total", from: "weir_wakes_missed_total"},
+// droppedLabels has the deprecated metrics that lack one label of their successors. They have the series with one value
+// of that label, or without a value, their sum.
+var droppedLabels = map[string]struct{ label, value string }{
+	"weir_attention":  {"state", ""},
+	"weir_lane_later": {"kind", "timer"},
+	"weir_lane_ready": {"kind", "ready"},
 }
 
-// withDeprecatedMetrics repeats what g gathers under the deprecated names.
-func withDeprecatedMetrics(g prometheus.Gatherer) prometheus.Gatherer {
-	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
-		families, err := g.Gather()
-		for _, old := range deprecatedMetrics {
-			i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == old.from })
+// deprecatedMetrics has the metrics of release 77ac999 that have another name, with that name.
+var deprecatedMetrics = map[string]string{
+	"weir_attention":                  "weir_attention_items",
+	"weir_lane_later":                 "weir_lane_queue_items",
+	"weir_lane_ready":                 "weir_lane_queue_items",
+	"weir_lane_held":                  "weir_lane_claimed_items",
+	"weir_lane_sweeping":              "weir_lane_sweep_pending",
+	"weir_lane_window":                "weir_lane_concurrency_limit",
+	"weir_oldest_pending_age_seconds": "weir_oldest_open_age_seconds",
+	"weir_reconcile_confirmed_total":  "weir_reconcile_confirmed_items_total",
+	"weir_reconcile_drift":            "weir_reconcile_drift_hours",
+	"weir_reconcile_passes_total":     "weir_reconcile_rounds_total",
+	"weir_reconcile_reads_total":      "weir_reconcile_requests_total",
+	"weir_reconcile_suspects":         "weir_reconcile_reported_failures",
+	"weir_reconcile_unreadable":       "weir_reconcile_unreadable_items",
+	"weir_settled_total":              "weir_settled_items_total",
+	"weir_stripe_findings":            "weir_stripe_account_issues",
+	"weir_stripe_mode_mismatch_total": "weir_stripe_mode_mismatches_total",
+	"weir_wakes_unseen_total":         "weir_wakes_missed_total",
+}
+
+// withDeprecatedMetrics repeats the gathered metrics under the deprecated names.
+func withDeprecatedMetrics(gather prometheus.GathererFunc) prometheus.GathererFunc {
+	return func() ([]*dto.MetricFamily, error) {
+		families, err := gather()
+		for name, successor := range deprecatedMetrics {
+			i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == successor })
 			if i < 0 {
 				continue
 			}
 			series := families[i].Metric
-			if old.label != "" {
-				series = withoutLabel(series, old.label, old.value)
+			if dropped, ok := droppedLabels[name]; ok {
+				series = withoutLabel(series, dropped.label, dropped.value)
 			}
 			if len(series) > 0 {
-				families = append(families, &dto.MetricFamily{Name: &old.name, Help: new("Deprecated: use " + old.from + "."), Type: families[i].Type, Metric: series})
+				families = append(families, &dto.MetricFamily{Name: &name, Help: new("Deprecated: use " + successor + "."), Type: families[i].Type, Metric: series})
 			}
 		}
 		slices.SortFunc(families, func(a, b *dto.MetricFamily) int { return strings.Compare(a.GetName(), b.GetName()) })
 		return families, err
-	})
+	}
 }
 
 // withoutLabel sums gauges over a label. If value isn't "", only the gauges with that value count.
 func withoutLabel(gauges []*dto.Metric, label, value string) (sums []*dto.Metric) {
+	totals := map[string]*float64{} // by the other labels
 	for _, m := range gauges {
 		at := slices.IndexFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == label })
 		if at < 0 || value != "" && m.Label[at].GetValue() != value {
 			continue
 		}
 		others := slices.Delete(slices.Clone(m.Label), at, at+1)
-		i := slices.IndexFunc(sums, func(sum *dto.Metric) bool {
-			return slices.EqualFunc(sum.Label, others, func(a, b *dto.LabelPair) bool { return a.GetValue() == b.GetValue() })
-		})
-		if i < 0 {
-			i, sums = len(sums), append(sums, &dto.Metric{Label: others, Gauge: &dto.Gauge{Value: new(0.0)}})
+		key := fmt.Sprint(others)
+		if totals[key] == nil {
+			totals[key] = new(0.0)
+			sums = append(sums, &dto.Metric{Label: others, Gauge: &dto.Gauge{Value: totals[key]}})
 		}
-		*sums[i].Gauge.Value += m.Gauge.GetValue()
+		*totals[key] += m.Gauge.GetValue()
 	}
 	return sums
 }

@@ -23,7 +23,7 @@ func TestDeprecatedMetricsRepeatTheirSuccessors(t *testing.T) {
 	registry.MustRegister(attention, queue, rounds)
 
 	served := httptest.NewRecorder()
-	promhttp.HandlerFor(withDeprecatedMetrics(registry), promhttp.HandlerOpts{}).ServeHTTP(served, httptest.NewRequest("GET", "/metrics", nil))
+	promhttp.HandlerFor(withDeprecatedMetrics(registry.Gather), promhttp.HandlerOpts{}).ServeHTTP(served, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{
 		`weir_attention{exporter="a"} 3`, `weir_attention{exporter="b"} 4`, `weir_attention_items{exporter="a",state="rejected"} 1`,
 		`weir_lane_ready{exporter="a"} 5`, `weir_lane_later{exporter="a"} 6`,

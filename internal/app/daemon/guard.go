@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"context"
 	"log/slog"
 	"net"
 	"net/http"
@@ -59,6 +58,7 @@ func harden(h http.Handler, log *slog.Logger) *http.Server {
 		WriteTimeout:      45 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    16 << 10,
+		ConnState:         limitConnections(maxConnections),
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 }
@@ -96,12 +96,4 @@ func names(address string) []string {
 		all = append(all, strings.ToLower(host))
 	}
 	return all
-}
-
-// unhurried gives a handler more time than its server's deadlines, which would end the request's context too.
-func unhurried(w http.ResponseWriter, r *http.Request, atMost time.Duration) (context.Context, context.CancelFunc) {
-	connection := http.NewResponseController(w)
-	connection.SetReadDeadline(time.Time{})                             //nolint:errcheck // without it, the request ends earlier
-	connection.SetWriteDeadline(time.Now().Add(atMost + 5*time.Second)) //nolint:errcheck // likewise
-	return context.WithTimeout(r.Context(), atMost)
 }

@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -13,15 +12,14 @@ import (
 // maxProducers limits the connections that bring usage: each client keeps some.
 const maxProducers = 1000
 
-// listenForEvents takes usage over HTTP, if usage.ingest.listen is set. It records the events in goroutines of the
-// group until ctx ends, which must be after the listener is closed.
-func listenForEvents(ctx context.Context, with Config, served sites, recording *crash.Group) (*listener, error) {
-	c := with.Settings
-	log := with.Logger
-	settings := c.Usage.Ingest
-	if settings.Listen == "" {
-		return &listener{}, nil
-	}
+// labelledPath is where usage goes if there are several databases.
+const labelledPath = "/databases/LABEL/v1/events"
+
+// listenForEvents takes usage over HTTP. It records the events until ctx ends, which must be after the listener is
+// closed.
+func (p *process) listenForEvents(ctx context.Context, address string) (*listener, error) {
+	c := p.Settings
+	log := p.Logger
 	tokens, err := c.IngestTokens()
 	if err != nil {
 		return nil, err
@@ -31,19 +29,20 @@ func listenForEvents(ctx context.Context, with Config, served sites, recording *
 	for name, rules := range lanes.Rules(c) {
 		meters[name] = &ingest.Meter{Rules: *rules, ValueField: c.Usage.Meters[name].ValueField}
 	}
-	mux, path := http.NewServeMux(), "/databases/LABEL/v1/events"
-	mux.Handle("/", served.unrouted(path))
+	mux := http.NewServeMux()
+	path := labelledPath
+	mux.HandleFunc("/", unrouted)
 	var handler http.Handler = mux
-	for i, s := range served {
-		server := ingest.New(settings.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.log)
+	for i, s := range p.served {
+		server := ingest.New(c.Usage.Ingest.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.log)
 		server.Meters = meters
-		s.labelled(s.registry).MustRegister(intakeMetrics(server.Status))
-		recording.Go(func() { server.Run(ctx) })
+		s.labelled(p.registry).MustRegister(intakeMetrics(server.Status))
+		p.beside.Go(func() { server.Run(ctx) })
 		if !c.Several() {
 			handler, path = server, "/v1/events"
 		} else {
 			mux.Handle("/databases/"+s.Label+"/", http.StripPrefix("/databases/"+s.Label, server))
-			for _, d := range with.All {
+			for _, d := range p.All {
 				server.All = append(server.All, ingest.Database{Label: d.Label, DB: d.Pool})
 			}
 			if i == 0 {
@@ -51,21 +50,19 @@ func listenForEvents(ctx context.Context, with Config, served sites, recording *
 			}
 		}
 	}
-	l, err := bind(settings.Listen, "usage.ingest.listen, or off", with.Guard(handler), log)
+	l, err := bind(address, "usage.ingest.listen, or off", p.Guard(handler), log)
 	if err == nil {
-		l.most = maxProducers
+		l.server.ConnState = limitConnections(maxProducers)
 		log.Info("taking usage", "address", l.address(), "path", path)
 	}
 	return l, err
 }
 
 // unrouted answers a request that names no database of this relay. weir can't know where a tenant lives.
-func (served sites) unrouted(path string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(http.StatusNotFound)
-		writeJSON(w, map[string]string{"error": "name the tenant's database in the path, as in " + path + ", and ask a relay that serves it"})
-	}
+func unrouted(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusNotFound)
+	writeJSON(w, map[string]string{"error": "name the tenant's database in the path, as in " + labelledPath + ", and ask a relay that serves it"})
 }
 
 func intakeMetrics(status func() ingest.Status) metric.Scraped {

@@ -5,15 +5,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// reconcilers returns the reconcilers of the lanes that bill, by lane. Where reconciling is off, they only compare
+// reconcile adds the billing lanes' reconcilers, and returns them by lane. Where reconciling is off, they only compare
 // items that a failover leaves in doubt, and keep the gauges; without raw usage and webhooks such a lane has none.
-func (s *billingLanes) reconcilers(c *config.Config, pool *connect.Pool, registry prometheus.Registerer) (map[string]*reconcile.Reconciler, error) {
+func (w *work) reconcile(registry prometheus.Registerer) (map[string]*reconcile.Reconciler, error) {
+	c := w.Settings
 	if !lanes.Afterwards(c) && !c.ConfirmsAny() {
 		return nil, nil
 	}
@@ -22,9 +21,9 @@ func (s *billingLanes) reconcilers(c *config.Config, pool *connect.Pool, registr
 		return nil, err
 	}
 	out := map[string]*reconcile.Reconciler{}
-	for _, l := range s.lanes {
-		settings := lanes.Reconciling(c, pool, l.name, l.Records, s.log)
-		settings.Databases, settings.Metrics = lanes.Databases(s.all), metrics
+	for _, l := range w.accounts.lanes {
+		settings := lanes.Reconciling(c, w.Pool, l.name, l.Records, w.log)
+		settings.Databases, settings.Metrics = lanes.Databases(w.with.All), metrics
 		if !c.Confirms(l.name) {
 			if !lanes.Afterwards(c) {
 				continue
@@ -32,30 +31,29 @@ func (s *billingLanes) reconcilers(c *config.Config, pool *connect.Pool, registr
 			settings.OnlyInDoubt = true
 		}
 		if l.Poll != nil {
-			l.Poll(&settings, pool)
+			l.Poll(&settings, w.Pool)
 		}
 		made, err := reconcile.New(settings)
 		if err != nil {
 			return nil, fmt.Errorf("lane %s: %w", l.name, err)
 		}
 		out[l.name] = made
+		w.loops = append(w.loops, made.Run)
 	}
 	return out, nil
 }
 
-// webhooks listens for the providers' webhooks, if http.webhooks is set.
-func (s *billingLanes) webhooks(c *config.Config) (*listener, error) {
-	if c.HTTP.Webhooks == "" {
-		return &listener{}, nil
-	}
+// listenForWebhooks takes the providers' webhooks.
+func (p *process) listenForWebhooks(address string) (*listener, error) {
 	var all []lanes.Billing
-	for _, l := range s.lanes {
+	for _, l := range p.accounts.lanes {
 		all = append(all, l.Billing)
 	}
-	handler, hearing := lanes.Webhooks(s.all, all, s.log)
-	l, err := bind(c.HTTP.Webhooks, "http.webhooks, or off", handler, s.log)
+	log := p.accounts.on(p.All[0]).log
+	handler, hearing := lanes.Webhooks(p.All, all, log)
+	l, err := bind(address, "http.webhooks, or off", handler, log)
 	if err == nil {
-		s.log.Info("listening for webhooks", "address", l.address(), "lanes", hearing)
+		log.Info("listening for webhooks", "address", l.address(), "lanes", hearing)
 	}
 	return l, err
 }

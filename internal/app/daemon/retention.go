@@ -29,7 +29,7 @@ import (
 type remover struct {
 	*work
 	store *machine.Store
-	lanes []retention.Lane
+	lanes []*retention.Lane
 
 	stuck atomic.Pointer[[]health.Problem] // lanes whose old items the latest round has left
 
@@ -53,7 +53,7 @@ func (w *work) remover() *remover {
 	}
 	r.stuck.Store(new([]health.Problem))
 	for _, rule := range w.Settings.Removals() {
-		r.lanes = append(r.lanes, retention.Lane{Store: r.store, Rule: rule})
+		r.lanes = append(r.lanes, &retention.Lane{Store: r.store, Rule: rule})
 	}
 	return r
 }
@@ -69,9 +69,16 @@ func (r *remover) jobs() []job.Job {
 			Ready:   r.ready,
 			Lock:    &lock,
 			Run: func(ctx context.Context) error {
-				n, err := remove(ctx)
+				removed, err := remove(ctx)
 				r.failing.WithLabelValues(table).Set(metric.Flag(err != nil && ctx.Err() == nil))
-				r.note(ctx, table, n)
+				r.removed.WithLabelValues(table).Add(float64(removed))
+				if removed > 0 {
+					r.log.Info("removed old rows", "table", table, "rows", removed)
+					text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, removed)
+					// The log has it too.
+					_ = monitor.Note(ctx, r.Pool,
+						monitor.Event{Kind: "retention", Text: text, By: r.Settings.Relay.Owner})
+				}
 				return err
 			},
 		}
@@ -99,15 +106,6 @@ func (r *remover) ready() bool {
 	return false
 }
 
-func (r *remover) note(ctx context.Context, table string, removed int64) {
-	r.removed.WithLabelValues(table).Add(float64(removed))
-	if removed > 0 {
-		r.log.Info("removed old rows", "table", table, "rows", removed)
-		text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, removed)
-		_ = monitor.Note(ctx, r.Pool, monitor.Event{Kind: "retention", Text: text, By: r.Settings.Relay.Owner}) // the log has it too
-	}
-}
-
 func (r *remover) problems() []health.Problem { return *r.stuck.Load() }
 
 func (r *remover) items(ctx context.Context) (removed int64, failed error) {
@@ -120,8 +118,7 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	}
 	var stuck []health.Problem
 	defer r.stuck.Store(&stuck)
-	for i := range r.lanes {
-		l := &r.lanes[i]
+	for _, l := range r.lanes {
 		if slices.Contains(unasked, l.Rule.Lane) {
 			continue
 		}

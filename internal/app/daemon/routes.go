@@ -5,18 +5,39 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/relay"
 )
 
 // This file says what the listener answers for one database, and for several.
 
+// listen serves a running relay's /metrics, /healthz, /readyz, /status, and POST /audit.
+func (p *process) listen(address string) (*listener, error) {
+	served := p.served
+	metrics := withDeprecatedMetrics(p.gather)
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
+	mux.Handle("GET /healthz", served.probe((*relay.Relay).Health))
+	mux.Handle("GET /readyz", served.probe((*relay.Relay).Ready))
+	mux.Handle("GET /status", served.route(served.serveStatus, func(s *site) http.HandlerFunc { return s.serveStatus }))
+	mux.Handle("POST /audit", served.route(askWhich, func(s *site) http.HandlerFunc { return audit(s.audit) }))
+	l, err := bind(address, "http.listen, or off", p.Guard(guard(mux, names(address)...)), p.Logger)
+	if err == nil {
+		p.Logger.Info("listening", "address", l.address(), "paths", "/metrics /healthz /readyz /status")
+	}
+	return l, err
+}
+
 // route passes a request to the handler of the database that its parameter names, or of the only one, or else to all.
-func (served sites) route(all http.HandlerFunc, one func(*site) http.Handler) http.HandlerFunc {
+func (served sites) route(all http.HandlerFunc, one func(*site) http.HandlerFunc) http.HandlerFunc {
 	handlers := map[string]http.Handler{"": all}
 	for _, s := range served {
 		if handlers[s.Label] = one(s); s.alone {
@@ -33,41 +54,60 @@ func (served sites) route(all http.HandlerFunc, one func(*site) http.Handler) ht
 	}
 }
 
-func (sites) askWhich(w http.ResponseWriter, _ *http.Request) {
+func askWhich(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "this relay serves several databases: add ?database=LABEL", http.StatusBadRequest)
 }
 
-// probe returns the handler of a check.
-func (served sites) probe(check func(*site) error) http.HandlerFunc {
-	return served.route(anyOf(served, check), func(s *site) http.Handler {
-		return answer(func() error { return check(s) })
-	})
+// probe responds ok if a check passes for any database that is asked about, or else 503 and the errors. A restart
+// wouldn't fix a database that is down, and would disturb the others.
+func (served sites) probe(check func(*relay.Relay) error) http.HandlerFunc {
+	anyOf := func(asked ...*site) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			var failed error
+			for _, s := range asked {
+				err := s.check(check)
+				if err == nil {
+					fmt.Fprintln(w, "ok")
+					return
+				}
+				if len(asked) > 1 {
+					err = s.Wrap(err)
+				}
+				failed = errors.Join(failed, err)
+			}
+			http.Error(w, failed.Error(), http.StatusServiceUnavailable)
+		}
+	}
+	return served.route(anyOf(served...), func(s *site) http.HandlerFunc { return anyOf(s) })
 }
 
-// answer returns a handler that responds ok, or 503 and the error.
-func answer(check func() error) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		if err := check(); err != nil {
+// maxAudit limits an audit over HTTP.
+const maxAudit = 10 * time.Minute
+
+// audit handles POST /audit. An audit reads whole tables, so only one runs at a time, and others are refused.
+func audit(look func(context.Context) (checkpoint.AuditResult, error)) http.HandlerFunc {
+	var busy sync.Mutex
+	return func(w http.ResponseWriter, req *http.Request) {
+		if !busy.TryLock() {
+			http.Error(w, "an audit is running: try again when it has finished", http.StatusTooManyRequests)
+			return
+		}
+		defer busy.Unlock()
+		// The server's deadlines would end the request's context. If they can't be moved, it ends earlier.
+		connection := http.NewResponseController(w)
+		_ = connection.SetReadDeadline(time.Time{})
+		_ = connection.SetWriteDeadline(time.Now().Add(maxAudit + 5*time.Second))
+		ctx, cancel := context.WithTimeout(req.Context(), maxAudit)
+		defer cancel()
+		finding, err := look(ctx)
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintln(w, "ok")
+		writeJSON(w, map[string]any{
+			"at": finding.LSN.String(), "drift": finding.Drift, "real": finding.Counted.Nested(), "kept": finding.Tracked.Nested(),
+		})
 	}
-}
-
-// anyOf answers ok if a check passes for any database: a restart wouldn't mend one that is down, and would disturb the others.
-func anyOf(served sites, check func(*site) error) http.HandlerFunc {
-	return answer(func() error {
-		var errs []error
-		for _, s := range served {
-			err := check(s)
-			if err == nil {
-				return nil
-			}
-			errs = append(errs, s.Wrap(err))
-		}
-		return errors.Join(errs...)
-	})
 }
 
 func (s *site) audit(ctx context.Context) (checkpoint.AuditResult, error) {
@@ -95,7 +135,7 @@ func (served sites) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	entries := make([]entry, len(served))
 	for i, s := range served {
 		entries[i].Database = s.Label
-		if err := s.health(); err != nil {
+		if err := s.check((*relay.Relay).Health); err != nil {
 			entries[i].Error = err.Error()
 		}
 		if r := s.now.Load().relay; r != nil {
@@ -105,18 +145,13 @@ func (served sites) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, map[string][]entry{"databases": entries})
 }
 
-// gatherer returns the metrics of the process together with those of its databases.
-func (served sites) gatherer(process prometheus.Gatherer) prometheus.Gatherer {
-	if served[0].alone {
-		return process
-	}
-	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
-		all := prometheus.Gatherers{process}
-		for _, s := range served {
-			if metrics := s.now.Load().metrics; metrics != nil {
-				all = append(all, metrics)
-			}
+// gather returns the metrics of the process together with those of its databases.
+func (p *process) gather() ([]*dto.MetricFamily, error) {
+	all := prometheus.Gatherers{p.registry}
+	for _, s := range p.served {
+		if metrics := s.now.Load().gatherer; metrics != nil {
+			all = append(all, metrics)
 		}
-		return all.Gather()
-	})
+	}
+	return all.Gather()
 }

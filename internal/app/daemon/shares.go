@@ -14,7 +14,6 @@ import (
 // Each database brings an equal part, and the relays on it divide that. Within a process, any database may use the whole share.
 type shares struct {
 	served sites
-	part   float64 // of all databases, those that this process serves
 	lanes  []share
 
 	turn int
@@ -23,29 +22,27 @@ type shares struct {
 
 type share struct {
 	*schedule.Rate
-	whole float64
+	whole float64 // the part of the databases that this process serves
 }
 
-// shareRates gives the lanes of all sites one rate for each name. It leaves those of a single database as they are.
-func shareRates(served sites, databases int) *shares {
-	s := &shares{served: served, part: float64(len(served)) / float64(databases)}
-	for i, lane := range served[0].sending {
-		if databases == 1 {
-			continue
-		}
+// shareRates gives the lanes of all sites one rate for each name, and returns the job that adjusts the rates. It leaves
+// those of a single database as they are.
+func (p *process) shareRates() []job.Job {
+	if len(p.All) == 1 {
+		return nil
+	}
+	s := &shares{served: p.served}
+	part := float64(len(p.served)) / float64(len(p.All))
+	for i, lane := range p.served[0].sending {
 		shared := &schedule.Rate{}
-		if whole := lane.Exporter.Limits().Rate; whole > 0 {
-			shared = schedule.NewRate(whole * s.part / 2) // until the others are counted, a standby is assumed
+		if whole := lane.Exporter.Limits().Rate * part; whole > 0 {
+			shared = schedule.NewRate(whole / 2) // until the others are counted, a standby is assumed
 			s.lanes = append(s.lanes, share{shared, whole})
 		}
-		for _, one := range served {
+		for _, one := range p.served {
 			one.sending[i].Rate = shared
 		}
 	}
-	return s
-}
-
-func (s *shares) jobs() []job.Job {
 	const every = 500 * time.Millisecond
 	if len(s.lanes) == 0 {
 		return nil
@@ -73,7 +70,7 @@ func (s *shares) keep(ctx context.Context) {
 	}
 	for _, l := range s.lanes {
 		if relays > 0 {
-			l.Set(l.whole * s.part / float64(relays))
+			l.Set(l.whole / float64(relays))
 		}
 	}
 }

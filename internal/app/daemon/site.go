@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/base/walend"
@@ -24,40 +25,45 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
+// process is what the databases of one weir run share.
+type process struct {
+	Config
+	served   sites
+	accounts *billingLanes
+	brokers  brokers
+	hooks    relay.Hooks
+	servers  walend.Servers
+	beside   crash.Group // what runs beside the relays
+}
+
 // site is a database that this process serves. Sites share only the providers' accounts, so none waits for another.
 type site struct {
 	*shards.Database
 	alone    bool // the process serves no other, and ends if this one fails
-	with     Config
+	with     *process
 	log      *slog.Logger
 	accounts *billingLanes
-	brokers  brokers
 	sending  []relay.LaneConfig
-	hooks    relay.Hooks
-	registry *prometheus.Registry // of the process
-	servers  *walend.Servers      // likewise
 
 	now atomic.Pointer[state]
 }
 
 // state is how far a site has come: it has a relay, or says why not.
 type state struct {
-	relay   *relay.Relay
-	work    *work
-	metrics prometheus.Gatherer // nil if they are in the process's registry
-	err     error
+	relay    *relay.Relay
+	run      func(context.Context) error // runs the relay and all beside it; call it once
+	gatherer prometheus.Gatherer         // nil if its metrics are in the process's registry
+	err      error
 }
 
 // work is the relay of a site, with everything that runs beside it. Each part adds itself to the lists.
 type work struct {
 	*site
-	relay   *relay.Relay
+	state
 	metrics metric.Set
 	jobs    []job.Job
 	loops   []func(context.Context)       // keep their own pace
 	enqueue []func(context.Context) error // what weir run --once calls before it sends, in this order
-
-	run, once func(context.Context) error // call either, one time
 }
 
 // atHome reports whether the database is known not to be a copy.
@@ -69,27 +75,27 @@ func (w *work) atHome() bool {
 // sites are all that a process serves, at least one.
 type sites []*site
 
-func newSites(with Config, accounts *billingLanes, hooks relay.Hooks, registry *prometheus.Registry) (served sites, _ error) {
-	labels := with.Settings.Served()
-	servers := &walend.Servers{}
-	for _, d := range with.All {
+// openSites makes the sites. Close them even if it fails.
+func (p *process) openSites() error {
+	labels := p.Settings.Served()
+	for _, d := range p.All {
 		if d.Label != "" && !slices.Contains(labels, d.Label) {
 			continue
 		}
-		s := &site{Database: d, alone: len(labels) <= 1, with: with, accounts: accounts.on(d), hooks: hooks, registry: registry, servers: servers}
+		s := &site{Database: d, alone: len(labels) <= 1, with: p, accounts: p.accounts.on(d)}
 		s.log = s.accounts.log
 		s.now.Store(&state{err: errors.New("the relay hasn't reached the database yet")})
-		served = append(served, s)
+		p.served = append(p.served, s)
 		if err := s.openLanes(); err != nil {
-			served.close()
-			return nil, err
+			return err
 		}
-		s.labelled(registry).MustRegister(metric.Scraped(func(m metric.Scrape) {
-			m.Value("database_up", metric.Flag(cmp.Or(s.ready(), s.health()) == nil),
+		s.labelled(p.registry).MustRegister(metric.Scraped(func(m metric.Scrape) {
+			down := cmp.Or(s.check((*relay.Relay).Ready), s.check((*relay.Relay).Health))
+			m.Value("database_up", metric.Flag(down == nil),
 				"Whether the relay has started its work in the database, and is healthy there: 1 or 0.")
 		}))
 	}
-	return served, nil
+	return nil
 }
 
 // openLanes makes an exporter for each configured lane.
@@ -119,26 +125,27 @@ func (s *site) prepare(ctx context.Context) error {
 	if s.now.Load().relay != nil {
 		return nil
 	}
-	next, registry := &state{}, s.registry
+	var own prometheus.Gatherer
+	registry := s.with.registry
 	if !s.alone { // each try registers them anew
 		registry = prometheus.NewRegistry()
-		next.metrics = registry
+		own = registry
 	}
-	if next.work, next.err = s.newWork(ctx, s.labelled(registry)); next.err != nil {
-		s.now.Store(&state{err: next.err})
-		return next.err
+	w, err := s.newWork(ctx, s.labelled(registry))
+	if err != nil {
+		return err
 	}
-	next.relay = next.work.relay
-	s.now.Store(next)
+	w.gatherer = own
+	s.now.Store(&w.state)
 	return nil
 }
 
-// once sends what is due, and returns.
-func (s *site) once(ctx context.Context) error {
+// attempt prepares the site, and runs its relay.
+func (s *site) attempt(ctx context.Context) error {
 	if err := s.prepare(ctx); err != nil {
 		return err
 	}
-	return s.now.Load().work.once(ctx)
+	return s.now.Load().run(ctx)
 }
 
 // startAgain is the pause before a site is tried again that a person has to fix, such as one without weir's schema.
@@ -149,7 +156,7 @@ func (s *site) run(ctx context.Context) error {
 	for said := ""; ; {
 		err := s.prepare(ctx)
 		if err == nil {
-			if err = s.now.Load().work.run(ctx); ctx.Err() != nil || s.alone {
+			if err = s.now.Load().run(ctx); ctx.Err() != nil || s.alone {
 				return err
 			}
 		}
@@ -167,20 +174,13 @@ func (s *site) run(ctx context.Context) error {
 	}
 }
 
-func (s *site) health() error {
+// check returns what ask says of the site's relay, or why there is none.
+func (s *site) check(ask func(*relay.Relay) error) error {
 	now := s.now.Load()
 	if now.relay == nil {
 		return now.err
 	}
-	return now.relay.Health()
-}
-
-func (s *site) ready() error {
-	now := s.now.Load()
-	if now.relay == nil {
-		return now.err
-	}
-	return now.relay.Ready()
+	return ask(now.relay)
 }
 
 // each calls do for all sites at once, and returns all errors.

@@ -41,7 +41,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Meters:        describeMeters(c, laneModes(sending)),
 		Missing:       func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
 		Owner:         c.Relay.Owner,
-		Servers:       s.servers,
+		Servers:       &s.with.servers,
 		LeaderLag:     func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
 		PollInterval:  c.Relay.PollInterval,
 		SweepInterval: c.Relay.SweepInterval,
@@ -50,18 +50,18 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Redact:        c.Redact,
 		Registerer:    registry,
 		Logger:        log,
-		Hooks:         s.hooks,
+		Hooks:         s.with.hooks,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", s.with.Version) },
 		OnShutdown:    func() { log.Info("stopped: everything sent is settled") },
 	})
 	if err != nil {
 		return nil, err
 	}
-	reconcilers, err := accounts.reconcilers(c, pool, registry)
+	w := &work{site: s, state: state{relay: r}}
+	reconcilers, err := w.reconcile(registry)
 	if err != nil {
 		return nil, err
 	}
-	w := &work{site: s, relay: r}
 	runner := &job.Runner{Logger: log}
 	recorder := w.record(reconcilers)
 	w.keepCalendar()
@@ -70,22 +70,19 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	old := w.remover()
 	invoices := w.invoiceKeepers()
 	recorder.Problems = func() []health.Problem {
-		return slices.Concat(accounts.problems(), s.brokers.problems(), old.problems(), runner.Problems())
+		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
-	w.once = func(ctx context.Context) error {
-		defer runner.Once(ctx, old.jobs()...)
-		return w.drain(ctx, runner, invoices)
-	}
-	w.run = func(ctx context.Context) error {
+	w.state.run = func(ctx context.Context) error {
+		if s.with.Once {
+			defer runner.Once(ctx, old.jobs()...)
+			return w.drain(ctx, runner, invoices)
+		}
 		ctx = connect.Patient(ctx, c.Several())
 		var beside crash.Group
 		defer beside.Wait()
 		watching, endWatch := context.WithCancel(ctx)
 		defer endWatch()
 		beside.Go(func() { runner.Run(watching, slices.Concat(w.jobs, invoices.jobs(), old.jobs())...) })
-		for _, reconciler := range reconcilers {
-			beside.Go(func() { reconciler.Run(watching) })
-		}
 		for _, loop := range w.loops {
 			beside.Go(func() { loop(watching) })
 		}

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -74,7 +73,7 @@ func (p *Plan) of(kinds ...string) (traces []Trace) {
 
 // Remover removes weir from one database.
 type Remover struct {
-	DB         *connect.Pool
+	DB         *connect.Pool      // its sessions read committed rows, and write every name with its schema
 	Stream     replication.Config // names the slot and the publication, and drops the slot if DB's role may not
 	LoseUnsent bool
 	Blocked    func() // is called before another attempt, if a table is in use
@@ -82,7 +81,7 @@ type Remover struct {
 
 // Plan returns what Remove would do, or why it must not be called.
 func (r Remover) Plan(ctx context.Context) (p *Plan, err error) {
-	err = r.inCatalog(ctx, func(tx pgx.Tx) (err error) {
+	err = pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) (err error) {
 		p, err = r.installed(ctx, tx)
 		return err
 	})
@@ -117,17 +116,6 @@ func (r Remover) Remove(ctx context.Context, p *Plan) error {
 		}
 	}
 	return nil
-}
-
-// inCatalog runs do in a transaction in which every name is written with its schema.
-func (r Remover) inCatalog(ctx context.Context, do func(pgx.Tx) error) error {
-	return pgx.BeginTxFunc(ctx, r.DB, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
-		const settings = `SET LOCAL search_path = pg_catalog; SET LOCAL jit = off; SET LOCAL standard_conforming_strings = on`
-		if _, err := tx.Exec(ctx, settings); err != nil {
-			return err
-		}
-		return do(tx)
-	})
 }
 
 // installed returns the preview.
@@ -181,7 +169,7 @@ SELECT EXISTS (SELECT FROM pg_class c
 // dropSlot drops a slot if it exists: as this role, or else as the stream's.
 func (r Remover) dropSlot(ctx context.Context, slot Trace) error {
 	_, err := r.DB.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1::text`, slot.Name)
-	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "42501" {
+	if !pgerr.Is(err, "42501") {
 		return err
 	}
 	stream := r.Stream
@@ -215,9 +203,8 @@ const lockPatience = 10 * time.Minute
 // others pass, and tries again.
 func (r Remover) dropObjects(ctx context.Context, shown *Plan) error {
 	for began := time.Now(); ; {
-		err := r.inCatalog(ctx, func(tx pgx.Tx) error { return r.dropLocked(ctx, tx, shown) })
-		pg, _ := errors.AsType[*pgconn.PgError](err)
-		if !machine.IsLocked(err) && (pg == nil || pg.Code != "40P01") {
+		err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return r.dropLocked(ctx, tx, shown) })
+		if !machine.IsLocked(err) && !pgerr.Is(err, "40P01") {
 			return machine.Wrap("remove weir", err)
 		}
 		if time.Since(began) > lockPatience {

@@ -63,13 +63,15 @@ func (p *Plan) findUnsent(ctx context.Context, tx pgx.Tx) error {
 		err := p.look(ctx, tx, place.What, i >= len(places), func(tx pgx.Tx) error {
 			return tx.QueryRow(ctx, fmt.Sprintf(`SELECT count(*) FROM (SELECT FROM %s LIMIT %d) r`, place.Rows, unsentMost)).Scan(&n)
 		})
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case n == unsentMost:
-			p.Unsent = append(p.Unsent, Obstacle{What: fmt.Sprintf("%s: %d or more", place.What, n), Fix: place.Fix})
-		case n > 0:
-			p.Unsent = append(p.Unsent, Obstacle{What: fmt.Sprintf("%s: %d", place.What, n), Fix: place.Fix})
+		}
+		what := fmt.Sprintf("%s: %d", place.What, n)
+		if n == unsentMost {
+			what += " or more"
+		}
+		if n > 0 {
+			p.Unsent = append(p.Unsent, Obstacle{What: what, Fix: place.Fix})
 		}
 	}
 	return nil

@@ -26,17 +26,6 @@ const SettledWithin = 24 * time.Hour
 // roundPages is how many pages without anything to remove a round reads at one call.
 const roundPages = 10
 
-// place is how far all relays have come in a lane, so that a start reads nothing again. The ids are those behind which
-// the next pages begin.
-type place struct {
-	Rule        machine.Retention `json:"rule"` // another rule begins anew
-	First       int64             `json:"first"`
-	Second      int64             `json:"second"`
-	Round       int64             `json:"round"`
-	Counted     int64             `json:"counted"` // unconfirmed items, by the round so far
-	Unconfirmed int64             `json:"unconfirmed"`
-}
-
 // Remove removes the items that are due, and returns how many, also if it fails. Items that the database refuses to
 // remove stay, and the error names them.
 func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
@@ -59,22 +48,14 @@ func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
 	return w.removed, w.refused.Or(err)
 }
 
-// sweep is one call of Remove.
-type sweep struct {
-	place
-	store   *machine.Store
-	removed int64
-	refused machine.RowErrors
-}
-
 func (w *sweep) run(ctx context.Context) error {
-	rule, whole, idle := w.Rule, w.Round == 0, 0
-	old, err := walk(ctx, w.store, rule, rule.Keep, w.Round, func(ctx context.Context, after, upTo, due int64) (bool, error) {
-		n, err := w.remove(ctx, after, upTo, due)
-		if w.Round = upTo; n == 0 {
+	whole := w.Round == 0
+	idle := 0
+	old, err := w.walk(ctx, w.Rule.Keep, w.Round, func(_, upTo, removed int64) bool {
+		if w.Round = upTo; removed == 0 {
 			idle++
 		}
-		return idle < roundPages, err
+		return idle < roundPages
 	})
 	if w.Counted += old.Unconfirmed; err != nil {
 		return err
@@ -84,27 +65,17 @@ func (w *sweep) run(ctx context.Context) error {
 			return nil
 		}
 	}
-	if err := w.follow(ctx, &w.First, rule.Keep); err != nil {
+	if err := w.follow(ctx, &w.First, w.Rule.Keep); err != nil {
 		return err
 	}
-	return w.follow(ctx, &w.Second, rule.Keep+SettledWithin)
+	return w.follow(ctx, &w.Second, w.Rule.Keep+SettledWithin)
 }
 
 // follow goes on from an id to the items that are younger than age. Its last page may have such items, and comes again.
 func (w *sweep) follow(ctx context.Context, id *int64, age time.Duration) error {
-	_, err := walk(ctx, w.store, w.Rule, age, *id, func(ctx context.Context, after, upTo, due int64) (bool, error) {
+	_, err := w.walk(ctx, age, *id, func(after, _, _ int64) bool {
 		*id = after
-		_, err := w.remove(ctx, after, upTo, due)
-		return true, err
+		return true
 	})
 	return err
-}
-
-func (w *sweep) remove(ctx context.Context, after, upTo, due int64) (int64, error) {
-	if due == 0 {
-		return 0, nil
-	}
-	n, err := w.store.Remove(ctx, w.Rule, after, upTo)
-	w.removed += n
-	return n, w.refused.Keep(err)
 }

@@ -36,33 +36,57 @@ type Old struct {
 	Unconfirmed int64 `json:"unconfirmed"` // accepted ones that stay, since the rule asks for a confirmation
 }
 
-// walk counts the old items behind the id after, and calls visit for each page until that returns false. It ends at the
-// items that were enqueued less than age ago.
-func walk(ctx context.Context, store *machine.Store, rule machine.Retention, age time.Duration, after int64,
-	visit func(ctx context.Context, after, upTo, due int64) (bool, error)) (old Old, err error) {
-	wide := rule
+// place is how far all relays have come in a lane, so that a start reads nothing again. The ids are those behind which
+// the next pages begin.
+type place struct {
+	Rule        machine.Retention `json:"rule"` // another rule begins anew
+	First       int64             `json:"first"`
+	Second      int64             `json:"second"`
+	Round       int64             `json:"round"`
+	Counted     int64             `json:"counted"` // unconfirmed items, by the round so far
+	Unconfirmed int64             `json:"unconfirmed"`
+}
+
+// sweep is one call of Remove or Count.
+type sweep struct {
+	place
+	store   *machine.Store
+	dry     bool // it only counts
+	removed int64
+	refused machine.RowErrors
+}
+
+// walk counts the old items behind the id after, removes those that are due, and calls more after each page until that
+// returns false. It ends at the items that were enqueued less than age ago.
+func (w *sweep) walk(ctx context.Context, age time.Duration, after int64,
+	more func(after, upTo, removed int64) bool) (old Old, err error) {
+	wide := w.Rule
 	wide.Accepted = true
 	err = paced(ctx, func(ctx context.Context) (bool, error) {
-		upTo, err := store.Aged(ctx, age, after, page)
+		upTo, err := w.store.Aged(ctx, age, after, page)
 		if upTo == 0 {
 			return false, err
 		}
-		found, err := store.Removable(ctx, wide, after, upTo)
+		found, err := w.store.Removable(ctx, wide, after, upTo)
 		if err != nil {
 			return false, err
 		}
-		var due int64
+		var due, removed int64
 		for _, f := range found {
-			if f.State == string(machine.Accepted) && !rule.Accepted {
+			if f.State == string(machine.Accepted) && !w.Rule.Accepted {
 				old.Unconfirmed += f.Items
 			} else {
 				due += f.Items
 			}
 		}
 		old.Due += due
-		more, err := visit(ctx, after, upTo, due)
+		if due > 0 && !w.dry {
+			removed, err = w.store.Remove(ctx, w.Rule, after, upTo)
+			w.removed += removed
+		}
+		goOn := more(after, upTo, removed)
 		after = upTo
-		return more, err
+		return goOn, w.refused.Keep(err)
 	})
 	return old, err
 }
@@ -70,9 +94,10 @@ func walk(ctx context.Context, store *machine.Store, rule machine.Retention, age
 // Count counts the old items among the first most items, or among all if that is 0. It changes nothing.
 func Count(ctx context.Context, store *machine.Store, rule machine.Retention, most int) (Old, error) {
 	seen := 0
-	return walk(ctx, store, rule, rule.Keep, 0, func(context.Context, int64, int64, int64) (bool, error) {
+	w := sweep{place: place{Rule: rule}, store: store, dry: true}
+	return w.walk(ctx, rule.Keep, 0, func(_, _, _ int64) bool {
 		seen += page
-		return most == 0 || seen < most, nil
+		return most == 0 || seen < most
 	})
 }
 

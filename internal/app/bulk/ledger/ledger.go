@@ -19,9 +19,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // File describes the file that is being imported.
@@ -77,18 +76,15 @@ const (
 
 // Read returns what weir remembers of a file's name.
 func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
-	l := &Ledger{File: f, corrected: map[int][]int64{}}
-	if err := db.QueryRow(ctx, clockSQL).Scan(&l.run); err != nil {
-		return nil, fmt.Errorf("read earlier imports: %w", err)
-	}
-	l.run = max(l.run, f.From)
-	rows, err := db.Query(ctx, readSQL, f.Name, f.Markers)
+	const step = "read earlier imports"
+	now, err := fetch.Value[int64](ctx, db, step, clockSQL)
 	if err != nil {
-		return nil, fmt.Errorf("read earlier imports: %w", err)
+		return nil, err
 	}
+	l := &Ledger{File: f, run: max(now, f.From), corrected: map[int][]int64{}}
 	var kind, name, id string
 	var content int64
-	_, err = pgx.ForEachRow(rows, []any{&kind, &name, &id, &content}, func() error {
+	err = fetch.Rows(ctx, db, step, readSQL, f.Name, f.Markers).Each([]any{&kind, &name, &id, &content}, func() error {
 		switch kind {
 		case "forgotten":
 			l.forgotten = content
@@ -106,7 +102,7 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read earlier imports: %w", err)
+		return nil, err
 	}
 	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.content, b.content), cmp.Compare(a.run, b.run)) })
 	return l, nil

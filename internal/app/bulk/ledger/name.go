@@ -18,8 +18,5 @@ func Name(name string) string {
 		}
 		return r
 	}, name)
-	if parts := fileName.FindStringSubmatch(name); parts != nil {
-		return parts[1]
-	}
-	return name
+	return fileName.ReplaceAllString(name, "$1")
 }

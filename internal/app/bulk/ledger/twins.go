@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -73,15 +73,13 @@ func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []
 	covered := l.covered[lines].join(l.covered[ids]).join(l.alike)
 	named := pgtype.Range[time.Time]{Lower: time.UnixMicro(covered.From), Upper: time.UnixMicro(covered.To),
 		LowerType: pgtype.Inclusive, UpperType: pgtype.Inclusive, Valid: true}
-	rows, err := db.Query(ctx, equalSQL, t.contents, time.UnixMicro(t.span.From), time.UnixMicro(t.span.To), named)
-	if err != nil {
-		return nil, nil, err
-	}
+	rows := fetch.Rows(ctx, db, "find equal rows", equalSQL,
+		t.contents, time.UnixMicro(t.span.From), time.UnixMicro(t.span.To), named)
 	slices.Sort(t.recognised)
 	var spare []int64
 	var content int64
 	var copies int
-	_, err = pgx.ForEachRow(rows, []any{&content, &copies}, func() error {
+	err = rows.Each([]any{&content, &copies}, func() error {
 		first, _ := slices.BinarySearch(t.recognised, content)
 		if last := first + copies - 1; last >= len(t.recognised) || t.recognised[last] != content {
 			spare = append(spare, content)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -34,11 +35,7 @@ func existing(ctx context.Context, tx pgx.Tx, identifiers []string) ([]int, erro
 	if identifiers == nil {
 		return nil, nil
 	}
-	rows, err := tx.Query(ctx, existingSQL, identifiers)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[int])
+	return fetch.Values[int](ctx, tx, "look up items", existingSQL, identifiers)
 }
 
 // OtherVersions returns, by index, the mapping_version under which an item exists if that is its own in another
@@ -93,9 +90,5 @@ func SameAmounts(ctx context.Context, tx pgx.Tx, items []outbox.Item, mismatches
 		}
 		ids, payloads = append(ids, m.ID), append(payloads, string(payload))
 	}
-	rows, err := tx.Query(ctx, sameAmountSQL, ids, payloads, number)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[int])
+	return fetch.Values[int](ctx, tx, "compare amounts", sameAmountSQL, ids, payloads, number)
 }
