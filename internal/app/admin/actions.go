@@ -15,14 +15,13 @@ type Action struct {
 	Name    string
 	From    []machine.State // the states of the items that it takes
 	unasked machine.State   // one of them that a filter selects only by --state
-	// to returns the state to which the action moves an item. nil leaves that to evidence.
-	to func(*machine.Record) machine.State
-	// refuse returns why it can't take an item in one of these states, or "". nil refuses none.
-	refuse func(*machine.Record) string
+	// to is the state to which the action moves an item. None leaves that to evidence.
+	to machine.State
 	// caution returns what a person should know before they do this to an item, or "". nil has no cautions.
 	caution func(*machine.Record) string
 	// perform moves the items that the preview has shown, and returns the ids of those that it moved.
-	perform func(*machine.Store, context.Context, []machine.Recovery, machine.Operator) ([]int64, error)
+	// Recover has none, because its items go to different states.
+	perform func(*machine.Store, context.Context, []machine.Version, machine.Operator) ([]int64, error)
 }
 
 // These are the actions that a person can perform, besides replacing items.
@@ -31,31 +30,25 @@ var (
 	Requeue = &Action{
 		Name:    "requeue",
 		From:    []machine.State{machine.Quarantined},
-		to:      always(machine.Pending),
-		perform: asSeen((*machine.Store).RequeueAll),
+		to:      machine.Pending,
+		perform: (*machine.Store).RequeueAll,
 	}
 
 	// Hold holds back pending items.
 	Hold = &Action{
 		Name:    "hold",
 		From:    []machine.State{machine.Pending},
-		to:      always(machine.Quarantined),
+		to:      machine.Quarantined,
 		caution: attempted,
-		perform: asSeen((*machine.Store).HoldAll),
+		perform: (*machine.Store).HoldAll,
 	}
 
 	// Release sends items that Hold has held back.
 	Release = &Action{
-		Name: "release",
-		From: []machine.State{machine.Quarantined},
-		to:   always(machine.Pending),
-		refuse: func(r *machine.Record) string {
-			if r.QuarantineReason != nil && *r.QuarantineReason == machine.Held {
-				return ""
-			}
-			return "weir hold didn't quarantine it: fix the cause, then run weir requeue"
-		},
-		perform: asSeen((*machine.Store).RequeueAll),
+		Name:    "release",
+		From:    []machine.State{machine.Quarantined},
+		to:      machine.Pending,
+		perform: (*machine.Store).RequeueAll,
 	}
 
 	// Abandon records that items will never be sent.
@@ -63,38 +56,32 @@ var (
 		Name:    "abandon",
 		From:    []machine.State{machine.Rejected, machine.Quarantined, machine.Pending},
 		unasked: machine.Pending,
-		to: func(r *machine.Record) machine.State {
-			if r.State == machine.Pending {
-				return machine.Quarantined
-			}
-			return r.State
-		},
+		to:      machine.Quarantined,
 		caution: func(r *machine.Record) string {
 			if MayBeBilled(r) {
 				return "" // the preview's checks count these
 			}
 			return "an abandoned item is never billed, and you can't undo this."
 		},
-		perform: asSeen(func(s *machine.Store, ctx context.Context, items []machine.Version, by machine.Operator) ([]int64, error) {
+		perform: func(s *machine.Store, ctx context.Context, items []machine.Version, by machine.Operator) ([]int64, error) {
 			if _, err := s.HoldAll(ctx, items, by); err != nil { // only affects pending ones
 				return nil, err
 			}
 			return s.AbandonAll(ctx, items, by)
-		}),
+		},
 	}
 
 	// Recover settles uncertain items by what the provider's records prove.
 	Recover = &Action{
-		Name:    "recover",
-		From:    []machine.State{machine.Uncertain},
-		perform: (*machine.Store).RecoverAll,
+		Name: "recover",
+		From: []machine.State{machine.Uncertain},
 	}
 
 	// Acknowledge accepts the provider's surplus in an hour as explained.
 	Acknowledge = &Action{Name: "acknowledge"}
 
 	// Missing rejects the accepted items that the provider lacks in an hour.
-	Missing = &Action{Name: "missing", From: []machine.State{machine.Accepted}, to: always(machine.Rejected)}
+	Missing = &Action{Name: "missing", From: []machine.State{machine.Accepted}, to: machine.Rejected}
 )
 
 // ActionNamed returns an action. as is "", or for recover the state that a person has found out.
@@ -115,7 +102,7 @@ func ActionNamed(name, as string) (*Action, error) {
 // RecoverAs returns Recover with the state that a person has found out: accepted, rejected or pending.
 func RecoverAs(found machine.State) *Action {
 	act := *Recover
-	act.to = always(found)
+	act.to = found
 	if found == machine.Pending {
 		act.caution = func(r *machine.Record) string {
 			for _, line := range resendRisk(r) {
@@ -127,19 +114,18 @@ func RecoverAs(found machine.State) *Action {
 	return &act
 }
 
-func always(s machine.State) func(*machine.Record) machine.State {
-	return func(*machine.Record) machine.State { return s }
-}
-
-// asSeen adapts a transition that only needs to know the items.
-func asSeen(move func(*machine.Store, context.Context, []machine.Version, machine.Operator) ([]int64, error)) func(*machine.Store, context.Context, []machine.Recovery, machine.Operator) ([]int64, error) {
-	return func(s *machine.Store, ctx context.Context, shown []machine.Recovery, by machine.Operator) ([]int64, error) {
-		items := make([]machine.Version, len(shown))
-		for i, r := range shown {
-			items[i] = machine.Version{Ref: r.Ref, Identity: r.Identity}
-		}
-		return move(s, ctx, items, by)
+// move performs the action on items as the preview has shown them.
+func (act *Action) move(
+	ctx context.Context, s *machine.Store, shown []machine.Recovery, by machine.Operator,
+) ([]int64, error) {
+	if act == Recover {
+		return s.RecoverAll(ctx, shown, by)
 	}
+	items := make([]machine.Version, len(shown))
+	for i, r := range shown {
+		items[i] = machine.Version{Ref: r.Ref, Identity: r.Identity}
+	}
+	return act.perform(s, ctx, items, by)
 }
 
 // attempted returns a warning if an earlier attempt to send the item may have arrived.
@@ -161,13 +147,16 @@ func (act *Action) consider(r *machine.Record) Result {
 		d.Problem = "a relay is sending it: try again in a moment"
 	case !slices.Contains(act.From, r.State):
 		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
-	case act.refuse != nil:
-		d.Problem = act.refuse(r)
+	case act == Release && deref(r.QuarantineReason) != machine.Held:
+		d.Problem = "weir hold didn't quarantine it: fix the cause, then run weir requeue"
 	}
-	if d.Problem != "" || act.to == nil {
+	if d.Problem != "" {
 		return d
 	}
-	d.To = act.to(r)
+	d.To = act.to
+	if r.State == machine.Rejected { // it is abandoned in that state
+		d.To = r.State
+	}
 	if act.caution != nil {
 		d.Caution = act.caution(r)
 	}
@@ -193,8 +182,8 @@ func either(states []machine.State) string {
 var Vouch = &Action{
 	Name:    "confirm",
 	From:    []machine.State{machine.Accepted},
-	to:      always(machine.Confirmed),
-	perform: asSeen((*machine.Store).Vouch),
+	to:      machine.Confirmed,
+	perform: (*machine.Store).Vouch,
 }
 
 // MoveAction is the action in the audit log that has given a lane a new destination.

@@ -115,7 +115,7 @@ func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator
 	act, err := ActionNamed(p.Action, "")
 	return func(tx pgx.Tx, a *machine.Act) error {
 		same, left, err := machine.MoveShown(ctx, tx, p.Token, p.digests, func(part machine.DB, items []machine.Recovery) ([]int64, error) {
-			return act.perform(machine.NewStore(part, db.Settings.Policy), ctx, items, by)
+			return act.move(ctx, machine.NewStore(part, db.Settings.Policy), items, by)
 		})
 		if err != nil {
 			return err

@@ -60,3 +60,6 @@ func (db *Database) First() *Database {
 	}
 	return Of(db.All, db.All[0], db.Logger)
 }
+
+// Store returns the store of the items, with the policy of the settings.
+func (db *Database) Store() *machine.Store { return machine.NewStore(db, db.Settings.Policy) }

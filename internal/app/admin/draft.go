@@ -66,10 +66,11 @@ func (d *draft) add(r *machine.Record, result Result) {
 	}
 	v, u := r.Version(), UsageOf(r)
 	if result.To == machine.Pending {
-		if d.db.Settings.Promises(r.Exporter).Forgetful() && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
+		promises := d.db.Settings.Promises(r.Exporter)
+		if promises.Forgetful() && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
 			d.sends.old++
 		}
-		if risky := d.sends.add(r, u, d.db.Settings.Promises(r.Exporter).Forgetful(), d.db.Settings.Promises(r.Exporter).Remembers, late); risky && d.onWord() {
+		if risky := d.sends.add(r, u, promises.Forgetful(), promises.Remembers, late); risky && d.onWord() {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}
 	}
@@ -126,4 +127,9 @@ func (d *draft) provider() provider.Provider {
 		}
 	}
 	return cmp.Or(provider.Of(types...), d.db.Settings.Billing(d.Lane))
+}
+
+// warn adds a check whose answer is a warning.
+func (d *draft) warn(question, answer string) {
+	d.Checks = append(d.Checks, Answer{Question: question, Answer: answer, Warn: true})
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/config"
@@ -42,19 +41,23 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.
 		gaps = append(gaps, Gap{Link: Sent, Text: "No relay has audited the items in the last 26 hours."})
 	}
 	var counted, invoiced []Gap
-	lanes := verifiedLanes(f, settings)
-	for _, name := range slices.Sorted(maps.Keys(lanes)) {
-		add := func(format string) { counted = append(counted, Gap{Counted, name, fmt.Sprintf(format, name)}) }
-		switch l := lanes[name]; {
-		case l.provider == "" && s.Accepted != nil:
-			add("What the destination of lane `%s` has counted: weir reads only Stripe's sums and Metronome's.")
-		case l.provider == "":
-		case l.Verifying == nil:
-			add("What " + l.provider + " has counted in lane `%s`: reconciling is off (`reconcile.enabled`).")
-		case l.Error != "":
-			add("What " + l.provider + " has counted in lane `%s`: its sums can't be compared.")
+	for _, l := range f.Lanes {
+		name := l.Lane
+		if len(l.Relays) == 0 && settings.Lanes[name] == nil {
+			continue
 		}
-		if text := invoices.gap(name, f.Now); text != "" && lanes[name].provider != "" {
+		biller, verifying := l.verifying(settings)
+		add := func(format string) { counted = append(counted, Gap{Counted, name, fmt.Sprintf(format, name)}) }
+		switch {
+		case biller == "" && s.Accepted != nil:
+			add("What the destination of lane `%s` has counted: weir reads only Stripe's sums and Metronome's.")
+		case biller == "":
+		case verifying == nil:
+			add("What " + biller + " has counted in lane `%s`: reconciling is off (`reconcile.enabled`).")
+		case verifying.Error != "":
+			add("What " + biller + " has counted in lane `%s`: its sums can't be compared.")
+		}
+		if text := invoices.gap(name, f.Now); text != "" && biller != "" {
 			invoiced = append(invoiced, Gap{Invoiced, name, text})
 		}
 	}
@@ -64,36 +67,23 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.
 	return append(append(gaps, counted...), invoiced...)
 }
 
-// verifiedLane says whether a lane is compared with its provider: Verifying is nil if it isn't.
-type verifiedLane struct {
-	provider string // "" unless it bills
-	*monitor.Verifying
-}
-
-// verifiedLanes asks the relays' reports, and the settings about the lanes on which no relay reports.
-func verifiedLanes(f *Flow, settings *config.Config) map[string]verifiedLane {
-	lanes := map[string]verifiedLane{}
-	for _, l := range f.Lanes {
-		var v verifiedLane
-		reported := false
-		for _, r := range l.Relays {
-			if r.Report != nil {
-				reported = true
-				if theirs := r.Report.Verifying; theirs != nil && (v.Verifying == nil || theirs.Error != "") {
-					v.Verifying = theirs
-				}
+// verifying returns the lane's billing provider or "", and how its sums are compared: nil if they aren't. It asks the
+// relays' reports, or the settings if no relay reports.
+func (l *Lane) verifying(settings *config.Config) (_ string, v *monitor.Verifying) {
+	own := settings.Lanes[l.Lane]
+	for _, r := range l.Relays {
+		if r.Report != nil {
+			own = nil
+			if theirs := r.Report.Verifying; theirs != nil && (v == nil || theirs.Error != "") {
+				v = theirs
 			}
 		}
-		v.provider = provider.Of(l.Settings.Type).Name
-		switch own := settings.Lanes[l.Lane]; {
-		case own != nil && !reported:
-			if v.provider = provider.Of(own.Type).Name; settings.Confirms(l.Lane) {
-				v.Verifying = &monitor.Verifying{}
-			}
-		case len(l.Relays) == 0:
-			continue
-		}
-		lanes[l.Lane] = v
 	}
-	return lanes
+	if own == nil {
+		return provider.Of(l.Settings.Type).Name, v
+	}
+	if settings.Confirms(l.Lane) {
+		v = &monitor.Verifying{}
+	}
+	return provider.Of(own.Type).Name, v
 }

@@ -25,14 +25,14 @@ func (d *draft) ofHour(ctx context.Context) error {
 		return err
 	}
 	for _, l := range found {
-		for i := range l.Comparisons {
-			if c := &l.Comparisons[i]; c.Status != reconcile.Differs && !(d.request.Action == Missing && c.Lacks()) {
+		for _, c := range l.Comparisons {
+			if c.Status != reconcile.Differs && !(d.request.Action == Missing && c.Lacks()) {
 				continue
 			}
 			if d.Hour != nil {
 				return action.Inputf("more than one hour differs: select one with --lane, --customer, --meter, --from and --to")
 			}
-			d.Lane, d.Hour = l.Lane, &l.Comparisons[i]
+			d.Lane, d.Hour = l.Lane, &c
 		}
 	}
 	h := d.Hour
@@ -74,17 +74,20 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		return err
 	}
 	d.sum()
-	d.Checks = []Answer{
-		{"Does it add up?", fmt.Sprintf("Yes. They make exactly the %s that %s lacks.", d.Hour.Expected.Sub(d.Hour.Found), d.provider().Name), false},
-		{"Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.", true},
-		{"Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from " + d.provider().Name + ", or an answer from its support.", true},
+	provider := d.provider().Name
+	const addsUp = "Does it add up?"
+	switch h := d.Hour; {
+	case h.Status == reconcile.Unclear:
+		d.warn(addsUp, "Only if "+provider+" has counted none of them. It gives no sum: "+h.Why)
+	case !rest.IsZero():
+		d.warn(addsUp, fmt.Sprintf("Only with items of other databases: %s lacks %s more. Take those as missing there.",
+			provider, rest))
+	default:
+		yes := fmt.Sprintf("Yes. They make exactly the %s that %s lacks.", h.Expected.Sub(h.Found), provider)
+		d.Checks = []Answer{{Question: addsUp, Answer: yes}}
 	}
-	if !rest.IsZero() {
-		d.Checks[0].Answer, d.Checks[0].Warn = fmt.Sprintf("Only with items of other databases: %s lacks %s more. Take those as missing there.", d.provider().Name, rest), true
-	}
-	if d.Hour.Status == reconcile.Unclear {
-		d.Checks[0].Answer, d.Checks[0].Warn = "Only if "+d.provider().Name+" has counted none of them. It gives no sum: "+d.Hour.Why, true
-	}
+	d.warn("Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.")
+	d.warn("Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from "+provider+", or an answer from its support.")
 	return nil
 }
 

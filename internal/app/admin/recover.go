@@ -63,8 +63,8 @@ func (d *draft) investigate(ctx context.Context, f machine.Filter) (map[int64]re
 		for id, over := range report.Early {
 			unproven(id, provider+"'s sum of its hour isn't final yet: try again after "+over.UTC().Format(time.RFC3339))
 		}
-		for i := range report.Comparisons {
-			for _, v := range report.Comparisons[i].Verdicts() {
+		for _, c := range report.Comparisons {
+			for _, v := range c.Verdicts() {
 				if found[v.ID].Verdict == "" {
 					v.Why += unsearched
 					proven[v.ID] = v

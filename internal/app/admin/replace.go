@@ -60,17 +60,6 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		entry := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
 		_, err := action.Record(ctx, db, entry, act.By, func(tx pgx.Tx, a *machine.Act) error {
 			a.Moved[machine.Quarantined] = len(ready)
-			var old []int64
-			for _, s := range ready {
-				if s.New.SubjectKind == count.Kind {
-					old = append(old, s.Old)
-				}
-			}
-			if len(old) > 0 {
-				if err := count.Replaced(ctx, tx, old); err != nil {
-					return err
-				}
-			}
 			return replaceAll(ctx, tx, ready, act.By)
 		})
 		return machine.Wrap("replace: nothing was done", err)
@@ -109,7 +98,7 @@ type Replacements struct {
 }
 
 // Replace replaces quarantined items. Database.Replace performs it, because it needs a Correction.
-var Replace = &Action{Name: "replace", From: []machine.State{machine.Quarantined}, to: always(machine.Quarantined)}
+var Replace = &Action{Name: "replace", From: []machine.State{machine.Quarantined}, to: machine.Quarantined}
 
 // succeed returns the replacement of r.
 func (c *Correction) succeed(r *machine.Record) Successor {
@@ -189,8 +178,18 @@ func Sendable(it outbox.Item, now time.Time) error {
 // replaceAll abandons the old items and enqueues the new ones.
 func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Operator) error {
 	saw, items, pairs := make([]machine.Version, len(all)), make([]outbox.Item, len(all)), make([]machine.Replacement, len(all))
-	for i := range all {
-		saw[i], items[i] = all[i].saw, all[i].New
+	var counted []int64
+	for i, s := range all {
+		saw[i] = s.saw
+		items[i] = s.New
+		if s.New.SubjectKind == count.Kind {
+			counted = append(counted, s.Old)
+		}
+	}
+	if len(counted) > 0 {
+		if err := count.Replaced(ctx, tx, counted); err != nil {
+			return err
+		}
 	}
 	gone, err := machine.NewStore(tx, machine.DefaultPolicy()).AbandonAll(ctx, saw, machine.Operator{Actor: by.Actor, Reason: replacedPrefix + by.Reason})
 	if err != nil {

@@ -41,11 +41,11 @@ func (d *draft) standing(ctx context.Context, f machine.Filter) error {
 		if d.db.Settings.Several() {
 			answer += " This holds only in database " + d.db.Settings.Label() + ": repeat it in each that has usage of the tenant."
 		}
-		d.Checks = append(d.Checks, Answer{"And later items?", answer, true})
+		d.warn("And later items?", answer)
 		d.otherTenants(ctx, f.Tenants)
 		for _, lane := range f.Lanes {
 			if d.db.Settings.Lanes[lane] == nil {
-				d.Checks = append(d.Checks, Answer{"Is that the lane?", "These settings have no lane " + lane + ", so this may hold nothing: correct --lane, or leave it out.", true})
+				d.warn("Is that the lane?", "These settings have no lane "+lane+", so this may hold nothing: correct --lane, or leave it out.")
 			}
 		}
 	case act == Release:
@@ -54,9 +54,9 @@ func (d *draft) standing(ctx context.Context, f machine.Filter) error {
 			answer := fmt.Sprintf("That of %s by %s, since %s (%s)", holdWords(h), h.Actor, h.Since.UTC().Format(time.RFC3339), h.Reason)
 			if wholeTenants(f) && (len(f.Lanes) == 0 || slices.Contains(f.Lanes, h.Lane)) {
 				d.Standing = append(d.Standing, h)
-				d.Checks = append(d.Checks, Answer{"Does a standing hold end?", answer + " ends. What it holds until then is sent too.", true})
+				d.warn("Does a standing hold end?", answer+" ends. What it holds until then is sent too.")
 			} else if d.touches(h) {
-				d.Checks = append(d.Checks, Answer{"Does a standing hold end?", answer + " stays: to end it, select only the tenant.", true})
+				d.warn("Does a standing hold end?", answer+" stays: to end it, select only the tenant.")
 			}
 		}
 		return err
@@ -79,7 +79,7 @@ func (d *draft) otherTenants(ctx context.Context, names []string) {
 		others = append(others, fellows...)
 	}
 	if slices.Sort(others); len(others) > 0 {
-		d.Checks = append(d.Checks, Answer{"Is the whole customer held?", "NO. Its usage also has the tenant_key " + config.Some(slices.Compact(others)) + ": add that with --tenant.", true})
+		d.warn("Is the whole customer held?", "NO. Its usage also has the tenant_key "+config.Some(slices.Compact(others))+": add that with --tenant.")
 	}
 }
 
@@ -113,7 +113,7 @@ func (db *Database) releaseLeft(ctx context.Context, applied *Applied, by machin
 	}
 	var ids []int64
 	if err == nil {
-		ids, err = machine.NewStore(db, db.Settings.Policy).ReleaseLeft(ctx, applied.Standing, by)
+		ids, err = db.Store().ReleaseLeft(ctx, applied.Standing, by)
 	}
 	applied.Besides, applied.Producers = applied.Besides+len(ids), len(open)
 	return machine.Wrap("the hold has ended, but may have left items: run weir release again", err)

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -51,16 +50,8 @@ type Status struct {
 }
 
 // Status returns an overview. It takes the number of items from the last checkpoint, or with recount, from the table.
-func (db *Database) Status(ctx context.Context, recount bool) (*Status, error) {
-	s, err := db.status(ctx, recount)
-	if err != nil {
-		return nil, fmt.Errorf("status: %w", err)
-	}
-	s.Relay = AskRelay(ctx, db.Settings)
-	return s, nil
-}
-
-func (db *Database) status(ctx context.Context, recount bool) (s *Status, err error) {
+func (db *Database) Status(ctx context.Context, recount bool) (s *Status, err error) {
+	defer func() { err = machine.Wrap("status", err) }()
 	s = &Status{Counted: "checkpoint", Oldest: map[string]float64{}, Provider: db.Settings.Provider}
 	if s.Now, err = machine.Now(ctx, db); err != nil {
 		return nil, err
@@ -107,6 +98,7 @@ func (db *Database) status(ctx context.Context, recount bool) (s *Status, err er
 		return nil, err
 	}
 	s.Stale = s.Counted == "checkpoint" && (!s.Slot.Active || s.Lag > 0)
+	s.Relay = AskRelay(ctx, db.Settings)
 	return s, nil
 }
 

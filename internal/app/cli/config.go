@@ -22,17 +22,14 @@ func configCheckCommand() *kit.Command {
 		Use:   "check",
 		Short: "Check the settings without connecting to anything",
 		Long:  "Check that the settings are valid and complete. To test the connections too, run weir doctor.",
-		On:    kit.NoDatabase,
+		On:    kit.SettingsOnly,
 		Run: func(_ context.Context, a *kit.App) error {
-			c, err := a.Load()
-			if err != nil {
-				return err
-			}
+			c := a.Settings
 			if _, err := a.URL(); err != nil && !a.CoversAll() {
 				return err
 			}
 			for name := range c.Lanes {
-				made, err := lanes.New(a.Settings, name, a.Logger(a.Settings))
+				made, err := lanes.New(c, name, a.Logger(c))
 				if err != nil {
 					return err
 				}
@@ -56,13 +53,9 @@ func configShowCommand() *kit.Command {
 	return &kit.Command{
 		Use:   "show",
 		Short: "Print the settings in effect, and where each one comes from",
-		On:    kit.NoDatabase,
+		On:    kit.SettingsOnly,
 		Run: func(_ context.Context, a *kit.App) error {
-			c, err := a.Load()
-			if err != nil {
-				return err
-			}
-			settings := c.Settings()
+			settings := a.Settings.Settings()
 			w := a.Result(settings)
 			t := kit.Text{Writer: w.Writer}.Table("KEY", "VALUE", "FROM") // these keys are no advice
 			for _, s := range settings {

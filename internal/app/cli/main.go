@@ -28,15 +28,13 @@ func process(stderr io.Writer, types ...exporter.Type) int {
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	a := kit.New(os.Stdin, os.Stdout, stderr, os.Environ())
 	a.Types = append(a.Types, types...)
-	slog.SetDefault(slog.New(current{a}))
-	log.SetFlags(0)
-	log.SetOutput(foreign{a})
-	otlp.LogTo(slog.Default())
+	useLog(a.Log())
+	a.UseLog = useLog
 	quit := make(chan os.Signal, 1)
 	signal.Notify(quit, syscall.SIGQUIT)
 	crash.Go(func() {
 		<-quit
-		dump(a)
+		dump()
 		os.Exit(kit.ExitFailed)
 	})
 	return a.Execute(ctx, root, os.Args[1:])
@@ -44,29 +42,23 @@ func process(stderr io.Writer, types ...exporter.Type) int {
 
 // foreign receives what libraries write to the standard log package. It removes quotations: net/http, for one, quotes
 // unexpected responses.
-type foreign struct{ a *kit.App }
+type foreign struct{}
 
-func (f foreign) Write(p []byte) (int, error) {
-	f.a.Log().Warn(redact.Quotations(strings.TrimSpace(string(p))), "by", "a library")
+func (foreign) Write(p []byte) (int, error) {
+	slog.Warn(redact.Quotations(strings.TrimSpace(string(p))), "by", "a library")
 	return len(p), nil
 }
 
 // dump logs the stacks of all goroutines, which the runtime would write to standard error.
-func dump(a *kit.App) {
+func dump() {
 	stacks := make([]byte, 1<<20)
-	a.Log().Error("ended by SIGQUIT", "goroutines", string(stacks[:runtime.Stack(stacks, true)]))
+	slog.Error("ended by SIGQUIT", "goroutines", string(stacks[:runtime.Stack(stacks, true)]))
 }
 
-// current is a handler for slog's default logger that follows the settings in effect.
-type current struct{ a *kit.App }
-
-func (c current) Enabled(ctx context.Context, level slog.Level) bool {
-	return c.a.Log().Enabled(ctx, level)
+// useLog sends what libraries log to l.
+func useLog(l *slog.Logger) {
+	slog.SetDefault(l)
+	log.SetFlags(0)
+	log.SetOutput(foreign{})
+	otlp.LogTo(l)
 }
-func (c current) Handle(ctx context.Context, r slog.Record) error {
-	return c.a.Log().Handler().Handle(ctx, r)
-}
-func (c current) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return c.a.Log().Handler().WithAttrs(attrs)
-}
-func (c current) WithGroup(name string) slog.Handler { return c.a.Log().Handler().WithGroup(name) }

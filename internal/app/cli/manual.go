@@ -26,10 +26,10 @@ func manCommand() *kit.Command {
 		On:      kit.NoDatabase,
 		Run: func(_ context.Context, a *kit.App) error {
 			root := a.Cobra.Root()
-			eachCommand(root, func(c *cobra.Command) {
+			for _, c := range kit.Tree(root) {
 				c.DisableAutoGenTag = true
 				c.Long = "```\n" + cmp.Or(c.Long, c.Short) + "\n```" // it is laid out already, and isn't Markdown
-			})
+			}
 			err := os.MkdirAll(a.Args[0], 0o755)
 			if err == nil {
 				err = doc.GenManTree(root, &doc.GenManHeader{Source: "weir " + root.Version, Manual: "weir"}, a.Args[0])
@@ -65,15 +65,8 @@ func completeFlags(a *kit.App, root *cobra.Command) {
 			return names, cobra.ShellCompDirectiveNoFileComp
 		},
 	} {
-		eachCommand(root, func(c *cobra.Command) {
+		for _, c := range kit.Tree(root) {
 			c.RegisterFlagCompletionFunc(name, complete) //nolint:errcheck // not every command has the flag
-		})
-	}
-}
-
-func eachCommand(c *cobra.Command, do func(*cobra.Command)) {
-	do(c)
-	for _, below := range c.Commands() {
-		eachCommand(below, do)
+		}
 	}
 }

@@ -19,12 +19,9 @@ person. The console needs only the database, and sends no items itself.
 
 It listens on 127.0.0.1:9465, and prints a one-time link to sign in. For a team, set
 http.console.listen and http.console.users: then weir run serves the same pages.`,
-		On: kit.NoDatabase,
+		On: kit.SettingsOnly,
 		Run: func(ctx context.Context, a *kit.App) error {
-			settings, err := a.Load()
-			if err != nil {
-				return err
-			}
+			settings := a.Settings
 			if _, err := a.URL(); err != nil && !a.CoversAll() && settings.HTTP.Console.DatabaseURL == "" {
 				return err
 			}

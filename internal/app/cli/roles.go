@@ -29,12 +29,15 @@ the role for database.replication_url yourself. It needs REPLICATION and no othe
 				fmt.Fprint(a.Result(map[string]string{"sql": names.SQL()}), names.SQL())
 				return nil
 			}
-			return a.Connected(ctx, kit.AllDatabases, kit.Each[[]migrations.Role]{
+			if err := a.Connect(ctx, kit.AllDatabases); err != nil {
+				return err
+			}
+			return kit.Each[[]migrations.Role]{
 				Do: func(ctx context.Context, db *admin.Database) ([]migrations.Role, error) {
 					return migrations.Grant(ctx, db, names)
 				},
 				Print: printRoles, Patience: time.Minute,
-			}.Run)
+			}.Run(ctx, a)
 		},
 	}
 	c.StringVar(&names.Producer, "producer", "weir_producer", "`role` that enqueues items and records usage")

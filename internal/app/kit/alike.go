@@ -12,30 +12,24 @@ import (
 // Alike groups what several databases say, so that the output for 1,000 is hardly longer than for two.
 type Alike[T any] struct {
 	Groups []*Similar[T] // in the order in which they first appeared
-	byKey  map[string]*Similar[T]
 }
 
 // Similar is what the first of some databases says, and the others in much the same words.
 type Similar[T any] struct {
 	First  T
 	Labels []string
+	key    string
 }
 
 // Add notes what a database says. Equal keys make a group.
 func (a *Alike[T]) Add(key, label string, said T) {
-	g := a.byKey[key]
-	if g != nil && slices.Contains(g.Labels, label) { // a database's own messages never stand for each other
-		a.Add(key+"+", label, said)
-		return
-	}
-	if g == nil {
-		if a.byKey == nil {
-			a.byKey = map[string]*Similar[T]{}
+	for _, g := range a.Groups {
+		if g.key == key && !slices.Contains(g.Labels, label) { // a database's own messages never stand for each other
+			g.Labels = append(g.Labels, label)
+			return
 		}
-		g = &Similar[T]{First: said}
-		a.byKey[key], a.Groups = g, append(a.Groups, g)
 	}
-	g.Labels = append(g.Labels, label)
+	a.Groups = append(a.Groups, &Similar[T]{First: said, Labels: []string{label}, key: key})
 }
 
 // PrintOthers names the databases besides the first.

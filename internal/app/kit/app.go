@@ -3,7 +3,6 @@ package kit
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -34,9 +33,10 @@ type App struct {
 	Terminal       bool      // standard output is a terminal
 	Screen         io.Writer // standard error itself, for progress and for credentials that weir has generated
 	env            []string
-	args           []string        // the command line
-	Types          []exporter.Type // that lanes can have
-	Checks         []monitor.Check // of the features
+	args           []string           // the command line
+	Types          []exporter.Type    // that lanes can have
+	Checks         []monitor.Check    // of the features
+	UseLog         func(*slog.Logger) // gets the logger of the settings once they are loaded; may be nil
 
 	secrets *redact.Secrets
 	output  *redact.Writer // under stdout
@@ -52,6 +52,7 @@ type App struct {
 
 	began    bool           // the command line is valid
 	command  string         // its command, such as "weir slot drop"
+	all      shards.Set     // set by Databases
 	Settings *config.Config // set by Load
 
 	Cobra     *cobra.Command  // the command that runs
@@ -70,10 +71,15 @@ func New(stdin io.Reader, stdout, stderr io.Writer, env []string) *App {
 	}
 	a.Stdout.Writer = a.output
 	a.Stderr.Writer = a.console
-	if file, ok := stdout.(*os.File); ok {
-		a.Terminal = term.IsTerminal(int(file.Fd()))
-	}
+	a.Terminal = IsTerminal(stdout)
+	a.logs.Store(a.Logger(&config.Config{}))
 	return a
+}
+
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
 }
 
 func (a *App) globalFlags(flags *pflag.FlagSet) {
@@ -113,8 +119,11 @@ func (a *App) Load() (*config.Config, error) {
 	c, err := config.Load(sources)
 	log := a.Logger(c)
 	a.logs.Store(log)
+	if a.UseLog != nil {
+		a.UseLog(log)
+	}
 	if c.Log.Format == "json" {
-		a.console.as(log)
+		a.console.records.Store(log)
 	}
 	if err := cmp.Or(bad, err); err != nil {
 		return nil, err
@@ -156,33 +165,18 @@ func (a *App) URL() (config.DSN, error) {
 // lockWait limits how long a command waits for a lock. Its holder may keep it for hours, and a person wants to know that.
 const lockWait = 5 * time.Second
 
-func open(ctx context.Context, url config.DSN) (*connect.Pool, error) {
-	return connect.Open(ctx, url.Reveal(), 2, map[string]string{"lock_timeout": lockWait.String()})
+// Databases returns all databases of the configuration, even if --database picks one, without connecting. Execute
+// closes them.
+func (a *App) Databases(ctx context.Context) (_ shards.Set, err error) {
+	if a.all == nil {
+		a.all, err = a.OpenAll(func(c *config.Config) (*connect.Pool, error) {
+			return connect.Open(ctx, c.Database.URL.Reveal(), 2, map[string]string{"lock_timeout": lockWait.String()})
+		})
+	}
+	return a.all, err
 }
 
-// Pool connects to the database for a command that a person waits for. The caller closes it.
-func (a *App) Pool(ctx context.Context) (*connect.Pool, error) {
-	url, err := a.URL()
-	if err != nil {
-		return nil, err
-	}
-	pool, err := open(ctx, url)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %v: %w", url, err)
-	}
-	if err := Reach(ctx, url, pool); err != nil {
-		pool.Close()
-		return nil, err
-	}
-	return pool, nil
-}
-
-// Databases returns all databases of the configuration, even if --database picks one, without connecting. The caller closes them.
-func (a *App) Databases(ctx context.Context) (shards.Set, error) {
-	return a.OpenAll(func(c *config.Config) (*connect.Pool, error) { return open(ctx, c.Database.URL) })
-}
-
-// OpenAll is Databases with pools of the caller's making.
+// OpenAll is Databases with pools of the caller's making. The caller closes them.
 func (a *App) OpenAll(pool func(*config.Config) (*connect.Pool, error)) (shards.Set, error) {
 	c, err := a.Load()
 	if err == nil && c.Labels() == nil {
@@ -209,7 +203,7 @@ func (a *App) Database(all shards.Set, d *shards.Database, log *slog.Logger) *ad
 	return db
 }
 
-// OpenFile OpenFiles a file, or standard input if its name is -.
+// OpenFile opens a file, or standard input if its name is -.
 func (a *App) OpenFile(name string) (io.ReadCloser, error) {
 	if name == "-" {
 		return io.NopCloser(a.Stdin), nil

@@ -40,6 +40,7 @@ type Scope int
 const (
 	OneDatabase   Scope = iota // the only one, or that of --database
 	NoDatabase                 // none: the command connects by itself, if at all
+	SettingsOnly               // NoDatabase, but the settings must be valid
 	FirstDatabase              // the one that keeps the invoice lines of all, whichever --database names
 	// AllDatabases is OneDatabase, or without --database the first of several. That one isn't connected yet, since the
 	// command names those that are unreachable.
@@ -107,14 +108,15 @@ func (a *App) Mount(c *Command) *cobra.Command {
 	answer := action.Answer{Kind: c.Confirm}
 	answer.Flags(&c.FlagSet)
 	m.Flags().AddFlagSet(&c.FlagSet)
-	m.RunE = func(_ *cobra.Command, args []string) error {
-		a.Cobra = m
-		a.Args = args
+	m.RunE = func(*cobra.Command, []string) error {
 		a.Action = action.Action{Name: strings.TrimPrefix(a.command, "weir "), Answer: answer}
 		if err := a.check(c); err != nil {
 			return err
 		}
-		err := a.Connected(m.Context(), c.On, c.Run)
+		if err := a.Connect(m.Context(), c.On); err != nil {
+			return err
+		}
+		err := c.Run(m.Context(), a)
 		return cmp.Or(a.Unprinted, err)
 	}
 	return m
@@ -139,10 +141,13 @@ func (a *App) check(c *Command) error {
 	return a.Action.Check()
 }
 
-// Connected calls run with the database of a scope.
-func (a *App) Connected(ctx context.Context, on Scope, run func(context.Context, *App) error) error {
+// Connect sets a.DB to the database of a scope.
+func (a *App) Connect(ctx context.Context, on Scope) error {
 	if on == NoDatabase {
-		return run(ctx, a)
+		return nil
+	}
+	if _, err := a.Load(); err != nil || on == SettingsOnly {
+		return err
 	}
 	first := on == FirstDatabase && len(a.Labels()) > 1
 	if first {
@@ -160,17 +165,15 @@ func (a *App) Connected(ctx context.Context, on Scope, run func(context.Context,
 	if err != nil {
 		return err
 	}
-	defer all.Close()
-	a.DB = a.Database(all, cmp.Or(all.Get(a.Settings.Label()), all[0]), a.Logger(a.Settings))
-	a.Action.Database = a.Settings.Label()
+	label := a.Settings.Label()
+	d := cmp.Or(all.Get(label), all[0])
+	a.DB = a.Database(all, d, a.Logger(a.Settings))
+	a.Action.Database = label
 	if !whole {
-		err = Reach(ctx, url, a.DB.Pool)
+		err = Reach(ctx, url, d.Pool)
 	}
-	switch {
-	case err == nil:
-		return run(ctx, a)
-	case first:
-		return fmt.Errorf("not compared: database %s keeps the invoice lines: %w", a.Settings.Label(), err)
+	if err != nil && first {
+		return fmt.Errorf("not compared: database %s keeps the invoice lines: %w", label, err)
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync"
+	"sync/atomic"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/redact"
@@ -14,58 +14,22 @@ import (
 // console writes to standard error, without secrets. If log.format is json, it writes each line as a log record, so that
 // all output parses, whoever wrote it.
 type console struct {
-	lines *redact.Writer
-
-	mu      sync.Mutex
-	records *slog.Logger // nil: text
-	partial string
+	lines   *redact.Writer
+	records atomic.Pointer[slog.Logger] // nil: text
 }
 
+// Write expects whole lines.
 func (c *console) Write(p []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.records == nil {
+	records := c.records.Load()
+	if records == nil {
 		return c.lines.Write(p)
 	}
-	text := c.partial + string(p)
-	end := strings.LastIndexByte(text, '\n') + 1
-	c.partial = text[end:]
-	c.record(text[:end])
-	return len(p), nil
-}
-
-// record logs each line that isn't empty. The caller holds mu.
-func (c *console) record(text string) {
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(string(p)) {
 		if line = strings.TrimSpace(line); line != "" {
-			c.records.Info(line)
+			records.Info(line)
 		}
 	}
-}
-
-// as makes the console write lines as records.
-func (c *console) as(records *slog.Logger) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.records = records
-}
-
-// structured reports whether lines are written as records.
-func (c *console) structured() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.records != nil
-}
-
-// flush writes what doesn't end with a newline.
-func (c *console) flush() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.records != nil {
-		c.record(c.partial)
-		c.partial = ""
-	}
-	c.lines.Flush() //nolint:errcheck // there is nowhere to report it
+	return len(p), nil
 }
 
 // Logger returns a logger to standard error, with log.level and log.format.
@@ -86,12 +50,7 @@ func (a *App) Logger(c *config.Config) *slog.Logger {
 }
 
 // Log returns the logger for the settings in effect. Before they are loaded, it returns one that writes text.
-func (a *App) Log() *slog.Logger {
-	if known := a.logs.Load(); known != nil {
-		return known
-	}
-	return a.Logger(&config.Config{})
-}
+func (a *App) Log() *slog.Logger { return a.logs.Load() }
 
 // WithoutSecrets removes secrets from a listener's responses. Metrics have none, and may be compressed.
 func (a *App) WithoutSecrets(next http.Handler) http.Handler {

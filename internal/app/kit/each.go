@@ -72,10 +72,12 @@ func (j Each[T]) Run(ctx context.Context, a *App) error {
 		outcomes[i] = o
 	})
 	var failed []string
+	var failures Alike[Outcome[T]]
 	found := 0
 	for _, o := range outcomes {
 		if o.Error != "" {
 			failed = append(failed, o.Database)
+			failures.Add(Shape(o.Database, o.Error+o.Fix), o.Database, o)
 		} else {
 			found += j.Findings(o.Result)
 		}
@@ -86,7 +88,13 @@ func (j Each[T]) Run(ctx context.Context, a *App) error {
 	} else {
 		PrintAlike(w, outcomes, j.Print)
 	}
-	printFailed(w, outcomes)
+	for _, f := range failures.Groups {
+		w.Say("\nFAILED in %s: %s", f.First.Database, f.First.Error)
+		if f.First.Fix != "" {
+			w.Say("  → %s", f.First.Fix)
+		}
+		f.PrintOthers(w, "  ")
+	}
 	if failed != nil {
 		return fmt.Errorf("failed in %d of %d databases: %s", len(failed), len(all), config.Some(failed))
 	}
@@ -144,21 +152,5 @@ func PrintAlike[T any](w Text, outcomes []Outcome[T], print func(Text, T)) {
 		for line := range strings.Lines(t.First) {
 			fmt.Fprintln(w, strings.TrimRight("  "+line, " \n"))
 		}
-	}
-}
-
-func printFailed[T any](w Text, outcomes []Outcome[T]) {
-	var failures Alike[Outcome[T]]
-	for _, o := range outcomes {
-		if o.Error != "" {
-			failures.Add(Shape(o.Database, o.Error+o.Fix), o.Database, o)
-		}
-	}
-	for _, f := range failures.Groups {
-		w.Say("\nFAILED in %s: %s", f.First.Database, f.First.Error)
-		if f.First.Fix != "" {
-			w.Say("  → %s", f.First.Fix)
-		}
-		f.PrintOthers(w, "  ")
 	}
 }

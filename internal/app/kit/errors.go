@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -23,20 +22,19 @@ import (
 )
 
 // complain prints the error of a command, and what to do about it.
-func (a *App) complain(root *cobra.Command, args []string, err error) {
-	if a.logs.Load() == nil {
+func (a *App) complain(called *cobra.Command, err error) {
+	if !a.began {
 		a.Load() //nolint:errcheck // only log.format matters here
 	}
 	text, hint := err.Error(), cmp.Or(a.holders(err), doctor.Explain(err))
 	if !a.began || Misused(err) {
-		text = withoutArguments(root, args, a.Labels(), text)
+		text = a.withoutArguments(called.Root(), text)
 	}
 	text, hint = a.Settings.Advise(text), a.Settings.Advise(hint)
 	if !a.began {
-		hint = fmt.Sprintf("Run %s --help for usage.", a.called(root, args))
+		hint = fmt.Sprintf("Run %s --help for usage.", called.CommandPath())
 	}
-	if a.console.structured() {
-		log := a.Log()
+	if log := a.console.records.Load(); log != nil {
 		if hint != "" {
 			log = log.With("fix", hint)
 		}
@@ -84,33 +82,28 @@ func Misused(err error) bool {
 	return errors.As(err, &input) || errors.As(err, &name) || errors.As(err, &lane)
 }
 
-// findingsError ends a command that has done its work and has already printed what it found.
-type findingsError struct{ count int }
-
-func (e *findingsError) Error() string { return fmt.Sprintf("%d findings", e.count) }
+// errFindings ends a command that has done its work and has already printed what it found.
+var errFindings = errors.New("there are findings")
 
 // Findings returns an error for n findings, nil for none.
 func Findings(n int) error {
 	if n == 0 {
 		return nil
 	}
-	return &findingsError{n}
-}
-
-// called returns the path of the command that args name, as far as they name one.
-func (a *App) called(root *cobra.Command, args []string) string {
-	command, _, err := root.Find(args)
-	if err != nil || command == nil {
-		command = root
-	}
-	return command.CommandPath()
+	return errFindings
 }
 
 // withoutArguments removes from an error about the command line the arguments that may be secrets: a misplaced argument
 // often is one.
-func withoutArguments(root *cobra.Command, args, labels []string, text string) string {
-	known := slices.Concat(words(root), StateNames(), labels)
-	for _, arg := range args {
+func (a *App) withoutArguments(root *cobra.Command, text string) string {
+	known := append(StateNames(), a.Labels()...)
+	add := func(f *pflag.Flag) { known = append(known, f.Name) }
+	for _, c := range Tree(root) {
+		known = append(known, c.Name())
+		c.Flags().VisitAll(add)
+		c.PersistentFlags().VisitAll(add)
+	}
+	for _, arg := range a.args {
 		whole := strings.TrimLeft(arg, "-")
 		name, value, _ := strings.Cut(whole, "=")
 		for _, part := range []string{whole, value, name} {
@@ -123,26 +116,13 @@ func withoutArguments(root *cobra.Command, args, labels []string, text string) s
 	return text
 }
 
-// words returns the names of all commands and flags.
-func words(c *cobra.Command) []string {
-	out := []string{c.Name()}
-	add := func(f *pflag.Flag) { out = append(out, f.Name) }
-	c.Flags().VisitAll(add)
-	c.PersistentFlags().VisitAll(add)
-	for _, below := range c.Commands() {
-		out = append(out, words(below)...)
-	}
-	return out
-}
-
 func (a *App) exitCode(err error) int {
 	var setting *config.Error
-	var found *findingsError
 	var unsettled *relay.UnsettledError
 	switch {
 	case !a.began, Misused(err), errors.As(err, &setting):
 		return ExitUsage
-	case errors.As(err, &found), errors.As(err, &unsettled):
+	case errors.Is(err, errFindings), errors.As(err, &unsettled):
 		return ExitFindings
 	}
 	return ExitFailed
@@ -176,12 +156,10 @@ func (a *App) holders(err error) string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lockWait)
 	defer cancel()
-	pool, unreachable := a.Pool(ctx)
-	if unreachable != nil {
+	if a.Connect(ctx, OneDatabase) != nil {
 		return ""
 	}
-	defer pool.Close()
-	holders, unknown := machine.Holders(ctx, pool)
+	holders, unknown := machine.Holders(ctx, a.DB)
 	if unknown != nil {
 		return ""
 	}
@@ -198,4 +176,13 @@ func StateNames() (names []string) {
 		names = append(names, string(s))
 	}
 	return names
+}
+
+// Tree returns a command and all commands below it.
+func Tree(c *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{c}
+	for _, below := range c.Commands() {
+		all = append(all, Tree(below)...)
+	}
+	return all
 }

@@ -16,19 +16,19 @@ func (a *App) Execute(ctx context.Context, build func(*App) *cobra.Command, args
 			crash.Tell(a.Log(), cause)
 			code = ExitFailed
 		}
-		a.console.flush()
-		a.output.Flush() //nolint:errcheck // there is nowhere to report it
+		a.console.lines.Flush() //nolint:errcheck // there is nowhere to report it
+		a.output.Flush()        //nolint:errcheck // there is nowhere to report it
 	}()
+	defer func() { a.all.Close() }()
 	a.args = args
 	root := build(a)
 	root.SetArgs(append([]string{}, args...)) // nil would mean those of the process
-	err := root.ExecuteContext(ctx)
+	called, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return ExitOK
 	}
-	var reported *findingsError
-	if !errors.As(err, &reported) {
-		a.complain(root, args, err)
+	if !errors.Is(err, errFindings) {
+		a.complain(called, err)
 	}
 	return a.exitCode(err)
 }
@@ -38,9 +38,11 @@ func (a *App) Root(c *Command) *cobra.Command {
 	root := a.Mount(c)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.PersistentPreRun = func(c *cobra.Command, _ []string) {
+	root.PersistentPreRun = func(c *cobra.Command, args []string) {
 		a.began = true
+		a.Cobra = c
 		a.command = c.CommandPath()
+		a.Args = args
 		a.Load() //nolint:errcheck // sets log.format before the first line; a command that needs more calls it again
 	}
 	root.SetIn(a.Stdin)

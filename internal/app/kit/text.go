@@ -37,9 +37,12 @@ func (w Text) Say(format string, args ...any) {
 	fmt.Fprintln(w, fmt.Sprintf(format, args...))
 }
 
+// Time writes a time as Say and tables do.
+func Time(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
 func cell(value any) string {
 	if t, ok := value.(time.Time); ok {
-		return t.UTC().Format(time.RFC3339)
+		return Time(t)
 	}
 	return sanitize.Line(fmt.Sprint(value))
 }

@@ -50,9 +50,8 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			if err != nil {
 				return err
 			}
-			defer all.Close()
 			if len(all) == 1 {
-				if err := kit.Reach(ctx, all[0].Settings.Database.URL, all[0].Pool); err != nil {
+				if err := a.Connect(ctx, kit.OneDatabase); err != nil {
 					return err
 				}
 			}
@@ -124,27 +123,29 @@ func printBills(w kit.Text, r *explain.Report, days, hours bool) {
 }
 
 // figures are lines with a name, a number and a remark.
-type figures [][3]string
+type figures []figure
+
+type figure struct{ name, number, remark string }
 
 func (f *figures) add(name string, quantity decimal.Decimal, remark string) {
-	*f = append(*f, [3]string{name, explain.Number(quantity), remark})
+	*f = append(*f, figure{name: name, number: explain.Number(quantity), remark: remark})
 }
 
 func (f *figures) steps(steps explain.Steps) {
 	for _, s := range steps {
-		*f = append(*f, [3]string{"  " + s.Name, s.Signed(), s.Why})
+		*f = append(*f, figure{name: "  " + s.Name, number: s.Signed(), remark: s.Why})
 	}
 }
 
 // print aligns the numbers at the right.
 func (f figures) print(w kit.Text) {
 	var names, numbers int
-	for i := range f {
-		f[i][0] = f[i][0][:len(f[i][0])-len(strings.TrimLeft(f[i][0], " "))] + sanitize.Line(strings.TrimLeft(f[i][0], " "))
-		names, numbers = max(names, len([]rune(f[i][0]))), max(numbers, len(f[i][1]))
+	for _, l := range f {
+		names = max(names, len([]rune(l.name)))
+		numbers = max(numbers, len(l.number))
 	}
-	for _, line := range f {
-		fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("  %-*s  %*s  %s", names, line[0], numbers, line[1], sanitize.Line(line[2])), " "))
+	for _, l := range f {
+		w.Say("%s", strings.TrimRight(fmt.Sprintf("  %-*s  %*s  %s", names, l.name, numbers, l.number, l.remark), " "))
 	}
 }
 

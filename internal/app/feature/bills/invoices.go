@@ -8,11 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -21,9 +20,8 @@ import (
 
 // invoicesCommand returns weir invoices, which compares finalized invoices with the items.
 func invoicesCommand() *kit.Command {
-	var q invoice.Query
-	var lane, since string
-	var age time.Duration
+	var q invoiceQuery
+	var since string
 	c := &kit.Command{
 		Use:   "invoices",
 		Short: "Compare finalized invoices with the items",
@@ -40,18 +38,16 @@ The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something 
 		Example: `  weir invoices
   weir invoices --customer cus_42 --since 90d --json`,
 		Check: func(*kit.App) (err error) {
-			age, err = units.ParseDuration(since)
-			if err != nil || age <= 0 {
+			q.age, err = units.ParseDuration(since)
+			if err != nil || q.age <= 0 {
 				return action.Inputf("--since %q: write a duration such as 40d", since)
 			}
 			return nil
 		},
-		On: kit.FirstDatabase,
-		Run: func(ctx context.Context, a *kit.App) error {
-			return invoices(ctx, a, lane, age, q)
-		},
+		On:  kit.FirstDatabase,
+		Run: q.run,
 	}
-	c.StringVar(&lane, "lane", "", "only this `lane` (default: all that bill)")
+	c.StringVar(&q.lane, "lane", "", "only this `lane` (default: all that bill)")
 	c.StringVar(&q.Customer, "customer", "", "only this `customer`, by id or ingest alias")
 	c.StringVar(&q.Invoice, "invoice", "", "only the invoice with this `id`, whatever its age")
 	c.StringVar(&q.Meter, "meter", "", "only lines of the meter with this `event_name`")
@@ -61,21 +57,28 @@ The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something 
 	return c
 }
 
-// invoices compares the invoices that are younger than age, and stores the results if the role may.
-func invoices(ctx context.Context, a *kit.App, lane string, age time.Duration, q invoice.Query) (err error) {
-	if q.Since, err = invoice.Ago(ctx, a.DB.Pool, age); err != nil {
+// invoiceQuery holds the flags of weir invoices.
+type invoiceQuery struct {
+	invoice.Query
+	lane string
+	age  time.Duration
+}
+
+// run compares the invoices that are younger than age, and stores the results if the role may.
+func (q *invoiceQuery) run(ctx context.Context, a *kit.App) (err error) {
+	if q.Since, err = invoice.Ago(ctx, a.DB.Pool, q.age); err != nil {
 		return err
 	}
 	var found []LaneInvoices
-	for _, name := range a.DB.BillingLanes(lane) {
-		report, err := compareInvoices(ctx, a.DB, name, q)
+	for _, name := range a.DB.BillingLanes(q.lane) {
+		report, err := compareInvoices(ctx, a.DB, name, q.Query)
 		if err != nil {
 			return fmt.Errorf("lane %s: %w", name, err)
 		}
 		found = append(found, LaneInvoices{Lane: name, Report: report})
 	}
 	if len(found) == 0 {
-		return action.Inputf("there is no %s lane %s: weir config show lists the lanes", a.Settings.Provider(""), lane)
+		return action.Inputf("there is no %s lane %s: weir config show lists the lanes", a.Settings.Provider(""), q.lane)
 	}
 	w := a.Result(map[string]any{"lanes": found})
 	differ := 0
@@ -91,8 +94,7 @@ func invoices(ctx context.Context, a *kit.App, lane string, age time.Duration, q
 
 func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 	t := w.Table("INVOICE", "CUSTOMER", "METER", "FROM", "TO", "WEIR", "INVOICED", "RESULT", "WHY")
-	for i := range l.Lines {
-		r := &l.Lines[i]
+	for _, r := range l.Lines {
 		expected, result, details := "-", "not compared", []string{r.Why}
 		if r.Status != invoice.NotCompared {
 			expected, result, details = r.Expected.Decimal.String(), "equal", nil
@@ -174,7 +176,7 @@ func spend(ctx context.Context, db *admin.Database, lane string, requests int) e
 
 // ifAllowed returns err, unless it says that the role lacks a privilege, or that the transaction is read-only.
 func ifAllowed(err error) error {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == "42501" || pg.Code == "25006") {
+	if pgerr.Is(err, "42501", "25006") {
 		return nil
 	}
 	return err

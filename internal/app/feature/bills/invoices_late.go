@@ -72,8 +72,7 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 
 func printLate(w kit.Text, lines []LateLine) {
 	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "UNBILLED", "MISSED", "WHY")
-	for i := range lines {
-		l := &lines[i]
+	for _, l := range lines {
 		var why []string
 		for _, c := range l.Causes {
 			why = append(why, causeText(c))
@@ -91,10 +90,8 @@ func printLate(w kit.Text, lines []LateLine) {
 }
 
 func invoicesCarryCommand() *kit.Command {
-	var maxRequests int
-	c := settleCommand("carry", "carried forward", func(ctx context.Context, db *admin.Database) Planner {
-		return carrier(ctx, db, maxRequests)
-	})
+	s := &settlement{carry: true, done: "carried forward", lanes: map[string]invoice.Config{}}
+	c := s.command("carry")
 	c.Short = "Bill usage that missed its invoice in the current period"
 	c.Long = `Bill usage that missed its invoice in the customer's current period, once, and at that period's
 price. This can't be undone. First check that nobody has billed it by hand. If an invoice was
@@ -102,14 +99,13 @@ regenerated after usage was carried from it, this takes that usage back.
 
 It reads each line's invoice again, shows what it would do, and prints a token:
 --yes --token --reason does it.`
-	c.PositiveVar(&maxRequests, "max-requests", 1000, "maximum number of requests to the provider")
+	c.PositiveVar(&s.budget.Max, "max-requests", 1000, "maximum number of requests to the provider")
 	return c
 }
 
 func invoicesWriteOffCommand() *kit.Command {
-	c := settleCommand("write-off", "written off", func(context.Context, *admin.Database) Planner {
-		return func(s *invoice.Stored) (*invoice.Settlement, error) { return invoice.PlanWriteOff(s), nil }
-	})
+	s := &settlement{done: "written off"}
+	c := s.command("write-off")
 	c.Short = "Accept that an invoice differs from the usage"
 	c.Long = `Accept a difference that you waive, or have corrected by hand. Nothing is sent. This can't be
 undone. Usage that arrives later is listed again.
@@ -118,23 +114,30 @@ It shows what it would do, and prints a token: --yes --token --reason does it.`
 	return c
 }
 
-func settleCommand(verb, done string, planner func(context.Context, *admin.Database) Planner) *kit.Command {
-	var filter invoice.Filter
+// settlement is a run of weir invoices carry, or of write-off.
+type settlement struct {
+	filter invoice.Filter
+	carry  bool
+	done   string // says what becomes of the usage
+	budget invoice.Budget
+	lanes  map[string]invoice.Config // those that are open
+}
+
+func (s *settlement) command(verb string) *kit.Command {
 	c := &kit.Command{
 		Use:     verb,
 		Example: "  weir invoices " + verb + " --customer cus_42",
 		Confirm: action.Signed,
 		On:      kit.FirstDatabase,
-		Run: func(ctx context.Context, a *kit.App) error {
-			return settle(ctx, a, filter, planner(ctx, a.DB), done)
-		},
+		Run:     s.run,
 	}
-	lineFlags(c, &filter)
+	lineFlags(c, &s.filter)
 	return c
 }
 
-// settle settles the lines that a filter selects. done says how.
-func settle(ctx context.Context, a *kit.App, f invoice.Filter, plan Planner, done string) error {
+// run settles the lines that the filter selects.
+func (s *settlement) run(ctx context.Context, a *kit.App) error {
+	f := s.filter
 	act := &a.Action
 	lines, err := lateUsage(ctx, a.DB, f)
 	if err != nil {
@@ -149,7 +152,7 @@ func settle(ctx context.Context, a *kit.App, f invoice.Filter, plan Planner, don
 	var plans []*invoice.Settlement
 	var result action.Changes[invoice.Decision]
 	for _, l := range lines {
-		p, err := plan(&l.Stored)
+		p, err := s.plan(ctx, a.DB, &l.Stored)
 		if err != nil {
 			return fmt.Errorf("%s: %w", act.Name, err)
 		}
@@ -157,7 +160,7 @@ func settle(ctx context.Context, a *kit.App, f invoice.Filter, plan Planner, don
 		result.Changes = append(result.Changes, p.Decision)
 	}
 	if !slices.ContainsFunc(result.Changes, func(d invoice.Decision) bool { return d.Refused == "" }) {
-		printDecisions(a.Result(result), result.Changes, done)
+		printDecisions(a.Result(result), result.Changes, s.done)
 		return errors.New("none of this usage can be carried forward: correct the bill by hand, and use weir invoices write-off")
 	}
 	words := action.Selection("unsettled", "invoice lines",
@@ -176,8 +179,8 @@ func settle(ctx context.Context, a *kit.App, f invoice.Filter, plan Planner, don
 	}
 	result.Outcome = act.Outcome
 	w := a.Result(result)
-	printDecisions(w, result.Changes, done)
-	a.Conclude(w, "This usage is %s.", done)
+	printDecisions(w, result.Changes, s.done)
+	a.Conclude(w, "This usage is %s.", s.done)
 	return nil
 }
 
@@ -257,26 +260,24 @@ func lateUsage(ctx context.Context, db *admin.Database, f invoice.Filter) ([]Lat
 	return lateLines(stored), err
 }
 
-// Planner says how a line is settled.
-type Planner func(*invoice.Stored) (*invoice.Settlement, error)
-
-// carrier returns a Planner that asks the provider about a line again, and bills what it lacks in the current period.
-func carrier(ctx context.Context, db *admin.Database, maxRequests int) Planner {
-	opened := map[string]invoice.Config{}
-	budget := &invoice.Budget{Max: maxRequests}
-	return func(s *invoice.Stored) (_ *invoice.Settlement, err error) {
-		l, known := opened[s.Lane]
-		if !known {
-			if l, err = invoiceLane(db, s.Lane); err != nil {
-				return nil, err
-			}
-			opened[s.Lane] = l
-		}
-		before := budget.Used
-		plan, err := invoice.PlanCarry(ctx, l, s, budget)
-		if err != nil && budget.Used >= budget.Max {
-			err = fmt.Errorf("%w: raise --max-requests, or select fewer lines", err)
-		}
-		return plan, cmp.Or(err, spend(ctx, db, s.Lane, budget.Used-before))
+// plan says how a line is settled. Before it carries usage forward, it asks the provider about the line again.
+func (s *settlement) plan(
+	ctx context.Context, db *admin.Database, line *invoice.Stored,
+) (plan *invoice.Settlement, err error) {
+	if !s.carry {
+		return invoice.PlanWriteOff(line), nil
 	}
+	l, known := s.lanes[line.Lane]
+	if !known {
+		if l, err = invoiceLane(db, line.Lane); err != nil {
+			return nil, err
+		}
+		s.lanes[line.Lane] = l
+	}
+	before := s.budget.Used
+	plan, err = invoice.PlanCarry(ctx, l, line, &s.budget)
+	if err != nil && s.budget.Used >= s.budget.Max {
+		err = fmt.Errorf("%w: raise --max-requests, or select fewer lines", err)
+	}
+	return plan, cmp.Or(err, spend(ctx, db, line.Lane, s.budget.Used-before))
 }

@@ -116,20 +116,11 @@ func (r *reconciliation) run(ctx context.Context, a *kit.App) error {
 	if err != nil {
 		return err
 	}
-	r.print(a.Result(map[string]any{"applied": r.apply, "lanes": found}), a.DB.Settings, found)
-	differ := 0
-	for _, l := range found {
-		differ += min(l.Incomparable[r.Meter], 1) // it was asked for by name
-		for i := range l.Comparisons {
-			if s := l.Comparisons[i].Status; s == reconcile.Differs || s == reconcile.Unclear {
-				differ++
-			}
-		}
-	}
-	return kit.Findings(differ)
+	return kit.Findings(r.print(a.Result(map[string]any{"applied": r.apply, "lanes": found}), a.DB.Settings, found))
 }
 
-func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admin.LaneExamination) {
+// print returns the number of findings.
+func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admin.LaneExamination) (differ int) {
 	for _, l := range lanes {
 		count := map[reconcile.Status]int{}
 		items, provider := 0, settings.Provider(l.Lane)
@@ -144,7 +135,8 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 				}
 			}
 			t.Row(f.Hour.Format("2006-01-02T15:04Z"), f.Customer, f.Meter, f.Formula,
-				f.Expected, f.Found, standing(f, provider), explained(f.Status, f.Side(), f.Why, f.Candidates))
+				f.Expected, f.Found, standing(f, provider),
+				explained(f.Status == reconcile.Differs && f.Side() == "provider", f.Why, f.Candidates))
 		}
 		t.PrintBetween("", "\n")
 		w.Say("lane %s: %s compared with %s: %d agree, %d differ, %d unclear, %d in flight.", l.Lane,
@@ -153,6 +145,8 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 		if n := count[reconcile.Forgotten]; n > 0 {
 			w.Say("%s can't be compared any more: see docs/retention.md.", units.Plural(n, "hour"))
 		}
+		// A meter that can't be compared is a finding if it was asked for by name.
+		differ += count[reconcile.Differs] + count[reconcile.Unclear] + min(l.Incomparable[r.Meter], 1)
 		skipped := l.Skipped
 		for _, meter := range slices.Sorted(maps.Keys(l.Incomparable)) {
 			skipped -= l.Incomparable[meter]
@@ -168,6 +162,7 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 			w.Say("Would confirm %s. Nothing was changed. To do it, add --apply.", units.Plural(items, "item"))
 		}
 	}
+	return differ
 }
 
 // standing returns the result of a comparison in words.

@@ -51,8 +51,7 @@ func printDrifts(a *kit.App, w kit.Text, drifts []reconcile.Drift) {
 	}
 	t := w.Table("LANE", "HOUR", "CUSTOMER", "METER", "WEIR", strings.ToUpper(a.Settings.Provider("")), "STATE", "POSSIBLE CAUSE")
 	gone := false
-	for i := range drifts {
-		d := &drifts[i]
+	for _, d := range drifts {
 		state := "open"
 		switch {
 		case d.Acknowledgement != nil && d.AcknowledgedBy != nil:
@@ -60,16 +59,12 @@ func printDrifts(a *kit.App, w kit.Text, drifts []reconcile.Drift) {
 		case d.ResolvedAt != nil:
 			state = "resolved"
 		}
-		standing := reconcile.Differs
-		if d.Side == "unclear" {
-			standing = reconcile.Unclear
-		}
 		lane := d.Exporter
 		if a.Settings.Lanes[lane] == nil {
 			lane, gone = lane+" *", true
 		}
 		t.Row(lane, d.Hour.Format("2006-01-02T15:04Z"), d.Customer, d.Meter, d.Expected, d.Found, state,
-			explained(standing, d.Side, d.Why, d.Candidates))
+			explained(d.Side == "provider", d.Why, d.Candidates))
 	}
 	t.Print()
 	if gone {
@@ -91,24 +86,22 @@ func printFailures(w kit.Text, failures []reconcile.ReportedItem) {
 }
 
 // explained returns what could have caused a difference. It names items only if no other cause is as likely.
-func explained(s reconcile.Status, side, why string, candidates []reconcile.Candidate) string {
+// surplus says that the provider has more than weir.
+func explained(surplus bool, why string, candidates []reconcile.Candidate) string {
 	switch {
 	case why != "":
 		return why
-	case len(candidates) == 0 && s == reconcile.Differs && side == "provider":
+	case len(candidates) == 0 && surplus:
 		return "no item of weir's: somebody else may report usage here"
 	}
-	text := ""
-	for i, c := range candidates {
-		if i == 3 {
-			return fmt.Sprintf("%s, and %d more", text, len(candidates)-i)
-		}
-		if i > 0 {
-			text += ", "
-		}
-		text += fmt.Sprintf("%s (%s)", candidateName(c), c.State)
+	var names []string
+	for _, c := range candidates {
+		names = append(names, fmt.Sprintf("%s (%s)", candidateName(c), c.State))
 	}
-	return text
+	if more := len(names) - 3; more > 0 {
+		names = append(names[:3], fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(names, ", ")
 }
 
 // candidateName returns the id of a candidate, and its database if there are several.

@@ -81,11 +81,10 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 
 // listRemovable lists the items that the rules would remove now, a page at a time, oldest first.
 func listRemovable(ctx context.Context, a *kit.App, rules ...machine.Retention) error {
-	store := machine.NewStore(a.DB, a.Settings.Policy)
 	listed := 0
 	for _, r := range rules {
 		for after := int64(0); ; {
-			page, err := store.RemovableRecords(ctx, r, after, 1000)
+			page, err := a.DB.Store().RemovableRecords(ctx, r, after, 1000)
 			if err != nil {
 				return err
 			}
@@ -133,7 +132,7 @@ func collect(ctx context.Context, a *kit.App, rule machine.Retention, keep strin
 	if rule.At, err = a.Action.Time(ctx, a.DB); err != nil {
 		return err
 	}
-	detail, err := machine.NewStore(a.DB, a.Settings.Policy).Removable(ctx, rule, 0, math.MaxInt64)
+	detail, err := a.DB.Store().Removable(ctx, rule, 0, math.MaxInt64)
 	if err != nil {
 		return err
 	}
@@ -207,10 +206,9 @@ const removedSpan = 5000
 
 // remove removes items and messages in short transactions.
 func remove(ctx context.Context, a *kit.App, r machine.Retention, before time.Time, old []Handled) (err error) {
-	store := machine.NewStore(a.DB, a.Settings.Policy)
 	done := Removal{Performed: true}
 	var refused machine.RowErrors
-	if done.Items, err = store.RemoveAll(ctx, r, removedSpan); refused.Keep(err) != nil {
+	if done.Items, err = a.DB.Store().RemoveAll(ctx, r, removedSpan); refused.Keep(err) != nil {
 		return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(done.Items, "item"), err)
 	}
 	for _, h := range old {

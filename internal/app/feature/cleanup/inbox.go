@@ -20,15 +20,13 @@ import (
 
 // inboxCommand returns weir inbox, which shows and removes the records of handled messages.
 func inboxCommand() *kit.Command {
-	return kit.Group("inbox", "Show or prune the records of messages that consumers have handled", inboxStatusCommand(), inboxPruneCommand())
-}
-
-func inboxStatusCommand() *kit.Command {
-	return &kit.Command{
+	status := &kit.Command{
 		Use:   "status",
 		Short: "Count the records of each consumer",
 		Run:   listConsumers,
 	}
+	return kit.Group("inbox", "Show or prune the records of messages that consumers have handled",
+		status, inboxPruneCommand())
 }
 
 // Consumer is a line of weir inbox status.

@@ -6,7 +6,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
 )
 
 // retentionCommand returns weir retention, which previews what relays remove by themselves.
@@ -30,7 +29,7 @@ before you configure it.`,
 			}
 			rules := []Rule{}
 			for _, r := range removals {
-				old, err := retention.Count(ctx, machine.NewStore(a.DB, a.Settings.Policy), r, 0)
+				old, err := retention.Count(ctx, a.DB.Store(), r, 0)
 				if err != nil {
 					return err
 				}

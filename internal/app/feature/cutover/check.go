@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -51,14 +52,14 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 	for _, p := range parted {
 		found := in.Add("cutover.edges_changed", health.Bad, "put back the edge at that time if it was right; otherwise check the tenant's invoice, and correct it at the provider",
 			"edges have changed after a cutover, so max or unique may be billed twice or in part: the reporter changes within %s, such as that of %s for %s at %s",
-			units.Plural(int(p.Of), "billing period"), p.Meter, p.TenantKey, p.At.UTC().Format(time.RFC3339))
+			units.Plural(int(p.Of), "billing period"), p.Meter, p.TenantKey, kit.Time(p.At))
 		found.Subject = health.Subject{Meter: p.Meter, Tenant: p.TenantKey}
 	}
 	late, err := count.ReadOverdue(ctx, in.DB, overdueFor, 1)
 	for _, o := range late {
 		found := in.Add("cutover.late_usage", health.Warn, "weir usage compare lists it, and shows whether the provider has it; if not, report it with the old job, or enqueue it",
 			"usage from before a cutover has arrived after it, in %s, such as %s of %s for %s at %s: weir doesn't bill it, and the old job may have missed it",
-			units.Plural(int(o.Of), "window"), o.Amount, o.Meter, o.TenantKey, o.From.UTC().Format(time.RFC3339))
+			units.Plural(int(o.Of), "window"), o.Amount, o.Meter, o.TenantKey, kit.Time(o.From))
 		found.Subject = health.Subject{Meter: o.Meter, Tenant: o.TenantKey}
 		found.Amount = fmt.Sprint(o.Amount)
 	}
@@ -89,7 +90,7 @@ func checkWatch(in *monitor.Inspection, w reconcile.Watch) {
 	if k := w.Example; k != nil {
 		found := in.Add("cutover.two_reporters", health.Bad, "stop that job; weir usage compare lists the hours. Take its usage back at the provider, or accept it with weir reconcile --acknowledge",
 			"another job still reports to lane %s after the cutover, so customers pay twice: in %s so far, such as %s on %s at %s",
-			w.Lane, units.Plural(int(w.Doubled), "hour"), k.Customer, k.Meter, k.Hour.UTC().Format(time.RFC3339))
+			w.Lane, units.Plural(int(w.Doubled), "hour"), k.Customer, k.Meter, kit.Time(k.Hour))
 		found.Subject = health.Subject{Meter: k.Meter, Customer: k.Customer}
 	}
 	if len(w.Unlike) > 0 {

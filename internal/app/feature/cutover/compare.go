@@ -34,8 +34,7 @@ of a customer on a meter, the busiest first. The exit status is 3 if an hour dif
 			if err != nil {
 				return err
 			}
-			PrintReporters(a.Result(found), found)
-			return kit.Findings(found.Differing())
+			return kit.Findings(PrintReporters(a.Result(found), found))
 		},
 	}
 	c.StringVar(&lane, "lane", "", "only this `lane` (default: all whose provider has sums)")
@@ -45,8 +44,8 @@ of a customer on a meter, the busiest first. The exit status is 3 if an hour dif
 	return c
 }
 
-// PrintReporters prints the result of weir usage compare.
-func PrintReporters(w kit.Text, found *Reporters) {
+// PrintReporters prints the result of weir usage compare, and returns the number of hours that differ.
+func PrintReporters(w kit.Text, found *Reporters) (findings int) {
 	if len(found.Lanes) == 0 {
 		w.Say("Nothing was compared: no such customer is on a meter that is in shadow mode or has a cutover, in a lane whose provider has sums.")
 	}
@@ -82,6 +81,7 @@ func PrintReporters(w kit.Text, found *Reporters) {
 				notes = append(notes, fmt.Sprintf("%s has %s in weir, and %s at the provider", name, s.Weir, s.Provider))
 			}
 		}
+		findings += differ + doubled
 		t.PrintBetween("", "")
 		for _, note := range notes {
 			w.Say("%s.", note)
@@ -106,6 +106,7 @@ func PrintReporters(w kit.Text, found *Reporters) {
 			w.Say("These are the latest of %d windows. All have late_at in weir.windows.", found.LateWindows)
 		}
 	}
+	return findings
 }
 
 // Reporters is weir's count beside what other jobs have reported.
@@ -120,16 +121,6 @@ type Reporters struct {
 type LaneReporters struct {
 	Lane string `json:"lane"`
 	*reconcile.Reporters
-}
-
-// Differing returns the number of hours that differ.
-func (r *Reporters) Differing() (n int) {
-	for _, l := range r.Lanes {
-		for _, s := range l.Series {
-			n += len(s.Differ) + len(s.Doubled)
-		}
-	}
-	return n
 }
 
 // compare compares the meters that have cutovers with the provider's sums, in one lane or in all.

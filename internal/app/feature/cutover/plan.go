@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
@@ -90,7 +91,7 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 		}
 		c.Schedules, fresh[name] = append(c.Schedules, next), !next.Same(was)
 		if fresh[name] && !act.Yes {
-			c.Warnings = append(c.Warnings, doubts(ctx, db, was, next, r.At, r.Tenants)...)
+			c.Warnings = append(c.Warnings, doubts(ctx, db, was, next, r)...)
 		}
 		for _, row := range next.Cutovers {
 			text, _ := json.Marshal([]any{name, row.TenantKey, row.At, row.Route, row.Copy}) // texts and times: it can't fail
@@ -113,7 +114,7 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 				return nil, err
 			}
 			if e.SentUntil != nil && fresh[s.Meter] {
-				return nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, e.SentUntil.UTC().Format(time.RFC3339))
+				return nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, kit.Time(*e.SentUntil))
 			}
 			if e.Changed {
 				changes = append(changes, Change{Database: db.All[i].Label, Meter: s.Meter, Effect: e})
@@ -177,7 +178,7 @@ func risksOf(changes []Change) []string {
 			all = append(all, fmt.Sprintf("the cutover of %s is in the past: whatever another job has reported for the time since then is billed twice", of))
 		}
 		if c.SentUntil != nil {
-			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, c.SentUntil.UTC().Format(time.RFC3339)))
+			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, kit.Time(*c.SentUntil)))
 		}
 	}
 	return all
@@ -313,7 +314,7 @@ func (r request) words(meters []string) string {
 	if len(r.Tenants) > 0 {
 		text += ", tenants " + strings.Join(r.Tenants, ", ")
 	}
-	text += ", from " + r.At.UTC().Format(time.RFC3339)
+	text += ", from " + kit.Time(r.At)
 	switch {
 	case r.Back:
 		text += ", back to another reporter"

@@ -14,10 +14,10 @@ import (
 // targetPatience is how long a preview waits for a provider's meters.
 const targetPatience = 15 * time.Second
 
-// doubts returns what looks like a mistake in the cutover at a time that makes the schedule next of was.
-func doubts(ctx context.Context, db *admin.Database, was, next count.Schedule, at time.Time, tenants []string) (warnings []string) {
+// doubts returns what looks like a mistake in the request that makes the schedule next of was.
+func doubts(ctx context.Context, db *admin.Database, was, next count.Schedule, r request) (warnings []string) {
 	i := slices.IndexFunc(next.Cutovers, func(c count.Cutover) bool {
-		return c.At.Equal(at) && (len(tenants) == 0 || c.TenantKey == tenants[0])
+		return c.At.Equal(r.At) && (len(r.Tenants) == 0 || c.TenantKey == r.Tenants[0])
 	})
 	if next.Cutovers[i].Route == nil {
 		return wayBack(was)

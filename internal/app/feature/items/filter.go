@@ -8,8 +8,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/base/setting"
-	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -39,15 +37,4 @@ func addAddress(f *machine.Filter, text string) error {
 	f.Attention = f.Attention || queue
 	values.Del("n") // the size of a page selects nothing
 	return admin.AddFilter(f, values)
-}
-
-// addStates refuses a state that the machine doesn't have.
-func addStates(f *machine.Filter, texts []string) error {
-	for _, text := range texts {
-		if err := setting.Known(text, kit.StateNames()); err != nil {
-			return action.Inputf("--state %v", err)
-		}
-		f.States = append(f.States, machine.State(text))
-	}
-	return nil
 }

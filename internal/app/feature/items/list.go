@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
@@ -36,8 +37,11 @@ prints a line for each new or changed item. Changes that don't last until the ne
   weir list --filter 'https://weir.example.com/queue?state=quarantined&tenant=t_42'
   weir list --attention --format csv > queue.csv`,
 		Check: func(a *kit.App) (err error) {
-			if err := addStates(&f, states); err != nil {
-				return err
+			for _, text := range states {
+				if err := setting.Known(text, kit.StateNames()); err != nil {
+					return action.Inputf("--state %v", err)
+				}
+				f.States = append(f.States, machine.State(text))
 			}
 			if f.Limit, err = l.resolve(a); err != nil {
 				return err

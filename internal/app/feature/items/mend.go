@@ -40,10 +40,9 @@ type Mending struct {
 }
 
 func mend(ctx context.Context, a *kit.App) error {
-	store := machine.NewStore(a.DB, a.Settings.Policy)
 	var m Mending
 	var torn []int64
-	_, err := store.Mismatches(ctx, func(found machine.Mismatch) {
+	_, err := a.DB.Store().Mismatches(ctx, func(found machine.Mismatch) {
 		m.Unstaged += int64(len(found.Unstaged))
 		m.Orphaned += int64(len(found.Orphaned))
 		torn = append(append(torn, found.Unstaged...), found.Orphaned...)
@@ -55,7 +54,7 @@ func mend(ctx context.Context, a *kit.App) error {
 	err = a.Action.Do(func() error {
 		m = Mending{Performed: true}
 		for part := range slices.Chunk(torn, machine.ComparePage) {
-			unstaged, orphaned, err := store.Mend(ctx, part)
+			unstaged, orphaned, err := a.DB.Store().Mend(ctx, part)
 			if err != nil {
 				return err
 			}

@@ -58,9 +58,9 @@ func printItem(w kit.Text, it *admin.Item) {
 			return ""
 		}
 		if left := t.Sub(it.Now); left > 0 {
-			return t.UTC().Format(time.RFC3339) + " (in " + units.Age(left) + ")"
+			return kit.Time(*t) + " (in " + units.Age(left) + ")"
 		}
-		return t.UTC().Format(time.RFC3339) + " (" + units.Age(it.Now.Sub(*t)) + " ago)"
+		return kit.Time(*t) + " (" + units.Age(it.Now.Sub(*t)) + " ago)"
 	}
 	add("id", fmt.Sprint(it.ID))
 	add("state", string(it.State))

@@ -37,16 +37,7 @@ To send existing items somewhere else, you can also enqueue the output of weir l
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir enqueue - --dry-run`,
 		Args: cobra.MaximumNArgs(1),
 		On:   kit.NoDatabase,
-		Run: func(ctx context.Context, a *kit.App) error {
-			name := "-"
-			if len(a.Args) > 0 {
-				name = a.Args[0]
-			}
-			if o.example && (len(a.Args) > 0 || o.Format != "") {
-				return action.Inputf("--example generates the items: remove the file and --format")
-			}
-			return enqueue(ctx, a, name, o)
-		},
+		Run:  o.run,
 	}
 	o.loading.flags(c, wording{things: "items", done: "enqueued", kept: "in the outbox", other: "another payload"})
 	c.BoolVar(&o.example, "example", false, "enqueue made-up usage of 50 customers instead of a file")
@@ -68,14 +59,17 @@ type enqueueOptions struct {
 	defaults outbox.Item
 }
 
-func enqueue(ctx context.Context, a *kit.App, path string, o enqueueOptions) error {
+func (o *enqueueOptions) run(ctx context.Context, a *kit.App) error {
 	target := &bulk.Enqueue{Defaults: o.defaults, Sendable: func(it outbox.Item) error { return admin.Sendable(it, time.Now()) }}
 	if !o.example {
-		return loadFile(ctx, a, o.loading, path, bulk.Items, target)
+		return loadFile(ctx, a, o.loading, bulk.Items, target)
+	}
+	if len(a.Args) > 0 || o.Format != "" {
+		return action.Inputf("--example generates the items: remove the file and --format")
 	}
 	usage, err := example(ctx, a, o.dryRun, o.defaults)
 	if err != nil {
 		return err
 	}
-	return load(ctx, a, o.loading, path, usage, bulk.Items, target)
+	return load(ctx, a, o.loading, "-", usage, bulk.Items, target)
 }

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,50 +29,35 @@ func example(ctx context.Context, a *kit.App, dryRun bool, defaults outbox.Item)
 		return nil, fmt.Errorf("example: %w", err)
 	}
 	bulk.Complete(&first, defaults)
-	here, err := exampleTime(first)
-	if err != nil {
-		return nil, fmt.Errorf("example: %w", err)
-	}
-	there, err := enqueuedTime(ctx, a, dryRun, first)
+	stored, err := enqueued(ctx, a, dryRun, first)
 	if err != nil {
 		return nil, err
 	}
-	if !there.IsZero() {
-		now = now.Add(there.Sub(here))
+	if len(stored) > 0 {
+		var here, there struct{ Timestamp time.Time }
+		text, err := json.Marshal(first.Payload)
+		if err := cmp.Or(err, json.Unmarshal(text, &here), json.Unmarshal(stored[0].Payload, &there)); err != nil {
+			return nil, fmt.Errorf("%s: payload: %w", first.SubjectRef, err)
+		}
+		if !there.Timestamp.IsZero() {
+			now = now.Add(there.Timestamp.Sub(here.Timestamp))
+		}
 	}
 	return sample.Usage(now)
 }
 
-// enqueuedTime returns the timestamp that the item has in the outbox, or zero if it isn't there.
-func enqueuedTime(ctx context.Context, a *kit.App, dryRun bool, item outbox.Item) (time.Time, error) {
+// enqueued returns the record of the item, or none if it isn't in the outbox.
+func enqueued(ctx context.Context, a *kit.App, dryRun bool, item outbox.Item) ([]*machine.Record, error) {
 	pool, err := loadingPool(ctx, a, dryRun)
 	if pool == nil {
-		return time.Time{}, err
+		return nil, err
 	}
-	defer pool.Close()
 	id, err := machine.FindID(ctx, pool, outbox.Identifier(item))
 	if errors.Is(err, machine.ErrNotFound) {
-		return time.Time{}, nil
+		return nil, nil
 	}
 	if err != nil {
-		return time.Time{}, fmt.Errorf("look for the example in the outbox: %w", err)
+		return nil, fmt.Errorf("look for the example in the outbox: %w", err)
 	}
-	found, err := machine.Records(ctx, pool, machine.Filter{IDs: []int64{id}, Limit: 1})
-	if err != nil || len(found) == 0 {
-		return time.Time{}, err
-	}
-	item.Payload = json.RawMessage(found[0].Payload)
-	return exampleTime(item)
-}
-
-func exampleTime(item outbox.Item) (time.Time, error) {
-	payload, ok := item.Payload.(json.RawMessage)
-	if !ok {
-		return time.Time{}, fmt.Errorf("%s: the payload must be JSON, not %T", item.SubjectRef, item.Payload)
-	}
-	var p struct{ Timestamp time.Time }
-	if err := json.Unmarshal(payload, &p); err != nil {
-		return time.Time{}, fmt.Errorf("%s: payload: %w", item.SubjectRef, err)
-	}
-	return p.Timestamp, nil
+	return machine.Records(ctx, pool, machine.Filter{IDs: []int64{id}, Limit: 1})
 }

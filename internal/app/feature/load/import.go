@@ -34,19 +34,11 @@ are recorded under another name is refused.`,
   weir usage import events.csv --errors bad.ndjson
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,
 		Args: cobra.MaximumNArgs(1),
-		On:   kit.NoDatabase,
+		On:   kit.SettingsOnly,
 		Run: func(ctx context.Context, a *kit.App) error {
-			path := "-"
-			if len(a.Args) > 0 {
-				path = a.Args[0]
-			}
-			settings, err := a.Load()
-			if err != nil {
-				return err
-			}
-			rules, now := lanes.Rules(settings), time.Now()
+			rules, now := lanes.Rules(a.Settings), time.Now()
 			target.Billable = func(e raw.Event) error { return e.Billable(rules[e.Meter], now) }
-			return loadFile(ctx, a, o, path, bulk.EventsOf(rules), &target)
+			return loadFile(ctx, a, o, bulk.EventsOf(rules), &target)
 		},
 	}
 	o.flags(c, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})

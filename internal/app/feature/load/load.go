@@ -84,17 +84,17 @@ func rereadable(ctx context.Context, input io.Reader) (data *io.SectionReader, d
 	return io.NewSectionReader(spool, 0, size), done, nil
 }
 
-// loadFile loads the file with a path, or standard input if that is -.
-func loadFile[T any](ctx context.Context, a *kit.App, o loading, path string, kind bulk.Kind[T], target bulk.Target[T]) error {
-	if path == "-" {
-		return load(ctx, a, o, path, a.Stdin, kind, target)
+// loadFile loads the file that the command line names, or else standard input.
+func loadFile[T any](ctx context.Context, a *kit.App, o loading, kind bulk.Kind[T], target bulk.Target[T]) error {
+	if len(a.Args) == 0 || a.Args[0] == "-" {
+		return load(ctx, a, o, "-", a.Stdin, kind, target)
 	}
-	input, err := a.OpenFile(path)
+	input, err := a.OpenFile(a.Args[0])
 	if err != nil {
 		return err
 	}
 	defer input.Close()
-	return load(ctx, a, o, path, input, kind, target)
+	return load(ctx, a, o, a.Args[0], input, kind, target)
 }
 
 // load loads an input into the database.
@@ -121,11 +121,7 @@ func load[T any](ctx context.Context, a *kit.App, o loading, path string, input 
 		if refused != nil {
 			return action.Inputf("--errors: %v", refused)
 		}
-		defer func() {
-			if closing := file.Close(); err == nil {
-				err = closing
-			}
-		}()
+		defer func() { err = cmp.Or(err, file.Close()) }()
 		told.file = json.NewEncoder(file)
 		told.file.SetEscapeHTML(false)
 	}
@@ -133,19 +129,13 @@ func load[T any](ctx context.Context, a *kit.App, o loading, path string, input 
 	if err != nil {
 		return err
 	}
-	if pool != nil {
-		defer pool.Close()
-	}
 	t, err := bulk.Load(ctx, file, target, pool, bulk.Options{Batch: o.batch, DryRun: o.dryRun, Progress: bar, Report: told.report})
 	bar.Close() //nolint:errcheck // it only draws
 	if err != nil && !o.dryRun && (t.Inserted > 0 || t.Existing > 0) {
 		err = fmt.Errorf("%w\n%d %s up to line %d are %s. You can run the same command again: none is %s twice",
 			err, t.Inserted+t.Existing, o.words.things, t.UpTo, o.words.kept, o.words.done)
 	}
-	if err == nil {
-		err = told.failed // the file of --errors couldn't be written
-	}
-	if err != nil {
+	if err := cmp.Or(err, told.failed); err != nil {
 		return o.refusal(a.Stderr, err)
 	}
 	o.summary(a.Result(t), t, pool != nil)
@@ -157,12 +147,15 @@ func loadingPool(ctx context.Context, a *kit.App, dryRun bool) (*connect.Pool, e
 	if c, err := a.Load(); dryRun && err == nil && c.Database.URL == "" {
 		return nil, nil
 	}
-	pool, err := a.Pool(ctx)
+	err := a.Connect(ctx, kit.OneDatabase)
+	if err == nil {
+		return a.DB.Pool, nil
+	}
 	if dryRun && ctx.Err() == nil && errors.As(err, new(*doctor.UnreachableError)) {
 		a.Stderr.Say("The database doesn't answer, so the file isn't compared with it. weir doctor says why.")
 		return nil, nil
 	}
-	return pool, err
+	return nil, err
 }
 
 // private creates a file that only its owner may read, because invalid lines contain customers' data. It replaces an

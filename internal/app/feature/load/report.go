@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/schollz/progressbar/v3"
-	"golang.org/x/term"
 
 	"github.com/weir-relay/weir/internal/app/bulk"
 	"github.com/weir-relay/weir/internal/app/kit"
@@ -67,8 +65,8 @@ func (o loading) summary(w kit.Text, s bulk.Summary, compared bool) {
 // progress returns a progress bar that draws on standard error if that is a terminal.
 func progress(a *kit.App, size int64) *progressbar.ProgressBar {
 	out := io.Discard
-	if file, ok := a.Screen.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		out = file
+	if kit.IsTerminal(a.Screen) {
+		out = a.Screen
 	}
 	return progressbar.NewOptions64(size,
 		progressbar.OptionSetWriter(out),

@@ -40,7 +40,10 @@ With several databases, it shows a row for each. --database shows one in full.`,
 			if !count {
 				j.Patience = 30 * time.Second
 			}
-			err := a.Connected(ctx, kit.AllDatabases, j.Run)
+			err := a.Connect(ctx, kit.AllDatabases)
+			if err == nil {
+				err = j.Run(ctx, a)
+			}
 			if err == nil || a.Settings == nil || a.CoversAll() {
 				return err
 			}
@@ -59,31 +62,24 @@ func printStatus(w kit.Text, s *admin.Status) {
 	fmt.Fprintln(w, s.Title)
 	printGaps(w, s.Unverified)
 	w.Say("")
-	header := []any{"EXPORTER"}
-	for _, state := range machine.States {
-		header = append(header, state)
-	}
-	t := w.Table(append(header, "OLDEST OPEN")...)
+	t := w.Table(stateHeader("EXPORTER")...)
 	for _, exporter := range slices.Sorted(maps.Keys(s.States)) {
-		row := []any{exporter}
-		for _, state := range machine.States {
-			row = append(row, s.States[exporter][state])
-		}
 		waits := "–"
-		if seconds, ok := s.Oldest[exporter]; ok {
-			waits = units.Age(time.Duration(seconds * float64(time.Second)))
+		if oldest, ok := s.Oldest[exporter]; ok {
+			waits = units.Age(seconds(oldest))
 		}
-		t.Row(append(row, waits)...)
+		t.Row(append(stateRow(exporter, s.States[exporter]), waits)...)
 	}
+	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
 	t.PrintOr("No items yet.")
 	switch {
 	case s.Stale && s.Slot.Active:
 		w.Say("\nThese counts are %s old: the relay is that far behind the WAL, and finds new items in the table meanwhile. To count the table: weir status --count",
-			units.Age(time.Duration(s.Lag*float64(time.Second))))
+			units.Age(seconds(s.Lag)))
 	case s.Stale:
-		w.Say("\nOUT OF DATE: the last checkpoint was %s ago, and no relay is streaming. To count the table: weir status --count", units.Age(max(0, s.Now.Sub(s.CountedAt))))
+		w.Say("\nOUT OF DATE: the last checkpoint was %s ago, and no relay is streaming. To count the table: weir status --count", ago(s.CountedAt))
 	case s.Counted == "checkpoint":
-		w.Say("\nFrom the relay's last checkpoint, %s ago.", units.Age(max(0, s.Now.Sub(s.CountedAt))))
+		w.Say("\nFrom the relay's last checkpoint, %s ago.", ago(s.CountedAt))
 	}
 	if s.Attention > 0 {
 		w.Say("\n%s for a person: weir list --attention", waiting(s.Attention))
@@ -97,7 +93,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 	w.Say("")
 	PrintSlot(w, s.Slot)
 	for _, r := range s.Relays {
-		w.Say("relay %s: version %s, seen %s ago, sends %s", r.Owner, r.Version, units.Age(max(0, s.Now.Sub(r.SeenAt))),
+		w.Say("relay %s: version %s, seen %s ago, sends %s", r.Owner, r.Version, ago(r.SeenAt),
 			strings.Join(slices.Sorted(maps.Keys(r.Lanes)), ", "))
 	}
 	PrintRelay(w, s.Relay)
@@ -153,7 +149,7 @@ func printLanes(w kit.Text, lanes []relay.LaneStatus) {
 			state = "paused: " + l.Paused
 		}
 		if l.Latency != nil {
-			latency = (time.Duration(*l.Latency * float64(time.Second))).Round(100 * time.Microsecond).String()
+			latency = seconds(*l.Latency).Round(100 * time.Microsecond).String()
 		}
 		t.Row(l.Name, l.Order, state, fmt.Sprintf("%.1f", l.PerSecond), latency,
 			l.Held, l.Unsettled, l.Ready, l.Later)
@@ -191,8 +187,28 @@ func PrintSlot(w kit.Text, s *admin.Slot) {
 	default:
 		fmt.Fprintf(w, "slot %s: NOBODY READS IT", s.Name)
 		if s.InactiveSince != nil {
-			fmt.Fprintf(w, " since %s", s.InactiveSince.UTC().Format(time.RFC3339))
+			fmt.Fprintf(w, " since %s", kit.Time(*s.InactiveSince))
 		}
 	}
 	w.Say("; the server keeps %s of WAL for it (%s)", units.Bytes(s.RetainedBytes), s.WALStatus)
 }
+
+// stateHeader returns the header of a table with a column for each state.
+func stateHeader(first string) []any {
+	header := []any{first}
+	for _, state := range machine.States {
+		header = append(header, state)
+	}
+	return append(header, "OLDEST OPEN")
+}
+
+// stateRow returns the beginning of a row of that table.
+func stateRow(name string, items map[machine.State]int64) []any {
+	row := []any{name}
+	for _, state := range machine.States {
+		row = append(row, items[state])
+	}
+	return row
+}
+
+func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
@@ -51,11 +50,7 @@ func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
 }
 
 func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
-	header := []any{"DATABASE"}
-	for _, state := range machine.States {
-		header = append(header, state)
-	}
-	header = append(header, "OLDEST OPEN", "RELAYS", "NEEDS YOU")
+	header := append(stateHeader("DATABASE"), "RELAYS", "NEEDS YOU")
 	var rows, urgent, quiet [][]any
 	totals, known, stale := map[machine.State]int64{}, 0, false
 	for _, o := range all {
@@ -74,12 +69,8 @@ func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
 	if len(rows) > mostRows {
 		rows = slices.Concat(urgent, quiet)[:mostRows]
 	}
-	total := []any{fmt.Sprintf("total of %d", known)}
-	for _, state := range machine.States {
-		total = append(total, totals[state])
-	}
 	t := w.Table(header...)
-	t.Rows = append(rows, total)
+	t.Rows = append(rows, stateRow(fmt.Sprintf("total of %d", known), totals))
 	t.Print()
 	if len(all) > mostRows {
 		w.Say("\nThe table has %d of %d databases, first those that need you. For all: weir status --json", mostRows, len(all))
@@ -95,21 +86,19 @@ func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (r
 		label += " *"
 	}
 	if s.Stale && s.Slot.Active {
-		label += " " + units.Age(time.Duration(s.Lag*float64(time.Second)))
+		label += " " + units.Age(seconds(s.Lag))
 	}
-	row = []any{label}
-	for _, state := range machine.States {
-		var n int64
-		for _, states := range s.States {
-			n += states[state]
+	items := map[machine.State]int64{}
+	for _, states := range s.States {
+		for state, n := range states {
+			items[state] += n
+			totals[state] += n
 		}
-		totals[state] += n
-		row = append(row, n)
 	}
 	oldest, longest := "–", -1.0
-	for _, seconds := range s.Oldest {
-		if seconds > longest {
-			oldest, longest = units.Age(time.Duration(seconds*float64(time.Second))), seconds
+	for _, age := range s.Oldest {
+		if age > longest {
+			oldest, longest = units.Age(seconds(age)), age
 		}
 	}
 	for _, n := range s.Needs {
@@ -117,5 +106,5 @@ func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (r
 			needs++
 		}
 	}
-	return append(row, oldest, len(s.Relays), needs), needs
+	return append(stateRow(label, items), oldest, len(s.Relays), needs), needs
 }

@@ -45,7 +45,7 @@ What isn't known is shown as –.`,
 		},
 		Run: func(ctx context.Context, a *kit.App) error {
 			if watch {
-				return watchTop(ctx, a, a.DB, every)
+				return watchTop(ctx, a, every)
 			}
 			top, err := a.DB.Top(ctx, false)
 			if err != nil {
@@ -61,10 +61,10 @@ What isn't known is shown as –.`,
 }
 
 // watchTop shows a picture again and again, until ctx ends. While the database is away, it says so in its place.
-func watchTop(ctx context.Context, a *kit.App, db *admin.Database, every time.Duration) error {
+func watchTop(ctx context.Context, a *kit.App, every time.Duration) error {
 	for {
 		asking, cancel := context.WithTimeout(ctx, 10*time.Second)
-		top, err := db.Top(asking, true)
+		top, err := a.DB.Top(asking, true)
 		cancel()
 		var picture strings.Builder
 		var value any = top

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/term"
-
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/lab/demo"
 )
@@ -48,7 +46,7 @@ func runDemo(ctx context.Context, a *kit.App, keep bool, rate int) error {
 		return fmt.Errorf("find weir's own executable: %w", err)
 	}
 	var log strings.Builder
-	screen := newScreen(a.Screen)
+	screen := &screen{w: a.Screen, terminal: kit.IsTerminal(a.Screen), began: time.Now()}
 	d, err := demo.Start(ctx, demo.Options{Program: program, Log: &log, Progress: screen.show, Rate: rate})
 	if err != nil {
 		screen.end()
@@ -58,12 +56,10 @@ func runDemo(ctx context.Context, a *kit.App, keep bool, rate int) error {
 	screen.end()
 	if err == nil {
 		printReport(a.Result(report), report)
-	}
-	if err == nil && keep {
-		printKept(a.Screen, program, d)
-		<-ctx.Done()
-	}
-	if err == nil {
+		if keep {
+			printKept(a.Screen, program, d)
+			<-ctx.Done()
+		}
 		err = report.Err()
 	}
 	closing := d.Close() // until then, the relay writes to log
@@ -160,11 +156,6 @@ type screen struct {
 	terminal bool
 	step     string
 	began    time.Time
-}
-
-func newScreen(w io.Writer) *screen {
-	file, ok := w.(*os.File)
-	return &screen{w: w, terminal: ok && term.IsTerminal(int(file.Fd())), began: time.Now()}
 }
 
 func (s *screen) show(p demo.Progress) {

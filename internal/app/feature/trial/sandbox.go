@@ -36,7 +36,7 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 		Example: `  weir sandbox --meter api_calls --meter tokens:last
   weir sandbox --fault '{"match":{"every":10},"action":{"kind":"reset","when":"after"}}'`,
 		On:  kit.NoDatabase,
-		Run: func(ctx context.Context, a *kit.App) error { return runSandbox(ctx, a, o) },
+		Run: o.run,
 	}
 	c.StringVar(&o.listen, "listen", "127.0.0.1:12111", "`address` to listen on")
 	c.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
@@ -45,94 +45,82 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
 	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
 	c.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
-	c.StringVar(&o.concurrency, "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
-	c.DurationVar(&o.uniqueness, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
-	c.DurationVar(&o.processing, "processing-delay", 0, "how long until an event is in sums and on invoices")
-	c.DurationVar(&o.invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
-	c.DurationVar(&o.invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
-	c.DurationVar(&o.invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
+	c.StringVar((*string)(&o.Concurrency), "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
+	c.DurationVar(&o.UniquenessWindow, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
+	c.DurationVar(&o.ProcessingDelay, "processing-delay", 0, "how long until an event is in sums and on invoices")
+	c.DurationVar(&o.Invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
+	c.DurationVar(&o.Invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
+	c.DurationVar(&o.Invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
 	c.StringVar(&o.readings, "invoice-readings", "", "switches for what Stripe doesn't document about invoices, as `JSON`")
-	c.Uint64Var(&o.seed, "seed", 1, "seed for random faults")
+	c.Uint64Var(&o.Seed, "seed", 1, "seed for random faults")
 	return c
 }
 
 type sandboxOptions struct {
-	listen      string
-	keys        []string
-	meters      []string
-	aliases     []string
-	faults      []string
-	faultFile   string
-	limits      bool
-	concurrency string
-	uniqueness  time.Duration
-	seed        uint64
-	processing  time.Duration
-	invoicing   sandbox.Invoicing
-	readings    string
+	sandbox.Config
+	listen    string
+	keys      []string
+	meters    []string
+	aliases   []string
+	faults    []string
+	faultFile string
+	limits    bool
+	readings  string
 }
 
-// config returns the flags as package sandbox takes them.
-func (o *sandboxOptions) config() (sandbox.Config, error) {
-	cfg := sandbox.Config{
-		Seed:             o.seed,
-		UniquenessWindow: o.uniqueness,
-		Concurrency:      sandbox.Concurrency(o.concurrency),
-		ProcessingDelay:  o.processing,
-		Invoicing:        o.invoicing,
-	}
-	if o.processing < 0 || o.invoicing.Grace == 0 {
-		return cfg, action.Inputf("--processing-delay can't be negative, and --invoice-grace can't be 0: use 1s for the shortest grace")
+// complete adds the flags that need parsing to the Config, and checks it.
+func (o *sandboxOptions) complete() error {
+	if o.ProcessingDelay < 0 || o.Invoicing.Grace == 0 {
+		return action.Inputf("--processing-delay can't be negative, and --invoice-grace can't be 0: use 1s for the shortest grace")
 	}
 	if o.readings != "" {
-		if err := strict.Unmarshal([]byte(o.readings), &cfg.Invoicing.Readings); err != nil {
-			return cfg, action.Inputf("--invoice-readings %s: %v", o.readings, err)
+		if err := strict.Unmarshal([]byte(o.readings), &o.Invoicing.Readings); err != nil {
+			return action.Inputf("--invoice-readings %s: %v", o.readings, err)
 		}
 	}
 	for _, k := range o.keys {
-		cfg.Keys = append(cfg.Keys, sandbox.Key{Secret: k})
+		o.Keys = append(o.Keys, sandbox.Key{Secret: k})
 	}
 	for _, m := range o.meters {
 		name, formula, _ := strings.Cut(m, ":")
-		cfg.Meters = append(cfg.Meters, sandbox.Meter{EventName: name, Formula: formula})
+		o.Meters = append(o.Meters, sandbox.Meter{EventName: name, Formula: formula})
 	}
 	if o.limits {
-		cfg.Limits = sandbox.StripeLimits()
+		o.Limits = sandbox.StripeLimits()
 	}
 	for _, text := range o.faults {
 		var rule fault.Rule
 		if err := strict.Unmarshal([]byte(text), &rule); err != nil {
-			return cfg, action.Inputf("--fault %s: %v", text, err)
+			return action.Inputf("--fault %s: %v", text, err)
 		}
-		cfg.Faults = append(cfg.Faults, rule)
+		o.Faults = append(o.Faults, rule)
 	}
 	if o.faultFile != "" {
 		text, err := os.ReadFile(o.faultFile)
 		if err != nil {
-			return cfg, action.Inputf("--faults: %v", err)
+			return action.Inputf("--faults: %v", err)
 		}
 		var rules []fault.Rule
 		if err := strict.Unmarshal(text, &rules); err != nil {
-			return cfg, action.Inputf("--faults %s: %v", o.faultFile, err)
+			return action.Inputf("--faults %s: %v", o.faultFile, err)
 		}
-		cfg.Faults = append(cfg.Faults, rules...)
+		o.Faults = append(o.Faults, rules...)
 	}
-	if err := cfg.Validate(); err != nil {
-		return cfg, action.Inputf("%w", err)
+	if err := o.Validate(); err != nil {
+		return action.Inputf("%w", err)
 	}
-	return cfg, nil
+	return nil
 }
 
-func runSandbox(ctx context.Context, a *kit.App, o sandboxOptions) error {
-	cfg, err := o.config()
-	if err != nil {
+func (o *sandboxOptions) run(ctx context.Context, a *kit.App) error {
+	if err := o.complete(); err != nil {
 		return err
 	}
 	settings, err := a.Load()
 	if err != nil {
 		return err
 	}
-	cfg.Logger = a.Logger(settings)
+	o.Logger = a.Logger(settings)
 	listener, err := net.Listen("tcp", o.listen)
 	if err != nil {
 		return fmt.Errorf("sandbox: %w: choose another address with --listen", err)
@@ -155,8 +143,8 @@ For a Metronome lane, use the same url and the token %[3]s.
 	if len(o.meters) == 0 {
 		a.Stderr.Say("It has no meters, so it refuses every event: add some with --meter event_name.")
 	}
-	s := sandbox.New(cfg)
-	if err := serveSandboxes(ctx, listener, s, metronomeBeside(s, cfg, o.aliases)); err != nil {
+	s := sandbox.New(o.Config)
+	if err := serveSandboxes(ctx, listener, s, metronomeBeside(s, o.Config, o.aliases)); err != nil {
 		return err
 	}
 	totals := s.Totals()

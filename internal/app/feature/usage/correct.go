@@ -45,7 +45,7 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 			return nil
 		},
 		Run: func(ctx context.Context, a *kit.App) error {
-			words := fmt.Sprintf("tenant %s, meter %s, at %s, to %s", m.TenantKey, m.Meter, m.At.UTC().Format(time.RFC3339), m.To)
+			words := fmt.Sprintf("tenant %s, meter %s, at %s, to %s", m.TenantKey, m.Meter, kit.Time(m.At), m.To)
 			if len(m.Dimensions) > 0 {
 				words += ", dimensions " + strings.TrimPrefix(fmt.Sprint(m.Dimensions), "map")
 			}

@@ -47,13 +47,13 @@ retention has removed them. This reads all raw usage, so it may take a while.`,
 func printExplanation(w kit.Text, e count.Explanation) {
 	until := "now"
 	if e.To != nil {
-		until = e.To.UTC().Format(time.RFC3339)
+		until = kit.Time(*e.To)
 	}
 	t := w.Table()
 	t.Row("item", fmt.Sprintf("%d, of %s", e.Item, e.Value))
 	t.Row("tenant", e.TenantKey)
 	t.Row("meter", strings.TrimSpace(e.Meter+" "+strings.Trim(e.Dimensions, "{}")))
-	t.Row("window", e.From.UTC().Format(time.RFC3339)+" to "+until)
+	t.Row("window", kit.Time(e.From)+" to "+until)
 	t.Row("total", fmt.Sprintf("%s (%s of %d rows)", e.Total, e.Aggregate, e.Counted))
 	t.Print()
 	if e.Kept < e.Counted {

@@ -22,12 +22,9 @@ aggregate "last" needs the formula "last". All other aggregates, including "coun
 meters. It never changes an existing meter. The exit code is 3 if a meter is missing or wrong.`,
 		Example: `  weir usage meters
   weir usage meters --apply`,
-		On: kit.NoDatabase,
+		On: kit.SettingsOnly,
 		Run: func(ctx context.Context, a *kit.App) error {
-			settings, err := a.Load()
-			if err != nil {
-				return err
-			}
+			settings := a.Settings
 			meters, err := lanes.StripeMeters(ctx, settings, a.Logger(settings), apply)
 			if err != nil && len(meters) == 0 {
 				return err

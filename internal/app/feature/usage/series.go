@@ -24,7 +24,22 @@ func seriesCommand() *kit.Command {
 			if err != nil {
 				return err
 			}
-			printSeries(a, a.Result(series), series, limit)
+			t := a.Result(series).
+				Table("TENANT", "METER", "DIMENSIONS", "AGGREGATE", "SINCE", "WINDOWS", "ROWS", "TOTAL", "EMITTED", "")
+			for _, s := range series {
+				state := ""
+				if s.Held > 0 {
+					state = fmt.Sprintf("%d held", s.Held)
+				}
+				t.Row(
+					s.TenantKey, s.Meter, strings.Trim(s.Dimensions, "{}"), s.Aggregate, s.From,
+					s.Windows, s.Rows, s.Total, s.Emitted, state,
+				)
+			}
+			t.PrintOr("Nothing is counted that fits.")
+			if len(series) == limit && !a.JSON {
+				a.Stderr.Say("There may be more series: raise --limit.")
+			}
 			return nil
 		},
 	}
@@ -35,22 +50,4 @@ func seriesCommand() *kit.Command {
 	c.InstantVar(&f.To, "to", "only windows that begin before this `time`")
 	c.PositiveVar(&limit, "limit", 50, "maximum number of series")
 	return c
-}
-
-func printSeries(a *kit.App, w kit.Text, series []count.Series, limit int) {
-	t := w.Table("TENANT", "METER", "DIMENSIONS", "AGGREGATE", "SINCE", "WINDOWS", "ROWS", "TOTAL", "EMITTED", "")
-	for _, s := range series {
-		state := ""
-		if s.Held > 0 {
-			state = fmt.Sprintf("%d held", s.Held)
-		}
-		t.Row(
-			s.TenantKey, s.Meter, strings.Trim(s.Dimensions, "{}"), s.Aggregate, s.From,
-			s.Windows, s.Rows, s.Total, s.Emitted, state,
-		)
-	}
-	t.PrintOr("Nothing is counted that fits.")
-	if len(series) == limit && !a.JSON {
-		a.Stderr.Say("There may be more series: raise --limit.")
-	}
 }

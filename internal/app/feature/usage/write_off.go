@@ -3,7 +3,6 @@ package usage
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -33,7 +32,7 @@ The preview shows the usage and prints a token. --yes --token --reason writes it
 		Run: func(ctx context.Context, a *kit.App) error {
 			words := action.Selection("tenant", filter.TenantKey, "meter", filter.Meter, "held as", filter.Held)
 			if !filter.Before.IsZero() {
-				words += ", before " + filter.Before.UTC().Format(time.RFC3339)
+				words += ", before " + kit.Time(filter.Before)
 			}
 			fix, err := action.TryList(ctx, &a.Action, a.DB, words, func(tx pgx.Tx) ([]count.WrittenOff, error) {
 				return count.WriteOff(ctx, tx, filter)
