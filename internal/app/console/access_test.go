@@ -33,7 +33,7 @@ func basicAuth(name, token string) string {
 func TestStrangersSeeNothing(t *testing.T) {
 	pgtest.Long(t)
 	s := newSite(t)
-	for _, page := range append([]route{{pattern: "/events"}, {pattern: "/nothing"}}, routes...) {
+	for _, page := range append([]route{{pattern: "/events"}, {pattern: "/nothing"}}, s.console.routes()...) {
 		path := regexp.MustCompile(`{\w+}`).ReplaceAllString(strings.TrimSuffix(page.pattern, "{$}"), "1")
 		s.as().get(path).is(403).has("Sign in").lacks(s.db.Name(), "1.0.0")
 	}

@@ -15,7 +15,6 @@ type bars struct {
 	Bars    []bar
 	Scale   []string // from the top
 	Axis    []string
-	Zero    float64 // where 0 is, in percent from the top
 }
 
 // bar is a day or an hour.
@@ -49,14 +48,14 @@ func newBars(name string, all []bar) *bars {
 	for i := range 5 {
 		c.Scale = append(c.Scale, compact(top-float64(i)*step))
 	}
-	c.Zero = percent(top, 4*step)
+	zero := percent(top, 4*step) // from the top
 	for i := range all {
 		b := &all[i]
 		b.Width = math.Floor(100_000/float64(len(all))) / 1000
 		if b.X = percent(float64(i), float64(len(all))); b.Quantity != nil && !b.Quantity.IsZero() {
-			b.Height, b.Y = max(1, percent(math.Abs(b.Quantity.InexactFloat64()), 4*step)), c.Zero
+			b.Height, b.Y = max(1, percent(math.Abs(b.Quantity.InexactFloat64()), 4*step)), zero
 			if b.Quantity.IsPositive() {
-				b.Y = math.Round(100*(c.Zero-b.Height)) / 100
+				b.Y = math.Round(100*(zero-b.Height)) / 100
 			}
 		}
 	}

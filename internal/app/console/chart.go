@@ -64,15 +64,21 @@ func (t *timeline) Axis() (times []time.Time) {
 	return times
 }
 
-// over returns the sum of n steps from the first, and how many seconds of them have passed: at least ten, since relays
-// write what they did a moment later.
-func (t *timeline) over(steps []monitor.Rollup, first, n int) (sum monitor.Rollup, seconds float64) {
+// sample is the sum of some steps.
+type sample struct {
+	monitor.Rollup
+	seconds float64 // that have passed of them: at least ten, since relays write what they did a moment later
+}
+
+// over returns the sum of n steps from the first.
+func (t *timeline) over(steps []monitor.Rollup, first, n int) (sum sample) {
 	for _, u := range steps[first:min(first+n, t.steps)] {
 		if !u.At.IsZero() {
-			sum = sum.Plus(u)
+			sum.Rollup = sum.Plus(u)
 		}
 	}
-	return sum, max(10, min(time.Duration(n)*t.step, t.now.Sub(t.at(first))).Seconds())
+	sum.seconds = max(10, min(time.Duration(n)*t.step, t.now.Sub(t.at(first))).Seconds())
+	return sum
 }
 
 // Charts are drawn this wide and high, and stretched by the style sheet.
@@ -92,7 +98,7 @@ func (t *timeline) box(class string, step int, share float64) box {
 // curve is a line of a chart. Its value is NaN where it isn't known.
 type curve struct {
 	name  string
-	value func(u monitor.Rollup, seconds float64) float64
+	value func(sample) float64
 }
 
 func orNaN[T int64 | float64](v *T) float64 {
@@ -110,15 +116,15 @@ func millis(d time.Duration) float64 {
 }
 
 var (
-	sentCurve      = curve{"Sent /s", func(u monitor.Rollup, s float64) float64 { return float64(u.Sent) / s }}
-	committedCurve = curve{"Committed /s", func(u monitor.Rollup, s float64) float64 { return orNaN(u.Committed) / s }}
-	rowsCurve      = curve{"Rows /s", func(u monitor.Rollup, s float64) float64 { return float64(u.UsageRows) / s }}
-	answerCurve    = curve{"Answer, ms p50", func(u monitor.Rollup, _ float64) float64 { return millis(u.Answers.Quantile(.5)) }}
-	medianCurve    = curve{"Latency, ms p50", func(u monitor.Rollup, _ float64) float64 { return millis(u.Latency.Quantile(.5)) }}
-	tailCurve      = curve{"Latency, ms p99", func(u monitor.Rollup, _ float64) float64 { return millis(u.Latency.Quantile(.99)) }}
-	oldestCurve    = curve{"Oldest due, s", func(u monitor.Rollup, _ float64) float64 { return orNaN(u.OldestSeconds) }}
-	lagCurve       = curve{"Behind, ms", func(u monitor.Rollup, _ float64) float64 { return orNaN(u.LagSeconds) * 1000 }}
-	keptCurve      = curve{"Log kept, MiB", func(u monitor.Rollup, _ float64) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }}
+	sentCurve      = curve{"Sent /s", func(u sample) float64 { return float64(u.Sent) / u.seconds }}
+	committedCurve = curve{"Committed /s", func(u sample) float64 { return orNaN(u.Committed) / u.seconds }}
+	rowsCurve      = curve{"Rows /s", func(u sample) float64 { return float64(u.UsageRows) / u.seconds }}
+	answerCurve    = curve{"Answer, ms p50", func(u sample) float64 { return millis(u.Answers.Quantile(.5)) }}
+	medianCurve    = curve{"Latency, ms p50", func(u sample) float64 { return millis(u.Latency.Quantile(.5)) }}
+	tailCurve      = curve{"Latency, ms p99", func(u sample) float64 { return millis(u.Latency.Quantile(.99)) }}
+	oldestCurve    = curve{"Oldest due, s", func(u sample) float64 { return orNaN(u.OldestSeconds) }}
+	lagCurve       = curve{"Behind, ms", func(u sample) float64 { return orNaN(u.LagSeconds) * 1000 }}
+	keptCurve      = curve{"Log kept, MiB", func(u sample) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }}
 )
 
 // chart is a picture of curves, their summary in words, and their numbers.

@@ -21,7 +21,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	}
 	page := &previewPage{Preview: p, User: userOf(r), Reason: strings.Join(strings.Fields(r.PostForm.Get("reason")), " ")}
 	refuse := func(status int) error {
-		c.servePage(w, r, route{read: func(*Console, *http.Request) (*view, error) { return page.view(status), nil }})
+		c.servePage(w, r, route{read: func(*http.Request) (*view, error) { return page.view(status), nil }})
 		return nil
 	}
 	ticked := r.PostForm.Has("twice")

@@ -55,7 +55,7 @@ func TestFirstPageWaitsForNoDatabase(t *testing.T) {
 func TestEachDatabaseHasItsPagesBehindOneSignIn(t *testing.T) {
 	s, _, _ := newSites(t, "")
 	s.comesToShow("/", "2 databases need you.", "Not billed until you act 3")
-	for _, page := range routes {
+	for _, page := range new(Console).routes() {
 		path := "/db/us" + strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(page.pattern)
 		s.as().get(path).is(http.StatusForbidden).has("Sign in")
 		if p := s.get(path); p.Status >= 500 || strings.Contains(p.HTML, prefixMark) {

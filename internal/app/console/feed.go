@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // feeds has a feed for each page that somebody watches.
@@ -52,12 +54,8 @@ func (all *feeds) join(page string) (f *feed, leave func()) {
 
 // next returns a newer update than last, or nil if ctx ends first.
 func (f *feed) next(ctx context.Context, last *update, read func() *update) *update {
-	if last != nil {
-		select {
-		case <-time.After(time.Until(last.made.Add(f.interval))):
-		case <-ctx.Done():
-			return nil
-		}
+	if last != nil && wait.For(ctx, time.Until(last.made.Add(f.interval))) != nil {
+		return nil
 	}
 	select {
 	case f.turn <- struct{}{}:

@@ -127,6 +127,11 @@ func timeAs(layout string) func(any) template.HTML {
 
 const zoneTag template.HTML = `<span class="tz">UTC</span>`
 
+// zonedAs is like timeAs, and adds the name of the zone.
+func zonedAs(layout string) func(any) template.HTML {
+	return func(value any) template.HTML { return timeAs(layout)(value) + " " + zoneTag }
+}
+
 var commandTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
 
 // withTimes writes a sentence of the commands' with its times as the pages have them.
@@ -136,7 +141,7 @@ func withTimes(sentence string) template.HTML {
 		if err != nil {
 			return text
 		}
-		return string(timeAs("2 Jan 15:04:05")(at) + " " + zoneTag)
+		return string(zonedAs("2 Jan 15:04:05")(at))
 	}))
 }
 
@@ -146,6 +151,11 @@ func iconTag(name any) template.HTML {
 
 func glyphTag(name any) template.HTML {
 	return markup(`<svg aria-hidden="true"><use href="#i-%s"/></svg>`, name)
+}
+
+// keyTags writes keys that are separated by spaces.
+func keyTags(keys string) template.HTML {
+	return template.HTML("<kbd>" + strings.ReplaceAll(template.HTMLEscapeString(keys), " ", "</kbd> <kbd>") + "</kbd>")
 }
 
 func stateTag(state any) template.HTML {

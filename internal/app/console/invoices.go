@@ -60,3 +60,16 @@ func (p *invoicesPage) Headline() string {
 	}
 	return "No invoice line was compared yet."
 }
+
+// option is an entry of a select element.
+type option struct{ Value, Label string }
+
+// Results returns the choices for the parameter status.
+func (*invoicesPage) Results() []option {
+	return []option{
+		{Value: "unsettled", Label: "needs a decision"},
+		{Value: "differs", Label: "differs"},
+		{Value: "not_compared", Label: "not compared"},
+		{Value: "equal", Label: "equal"},
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -18,17 +17,11 @@ type itemPage struct {
 	itemRow
 	Resent  string
 	Failure string
-	Advice  []adviceLine
+	Advice  []string // the lines of weir show
 	Story   []storyPart
 	Life    *lifeLine // nil unless time decides whether sending it again is safe
-	Offers  []offer
+	Offers  offers
 	Intent  string
-}
-
-// adviceLine is a line of what weir show advises.
-type adviceLine struct {
-	Text    string
-	Command bool
 }
 
 // findItem returns the id of the item with an id or identifier, or 0.
@@ -68,11 +61,9 @@ func (c *Console) item(r *http.Request) (*view, error) {
 	}
 	p := &itemPage{
 		itemRow: itemRow{it.Record, admin.UsageOf(it.Record)},
+		Advice:  it.Next,
 		Failure: it.LastFailure(),
 		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
-	}
-	for _, line := range it.Next {
-		p.Advice = append(p.Advice, adviceLine{line, strings.HasPrefix(line, "weir ")})
 	}
 	p.Life = newLifeLine(it, c.read.Settings.Promises(it.Exporter))
 	return &view{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil

@@ -19,7 +19,7 @@ type lanePage struct {
 	Flow          *admin.Flow
 	Timeline      *timeline
 	Rate, Answers *chart
-	Total         monitor.Rollup // of the timeline
+	Total         sample // of the timeline
 	Order         string
 	Blocked       []relay.Trouble
 	// Report is that of the first relay that has one. The figures after it are of all that have.
@@ -66,7 +66,7 @@ func (c *Console) lane(r *http.Request) (*view, error) {
 	p.Order = orderWords[p.Settings.Order]
 	steps := t.of(p.Name)
 	p.Rate, p.Answers = t.chart(steps, sentCurve), t.chart(steps, answerCurve)
-	p.Total, _ = t.over(steps, 0, t.steps)
+	p.Total = t.over(steps, 0, t.steps)
 	for _, member := range p.Flow.Relays {
 		if _, has := member.Lanes[p.Name]; has && member.Report != nil {
 			p.add(member.Report)

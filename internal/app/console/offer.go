@@ -14,10 +14,14 @@ func (o offer) Label() string {
 	return "Preview: " + map[string]string{"": o.Act, "pending": "send again", "accepted": "take as arrived", "rejected": "take as refused"}[o.As]
 }
 
-// offersFor returns the acts that can work on any of the items: first those that are advised, last those that go by a
-// person's word instead of evidence.
-func offersFor(items ...*machine.Record) []offer {
-	var advised, others, byWord []offer
+// offers are the acts that can work on any of some items.
+type offers struct {
+	Acts   []offer // first those that are advised
+	ByWord []offer // they go by a person's word instead of evidence
+}
+
+func offersFor(items ...*machine.Record) (all offers) {
+	var advised, others []offer
 	for _, item := range items {
 		for i, action := range admin.Offered(item) {
 			if i == 0 && action != admin.Abandon {
@@ -26,17 +30,16 @@ func offersFor(items ...*machine.Record) []offer {
 				others = append(others, offer{Act: action.Name})
 			}
 			if action == admin.Recover {
-				byWord = []offer{{action.Name, "accepted"}, {action.Name, "rejected"}, {action.Name, "pending"}}
+				all.ByWord = []offer{{action.Name, "accepted"}, {action.Name, "rejected"}, {action.Name, "pending"}}
 			}
 		}
 	}
-	var offers []offer
-	for _, o := range slices.Concat(advised, others, byWord) {
-		if !slices.Contains(offers, o) {
-			offers = append(offers, o)
+	for _, o := range slices.Concat(advised, others) {
+		if !slices.Contains(all.Acts, o) {
+			all.Acts = append(all.Acts, o)
 		}
 	}
-	return offers
+	return all
 }
 
 // itemRow is an item in a list.

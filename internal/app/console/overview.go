@@ -36,8 +36,8 @@ func (c *Console) overview(r *http.Request) (*view, error) {
 		return nil, err
 	}
 	p.Events, p.EventsErr = monitor.ReadEvents(r.Context(), c.read, 8)
-	latest, _ := t.over(t.all, t.steps-2, 2)
-	p.Latency, p.LatencySince = latest.Latency, t.at(t.steps-2)
+	p.Latency = t.over(t.all, t.steps-2, 2).Latency
+	p.LatencySince = t.at(t.steps - 2)
 	p.Throughput, p.Heat, p.Ages = t.chart(t.all, sentCurve, committedCurve), t.heat(), t.chart(t.all, oldestCurve)
 	p.Lag, p.Kept = t.chart(t.of(""), lagCurve), t.chart(t.of(""), keptCurve)
 	p.Throughput.Tall = true
@@ -107,7 +107,7 @@ func (p *overviewPage) Gates() (all []gate) {
 				probes = append(probes, t.box("probe", i, .15))
 			}
 		}
-		sum, _ := t.over(steps, 0, t.steps)
+		sum := t.over(steps, 0, t.steps)
 		g := gate{l.Lane, "sent " + plural(sum.Sent, "item"), slices.Concat(open, shut, probes)}
 		if sum.PausedSeconds > 0 {
 			g.Words += "; paused about " + span(time.Duration(max(1, sum.PausedSeconds))*time.Second)

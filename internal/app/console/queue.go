@@ -35,7 +35,7 @@ type queuePage struct {
 	Rows      []itemRow
 	Page      *admin.Page
 	Size      string // of a page, if the address names one
-	Offers    []offer
+	Offers    offers
 	MayExport bool
 	FormToken string
 	ListErr   error

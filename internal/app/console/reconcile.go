@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -136,6 +137,17 @@ type driftRow struct {
 // Filter selects the hour on this page.
 func (d driftRow) Filter() url.Values {
 	return url.Values{"lane": {d.Exporter}, "customer": {d.Customer}, "meter": {d.Meter}, "from": {plainText(d.Hour)}, "to": {plainText(d.Hour.Add(time.Hour))}}
+}
+
+// Level returns how urgently the hour needs a person.
+func (d driftRow) Level() health.Level {
+	switch {
+	case d.Explained:
+		return health.Info
+	case d.Side == "unclear" && !d.Refused():
+		return health.Warn
+	}
+	return health.Bad
 }
 
 // Amount returns the size of the difference.

@@ -23,11 +23,11 @@ type route struct {
 	key   string                     // the shortcut of that entry, if the entry leads here
 	badge func(machine.Glance) int64 // how much on the page needs a person
 
-	read       func(*Console, *http.Request) (*view, error) // answers GET
-	parameters []string                                     // that its address may have; name* allows all that begin with name
-	template   string                                       // its file in templates
+	read       func(*http.Request) (*view, error) // answers GET
+	parameters []string                           // that its address may have; name* allows all that begin with name
+	template   string                             // its file in templates
 
-	post func(*Console, http.ResponseWriter, *http.Request) error
+	post func(http.ResponseWriter, *http.Request) error
 	role string // that post needs; "" for any
 }
 
@@ -89,7 +89,7 @@ func (c *Console) look(r *http.Request, page route) (*frame, error) {
 	if err := page.check(r.URL.RawQuery); err != nil {
 		return f, err
 	}
-	f.view, err = page.read(c, r.WithContext(context.WithValue(ctx, glanceKey{}, glance)))
+	f.view, err = page.read(r.WithContext(context.WithValue(ctx, glanceKey{}, glance)))
 	if f.view != nil {
 		f.Template = cmp.Or(f.Template, page.template)
 		f.Nav = cmp.Or(f.Nav, page.menu)

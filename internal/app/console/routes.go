@@ -7,66 +7,68 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// routes are all that the console serves to those who have signed in, in the order of the menu.
-var routes = []route{
-	{pattern: "/{$}", menu: "Databases", key: "o", template: "databases", read: (*Console).allDatabases,
-		scope: aboveAll},
-	{pattern: "/{$}", menu: "Overview", key: "o", template: "overview", read: (*Console).overview,
-		parameters: []string{"span"}},
+// routes returns all that the console serves to those who have signed in, in the order of the menu.
+func (c *Console) routes() []route {
+	return []route{
+		{pattern: "/{$}", menu: "Databases", key: "o", template: "databases", read: c.allDatabases,
+			scope: aboveAll},
+		{pattern: "/{$}", menu: "Overview", key: "o", template: "overview", read: c.overview,
+			parameters: []string{"span"}},
 
-	{pattern: "/customer", menu: "Customers", key: "c", template: "customer", read: (*Console).customer,
-		parameters: customerParameters, scope: everywhere},
-	{pattern: "/customer.csv", read: (*Console).customerFile, parameters: customerParameters, scope: everywhere},
-	{pattern: "/customer.json", read: (*Console).customerFile, parameters: customerParameters, scope: everywhere},
-	{pattern: "/search", menu: "Customers", template: "customer", read: (*Console).search,
-		parameters: []string{"q"}, scope: everywhere},
+		{pattern: "/customer", menu: "Customers", key: "c", template: "customer", read: c.customer,
+			parameters: customerParameters, scope: everywhere},
+		{pattern: "/customer.csv", read: c.customerFile, parameters: customerParameters, scope: everywhere},
+		{pattern: "/customer.json", read: c.customerFile, parameters: customerParameters, scope: everywhere},
+		{pattern: "/search", menu: "Customers", template: "customer", read: c.search,
+			parameters: []string{"q"}, scope: everywhere},
 
-	{pattern: "/queue", menu: "Queue", key: "q", template: "queue", read: (*Console).queue, parameters: anyFilter,
-		badge: func(g machine.Glance) int64 { return g.Attention }},
-	{pattern: "/queue.csv", read: (*Console).queueFile, parameters: anyFilter},
-	{pattern: "/queue.ndjson", read: (*Console).queueFile, parameters: anyFilter},
+		{pattern: "/queue", menu: "Queue", key: "q", template: "queue", read: c.queue, parameters: anyFilter,
+			badge: func(g machine.Glance) int64 { return g.Attention }},
+		{pattern: "/queue.csv", read: c.queueFile, parameters: anyFilter},
+		{pattern: "/queue.ndjson", read: c.queueFile, parameters: anyFilter},
 
-	{pattern: "/previews", post: (*Console).askForPreview},
-	{pattern: "/previewing/{name}", menu: "Queue", template: "previewing", read: (*Console).previewing},
-	{pattern: "/previews/{token}", read: (*Console).preview, post: (*Console).confirm, role: roleOperate},
-	{pattern: "/previews/{token}/stop", post: (*Console).stopAct, role: roleOperate},
-	{pattern: "/previews/{token}/customers.csv", read: (*Console).previewFile},
+		{pattern: "/previews", post: c.askForPreview},
+		{pattern: "/previewing/{name}", menu: "Queue", template: "previewing", read: c.previewing},
+		{pattern: "/previews/{token}", read: c.preview, post: c.confirm, role: roleOperate},
+		{pattern: "/previews/{token}/stop", post: c.stopAct, role: roleOperate},
+		{pattern: "/previews/{token}/customers.csv", read: c.previewFile},
 
-	{pattern: "/lanes", menu: "Lanes", key: "l", read: (*Console).firstLane},
-	{pattern: "/lanes/{lane}", menu: "Lanes", template: "lane", read: (*Console).lane, parameters: []string{"span"}},
+		{pattern: "/lanes", menu: "Lanes", key: "l", read: c.firstLane},
+		{pattern: "/lanes/{lane}", menu: "Lanes", template: "lane", read: c.lane, parameters: []string{"span"}},
 
-	{pattern: "/items", menu: "Find", key: "i", template: "find", read: (*Console).findEverywhere,
-		parameters: []string{"q"}, scope: aboveAll},
-	{pattern: "/items", menu: "Items", key: "i", template: "items", read: (*Console).items,
-		parameters: []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before"}},
-	{pattern: "/items.csv", read: (*Console).itemsFile, parameters: []string{"id"}},
-	{pattern: "/items.ndjson", read: (*Console).itemsFile, parameters: []string{"id"}},
-	{pattern: "/items/{id}", menu: "Items", template: "item", read: (*Console).item},
-	{pattern: "/items/{id}/rows", menu: "Items", template: "rows", read: (*Console).usageOfItem},
+		{pattern: "/items", menu: "Find", key: "i", template: "find", read: c.findEverywhere,
+			parameters: []string{"q"}, scope: aboveAll},
+		{pattern: "/items", menu: "Items", key: "i", template: "items", read: c.items,
+			parameters: []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before"}},
+		{pattern: "/items.csv", read: c.itemsFile, parameters: []string{"id"}},
+		{pattern: "/items.ndjson", read: c.itemsFile, parameters: []string{"id"}},
+		{pattern: "/items/{id}", menu: "Items", template: "item", read: c.item},
+		{pattern: "/items/{id}/rows", menu: "Items", template: "rows", read: c.usageOfItem},
 
-	{pattern: "/usage", menu: "Usage", key: "u", template: "usage", read: (*Console).usage,
-		parameters: usageParameters},
-	{pattern: "/usage/{meter}", menu: "Usage", template: "usage", read: (*Console).usage, parameters: usageParameters},
-	{pattern: "/usage.csv", read: (*Console).usageFile, parameters: []string{"span", "from"}},
+		{pattern: "/usage", menu: "Usage", key: "u", template: "usage", read: c.usage,
+			parameters: usageParameters},
+		{pattern: "/usage/{meter}", menu: "Usage", template: "usage", read: c.usage, parameters: usageParameters},
+		{pattern: "/usage.csv", read: c.usageFile, parameters: []string{"span", "from"}},
 
-	{pattern: "/reconcile", menu: "Reconcile", key: "r", template: "reconcile", read: (*Console).reconcile,
-		parameters: []string{"lane", "customer", "meter", "from", "to", "items"},
-		badge:      func(g machine.Glance) int64 { return g.Drifts }},
-	{pattern: "/reconcile.csv", read: (*Console).driftsFile,
-		parameters: []string{"lane", "customer", "meter", "from", "to"}},
+		{pattern: "/reconcile", menu: "Reconcile", key: "r", template: "reconcile", read: c.reconcile,
+			parameters: []string{"lane", "customer", "meter", "from", "to", "items"},
+			badge:      func(g machine.Glance) int64 { return g.Drifts }},
+		{pattern: "/reconcile.csv", read: c.driftsFile,
+			parameters: []string{"lane", "customer", "meter", "from", "to"}},
 
-	{pattern: "/invoices", menu: "Invoices", key: "v", template: "invoices", read: (*Console).invoices,
-		parameters: []string{"lane", "customer", "invoice", "meter", "status", "before"}},
+		{pattern: "/invoices", menu: "Invoices", key: "v", template: "invoices", read: c.invoices,
+			parameters: []string{"lane", "customer", "invoice", "meter", "status", "before"}},
 
-	{pattern: "/operations", menu: "Record", key: "w", template: "operations", read: (*Console).operations,
-		parameters: actParameters},
-	{pattern: "/operations.csv", read: (*Console).operationsFile, parameters: actParameters},
-	{pattern: "/operations.ndjson", read: (*Console).operationsFile, parameters: actParameters},
-	{pattern: "/operations/{n}", menu: "Record", template: "operation", read: (*Console).operation,
-		parameters: []string{"again"}},
+		{pattern: "/operations", menu: "Record", key: "w", template: "operations", read: c.operations,
+			parameters: actParameters},
+		{pattern: "/operations.csv", read: c.operationsFile, parameters: actParameters},
+		{pattern: "/operations.ndjson", read: c.operationsFile, parameters: actParameters},
+		{pattern: "/operations/{n}", menu: "Record", template: "operation", read: c.operation,
+			parameters: []string{"again"}},
 
-	{pattern: "/keys", template: "keys", read: (*Console).keys, scope: everywhere},
-	{pattern: "/signout", post: (*Console).signOut, scope: everywhere},
+		{pattern: "/keys", template: "keys", read: c.keys, scope: everywhere},
+		{pattern: "/signout", post: c.signOut, scope: everywhere},
+	}
 }
 
 var (
@@ -79,7 +81,7 @@ var (
 func (c *Console) mount(within scope) *http.ServeMux {
 	private := http.NewServeMux()
 	streams := http.NewServeMux()
-	for _, page := range routes {
+	for _, page := range c.routes() {
 		if page.scope != within && page.scope != everywhere {
 			continue
 		}
@@ -100,7 +102,7 @@ func (c *Console) mount(within scope) *http.ServeMux {
 				if page.role == roleOperate && !userOf(r).MayAct() {
 					return errMayNotAct
 				}
-				return page.post(c, w, r)
+				return page.post(w, r)
 			}))
 		}
 	}
@@ -114,8 +116,8 @@ func (c *Console) mount(within scope) *http.ServeMux {
 func (c *Console) router(private http.Handler) http.Handler {
 	public := http.NewServeMux()
 	public.HandleFunc("GET /assets/{name}", serveAsset)
-	public.Handle("GET /signin", c.handle(c.signInPage))
-	public.Handle("POST /signin", c.handle(c.signIn))
+	public.HandleFunc("GET /signin", c.signInPage)
+	public.HandleFunc("POST /signin", c.signIn)
 	public.Handle("/", c.signedIn(private))
 
 	root := http.NewServeMux()

@@ -40,7 +40,7 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request) {
 	c.render(w, r, f)
 }
 
-func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) error {
+func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) {
 	code, next := r.FormValue("code"), r.FormValue("next")
 	_, known := c.identify(r)
 	switch {
@@ -54,18 +54,16 @@ func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) error {
 		c.logRefusal(r, "Its code is used or wrong.")
 		c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "This address works only once, and has been used."}))
 	}
-	return nil
 }
 
-func (c *Console) signIn(w http.ResponseWriter, r *http.Request) error {
+func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 	next := r.PostFormValue("next")
 	if u, ok := c.byToken(strings.TrimSpace(r.PostFormValue("token"))); ok {
 		c.beginSession(w, r, u, next)
-		return nil
+		return
 	}
 	c.logRefusal(r, "Its token is nobody's.")
 	c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "You aren't signed in.", Next: next, Wrong: true}))
-	return nil
 }
 
 func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.User, next string) {

@@ -20,21 +20,33 @@ import (
 var templateFiles embed.FS
 
 // componentSource defines the elements that templates write with a capital: see package component. The attributes
-// rows, number, code, item, count, with, query and the id of an Item hold a pipeline, and the others hold markup.
+// rows, number, code, item, count, of, known and query, the id of an Item and the name of a Key hold a pipeline.
+// The others hold markup.
 //
-//   - Head is a title with a note. Section and Part, a column of a section, begin with one.
-//   - Table repeats its cells for each of rows, or else holds whole rows. A phone stacks them, unless it is plain.
+//   - Answer is the headline of a page, and the text below it.
+//   - Head is a title with a note or a link. Section and Part, a column of a section, begin with one.
+//   - Table repeats its cells for each $i and $row of rows, or else holds whole rows. A phone stacks them,
+//     unless it is plain.
 //   - Key is the cell that names its row. On a phone it fills a line, unless it is narrow.
 //   - Cell is any other. On a phone it shows its label or column above it, unless it is bare. Only screen readers
 //     get the column of a quiet one.
-//   - Tile is a large figure. A count gets its class unless it is 0. If with is empty, the figure is unknown.
-//   - Filters is a form that sets the page's parameters. A Field takes its value from the page's Query.
+//   - Tile is a large figure. A count gets its class unless it is 0. If known is empty, the figure is unknown.
+//   - Figure is the value of a Tile, with a remark. Without of, it is unknown.
+//   - Filters is a form that sets the page's parameters. A Field's value defaults to that in the page's Query.
 //
 //go:embed components.html
 var componentSource string
 
 // columnClass matches those classes of a cell that the heading of its column needs too.
 var columnClass = regexp.MustCompile(`\b(r|pl|hide|rel|ck)\b`)
+
+var componentFuncs = template.FuncMap{
+	"ofColumn": func(classes string) string { return strings.Join(columnClass.FindAllString(classes, -1), " ") },
+}
+
+// ownAddress matches the start of an address that a template writes as /path. It leads to a page of the same database,
+// below the base path.
+var ownAddress = regexp.MustCompile(`((?:href|action)=")/`)
 
 var funcs = template.FuncMap{
 	"below":     below,
@@ -44,6 +56,8 @@ var funcs = template.FuncMap{
 	"rounded":   rounded,
 	"perSecond": perSecond,
 	"atLeast":   atLeast,
+	"hasPrefix": strings.HasPrefix,
+	"keys":      keyTags,
 	"some":      some,
 
 	"number":  number,
@@ -66,6 +80,10 @@ var funcs = template.FuncMap{
 	"query":   func(pairs ...any) string { return queryOf(pairs) },
 	"cause":   pgerr.Text,
 	"remedy":  remedy,
+
+	"zonedClock":  zonedAs("15:04:05"),
+	"zonedStamp":  zonedAs("2 Jan 15:04"),
+	"zonedMoment": zonedAs("2 Jan 15:04:05"),
 }
 
 // prefixMark stands in links for Console.prefix until a page is complete, so that all databases share the templates. No item can
@@ -77,14 +95,9 @@ func (c *Console) settingFuncs() template.FuncMap {
 	link := func(path string, pairs ...any) string {
 		return c.link(prefixMark+strings.TrimPrefix(path, "/"), pairs...)
 	}
-	linkBelow := func(folder string) func(any) string {
-		return func(name any) string { return link(below(folder, plainText(name))) }
-	}
 	return template.FuncMap{
-		"link":          link,
-		"itemLink":      linkBelow("/items"),
-		"laneLink":      linkBelow("/lanes"),
-		"operationLink": linkBelow("/operations"),
+		"link":     link,
+		"laneLink": func(name string) string { return link(below("/lanes", name)) },
 		"customerLink": func(name string, pairs ...any) string {
 			return link("/customer", append(pairs, "q", name)...)
 		},
@@ -97,9 +110,7 @@ func (c *Console) settingFuncs() template.FuncMap {
 
 // parse returns the templates of each page, by the name of its file.
 func (c *Console) parse() (map[string]*template.Template, error) {
-	components, err := component.Parse(componentSource, template.FuncMap{
-		"ofColumn": func(classes string) string { return strings.Join(columnClass.FindAllString(classes, -1), " ") },
-	})
+	components, err := component.Parse(componentSource, componentFuncs)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +127,7 @@ func (c *Console) parse() (map[string]*template.Template, error) {
 		source, _ := templateFiles.ReadFile("templates/" + name) // it is embedded
 		expanded, err := components.Expand(string(source))
 		if err == nil {
-			_, err = into.Parse(expanded)
+			_, err = into.Parse(ownAddress.ReplaceAllString(expanded, `${1}{{link "/"}}`))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)

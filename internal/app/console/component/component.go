@@ -12,6 +12,10 @@
 //
 // A table names each column once, in its cell. For each element with the attribute column, the definition "heading" is
 // added to .headings of the component around it.
+//
+// The attributes if, with and range put any component, and its heading, into the action of that name:
+//
+//	<Note range=".Notes">{{.}}</Note>
 package component
 
 import (
@@ -101,7 +105,17 @@ func (e element) add(definition *template.Template, child element) error {
 		e["has "+column] = "true"
 		err = definition.ExecuteTemplate(&heading, "heading", child)
 	}
-	e["body"] += markup.String()
-	e["headings"] += heading.String()
+	e["body"] += child.enclose(markup.String())
+	e["headings"] += child.enclose(heading.String())
 	return err
+}
+
+// enclose puts markup into the actions that the element has as attributes.
+func (e element) enclose(markup string) string {
+	for _, action := range []string{"if", "with", "range"} { // from the inside
+		if e[action] != "" {
+			markup = fmt.Sprintf("{{%s %s}}%s{{end}}", action, e[action], markup)
+		}
+	}
+	return markup
 }

@@ -27,8 +27,11 @@ func TestExpand(t *testing.T) {
 		`a<Link to="" hidden/>b`:                  `a<a href="" title="" hidden></a>b`,
 		`<Link to="{{link "/>" "q"}}#x">y</Link>`: `<a href="{{link "/>" "q"}}#x" title="y">y</a>`,
 
+		`<Cell with=".B" if=".A"/>`:                   `{{with .B}}{{if .A}};{{end}}{{end}}`,
+		`<Table><Cell range="." column="A"/></Table>`: `({{range .}}<th>A</th>{{end}}|{{range .}};{{end}})`,
+
 		`<Table><Cell column="A">1</Cell><Cell column="B"/><Cell column="A" b/></Table>`: `(<th>A</th><th>B</th>|1;;;)`,
-		`<Table><Cell column="A"><Table><Cell column="B"/></Table></Cell></Table>`:     `(<th>A</th>|(<th>B</th>|;);)`,
+		`<Table><Cell column="A"><Table><Cell column="B"/></Table></Cell></Table>`:       `(<th>A</th>|(<th>B</th>|;);)`,
 	} {
 		if got, err := expand(t, source); got != want || err != nil {
 			t.Errorf("%s: got %s, %v, want %s", source, got, err, want)

@@ -1,0 +1,72 @@
+package console
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/app/console/component"
+)
+
+var (
+	componentAttribute = regexp.MustCompile(`\s+\w+(?:="(?:\{\{[^}]*\}\}|[^"])*")?`)
+	componentStart     = regexp.MustCompile(`<[A-Z]\w*(?:` + componentAttribute.String() + `)*`)
+)
+
+// ignoredAttributes returns the attributes in source without which their component has the same markup.
+func ignoredAttributes(t *testing.T, source string) (ignored []string) {
+	t.Helper()
+	components, err := component.Parse(componentSource, componentFuncs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expand := func(start string) string {
+		markup, err := components.Expand("<Table>" + start + "/></Table>") // a table shows the heading too
+		if err != nil {
+			t.Fatal(err)
+		}
+		return markup
+	}
+	for _, start := range componentStart.FindAllString(source, -1) {
+		for _, at := range componentAttribute.FindAllStringIndex(start, -1) {
+			if expand(start[:at[0]]+start[at[1]:]) == expand(start) {
+				ignored = append(ignored, strings.TrimSpace(start[at[0]:at[1]]))
+			}
+		}
+	}
+	return ignored
+}
+
+func TestNoAttributeOfAComponentIsIgnored(t *testing.T) {
+	got := ignoredAttributes(t, `<Note levl="bad" class="wide">x</Note><Cell column="A" narrow quiet/>`)
+	if want := []string{`levl="bad"`, "narrow"}; !slices.Equal(got, want) {
+		t.Fatalf("found %q in the example, want %q", got, want)
+	}
+	files, err := templateFiles.ReadDir("templates")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		source, err := templateFiles.ReadFile("templates/" + file.Name())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, attribute := range ignoredAttributes(t, string(source)) {
+			t.Errorf("%s: the attribute %s has no effect: is it misspelt?", file.Name(), attribute)
+		}
+	}
+}
+
+func TestHelpListsTheKeysOfTheMenu(t *testing.T) {
+	c := &Console{}
+	c.mount(eachDatabase)
+	var keys []string
+	for _, entry := range c.menu {
+		keys = append(keys, entry.Key)
+	}
+	layout, err := templateFiles.ReadFile("templates/_layout.html")
+	if want := `{{keys "` + strings.Join(keys, " ") + `"}}`; !strings.Contains(string(layout), want) {
+		t.Errorf("the layout lacks %s (error: %v)", want, err)
+	}
+}
