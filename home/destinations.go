@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -117,9 +118,8 @@ func (l Lane) destination() Lane {
 // Where describes where a lane sends, for people.
 func (l Lane) Where() string {
 	var facts []string
-	places := l.places()
-	for _, what := range slices.Sorted(maps.Keys(places)) {
-		facts = append(facts, what+" "+places[what])
+	for what, place := range sorted.Map(l.places()) {
+		facts = append(facts, what+" "+place)
 	}
 	if l.Mode != "" {
 		facts = append(facts, "mode "+l.Mode)

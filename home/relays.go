@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -155,9 +156,9 @@ func (r Relay) Yield(others []Relay) map[string]Lane {
 func (l Lane) Differs(o Lane) string {
 	ours, theirs := l.places(), o.places()
 	var out []string
-	for _, what := range slices.Sorted(maps.Keys(ours)) {
-		if there, both := theirs[what]; both && there != ours[what] {
-			out = append(out, fmt.Sprintf("its %s is %s, and here it is %s", what, there, ours[what]))
+	for what, here := range sorted.Map(ours) {
+		if there, both := theirs[what]; both && there != here {
+			out = append(out, fmt.Sprintf("its %s is %s, and here it is %s", what, there, here))
 		}
 	}
 	return strings.Join(out, "; ")

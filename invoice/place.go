@@ -1,10 +1,10 @@
 package invoice
 
 import (
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -86,8 +86,8 @@ func directory(stored []Result, subscriptions []Subscription) (map[string]string
 		}
 	}
 	all := map[string][]string{}
-	for _, alias := range slices.Sorted(maps.Keys(d)) {
-		all[d[alias]] = append(all[d[alias]], alias)
+	for alias, customer := range sorted.Map(d) {
+		all[customer] = append(all[customer], alias)
 	}
 	return d, all
 }

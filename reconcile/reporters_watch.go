@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -91,7 +90,7 @@ func (r *pass) watchReporters(ctx context.Context) {
 		}
 		return err
 	})
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" || err == nil && slices.Max(digests) == "" {
+	if pgerr.Is(err, "42501") || err == nil && slices.Max(digests) == "" {
 		return // a role that counts no usage need not read them
 	}
 	var w Watch

@@ -1,12 +1,11 @@
 package subscription
 
 import (
-	"maps"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // Config says how a relay follows a subscription.
@@ -27,9 +26,9 @@ var word = regexp.MustCompile(`^[a-z][a-z0-9_]{0,49}$`)
 // Validate checks the section subscriptions.
 func Validate(all map[string]Config) setting.Problems {
 	var wrong setting.Problems
-	for _, name := range slices.Sorted(maps.Keys(all)) {
+	for name, one := range sorted.Map(all) {
 		wrong.Check(word.MatchString(name), "subscriptions", "%s is no name of a subscription: use up to 50 small letters, digits and _", name)
-		wrong.Check(all[name].Interval <= heartbeat, setting.Path("subscriptions."+name+".interval"), "%v: must be at most 1m", all[name].Interval)
+		wrong.Check(one.Interval <= heartbeat, setting.Path("subscriptions."+name+".interval"), "%v: must be at most 1m", one.Interval)
 	}
 	return wrong
 }

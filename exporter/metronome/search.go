@@ -4,14 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter/metronome/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -70,10 +69,10 @@ func (found result) compare(ev event) reconcile.Found {
 		ours, err := decimal.NewFromString(ev.Properties["value"])
 		same = json.Unmarshal(found.Properties["value"], &value) == nil && same && err == nil && value.Equal(ours)
 		there = there && len(found.Properties) == len(ev.Properties)
-		for _, name := range slices.Sorted(maps.Keys(found.Properties)) {
+		for name, property := range sorted.Map(found.Properties) {
 			if ours, has := ev.Properties[name]; name != "value" {
 				var theirs string
-				there = json.Unmarshal(found.Properties[name], &theirs) == nil && there && has && theirs == ours
+				there = json.Unmarshal(property, &theirs) == nil && there && has && theirs == ours
 				dimensions += " " + name + "=" + theirs
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weir-relay/weir/exporter/internal/risk"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 const fixMissing = "declare it, or correct exchange and routing_key"
@@ -36,8 +37,8 @@ func (h *host) judge(r *risk.Report, s *Settings) {
 			r.Fail("bind a queue", "no queue is bound to exchange %s for %s", s.Exchange, w.subject())
 		}
 		kept := slices.ContainsFunc(slices.Collect(maps.Values(w.reached)), func(q *object) bool { return !q.fleeting() })
-		for _, name := range slices.Sorted(maps.Keys(w.reached)) {
-			h.judgeQueue(r, w.reached[name], key, kept)
+		for _, queue := range sorted.Map(w.reached) {
+			h.judgeQueue(r, queue, key, kept)
 		}
 	}
 }

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // columns are those of weir.usage that a mapping may name, in its order. A mapping may also name dimensions.NAME.
@@ -41,8 +42,7 @@ func (t table) columnsSQL(ctx context.Context, source string, o Options) (view, 
 		return "", "", err
 	}
 	given, dimensions := map[string]string{}, []string{}
-	for _, column := range slices.Sorted(maps.Keys(o.Mapping)) {
-		sql := o.Mapping[column]
+	for column, sql := range sorted.Map(o.Mapping) {
 		if own[sql] != 0 {
 			sql = pgx.Identifier{sql}.Sanitize()
 		} else {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -39,8 +39,7 @@ func Uncounted(ctx context.Context, db Queryer, plans []Plan) (bool, error) {
 // Describe returns the settings of meters, by name, as a list of rows of weir.meters.
 func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage {
 	rows := []map[string]any{} // none is an empty list, not null
-	for _, name := range slices.Sorted(maps.Keys(meters)) {
-		m := meters[name]
+	for name, m := range sorted.Map(meters) {
 		payload := map[string]string{}
 		switch {
 		case m.Feature != "":

@@ -2,12 +2,11 @@ package count
 
 import (
 	"cmp"
-	"maps"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // Meter says how usage is counted and billed.
@@ -88,9 +87,9 @@ var (
 // ValidateMeters checks meters by their names.
 func ValidateMeters(meters map[string]Meter) error {
 	var wrong setting.Problems
-	for _, name := range slices.Sorted(maps.Keys(meters)) {
+	for name, m := range sorted.Map(meters) {
 		wrong.Check(plain.MatchString(name), "meters", "%s is no name of a meter: use 1 to 100 characters of ASCII, without spaces", name)
-		wrong.Add(setting.Path("meters."+name), meters[name].validate())
+		wrong.Add(setting.Path("meters."+name), m.validate())
 	}
 	return wrong.Err()
 }

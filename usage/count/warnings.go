@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
@@ -21,8 +21,8 @@ type Warning struct {
 
 // ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
 func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
-	rows, err := db.Query(ctx, statement("warnings", variables{"billing": billingTypes}))
-	all, err := machine.Collect("warnings about usage", rows, err, func(row pgx.CollectableRow) (w Warning, err error) {
+	rows := fetch.Rows(ctx, db, "warnings about usage", statement("warnings", variables{"billing": billingTypes}))
+	all, err := fetch.Collect(rows, func(row pgx.CollectableRow) (w Warning, err error) {
 		var at time.Time
 		var number, omitted int64
 		if err := row.Scan(&w.Kind, &w.Meter, &w.TenantKey, &at, &number, &omitted); err != nil {

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"mime"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/times"
 	"github.com/weir-relay/weir/usage"
 )
@@ -81,7 +81,7 @@ func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
 // misplaced refuses an extension that may be meant as a field of e. Ignoring it would bill a default in its place.
 func (c *cloudEvent) misplaced(e usage.Event, m *Meter) error {
 	counted := m != nil && (m.Aggregate == "count" || m.Aggregate == "unique") // a missing value changes nothing
-	for _, name := range slices.Sorted(maps.Keys(c.Extensions)) {
+	for name := range sorted.Map(c.Extensions) {
 		var place string
 		switch lower := strings.ToLower(name); {
 		case lower == "value", lower == "dimensions", lower == "key" && e.Key == "" && m == nil:

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"mime"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
@@ -147,9 +147,9 @@ func fromHeaders(h http.Header, body []byte) (*cloudEvent, error) {
 		"specversion": &event.SpecVersion, "id": &event.ID, "source": &event.Source, "type": &event.Type,
 		"subject": &event.Subject, "time": &at,
 	}
-	for _, header := range slices.Sorted(maps.Keys(h)) {
+	for header, given := range sorted.Map(h) {
 		name, attribute := strings.CutPrefix(strings.ToLower(header), "ce-")
-		switch given := h[header]; {
+		switch {
 		case !attribute:
 		case known[name] == nil:
 			event.Extensions[name] = nil

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // Check checks whether Stripe accepts the key, whose key it is, and how the meters are configured. It returns an error
@@ -152,7 +152,7 @@ func (a *Account) checkMeters(meters []Meter) []Issue {
 			issues = slices.Concat(issues, a.checkMeter(m), a.checkUsage(m))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(a.config.Used)) {
+	for name := range sorted.Map(a.config.Used) {
 		switch {
 		case active[name]:
 		case known[name]:

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -50,8 +51,9 @@ func (c *Table) Reserve(ctx context.Context, mode payload.Mode, ev *payload.Even
 	if c.reserved[key] {
 		return true, nil
 	}
-	rows, err := c.DB.Query(ctx, reserveSQL, string(mode), ev.Meter, ev.Customer, string(dimensions), limit)
-	if err := machine.One("write weir.combinations", rows, err, &ok); err != nil || !ok {
+	ok, err = fetch.Value[bool](ctx, c.DB, "write weir.combinations", reserveSQL,
+		string(mode), ev.Meter, ev.Customer, string(dimensions), limit)
+	if err != nil || !ok {
 		return false, err
 	}
 	if c.reserved == nil || len(c.reserved) >= maxKnown {

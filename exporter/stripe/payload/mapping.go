@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // Mapping turns features, the producer's words, into meters, Stripe's, for payloads that name a feature and no meter.
@@ -77,8 +78,7 @@ func (m Mapping) Validate(meters map[string]MeterConfig) error {
 	var wrong setting.Problems
 	wrong.Check(m.Version != "" || len(m.Features) == 0, "version", "is missing: items that name a feature are checked against it")
 	seen := map[string]MeterConfig{}
-	for _, name := range slices.Sorted(maps.Keys(m.Features)) {
-		f := m.Features[name]
+	for name, f := range sorted.Map(m.Features) {
 		wrong.Check(Short(name), "features", "%s is no name of a feature: need 1 to %d printable characters", name, MaxText)
 		keys, where := meters[f.Meter], setting.Text("meters."+f.Meter)
 		if first, ok := seen[f.Meter]; ok {
@@ -158,9 +158,9 @@ const noEvent = "%s is no event_name: need 1 to %d printable characters"
 
 // ValidateMeters checks meters by their event names.
 func ValidateMeters(meters map[string]MeterConfig) (wrong setting.Problems) {
-	for _, name := range slices.Sorted(maps.Keys(meters)) {
+	for name, meter := range sorted.Map(meters) {
 		wrong.Check(Short(name), "meters", noEvent, name, MaxText)
-		wrong.Add(setting.Path("meters."+name), meters[name].WithDefaults().problems())
+		wrong.Add(setting.Path("meters."+name), meter.WithDefaults().problems())
 	}
 	return wrong
 }

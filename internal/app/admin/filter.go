@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
@@ -84,7 +84,7 @@ func AddFilter(f *machine.Filter, query url.Values) error {
 	for _, field := range fields {
 		names = append(names, field.Name)
 	}
-	for _, name := range slices.Sorted(maps.Keys(query)) {
+	for name, given := range sorted.Map(query) {
 		i := slices.Index(names, name)
 		if name == "q" {
 			return action.Inputf("q is the console's search, and no filter: use --customer, --tenant or --subject")
@@ -92,7 +92,7 @@ func AddFilter(f *machine.Filter, query url.Values) error {
 		if i < 0 {
 			return action.Inputf("there is no filter %q%s", name, setting.DidYouMean(name, names))
 		}
-		for _, value := range query[name] {
+		for _, value := range given {
 			if value == "" {
 				continue
 			}

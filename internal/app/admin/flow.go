@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
@@ -123,9 +123,9 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	for _, b := range backlogs {
 		lane(b.Lane).Backlog = b
 	}
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		all[name].Configured = db.Settings.Lanes[name] != nil
-		f.add(all[name])
+	for name, l := range sorted.Map(all) {
+		l.Configured = db.Settings.Lanes[name] != nil
+		f.add(l)
 	}
 	return f, nil
 }

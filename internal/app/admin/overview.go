@@ -145,7 +145,8 @@ func (o *Overview) UnbilledUsage() []health.Problem {
 
 // safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
 func (o *Overview) safe() string {
-	lost, twice := *cmp.Or(o.Lost, new(int64)), *cmp.Or(o.Twice, new(int64))
+	lost := deref(o.Lost)
+	twice := deref(o.Twice)
 	open := func(l Link) bool { return slices.ContainsFunc(o.Unverified, func(g Gap) bool { return g.Link == l }) }
 	switch {
 	case lost > 0 && twice > 0:

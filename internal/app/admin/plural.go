@@ -2,6 +2,8 @@ package admin
 
 import (
 	"strconv"
+
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // agreeing writes a count with the words that agree with it.
@@ -9,9 +11,5 @@ func agreeing(n int64, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	digits := strconv.FormatInt(n, 10)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits + " " + many
+	return units.Thousands(strconv.FormatInt(n, 10)) + " " + many
 }

@@ -86,7 +86,7 @@ func lastClaim(r *machine.Record, attempts []machine.Attempt, done []machine.Ope
 	case r.State == machine.Leased:
 		return []Step{{Kind: "claimed", Text: "Claimed by " + *r.LeaseOwner, Detail: "no outcome yet"}}
 	case r.AcceptedAt != nil && !slices.ContainsFunc(done, func(o machine.Operation) bool { return o.ToState == string(machine.Accepted) }):
-		return []Step{{At: *r.AcceptedAt, Kind: "accepted", Text: "Accepted by the provider", Detail: *cmp.Or(r.ProviderRef, new(string))}}
+		return []Step{{At: *r.AcceptedAt, Kind: "accepted", Text: "Accepted by the provider", Detail: deref(r.ProviderRef)}}
 	}
 	return nil
 }

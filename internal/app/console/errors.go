@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
@@ -46,7 +44,7 @@ func forbidden(title, format string, args ...any) error {
 
 // remedy returns what to do about an error, or "".
 func remedy(err error) string {
-	if told, ok := errors.AsType[*pgconn.PgError](err); ok && told.Code == "57014" || errors.Is(err, context.DeadlineExceeded) {
+	if pgerr.Is(err, "57014") || errors.Is(err, context.DeadlineExceeded) {
 		return "It took too long. Try again, ask for less, or raise http.console.query_timeout."
 	}
 	return pgerr.Fix(err)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"net/url"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // unknown stands for a value that isn't known.
@@ -34,24 +37,8 @@ func plainText(value any) string {
 	}
 }
 
-var decimalParts = regexp.MustCompile(`^(-?)(\d+)(\.\d+)?$`)
-
 // number writes a number like 1,234.5. It never rounds.
-func number(value any) string {
-	text := plainText(value)
-	if text == "" {
-		return unknown
-	}
-	parts := decimalParts.FindStringSubmatch(text)
-	if parts == nil {
-		return text
-	}
-	whole := parts[2]
-	for i := len(whole) - 3; i > 0; i -= 3 {
-		whole = whole[:i] + "," + whole[i:]
-	}
-	return parts[1] + whole + parts[3]
-}
+func number(value any) string { return cmp.Or(units.Thousands(plainText(value)), unknown) }
 
 // plural writes a count with its noun.
 func plural(n any, noun string) string {

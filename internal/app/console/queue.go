@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"path"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
@@ -160,8 +160,8 @@ func (p *queuePage) fields() []filterField {
 		{Name: "key", Label: "Order key"},
 		{Name: "payload", Label: "Payload", Example: "key=value"},
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.Filter)) {
-		for _, value := range p.Filter[name] {
+	for name, values := range sorted.Map(p.Filter) {
+		for _, value := range values {
 			if i := slices.IndexFunc(fields, func(f filterField) bool { return f.Name == name && f.Value == "" }); i >= 0 {
 				fields[i].Value = value
 			} else {

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -46,14 +46,14 @@ func (page route) check(query string) error {
 	if err != nil {
 		return badRequest("The address can't be read: %v.", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(given)) {
+	for name, values := range sorted.Map(given) {
 		if !slices.ContainsFunc(page.parameters, func(known string) bool {
 			prefix, open := strings.CutSuffix(known, "*")
 			return name == known || open && strings.HasPrefix(name, prefix)
 		}) {
 			return badRequest("This page has no parameter %q: remove it from the address.", name)
 		}
-		if text := strings.Join(given[name], " "); !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
+		if text := strings.Join(values, " "); !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
 			return badRequest("The parameter %q isn't text: write UTF-8 without NUL.", name)
 		}
 	}

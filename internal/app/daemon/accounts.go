@@ -24,7 +24,6 @@ import (
 // item needs it. All databases of a process share them: see on.
 type billingLanes struct {
 	config *config.Config // after on, for that database
-	all    shards.Set     // all databases that bill to the accounts
 	log    *slog.Logger
 
 	lanes      []*billingLane
@@ -40,9 +39,9 @@ type billingLane struct {
 	findings *prometheus.GaugeVec
 }
 
-func newBillingLanes(c *config.Config, all shards.Set, log *slog.Logger, registry prometheus.Registerer) *billingLanes {
+func newBillingLanes(c *config.Config, log *slog.Logger, registry prometheus.Registerer) *billingLanes {
 	var metrics metric.Set
-	s := &billingLanes{config: c, all: all, log: log}
+	s := &billingLanes{config: c, log: log}
 	s.mismatches = metrics.Counter("stripe_mode_mismatches_total",
 		"Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.", "exporter")
 	s.findings = metrics.Gauge("stripe_account_issues",

@@ -15,7 +15,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
@@ -35,7 +34,7 @@ func TestStripeLaneReports(t *testing.T) {
 	}
 	var said strings.Builder
 	registry := prometheus.NewRegistry()
-	accounts := newBillingLanes(loaded, shards.Set{{Settings: loaded}}, slog.New(slog.NewTextHandler(&said, nil)), registry)
+	accounts := newBillingLanes(loaded, slog.New(slog.NewTextHandler(&said, nil)), registry)
 	if err := accounts.open(); err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func Run(ctx context.Context, with Config) error {
 	p.registry = cmp.Or(p.registry, prometheus.NewRegistry())
 	p.registry.MustRegister(metric.Scraped(p.scrape),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	p.accounts = newBillingLanes(c, p.All, log, p.registry)
+	p.accounts = newBillingLanes(c, log, p.registry)
 	if err := p.accounts.open(); err != nil {
 		return err
 	}

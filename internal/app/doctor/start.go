@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/relay"
 )
@@ -24,9 +22,8 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
        to_regclass('weir.reconcilers') IS NOT NULL,
        coalesce(has_table_privilege(to_regclass('weir.deliveries')::oid, 'UPDATE'), false),
        current_user`).Scan(&present, &reconciles, &may, &role)
-	var pg *pgconn.PgError
 	switch {
-	case errors.As(err, &pg) && refuses(pg.Code):
+	case pgerr.Is(err, "28", "42501", "3D000"): // a refused login, a missing privilege or database: waiting won't help
 		return fmt.Errorf("check weir's schema: %w", err)
 	case err != nil && ctx.Err() == nil:
 		log.Warn("the database doesn't respond yet; trying again", "error", err)
@@ -55,9 +52,4 @@ func checkVersion(ctx context.Context, db relay.DB, log *slog.Logger) error {
 		log.Warn("the schema is newer than this program: upgrade it; it keeps running meanwhile", "unknown", Numbered(difference.Unknown))
 	}
 	return nil
-}
-
-// refuses reports whether a SQLSTATE permanently refuses the role, its password or its database.
-func refuses(code string) bool {
-	return strings.HasPrefix(code, "28") || code == "42501" || code == "3D000"
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -207,9 +206,8 @@ SELECT r.rolname = current_user, r.rolsuper,
 func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (same bool) {
 	var id, name string
 	err := d.db.QueryRow(ctx, `SELECT system_identifier::text, current_database() FROM pg_control_system()`).Scan(&id, &name)
-	var pg *pgconn.PgError
 	switch {
-	case errors.As(err, &pg) && pg.Code == "42501": // a managed server may refuse it
+	case pgerr.Is(err, "42501"): // a managed server may refuse it
 		d.ok("replication", "connects")
 	case d.failed("replication", err):
 	case id != system || name != database:
@@ -219,23 +217,22 @@ func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (sam
 	default:
 		d.ok("replication", "connects")
 	}
-	return err == nil || errors.As(err, &pg)
+	return err == nil || pgerr.State(err) != ""
 }
 
 func probeFix(err error) string {
-	var permanent *replication.PermanentError
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) {
-		if errors.As(err, &permanent) {
+	state := pgerr.State(err)
+	if state == "" {
+		if permanent, ok := errors.AsType[*replication.PermanentError](err); ok {
 			return permanent.Hint
 		}
 		return "check database.replication_url: it must be the server's own address, not a pooler's"
 	}
-	if pg.Code == "08P01" {
+	if state == "08P01" {
 		return "set database.replication_url to the server's own address: there is a pooler in between"
 	}
 	if hint := Explain(err); hint != "" {
 		return hint
 	}
-	return fmt.Sprintf("look up SQLSTATE %s in the Postgres manual", pg.Code)
+	return fmt.Sprintf("look up SQLSTATE %s in the Postgres manual", state)
 }

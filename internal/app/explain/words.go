@@ -3,28 +3,18 @@ package explain
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Number writes a quantity like 1,234.5. It never rounds.
-func Number(d decimal.Decimal) string {
-	whole, fraction, has := strings.Cut(d.Abs().String(), ".")
-	for i := len(whole) - 3; i > 0; i -= 3 {
-		whole = whole[:i] + "," + whole[i:]
-	}
-	if has {
-		whole += "." + fraction
-	}
-	if d.IsNegative() {
-		return "-" + whole
-	}
-	return whole
-}
+func Number(d decimal.Decimal) string { return units.Thousands(d.String()) }
 
 // Signed writes the step's quantity with its sign.
 func (s Step) Signed() string {
@@ -57,13 +47,13 @@ func pairs(dimensions string, hide []string) string {
 	}
 	delete(fields, "") // marks the series that only repeats a level
 	var all []string
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		value := string(fields[name])
+	for name, field := range sorted.Map(fields) {
+		value := string(field)
 		nested := strings.HasPrefix(value, "{") || strings.HasPrefix(value, "[")
 		if slices.Contains(hide, name) || slices.Contains(hide, "dimensions") || nested && len(hide) > 0 {
 			value = hidden
 		} else {
-			_ = json.Unmarshal(fields[name], &value) // what is no string stays JSON
+			_ = json.Unmarshal(field, &value) // what is no string stays JSON
 		}
 		all = append(all, name+"="+value)
 	}

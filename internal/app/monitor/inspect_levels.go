@@ -3,9 +3,9 @@ package monitor
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/machine"
 )
 
 // sharedLevelsSQL finds customers with several tenants that have a level on the same meter. The level 0 counts until
@@ -34,8 +34,8 @@ const MendSharedLevels = "first record the level 0 for all but one tenant, once;
 // checkSharedLevels looks for tenants whose levels replace each other at the provider.
 func checkSharedLevels(ctx context.Context, in *Inspection) error {
 	var customer, meter, one, other string
-	rows, err := in.DB.Query(ctx, sharedLevelsSQL)
-	err = machine.Each("look for shared levels", rows, err, []any{&customer, &meter, &one, &other}, func() error {
+	rows := fetch.Rows(ctx, in.DB, "look for shared levels", sharedLevelsSQL)
+	err := rows.Each([]any{&customer, &meter, &one, &other}, func() error {
 		found := in.Add("usage.shared_level", health.Bad, MendSharedLevels,
 			"the tenants %s and %s both send a level of %s to customer %s, who is billed only the later one", one, other, meter, customer)
 		found.Subject = health.Subject{Meter: meter, Tenant: one, Customer: customer}

@@ -111,7 +111,7 @@ func TestConnectionStrings(t *testing.T) {
 	}
 	for _, wrong := range []string{"target_session_attrs=standby", "target_session_attrs=prefer-standby", "sslcrl=file"} {
 		name, _, _ := strings.Cut(wrong, "=")
-		if err := connect.Check(db.URL() + "&" + wrong); err == nil || !strings.Contains(fmt.Sprint(err), name) {
+		if _, err := connect.Open(t.Context(), db.URL()+"&"+wrong, 1, nil); err == nil || !strings.Contains(fmt.Sprint(err), name) {
 			t.Errorf("%s: %v", wrong, err)
 		}
 	}

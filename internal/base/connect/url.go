@@ -15,6 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // parse parses a connection string, the same way for every kind of connection.
@@ -66,12 +68,6 @@ var attrs = regexp.MustCompile(`\btarget_session_attrs\s*=\s*'?([a-z-]+)`)
 // sign sets application_name, so that the server's administrator knows whose connection it is.
 func sign(config *pgx.ConnConfig) {
 	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "weir")
-}
-
-// Check returns what is wrong with a connection string.
-func Check(url string) error {
-	_, err := parse(url)
-	return err
 }
 
 // dialer notices a peer that is gone without a word: a frozen host, or a load balancer that forgot the connection. The
@@ -142,8 +138,8 @@ func settings(more map[string]string, version int, local string) string {
 		all["transaction_timeout"] = "0"
 	}
 	var calls []string
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		calls = append(calls, fmt.Sprintf("pg_catalog.set_config(%s, %s, %s)", literal(name), literal(all[name]), local))
+	for name, value := range sorted.Map(all) {
+		calls = append(calls, fmt.Sprintf("pg_catalog.set_config(%s, %s, %s)", literal(name), literal(value), local))
 	}
 	// With any other value no trigger would fire. Only privileged roles may change it. If a role got the value from
 	// somebody else and may not change it back, the server says so.

@@ -4,6 +4,7 @@ package units
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -105,4 +106,19 @@ func Size(n int64) string {
 		}
 	}
 	return "0"
+}
+
+var decimalParts = regexp.MustCompile(`^(-?)(\d+)(\.\d+)?$`)
+
+// Thousands writes a decimal number like 1,234.5. Any other text stays as it is.
+func Thousands(number string) string {
+	parts := decimalParts.FindStringSubmatch(number)
+	if parts == nil {
+		return number
+	}
+	whole := parts[2]
+	for i := len(whole) - 3; i > 0; i -= 3 {
+		whole = whole[:i] + "," + whole[i:]
+	}
+	return parts[1] + whole + parts[3]
 }

@@ -55,6 +55,9 @@ type Options struct {
 	Progress func(step string)
 }
 
+// Common returns the Options that those of a measurement embed.
+func (o *Options) Common() *Options { return o }
+
 // setUp opens the server and fills the tables.
 func setUp(ctx context.Context, o Options) (_ *rig, err error) {
 	if o.Progress == nil {

@@ -3,8 +3,6 @@ package bills
 import (
 	"cmp"
 	"context"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/feature/items"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/reconcile"
@@ -148,8 +147,8 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 		// A meter that can't be compared is a finding if it was asked for by name.
 		differ += count[reconcile.Differs] + count[reconcile.Unclear] + min(l.Incomparable[r.Meter], 1)
 		skipped := l.Skipped
-		for _, meter := range slices.Sorted(maps.Keys(l.Incomparable)) {
-			skipped -= l.Incomparable[meter]
+		for meter, requests := range sorted.Map(l.Incomparable) {
+			skipped -= requests
 			w.Say("Meter %s can't be compared: %s has no such meter, or doesn't take the sum, count or last value of its events.", meter, provider)
 		}
 		if skipped > 0 {

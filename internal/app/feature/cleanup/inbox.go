@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 )
@@ -116,8 +117,8 @@ func prune(ctx context.Context, a *kit.App, keep time.Duration) error {
 		do = inbox.ForgetBefore
 		verb = "Removed"
 	}
-	for _, name := range slices.Sorted(maps.Keys(keeps)) {
-		before := at.Add(-keeps[name]).UTC()
+	for name, keep := range sorted.Map(keeps) {
+		before := at.Add(-keep).UTC()
 		n, err := do(ctx, a.DB, name, before)
 		if err != nil {
 			return fmt.Errorf("prune: %w", err)

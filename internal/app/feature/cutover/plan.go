@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -244,7 +244,7 @@ func wholeSums(ctx context.Context, db *admin.Database, s count.Schedule, r requ
 		m := meters[name]
 		return [3]string{m.Lane, m.Feature, cmp.Or(m.Feature, m.Event, name)}
 	}
-	for _, other := range slices.Sorted(maps.Keys(meters)) {
+	for other := range sorted.Map(meters) {
 		if target(other) == target(s.Meter) && !slices.Contains(r.Meters, other) {
 			return fmt.Errorf("the meters %s and %s are one meter at the provider: name both", s.Meter, other)
 		}

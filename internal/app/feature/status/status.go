@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -63,12 +64,12 @@ func printStatus(w kit.Text, s *admin.Status) {
 	printGaps(w, s.Unverified)
 	w.Say("")
 	t := w.Table(stateHeader("EXPORTER")...)
-	for _, exporter := range slices.Sorted(maps.Keys(s.States)) {
+	for exporter, counts := range sorted.Map(s.States) {
 		waits := "–"
 		if oldest, ok := s.Oldest[exporter]; ok {
 			waits = units.Age(seconds(oldest))
 		}
-		t.Row(append(stateRow(exporter, s.States[exporter]), waits)...)
+		t.Row(append(stateRow(exporter, counts), waits)...)
 	}
 	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
 	t.PrintOr("No items yet.")
@@ -84,8 +85,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 	if s.Attention > 0 {
 		w.Say("\n%s for a person: weir list --attention", waiting(s.Attention))
 	}
-	for _, exporter := range slices.Sorted(maps.Keys(s.Reconcile)) {
-		open := s.Reconcile[exporter]
+	for exporter, open := range sorted.Map(s.Reconcile) {
 		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to settle: weir reconcile list",
 			exporter, s.Provider(exporter), units.Plural(open.ProviderHasMore+open.WeirHasMore+open.Unclear, "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
 			units.Plural(open.ReportedFailures, "reported failure"))

@@ -32,8 +32,7 @@ and prints both results and their ratio.`
 }
 
 func benchLatency(o *bench.Options) *kit.Command {
-	var l bench.LatencyOptions
-	c := measurement(o, &l, &l.Options, bench.MeasureLatency, &kit.Command{
+	c, l := measurement(o, bench.MeasureLatency, &kit.Command{
 		Use:   "latency",
 		Short: "Measure the time from commit to request against a minimal loop",
 		Long: `Measure the time from commit to request on an idle server, against a minimal loop.
@@ -52,8 +51,7 @@ Then measure it on a busy server, compared with the time of the bulk that makes 
 }
 
 func benchDrain(o *bench.Options) *kit.Command {
-	var d bench.DrainOptions
-	c := measurement(o, &d, &d.Options, bench.MeasureDrain, &kit.Command{
+	c, d := measurement(o, bench.MeasureDrain, &kit.Command{
 		Use:   "drain",
 		Short: "Measure how fast a backlog drains against the same SQL without a relay",
 	})
@@ -66,8 +64,7 @@ func benchDrain(o *bench.Options) *kit.Command {
 }
 
 func benchCost(o *bench.Options) *kit.Command {
-	var k bench.CostOptions
-	c := measurement(o, &k, &k.Options, bench.MeasureCost, &kit.Command{
+	c, k := measurement(o, bench.MeasureCost, &kit.Command{
 		Use:   "cost",
 		Short: "Measure the CPU time, system calls and WAL that one item costs",
 		Long: `Measure what one item of a backlog costs the relay, the backends that serve it, the
@@ -82,8 +79,7 @@ With --baseline, compare with an earlier report. Differences don't fail the comm
 }
 
 func benchPoison(o *bench.Options) *kit.Command {
-	var p bench.PoisonOptions
-	c := measurement(o, &p, &p.Options, bench.MeasurePoison, &kit.Command{
+	c, p := measurement(o, bench.MeasurePoison, &kit.Command{
 		Use:   "poison",
 		Short: "Measure how failing customers slow down the others",
 		Long: `Measure the time from commit to acceptance for healthy customers, while the provider fails
@@ -98,8 +94,7 @@ to find out which customers fail.`,
 }
 
 func benchHotKey(o *bench.Options) *kit.Command {
-	var h bench.HotKeyOptions
-	c := measurement(o, &h, &h.Options, bench.MeasureHotKey, &kit.Command{
+	c, h := measurement(o, bench.MeasureHotKey, &kit.Command{
 		Use:   "hotkey",
 		Short: "Measure how customers with a burst of items slow down the others",
 		Long: `Measure the latency of a thousand customers while zero, one or ten other customers each report
@@ -123,8 +118,7 @@ Before that, measure three single events:
 }
 
 func benchIdle(o *bench.Options) *kit.Command {
-	var i bench.IdleOptions
-	c := measurement(o, &i, &i.Options, bench.MeasureIdle, &kit.Command{
+	c, i := measurement(o, bench.MeasureIdle, &kit.Command{
 		Use:   "idle",
 		Short: "Measure how much work an idle relay causes in the database",
 	})
@@ -133,8 +127,7 @@ func benchIdle(o *bench.Options) *kit.Command {
 }
 
 func benchYears(o *bench.Options) *kit.Command {
-	var y bench.YearsOptions
-	c := measurement(o, &y, &y.Options, bench.MeasureYears, &kit.Command{
+	c, y := measurement(o, bench.MeasureYears, &kit.Command{
 		Use:   "years",
 		Short: "Measure the pages that an idle relay reads, with one year of data and with ten",
 		Long: `Fill one database with a year of hourly windows and their items, and another one with ten
@@ -151,8 +144,7 @@ and their pages count as often as they fire in an hour. With the default size, u
 }
 
 func benchDatabases(o *bench.Options) *kit.Command {
-	var d bench.DatabasesOptions
-	c := measurement(o, &d, &d.Options, bench.MeasureDatabases, &kit.Command{
+	c, d := measurement(o, bench.MeasureDatabases, &kit.Command{
 		Use:   "databases",
 		Short: "Measure what many databases cost a relay against a single one",
 		Long: `Measure the memory and connections of each further idle database, and the CPU time of an item
@@ -169,8 +161,7 @@ database, and with all of them polled on one server.`,
 }
 
 func benchMemory(o *bench.Options) *kit.Command {
-	var m bench.MemoryOptions
-	c := measurement(o, &m, &m.Options, bench.MeasureMemory, &kit.Command{
+	c, m := measurement(o, bench.MeasureMemory, &kit.Command{
 		Use:   "memory",
 		Short: "Measure the relay's memory while the provider is down and items pile up",
 	})
@@ -180,8 +171,7 @@ func benchMemory(o *bench.Options) *kit.Command {
 }
 
 func benchSoak(o *bench.Options) *kit.Command {
-	var s bench.SoakOptions
-	c := measurement(o, &s, &s.Options, bench.MeasureSoak, &kit.Command{
+	c, s := measurement(o, bench.MeasureSoak, &kit.Command{
 		Use:   "soak",
 		Short: "Keep up a load, and check that nothing is lost or billed twice",
 		Long: `Keep up a load against a slow Stripe sandbox. The command fails if the sandbox's ledger shows
@@ -196,8 +186,7 @@ that an item was lost or billed twice.`,
 }
 
 func benchUsage(o *bench.Options) *kit.Command {
-	var u bench.UsageOptions
-	c := measurement(o, &u, &u.Options, bench.MeasureUsage, &kit.Command{
+	c, u := measurement(o, bench.MeasureUsage, &kit.Command{
 		Use:   "usage",
 		Short: "Measure how fast raw usage is inserted and counted",
 		Long: `Measure what counting raw usage costs:
@@ -222,8 +211,7 @@ The command fails if the windows' totals differ from the inserted rows.`,
 }
 
 func benchEnqueue(o *bench.Options) *kit.Command {
-	var e bench.EnqueueOptions
-	c := measurement(o, &e, &e.Options, bench.MeasureEnqueue, &kit.Command{
+	c, e := measurement(o, bench.MeasureEnqueue, &kit.Command{
 		Use:   "enqueue",
 		Short: "Measure the server's CPU time for an enqueue against a plain outbox table",
 		Long: `Measure the CPU time that a producer's backend spends on one committed item: with a prepared
@@ -237,10 +225,17 @@ INSERT, with weir.enqueue(), with outbox.Enqueue, and as one row of a bulk. No r
 
 type report interface{ Rows() [][]string }
 
-// measurement completes a command that measures with options, of which common are those of all measurements.
-func measurement[O any, R report](
-	common *bench.Options, options *O, own *bench.Options, run func(context.Context, O) (R, error), c *kit.Command,
-) *kit.Command {
+// embedding is a pointer to the options of one measurement.
+type embedding[O any] interface {
+	*O
+	Common() *bench.Options
+}
+
+// measurement completes a command, and returns the options for its flags. common are those of all measurements.
+func measurement[O any, P embedding[O], R report](
+	common *bench.Options, run func(context.Context, O) (R, error), c *kit.Command,
+) (*kit.Command, P) {
+	var options P = new(O)
 	c.On = kit.NoDatabase
 	c.Run = func(ctx context.Context, a *kit.App) error {
 		program, err := os.Executable()
@@ -248,6 +243,7 @@ func measurement[O any, R report](
 			return fmt.Errorf("find weir's own executable: %w", err)
 		}
 		var log strings.Builder
+		own := options.Common()
 		*own = *common
 		own.URL = a.DatabaseURL
 		own.Program = cmp.Or(own.Program, program)
@@ -274,5 +270,5 @@ func measurement[O any, R report](
 		}
 		return nil
 	}
-	return c
+	return c, options
 }
