@@ -17,7 +17,7 @@ var (
 	used = regexp.MustCompile(`\bweir_(\w+)`)
 	// As the packages relay and reconcile declare them.
 	inSubsystem = regexp.MustCompile(`Subsystem: "(\w+)", Name: "(\w+)"`)
-	declared    = regexp.MustCompile(`(?:desc|counter|histogram|gauge)\("(\w+)",`)
+	declared    = regexp.MustCompile(`(?:[cC]ounter|histogram|Gauge|Series|Value)\("(\w+)",`)
 )
 
 // An alert on a metric that doesn't exist never fires, and nothing else says so.
