@@ -210,7 +210,7 @@ func TestMeterChanges(t *testing.T) {
 m/2026-03-10T13:00:00Z/2026-03-10T13:30:00Z/1 1 2026-03-10T13:10:00Z
 m/2026-03-10T13:30:00Z/2026-03-10T14:00:00Z/1 1 2026-03-10T13:50:00Z
 m/2026-03-10T14:00:00Z/2026-04-01T00:00:00Z/1 5 2026-03-11T14:10:00Z`
-	if sorted(got) != want {
+	if inOrder(got) != want {
 		t.Errorf("want\n%s\ngot\n%s", want, got)
 	}
 }

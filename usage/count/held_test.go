@@ -107,7 +107,7 @@ func TestHeld(t *testing.T) {
 			}
 			db.Exec(t, tt.fix)
 			db.Exec(t, `DELETE FROM weir.windows WHERE tenant_key = 'u'`)
-			if got := sorted(emitted(t, db, c, "")); got != tt.want {
+			if got := inOrder(emitted(t, db, c, "")); got != tt.want {
 				t.Errorf("want\n%s\ngot\n%s", tt.want, got)
 			}
 			if n := text(t, db.Pool(), `SELECT count(held)::text FROM weir.windows`); n != "0" {

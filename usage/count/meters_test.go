@@ -85,7 +85,7 @@ func TestAggregates(t *testing.T) {
 			db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace, every) VALUES ('m', $1, 'test', '0', '1 hour')`, aggregate)
 			c := cutter(t, db.URL())
 			for i, step := range steps {
-				if got := sorted(emitted(t, db, c, step[0])); got != step[1] {
+				if got := inOrder(emitted(t, db, c, step[0])); got != step[1] {
 					t.Errorf("step %d: want\n%s\ngot\n%s", i, step[1], got)
 				}
 			}
@@ -131,7 +131,7 @@ m/2026-03-10T12:40:00Z/2026-03-10T13:00:00Z/1 8 2026-03-10T12:40:01Z
 peak/2026-03-01T00:00:00Z/2026-03-10T12:20:30Z/1 3 2026-03-05T12:00:00Z
 peak/2026-03-10T12:20:30Z/2026-03-10T12:40:00Z/1 5 2026-03-10T12:30:00Z
 peak/2026-04-10T12:40:00Z/2026-05-10T12:40:00Z/1 4 2026-04-20T12:30:00Z`
-	if got = sorted(got); got != want {
+	if got = inOrder(got); got != want {
 		t.Errorf("want\n%s\ngot\n%s", want, got)
 	}
 }

@@ -112,8 +112,8 @@ func (m model) prove(ctx context.Context, db *pgxpool.Pool, committed []row) err
 	return nil
 }
 
-// sorted sorts lines.
-func sorted(lines string) string {
+// inOrder sorts lines.
+func inOrder(lines string) string {
 	all := strings.Split(lines, "\n")
 	slices.Sort(all)
 	return strings.Join(all, "\n")
