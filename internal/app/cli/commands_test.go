@@ -89,6 +89,7 @@ var uses = map[string]use{
 	"weir invoices":                               {says: "0 lines read"},
 	"weir invoices late":                          {given: missed, says: "after the invoice was fixed", found: true},
 	"weir invoices carry":                         {given: missed, says: "Nothing was changed", then: "is carried forward"},
+	"weir invoices carry --customer CUSTOMER":     {given: missed, says: "Nothing was changed", then: "is carried forward"},
 	"weir invoices write-off --customer CUSTOMER": {given: missed, says: "Nothing was changed", then: "is written off"},
 	"weir usage write-off --meter METER":          {given: stray, says: "unknown_meter", then: "is written off"},
 	"weir adopt --lane NAME":                      {given: func(*scene) map[string]string { return map[string]string{"NAME": "stripe"} }, says: "nothing to adopt"},

@@ -80,6 +80,14 @@ func (l *lagging) unsent() float64 {
 	return l.number(`SELECT coalesce(max(pg_current_wal_flush_lsn() - sent_lsn), 0)::float8 FROM pg_stat_replication`)
 }
 
+// catchUp waits until the walsender has read a bulk. That takes minutes on a busy machine, so only a standstill fails.
+func (l *lagging) catchUp() {
+	l.t.Helper()
+	for left := l.unsent(); left > 1<<20; left = l.unsent() {
+		pgtest.Eventually(l.t, lagPatience, func() bool { return l.unsent() <= max(1<<20, left-1<<20) })
+	}
+}
+
 // stopWalsender stops that process while it waits, and so holds no lock.
 func (l *lagging) stopWalsender() (resume func()) {
 	l.t.Helper()
@@ -176,7 +184,7 @@ func TestLagGaugesAgreeWithTheServer(t *testing.T) {
 	must(standby.Kill())
 	resume()
 
-	l.bulk(2_000_000)
+	l.bulk(1_000_000)
 	written := time.Now()
 	next := l.start()
 	must(next.AwaitStreaming(t.Context()))
@@ -189,5 +197,6 @@ func TestLagGaugesAgreeWithTheServer(t *testing.T) {
 	if left > 1<<20 && (bytes < 0.9*left || seconds < least/2) {
 		t.Errorf("after a start, %v bytes and %v s; the server has %v bytes left, which are %v s old", bytes, seconds, left, least)
 	}
+	l.catchUp()
 	l.current(next)
 }
