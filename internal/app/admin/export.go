@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/csv"
 	"fmt"
 	"io"
 	"strings"
@@ -72,17 +71,26 @@ func writer[T any](w io.Writer, format, header string, row func(T) []any) (func(
 			return err
 		}, nil
 	case "csv":
-		out := csv.NewWriter(w)
 		_, err := fmt.Fprintln(w, header)
 		return func(v T) error {
 			var cells []string
 			for _, value := range row(v) {
-				cells = append(cells, cell(value))
+				cells = append(cells, quoted(cell(value)))
 			}
-			return out.WriteAll([][]string{cells})
+			_, err := fmt.Fprintln(w, strings.Join(cells, ","))
+			return err
 		}, err
 	}
 	return nil, action.Inputf("format %q: must be csv or ndjson", format)
+}
+
+// quoted returns a cell as a CSV file has it. Unlike encoding/csv, it also quotes semicolons, at which spreadsheets
+// split lines in many countries.
+func quoted(cell string) string {
+	if strings.ContainsAny(cell, `,;"`) || cell != strings.TrimSpace(cell) {
+		return `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
+	}
+	return cell
 }
 
 // cell returns a value for CSV. Text that a spreadsheet would run as a formula gets an apostrophe; numbers stay numbers.

@@ -1,13 +1,20 @@
 package cli
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/feature"
 	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// root returns all commands, and notes the checks of the features in a.Checks.
+// The help lists first the few commands that everybody needs.
+const daily = "daily"
+
+var dailyCommands = []string{"init", "run", "status", "doctor", "explain", "console"}
+
+// root returns all commands, and notes the checks and desks of the features in a.
 func root(a *kit.App) *cobra.Command {
 	root := a.Root(&kit.Command{
 		Use:   "weir",
@@ -19,6 +26,7 @@ nothing is billed twice.
 Exit codes:` + kit.ExitHelp(),
 	})
 	root.AddGroup(
+		&cobra.Group{ID: daily, Title: "Start here:"},
 		&cobra.Group{ID: kit.Try, Title: "Try:"},
 		&cobra.Group{ID: kit.SetUp, Title: "Set up:"},
 		&cobra.Group{ID: kit.Run, Title: "Run:"},
@@ -38,6 +46,7 @@ Exit codes:` + kit.ExitHelp(),
 	}
 	for _, f := range feature.All() {
 		a.Checks = append(a.Checks, f.Checks...)
+		a.Desks = append(a.Desks, f.Desks...)
 		for place, commands := range f.Commands {
 			places[place] = append(places[place], commands...)
 		}
@@ -48,6 +57,9 @@ Exit codes:` + kit.ExitHelp(),
 		for _, c := range places[g.ID] {
 			mounted := a.Mount(c)
 			mounted.GroupID = g.ID
+			if slices.Contains(dailyCommands, mounted.Name()) {
+				mounted.GroupID = daily
+			}
 			root.AddCommand(mounted)
 		}
 	}

@@ -71,6 +71,7 @@ func deliver(ctx context.Context, a *kit.App, once bool) error {
 		Guard:    a.WithoutSecrets,
 		Once:     once,
 		Checks:   a.Checks,
+		Desks:    a.Desks,
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,6 +32,7 @@ type Console struct {
 	life context.Context // ends streams and jobs
 	end  context.CancelFunc
 
+	desks      []kit.Desk
 	handler    http.Handler
 	menu       []menuEntry
 	templates  map[string]*template.Template

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 )
@@ -22,6 +23,7 @@ type Config struct {
 	Settings *config.Config // for one database, or for a whole list
 	Version  string         // of this program
 	Logger   *slog.Logger
+	Desks    []kit.Desk // of the features
 }
 
 // New returns a console. It connects to a database when somebody looks. When ctx ends, so do its streams and acts.
@@ -56,7 +58,7 @@ func New(ctx context.Context, with Config) (*Console, error) {
 	}
 	servers := map[string]*server{}
 	for i, d := range read {
-		one := newConsole(Config{d.Settings, with.Version, with.Logger.With("database", d.Label)})
+		one := newConsole(Config{d.Settings, with.Version, with.Logger.With("database", d.Label), with.Desks})
 		one.front, one.prefix = c, "db/"+d.Label+"/"
 		one.users, one.templates, one.life = c.users, c.templates, c.life
 		one.read, one.act = admin.Of(read, d, one.log), admin.Of(act, act[i], one.log)
@@ -76,6 +78,7 @@ func New(ctx context.Context, with Config) (*Console, error) {
 
 func newConsole(with Config) *Console {
 	c := &Console{config: with.Settings, settings: with.Settings.HTTP.Console, version: with.Version, log: with.Logger, reading: make(chan struct{}, maxPages)}
+	c.desks = with.Desks
 	c.feeds.interval, c.jobs.brief, c.front = 2*time.Second, 4*c.settings.QueryTimeout, c
 	return c
 }

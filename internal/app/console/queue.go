@@ -24,6 +24,7 @@ type queuePage struct {
 
 	Usage    []health.Problem // what isn't billed, and is no item
 	UsageErr error
+	Desks    []deskPart
 
 	Filter  url.Values // without the position in the list
 	Words   string     // the same for people
@@ -68,6 +69,10 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 	if err := p.read(ctx, c.read); err != nil {
 		return nil, err
 	}
+	p.FormToken = userOf(r).FormToken
+	if len(p.Filter) == 0 {
+		p.Desks = c.readDesks(ctx, p.Usage)
+	}
 	if p.Items == 0 {
 		last, err := machine.Acts(ctx, c.read, machine.ActFilter{Limit: 1})
 		if len(last) > 0 {
@@ -75,7 +80,7 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 		}
 		return v, err
 	}
-	p.Fields, p.FormToken = p.fields(), userOf(r).FormToken
+	p.Fields = p.fields()
 	if p.ListErr == nil {
 		p.Page, p.ListErr = admin.List(ctx, c.read, f)
 	}

@@ -27,6 +27,7 @@ func (c *Console) routes() []route {
 		{pattern: "/queue.csv", read: c.queueFile, parameters: anyFilter},
 		{pattern: "/queue.ndjson", read: c.queueFile, parameters: anyFilter},
 
+		{pattern: "/decisions", post: c.decide},
 		{pattern: "/previews", post: c.askForPreview},
 		{pattern: "/previewing/{name}", menu: "Queue", template: "previewing", read: c.previewing},
 		{pattern: "/previews/{token}", read: c.preview, post: c.confirm, role: roleOperate},

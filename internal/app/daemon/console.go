@@ -58,7 +58,9 @@ func listenForPeople(ctx context.Context, with Config, address string) (*pages, 
 	if err != nil {
 		return nil, err
 	}
-	c, err := console.New(ctx, console.Config{Settings: with.Settings, Version: with.Version, Logger: with.Logger})
+	c, err := console.New(ctx, console.Config{
+		Settings: with.Settings, Version: with.Version, Logger: with.Logger, Desks: with.Desks,
+	})
 	if err != nil {
 		return nil, err
 	}

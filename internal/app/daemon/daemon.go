@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -28,6 +29,7 @@ type Config struct {
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
 	Once     bool                            // send what is due and return, without reconcilers and listeners
 	Checks   []monitor.Check                 // of the features
+	Desks    []kit.Desk                      // likewise
 
 	registry *prometheus.Registry // takes the metrics; only tests set it
 }

@@ -36,12 +36,15 @@ type App struct {
 	args           []string           // the command line
 	Types          []exporter.Type    // that lanes can have
 	Checks         []monitor.Check    // of the features
+	Desks          []Desk             // likewise
 	UseLog         func(*slog.Logger) // gets the logger of the settings once they are loaded; may be nil
 
 	secrets *redact.Secrets
 	output  *redact.Writer // under stdout
 	console *console       // under stderr
 	logs    atomic.Pointer[slog.Logger]
+
+	transcript *Transcript // takes the result, if the console runs the command
 
 	file        string   // --config
 	Label       string   // --database

@@ -31,6 +31,9 @@ func (a *App) Kept(command, token string) string {
 // Offer says a sentence, and below it this command with what it needs to confirm its preview. The person adds the
 // reason, unless it was given.
 func (a *App) Offer(w Text, format string, args ...any) {
+	if a.transcript != nil {
+		return // the page has a button
+	}
 	words := slices.Concat(a.args, []string{"--yes", "--token", a.Action.Token})
 	if a.Action.Kind == action.Signed && a.Action.By.Reason == "" {
 		words = append(words, "--reason", "…")

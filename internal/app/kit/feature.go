@@ -13,6 +13,7 @@ import (
 type Feature struct {
 	Commands Commands
 	Checks   []monitor.Check
+	Desks    []Desk
 }
 
 // Commands holds commands by their place in weir help.

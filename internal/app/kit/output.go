@@ -14,7 +14,7 @@ import (
 // Result returns where a command says its result. With --json it prints v instead, and the text goes nowhere.
 func (a *App) Result(v any) Text {
 	if !a.JSON {
-		return Text{Writer: a.Stdout, settings: a.Settings}
+		return Text{Writer: a.Stdout, settings: a.Settings, transcript: a.transcript}
 	}
 	out, err := a.marshal(a.Settings, v)
 	var indented bytes.Buffer

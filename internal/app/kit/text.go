@@ -17,7 +17,8 @@ import (
 // Text writes for people. Values come from producers and providers, so it replaces their control characters.
 type Text struct {
 	io.Writer
-	settings *config.Config // to which it fits commands and settings in the text; may be nil
+	settings   *config.Config // to which it fits commands and settings in the text; may be nil
+	transcript *Transcript    // gets sentences and tables too; may be nil
 }
 
 // Write replaces no control characters. It fits only the commands that one call has whole.
@@ -34,7 +35,11 @@ func (w Text) Say(format string, args ...any) {
 			args[i] = cell(arg)
 		}
 	}
-	fmt.Fprintln(w, fmt.Sprintf(format, args...))
+	sentence := fmt.Sprintf(format, args...)
+	if w.transcript != nil {
+		w.transcript.Parts = append(w.transcript.Parts, Part{Sentence: sentence})
+	}
+	fmt.Fprintln(w, sentence)
 }
 
 // Time writes a time as Say and tables do.
@@ -62,6 +67,9 @@ func (t *Table) Row(values ...any) { t.Rows = append(t.Rows, values) }
 
 // Print prints the table, even if it has no rows.
 func (t *Table) Print() {
+	if t.w.transcript != nil {
+		t.w.transcript.table(t.header, t.Rows)
+	}
 	var text bytes.Buffer
 	columns := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
 	for _, row := range slices.Insert(slices.Clip(t.Rows), 0, t.header) {

@@ -7,7 +7,7 @@ import (
 
 // Feature returns its commands.
 func Feature() kit.Feature {
-	return kit.Feature{Commands: kit.Commands{
+	return kit.Feature{Desks: []kit.Desk{desk()}, Commands: kit.Commands{
 		kit.Inspect: {explainCommand(), invoicesCommand()},
 		kit.Act:     {reconcileCommand()},
 	}}

@@ -1,0 +1,142 @@
+package console
+
+import (
+	"context"
+	"crypto/rand"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+)
+
+// deskPart is a feature's part of the queue.
+type deskPart struct {
+	kit.Desk
+	Rows []kit.Case
+	Err  error
+}
+
+// Full reports whether there may be more cases.
+func (d deskPart) Full() bool { return len(d.Rows) >= kit.MostCases }
+
+// Label returns the text of a choice's button.
+func (d deskPart) Label(c kit.Choice) string { return "Preview: " + d.Commands[c.Command].Verb }
+
+// readDesks returns the cases of some problems.
+func (c *Console) readDesks(ctx context.Context, problems []health.Problem) (parts []deskPart) {
+	for _, d := range c.desks {
+		if !slices.ContainsFunc(problems, func(p health.Problem) bool { return strings.HasPrefix(p.Code, d.Code) }) {
+			continue
+		}
+		if rows, err := d.Cases(ctx, c.read); len(rows) > 0 || err != nil {
+			parts = append(parts, deskPart{Desk: d, Rows: rows, Err: err})
+		}
+	}
+	return parts
+}
+
+// decisionPage shows what a feature's command would do, or has done.
+type decisionPage struct {
+	*kit.Transcript
+	kit.Choice
+	Command     *kit.Command
+	Button      string
+	Refusal     string
+	Reason      string
+	ReasonWrong bool
+	User        user
+}
+
+// decide handles POST /decisions. With a token it confirms, and otherwise it previews. The field "of" holds the
+// command and its flags as a query, and "value" the flag that it asks for. Nothing is stored in between: the token
+// stands for what the preview has shown.
+func (c *Console) decide(w http.ResponseWriter, r *http.Request) error {
+	p, err := c.decision(r)
+	if err != nil {
+		return err
+	}
+	answer := action.Answer{By: machine.Operator{Actor: p.User.Name, Reason: p.Reason}}
+	status := http.StatusOK
+	switch confirms := r.PostForm.Has("token"); {
+	case confirms && !p.User.MayAct():
+		return errMayNotAct
+	case confirms && admin.CheckReason(p.Reason) != nil:
+		p.ReasonWrong = true
+		status = http.StatusUnprocessableEntity
+	case confirms:
+		answer.Yes = true
+		answer.Given = r.PostForm.Get("token")
+	}
+	if !answer.Yes {
+		if err := c.jobs.allowPreview(p.User.Name, time.Now()); err != nil {
+			return err
+		}
+	}
+	j, err := c.start("decision "+rand.Text(), func(ctx context.Context, _ *job) (_ any, err error) {
+		ctx, cancel := context.WithTimeout(ctx, keepJobs)
+		defer cancel()
+		p.Transcript, err = kit.Perform(ctx, c.act, p.Command, p.Choice, answer)
+		return nil, err
+	})
+	if err != nil {
+		return err
+	}
+	extend(w, keepJobs+c.patience())
+	<-j.done
+	switch {
+	case answer.Yes && p.Token != "" && p.Token != answer.Given:
+		p.Refusal = "Something has changed since the preview."
+		status = http.StatusConflict
+	case j.err != nil:
+		p.Refusal = strings.TrimSpace(capital(pgerr.Text(j.err)) + ". " + capital(pgerr.Fix(j.err)))
+		status = http.StatusConflict
+	case p.Done:
+		c.log.Info("acted in the console", "action", p.Choice.Command, "user", p.User.Name)
+	}
+	v := &view{Template: "decision", Title: p.Button, Nav: "Queue", Data: p, Status: status}
+	c.servePage(w, r, route{read: func(*http.Request) (*view, error) { return v, nil }})
+	return nil
+}
+
+// decision reads the form.
+func (c *Console) decision(r *http.Request) (*decisionPage, error) {
+	flags, err := url.ParseQuery(r.PostForm.Get("of"))
+	if err != nil {
+		return nil, badRequest("The form can't be read: %v.", err)
+	}
+	name := flags.Get("do")
+	flags.Del("do")
+	if asks := r.PostForm.Get("asks"); asks != "" {
+		flags.Set(asks, strings.TrimSpace(r.PostForm.Get("value")))
+	}
+	for _, d := range c.desks {
+		if offered, ok := d.Commands[name]; ok {
+			return &decisionPage{
+				Transcript: &kit.Transcript{},
+				Choice:     kit.Choice{Command: name, Flags: flags},
+				Command:    offered.New(),
+				Button:     capital(offered.Verb),
+				Reason:     strings.Join(strings.Fields(r.PostForm.Get("reason")), " "),
+				User:       userOf(r),
+			}, nil
+		}
+	}
+	return nil, badRequest("The console has no action %q.", name)
+}
+
+// Explanation returns the first paragraph of the command's help.
+func (p *decisionPage) Explanation() string {
+	first, _, _ := strings.Cut(p.Command.Long, "\n\n")
+	return first
+}
+
+// Column returns a heading of a command's table as pages write it.
+func (*decisionPage) Column(heading string) string { return capital(strings.ToLower(heading)) }

@@ -1,0 +1,46 @@
+package bills
+
+import (
+	"context"
+	"net/url"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/invoice"
+)
+
+func desk() kit.Desk {
+	return kit.Desk{
+		Title: "Invoice lines that differ",
+		Code:  "invoice.",
+		Cases: unsettledCases,
+		Commands: map[string]kit.Button{
+			"invoices carry":     {Verb: "carry forward", New: invoicesCarryCommand},
+			"invoices write-off": {Verb: "write off", New: invoicesWriteOffCommand},
+		},
+	}
+}
+
+func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
+	lines, err := lateUsage(ctx, db.First(), invoice.Filter{Limit: kit.MostCases})
+	for _, l := range lines {
+		var causes []string
+		for _, c := range l.Causes {
+			causes = append(causes, causeText(c))
+		}
+		c := kit.Case{
+			Subject: health.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter},
+			Amount:  l.Amount.String(),
+			Why:     "Period from " + l.Start.UTC().Format("2 Jan") + ": " + strings.Join(causes, "; "),
+		}
+		flags := url.Values{"lane": {l.Lane}, "customer": {l.Customer}, "invoice": {l.Invoice}, "meter": {l.Meter}}
+		if !l.Missed.IsZero() {
+			c.Choices = append(c.Choices, kit.Choice{Command: "invoices carry", Flags: flags})
+		}
+		c.Choices = append(c.Choices, kit.Choice{Command: "invoices write-off", Flags: flags})
+		all = append(all, c)
+	}
+	return all, err
+}

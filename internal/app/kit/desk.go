@@ -1,0 +1,101 @@
+package kit
+
+import (
+	"context"
+	"io"
+	"net/url"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// Desk puts a feature's problems into the console's queue, with the commands that settle them.
+type Desk struct {
+	Title string
+	Code  string // the codes of its problems begin with this
+	// Cases returns at most MostCases. It is called only while there is such a problem.
+	Cases func(context.Context, *admin.Database) ([]Case, error)
+	// Commands are all that the console may run, by their names in the record. Each must be action.Signed.
+	Commands map[string]Button
+}
+
+// Button is a command in the console.
+type Button struct {
+	Verb string // such as "write off"
+	New  func() *Command
+}
+
+// MostCases limits the cases that a desk lists.
+const MostCases = 50
+
+// Case is a part of a problem that a person settles with one decision.
+type Case struct {
+	health.Subject
+	Amount  string // of Meter
+	Why     string
+	Choices []Choice
+}
+
+// Choice is a command line that settles a case.
+type Choice struct {
+	Command string // a key of Desk.Commands
+	Flags   url.Values
+	Asks    string // a flag whose value the person enters; "" for none
+}
+
+// Transcript is the result of a command, for a page.
+type Transcript struct {
+	action.Outcome
+	Parts []Part
+}
+
+// Part is a sentence or a table.
+type Part struct {
+	Sentence string
+	Header   []string
+	Rows     [][]string
+}
+
+// Perform previews or confirms a command on an open database. Even with an error, it returns what the command has said.
+func Perform(
+	ctx context.Context, db *admin.Database, c *Command, choice Choice, answer action.Answer,
+) (*Transcript, error) {
+	if c.On == FirstDatabase {
+		db = db.First()
+	}
+	a := New(nil, io.Discard, io.Discard, nil)
+	a.transcript = &Transcript{}
+	a.Settings = db.Settings
+	a.DB = db
+	a.all = db.All
+	answer.Kind = c.Confirm
+	a.Action = action.Action{Name: choice.Command, Database: db.Settings.Label(), Answer: answer}
+	for name := range choice.Flags {
+		if err := c.Set(name, choice.Flags.Get(name)); err != nil {
+			return a.transcript, action.Inputf("%w", err)
+		}
+	}
+	a.Cobra = a.Mount(c)
+	err := a.check(c)
+	if err == nil {
+		err = c.Run(ctx, a)
+	}
+	a.transcript.Outcome = a.Action.Outcome
+	return a.transcript, err
+}
+
+// table adds a table.
+func (t *Transcript) table(header []any, rows [][]any) {
+	cells := func(values []any) (all []string) {
+		for _, value := range values {
+			all = append(all, cell(value))
+		}
+		return all
+	}
+	part := Part{Header: cells(header)}
+	for _, row := range rows {
+		part.Rows = append(part.Rows, cells(row))
+	}
+	t.Parts = append(t.Parts, part)
+}
