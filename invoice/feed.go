@@ -48,6 +48,8 @@ type Draft struct {
 	Start    time.Time `json:"start"` // of its period
 	Created  time.Time `json:"created"`
 	Due      time.Time `json:"due"` // when to read it again
+	// Stalled means that the provider won't finalize it by itself.
+	Stalled bool `json:"stalled,omitempty"`
 }
 
 // Price is what never changes about a price, as in Line.
@@ -72,6 +74,10 @@ type Subscription struct {
 	// KeepsRemoved means that the next invoice also bills items that were removed in the current period.
 	KeepsRemoved bool
 	Items        []SubscriptionItem
+	// Uncollected means that its coming invoice may be voided or stay a draft.
+	Uncollected bool `json:",omitempty"`
+	// CollectionPaused means that this is so on purpose.
+	CollectionPaused bool `json:",omitempty"`
 }
 
 // SubscriptionItem is a price of a subscription.

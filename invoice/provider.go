@@ -73,6 +73,10 @@ type Line struct {
 	Credited bool `json:"-"`
 	// NoCarry is why usage that missed the line can't be carried forward, or "".
 	NoCarry string `json:"-"`
+	// Unbillable means that the invoice isn't charged, as while another system still bills the customer.
+	Unbillable bool `json:"-"`
+	// Interim means that the line's period goes on, so only a later line accounts for its usage.
+	Interim bool `json:"-"`
 }
 
 // names returns all names by which items may mean the line's customer.

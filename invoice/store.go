@@ -61,6 +61,7 @@ type lineFacts struct {
 	Skip, Doubt                            string
 	Credited                               bool
 	NoCarry                                string `json:",omitempty"`
+	Unbillable, Interim                    bool   `json:",omitempty"`
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.
