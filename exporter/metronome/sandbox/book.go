@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -26,6 +27,7 @@ type Invoice struct {
 	To       time.Time  `json:"end_timestamp"`
 	Issued   time.Time  `json:"issued_at"`
 	Replaces string     `json:"regenerated_from_invoice_id,omitempty"`
+	Billable string     `json:"billable_status"` // billable or unbillable
 	Items    []LineItem `json:"line_items,omitzero"`
 
 	contract *Contract
@@ -71,9 +73,19 @@ func (s *Sandbox) drafts() (all []Invoice) {
 		for ; !from.After(s.Now()) && (c.To.IsZero() || from.Before(c.To)); from = c.end(from) {
 			all = append(all, Invoice{
 				ID: UUID("invoice", i, from.Unix()), Type: "USAGE", Status: "DRAFT", Customer: c.Customer, Contract: UUID("contract", i),
-				From: from, To: c.end(from), Issued: c.end(from), contract: c,
+				From: from, To: c.end(from), Issued: c.end(from), contract: c, Billable: c.billable(from),
 			})
 		}
 	}
 	return all
+}
+
+// Closes returns when the invoices of all current periods are finalized. That is now if there are none.
+func (s *Sandbox) Closes() time.Time {
+	defer s.book().Unlock()
+	times := []time.Time{s.Now()}
+	for _, in := range s.drafts() {
+		times = append(times, in.To.Add(s.grace()))
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -19,8 +20,32 @@ type Contract struct {
 	Prepaid float64 `json:"-"`
 	// Payer is the id of a customer who gets a consolidated copy of each invoice, or "".
 	Payer string `json:"-"`
+	// Filter limits the contract to some of the customer's usage.
+	Filter *UsageFilter `json:"usage_filter,omitempty"`
+	// Billable is when another system stops billing. The invoices of periods that begin earlier are unbillable.
+	Billable time.Time `json:"-"`
 
 	created time.Time
+}
+
+// UsageFilter passes the events whose property Key has one of the Values, and all from before From.
+type UsageFilter struct {
+	Key    string    `json:"group_key"`
+	Values []string  `json:"group_values"`
+	From   time.Time `json:"starting_at,omitzero"`
+}
+
+// omits reports whether the contract leaves an event to others.
+func (c *Contract) omits(e Event) bool {
+	f := c.Filter
+	return f != nil && !e.Timestamp.Before(f.From) && !slices.Contains(f.Values, e.Properties[f.Key])
+}
+
+func (c *Contract) billable(start time.Time) string {
+	if start.Before(c.Billable) {
+		return "unbillable"
+	}
+	return "billable"
 }
 
 // Schedule says when a contract's periods begin.
@@ -111,8 +136,12 @@ func (s *Sandbox) updateEndDate(r *http.Request) (any, error) {
 	return created(in.Contract), s.EndContract(in.Contract, in.To)
 }
 
+// contractsAtOnce is the size of a page of contracts. Unlike other lists, this one has its cursor in the bodies.
+const contractsAtOnce = 20
+
 func (s *Sandbox) listContracts(r *http.Request) (any, error) {
 	var in struct {
+		Cursor   int    `json:"cursor,string"`
 		Customer string `json:"customer_id"`
 	}
 	if err := errors.Join(Decode(r, &in), checkIDs([]string{in.Customer})); err != nil {
@@ -121,14 +150,29 @@ func (s *Sandbox) listContracts(r *http.Request) (any, error) {
 	type listed struct {
 		ID string `json:"id"`
 		Contract
+		Filters []UsageFilter `json:"usage_filter"`
 	}
 	b := s.book()
 	defer b.Unlock()
 	all := []listed{}
 	for i, c := range b.contracts {
 		if c.Customer == in.Customer {
-			all = append(all, listed{UUID("contract", i), *c})
+			shown := listed{ID: UUID("contract", i), Contract: *c, Filters: []UsageFilter{}}
+			if c.Filter != nil {
+				shown.Filters = append(shown.Filters, *c.Filter)
+				shown.Filters[0].From = cmp.Or(c.Filter.From, c.From)
+			}
+			all = append(all, shown)
 		}
 	}
-	return map[string]any{"data": all}, nil
+	if in.Cursor < 0 || in.Cursor > len(all) {
+		return nil, errors.New("cursor is invalid")
+	}
+	slices.SortStableFunc(all, func(a, b listed) int { return a.From.Compare(b.From) })
+	end := min(in.Cursor+contractsAtOnce, len(all))
+	var next *string
+	if end < len(all) {
+		next = new(strconv.Itoa(end))
+	}
+	return map[string]any{"data": all[in.Cursor:end], "cursor": next}, nil
 }

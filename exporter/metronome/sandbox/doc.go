@@ -28,6 +28,6 @@
 //     "FLAT", "entitled": true.
 //   - POST /v1/contracts/create with customer_id, rate_card_id, starting_at.
 //
-// Send usage, move the clock with POST /_sandbox/clock and {"advance":"768h"}, and run weir invoices. The sandbox also
-// has contracts/updateEndDate, invoices/void and invoices/regenerate.
+// Send usage, end the period with POST /_sandbox/close, and run weir invoices. The sandbox also has
+// contracts/updateEndDate, invoices/void and invoices/regenerate.
 package sandbox

@@ -45,7 +45,8 @@ func (s *Sandbox) rate(c *Contract, from, to, asOf time.Time) []LineItem {
 				it.To = rates[k+1].From.UTC()
 			}
 			if r.Entitled && it.From.Before(it.To) {
-				items = append(items, s.groups(it, p, r, metric, s.Matching(customer, metric, from, it.To, asOf))...)
+				events := slices.DeleteFunc(s.Matching(customer, metric, from, it.To, asOf), c.omits)
+				items = append(items, s.groups(it, p, r, metric, events)...)
 			}
 		}
 	}

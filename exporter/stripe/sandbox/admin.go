@@ -23,6 +23,7 @@ func (s *Sandbox) adminRoutes() http.Handler {
 		"GET /_sandbox/reads":          s.adminReads,
 		"GET /_sandbox/clock":          s.adminClock,
 		"POST /_sandbox/clock":         withBody(s.adminMoveClock),
+		"POST /_sandbox/close":         s.adminClose,
 		"GET /_sandbox/faults":         s.adminFaults,
 		"POST /_sandbox/faults":        withBody(s.adminAddFault),
 		"DELETE /_sandbox/faults":      s.adminClearFaults,
@@ -87,6 +88,11 @@ func (s *Sandbox) adminMoveClock(in struct {
 		return nil, fmt.Errorf(`clock: need either "advance" (a duration such as "25h") or "set" (a time)`)
 	}
 	return s.adminClock(nil)
+}
+
+func (s *Sandbox) adminClose(r *http.Request) (any, error) {
+	s.ClosePeriod()
+	return s.adminClock(r)
 }
 
 func (s *Sandbox) adminFaults(*http.Request) (any, error) {

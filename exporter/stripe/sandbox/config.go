@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,10 @@ type Config struct {
 
 	// Customers exist from the start, in every account and mode unless the customer names one.
 	Customers []Customer
+
+	// Subscribed are customers who have had a monthly subscription since a day before the start, in every account and
+	// mode. It has a price of one cent a unit for each meter, also for those that are created later.
+	Subscribed []string
 
 	// AnyCustomer is a pattern, such as "cus_*". Customers whose id matches it exist too. Defaults to "cus_*" if
 	// Customers is empty, else to none.
@@ -107,6 +112,9 @@ func (c Config) Validate() error {
 		}
 		taken[name] = taken[name] || m.Status != StatusInactive
 	}
+	if slices.Contains(c.Subscribed, "") {
+		errs = append(errs, errors.New("a subscribed customer needs an id"))
+	}
 	for _, r := range c.Faults {
 		if err := r.Validate(); err != nil {
 			errs = append(errs, fmt.Errorf("fault %q: %w", r.Name, err))
@@ -127,6 +135,12 @@ func (c Config) withDefaults() Config {
 	if len(c.Customers) == 0 && c.AnyCustomer == "" {
 		c.AnyCustomer = "cus_*"
 	}
+	c.Subscribed = slices.Compact(slices.Sorted(slices.Values(c.Subscribed)))
+	var subscribers []Customer
+	for _, id := range c.Subscribed {
+		subscribers = append(subscribers, Customer{ID: id})
+	}
+	c.Customers = slices.Concat(subscribers, c.Customers)
 	c.UniquenessWindow = cmp.Or(c.UniquenessWindow, 24*time.Hour)
 	c.IdempotencyWindow = cmp.Or(c.IdempotencyWindow, 24*time.Hour)
 	c.ReportInterval = cmp.Or(c.ReportInterval, 10*time.Second)
@@ -167,6 +181,7 @@ func (s *Sandbox) Seed(seed Seed) error {
 			if _, rival := in(m.Account).AddMeter(m, now); rival != "" {
 				return fmt.Errorf("meter %q: %s is already active with this event name: use its id to replace it, or deactivate it", m.EventName, rival)
 			}
+			in(m.Account).catchUp(now)
 		}
 		for _, c := range seed.Customers {
 			if c.Mode.Includes(live) {

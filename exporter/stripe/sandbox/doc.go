@@ -35,6 +35,7 @@
 //	GET    reads                            the number of GET requests to the API
 //	GET    ledger                           NDJSON of Entry; ?identifier=ID selects one, ?again=1 those billed twice
 //	POST   clock {"advance":"25h"}          or {"set":"2026-03-04T12:00:00Z"}
+//	POST   close                            move the clock past the current periods, and finalize their invoices
 //	POST   faults {"match":{"customer":"cus_*","first":2},"action":{"kind":"reset","when":"after"}}, or a list
 //	DELETE faults, faults/{id}
 //	POST   down {"down":true}               RST for every API request

@@ -175,6 +175,9 @@ func (a *account) work(e *endpoint, c *wire.Call, plan faulty) *wire.Response {
 		a.books.At(c.Now(), nil)
 	}
 	response := e.handle(c)
+	if e.class == classOther { // it may have created a meter
+		a.catchUp(c.Now())
+	}
 	plan.wait(fault.After)
 	if plan.Fails(fault.After) && response.Status < 300 {
 		return wire.Internal()

@@ -1,12 +1,17 @@
 package sandbox
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
+	"time"
 
 	v1 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v1"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
 
 // invoicingEndpoints returns the endpoints of prices, subscriptions, invoices and their events, by pattern.
@@ -17,6 +22,10 @@ func invoicingEndpoints() map[string]endpoint {
 		"POST /v1/prices":     v1.CreatePrice,
 		"GET /v1/prices":      v1.ListPrices,
 		"GET /v1/prices/{id}": v1.GetPrice,
+
+		"DELETE /v1/plans/{id}":     v1.DeletePlan,
+		"DELETE /v1/customers/{id}": v1.DeleteCustomer,
+		"POST /v1/invoiceitems":     v1.CreateInvoiceItem,
 
 		"POST /v1/subscriptions":             v1.CreateSubscription,
 		"GET /v1/subscriptions":              v1.ListSubscriptions,
@@ -44,6 +53,10 @@ func invoicingEndpoints() map[string]endpoint {
 	} {
 		endpoints[pattern] = endpoint{version: 1, handle: func(c *wire.Call) (r *wire.Response) {
 			c.Books.At(c.Now(), func() { r = handle(c) })
+			var indented bytes.Buffer
+			if c.Books.FullReplies && json.Indent(&indented, r.Body, "", "  ") == nil {
+				r.Body = indented.Bytes()
+			}
 			return r
 		}}
 	}
@@ -73,4 +86,19 @@ func (s *Sandbox) Reads() int {
 		n += int(a.reads.Load())
 	}
 	return n
+}
+
+// ClosePeriod moves the clock past the end of every subscription's current period, and finalizes the invoices.
+func (s *Sandbox) ClosePeriod() {
+	for _, k := range s.keys { // an account, with Config.Subscribed, otherwise exists only after its first request
+		s.account(ledger.Scope{Account: k.Account, Live: strings.Contains(k.Secret, "_live_")})
+	}
+	times := []time.Time{s.Now()}
+	for _, a := range s.allAccounts() {
+		a.books.At(times[0], func() { times = append(times, a.books.Closes()) })
+	}
+	s.Advance(slices.MaxFunc(times, time.Time.Compare).Sub(times[0]))
+	for _, a := range s.allAccounts() {
+		a.books.At(s.Now(), a.books.FinalizeDrafts)
+	}
 }

@@ -26,6 +26,7 @@ type Sandbox struct {
 
 	accountsMu sync.RWMutex
 	accounts   map[ledger.Scope]*account
+	started    time.Time // at the last Reset
 
 	sessions v2.Sessions
 	webhooks webhooks
@@ -49,6 +50,8 @@ func (s *Sandbox) account(scope ledger.Scope) *account {
 	defer s.accountsMu.Unlock()
 	if a = s.accounts[scope]; a == nil {
 		a = newAccount(scope, &s.cfg, s.clock.now())
+		a.plan = invoicing.Plan{Customers: s.cfg.Subscribed, Since: s.started.Add(-24 * time.Hour)}
+		a.catchUp(s.started)
 		s.accounts[scope] = a
 	}
 	return a
@@ -68,7 +71,8 @@ func (s *Sandbox) Close() { s.closing.Do(func() { close(s.closed) }) }
 type account struct {
 	*ledger.World
 	books    *invoicing.Books
-	reads    atomic.Int64 // GET requests
+	plan     invoicing.Plan // guarded by books
+	reads    atomic.Int64   // GET requests
 	limiters limiters
 	lanes    lanes
 	kept     kept
@@ -89,6 +93,9 @@ func newAccount(scope ledger.Scope, cfg *Config, now time.Time) *account {
 		kept:     newKept(cfg.IdempotencyWindow, now),
 	}
 }
+
+// catchUp does what has become due, and gives new meters their price for Config.Subscribed.
+func (a *account) catchUp(now time.Time) { a.books.At(now, func() { a.books.Extend(&a.plan) }) }
 
 // clock is Config.Clock plus an offset.
 type clock struct {

@@ -47,6 +47,7 @@ func New(cfg Config) *Sandbox {
 func (s *Sandbox) Reset() {
 	s.accountsMu.Lock()
 	s.accounts = map[ledger.Scope]*account{}
+	s.started = cmp.Or(s.cfg.Start, s.clock.base())
 	s.accountsMu.Unlock()
 	s.sessions.Clear()
 	s.webhooks.clear()

@@ -21,14 +21,19 @@ type Books struct {
 	now      time.Time // in whole seconds
 	exact    time.Time // the same, as the ledger records acceptances
 	products map[string]bool
-	planned  []*Invoice // their drafts don't exist yet
+	steps    []*step // by time
+	byID     map[string]*Subscription
+	pending  map[string][]charge // by customer: amounts for the next invoice
 	events   []Event
 	serial   int // of the latest event
 }
 
 // NewBooks returns empty books that bill the usage of a World.
 func NewBooks(w *ledger.World, r Rules) *Books {
-	return &Books{Rules: r.withDefaults(), world: w, products: map[string]bool{}}
+	return &Books{
+		Rules: r.withDefaults(), world: w,
+		products: map[string]bool{}, byID: map[string]*Subscription{}, pending: map[string][]charge{},
+	}
 }
 
 // AddProduct returns the id of a new product.
@@ -58,12 +63,22 @@ func (b *Books) AddPrice(p Price) (*Price, *ledger.Problem) {
 
 // Price returns a price.
 func (b *Books) Price(id string) (*Price, *ledger.Problem) {
-	return find(b.Prices, "price", id, func(p *Price) bool { return p.ID == id })
+	return find(b.Prices, "price", id, func(p *Price) bool { return p.ID == id && !p.Deleted })
 }
 
 // Subscription returns a subscription.
 func (b *Books) Subscription(id string) (*Subscription, *ledger.Problem) {
-	return find(b.Subscriptions, "subscription", id, func(s *Subscription) bool { return s.ID == id })
+	if s := b.byID[id]; s != nil {
+		return s, nil
+	}
+	return nil, ledger.Missing("subscription", id, "id")
+}
+
+func (b *Books) add(s *Subscription) {
+	s.ID = newID("sub")
+	s.order = len(b.Subscriptions)
+	b.Subscriptions = append(b.Subscriptions, s)
+	b.byID[s.ID] = s
 }
 
 // Owner returns the subscription that has an item.
@@ -98,7 +113,9 @@ func (b *Books) tell(e Event) {
 	b.events = append(b.events, e)
 }
 
+// tellSubscription ends every change of a subscription.
 func (b *Books) tellSubscription(what string, s *Subscription) {
+	b.watch(s)
 	then := *s
 	then.Items = slices.Clone(s.Items)
 	b.tell(Event{Type: "customer.subscription." + what, Subscription: &then})

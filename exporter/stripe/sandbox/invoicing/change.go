@@ -13,6 +13,7 @@ type Change struct {
 	Proration         string // create_prorations, always_invoice or none; "" is the first
 	ResetAnchor       bool
 	EndTrial          bool
+	ThresholdResets   *bool
 	CancelAt          *time.Time // zero: never
 	CancelAtPeriodEnd *bool
 	Pause             *Pause
@@ -65,17 +66,21 @@ func (b *Books) itemsAfter(s *Subscription, changes []ItemChange) ([]Item, *ledg
 			it.Threshold = *c.Threshold
 		}
 	}
-	return items, checkItems(items)
+	return items, checkItems(items, s.Flexible)
 }
 
-func checkItems(items []Item) *ledger.Problem {
+func checkItems(items []Item, flexible bool) *ledger.Problem {
 	if len(items) == 0 || len(items) > maxItems {
 		return refuse("items", "A subscription needs 1 to %d items.", maxItems)
 	}
 	for i, it := range items {
 		switch {
-		case it.Price.Interval != items[0].Price.Interval:
-			return Unsupported("items", "items with different intervals")
+		case it.Price.Interval == Interval{}:
+			return refuse("items", "A subscription needs recurring prices.")
+		case it.Price.Interval != shortest(items) && !flexible:
+			return refuse("items", "Items with different intervals need the flexible billing mode.")
+		case it.Price.Interval != shortest(items) && it.Price.Meter != "":
+			return Unsupported("items", "a metered item with a longer interval than another item")
 		case it.Price.Currency != items[0].Price.Currency:
 			return refuse("items", "All prices of a subscription need the same currency.")
 		case it.Threshold > 0 && it.Price.Meter == "":
@@ -85,6 +90,11 @@ func checkItems(items []Item) *ledger.Problem {
 		}
 	}
 	return nil
+}
+
+func shortest(items []Item) Interval {
+	length := func(it Item) time.Time { return it.Price.Interval.add(time.Time{}, 1) }
+	return slices.MinFunc(items, func(a, b Item) int { return length(a).Compare(length(b)) }).Price.Interval
 }
 
 func licensed(items []Item) bool {
@@ -124,6 +134,9 @@ func (b *Books) settings(s *Subscription, c Change) {
 	}
 	if c.Pause != nil {
 		s.Pause = *c.Pause
+	}
+	if c.ThresholdResets != nil {
+		s.ThresholdResets = *c.ThresholdResets
 	}
 	if c.PaymentMethod != nil {
 		s.PaymentMethod = *c.PaymentMethod

@@ -12,6 +12,7 @@
 //
 // # What it refuses
 //
-// Schedules, test clocks, backdating, items with different intervals, thresholds by amount, previews, credit notes,
-// invoice items and edits of drafts. It has no taxes or discounts, and every payment succeeds.
+// Schedules, test clocks, backdating, metered items with different intervals, thresholds by amount, previews, credit
+// notes, invoice items with a price, and edits of drafts. It has no taxes or discounts. Every payment succeeds, unless
+// the subscription's payment method is Declined.
 package invoicing

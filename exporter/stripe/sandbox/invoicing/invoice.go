@@ -2,6 +2,7 @@ package invoicing
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -13,9 +14,11 @@ import (
 func (b *Books) invoice(s *Subscription, reason string, charges []charge) *Invoice {
 	in := &Invoice{
 		ID: newID("in"), Customer: s.Customer, Subscription: s.ID, Currency: s.Items[0].Price.Currency, Reason: reason,
-		SendInvoice: s.SendInvoice, Created: b.now, Start: s.Start, End: b.now, charges: append(s.pending, charges...),
+		SendInvoice: s.SendInvoice, Created: b.now, Start: s.Start, End: b.now,
+		charges: slices.Concat(b.pending[s.Customer], s.pending, charges),
 	}
 	s.pending = nil
+	delete(b.pending, s.Customer)
 	return in
 }
 
@@ -27,10 +30,16 @@ func (b *Books) draft(in *Invoice) {
 		}
 	}
 	in.Status, in.Lines, s.LatestInvoice = Draft, b.lines(in), in.ID
-	if b.Grace > 0 && s.Pause.Behavior != "keep_as_draft" {
+	if b.Grace > 0 && !s.keepsDrafts() {
 		in.Finalizes = b.now.Add(b.Grace.Truncate(time.Second))
+		b.schedule(&step{at: in.Finalizes, kind: finalizing, do: func() {
+			if !in.Finalizes.IsZero() {
+				b.collect(in)
+			}
+		}})
 	}
 	b.Invoices = append(b.Invoices, in)
+	s.invoices = append(s.invoices, in)
 	b.tellInvoice("created", in)
 }
 
@@ -44,7 +53,7 @@ func (b *Books) issue(in *Invoice) {
 // collect finalizes a draft, and does what the subscription says about payment.
 func (b *Books) collect(in *Invoice) {
 	s, _ := b.Subscription(in.Subscription)
-	if s.Pause.Behavior == "keep_as_draft" {
+	if s.keepsDrafts() {
 		in.Finalizes = time.Time{}
 		return
 	}
@@ -54,6 +63,11 @@ func (b *Books) collect(in *Invoice) {
 		b.Move(in, Void)
 	case s.Pause.Behavior == "mark_uncollectible":
 		b.Move(in, Uncollectible)
+	case b.declines(s, in):
+		if s.Status == Active {
+			s.declined = b.now
+			b.setStatus(s, PastDue)
+		}
 	case !in.SendInvoice:
 		b.Move(in, Paid)
 	}
@@ -85,6 +99,9 @@ func (b *Books) Move(in *Invoice, to string) *ledger.Problem {
 	}
 	in.Status = to
 	b.tellInvoice(event, in)
+	if to == Paid {
+		b.notePayment(b.byID[in.Subscription])
+	}
 	return nil
 }
 
@@ -104,6 +121,10 @@ func (b *Books) count(customer string, c charge) decimal.Decimal {
 func (b *Books) lines(in *Invoice) (lines []Line) {
 	for i, c := range in.charges {
 		l := Line{Item: c.item, InvoiceItem: c.invoiceItem, Price: c.price, Proration: c.prorated.Valid, Start: c.start, End: c.end}
+		if c.removed != "" && b.RemovedUnderItem {
+			l.Item = c.removed
+		}
+		l.Proration = l.Proration || c.removed != "" && b.RemovedIsProration
 		if !c.shownStart.IsZero() {
 			l.Start = c.shownStart
 		}
@@ -125,7 +146,7 @@ func (b *Books) lines(in *Invoice) (lines []Line) {
 		switch {
 		case c.prorated.Valid:
 			add(decimal.NewNullDecimal(c.quantity), c.prorated.Decimal)
-		case c.item == "" && b.BareInvoiceItems:
+		case c.removed != "" && b.BareInvoiceItems:
 			l.Price, l.Start, l.End = nil, c.end, c.end
 			add(decimal.NewNullDecimal(decimal.NewFromInt(1)), owed)
 		case c.billed.IsPositive() && b.ThresholdRemainders:

@@ -17,6 +17,11 @@ const (
 	Paused   = "paused"
 	Canceled = "canceled"
 
+	Incomplete        = "incomplete"
+	IncompleteExpired = "incomplete_expired"
+	PastDue           = "past_due"
+	Unpaid            = "unpaid"
+
 	Draft         = "draft"
 	Open          = "open"
 	Paid          = "paid"
@@ -29,12 +34,14 @@ const (
 	reasonThreshold = "subscription_threshold"
 )
 
-// Subscription is a customer's subscription. All its items have the same period. A zero time means none.
+// Subscription is a customer's subscription. Its period is that of its shortest interval. A zero time means none.
 type Subscription struct {
 	ID, Customer, Status string
 	Flexible             bool // the billing mode
 	SendInvoice          bool // its invoices stay open until they are paid by request
 	PaymentMethod        string
+	AwaitsPayment        bool   // its first invoice is only paid by request
+	ThresholdResets      bool   // a threshold invoice ends the period
 	WithoutPayment       string // what a trial ends in without a payment method: create_invoice, pause or cancel
 	Metadata             map[string]string
 	Items                []Item
@@ -46,9 +53,13 @@ type Subscription struct {
 	CancelAt, CanceledAt, Ended time.Time
 	CancelAtPeriodEnd           bool
 
-	pending []charge  // invoice items for the next invoice
-	changed bool      // a metered price has changed in this period
-	checked time.Time // when thresholds were last checked
+	pending  []charge  // invoice items for the next invoice
+	changed  bool      // a metered price has changed in this period
+	checked  time.Time // when thresholds were last checked
+	declined time.Time // when it became past due
+	invoices []*Invoice
+	order    int // in Books.Subscriptions
+	version  int // of its scheduled step
 }
 
 // Pause is pause_collection.
@@ -100,6 +111,7 @@ type Line struct {
 // charge is what an invoice bills for one item. It becomes one line, or several.
 type charge struct {
 	item, invoiceItem string
+	removed           string // the item whose former price it bills
 	price             *Price
 	start, end        time.Time
 	shownStart        time.Time
@@ -110,13 +122,14 @@ type charge struct {
 	counts, recounts  bool                // the quantity is read from the ledger for the draft; for finalizing
 }
 
-// Event is a change of a subscription or an invoice, with a copy of one of them.
+// Event is a change of a subscription or an invoice, with a copy of one of them, or a customer's deletion.
 type Event struct {
 	ID, Type     string
 	Created      time.Time
 	Subscription *Subscription
 	Previous     *Subscription // before an update of its items; otherwise nil
 	Invoice      *Invoice
+	Customer     string
 
 	listed time.Time
 }

@@ -24,12 +24,19 @@ func (b *Books) renew(s *Subscription) {
 	if last {
 		b.end(s)
 	} else {
-		s.Status = Active
+		previous := *s
+		if s.Status == Trialing {
+			s.Status = Active
+		}
 		in.charges = append(in.charges, b.begin(s)...)
 		b.tellSubscription("updated", s)
+		if b.FullReplies {
+			previous.Items = slices.Clone(s.Items)
+			b.events[len(b.events)-1].Previous = &previous
+		}
 	}
 	in.Created = b.now.Add(b.DraftDelay.Truncate(time.Second))
-	b.planned = append(b.planned, in)
+	b.schedule(&step{at: in.Created, kind: drafting, do: func() { b.draft(in) }})
 }
 
 func (b *Books) end(s *Subscription) {
@@ -47,18 +54,32 @@ func (b *Books) begin(s *Subscription) (charges []charge) {
 	for i := range s.Items {
 		it := &s.Items[i]
 		it.since, it.changed, it.billed = b.now, false, decimal.Zero
-		if it.Price.Meter == "" {
+		if start, end := s.Period(*it); it.Price.Meter == "" && start.Equal(b.now) {
 			charges = append(charges, charge{
-				item: it.ID, price: it.Price, start: s.Start, end: s.End, quantity: decimal.NewFromInt(it.Quantity), free: s.Status == Trialing,
+				item: it.ID, price: it.Price, start: start, end: end,
+				quantity: decimal.NewFromInt(it.Quantity), free: s.Status == Trialing,
 			})
 		}
 	}
 	return charges
 }
 
+// Period returns the current period of one of the subscription's items.
+func (s *Subscription) Period(it Item) (start, end time.Time) {
+	interval := it.Price.Interval
+	if interval == shortest(s.Items) || s.Start.Before(s.Anchor) || !s.Flexible {
+		return s.Start, s.End
+	}
+	n := 1
+	for !interval.add(s.Anchor, n).After(s.Start) {
+		n++
+	}
+	return interval.add(s.Anchor, n-1), interval.add(s.Anchor, n)
+}
+
 // plan sets the end of the current period.
 func (s *Subscription) plan() {
-	s.End = s.Items[0].Price.Interval.after(s.Anchor, s.Start)
+	s.End = shortest(s.Items).after(s.Anchor, s.Start)
 	if s.CancelAtPeriodEnd {
 		s.CancelAt = s.End
 	}
@@ -92,7 +113,7 @@ func (b *Books) metered(s *Subscription, it Item) charge {
 // oldest reports whether no earlier item of the customer is on the item's meter.
 func (b *Books) oldest(of *Subscription, it Item) bool {
 	for _, s := range b.Subscriptions {
-		if s.Customer != of.Customer || s.Status == Canceled {
+		if s.Customer != of.Customer || !s.Ended.IsZero() || s.Status == Incomplete {
 			continue
 		}
 		if i := slices.IndexFunc(s.Items, func(other Item) bool { return other.Price.Meter == it.Price.Meter }); i >= 0 {
@@ -104,24 +125,30 @@ func (b *Books) oldest(of *Subscription, it Item) bool {
 
 // prorate adds an invoice item for the rest of a licensed item's period: a debit for the sign 1, a credit for -1.
 func (b *Books) prorate(s *Subscription, it Item, sign int64) {
-	if it.Price.Meter != "" || s.Status != Active {
+	if it.Price.Meter != "" || !s.running() {
 		return
 	}
 	quantity := decimal.NewFromInt(it.Quantity)
-	rest := decimal.NewFromInt(sign * (s.End.Unix() - b.now.Unix())).Div(decimal.NewFromInt(s.End.Unix() - s.Start.Unix()))
+	start, end := s.Period(it)
+	rest := decimal.NewFromInt(sign * (end.Unix() - b.now.Unix())).Div(decimal.NewFromInt(end.Unix() - start.Unix()))
 	s.pending = append(s.pending, charge{
-		item: it.ID, invoiceItem: newID("ii"), price: it.Price, start: b.now, end: s.End, quantity: quantity,
+		item: it.ID, invoiceItem: newID("ii"), price: it.Price, start: b.now, end: end, quantity: quantity,
 		prorated: decimal.NewNullDecimal(it.Price.cost(quantity).Mul(rest)),
 	})
 }
 
-// checkThresholds invoices all usage so far if an item has reached its threshold. The period goes on.
+// checkThresholds invoices all usage so far if an item has reached its threshold.
 func (b *Books) checkThresholds(s *Subscription) {
 	s.checked = b.now
 	reached := slices.ContainsFunc(s.Items, func(it Item) bool {
 		return it.Threshold > 0 && b.count(s.Customer, b.metered(s, it)).Sub(it.billed).GreaterThanOrEqual(decimal.NewFromInt(it.Threshold))
 	})
 	if !reached {
+		return
+	}
+	if s.ThresholdResets {
+		b.reset(s, reasonThreshold, true)
+		b.tellSubscription("updated", s)
 		return
 	}
 	b.issue(b.invoice(s, reasonThreshold, b.usage(s, false)))

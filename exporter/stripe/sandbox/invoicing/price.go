@@ -6,7 +6,7 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// Price is a recurring price. It never changes.
+// Price is a recurring price, or without an Interval that of one invoice item. Only Deleted ever changes.
 type Price struct {
 	ID, Product, Currency string
 	Meter                 string // its id; "" if the price is licensed
@@ -18,6 +18,7 @@ type Price struct {
 	RoundUp               bool
 	Metadata              map[string]string
 	Created               time.Time
+	Deleted               bool // it can't be read or subscribed to, but its subscribers are still invoiced
 }
 
 // Tier is a step of a tiered price.

@@ -14,6 +14,9 @@ type Rules struct {
 	Grace time.Duration
 	// EventDelay is the longest time until an event is listed. Delays vary, so events appear out of order. Defaults to 0.
 	EventDelay time.Duration
+	// FullReplies makes replies as large as Stripe's: they are indented, an item has its price a second time as a plan,
+	// and the event of a renewal repeats the items. That makes tests slower.
+	FullReplies bool
 
 	Readings
 }
@@ -34,6 +37,12 @@ type Readings struct {
 	ThresholdRemainders bool `json:"threshold_remainders,omitempty"`
 	// BareInvoiceItems shows the usage of a removed price as one unit without a price or a period.
 	BareInvoiceItems bool `json:"bare_invoice_items,omitempty"`
+	// RemovedUnderItem gives that usage the parent subscription_item_details instead of invoice_item_details.
+	RemovedUnderItem bool `json:"removed_under_item,omitempty"`
+	// RemovedIsProration marks that usage as a proration.
+	RemovedIsProration bool `json:"removed_is_proration,omitempty"`
+	// DeletedUnlisted refuses to list subscriptions and invoices by a customer who is deleted.
+	DeletedUnlisted bool `json:"deleted_unlisted,omitempty"`
 	// WholePeriodLines shows the whole period on the line of an item that was added or changed in it.
 	WholePeriodLines bool `json:"whole_period_lines,omitempty"`
 	// LastInvoiceHasGrace counts the last invoice of a subscription again when it is finalized.

@@ -9,8 +9,8 @@ import (
 
 // Subscribe creates a subscription. s has its customer, its modes, and perhaps TrialEnd or Anchor.
 func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
-	if _, missing := b.world.Customer(s.Customer); missing != nil {
-		return ledger.Missing("customer", s.Customer, "customer")
+	if missing := b.checkCustomer(s.Customer, "customer"); missing != nil {
+		return missing
 	}
 	items, p := b.itemsAfter(s, c.Items)
 	if p == nil {
@@ -27,7 +27,10 @@ func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
 	case anchored && (s.Anchor.Before(b.now) || s.Anchor.After(items[0].Price.Interval.add(b.now, 1))):
 		return refuse("billing_cycle_anchor", "billing_cycle_anchor must be within one interval from now.")
 	}
-	s.ID, s.Status, s.Created, s.Items = newID("sub"), Active, b.now, items
+	b.add(s)
+	s.Status = Active
+	s.Created = b.now
+	s.Items = items
 	if trial {
 		s.Status, s.Anchor = Trialing, s.TrialEnd
 	} else if !anchored {
@@ -40,11 +43,16 @@ func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
 			charges = append(charges, charge{item: it.ID, price: it.Price, start: s.Start, end: s.End, free: true})
 		}
 	}
-	b.Subscriptions = append(b.Subscriptions, s)
-	b.tellSubscription("created", s)
-	if len(charges) > 0 {
-		b.issue(b.invoice(s, reasonCreate, charges))
+	if len(charges) == 0 {
+		b.tellSubscription("created", s)
+		return nil
 	}
+	in := b.invoice(s, reasonCreate, charges)
+	if !trial && b.declines(s, in) {
+		s.Status = Incomplete
+	}
+	b.tellSubscription("created", s)
+	b.issue(in)
 	return nil
 }
 
@@ -57,10 +65,12 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 	if p != nil {
 		return p
 	}
-	otherInterval := items[0].Price.Interval != s.Items[0].Price.Interval
+	otherInterval := shortest(items) != shortest(s.Items)
 	switch {
-	case s.Status == Canceled:
+	case !s.Ended.IsZero():
 		return refuse("", "The subscription %s is canceled, and can't be changed.", s.ID)
+	case s.Status == Incomplete && (c.Items != nil || c.ResetAnchor || c.CancelAt != nil):
+		return refuse("", "The subscription %s is incomplete: pay its first invoice before this change.", s.ID)
 	case s.Status == Paused && (c.Items != nil || c.ResetAnchor || c.CancelAt != nil || c.CancelAtPeriodEnd != nil):
 		return Unsupported("", "this change of a paused subscription: resume it first")
 	case s.Status == Trialing && c.ResetAnchor && !c.EndTrial:
@@ -69,13 +79,13 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 		return Unsupported("items", "a change of the interval in flexible billing mode")
 	}
 	reset := c.ResetAnchor || s.Status == Trialing && c.EndTrial ||
-		s.Status == Active && !s.Flexible && (otherInterval || free(s.Items) && !free(items))
+		s.running() && !s.Flexible && (otherInterval || free(s.Items) && !free(items))
 	previous := *s
 	b.replaceItems(s, items, c.Proration != "none")
 	b.settings(s, c)
 	switch {
 	case reset:
-		b.reset(s, c.Proration != "none")
+		b.reset(s, reasonUpdate, c.Proration != "none")
 	case c.Proration == "always_invoice" && len(s.pending) > 0:
 		b.issue(b.invoice(s, reasonUpdate, nil))
 	}
@@ -107,6 +117,7 @@ func (b *Books) replaceItems(s *Subscription, items []Item, prorate bool) {
 			c := b.metered(s, old)
 			c.quantity = b.count(s.Customer, c)
 			c.item, c.invoiceItem, c.counts = "", newID("ii"), false
+			c.removed = old.ID
 			s.pending = append(s.pending, c)
 		}
 	}
@@ -119,17 +130,18 @@ func (b *Books) replaceItems(s *Subscription, items []Item, prorate bool) {
 }
 
 // reset ends the period now, invoices it at once, and begins the next one.
-func (b *Books) reset(s *Subscription, prorate bool) {
+func (b *Books) reset(s *Subscription, reason string, prorate bool) {
 	for _, it := range s.Items {
 		if prorate {
 			b.prorate(s, it, -1)
 		}
 	}
-	in := b.invoice(s, reasonUpdate, b.usage(s, false))
+	in := b.invoice(s, reason, b.usage(s, false))
 	if s.Status == Trialing {
 		s.TrialEnd = b.now
+		s.Status = Active
 	}
-	s.Status, s.Anchor = Active, b.now
+	s.Anchor = b.now
 	in.charges = append(in.charges, b.begin(s)...)
 	b.issue(in)
 }
@@ -137,15 +149,16 @@ func (b *Books) reset(s *Subscription, prorate bool) {
 // Cancel ends a subscription now. Its usage is billed only with invoiceNow, and its drafts stop finalizing by themselves.
 func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *ledger.Problem {
 	switch {
-	case s.Status == Canceled:
+	case s.Status == Incomplete:
+		b.expire(s)
+		return nil
+	case !s.Ended.IsZero():
 		return refuse("", "The subscription %s is canceled already.", s.ID)
 	case prorate && !invoiceNow && licensed(s.Items):
 		return Unsupported("prorate", "a credit that outlives its subscription: set invoice_now")
 	}
-	for _, in := range b.Invoices {
-		if in.Subscription == s.ID {
-			in.Finalizes = time.Time{}
-		}
+	for _, in := range s.invoices {
+		in.Finalizes = time.Time{}
 	}
 	if invoiceNow && s.Status != Paused {
 		for _, it := range s.Items {

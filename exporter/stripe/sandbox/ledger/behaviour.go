@@ -25,6 +25,9 @@ type Behaviour struct {
 	// ReportsNameRequests makes error reports name the Idempotency-Key of the stream's request, not the event.
 	ReportsNameRequests bool `json:"reports_name_requests,omitempty"`
 
+	// FloatSums adds values as doubles, in the order of their arrival. Stripe uses doubles, in an unknown order.
+	FloatSums bool `json:"float_sums,omitempty"`
+
 	// ReuseCancelled lets the identifier of a cancelled event be used again inside the uniqueness window.
 	ReuseCancelled bool `json:"reuse_cancelled,omitempty"`
 

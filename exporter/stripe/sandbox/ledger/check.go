@@ -31,7 +31,7 @@ func (w *World) check(in *Incoming, now time.Time) checked {
 	var ok bool
 	if c.customer, ok = in.get(c.meter.CustomerKey); !ok || c.customer == "" {
 		fault(CodeNoCustomer, "payload", "The event payload must contain a customer under the key %q.", c.meter.CustomerKey)
-	} else if !w.knows(c.customer) {
+	} else if !w.knows(c.customer) || w.customers[c.customer].Deleted {
 		fault(CodeCustomerNotFound, "payload", "No such customer: '%s'", c.customer)
 	}
 	if c.value, ok = in.get(c.meter.ValueKey); !ok && c.meter.Formula != FormulaCount {

@@ -124,6 +124,8 @@ type Customer struct {
 	Account string `json:"account,omitempty"` // Empty: in every account.
 	Mode    Mode   `json:"mode,omitempty"`    // Empty: in both modes.
 
+	Deleted bool `json:"deleted,omitempty"` // Its events are refused like those of an unknown customer.
+
 	Created time.Time `json:"-"` // set by the sandbox, by its clock
 }
 

@@ -136,7 +136,7 @@ func (w *World) Usage() []Usage {
 			i, at[s.meter] = len(all), len(all)
 			all = append(all, Usage{Scope: w.Scope, Meter: s.meter.EventName})
 		}
-		value, n := s.aggregate(time.Time{}, time.Time{}, 1<<63-1)
+		value, n := s.aggregate(time.Time{}, time.Time{}, 1<<63-1, false)
 		all[i].Events += n
 		all[i].Value = all[i].Value.Add(value)
 	}
@@ -167,12 +167,12 @@ func (w *World) Summaries(meter, customer string, start, end time.Time, width ti
 	}
 	processed := now.Add(-w.ProcessingDelay).UnixNano()
 	if width == 0 {
-		value, _ := s.aggregate(start, end, processed)
+		value, _ := s.aggregate(start, end, processed, w.Behaviour.FloatSums)
 		return []Summary{{start, end, value}}, nil
 	}
 	var all []Summary
 	for at := end.Add(-width); !at.Before(start) && len(s.events) > 0; at = at.Add(-width) {
-		if value, n := s.aggregate(at, at.Add(width), processed); n > 0 {
+		if value, n := s.aggregate(at, at.Add(width), processed, w.Behaviour.FloatSums); n > 0 {
 			all = append(all, Summary{at, at.Add(width), value})
 		}
 	}
@@ -181,7 +181,7 @@ func (w *World) Summaries(meter, customer string, start, end time.Time, width ti
 
 // aggregate applies the meter's formula to the events with from <= timestamp < to that were accepted until cutoff. A
 // zero time sets no limit. It also returns how many events counted.
-func (s *series) aggregate(from, to time.Time, cutoff int64) (decimal.Decimal, int) {
+func (s *series) aggregate(from, to time.Time, cutoff int64, floats bool) (decimal.Decimal, int) {
 	var counted []*Event
 	for _, e := range s.events {
 		if e.stands() && e.acceptedAt <= cutoff &&
@@ -204,7 +204,11 @@ func (s *series) aggregate(from, to time.Time, cutoff int64) (decimal.Decimal, i
 	}
 	sum := decimal.Zero
 	for _, e := range counted {
-		sum = sum.Add(e.amount())
+		if floats {
+			sum = decimal.NewFromFloat(sum.InexactFloat64() + e.amount().InexactFloat64())
+		} else {
+			sum = sum.Add(e.amount())
+		}
 	}
 	return sum, n
 }

@@ -28,12 +28,13 @@ of what was billed, and fails on demand. Set WEIR_STRIPE_URL to make a lane use 
 GET /_sandbox/summary and /_sandbox/ledger show what it has received. /_sandbox/faults, clock
 and down inject faults, move its clock and simulate an outage. When it stops, it prints totals.
 
-Create prices and subscriptions with a Stripe SDK, and move the clock to get invoices.
+With --subscribe, a customer has had a monthly price for every meter since yesterday. Create
+others with a Stripe SDK. POST /_sandbox/close ends the period and finalizes its invoices.
 docs/destinations/stripe.md says what the sandbox imitates, and what it refuses.
 
 The same address plays Metronome for the token ` + metronome.Token + `, with the same clock, but
 without faults. Each --meter is a billable metric there. GET /_sandbox/metronome lists its events.`,
-		Example: `  weir sandbox --meter api_calls --meter tokens:last
+		Example: `  weir sandbox --meter api_calls --meter tokens:last --subscribe cus_1
   weir sandbox --fault '{"match":{"every":10},"action":{"kind":"reset","when":"after"}}'`,
 		On:  kit.NoDatabase,
 		Run: o.run,
@@ -42,6 +43,7 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 	c.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
 	c.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
 	c.StringArrayVar(&o.aliases, "customer", nil, "customer to create in Metronome, by its ingest `alias`; repeatable")
+	c.StringArrayVar(&o.Subscribed, "subscribe", nil, "`customer` to subscribe to all meters; repeatable")
 	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
 	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
 	c.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
@@ -140,6 +142,9 @@ To see what it has received:
 
 For a Metronome lane, use the same url and the token %[3]s.
 `, listener.Addr(), key, metronome.Token)
+	if len(o.Subscribed) > 0 {
+		a.Stderr.Say("To end the period and get its invoices: curl -X POST http://%s/_sandbox/close", listener.Addr())
+	}
 	if len(o.meters) == 0 {
 		a.Stderr.Say("It has no meters, so it refuses every event: add some with --meter event_name.")
 	}

@@ -10,21 +10,21 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
 
-// ListChanges serves GET /v1/events, newest first. It has the events of subscriptions and invoices.
+// ListChanges serves GET /v1/events, newest first. It has the events of subscriptions, invoices and deletions.
 func ListChanges(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	pattern, types, created := f.text("type"), f.list("types"), f.within("created")
 	if len(types) > 20 || pattern != "" && types != nil {
 		f.refuse(wire.Invalid("types", "", "Set either type, or up to 20 types."))
 	}
-	var all []object
+	var all []listed
 	for _, e := range slices.Backward(c.Books.Events()) {
 		matches, _ := path.Match(cmp.Or(pattern, "*"), e.Type) // a malformed pattern matches nothing
 		if matches && (types == nil || slices.Contains(types, e.Type)) && created(e.Created) {
-			all = append(all, showChange(c, e))
+			all = append(all, listed{id: e.ID, show: func() object { return showChange(c, e) }})
 		}
 	}
-	return listOf(f, "/v1/events", all)
+	return longList(f, "/v1/events", all)
 }
 
 // GetChange serves GET /v1/events/{id}.
@@ -40,12 +40,15 @@ func GetChange(c *wire.Call) *wire.Response {
 
 func showChange(c *wire.Call, e invoicing.Event) object {
 	var o object
-	if e.Subscription != nil {
+	switch {
+	case e.Subscription != nil:
 		o = showSubscription(c, e.Subscription)
-	} else {
+	case e.Invoice != nil:
 		o = showInvoice(c, e.Invoice)
+	default:
+		o = object{"id": e.Customer, "object": "customer", "livemode": c.World.Live}
 	}
-	if c.Books.OldEvents {
+	if c.Books.OldEvents && e.Customer == "" {
 		downgrade(c, e, o)
 	}
 	data := object{"object": o}

@@ -100,6 +100,9 @@ func ListSummaries(c *wire.Call) *wire.Response {
 	if refusal != nil {
 		return refusal
 	}
+	if refusal := refuseDeleted(c, p["customer"]); refusal != nil {
+		return refusal
+	}
 	meter := c.Request.PathValue("id")
 	found, problem := c.World.Summaries(meter, p["customer"], start, end, width, c.Now())
 	if problem != nil {

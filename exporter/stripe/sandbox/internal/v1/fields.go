@@ -2,6 +2,7 @@ package v1
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"net/http"
 	"slices"
@@ -161,13 +162,31 @@ func (f *fields) within(name string) func(time.Time) bool {
 // object is an object of the API, with those of Stripe's fields that the sandbox knows.
 type object = map[string]any
 
-// listOf ends the reading of a list's parameters, and returns the page.
-func listOf(f *fields, url string, all []object) *wire.Response {
+// listed is an entry of a long list. It is only shown if it is on the page.
+type listed struct {
+	id   string
+	show func() object
+}
+
+func (l listed) MarshalJSON() ([]byte, error) { return json.Marshal(l.show()) }
+
+// listOf is longList for objects that are already shown.
+func listOf(f *fields, url string, shown []object) *wire.Response {
+	var all []listed
+	for _, o := range shown {
+		id, _ := o["id"].(string)
+		all = append(all, listed{id: id, show: func() object { return o }})
+	}
+	return longList(f, url, all)
+}
+
+// longList ends the reading of a list's parameters, and returns the page.
+func longList(f *fields, url string, all []listed) *wire.Response {
 	p := params{"limit": f.text("limit"), "starting_after": f.text("starting_after"), "ending_before": f.text("ending_before")}
 	if refusal := f.done(); refusal != nil {
 		return refusal
 	}
-	return page(p, all, url, func(o object) string { id, _ := o["id"].(string); return id })
+	return page(p, all, url, func(l listed) string { return l.id })
 }
 
 // is reports whether a value passes a filter, which "" turns off.

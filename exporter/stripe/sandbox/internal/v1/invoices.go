@@ -25,15 +25,15 @@ func Invoice(status string) func(*wire.Call) *wire.Response {
 // ListInvoices serves GET /v1/invoices, newest first.
 func ListInvoices(c *wire.Call) *wire.Response {
 	f := readFields(c)
-	customer, subscription, created := f.text("customer"), f.text("subscription"), f.within("created")
+	customer, subscription, created := customerFilter(c, f), f.text("subscription"), f.within("created")
 	status := f.text("status", invoicing.Draft, invoicing.Open, invoicing.Paid, invoicing.Uncollectible, invoicing.Void)
-	var all []object
+	var all []listed
 	for _, in := range slices.Backward(c.Books.Invoices) {
 		if is(customer, in.Customer) && is(subscription, in.Subscription) && is(status, in.Status) && created(in.Created) {
-			all = append(all, showInvoice(c, in))
+			all = append(all, listed{id: in.ID, show: func() object { return showInvoice(c, in) }})
 		}
 	}
-	return listOf(f, "/v1/invoices", all)
+	return longList(f, "/v1/invoices", all)
 }
 
 // ListLines serves GET /v1/invoices/{id}/lines.
@@ -43,4 +43,19 @@ func ListLines(c *wire.Call) *wire.Response {
 		return wire.Problem(missing)
 	}
 	return listOf(readFields(c), "/v1/invoices/"+in.ID+"/lines", showLines(c, in))
+}
+
+// CreateInvoiceItem serves POST /v1/invoiceitems, for plain amounts.
+func CreateInvoiceItem(c *wire.Call) *wire.Response {
+	f := readFields(c)
+	customer := f.required("customer")
+	currency := f.required("currency")
+	amount := f.number("amount")
+	f.text("description")
+	if refusal := f.done(); refusal != nil {
+		return refusal
+	}
+	id, p := c.Books.AddInvoiceItem(customer, currency, amount)
+	made := object{"id": id, "object": "invoiceitem", "customer": customer, "amount": amount, "currency": currency}
+	return cmp.Or(wire.Problem(p), wire.Object(made))
 }

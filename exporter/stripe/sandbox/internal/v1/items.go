@@ -65,7 +65,7 @@ func Item(c *wire.Call) *wire.Response {
 	if i := slices.IndexFunc(s.Items, func(it invoicing.Item) bool { return it.ID == id }); i >= 0 {
 		return wire.Object(showItem(c, s, s.Items[i]))
 	}
-	return wire.Object(object{"id": id, "object": "subscription_item", "deleted": true})
+	return wire.Object(deleted("subscription_item", id))
 }
 
 // ListItems serves GET /v1/subscription_items.

@@ -169,6 +169,9 @@ func GetCustomer(c *wire.Call) *wire.Response {
 	if p != nil {
 		return wire.Problem(p)
 	}
+	if found.Deleted {
+		return wire.Object(deleted("customer", found.ID))
+	}
 	return wire.Object(showCustomer(found, c.World.Live))
 }
 

@@ -86,7 +86,7 @@ func ListPrices(c *wire.Call) *wire.Response {
 	product, meter := f.text("product"), f.text("recurring[meter]")
 	var all []object
 	for _, p := range slices.Backward(c.Books.Prices) {
-		if is(product, p.Product) && is(meter, p.Meter) {
+		if is(product, p.Product) && is(meter, p.Meter) && !p.Deleted && p.Interval.Unit != "" {
 			all = append(all, showPrice(c, p))
 		}
 	}

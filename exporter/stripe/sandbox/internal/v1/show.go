@@ -1,6 +1,8 @@
 package v1
 
 import (
+	"maps"
+	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -55,19 +57,42 @@ func showPrice(c *wire.Call, p *invoicing.Price) object {
 	if p.Tiers == nil {
 		o["unit_amount"], o["unit_amount_decimal"] = whole(p.Unit), p.Unit.String()
 	}
+	if p.Interval.Unit == "" {
+		o["type"] = "one_time"
+		o["recurring"] = nil
+	}
 	if p.DivideBy > 0 {
 		o["transform_quantity"] = object{"divide_by": p.DivideBy, "round": choose(p.RoundUp, "up", "down")}
 	}
 	return o
 }
 
+// showPlan returns a price in the shape that prices had first.
+func showPlan(c *wire.Call, p *invoicing.Price) object {
+	price := showPrice(c, p)
+	o := object{
+		"object": "plan", "amount": price["unit_amount"], "amount_decimal": price["unit_amount_decimal"],
+		"transform_usage": price["transform_quantity"], "nickname": nil, "trial_period_days": nil,
+	}
+	for name := range strings.FieldsSeq("id active billing_scheme created currency livemode metadata product tiers_mode") {
+		o[name] = price[name]
+	}
+	recurring, _ := price["recurring"].(object)
+	maps.Copy(o, recurring)
+	return o
+}
+
 func showItem(c *wire.Call, s *invoicing.Subscription, it invoicing.Item) object {
+	start, end := s.Period(it)
 	o := object{
 		"id": it.ID, "object": "subscription_item", "created": it.Created.Unix(), "subscription": s.ID, "price": showPrice(c, it.Price),
-		"current_period_start": s.Start.Unix(), "current_period_end": s.End.Unix(), "billing_thresholds": nil, "metadata": object{},
+		"current_period_start": start.Unix(), "current_period_end": end.Unix(), "billing_thresholds": nil, "metadata": object{},
 	}
 	if it.Price.Meter == "" {
 		o["quantity"] = it.Quantity
+	}
+	if c.Books.FullReplies {
+		o["plan"] = showPlan(c, it.Price)
 	}
 	if it.Threshold > 0 {
 		o["billing_thresholds"] = object{"usage_gte": it.Threshold}
@@ -100,6 +125,9 @@ func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
 	if !s.TrialEnd.IsZero() {
 		o["trial_start"] = s.Created.Unix()
 	}
+	if s.ThresholdResets {
+		o["billing_thresholds"] = object{"amount_gte": nil, "reset_billing_cycle_anchor": true}
+	}
 	if s.Pause.Behavior != "" {
 		o["pause_collection"] = object{"behavior": s.Pause.Behavior, "resumes_at": unix(s.Pause.Resumes)}
 	}
@@ -113,6 +141,9 @@ func showLines(c *wire.Call, in *invoicing.Invoice) []object {
 		kind := choose(l.Item != "", "subscription_item_details", "invoice_item_details")
 		if l.Item != "" {
 			details["subscription_item"] = l.Item
+		}
+		if l.Price != nil && l.Price.Interval.Unit == "" {
+			details["subscription"] = nil
 		}
 		parent := object{"type": kind, "subscription_item_details": nil, "invoice_item_details": nil}
 		parent[kind] = details
@@ -145,7 +176,8 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 		"created": in.Created.Unix(), "period_start": in.Start.Unix(), "period_end": in.End.Unix(), "currency": in.Currency,
 		"subtotal": total, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
 		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": nil,
-		"parent": object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},
+		"auto_advance": !in.Finalizes.IsZero() || in.Status == invoicing.Open,
+		"parent":       object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},
 		"status_transitions": object{
 			"finalized_at": unix(in.FinalizedAt), "paid_at": unix(in.PaidAt), "voided_at": unix(in.VoidedAt), "marked_uncollectible_at": unix(in.UncollectibleAt),
 		},

@@ -27,6 +27,9 @@ func readChange(f *fields) invoicing.Change {
 	if f.has("default_payment_method") {
 		change.PaymentMethod = new(f.text("default_payment_method"))
 	}
+	if name := "billing_thresholds[reset_billing_cycle_anchor]"; f.has(name) {
+		change.ThresholdResets = new(f.flag(name))
+	}
 	return change
 }
 
@@ -39,6 +42,7 @@ func CreateSubscription(c *wire.Call) *wire.Response {
 		WithoutPayment: cmp.Or(f.text("trial_settings[end_behavior][missing_payment_method]", "create_invoice", "pause", "cancel"), "create_invoice"),
 		Anchor:         f.time("billing_cycle_anchor"), TrialEnd: f.time("trial_end"),
 	}
+	s.AwaitsPayment = f.text("payment_behavior", "allow_incomplete", "default_incomplete") == "default_incomplete"
 	if s.SendInvoice {
 		f.required("days_until_due")
 	}
@@ -107,16 +111,17 @@ func ResumeSubscription(c *wire.Call) *wire.Response {
 // ListSubscriptions serves GET /v1/subscriptions, newest first. It omits canceled ones unless status asks for them.
 func ListSubscriptions(c *wire.Call) *wire.Response {
 	f := readFields(c)
-	customer, price := f.text("customer"), f.text("price")
+	customer, price := customerFilter(c, f), f.text("price")
 	status := f.text("status", "all", "ended", "active", "trialing", "paused", "canceled", "past_due", "unpaid", "incomplete", "incomplete_expired")
 	created, start, end := f.within("created"), f.within("current_period_start"), f.within("current_period_end")
-	var all []object
+	var all []listed
 	for _, s := range slices.Backward(c.Books.Subscriptions) {
-		shown := status == "all" || status == s.Status || status == choose(s.Status == invoicing.Canceled, "ended", "")
+		shown := status == "all" || status == s.Status ||
+			status == "ended" && !s.Ended.IsZero() || status == "" && s.Status != invoicing.Canceled
 		priced := slices.ContainsFunc(s.Items, func(it invoicing.Item) bool { return is(price, it.Price.ID) })
 		if shown && priced && is(customer, s.Customer) && created(s.Created) && start(s.Start) && end(s.End) {
-			all = append(all, showSubscription(c, s))
+			all = append(all, listed{id: s.ID, show: func() object { return showSubscription(c, s) }})
 		}
 	}
-	return listOf(f, "/v1/subscriptions", all)
+	return longList(f, "/v1/subscriptions", all)
 }
