@@ -44,6 +44,9 @@ type Audit struct {
 // Drift reports whether rows were lost or counted twice, or levels are billed wrongly. If rows are missing from an
 // attached table, its owner may have removed them after they were counted: see Removed.
 func (a Audit) Drift() bool {
+	if a.Source != Own && a.Meter == "" { // counted rows become invalid when the application deletes what they refer to
+		return false
+	}
 	return a.Misweighed > 0 || a.Removed() == 0 && (a.Rows != a.Counted || a.Value != a.CountedValue)
 }
 

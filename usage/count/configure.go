@@ -49,7 +49,7 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 		}
 		to := lanes[m.Lane]
 		rows = append(rows, map[string]any{
-			"meter": name, "aggregate": m.Aggregate, "width": seconds(m.Window), "every": seconds(m.Every), "grace": seconds(m.Grace),
+			"meter": name, "aggregate": m.Aggregate, "width": seconds(m.Window), "every": seconds(m.every()), "grace": seconds(m.Grace),
 			"dimensions": append([]string{}, slices.Sorted(slices.Values(m.Dimensions))...), "max_series": cmp.Or(m.MaxSeries, 1000),
 			"exporter": m.Lane, "account": to.Account, "mode": to.Mode, "mapping_version": to.MappingVersion,
 			"payload": payload, "needs_customer": m.Customers == "table",

@@ -21,7 +21,7 @@ type Meter struct {
 	// Length of a window, from 1m to 1h. It must divide an hour. Each window and series becomes one item.
 	Window time.Duration `yaml:"window"`
 	// How often a window emits what it has gained while it is still open, 1m or more. A window that ends earlier emits
-	// at its end.
+	// at its end. 0 stands for 5m for max and unique, and for 24h otherwise.
 	Every time.Duration `yaml:"every"`
 	// How long a window waits for late usage after its end. What comes later is another item. At the end of a billing
 	// period or of a price, no window waits.
@@ -45,27 +45,38 @@ type Meter struct {
 	// Feature of the lane's mapping that the items name instead of a meter.
 	Feature string `yaml:"feature"`
 	// Which customer the items name. tenant: the tenant_key is the provider's customer, unless weir.customers names
-	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks.
+	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks. With
+	// usage.customers_from, it is always table.
 	Customers string `yaml:"customers" oneof:"tenant table"`
-	// Whether a meter with the aggregate last sends its level again in each billing period, until the level is 0 or the
-	// subscription ends. Otherwise a period without a new row bills nothing.
+	// Whether a meter with the aggregate last or max begins each billing period with its latest level, until that is 0
+	// or the subscription ends. Otherwise a period without a new row bills nothing.
 	Repeat bool `yaml:"repeat"`
-	// Whether relays bill usage in the current period if the provider accepted it after its invoice was finalized, and the
-	// invoice lacks it. Only for sum, count and time_weighted. Otherwise a person decides: see weir invoices late.
+	// Whether relays bill usage that has missed its invoice in the current period. Without write_off_up_to, that is
+	// only usage of a sum, count or time_weighted that came after the invoice was finalized.
 	CarryForward bool `yaml:"carry_forward"`
+	// The largest quantity that relays write off for one invoice line, if usage couldn't reach the line and isn't
+	// carried forward. Empty: a person decides, with weir invoices late.
+	WriteOffUpTo string `yaml:"write_off_up_to"`
 }
 
 const weighted = "time_weighted"
 
 // DefaultMeter returns the settings of a meter that has none.
 func DefaultMeter() Meter {
-	return Meter{Aggregate: "sum", Unit: time.Hour, Window: time.Hour, Every: 24 * time.Hour, Grace: 2 * time.Minute, Lane: "stripe", Customers: "tenant"}
+	return Meter{Aggregate: "sum", Unit: time.Hour, Window: time.Hour, Grace: 2 * time.Minute, Lane: "stripe", Customers: "tenant"}
 }
 
 // SetDefaults sets the defaults of a meter in a file.
 func (m *Meter) SetDefaults() { *m = DefaultMeter() }
 
 func (m Meter) unit() time.Duration { return cmp.Or(m.Unit, time.Hour) }
+
+func (m Meter) every() time.Duration {
+	if m.Aggregate == "max" || m.Aggregate == "unique" {
+		return cmp.Or(m.Every, 5*time.Minute)
+	}
+	return cmp.Or(m.Every, 24*time.Hour)
+}
 
 // Address is where a lane's items go.
 type Address struct {
@@ -82,6 +93,8 @@ var (
 	plain = regexp.MustCompile(`^[!-~]{1,100}$`)
 	key   = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,100}$`)
 	field = regexp.MustCompile(`^(\$\.)?[\pL\pN_-]+(\.[\pL\pN_-]+)*$`)
+
+	quantity = regexp.MustCompile(`^\d{1,30}(\.\d{1,20})?$`)
 )
 
 // ValidateMeters checks meters by their names.
@@ -98,16 +111,21 @@ func (m Meter) validate() error {
 	var wrong setting.Problems
 	wrong.Check(m.Window >= time.Minute && m.Window <= time.Hour && time.Hour%m.Window == 0 && m.Window%time.Second == 0, "window",
 		"%v doesn't divide an hour into windows of 1m or more", m.Window)
-	wrong.Check(m.Every >= time.Minute, "every", "%v: need 1m or more", m.Every)
+	wrong.Check(m.Every == 0 || m.Every >= time.Minute, "every", "%v: need 1m or more", m.Every)
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.Unit >= 0 && m.Unit%time.Second == 0, "unit", "%v: need whole seconds, such as 1h", m.Unit)
 	wrong.Check(m.unit() == time.Hour || m.Aggregate == weighted, "unit", "is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
-	wrong.Check(!m.Repeat || m.Aggregate == "last", "repeat", "only a level can be repeated: remove it, or use the aggregate last")
+	wrong.Check(!m.Repeat || m.Aggregate == "last" || m.Aggregate == "max", "repeat",
+		"only a level can be repeated: remove it, or use the aggregate last or max")
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
 	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)
-	wrong.Check(!m.CarryForward || m.Aggregate == "sum" || m.Aggregate == "count" || m.Aggregate == weighted, "carry_forward",
-		"is only for the aggregates sum, count and time_weighted, not for %s: remove it", m.Aggregate)
+	adds := m.Aggregate == "sum" || m.Aggregate == "count" || m.Aggregate == weighted
+	wrong.Check(!m.CarryForward || adds || m.WriteOffUpTo != "", "carry_forward",
+		"is only for the aggregates sum, count and time_weighted, not for %s: remove it, or set write_off_up_to",
+		m.Aggregate)
+	wrong.Check(m.WriteOffUpTo == "" || quantity.MatchString(m.WriteOffUpTo), "write_off_up_to",
+		"%s is no quantity: write a number such as 0, 5000 or 2.5", m.WriteOffUpTo)
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
 	}

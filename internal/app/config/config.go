@@ -116,6 +116,9 @@ type Usage struct {
 	KeepWindows time.Duration `yaml:"keep_windows"`
 	// The meters, by their names in weir.usage.
 	Meters map[string]count.Meter `yaml:"meters"`
+	// View or table of the application that says who pays, as in public.weir_customers. It has the columns tenant_key
+	// and customer, and may have paying, meters and exporter. Relays copy it into weir.customers.
+	CustomersFrom string `yaml:"customers_from"`
 	// How long weir remembers events that were recorded with an id, so that each counts once. It refuses older ones. Each event
 	// takes about 200 bytes.
 	DedupeWindow time.Duration `yaml:"dedupe_window"`

@@ -81,6 +81,12 @@ func (c *Config) resolve() {
 			*address = ""
 		}
 	}
+	if c.Usage.CustomersFrom != "" { // a tenant that the view lacks is unknown
+		for name, m := range c.Usage.Meters {
+			m.Customers = "table"
+			c.Usage.Meters[name] = m
+		}
+	}
 }
 
 // read returns the file's text. Without a name it tries DefaultFile, and leaves name empty if that doesn't exist.

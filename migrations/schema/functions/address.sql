@@ -1,5 +1,8 @@
 -- Where a window's items go. A destination is an object with the lane, the account, the mode, the customer, and the
 -- provider's meter or the feature. A window keeps that of its first item, unless a person has replaced its latest item.
+--
+-- If nobody pays for the window, configured has the key free. It also has the key shadow, so that relays of earlier
+-- releases send nothing either.
 CREATE OR REPLACE FUNCTION weir.address(w weir.windows)
  RETURNS TABLE(ref text, mapping_version text, configured jsonb, address jsonb)
  LANGUAGE sql
@@ -26,14 +29,18 @@ SELECT ref, mapping_version, configured, coalesce(
                          CASE WHEN w.dimensions <> '{}' THEN encode(sha256(convert_to(w.dimensions, 'UTF8')), 'hex') END,
                          '@' || nullif(w.origin, '')) AS ref,
                s.exporter, s.account, s.mapping_version,
-               CASE WHEN NOT s.needs_customer OR s.customer IS NOT NULL THEN
+               CASE WHEN s.free AND NOT s.shadow THEN jsonb_build_object('shadow', '', 'free', s.exporter)
+               WHEN NOT s.needs_customer OR s.customer IS NOT NULL THEN
                jsonb_build_object(CASE WHEN s.shadow THEN 'shadow' ELSE 'lane' END, s.exporter, 'account', s.account, 'mode', s.mode, 'customer', coalesce(s.customer, w.tenant_key))
                || CASE WHEN s.payload ? 'feature' THEN '{}' ELSE jsonb_build_object('meter', w.meter) END || s.payload
                WHEN s.shadow THEN jsonb_build_object('shadow', s.exporter) END AS configured
           FROM (SELECT) one
           LEFT JOIN LATERAL (
                SELECT r.*, m.mode, (m.cutover).at IS NOT NULL AND (m.cutover).route IS NULL AS shadow,
-                      (SELECT c.customer FROM weir.customers c WHERE c.tenant_key = w.tenant_key AND c.exporter = r.exporter) AS customer
+                      -- A deleted tenant's level goes on accruing without rows.
+                      y.standing IN ('free', 'pending') OR y.standing = 'unknown' AND w.rows = 0 AND r.needs_customer AS free,
+                      coalesce(y.customer, (SELECT c.customer FROM weir.customers c
+                                             WHERE c.tenant_key = w.tenant_key AND c.exporter = r.exporter)) AS customer
                  FROM (SELECT m.*, CASE WHEN EXISTS (SELECT FROM weir.cutovers) THEN weir.cutover(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at)) END AS cutover
                          FROM weir.meters m
                         WHERE m.meter = w.meter AND m.valid_from <= w.from_at
@@ -42,6 +49,10 @@ SELECT ref, mapping_version, configured, coalesce(
                       LATERAL (SELECT CASE WHEN (m.cutover).route ->> 'lane' <> m.exporter THEN (m.cutover).route END AS other) o,
                       LATERAL (SELECT coalesce(other ->> 'lane', m.exporter) AS exporter, coalesce(other ->> 'account', m.account) AS account,
                                       coalesce(other ->> 'mapping_version', m.mapping_version) AS mapping_version, coalesce(other -> 'payload', m.payload) AS payload,
-                                      coalesce((other ->> 'needs_customer')::boolean, m.needs_customer) AS needs_customer) r) s ON true
+                                      coalesce((other ->> 'needs_customer')::boolean, m.needs_customer) AS needs_customer) r
+                 LEFT JOIN LATERAL (
+                      SELECT * FROM weir.payer(w.tenant_key, r.exporter, w.meter, coalesce(w.first_at, w.from_at))
+                       WHERE EXISTS (SELECT FROM weir.payers)
+                      OFFSET 0) y ON true) s ON true
         OFFSET 0) n
 $function$;

@@ -7,8 +7,8 @@ CREATE OR REPLACE FUNCTION weir.note_destination()
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 BEGIN
-    IF TG_RELID NOT IN ('weir.customers'::regclass, 'weir.meters'::regclass) THEN
-        RAISE EXCEPTION 'weir.note_destination() belongs to weir.customers and weir.meters alone' USING ERRCODE = 'insufficient_privilege';
+    IF TG_RELID NOT IN ('weir.customers'::regclass, 'weir.payers'::regclass, 'weir.meters'::regclass) THEN
+        RAISE EXCEPTION 'weir.note_destination() belongs to weir.customers, weir.payers and weir.meters alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF TG_OP = 'UPDATE' AND OLD IS NOT DISTINCT FROM NEW THEN
         RETURN NULL;

@@ -36,6 +36,12 @@ CREATE TABLE weir.windows (
     shadowed    numeric,                                                     -- of total, what was counted while another reporter billed it; NULL: weir bills it, or it is new
     late_at     timestamptz,                                                 -- when it last got usage after weir had taken over from that reporter
     lowered     boolean,                                                     -- true: a person has corrected its maximum, so its rows are never read again
+    free        numeric,                                                     -- of total, what was left unsent since nobody pays; NULL: somebody does, or it is new
+    xact        xid8,                                                        -- no earlier transaction has rows in it; NULL: any may
+    last        numeric[],                                                   -- of a maximum: the epoch and the value of its latest row
+    marks       jsonb,                                                       -- of max and unique: xact, last_at, total and last as its latest hours began
+    torn_at     timestamptz,                                                 -- since when it waits to be divided at an edge that came late
+    undivided   boolean,                                                     -- true: that has failed, as when its rows are gone
 
     CONSTRAINT windows_pkey PRIMARY KEY (source, tenant_key, meter, from_at, dimensions),
     CONSTRAINT windows_held_check CHECK (held IS NULL OR next_at IS NOT NULL),
@@ -45,6 +51,8 @@ CREATE TABLE weir.windows (
         AND (aggregate = ANY (ARRAY['last', 'max', 'unique', 'time_weighted']))),
     CONSTRAINT windows_to_at_check CHECK (from_at < to_at)
 ) WITH (fillfactor=50, autovacuum_vacuum_scale_factor=0.02);
+
+CREATE INDEX windows_free_idx ON weir.windows (tenant_key) WHERE free IS NOT NULL OR shadowed IS NOT NULL;
 
 CREATE INDEX windows_held_idx ON weir.windows (from_at) WHERE held IS NOT NULL;
 
@@ -62,6 +70,8 @@ CREATE INDEX windows_past_idx ON weir.windows (to_at) WHERE next_at IS NULL;
 
 CREATE INDEX windows_series_idx ON weir.windows (tenant_key, meter, dimensions, from_at)
         WHERE aggregate = ANY (ARRAY['last', 'max', 'unique']);
+
+CREATE INDEX windows_torn_idx ON weir.windows (tenant_key, meter) WHERE torn_at IS NOT NULL;
 
 CREATE INDEX windows_weighted_idx ON weir.windows (tenant_key, meter, dimensions, from_at)
         WHERE aggregate = 'time_weighted';

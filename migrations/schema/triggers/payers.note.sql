@@ -1,0 +1,1 @@
+CREATE TRIGGER note AFTER INSERT OR UPDATE ON weir.payers FOR EACH ROW EXECUTE FUNCTION weir.note_destination();
