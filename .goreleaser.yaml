@@ -12,7 +12,7 @@ before:
 builds:
   - main: ./cmd/weir
     env: [CGO_ENABLED=0, GOTOOLCHAIN=auto]
-    targets: [linux_amd64, linux_arm64]
+    targets: [linux_amd64, linux_arm64, darwin_amd64, darwin_arm64]
     flags: [-trimpath, -buildvcs=true] # the version is the tag's
     ldflags: [-s -w]
     mod_timestamp: "{{ .CommitTimestamp }}"

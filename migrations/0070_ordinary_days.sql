@@ -171,6 +171,42 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.complete_payers(text) FROM PUBLIC;
 
+-- The usage that some notes of an attached table stand for. A changed row appears twice: as it is, and negated as it
+-- was counted. amount is NULL unless the row is a valid one of a sum or a count. A view of several tables yields nothing.
+CREATE OR REPLACE FUNCTION weir.escaped_usage(view text, ids bigint[])
+ RETURNS TABLE(tenant_key text, meter text, at timestamp with time zone, dimensions jsonb, aggregate text, amount numeric)
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+ SET row_security TO 'off'
+AS $function$
+DECLARE
+    tops regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, 'weir_xact') WHERE top);
+    side record;
+BEGIN
+    FOR side IN SELECT * FROM (VALUES (1, 'data'), (-1, 'was')) s (factor, saved)
+                 WHERE cardinality(tops) = 1 AND starts_with(view, 'source_') LOOP
+        RETURN QUERY EXECUTE format(
+            'SELECT v.tenant_key::text COLLATE "default", v.meter::text COLLATE "default", v.at, coalesce(v.dimensions, ''{}''),
+                    m.aggregate, $3 * CASE WHEN coalesce(v.tenant_key, '''') = '''' THEN NULL
+                                           WHEN m.aggregate = ''sum'' THEN v.value
+                                           WHEN m.aggregate = ''count'' THEN CASE WHEN v.value < 0 THEN -1 WHEN v.value >= 0 THEN 1 END END
+               FROM (%s) v
+               LEFT JOIN LATERAL (SELECT aggregate FROM weir.meters m WHERE m.meter = v.meter AND m.valid_from <= v.at
+                                   ORDER BY m.valid_from DESC LIMIT 1) m ON true',
+            weir.view_over(format('weir.%I', view)::regclass, tops[1], format(
+                'SELECT k.* FROM weir.escaped_rows e, jsonb_populate_record(
+                        CASE jsonb_typeof(e.%2$I) WHEN ''string'' THEN (e.%2$I #>> ''{}'')::%1$s ELSE ROW((NULL::%1$s).*)::%1$s END,
+                        CASE jsonb_typeof(e.%2$I) WHEN ''string'' THEN ''{}'' ELSE e.%2$I END || jsonb_build_object(''weir_xact'', e.mark)) k
+                  WHERE e.view = $1 AND e.id = ANY ($2) AND e.what IN (''changed'', ''copied'', ''deleted'') AND e.%2$I IS NOT NULL',
+                tops[1], side.saved)))
+          USING view, ids, side.factor;
+    END LOOP;
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.escaped_usage(text,bigint[]) FROM PUBLIC;
+
 -- A changed customer or meter leaves a request for the next aggregation pass, as a changed edge does: that judges the
 -- tenant's windows again. The tenant '' stands for all, and the edge infinity for none.
 CREATE OR REPLACE FUNCTION weir.note_destination()
@@ -249,6 +285,50 @@ SELECT w.ctid
 $function$;
 REVOKE ALL ON ROUTINE weir.owed_again(text) FROM PUBLIC;
 
+-- Removes notes of an attached table. With bill, it first records their usage in weir.usage: for a changed row, the
+-- difference to what was counted. Unlike weir.bill_escaped, it never writes the application's table.
+CREATE OR REPLACE FUNCTION weir.settle_escaped(view text, ids bigint[], bill boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    kinds text[];
+BEGIN
+    -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
+    UPDATE weir.cursors c SET cut = c.cut + 1, written_at = CASE WHEN c.copied THEN c.written_at ELSE now() END
+     WHERE 'source_' || c.source = view;
+    kinds := ARRAY(SELECT e.what FROM weir.escaped_rows e
+                    WHERE e.view = view AND e.id = ANY (ids) AND e.what IN ('changed', 'copied', 'deleted')
+                      AND (e.certain OR (e.what = 'deleted') <> pg_visible_in_snapshot(e.mark, weir.counted(view)))
+                      FOR UPDATE);
+    IF NOT FOUND OR cardinality(kinds) IS DISTINCT FROM cardinality(ids) THEN
+        RAISE EXCEPTION 'not all of these are changed, copied or deleted rows that an attached table still has to bill: look again'
+            USING ERRCODE = 'no_data_found';
+    ELSIF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = view AND e.what = 'renewed') THEN
+        RAISE EXCEPTION 'one of these may be a renewed row: run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    IF bill THEN
+        IF (SELECT bool_and(u.amount IS NOT NULL) FROM weir.escaped_usage(view, ids) u) IS NOT TRUE THEN
+            RAISE EXCEPTION 'only a sum or a count with a tenant and a value can be billed as a difference: use weir.bill_escaped'
+                USING ERRCODE = 'feature_not_supported';
+        END IF;
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions)
+        SELECT d.tenant_key, d.meter, CASE d.aggregate WHEN 'sum' THEN d.amount ELSE sign(d.amount) END, d.at, d.dimensions
+          FROM (SELECT u.tenant_key, u.meter, u.at, u.dimensions, u.aggregate, sum(u.amount) AS amount
+                  FROM weir.escaped_usage(view, ids) u
+                 GROUP BY 1, 2, 3, 4, 5) d,
+               generate_series(1, CASE d.aggregate WHEN 'sum' THEN 1 ELSE abs(d.amount) END)
+         WHERE d.amount <> 0;
+    END IF;
+    DELETE FROM weir.escaped_rows e WHERE e.view = view AND e.id = ANY (ids);
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.settle_escaped(text,bigint[],boolean) FROM PUBLIC;
+
 CREATE OR REPLACE TRIGGER note_payer AFTER INSERT OR DELETE OR UPDATE ON weir.customers FOR EACH ROW EXECUTE FUNCTION weir.note_payer();
 
 CREATE OR REPLACE TRIGGER note AFTER INSERT OR UPDATE ON weir.payers FOR EACH ROW EXECUTE FUNCTION weir.note_destination();
@@ -260,6 +340,8 @@ CREATE OR REPLACE TRIGGER note AFTER INSERT OR UPDATE ON weir.payers FOR EACH RO
 DROP TRIGGER IF EXISTS note ON weir.payers;
 
 DROP TRIGGER IF EXISTS note_payer ON weir.customers;
+
+DROP ROUTINE IF EXISTS weir.settle_escaped(text,bigint[],boolean);
 
 DROP ROUTINE IF EXISTS weir.owed_again(text);
 
@@ -286,6 +368,8 @@ BEGIN
     RETURN NULL;
 END
 $function$;
+
+DROP ROUTINE IF EXISTS weir.escaped_usage(text,bigint[]);
 
 DROP ROUTINE IF EXISTS weir.complete_payers(text);
 

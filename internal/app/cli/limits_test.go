@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +25,9 @@ func limitHook(t *testing.T) (string, <-chan string) {
 	bodies := make(chan string, 100)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body) // the test compares it
+		if r.Method == http.MethodPost && r.Header.Get("webhook-signature") == "" {
+			t.Error("a message is unsigned")
+		}
 		bodies <- string(body)
 	}))
 	t.Cleanup(server.Close)
@@ -68,7 +73,10 @@ func TestLimitsSteps(t *testing.T) {
 
 	hook, bodies := limitHook(t)
 	address, token := "127.0.0.1:"+freePort(t), strings.Repeat("0123456789abcdef", 2)
-	c := newCLI(t, "WEIR_DATABASE_URL="+relay.String(), "WEIR_USAGE_INGEST_LISTEN="+address, "WEIR_USAGE_INGEST_TOKEN="+token, limitSecret)
+	c := newCLI(t, "WEIR_DATABASE_URL="+relay.String(), "WEIR_USAGE_INGEST_LISTEN="+address, "WEIR_USAGE_INGEST_TOKEN="+token)
+	secret := filepath.Join(t.TempDir(), "hooks")
+	_, value, _ := strings.Cut(limitSecret, "=")
+	must(os.WriteFile(secret, []byte(value), 0o600))
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
 	script := `set -e
 psql() { command psql --no-psqlrc --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
@@ -77,7 +85,7 @@ psql() { command psql --no-psqlrc --quiet --tuples-only --no-align --set ON_ERRO
 	for _, step := range blocks(t, repository+"/docs/limits.md", "") {
 		switch sql := "psql <<'SQL'\nSET ROLE " + name + "p;\n" + step.text + "SQL\n"; {
 		case step.language == "yaml":
-			configure(t, c, strings.Replace(step.text, "http://127.0.0.1:8080", hook, 1))
+			configure(t, c, strings.NewReplacer("http://127.0.0.1:8080", hook, "/etc/weir/hooks", secret).Replace(step.text))
 		case step.language == "json":
 			must(json.Unmarshal([]byte(step.text), &want))
 		case strings.Contains(step.text, "allowed"):

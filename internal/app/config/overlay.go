@@ -39,6 +39,7 @@ type Flag struct {
 
 // all sets all settings, and reports variables and flags that match none.
 func (o *overlay) all(text []byte) {
+	o.unknown = map[string]*Error{}
 	o.group(reflect.ValueOf(o.Config).Elem(), o.parse(text), "")
 	for name := range sorted.Map(o.env) {
 		from := Origin{"env", name}
@@ -51,11 +52,33 @@ func (o *overlay) all(text []byte) {
 	for _, l := range o.settings {
 		paths = append(paths, l.path)
 	}
+	for path, refusal := range o.unknown {
+		if meant := deeper(path, paths); meant != "" {
+			refusal.Path = path
+			refusal.Problem = "unknown key; did you mean " + meant + "?"
+		}
+	}
 	for _, f := range o.flags {
-		if !slices.Contains(paths, currentPath(f.Path)) {
+		switch meant := deeper(f.Path, paths); {
+		case slices.Contains(paths, currentPath(f.Path)):
+		case meant != "":
+			o.refuse(Origin{"flag", f.Name}, f.Path, "unknown setting; did you mean "+meant+"?")
+		default:
 			o.refuse(Origin{"flag", f.Name}, setting.Shown(f.Path, paths), "unknown setting"+setting.DidYouMean(f.Path, paths))
 		}
 	}
+}
+
+// deeper returns the settings that have a path's last key further down in its section, or "".
+func deeper(path string, paths []string) string {
+	dot := strings.LastIndex(path, ".")
+	var found []string
+	for _, p := range paths {
+		if dot > 0 && strings.HasPrefix(p, path[:dot+1]) && strings.HasSuffix(p, path[dot:]) {
+			found = append(found, p)
+		}
+	}
+	return strings.Join(found, " or ")
 }
 
 // group sets the fields of the struct v. n is its node in the file, which may also have the keys more. It returns the entries

@@ -16,8 +16,9 @@ import (
 
 // reader reads the YAML file with the settings, and collects all problems.
 type reader struct {
-	name string
-	errs []error
+	name    string
+	errs    []error
+	unknown map[string]*Error // those of unknown keys, by their paths
 }
 
 func (r *reader) refuse(from Origin, path, problem string) {
@@ -71,7 +72,9 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 			if hint == "" {
 				hint = "; must be one of " + strings.Join(known, ", ")
 			}
-			r.refuse(r.place(key), at, "unknown key"+hint)
+			refusal := &Error{r.place(key), at, "unknown key" + hint}
+			r.errs = append(r.errs, refusal)
+			r.unknown[path+"."+key.Value] = refusal
 		}
 		given[key.Value], lines[key.Value] = n.Content[i+1], key.Line
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/explain"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
@@ -24,11 +25,16 @@ type customerPage struct {
 	Name            string
 	Query           url.Values
 	Day             time.Time // whose hours are shown; zero for none
+	Item            bool      // the name is also an item's id
+
+	List    []monitor.Tenant // without a name
+	More    string           // the tenant after which the list goes on; "" at its end
+	ListErr error
 
 	console *Console
 }
 
-var customerParameters = []string{"q", "at", "meter", "lane", "day", "hour", "skip", "rows", "next"}
+var customerParameters = []string{"q", "at", "meter", "lane", "day", "hour", "skip", "rows", "next", "after"}
 
 // explain reads the report that an address asks for.
 func (c *Console) explain(r *http.Request) (_ *explain.Report, err error) {
@@ -60,6 +66,7 @@ func (c *Console) customer(r *http.Request) (*view, error) {
 	p := &customerPage{Query: r.URL.Query(), console: c}
 	v := &view{Data: p}
 	if p.Name = strings.TrimSpace(p.Query.Get("q")); p.Name == "" {
+		p.list(r.Context())
 		return v, nil
 	}
 	var err error
@@ -70,6 +77,26 @@ func (c *Console) customer(r *http.Request) (*view, error) {
 	p.Day, _ = explain.ParseTime(cmp.Or(p.Query.Get("hour"), p.Query.Get("day"))) // explain has refused what is no time
 	p.Day, v.Title = p.Day.Truncate(24*time.Hour), p.Name
 	return v, err
+}
+
+// list reads a page of the tenants. Among several databases, each has its own list.
+func (p *customerPage) list(ctx context.Context) {
+	if p.console.read == nil {
+		return
+	}
+	p.List, p.ListErr = monitor.ReadTenants(ctx, p.console.read, p.Query.Get("after"), listLength+1)
+	if len(p.List) > listLength {
+		p.List = p.List[:listLength]
+		p.More = p.List[listLength-1].Key
+	}
+}
+
+// Databases returns the labels of those that have lists, on the page about all.
+func (p *customerPage) Databases() []string {
+	if p.console.read != nil {
+		return nil
+	}
+	return p.console.config.Labels()
 }
 
 func (c *Console) customerFile(r *http.Request) (*view, error) {
@@ -89,16 +116,26 @@ func (c *Console) customerFile(r *http.Request) (*view, error) {
 	}}, err
 }
 
-// search leads to the page of a customer, a tenant or an invoice, or else to the items. A number is an item's id.
+// search leads to the page of a customer, a tenant or an invoice, or else to the items. A number may be both.
 func (c *Console) search(r *http.Request) (*view, error) {
 	name := strings.TrimSpace(r.URL.Query().Get("q"))
 	items := &view{Redirect: c.link("/items", "q", name)}
-	if _, err := strconv.ParseUint(name, 10, 63); err == nil || name == "" || strings.HasPrefix(name, "weir_") {
+	if name == "" || strings.HasPrefix(name, "weir_") {
 		return items, nil
 	}
 	v, err := c.customer(r)
 	if err == nil && v.Status == http.StatusNotFound || err != nil && c.read == nil { // that page names the databases that fail
 		return items, nil
+	}
+	if _, notNumber := strconv.ParseUint(name, 10, 63); notNumber == nil {
+		if err != nil {
+			return items, nil
+		}
+		var id int64
+		if c.read != nil {
+			id, err = c.findItem(r.Context(), name)
+		}
+		v.Data.(*customerPage).Item = id != 0 || c.read == nil
 	}
 	return v, err
 }

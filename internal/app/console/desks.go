@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -30,12 +28,9 @@ func (d deskPart) Full() bool { return len(d.Rows) >= kit.MostCases }
 // Label returns the text of a choice's button.
 func (d deskPart) Label(c kit.Choice) string { return "Preview: " + d.Commands[c.Command].Verb }
 
-// readDesks returns the cases of some problems.
-func (c *Console) readDesks(ctx context.Context, problems []health.Problem) (parts []deskPart) {
+// readDesks returns those that have cases.
+func (c *Console) readDesks(ctx context.Context) (parts []deskPart) {
 	for _, d := range c.desks {
-		if !slices.ContainsFunc(problems, func(p health.Problem) bool { return strings.HasPrefix(p.Code, d.Code) }) {
-			continue
-		}
 		if rows, err := d.Cases(ctx, c.read); len(rows) > 0 || err != nil {
 			parts = append(parts, deskPart{Desk: d, Rows: rows, Err: err})
 		}

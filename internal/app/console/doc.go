@@ -37,7 +37,7 @@
 //   - It has connections of its own, at most 8, so it can't take the relay's. While nobody looks, it asks the database
 //     nothing. All who watch a page share one read every 2 seconds.
 //   - A page makes at most 10 queries, each for at most http.console.query_timeout; its footer says what they took. A
-//     customer's page makes about 10 to 30 in each database.
+//     customer's page makes about 10 to 30 in each database, and the queue one more for each kit.Desk.
 //   - It serves 8 pages, 100 live tabs, and 4 previews or actions at once, and 60 previews an hour for each user.
 //   - If a changed users or certificate file is invalid, empty or gone, weir logs that and keeps what it had. To remove
 //     the last user, put # before their line.

@@ -24,6 +24,7 @@ type queuePage struct {
 
 	Usage    []health.Problem // what isn't billed, and is no item
 	UsageErr error
+	Differ   int64 // hours, from the provider's sums
 	Desks    []deskPart
 
 	Filter  url.Values // without the position in the list
@@ -69,9 +70,10 @@ func (c *Console) queue(r *http.Request) (*view, error) {
 	if err := p.read(ctx, c.read); err != nil {
 		return nil, err
 	}
+	p.Differ = glanceOf(r).Drifts
 	p.FormToken = userOf(r).FormToken
 	if len(p.Filter) == 0 {
-		p.Desks = c.readDesks(ctx, p.Usage)
+		p.Desks = c.readDesks(ctx)
 	}
 	if p.Items == 0 {
 		last, err := machine.Acts(ctx, c.read, machine.ActFilter{Limit: 1})

@@ -79,7 +79,7 @@ func siteOn(t *testing.T, url, yaml string, sets ...string) *site {
 		t.Fatal(err)
 	}
 	s := &site{t: t, log: &logBuffer{}, header: http.Header{"Authorization": {"Bearer " + operatorToken}}}
-	if s.console, err = New(t.Context(), Config{settings, "1.0.0", slog.New(slog.NewTextHandler(s.log, nil))}); err != nil {
+	if s.console, err = New(t.Context(), Config{Settings: settings, Version: "1.0.0", Logger: slog.New(slog.NewTextHandler(s.log, nil))}); err != nil {
 		t.Fatal(err)
 	}
 	s.console.feeds.interval = 300 * time.Millisecond

@@ -13,8 +13,7 @@ import (
 // Desk puts a feature's problems into the console's queue, with the commands that settle them.
 type Desk struct {
 	Title string
-	Code  string // the codes of its problems begin with this
-	// Cases returns at most MostCases. It is called only while there is such a problem.
+	// Cases returns at most MostCases, in one query.
 	Cases func(context.Context, *admin.Database) ([]Case, error)
 	// Commands are all that the console may run, by their names in the record. Each must be action.Signed.
 	Commands map[string]Button

@@ -36,6 +36,7 @@ var owners = []struct {
 	{"internal/app/bulk/ledger", "", "it compares a file with earlier imports, and records its events"},
 	{"internal/app/bulk/resaved", "", "it looks for the items of a file in other spellings"},
 	{"internal/app/removal", "", "it looks for unsent usage in a schema of any version, and drops that"},
+	{"internal/app/feature/usage", "", "it lists held and escaped usage, and gives a tenant its customer"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},
 	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},

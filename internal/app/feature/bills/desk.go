@@ -14,7 +14,6 @@ import (
 func desk() kit.Desk {
 	return kit.Desk{
 		Title: "Invoice lines that differ",
-		Code:  "invoice.",
 		Cases: unsettledCases,
 		Commands: map[string]kit.Button{
 			"invoices carry":     {Verb: "carry forward", New: invoicesCarryCommand},

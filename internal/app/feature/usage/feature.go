@@ -7,7 +7,7 @@ import (
 
 // Feature returns its commands.
 func Feature() kit.Feature {
-	return kit.Feature{Commands: kit.Commands{
+	return kit.Feature{Desks: []kit.Desk{heldDesk(), escapedDesk()}, Commands: kit.Commands{
 		kit.Usage: {
 			statusCommand(), auditCommand(), seriesCommand(), explainCommand(), metersCommand(), modeCommand(),
 			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(),

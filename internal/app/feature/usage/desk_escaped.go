@@ -1,0 +1,137 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+func escapedDesk() kit.Desk {
+	return kit.Desk{
+		Title: "Rows of attached tables that weir has missed",
+		Cases: escapedCases,
+		Commands: map[string]kit.Button{
+			"bill escaped rows":    {Verb: "bill the difference", New: billEscapedCommand},
+			"dismiss escaped rows": {Verb: "dismiss", New: dismissEscapedCommand},
+		},
+	}
+}
+
+// escapes are the notes of one kind in one source.
+type escapes struct {
+	Source, What string
+	IDs          []int64
+	Shares       []escapedShare // the largest first
+}
+
+// escapedShare is what billing them adds for one tenant.
+type escapedShare struct {
+	Tenant, Meter string
+	Amount        string // "" if it isn't a sum or a count, or a row has no tenant or value
+}
+
+const escapesSQL = `
+SELECT source, what, ids,
+       (SELECT json_agg(json_build_object('tenant', tenant_key, 'meter', meter, 'amount', trim_scale(amount)::text)
+                        ORDER BY abs(amount) DESC NULLS LAST, tenant_key, meter)
+          FROM (SELECT tenant_key, meter, CASE WHEN count(amount) = count(*) THEN sum(amount) END AS amount
+                  FROM weir.escaped_usage('source_' || source, ids)
+                 GROUP BY 1, 2) s)
+  FROM weir.cursors c, unnest('{changed,copied,deleted}'::text[]) k (what), LATERAL (
+       SELECT ARRAY(SELECT e.id
+                      FROM weir.escaped_rows e
+                     WHERE e.view = 'source_' || c.source AND e.what = k.what
+                       AND (e.certain OR (e.what = 'deleted') <> pg_visible_in_snapshot(e.mark, c.snapshot))
+                     ORDER BY e.id
+                     LIMIT $1) AS ids
+       OFFSET 0) notes
+ WHERE ids <> '{}'
+ ORDER BY source, what`
+
+func readEscapes(ctx context.Context, db *admin.Database) ([]escapes, error) {
+	return fetch.Structs[escapes](ctx, db, "read escaped rows", escapesSQL, monitor.Most)
+}
+
+func (e escapes) words() string {
+	return fmt.Sprintf("%s of source %s", units.Plural(len(e.IDs), e.What+" row"), e.Source)
+}
+
+func escapedCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
+	found, err := readEscapes(ctx, db)
+	for _, e := range found {
+		c := kit.Case{Why: e.words()}
+		flags := url.Values{"source": {e.Source}, "what": {e.What}}
+		if len(e.Shares) > 0 {
+			c.Subject = health.Subject{Tenant: e.Shares[0].Tenant, Meter: e.Shares[0].Meter}
+			c.Amount = e.Shares[0].Amount
+		}
+		if len(e.Shares) > 1 {
+			c.Why += fmt.Sprintf("; this is the largest of %d amounts", len(e.Shares))
+		}
+		if c.Amount != "" && !slices.ContainsFunc(e.Shares, func(s escapedShare) bool { return s.Amount == "" }) {
+			c.Choices = append(c.Choices, kit.Choice{Command: "bill escaped rows", Flags: flags})
+		}
+		c.Choices = append(c.Choices, kit.Choice{Command: "dismiss escaped rows", Flags: flags})
+		all = append(all, c)
+	}
+	return all, err
+}
+
+func billEscapedCommand() *kit.Command {
+	c := escapedCommand(true, "This usage is recorded, and will be billed.")
+	c.Short = "Bill these rows as they are now"
+	c.Long = "weir records the difference to what it has counted, at each row's time. Your table stays as it is."
+	return c
+}
+
+func dismissEscapedCommand() *kit.Command {
+	c := escapedCommand(false, "This usage won't be billed.")
+	c.Short = "Leave the bill as it is"
+	c.Long = "weir forgets these writes, and bills only what it has counted. This can't be undone."
+	return c
+}
+
+func escapedCommand(bill bool, done string) *kit.Command {
+	c := &kit.Command{Confirm: action.Signed}
+	source := c.String("source", "", "")
+	what := c.String("what", "", "")
+	c.Run = func(ctx context.Context, a *kit.App) error {
+		found, err := readEscapes(ctx, a.DB)
+		i := slices.IndexFunc(found, func(e escapes) bool { return e.Source == *source && e.What == *what })
+		if i < 0 {
+			return cmp.Or(err, errors.New("no such rows are left"))
+		}
+		e := found[i]
+		err = a.Action.Try(ctx, a.DB, e.words(), func(tx pgx.Tx) error {
+			a.Action.Show(e)
+			_, err := tx.Exec(ctx, `SELECT weir.settle_escaped('source_' || $1, $2, $3)`, e.Source, e.IDs, bill)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		w := a.Result(e)
+		w.Say("%s:", e.words())
+		t := w.Table("TENANT", "METER", "DIFFERENCE")
+		for _, s := range e.Shares {
+			t.Row(cmp.Or(s.Tenant, "none"), s.Meter, cmp.Or(s.Amount, "unknown"))
+		}
+		t.Print()
+		a.Conclude(w, "%s", done)
+		return nil
+	}
+	return c
+}

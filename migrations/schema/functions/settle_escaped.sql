@@ -1,0 +1,42 @@
+-- Removes notes of an attached table. With bill, it first records their usage in weir.usage: for a changed row, the
+-- difference to what was counted. Unlike weir.bill_escaped, it never writes the application's table.
+CREATE OR REPLACE FUNCTION weir.settle_escaped(view text, ids bigint[], bill boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    kinds text[];
+BEGIN
+    -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
+    UPDATE weir.cursors c SET cut = c.cut + 1, written_at = CASE WHEN c.copied THEN c.written_at ELSE now() END
+     WHERE 'source_' || c.source = view;
+    kinds := ARRAY(SELECT e.what FROM weir.escaped_rows e
+                    WHERE e.view = view AND e.id = ANY (ids) AND e.what IN ('changed', 'copied', 'deleted')
+                      AND (e.certain OR (e.what = 'deleted') <> pg_visible_in_snapshot(e.mark, weir.counted(view)))
+                      FOR UPDATE);
+    IF NOT FOUND OR cardinality(kinds) IS DISTINCT FROM cardinality(ids) THEN
+        RAISE EXCEPTION 'not all of these are changed, copied or deleted rows that an attached table still has to bill: look again'
+            USING ERRCODE = 'no_data_found';
+    ELSIF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = view AND e.what = 'renewed') THEN
+        RAISE EXCEPTION 'one of these may be a renewed row: run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    IF bill THEN
+        IF (SELECT bool_and(u.amount IS NOT NULL) FROM weir.escaped_usage(view, ids) u) IS NOT TRUE THEN
+            RAISE EXCEPTION 'only a sum or a count with a tenant and a value can be billed as a difference: use weir.bill_escaped'
+                USING ERRCODE = 'feature_not_supported';
+        END IF;
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions)
+        SELECT d.tenant_key, d.meter, CASE d.aggregate WHEN 'sum' THEN d.amount ELSE sign(d.amount) END, d.at, d.dimensions
+          FROM (SELECT u.tenant_key, u.meter, u.at, u.dimensions, u.aggregate, sum(u.amount) AS amount
+                  FROM weir.escaped_usage(view, ids) u
+                 GROUP BY 1, 2, 3, 4, 5) d,
+               generate_series(1, CASE d.aggregate WHEN 'sum' THEN 1 ELSE abs(d.amount) END)
+         WHERE d.amount <> 0;
+    END IF;
+    DELETE FROM weir.escaped_rows e WHERE e.view = view AND e.id = ANY (ids);
+END
+$function$;
