@@ -13,7 +13,11 @@ import (
 // Kept returns the command that performs a preview that the database has stored.
 func (a *App) Kept(command, token string) string {
 	reason := cmp.Or(a.Action.By.Reason, "…")
-	text := "weir " + command + " --yes --token " + token + " --reason " + sanitize.Argument(reason)
+	return "weir " + command + " --yes --token " + token + " --reason " + sanitize.Argument(reason) + a.Globals()
+}
+
+// Globals returns the flags with which another command gets the same settings, each after a space.
+func (a *App) Globals() (text string) {
 	add := func(flag, value string) {
 		if value != "" {
 			text += " " + flag + " " + sanitize.Argument(value)
