@@ -17,6 +17,9 @@
 //
 // # Views and marks
 //
+// One view counts all meters of one command. A meter that is added later gets another source, which shares the table's
+// marks and its condition for final rows. A filter is applied once, when weir reads the row.
+//
 // You can attach several tables, and also a view that passes on its table's weir_xact: the SQL that weir usage attach
 // prints for the table shows how to add that column. Relays need no restart.
 //
@@ -51,9 +54,11 @@
 //     again. For an attached table, you can instead record its usage in weir.usage and dismiss it.
 //   - Rows that wait to be final are "lost", with the mark 1, if they stay in a detached partition or a replaced table,
 //     which relation names. Copy those that may still be completed to the view's table, and dismiss the note.
-//   - A change of any key in a jsonb column that the view reads is "changed". Its note keeps the whole column. Map a
-//     stored generated column to avoid both. A view that reads the whole row, as to_jsonb(requests) does, reads every
-//     column. To ignore all "changed" and "renewed" rows, disable the trigger whose name begins with weir_changed_.
+//   - A write that leaves the view's usage as it is raises nothing. Nor does one that only sets columns to NULL and adds
+//     no quantity, as when an API key is deleted. See weir.harmless_notes, which needs the right to read the tables.
+//   - A note keeps the whole of a jsonb column that the view reads. A view that reads the whole row, as
+//     to_jsonb(requests) does, reads every column. To ignore all "changed" and "renewed" rows, disable the trigger
+//     whose name begins with weir_changed_.
 //
 // # When counting stops
 //
@@ -75,7 +80,8 @@
 //     primary key and the same values in the view's columns. Or a replaced table has a counted row with those values.
 //   - Setting an unread row's mark to '0' means "don't bill", so weir doesn't report it.
 //   - weir doesn't see writes while its triggers are disabled.
-//   - weir doesn't see statements that name a partition which is newer than the last weir.guard.
+//   - weir doesn't see statements that name a partition until a pass has given it the triggers. If the owner of
+//     weir's schema is no member of the partition's owner, weir doctor asks you to call weir.guard.
 //   - If a MERGE moves a counted row to another partition, Postgres may hide its change from the triggers. Use UPDATE.
 //   - weir reads a joined table as it is at that moment. Use LEFT JOIN: an inner join skips a row without a partner.
 //   - Logical replication fires none of weir's triggers, so weir doctor fails for a table that it writes. Run weir on

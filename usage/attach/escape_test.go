@@ -223,19 +223,35 @@ func TestIDsGoBackwards(t *testing.T) {
 	a.shows("11", "")
 }
 
-// The owner of a partitioned table goes on adding partitions, without a role of weir's.
+// The owner of a partitioned table goes on adding partitions, without a role of weir's. The first pass that can
+// lock a partition gives it the triggers.
 func TestOwnerAddsPartitions(t *testing.T) {
 	const as = `SET LOCAL ROLE pg_signal_backend;`
 	a := attached(t, `GRANT CREATE ON SCHEMA public TO pg_signal_backend;`+as+partitioned, Options{Final: "done"})
 	a.exec(as + `CREATE TABLE calls_b PARTITION OF calls FOR VALUES IN ('b'); INSERT INTO calls (value, note) VALUES (5, 'b')`)
+	a.unwatched("")
+	writer, err := a.db.Pool().Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer writer.Rollback(t.Context()) //nolint:errcheck // it only holds the lock
+	if _, err := writer.Exec(t.Context(), `LOCK calls_b IN ROW EXCLUSIVE MODE`); err != nil {
+		t.Fatal(err)
+	}
+	a.exec(`INSERT INTO calls (value, done) VALUES (0, true)`)
 	a.shows("0", "")
 	a.unwatched("calls_b is newer than")
 	a.exec(`SELECT pg_stat_force_next_flush();` + as + `UPDATE calls_b SET done = true`)
 	pgtest.Eventually(t, time.Minute, func() bool { return text(t, a.db, `SELECT problem FROM weir.view_problem('source_calls')`) != "" })
 	a.shows("5", "calls_b lacks weir's triggers")
-	a.exec(`SELECT weir.guard('source_calls')`)
+	if err := writer.Commit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	a.exec(`INSERT INTO calls (value, done) VALUES (0, true)`)
 	a.shows("5", "")
 	a.unwatched("")
+	a.exec(as + `UPDATE calls_b SET value = 7`)
+	a.shows("5", "1 changed")
 }
 
 // A lock on the table doesn't hold up the question of what escapes.

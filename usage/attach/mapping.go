@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -34,19 +33,17 @@ var hints = map[string]string{
 	"dimensions": "jsonb is needed: name each one instead, as in dimensions.region=region",
 }
 
-// columnsSQL returns the lines of the view: each column of weir.usage, from the SQL that is mapped to it. It also
+// viewSQL returns the query of the view: each column of weir.usage, from the SQL that is mapped to it. It also
 // returns the SQL of the column at.
-func (t table) columnsSQL(ctx context.Context, source string, o Options) (view, at string, err error) {
+func (t table) viewSQL(ctx context.Context, o Options) (view, at string, err error) {
 	own, err := t.types(ctx)
 	if err != nil {
 		return "", "", err
 	}
 	given, dimensions := map[string]string{}, []string{}
 	for column, sql := range sorted.Map(o.Mapping) {
-		if own[sql] != 0 {
-			sql = pgx.Identifier{sql}.Sanitize()
-		} else {
-			sql = "(" + sql + ")"
+		if sql, err = t.expression(ctx, sql); err != nil {
+			return "", "", fmt.Errorf("%s: %w", column, err)
 		}
 		dimension, is := strings.CutPrefix(column, "dimensions.")
 		switch {
@@ -64,9 +61,16 @@ func (t table) columnsSQL(ctx context.Context, source string, o Options) (view, 
 		}
 		given["dimensions"] = "jsonb_build_object(" + strings.Join(dimensions, ", ") + ")"
 	}
-	defaults := map[string]string{"meter": quoted(source), "value": "1", "dimensions": "'{}'::jsonb", "key": "NULL::text"}
+	defaults := map[string]string{"meter": quoted(o.Source), "value": "1", "dimensions": "'{}'::jsonb", "key": "NULL::text"}
 	var lines []string
 	for _, column := range columns {
+		if len(o.Meters) > 0 && (column == "meter" || column == "value") {
+			if given[column] != "" {
+				return "", "", fmt.Errorf("--meter gives each meter its value: leave out --map %s", column)
+			}
+			lines = append(lines, "weir_"+column+" AS "+column)
+			continue
+		}
 		if own[column] != 0 {
 			defaults[column] = column
 		}
@@ -82,7 +86,37 @@ func (t table) columnsSQL(ctx context.Context, source string, o Options) (view, 
 		}
 		lines = append(lines, sql+" AS "+column)
 	}
-	return strings.Join(append(lines, "weir_xact AS xact"), ",\n       "), at, nil
+	from, err := t.fromSQL(ctx, o)
+	return "SELECT " + strings.Join(append(lines, "weir_xact AS xact"), ",\n       ") + from, at, err
+}
+
+// fromSQL returns the view's FROM and WHERE. Unlike VALUES, a UNION tells the planner which meters there are.
+func (t table) fromSQL(ctx context.Context, o Options) (string, error) {
+	var meters, conditions []string
+	for meter, sql := range sorted.Map(o.Meters) {
+		sql, err := t.expression(ctx, sql)
+		if err == nil {
+			sql, err = t.typed(ctx, "value", sql, o)
+		}
+		if err != nil {
+			return "", fmt.Errorf("meter %s: %w", meter, err)
+		}
+		meters = append(meters, "SELECT "+quoted(meter)+"::text, "+sql)
+	}
+	from := "\n  FROM " + t.name
+	if len(meters) > 0 {
+		from += ",\n       LATERAL (" + strings.Join(meters, " UNION ALL\n                ") +
+			") weir_meters (weir_meter, weir_value)"
+		conditions = append(conditions, "weir_value IS NOT NULL")
+	}
+	where, err := t.condition(ctx, "--where", o.Where)
+	if where != "" {
+		conditions = append(conditions, where)
+	}
+	if len(conditions) > 0 {
+		from += "\n WHERE " + strings.Join(conditions, " AND ")
+	}
+	return from, err
 }
 
 // typed converts an expression to the type of a column.

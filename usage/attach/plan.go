@@ -35,6 +35,11 @@ type Options struct {
 	Source string
 	// Mapping has the SQL of columns of weir.usage that the table lacks, by their names, and dimensions.NAME.
 	Mapping map[string]string
+	// Meters has the SQL of each meter's value, in place of the Mapping's meter and value. NULL is no usage. Meters
+	// that the table has already stay as they are.
+	Meters map[string]string
+	// Where is a condition that a row has to meet when weir reads it. "": every row counts.
+	Where string
 	// Final is a condition on the table's columns. A row counts when it first holds. "": when the row is inserted, unless
 	// the source has a condition already.
 	Final string
@@ -61,15 +66,20 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	if err != nil {
 		return nil, err
 	}
-	source := cmp.Or(o.Source, t.plain)
+	if len(o.Meters) > 0 { // the source's name is no meter's
+		o.Source = cmp.Or(o.Source, SourceName(t.plain))
+	}
+	o.Source = cmp.Or(o.Source, t.plain)
+	if o, err = t.withNewMeters(ctx, o); err != nil {
+		return nil, err
+	}
+	source := o.Source
 	others := slices.DeleteFunc(slices.Clone(t.attached), func(s string) bool { return s == source })
 	switch {
 	case !word.MatchString(source) || source == "usage":
 		return nil, fmt.Errorf("%s can't name a source: choose a name of up to 50 small letters, digits and _", source)
 	case t.citus:
 		return nil, fmt.Errorf("%s can't be attached, since Citus manages it and its rows are on other servers: call weir_citus.record_usage where you write them, as docs/citus.md shows", t.name)
-	case len(others) > 0:
-		return nil, fmt.Errorf("%s is attached as %s: its rows would count twice", t.name, others[0])
 	case !slices.Contains([]string{"r", "p", "v"}, t.kind):
 		return nil, fmt.Errorf("%s is neither a table nor a view", t.name)
 	case t.kind == "v" && !t.column:
@@ -78,15 +88,25 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 		return nil, fmt.Errorf("%s is a view, so --since can't mark its rows: set weir_xact to DEFAULT in the earlier rows of its table", t.name)
 	}
 	var was existing
-	if len(t.lacks) == 0 { // the last step checks the name too, but by then the table is changed
+	if t.installed && len(t.lacks) == 0 { // the last step checks the name too, but by then the table is changed
 		if was, err = t.lookUp(ctx, source, o); err != nil {
 			return nil, err
 		}
 	} else { // the plan is for another role, and this one may not even read the cursors
 		_ = db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.cursors WHERE source = $1)`, source).Scan(&was.cursor)
 	}
-	if _, err := t.fields(ctx, "("+cmp.Or(o.Final, "true")+") IS TRUE"); err != nil && t.kind != "v" {
-		return nil, fmt.Errorf("--final needs a condition on the columns of %s: %w", t.name, err)
+	if t.kind != "v" {
+		if o.Final, err = t.condition(ctx, "--final", o.Final); err != nil {
+			return nil, err
+		}
+	}
+	if len(others) > 0 {
+		if !o.Since.IsZero() {
+			return nil, t.sharedMarks(others[0])
+		}
+		if o.Final, err = t.sharedFinal(ctx, others[0], o.Final); err != nil {
+			return nil, err
+		}
 	}
 	p := &Plan{Source: source, Table: t.name, Lacks: t.lacks}
 	var last []string
@@ -108,19 +128,26 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 		}
 	}
 	view := "weir.source_" + source
-	var lines, at string
-	if keep := len(t.attached) > 0 && len(o.Mapping) == 0 && o.Since.IsZero(); !keep {
-		if lines, at, err = t.columnsSQL(ctx, source, o); err != nil {
+	exists := slices.Contains(t.attached, source)
+	mapped := len(o.Mapping)+len(o.Meters) > 0 || o.Where != ""
+	var query, at string
+	if !exists || mapped || !o.Since.IsZero() {
+		if query, at, err = t.viewSQL(ctx, o); err != nil {
 			return nil, err
 		}
 	}
-	if len(t.attached) == 0 { // a view that reads the table stays: its owner may have changed it
+	if !was.cursor && len(others) > 0 && len(o.Meters) == 0 {
+		if err := t.refuseRepeat(ctx, o, query); err != nil {
+			return nil, err
+		}
+	}
+	if !exists { // a view that reads the table stays: its owner may have changed it
 		create := "CREATE VIEW "
 		if was.view {
 			create = "CREATE OR REPLACE VIEW "
 		}
-		last = append(last, create+view+" AS\nSELECT "+lines+"\n  FROM "+t.name+";")
-	} else if len(o.Mapping) > 0 || o.TimeZone != "" {
+		last = append(last, create+view+" AS\n"+query+";")
+	} else if mapped || o.TimeZone != "" {
 		p.Steps = append([]string{"-- " + view + " stays as it is. To change the mapping, use CREATE OR REPLACE VIEW."}, p.Steps...)
 	}
 	readers, err := fetch.Values[string](ctx, db, "readers of weir.usage", readersSQL)
@@ -155,7 +182,7 @@ const readersSQL = `
 SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
   FROM pg_class c
  CROSS JOIN LATERAL aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
- WHERE c.oid = 'weir.usage'::regclass
+ WHERE c.oid = to_regclass('weir.usage')
    AND a.privilege_type = 'SELECT'
    AND (a.grantee <> c.relowner OR pg_get_userbyid(c.relowner) <> current_user)
  ORDER BY 1`

@@ -16,6 +16,9 @@ func (t table) addMark(ctx context.Context, allowPublished bool) (string, error)
 		return transaction(add), nil
 	}
 	check := "SELECT weir.refuse_published(" + quoted(t.name) + ", 'weir_xact');"
+	if !t.installed {
+		return transaction(check, add), nil
+	}
 	err := t.db.QueryRow(ctx, check).Scan(nil)
 	pg, _ := errors.AsType[*pgconn.PgError](err)
 	switch {

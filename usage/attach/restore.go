@@ -3,6 +3,7 @@ package attach
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // existing is what the database has of a source.
@@ -29,13 +30,18 @@ func (t table) lookUp(ctx context.Context, source string, o Options) (e existing
 	switch {
 	case !e.cursor && used:
 		return e, fmt.Errorf("usage was counted as %s before: choose another name with --name, and keep the meter with --map \"meter='%[1]s'\"", source)
-	case e.cursor && e.view && !named && len(t.attached) == 0:
+	case e.cursor && e.view && !named && !slices.Contains(t.attached, source):
 		return e, fmt.Errorf("another table is attached as %s: choose another name with --name", source)
 	case sharer != "" && !o.Since.IsZero():
-		return e, fmt.Errorf("the source %s reads %s too, and would count the rows that --since marks: "+
-			"record their usage in weir.usage instead", sharer, t.name)
+		return e, t.sharedMarks(sharer)
 	case e.cursor && !t.column && o.Since.IsZero():
 		return e, fmt.Errorf("%s has lost weir_xact, so weir can't tell which of its rows are billed: add --since with the time of the first one that isn't", t.name)
 	}
 	return e, nil
+}
+
+// sharedMarks is the error of --since for a table whose marks another source reads.
+func (t table) sharedMarks(source string) error {
+	return fmt.Errorf("the source %s reads %s too, and would count the rows that --since marks: "+
+		"leave out --since, and record their usage in weir.usage", source, t.name)
 }

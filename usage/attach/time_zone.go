@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -54,7 +55,7 @@ func (t table) zoned(ctx context.Context, at string, hasZone bool, o Options) (_
 		if err == nil && !known {
 			err = fmt.Errorf("--time-zone %s: write UTC, or a place such as America/Los_Angeles", o.TimeZone)
 		}
-	case len(t.attached) > 0 && o.Since.IsZero(): // the view stays, and nothing uses this SQL
+	case slices.Contains(t.attached, o.Source) && o.Since.IsZero(): // the view stays, and nothing uses this SQL
 	case hasZone:
 		err = t.checkCast(ctx, at)
 	default:

@@ -29,7 +29,7 @@ type work struct {
 
 const lookSQL = `
 SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AND xact < '%[2]d' ORDER BY u.xact LIMIT 1), 0), -- xact alone is the bigint, which has no index
-       EXISTS (SELECT FROM %[6]s WHERE %[3]s),
+       EXISTS (SELECT FROM %[6]s u WHERE %[3]s),
        EXISTS (SELECT FROM weir.meters m
                 CROSS JOIN LATERAL (SELECT FROM weir.strays t
                                      WHERE t.source = '%[7]s' AND t.meter = m.meter AND t.from_at >= m.valid_from LIMIT 1) t),
@@ -43,10 +43,12 @@ SELECT coalesce((SELECT xact::text::bigint FROM %[6]s u WHERE xact >= '%[1]d' AN
 
 // look finds out what there is to do. It writes nothing: the log of a database in which nothing happens stays as it is.
 func look(ctx context.Context, tx pgx.Tx, a aside, source, modes string, from, to cursor.Snapshot) (w work, err error) {
-	sql := fmt.Sprintf(a.in(lookSQL), from.Xmax, to.Xmax, among(from.Running), from.Xmin, to.Xmin, relation(source), source)
-	err = tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol, modes).
-		Scan(&w.first, &w.late, &w.strays, &w.due, (*zeronull.Timestamptz)(&w.next), &w.closed, &w.flush, &w.others,
-			&w.limits, &w.gauges, &w.levels)
+	err = readMarks(ctx, tx, source, func(rows string) error {
+		sql := fmt.Sprintf(a.in(lookSQL), from.Xmax, to.Xmax, among(from.Running), from.Xmin, to.Xmin, rows, source)
+		return tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol, modes).
+			Scan(&w.first, &w.late, &w.strays, &w.due, (*zeronull.Timestamptz)(&w.next), &w.closed, &w.flush, &w.others,
+				&w.limits, &w.gauges, &w.levels)
+	})
 	if source != Own { // the cut of weir.usage does it
 		w.due, w.closed, w.gauges = false, false, false
 	}

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // Progress is how far the usage of a database is counted, and what waits to be billed.
@@ -110,18 +112,27 @@ func ReadProgress(ctx context.Context, db Queryer) (p Progress, err error) {
 }
 
 func progress(ctx context.Context, db Queryer, source string) (s SourceProgress, err error) {
-	rows := relation(source)
 	if source != Own {
 		if err := db.QueryRow(ctx, problemSQL, relation(source)).Scan(&s.Problem); err != nil {
 			return s, err
 		}
-		if s.Problem != "" {
-			rows = "(SELECT NULL::xid8 AS xact) r" // they may not be there to read
-		}
 	}
 	state := cursor.Fits
 	var failure string
-	err = db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).Scan(&s.Source, &s.Rows, &s.CutAt, &state, &s.Uncounted, &failure)
+	read := func(rows string) error {
+		return db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).
+			Scan(&s.Source, &s.Rows, &s.CutAt, &state, &s.Uncounted, &failure)
+	}
+	if s.Problem == "" {
+		err = read(relation(source))
+	}
+	if pgerr.Is(err, dataException) {
+		s.Problem = fmt.Sprintf("the view's filter fails for a row (%s): correct the row or the view",
+			strings.ReplaceAll(dataError(err), ": ", " "))
+	}
+	if s.Problem != "" { // the rows may not be there to read
+		err = read("(SELECT NULL::xid8 AS xact) r")
+	}
 	s.Problem = cmp.Or(s.Problem, failure)
 	if why := stopped(source, state); why != nil {
 		s.Problem = why.Error()

@@ -55,8 +55,12 @@ func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, t
 		return err
 	}
 	var ids []uint64
-	sql := fmt.Sprintf(`SELECT array_agg(DISTINCT xact::text::bigint) FROM %s WHERE xact >= '%d' AND xact < '%d'`, relation(source), from.Xmax, to.Xmax)
-	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&ids); err != nil {
+	const idsSQL = `SELECT array_agg(DISTINCT xact::text::bigint) FROM %s r WHERE xact >= '%d' AND xact < '%d'`
+	err = readMarks(ctx, tx, source, func(rows string) error {
+		sql := fmt.Sprintf(idsSQL, rows, from.Xmax, to.Xmax)
+		return tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&ids)
+	})
+	if err != nil {
 		return err
 	}
 	if err := u.bisect(ctx, tx, source, append(from.Ending(u.ids).Running, ids...)); err != nil {
@@ -67,6 +71,27 @@ func (u *unmapped) around(ctx context.Context, tx pgx.Tx, source string, from, t
 	}
 	return fold(u.ids)
 }
+
+// readMarks calls read with a relation that has the column xact of a source's rows. If the view's filter fails for a
+// row, the view can't show even that, and the triggers' tallies stand in for it.
+func readMarks(ctx context.Context, tx pgx.Tx, source string, read func(rows string) error) error {
+	if source == Own {
+		return read(relation(Own))
+	}
+	err := pgx.BeginFunc(ctx, tx, func(pgx.Tx) error { return read(relation(source)) })
+	if !pgerr.Is(err, dataException) {
+		return err
+	}
+	tallied := `(SELECT mark AS xact FROM weir.tallies WHERE view = 'source_` + source + `')`
+	var some bool
+	if unread := tx.QueryRow(ctx, `SELECT EXISTS `+tallied).Scan(&some); !some {
+		return errors.Join(err, unread)
+	}
+	return read(tallied)
+}
+
+// dataException is the SQLSTATE class of a failed cast, a division by zero and the like.
+const dataException = "22"
 
 // bisect adds those of the transactions for which the view fails.
 func (u *unmapped) bisect(ctx context.Context, tx pgx.Tx, source string, ids []uint64) error {

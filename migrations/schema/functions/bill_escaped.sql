@@ -52,6 +52,8 @@ BEGIN
     END IF;
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
     UPDATE weir.cursors SET cut = cut + 1, written_at = CASE WHEN copied THEN written_at ELSE now() END WHERE 'source_' || source = view;
+    DELETE FROM weir.escaped_rows r
+     WHERE r.view = bill_escaped.view AND r.id = ANY (ARRAY(SELECT weir.harmless_notes(bill_escaped.view)));
     PERFORM set_config('weir.moving', 'billing', true);
     SET CONSTRAINTS ALL IMMEDIATE; -- a deferred one would refuse the commit, and so all rows
     FOR e IN SELECT * FROM weir.escaped_rows r
@@ -64,7 +66,8 @@ BEGIN
         kept := format(CASE jsonb_typeof(e.data) WHEN 'string' THEN '(SELECT (($1 #>> ''{}'')::%s).*)' ELSE 'jsonb_populate_record(ROW((NULL::%1$s).*)::%1$s, $1)' END, target);
         IF what = 'changed' AND starts_with(view, 'source_') AND NOT shared AND e.mark IS DISTINCT FROM fanned THEN
             fanned := e.mark;
-            EXECUTE format('SELECT (SELECT count(*) FROM weir.%I WHERE xact = $1) > (SELECT count(*) FROM (%s) t)', view,
+            EXECUTE format('SELECT count(DISTINCT meter) > 1 OR count(*) > (SELECT count(*) FROM (%2$s) t)
+                              FROM weir.%1$I WHERE xact = $1', view,
                            (SELECT string_agg(format('SELECT FROM %s WHERE weir_xact = $1', t), ' UNION ALL ') FROM unnest(tops) t)) INTO alone USING e.mark;
         END IF;
         spare := weir.spare_columns(view, target, restorable => known.mark <> 'weir_xact' AND what IN ('copied', 'deleted'));

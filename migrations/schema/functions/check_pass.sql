@@ -59,6 +59,7 @@ BEGIN
     INSERT INTO weir.escaped_rows (view, what, relation, mark, data, certain)
     SELECT name, 'lost', behind[1], pg_snapshot_xmin(OLD.snapshot), jsonb_build_object('rows', lost), true WHERE lost > 0;
     PERFORM weir.note_tables(name);
+    DELETE FROM weir.escaped_rows WHERE view = name AND id = ANY (ARRAY(SELECT weir.harmless_notes(name)));
     WITH judged AS (
         SELECT e.id, (what = 'deleted') = CASE
                WHEN TG_TABLE_NAME = 'cursors' THEN NOT pg_visible_in_snapshot(mark, OLD.snapshot)
@@ -71,6 +72,9 @@ BEGIN
         DELETE FROM weir.escaped_rows e USING judged j WHERE e.view = name AND e.id = j.id AND NOT j.missed
     )
     UPDATE weir.escaped_rows e SET certain = true FROM judged j WHERE e.view = name AND e.id = j.id AND j.missed;
+    IF known.guarded AND cardinality(behind) > 1 THEN
+        PERFORM weir.watch_partitions(name, known.mark, behind);
+    END IF;
     RETURN NULL;
 END
 $function$;

@@ -31,21 +31,15 @@ BEGIN
             holds := substring(pg_get_viewdef('pg_temp.weir_final'::text::regclass) FROM '\sWHERE (.*);$');
             DROP TABLE pg_temp.weir_row CASCADE;
         END IF;
+        PERFORM weir.watch_table(view, known.mark, t.id);
         FOREACH part SLICE 1 IN ARRAY ARRAY[
-            ['copied', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', 'note_escape'],
-            ['changed', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', 'note_escape'],
-            ['deleted', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 'note_escape'],
-            ['emptied', 'BEFORE TRUNCATE', '', 'note_escape'],
-            ['begun', 'BEFORE INSERT', format('FOR EACH ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.')), 'mark_final'],
+            ['begun', 'BEFORE INSERT', format('FOR EACH ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.'))],
             ['final', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
-                                              known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.')), 'mark_final']] LOOP
-            CONTINUE WHEN part[4] = 'mark_final' AND (final IS NULL OR NOT t.top);
-            -- The names differ between tables, so that one can become a partition of another.
+                                              known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.'))]] LOOP
+            CONTINUE WHEN final IS NULL OR NOT t.top;
             called := format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8));
-            EXECUTE format('CREATE TRIGGER %I %s ON %s %s EXECUTE FUNCTION weir.%I(%L, %L)', called, part[2], t.id, part[3], part[4], view, known.mark);
-            IF part[4] = 'note_escape' THEN -- also with session_replication_role = replica
-                EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', t.id, called);
-            END IF;
+            EXECUTE format('CREATE TRIGGER %I %s ON %s %s EXECUTE FUNCTION weir.mark_final(%L, %L)',
+                           called, part[2], t.id, part[3], view, known.mark);
         END LOOP;
         -- Postgres clones row triggers to a new partition, if its creator may execute their function.
         EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.mark_final TO %s', relowner::regrole)), '')

@@ -28,6 +28,8 @@ DECLARE
     moving  text := current_setting('weir.moving', true); -- on, or billing within weir.bill_escaped
     callers text;
     renewed text := 'false'; -- SQL for whether a row has got a new mark by accident
+    fields  text;    -- SQL for the columns that the view reads, as a list of texts
+    severed text;    -- SQL for whether a row has only lost references to other rows
     -- The queries have the parameters $1 own, $2 reused, $3 oldest, $4 counted, $5 the view and $6 the table.
     staged  CONSTANT text := 'EXISTS (SELECT FROM weir.staged_rows s WHERE s.xact = mark AND ''subscription_'' || s.subscription = $5)';
 BEGIN
@@ -101,16 +103,28 @@ BEGIN
         renewed := format('(mark <> earlier AND earlier NOT IN (''1'', $1) AND earlier >= %L AND NOT pg_visible_in_snapshot(mark, $4))',
                           (SELECT CASE WHEN v.final IS NULL THEN '0' ELSE '1' END FROM weir.views v WHERE v.view = TG_ARGV[0]));
     END IF;
+    -- Deleting a row may set the foreign key of millions of counted rows to NULL. Their usage stays billed.
+    SELECT string_agg(format('ROW(%I)::text', attname), ', ' ORDER BY i),
+           string_agg(format('n.fields[%1$s] IN (o.fields[%1$s]%2$s)', i, CASE WHEN refers THEN ', ''()''' END), ' AND ')
+      INTO fields, severed
+      FROM (SELECT attname, row_number() OVER () AS i, EXISTS (
+                   SELECT FROM pg_constraint WHERE conrelid = TG_RELID AND contype = 'f' AND attnum = ANY (conkey)) AS refers
+              FROM weir.views v
+              JOIN pg_attribute ON attrelid = TG_RELID AND attname = ANY (v.columns)
+             WHERE v.view = TG_ARGV[0] AND v.mark = 'weir_xact' AND TG_OP = 'UPDATE') c
+    HAVING bool_or(refers);
     escaped := CASE
         WHEN moving = 'on' THEN 'SELECT ''renewed'', ''2''::xid8, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.weir_xact = $1'
         WHEN TG_OP = 'INSERT' THEN format('SELECT ''copied'', t.%1$I, weir.row_json(t.*), NULL::jsonb FROM new_rows t WHERE t.%1$I <> ''1'' AND (t.%1$I <> $1 OR $2)', TG_ARGV[1])
         -- Postgres lists the two versions of the rows in the same order, also of those that move to another partition.
         WHEN TG_OP = 'UPDATE' THEN format('SELECT CASE WHEN %4$s THEN ''renewed'' WHEN mark = $1 THEN ''copied'' ELSE ''changed'' END,
                                           CASE WHEN %4$s THEN earlier ELSE mark END, weir.row_json(n.r), weir.row_json(o.r)
-                                     FROM (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM old_rows t) o (i, earlier, shown, r)
-                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s, coalesce(t.*) FROM new_rows t) n (i, mark, shown, r) USING (i)
+                                     FROM (SELECT row_number() OVER (), %1$I, %2$s, ARRAY[%5$s]::text[], coalesce(t.*) FROM old_rows t) o (i, earlier, shown, fields, r)
+                                     JOIN (SELECT row_number() OVER (), %1$I, %2$s, ARRAY[%5$s]::text[], coalesce(t.*) FROM new_rows t) n (i, mark, shown, fields, r) USING (i)
                                     WHERE %4$s OR CASE mark WHEN $1 THEN $2 AND earlier <> $1
-                                                  ELSE (mark > ''2'' OR mark = ''2'' AND earlier = ''2'') AND (mark, n.shown) <> (earlier, o.shown) AND NOT %3$s END', TG_ARGV[1], shown, staged, renewed)
+                                                  ELSE (mark > ''2'' OR mark = ''2'' AND earlier = ''2'') AND (mark, n.shown) <> (earlier, o.shown)
+                                                       AND NOT (%6$s) AND NOT %3$s END',
+                                          TG_ARGV[1], shown, staged, renewed, fields, coalesce(severed, 'false'))
         ELSE format('SELECT ''deleted'', mark, weir.row_json(r), NULL::jsonb FROM (SELECT %I, coalesce(t.*) FROM %s) o (mark, r)
                       WHERE mark >= $3 AND (NOT pg_visible_in_snapshot(mark, $4) OR %s)', TG_ARGV[1], former, staged) END;
     spare := weir.spare_columns(TG_ARGV[0], TG_RELID, restorable => TG_ARGV[1] <> 'weir_xact' AND (TG_OP <> 'UPDATE' OR reused));

@@ -22,6 +22,7 @@ DECLARE
                  GROUP BY CASE $4 WHEN 'time_weighted' THEN at ELSE date_bin('1 hour', at, '2000-01-01Z') END, dimensions, key) g$q$;
     source   record;
     recent   text;
+    ids      xid8[];
     id       xid8;
     part     jsonb;
     groups   jsonb := '[]';
@@ -49,7 +50,13 @@ BEGIN
             EXECUTE format(query, source.relation, recent) INTO part USING tenant, meter_name, during, aggregate;
             groups := groups || part;
         EXCEPTION WHEN data_exception THEN -- an attached table's view fails for a row, whose transaction waits
-            FOR id IN EXECUTE format('SELECT DISTINCT xact FROM weir.%I WHERE %s', source.relation, recent) LOOP
+            BEGIN
+                EXECUTE format('SELECT ARRAY(SELECT DISTINCT xact FROM weir.%I WHERE %s)', source.relation, recent) INTO ids;
+            EXCEPTION WHEN data_exception THEN -- its filter fails
+                EXECUTE format('SELECT ARRAY(SELECT DISTINCT xact FROM (SELECT mark FROM weir.tallies WHERE view = $1) t (xact)
+                                              WHERE %s)', recent) INTO ids USING source.relation;
+            END;
+            FOREACH id IN ARRAY ids LOOP
                 BEGIN
                     EXECUTE format(query, source.relation, format('xact = %L', id)) INTO part USING tenant, meter_name, during, aggregate;
                     groups := groups || part;

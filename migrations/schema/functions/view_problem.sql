@@ -24,6 +24,7 @@ BEGIN
       FROM weir.tables_behind(view, known.mark) b
       LEFT JOIN (SELECT relation, count(*) AS n FROM weir.guards(view) WHERE job IN ('copied', 'deleted') AND enabled GROUP BY 1) g ON g.relation = b.id
      WHERE g.n IS DISTINCT FROM 2
+       AND (b.top OR b.id = ANY (known.tables)) -- the next pass gives a new partition its triggers
      ORDER BY b.top DESC, written DESC, b.name
      LIMIT 1;
     BEGIN -- a health check doesn't wait for the application's migration
@@ -41,6 +42,7 @@ BEGIN
            FROM (SELECT what, sum(CASE what WHEN 'lost' THEN (data ->> 'rows')::bigint ELSE 1 END) AS n
                    FROM weir.escaped_rows e
                   WHERE e.view = view_problem.view
+                    AND e.id NOT IN (SELECT weir.harmless_notes(view_problem.view))
                     AND (certain OR CASE what WHEN 'deleted' THEN NOT pg_visible_in_snapshot(mark, counted) AND (noted_by = mark OR noted_at < now() - interval '5 seconds')
                                               ELSE pg_visible_in_snapshot(mark, counted) END)
                   GROUP BY what) e),

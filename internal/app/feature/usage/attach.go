@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -12,12 +13,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/attach"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 func attachCommand() *kit.Command {
 	var o attach.Options
 	var since string
-	var columns []string
+	var columns, meters []string
 	var apply bool
 	c := &kit.Command{
 		Use:   "attach TABLE",
@@ -31,6 +33,9 @@ means: --map gives the SQL of each column of weir.usage that your table lacks. R
 already count only with --since. If your application completes its rows later, use --final.
 If their time is a timestamp without a zone, --time-zone says which one it has.
 
+--meter counts several meters from one row, and --where only some rows. To add a meter later, repeat
+the command with one more --meter. It counts the rows from then on, and the others go on as they are.
+
 A subscriber of logical replication stops if it lacks the new column. So for a published table, the
 command names the publication and the fix, and changes nothing until you add --allow-published.
 
@@ -40,10 +45,10 @@ index or the triggers. It also points the view at a table that has replaced the 
 No statement holds up your application for more than 2 seconds; --apply tries again for a minute. If it
 fails, the same command goes on from there.`,
 		Example: `  weir usage attach public.requests --name api_requests --map tenant_key=account --map at=created_at
-  weir usage attach public.calls --map tenant_key=account --map at=ended_at --map value=seconds \
-    --map dimensions.region=region --apply`,
+  weir usage attach public.calls --map tenant_key=account --map at=ended_at --map dimensions.region=region \
+    --meter seconds --meter 'gigabytes=bytes / 1e9' --where 'NOT internal' --apply`,
 		Args: cobra.ExactArgs(1),
-		Check: func(a *kit.App) error {
+		Check: func(a *kit.App) (err error) {
 			o.Mapping = map[string]string{}
 			for _, m := range columns {
 				column, sql, ok := strings.Cut(m, "=")
@@ -52,8 +57,15 @@ fails, the same command goes on from there.`,
 				}
 				o.Mapping[column] = sql
 			}
+			o.Meters = map[string]string{}
+			for _, m := range meters {
+				name, sql, _ := strings.Cut(m, "=")
+				if o.Meters[name] != "" || count.ValidateMeters(map[string]count.Meter{name: count.DefaultMeter()}) != nil {
+					return action.Inputf("--meter %s: write NAME=SQL once for each meter, without spaces in NAME", m)
+				}
+				o.Meters[name] = cmp.Or(sql, name)
+			}
 			if a.Changed("since") {
-				var err error
 				if o.Since, err = time.Parse(time.RFC3339, since); err != nil {
 					if o.Since, err = time.Parse(time.DateOnly, since); err != nil {
 						return action.Inputf("--since %s: write a date, which is in UTC, or a time with its zone, such as 2026-03-01T00:00:00Z", since)
@@ -72,6 +84,9 @@ fails, the same command goes on from there.`,
 	}
 	c.StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
 	c.StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
+	c.StringArrayVar(&meters, "meter", nil,
+		"`name=SQL` of a meter and its value, or a column's name for both; NULL is no usage; repeatable")
+	c.StringVar(&o.Where, "where", "", "count only the rows that meet this `condition`, such as 'status < 400'")
 	c.StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
 	c.BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
 	c.StringVar(&o.TimeZone, "time-zone", "",
