@@ -16,6 +16,9 @@ BENCHTIME ?= 1s
 # Which seeds make torture, make invoices, make shards and make chaos run. A seed decides everything in a run.
 START     ?= 1
 SEEDS     ?= 20
+# How many days a seed of make year has, and at most how many lie between two runs of weir.
+DAYS      ?= 365
+EVERY     ?= 1
 # How many databases a seed of make shards has, and on how many servers.
 DATABASES ?= 3
 SERVERS   ?= 2
@@ -60,7 +63,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices year shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -148,6 +151,10 @@ torture: need-tests ## Kill, cut and freeze everything around weir, and check th
 invoices: need-tests ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -invoices $(if $(METRONOME),-metronome) -start $(START) -seeds $(SEEDS)
+
+year: need-tests ## Simulate sign-ups, upgrades and cancellations for which nobody may be needed, for SEEDS seeds from START on; METRONOME=1 bills there
+	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
+	$(GO) run ./internal/lab/torture/cmd -year $(if $(METRONOME),-metronome) -days $(DAYS) -every $(EVERY) -start $(START) -seeds $(SEEDS)
 
 shards: need-tests ## Move tenants, kill relays and fail over among DATABASES databases, and check each invoice line, for SEEDS seeds from START on
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
