@@ -16,7 +16,7 @@ func TestDecisionNeedsRoleReasonAndToken(t *testing.T) {
 	p.console.desks = bills.Feature().Desks
 	lacking := decimal.NewNullDecimal(decimal.NewFromInt(-7))
 	p.line("in_3", "cus_3", 30, invoice.Result{Status: invoice.Differs, Difference: lacking})
-	of := html.UnescapeString(p.get("/queue").has("cus_3 7 tokens").find(`name="of" value="([^"]*)"`))
+	of := html.UnescapeString(p.get("/queue").has("cus_3 7 tokens").find(`name="of" value="([^"]*)">Preview: write off`))
 	token := p.post("/decisions", "of", of).is(http.StatusOK).find(`name="token" value="([^"]*)"`)
 
 	p.reader().post("/decisions", "of", of).has("acting needs the role operate")
