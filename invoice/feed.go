@@ -30,6 +30,8 @@ type Position struct {
 	Prices map[string]Price     `json:"prices,omitempty"` // by id
 	// Visits has the customers whom a Feed of ByCustomer follows: by id, or by an item's name for them until that is known.
 	Visits map[string]*Visit `json:"visits,omitempty"`
+	// Paid counts the paid invoices with an amount, by the day (time.DateOnly, UTC) of their creation.
+	Paid map[string]int `json:"paid,omitempty"`
 }
 
 // Visit is what was last read of a customer.
@@ -90,4 +92,9 @@ type SubscriptionItem struct {
 
 func (s *Subscription) prices(meterID string) bool {
 	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return it.MeterID == meterID })
+}
+
+// lasts reports whether the subscription has begun at a time, and hasn't ended.
+func (s *Subscription) lasts(at time.Time) bool {
+	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
 }

@@ -13,7 +13,7 @@ type Provider interface {
 	// Lines returns the metered lines of the finalized invoices that the query selects. With an error, it also returns
 	// the lines that it has read.
 	Lines(ctx context.Context, q Query, b *Budget) ([]Line, error)
-	// Terms returns why a line may lack usage on purpose. It is called only for lines that seem to lack some.
+	// Terms returns why a line may lack usage on purpose. It is called only for lines that seem to be wrong.
 	Terms(ctx context.Context, l *Line, b *Budget) (Terms, error)
 }
 
@@ -77,6 +77,9 @@ type Line struct {
 	Unbillable bool `json:"-"`
 	// Interim means that the line's period goes on, so only a later line accounts for its usage.
 	Interim bool `json:"-"`
+	// Bare means that it is an invoice item of the subscription that doesn't show its meter or period. It is skipped,
+	// but may bill the usage of a removed price.
+	Bare bool `json:"-"`
 }
 
 // names returns all names by which items may mean the line's customer.

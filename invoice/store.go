@@ -61,7 +61,7 @@ type lineFacts struct {
 	Skip, Doubt                            string
 	Credited                               bool
 	NoCarry                                string `json:",omitempty"`
-	Unbillable, Interim                    bool   `json:",omitempty"`
+	Unbillable, Interim, Bare              bool   `json:",omitempty"`
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.
@@ -98,6 +98,7 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, 
        (excluded.meter, excluded.period_start, excluded.period_end, excluded.status, excluded.result, excluded.facts, excluded.lacks, now()),
        carried = CASE WHEN excluded.carries >= l.carries THEN excluded.carried ELSE l.carried END,
        carries = greatest(l.carries, excluded.carries),
+       prove_at = now(),
        written_off = l.written_off + excluded.written_off
  WHERE ((l.result, l.facts) <> (excluded.result, excluded.facts) OR excluded.carries >= l.carries AND (l.carried, l.carries) <> (excluded.carried, excluded.carries))
    AND l.written_off = coalesce($17::numeric, l.written_off)

@@ -8,6 +8,12 @@ ALTER TABLE weir.customers ADD COLUMN IF NOT EXISTS meters text[];
 
 ALTER TABLE weir.customers ADD COLUMN IF NOT EXISTS mirrored boolean;
 
+ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS decisions jsonb;
+
+ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS policy_until timestamp with time zone;
+
+ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS prove_at timestamp with time zone DEFAULT now();
+
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS free numeric;
 
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS xact xid8;
@@ -20,6 +26,10 @@ ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS torn_at timestamp with time zo
 
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS undivided boolean;
 -- +goose StatementEnd
+
+DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_prove_idx;
+
+CREATE INDEX CONCURRENTLY invoice_lines_prove_idx ON weir.invoice_lines (prove_at) WHERE prove_at IS NOT NULL AND NOT unsettled;
 
 DROP INDEX CONCURRENTLY IF EXISTS weir.windows_free_idx;
 
@@ -1063,6 +1073,26 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.watch_table(text,name,regclass) FROM PUBLIC;
 
+-- Each decision to carry usage forward or to write it off. The actor of the standing policy is weir. A row without an
+-- actor has the rest of a line's totals: what an earlier release or another database has decided, or, as a negative
+-- amount, a write-off of usage that the line no longer lacks.
+CREATE OR REPLACE VIEW weir.settlements AS
+SELECT d.at, l.exporter, l.mode, l.customer, l.meter, l.invoice, l.period_start, l.period_end,
+       d.carried, d.written_off, d.actor, d.reason
+  FROM weir.invoice_lines l,
+       LATERAL (WITH made AS (
+                    SELECT *
+                      FROM jsonb_to_recordset(l.decisions)
+                           AS m (at timestamptz, carried numeric, written_off numeric, actor text, reason text))
+                SELECT * FROM made
+                 UNION ALL
+                SELECT l.compared_at, l.carried - coalesce(sum(made.carried), 0),
+                       CASE WHEN l.lacks = l.carried AND l.status <> 'not_compared' THEN 0 ELSE l.written_off END
+                       - coalesce(sum(made.written_off), 0), NULL, NULL
+                  FROM made) d
+ WHERE (l.carries > 0 OR l.written_off <> 0 OR l.decisions IS NOT NULL)
+   AND (d.carried <> 0 OR d.written_off <> 0);
+
 CREATE OR REPLACE TRIGGER note_payer AFTER INSERT OR DELETE OR UPDATE ON weir.customers FOR EACH ROW EXECUTE FUNCTION weir.note_payer();
 
 CREATE OR REPLACE TRIGGER note AFTER INSERT OR UPDATE ON weir.payers FOR EACH ROW EXECUTE FUNCTION weir.note_destination();
@@ -1074,6 +1104,8 @@ CREATE OR REPLACE TRIGGER note AFTER INSERT OR UPDATE ON weir.payers FOR EACH RO
 DROP TRIGGER IF EXISTS note ON weir.payers;
 
 DROP TRIGGER IF EXISTS note_payer ON weir.customers;
+
+DROP VIEW IF EXISTS weir.settlements;
 
 DROP ROUTINE IF EXISTS weir.watch_table(text,name,regclass);
 
@@ -1740,6 +1772,8 @@ DROP INDEX CONCURRENTLY IF EXISTS weir.windows_torn_idx;
 
 DROP INDEX CONCURRENTLY IF EXISTS weir.windows_free_idx;
 
+DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_prove_idx;
+
 -- +goose StatementBegin
 ALTER TABLE weir.windows DROP COLUMN IF EXISTS undivided;
 
@@ -1752,6 +1786,12 @@ ALTER TABLE weir.windows DROP COLUMN IF EXISTS last;
 ALTER TABLE weir.windows DROP COLUMN IF EXISTS xact;
 
 ALTER TABLE weir.windows DROP COLUMN IF EXISTS free;
+
+ALTER TABLE weir.invoice_lines DROP COLUMN IF EXISTS prove_at;
+
+ALTER TABLE weir.invoice_lines DROP COLUMN IF EXISTS policy_until;
+
+ALTER TABLE weir.invoice_lines DROP COLUMN IF EXISTS decisions;
 
 ALTER TABLE weir.customers DROP COLUMN IF EXISTS mirrored;
 

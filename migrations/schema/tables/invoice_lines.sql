@@ -15,10 +15,13 @@ CREATE TABLE weir.invoice_lines (
     lacks        numeric NOT NULL,                                           -- weir's number minus the line's; 0 unless it differs
     carried      numeric NOT NULL DEFAULT 0,                                 -- of that, enqueued again in a later period
     carries      integer NOT NULL DEFAULT 0,                                 -- how often; part of those items' identity
-    written_off  numeric NOT NULL DEFAULT 0,                                 -- of that, accepted by a person
+    written_off  numeric NOT NULL DEFAULT 0,                                 -- of that, accepted by a person or the policy
     unsettled    boolean NOT NULL GENERATED ALWAYS AS ((status <> 'not_compared' OR lacks <> 0::numeric)
         AND lacks <> carried AND lacks <> (carried + written_off)) STORED,
     compared_at  timestamptz NOT NULL DEFAULT now(),                         -- when the result last changed
+    decisions    jsonb,                                                      -- an array: see weir.settlements
+    policy_until timestamptz,                                                -- until then the policy is to settle it
+    prove_at     timestamptz DEFAULT now(),                                  -- when to confirm its items; NULL: never
 
     CONSTRAINT invoice_lines_pkey PRIMARY KEY (id),
     CONSTRAINT invoice_lines_key UNIQUE (exporter, mode, customer, invoice, part),
@@ -28,6 +31,8 @@ CREATE TABLE weir.invoice_lines (
 CREATE INDEX invoice_lines_emptied_idx ON weir.invoice_lines (id) WHERE invoice = '' AND status = 'equal';
 
 CREATE INDEX invoice_lines_invoice_idx ON weir.invoice_lines (invoice);
+
+CREATE INDEX invoice_lines_prove_idx ON weir.invoice_lines (prove_at) WHERE prove_at IS NOT NULL AND NOT unsettled;
 
 CREATE INDEX invoice_lines_recent_idx ON weir.invoice_lines (period_end);
 
