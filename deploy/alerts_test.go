@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/runbook"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -107,15 +108,16 @@ func TestAlertsFire(t *testing.T) {
 
 // Each alert links to its section, which begins with its severity, and no section is left of an alert that is gone.
 func TestRunbookHasEveryAlert(t *testing.T) {
-	sections := map[string]string{}
-	for _, found := range regexp.MustCompile(`(?m)^### (Weir\w+)\n\n(\w+)`).FindAllSubmatch(read(t, "../docs/runbook.md"), -1) {
-		sections[string(found[1])] = strings.ToLower(string(found[2]))
+	sections, err := runbook.Sections("..")
+	if err != nil {
+		t.Fatal(err)
 	}
 	for name, r := range rules(t) {
-		if got, want := sections[name], r.Labels["severity"]; got == "" || got != want {
+		got, _, _ := strings.Cut(strings.ToLower(sections[name].Text), ".")
+		if want := r.Labels["severity"]; got == "" || got != want {
 			t.Errorf("%s: want a section that begins with %q, got %q", name, want, got)
 		}
-		if want := "https://github.com/weir-relay/weir/blob/main/docs/runbook.md#" + strings.ToLower(name); r.Annotations["runbook_url"] != want {
+		if want := "https://github.com/weir-relay/weir/blob/main/docs/" + sections[name].Link; r.Annotations["runbook_url"] != want {
 			t.Errorf("%s: want runbook_url: %s", name, want)
 		}
 		delete(sections, name)

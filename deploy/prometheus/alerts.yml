@@ -2,7 +2,7 @@
 # Every expression aggregates over the relays of one database, by the label database if the configuration lists several.
 # A metric is absent while its value is unknown, so
 # weir_trouble shows that the database doesn't respond. Alerts that wait for a day bridge such gaps, and restarts.
-# Each alert has a test in alerts_test.yml, and a section in docs/runbook.md.
+# Each alert has a test in alerts_test.yml, and a section in docs/runbook.
 # A description names only the first step: the runbook has the procedure.
 groups:
   - name: weir-items
@@ -13,7 +13,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} may or may not be billed'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiruncertain
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weiruncertain
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}recover` shows what the provider''s sums prove.'
 
       - alert: WeirAttention
@@ -22,7 +22,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed, or nobody knows'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirattention
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirattention
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}queue` counts them by reason, with the fix for each.'
 
       - alert: WeirBlocked
@@ -31,7 +31,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}items wait because a relay fails at the step {{ $labels.step }} of its work with the database'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirblocked
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirblocked
           description: '`weir doctor` tries every step, and says how to fix it.'
 
       - alert: WeirHindered
@@ -40,7 +40,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}a relay fails at the step {{ $labels.step }} of its work with the database; this alone stops no items'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhindered
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirhindered
           description: '`weir doctor` says how to fix it.'
 
       - alert: WeirSchema
@@ -49,7 +49,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir''s schema lacks an index, a trigger or another object: producers'' inserts may fail'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirschema
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirschema
           description: '`weir doctor` names what is missing.'
 
       - alert: WeirClock
@@ -58,7 +58,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the database''s clock differs from the provider''s: usage waits, or is billed in the wrong hour'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirclock
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirclock
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` says by how much.'
 
       - alert: WeirAway
@@ -67,7 +67,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}a relay sends nothing: its database is a copy whose original may be alive'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraway
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weiraway
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}adopt` says what kind of copy it is. Adopt it only if it replaces the original.'
 
       - alert: WeirHalves
@@ -76,7 +76,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items lack their {{ $labels.missing }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirhalves
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirhalves
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}mend` shows how many items are affected, and how to repair them.'
 
       - alert: WeirUnserved
@@ -85,7 +85,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}nobody sends the items of {{ $value }} lanes: no relay has these lanes'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunserved
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirunserved
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the lanes.'
 
       - alert: WeirBehind
@@ -94,7 +94,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirbehind
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirbehind
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows what waits.'
 
       - alert: WeirFallingBehind
@@ -105,7 +105,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} gets older: more items come in than go out'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirfallingbehind
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirfallingbehind
           description: 'See WeirBehind.'
 
       - alert: WeirLanePaused
@@ -114,7 +114,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} has been paused for 10 minutes: {{ $labels.reason }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlanepaused
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlanepaused
           description: 'The lane continues by itself. Check the provider''s status page and the network in between.'
 
       - alert: WeirLineHalted
@@ -123,7 +123,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} has stopped behind an item that needs a person'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlinehalted
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlinehalted
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the item, and `weir {{ with $labels.database }}--database {{ . }} {{ end }}show ID` says what to do.'
 
       - alert: WeirIsolated
@@ -132,7 +132,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider fails on the items of {{ $value }} customers of {{ $labels.exporter }}; all others go out'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirisolated
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirisolated
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the customers: ask the provider about them.'
 
       - alert: WeirSentElsewhere
@@ -140,7 +140,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}another database or a copy sends items with the same identities to {{ $labels.exporter }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsentelsewhere
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirsentelsewhere
           description: 'Producers use one subject_ref in two databases, or a relay runs on a clone or a restored backup.'
 
       - alert: WeirLaneUnauthorized
@@ -149,7 +149,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider refuses the key of the lane {{ $labels.exporter }}: nothing is sent'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirlaneunauthorized
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlaneunauthorized
           description: '`weir doctor` shows the provider''s answer.'
 
       - alert: WeirWrongMode
@@ -157,7 +157,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}Stripe responded to {{ $labels.exporter }} from the other mode than its key''s: the lane has stopped'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirwrongmode
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirwrongmode
           description: 'Check url and key, then restart the relay.'
 
       - alert: WeirAccountWrong
@@ -166,7 +166,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}a meter or the account of {{ $labels.exporter }} isn''t right, and weir holds items because of it'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weiraccountwrong
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weiraccountwrong
           description: '`weir doctor` says what to do.'
 
       - alert: WeirStaleWrites
@@ -174,7 +174,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}outcomes of {{ $labels.exporter }} arrived after their lease had ended'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirstalewrites
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirstalewrites
           description: 'Look for a relay that was frozen or short of CPU, or for sends that outlast policy.lease.'
 
   - name: weir-relay
@@ -185,7 +185,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'no relay responds: nothing is sent'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdown
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdown
           description: 'No item is lost: a relay sends everything in the outbox when it runs again.'
 
       - alert: WeirDatabaseDown
@@ -195,7 +195,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.database }}: no relay works in this database, so its usage waits'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdatabasedown
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why. The other databases are not affected.'
 
       - alert: WeirDatabaseUnserved
@@ -205,7 +205,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $value }} listed databases have no relay that responds'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdatabaseunserved
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabaseunserved
           description: '`weir status` shows which databases have no relay.'
 
       - alert: WeirNotStreaming
@@ -215,7 +215,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}no relay reads the write-ahead log: items go out late, found by sweeping the table'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirnotstreaming
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirnotstreaming
           description: '`weir doctor` says what is missing: wal_level, privileges, a free slot, or a direct connection.'
 
       - alert: WeirStreamLags
@@ -225,7 +225,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the stream is {{ $value | humanizeDuration }} behind the write-ahead log, and the counts of items are as old'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirstreamlags
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirstreamlags
           description: 'Items still go out. Find out whether the walsender is stuck, or slower than the application''s writes.'
 
       - alert: WeirCountsDrift
@@ -233,7 +233,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the gauges of items are off by {{ $value }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircountsdrift
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weircountsdrift
           description: 'No item is affected. Find out who has changed weir.deliveries by hand.'
 
       - alert: WeirCheckpointStuck
@@ -243,7 +243,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the checkpoint is {{ $value | humanize1024 }}B of WAL behind what the relay has read'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weircheckpointstuck
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weircheckpointstuck
           description: 'The slot makes the server keep WAL from that position on. The relay''s log says why.'
 
   - name: weir-slot
@@ -255,7 +255,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the slot keeps {{ $value | humanize1024 }}B of WAL on the server''s disk'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotretainslog
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirslotretainslog
           description: 'Look at the server''s free disk first. `weir {{ with $labels.database }}--database {{ . }} {{ end }}slot status` shows the slot.'
 
       - alert: WeirSlotForgotten
@@ -264,7 +264,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}nobody reads the slot {{ $labels.slot }}, and the server keeps {{ $value | humanize1024 }}B of WAL for it'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotforgotten
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirslotforgotten
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}slot status` prints the command that drops it.'
 
       - alert: WeirSlotAtRisk
@@ -272,7 +272,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the slot is {{ $labels.status }}: the server has removed WAL that the slot needs, or is about to'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotatrisk
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirslotatrisk
           description: 'The relay creates another slot, and no item is lost.'
 
       - alert: WeirSlotRecreated
@@ -280,7 +280,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the relay created a new slot: {{ $labels.reason }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirslotrecreated
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirslotrecreated
           description: 'This is expected after a failover or a restore.'
 
   - name: weir-reconcile
@@ -292,7 +292,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} hours of usage of {{ $labels.exporter }} differ from the provider''s sums: {{ $labels.side }} has more, or it is unclear'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdrift
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirdrift
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows which hours, and by how much.'
 
       - alert: WeirTwoReporters
@@ -300,7 +300,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}usage of {{ $labels.exporter }} may be billed twice after a cutover: {{ $value }} {{ $labels.finding }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirtworeporters
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirtworeporters
           description: '`weir doctor` says what to do. Stop the old job first.'
 
       - alert: WeirInvoiceDiffers
@@ -308,7 +308,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} invoice lines of {{ $labels.exporter }} differ from the usage, and nobody has settled them'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicediffers
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirinvoicediffers
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}invoices late` shows the customers, the amounts and the causes.'
 
       - alert: WeirInvoicesNotCompared
@@ -317,7 +317,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}for a day, weir has been unable to compare all invoices of {{ $labels.exporter }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirinvoicesnotcompared
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirinvoicesnotcompared
           description: '`weir doctor` says why. Delivery is not affected.'
 
       - alert: WeirReportedFailures
@@ -326,7 +326,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider has dropped events of {{ $labels.exporter }} after accepting them'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirreportedfailures
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirreportedfailures
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows its reports.'
 
       - alert: WeirUnconfirmable
@@ -335,7 +335,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} accepted items of {{ $labels.exporter }} can''t be confirmed: the mapping no longer covers them'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirunconfirmable
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirunconfirmable
           description: 'Add their version to mapping.accepted_versions.'
 
       - alert: WeirReconcileFails
@@ -347,7 +347,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir can''t confirm accepted items of {{ $labels.exporter }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirreconcilefails
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirreconcilefails
           description: 'The relay''s log says why. The key may lack the permission to read meter event summaries.'
 
   - name: weir-usage
@@ -358,7 +358,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}raw usage isn''t counted, and isn''t billed'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagefails
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusagefails
           description: 'The relay''s log says why, and `weir doctor` how to fix it. No row is lost meanwhile.'
 
       - alert: WeirUsageLags
@@ -367,7 +367,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}raw usage waits for more than five minutes before it is counted'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagelags
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusagelags
           description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status`.'
 
       - alert: WeirUsageDrifts
@@ -375,7 +375,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the rows of raw usage differ from what was counted'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagedrifts
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusagedrifts
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says where. A partition that differs stays until this is settled.'
 
       - alert: WeirUsageInDoubt
@@ -384,7 +384,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of raw usage may have been billed with other values before a failover'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageindoubt
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusageindoubt
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows the hours.'
 
       - alert: WeirMetersDiffer
@@ -393,7 +393,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}relays have different settings for meters of raw usage'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirmetersdiffer
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirmetersdiffer
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says which relay differs, and what to do.'
 
       - alert: WeirPeriodsUnknown
@@ -402,7 +402,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}lane {{ $labels.exporter }} learns no billing periods'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsunknown
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirperiodsunknown
           description: '`weir doctor` says why. Usage is billed by the periods that are known.'
 
       - alert: WeirPeriodsConflict
@@ -411,7 +411,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}a maximum or a number of unique keys will be billed twice in one period of lane {{ $labels.exporter }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirperiodsconflict
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirperiodsconflict
           description: '`weir doctor` names the tenant and the edge.'
 
       - alert: WeirUsageHeld
@@ -420,7 +420,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} windows of usage are held'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusageheld
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusageheld
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says why, and docs/usage.md says what to do.'
 
   - name: weir-retention
@@ -431,7 +431,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}old rows of {{ $labels.table }} are not removed'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirretentionfails
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirretentionfails
           description: 'The relay''s log says why.'
 
       - alert: WeirOldItemsStay
@@ -440,7 +440,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} old items of {{ $labels.exporter }} are not removed, since nothing confirms them'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirolditemsstay
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirolditemsstay
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}retention` shows the lane''s rule.'
 
   - name: weir-subscriptions
@@ -451,7 +451,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the rows of the subscription {{ $labels.subscription }} don''t become items'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionfails
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirsubscriptionfails
           description: 'The relay''s log says why, and `weir doctor` how to fix it.'
 
       - alert: WeirSubscriptionHoldsRows
@@ -460,7 +460,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirsubscriptionholdsrows
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirsubscriptionholdsrows
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}subscriptions` names them, with the reason. Correct the rows or the view.'
 
   - name: weir-problems
@@ -474,5 +474,5 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir has found the problem {{ $labels.code }}'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirproblem
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirproblem
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` says whom it concerns, and what to do.'

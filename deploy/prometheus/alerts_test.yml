@@ -630,7 +630,7 @@ tests:
           - exp_labels: {severity: page, database: us}
             exp_annotations:
               summary: 'us: raw usage waits for more than five minutes before it is counted'
-              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirusagelags
+              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusagelags
               description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir --database us usage status`.'
     promql_expr_test:
       - {expr: 'count by (database) (ALERTS{alertname="WeirNotStreaming",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{database="us"}', value: 1}]}

@@ -119,6 +119,7 @@ func TestDocumentedCommands(t *testing.T) {
 		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/configuration.md", "docs/deployment.md",
 		"docs/failover.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
 		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md",
+		"docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",
 		"docs/slot.md", "internal/app/config/reference.md", "internal/lab/bench/README.md",
 		"docs/guide/1-tutorial.md", "docs/guide/2-how-it-works.md", "docs/guide/3-recording.md",
 		"docs/guide/4-customers.md", "docs/guide/5-testing.md", "docs/guide/6-going-live.md",

@@ -8,19 +8,19 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/browser"
 	"github.com/weir-relay/weir/internal/lab/night"
+	"github.com/weir-relay/weir/internal/lab/runbook"
 )
 
 // atBrowser is a person who clicks only what the runbook names, and what the pages then offer.
 type atBrowser struct {
 	*browser.Tab
 	t       *testing.T
-	runbook string
+	runbook map[string]runbook.Section
 	section string // of the alert that they follow
 }
 
 func (p *atBrowser) follows(alert string) {
-	_, section, _ := strings.Cut(p.runbook, "\n### "+alert+"\n")
-	section, _, _ = strings.Cut(section, "\n#")
+	section := p.runbook[alert].Text
 	p.section = strings.Join(strings.Fields(section), " ")
 }
 
@@ -58,12 +58,12 @@ func TestNightInABrowser(t *testing.T) {
 	t.Parallel()
 	self, err := os.Executable()
 	must(err)
-	runbook, err := os.ReadFile(repository + "/docs/runbook.md")
+	sections, err := runbook.Sections(repository)
 	must(err)
 	address, token := "127.0.0.1:"+freePort(t), strings.Repeat("night", 7)
 	var chromium browser.Browser
 	t.Cleanup(chromium.Close)
-	p := &atBrowser{Tab: chromium.Tab(t, "http://"+address+"/"), t: t, runbook: string(runbook)}
+	p := &atBrowser{Tab: chromium.Tab(t, "http://"+address+"/"), t: t, runbook: sections}
 	n := night.Begin(t, night.Options{Program: self, Env: []string{
 		"WEIR_HTTP_CONSOLE_LISTEN=" + address, "WEIR_HTTP_CONSOLE_USERS=ada operate " + token, "WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m",
 		"WEIR_HOME=production",

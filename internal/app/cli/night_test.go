@@ -10,19 +10,19 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/night"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/runbook"
 )
 
 // onCall is a person who knows no command but those in the runbook, and those that weir prints.
 type onCall struct {
 	*cli
-	runbook string
+	runbook map[string]runbook.Section
 }
 
 // reads returns the first command after some words in an alert's section, with its placeholders filled in.
 func (p *onCall) reads(alert, words string, fill ...string) []string {
 	p.t.Helper()
-	_, section, _ := strings.Cut(p.runbook, "\n### "+alert+"\n")
-	section, _, _ = strings.Cut(section, "\n#")
+	section := p.runbook[alert].Text
 	_, rest, _ := strings.Cut(strings.Join(strings.Fields(section), " "), words)
 	found := documented.FindStringSubmatch(rest)
 	if found == nil {
@@ -60,10 +60,10 @@ func TestNightInAShell(t *testing.T) {
 	t.Parallel()
 	self, err := os.Executable()
 	must(err)
-	runbook, err := os.ReadFile(repository + "/docs/runbook.md")
+	sections, err := runbook.Sections(repository)
 	must(err)
 	n := night.Begin(t, night.Options{Program: self})
-	p := &onCall{newCLI(t, n.Env...), string(runbook)}
+	p := &onCall{newCLI(t, n.Env...), sections}
 	const shell = "**Shell:**"
 
 	p.sees(p.reads("WeirLanePaused", "Do nothing to the items"), `stripe_eu.*unreachable`)

@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/runbook"
 )
 
 // watched is a running relay with its log, metrics and console.
@@ -139,23 +137,16 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 func TestEveryCodeShowsEverywhere(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	written := regexp.MustCompile(`(?:Code(?::| =) +|\b(?:[aA]dd|lost|New)\([^"\n]*)"([a-z]+\.[a-z_]+)"`)
+	codes, err := runbook.Codes(repository)
+	must(err)
 	levels := map[string]doctor.Level{}
 	var planted []health.Problem
-	for _, folder := range []string{"app/admin", "app/daemon", "app/feature/*", "app/lanes", "app/monitor", "core/*"} {
-		files, err := filepath.Glob(filepath.Join(repository, "internal", folder, "*.go"))
-		must(err)
-		for _, file := range files {
-			text, err := os.ReadFile(file)
-			must(err)
-			for _, found := range written.FindAllStringSubmatch(string(text), -1) {
-				levels[found[1]] = doctor.Fail
-				p := health.New(found[1], health.Bad, "mend it", "it is wrong")
-				p.Since = new(time.Now())
-				p.Item = 1
-				planted = append(planted, p)
-			}
-		}
+	for _, code := range codes {
+		levels[code] = doctor.Fail
+		p := health.New(code, health.Bad, "mend it", "it is wrong")
+		p.Since = new(time.Now())
+		p.Item = 1
+		planted = append(planted, p)
 	}
 	if len(levels) < 60 {
 		t.Fatalf("found only %d codes in the sources", len(levels))

@@ -51,7 +51,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 func TestUsageDriftIsTold(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	mends := blocks(t, repository+"/docs/runbook.md", "### WeirUsageDrifts")
+	mends := blocks(t, repository+"/docs/runbook/bills.md", "### WeirUsageDrifts")
 	for name, test := range map[string]struct{ cause, told, mend, counted string }{
 		"a proof has failed": {`UPDATE weir.usage_partitions SET rows = 1, drift = '2 rows are there'`,
 			"weir.usage_default: 2 rows are there", `UPDATE weir.usage_partitions SET rows = 0`, "0"},
