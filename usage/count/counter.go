@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -108,7 +109,9 @@ func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	c.summed = make(chan struct{}, 1)
 	c.large.rows = cmp.Or(c.large.rows, largeRows)
+	c.torn = make(chan struct{}, 1)
 	c.beside.Go(func() { c.retain(ctx) })
+	c.beside.Go(func() { job.Run(ctx, c.log(), c.dividing()) })
 
 	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
 	defer tick.Stop()
@@ -121,6 +124,7 @@ func (c *Counter) Run(ctx context.Context) {
 		case <-ctx.Done():
 			c.beside.Wait() // not deferred: a panic would wait here for ever
 			c.large = large{}
+			c.torn = nil
 			return
 		case <-c.summed:
 		case <-tick.C:

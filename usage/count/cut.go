@@ -36,13 +36,14 @@ type Cutter struct {
 	unmapped unmapped
 	aside    aside
 	large    large
-	wrote    bool      // the latest cut has got as far as its windows
-	refused  int       // how many such cuts in a row the database has refused
-	part     int       // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
-	locks    time.Time // until when windows may be locked
-	placed   bool      // a cut has tried to place strays since they were found locked
-	hurried  time.Time // when it last tried to fulfil old requests for a flush
-	span     uint64    // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
+	torn     chan struct{} // wakes the job that divides windows; nil: none runs
+	wrote    bool          // the latest cut has got as far as its windows
+	refused  int           // how many such cuts in a row the database has refused
+	part     int           // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
+	locks    time.Time     // until when windows may be locked
+	placed   bool          // a cut has tried to place strays since they were found locked
+	hurried  time.Time     // when it last tried to fulfil old requests for a flush
+	span     uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 }
 
 // Cut is what a cut has done.
@@ -64,6 +65,8 @@ type Cut struct {
 	// Large reports that large transactions were left for a later cut, and that therefore no window has emitted. Only the
 	// cuts of Counter.Run leave any.
 	Large bool
+
+	torn bool // windows wait to be divided
 }
 
 const firstSpan = 1 << 12
@@ -71,7 +74,7 @@ const firstSpan = 1 << 12
 // These statements act on the requests that changed edges, customers and meters leave in weir.flushes.
 var (
 	moveWindowsSQL = statement("move", nil)
-	reopenSQL      = statement("reopen", nil)
+	reopenSQL      = statement("reopen", variables{"locked": "$1"})
 )
 
 // Cut counts the usage that became visible since the last cut, and emits the windows that are due, in one transaction.
@@ -93,6 +96,9 @@ func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
 			c.refused = 0
 			return again, err
 		}
+	}
+	if cut.torn {
+		err = c.divide(ctx, &cut)
 	}
 	return cut, err
 }
@@ -201,7 +207,11 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 			return err
 		}
 		if work.flush {
-			if _, err := tx.Exec(ctx, a.in(reopenSQL)); err != nil {
+			var locked []string
+			if err := tx.QueryRow(ctx, a.in(tearSQL)).Scan(&locked); err != nil {
+				return fmt.Errorf("find torn windows: %w", err)
+			}
+			if _, err := tx.Exec(ctx, a.in(reopenSQL), locked); err != nil {
 				return fmt.Errorf("find the windows that a change affects: %w", err)
 			}
 		}

@@ -24,6 +24,10 @@ const oursSQL = `NOT :aside AND meter NOT IN (SELECT m.meter FROM weir.meters m 
 const nextSQL = `
 SELECT least(min(next_at), (` + nextAccrualSQL + `)) AS next_at FROM weir.windows WHERE next_at IS NOT NULL AND ` + oursSQL
 
+const remainingSQL = `
+SELECT next_at, coalesce(next_at <= now(), false), EXISTS (SELECT FROM weir.windows WHERE torn_at IS NOT NULL)
+  FROM (` + nextSQL + `) n`
+
 // emit enqueues at most items items, and notes in done what it did and when the next window is due.
 func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done *Cut) error {
 	if _, err := tx.Exec(ctx, emitPlanSQL); err != nil {
@@ -42,7 +46,7 @@ func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done
 		return err
 	}
 	var next *time.Time
-	if err := tx.QueryRow(ctx, `SELECT next_at, coalesce(next_at <= now(), false) FROM (`+a.in(nextSQL)+`) n`, modes).Scan(&next, &done.More); err != nil {
+	if err := tx.QueryRow(ctx, a.in(remainingSQL), modes).Scan(&next, &done.More, &done.torn); err != nil {
 		return err
 	}
 	if next != nil {

@@ -6,6 +6,7 @@ CREATE TABLE weir.seen (
     from_at    timestamptz NOT NULL,
     dimensions text COLLATE "C" NOT NULL,
     key        text COLLATE "C" NOT NULL,
+    at         timestamptz,                                                  -- of the first row that was counted with it; NULL: unknown
 
     CONSTRAINT seen_pkey PRIMARY KEY (source, tenant_key, meter, from_at, dimensions, key)
 );

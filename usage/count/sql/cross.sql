@@ -22,7 +22,12 @@ WITH due AS MATERIALIZED (
               -- An edge that a person inserts replaces a learnt one that is less than a minute away.
               AND NOT EXISTS (SELECT FROM weir.crossings c
                                WHERE (c.tenant_key, c.meter, c.exporter, c.quantity, c.step) = (d.tenant_key, d.meter, t.exporter, t.quantity, step.step)
-                                 AND (c.at >= d.begins AND c.at < d.ends OR c.begins > d.begins - interval '1 minute' AND c.begins < d.begins + interval '1 minute')
+                                 AND CASE WHEN c.begins > d.begins - interval '1 minute' AND c.begins < d.begins + interval '1 minute' THEN true
+                                          WHEN c.at < d.begins OR c.at >= d.ends THEN false
+                                          WHEN c.begins > d.begins THEN true
+                                          -- The period was learnt late, so earlier usage may have helped to reach the step.
+                                          ELSE (weir.period_total(d.tenant_key, d.meter, d.begins, c.at + interval '1 microsecond', false)).total
+                                               + coalesce(d.elsewhere, 0) >= c.quantity * c.step * 0.01 END
                               OFFSET 0)) t
      WHERE d.elsewhere IS NOT NULL OR coalesce(current_setting('weir.label', true), '') = ''
      GROUP BY d.place

@@ -17,7 +17,7 @@ WITH due AS MATERIALIZED (
      ORDER BY next_at
      LIMIT :items
        FOR UPDATE SKIP LOCKED
-), placed AS MATERIALIZED (
+), addressed AS MATERIALIZED (
     SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
            coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, a.address ? 'shadow' AS shadow, d.to_at, d.next_at AS due_at,
            -- Of several databases, one bills a tenant's maxima, keys and levels: see check.go and move.go.
@@ -25,16 +25,32 @@ WITH due AS MATERIALIZED (
            (SELECT CASE WHEN state = 'moved' THEN CASE WHEN d.carried = d.rows THEN 'nothing' ELSE 'tenant_moved' END
                         WHEN state <> 'here' AND current_setting('weir.label', true) <> '' THEN 'tenant_' || state END
               FROM coalesce((SELECT t.state FROM weir.tenants t WHERE t.tenant_key = d.tenant_key), 'unchecked') state) END AS away,
-           CASE WHEN d.held IS NULL THEN d.next_at ELSE least(d.last_at, d.next_at) END AS exposed, p.edge, p.since AS opens, p.until AS closes
+           CASE WHEN d.held IS NULL THEN d.next_at ELSE least(d.last_at, d.next_at) END AS exposed, p.edge, p.since AS opens, p.until AS closes,
+           p.begins AS period_begins, p.ends AS period_ends,
+           d.torn_at IS NULL AND d.undivided IS NULL
+           AND coalesce(d.first_at, d.from_at) < CASE WHEN d.aggregate IN ('max', 'unique') THEN p.begins ELSE p.since END AS tears
       FROM due d, weir.address(d) a, weir.period(d.tenant_key, d.meter, d.last_at) p
+
+-- A tenant's meter waits while one of its windows is being divided (divide.go), but not for ever.
+), dividing AS MATERIALIZED (
+    SELECT tenant_key, meter FROM addressed WHERE tears
+     UNION
+    SELECT tenant_key, meter FROM weir.windows WHERE torn_at > now() - interval '10 minutes'
+), postponed AS (
+    UPDATE weir.windows w
+       SET torn_at = CASE WHEN d.tears THEN now() ELSE w.torn_at END, next_at = now() + interval '10 seconds'
+      FROM (SELECT * FROM addressed WHERE ((tenant_key, meter) IN (TABLE dividing)) IS TRUE OFFSET 0) d
+     WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (d.source, d.tenant_key, d.meter, d.from_at, d.dimensions)
+ RETURNING 1
+), placed AS (
+    SELECT * FROM addressed WHERE (tenant_key, meter) NOT IN (TABLE dividing)
 
 -- A maximum, or a number of unique keys, is billed once for each period, series and destination. Those have several
 -- windows after a change of price or meter, or if usage comes from several tables. Their totals don't add up. A window
--- belongs to the period of its usage, whatever its own bounds are: if that lies in two, nobody can tell what each owes.
+-- belongs to the period of its usage, whatever its own bounds are.
 --
--- An edge that a person has inserted there is a mistake, and holds the window. One that weir has learnt too late is a
--- fact: the window is billed in the period of its latest usage, which credits what the window sends in it. But if
--- the tenant has moved and the window has sent nothing, both periods wait until it is counted again (refold.go).
+-- If that lies in two, the window couldn't be divided. At a learnt edge it is billed in the later period, which credits
+-- what it sends there, and the comparison of invoices reports the doubt. Otherwise, and after a move, it is held.
 ), periods AS MATERIALIZED (
     SELECT d.*, o.*
       FROM placed d
@@ -93,17 +109,38 @@ WITH due AS MATERIALIZED (
               FROM periods) p
 
 -- The provider keeps one level for a customer and meter. So one window sends it for all that are due between two edges:
--- the sum of each series' latest level, as of the latest window that is due or has sent one.
+-- the sum of each series' latest level, as of the latest window that is due or has sent one. The series of the
+-- customer's other tenants count too, if those have a window in the period.
 ), levels AS MATERIALIZED (
     SELECT d.*, l.*
-      FROM (SELECT *, row_number() OVER (PARTITION BY tenant_key, meter, aggregate, opens, address ORDER BY last_at DESC, dimensions, source) = 1 AS sends
+      FROM (SELECT *, row_number() OVER (PARTITION BY meter, aggregate, opens, closes, address,
+                                                      CASE WHEN (address = configured AND away IS NULL) IS NOT TRUE THEN tenant_key END
+                                             ORDER BY last_at DESC, tenant_key, dimensions, source) = 1 AS sends
               FROM shares) d
       LEFT JOIN LATERAL (
-           WITH RECURSIVE series (dimensions) AS (
-               SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (d.tenant_key, d.meter) AND w.aggregate = 'last'
+           WITH RECURSIVE tenants (tenant_key) AS (
+               SELECT d.tenant_key
                 UNION ALL
-               SELECT (SELECT min(w.dimensions) FROM weir.windows w
-                        WHERE (w.tenant_key, w.meter) = (d.tenant_key, d.meter) AND w.aggregate = 'last' AND w.dimensions > s.dimensions)
+               SELECT t.tenant_key
+                 FROM (SELECT c.tenant_key FROM weir.customers c
+                        WHERE hashtext(c.customer) = hashtext(d.address ->> 'customer') AND c.exporter = d.address ->> 'lane'
+                        UNION
+                       SELECT d.address ->> 'customer') t, LATERAL (
+                      SELECT w FROM weir.windows w
+                       WHERE t.tenant_key <> d.tenant_key AND (w.tenant_key, w.meter) = (t.tenant_key, d.meter) AND w.aggregate = 'last'
+                         AND w.from_at > d.period_begins - interval '1 hour' AND w.from_at < d.closes AND w.last_at >= d.period_begins
+                       ORDER BY w.from_at DESC
+                       LIMIT 1) newest
+                WHERE (SELECT address FROM weir.address(newest.w)) = d.address
+                  AND NOT EXISTS (SELECT FROM weir.tenants m WHERE m.tenant_key = t.tenant_key AND m.state = 'moved' OFFSET 0)
+           ), series (tenant_key, dimensions) AS (
+               SELECT t.tenant_key,
+                      (SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (t.tenant_key, d.meter) AND w.aggregate = 'last')
+                 FROM tenants t
+                UNION ALL
+               SELECT s.tenant_key,
+                      (SELECT min(w.dimensions) FROM weir.windows w
+                        WHERE (w.tenant_key, w.meter) = (s.tenant_key, d.meter) AND w.aggregate = 'last' AND w.dimensions > s.dimensions)
                  FROM series s
                 WHERE s.dimensions IS NOT NULL
            ), sent AS MATERIALIZED (
@@ -111,24 +148,24 @@ WITH due AS MATERIALIZED (
                  FROM series s, LATERAL (
                       SELECT from_at, last_at, date_trunc('second', coalesce(billed_at, last_at)) AS stamp, emitted
                         FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
                          AND w.from_at >= least(date_trunc('hour', d.opens, 'UTC'), d.from_at) AND w.from_at < d.closes
                          AND (w.from_at >= least(d.opens, d.from_at) OR w.first_at >= d.opens)
-                         AND w.revision > 0 AND (w.destination = d.address) IS NOT FALSE
+                         AND w.revision > 0 AND (w.destination = d.address) IS NOT FALSE AND (w.billed_at < d.closes) IS NOT FALSE
                       OFFSET 0) w
            ), latest AS MATERIALIZED (
-               SELECT w.*
+               SELECT w.*, first_value(w.names) OVER (PARTITION BY s.tenant_key ORDER BY w.last_at DESC) AS newest_names
                  FROM series s, sent, LATERAL (
                       SELECT from_at
                         FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
                          AND w.from_at <= greatest(d.last_at, sent.last_at) AND w.last_at < d.closes
                        ORDER BY w.from_at DESC
                        LIMIT 1) newest, LATERAL (
                       -- One that was counted without an edge begins earlier in the hour, but may have the later level.
                       SELECT total, last_at, names
                         FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
+                       WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
                          AND w.from_at BETWEEN date_trunc('hour', newest.from_at, 'UTC') AND newest.from_at AND w.last_at < d.closes
                        ORDER BY w.last_at DESC, w.from_at DESC
                        LIMIT 1) w
@@ -138,7 +175,7 @@ WITH due AS MATERIALIZED (
                   (SELECT w.ctid -- the first window after the next edge: the levels there may include this one
                      FROM series s, LATERAL (
                           SELECT ctid, from_at FROM weir.windows w
-                           WHERE (w.tenant_key, w.meter, w.dimensions) = (d.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last' AND w.from_at >= d.closes
+                           WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last' AND w.from_at >= d.closes
                            ORDER BY w.from_at
                            LIMIT 1) w
                     WHERE d.closes <= now()
@@ -146,7 +183,7 @@ WITH due AS MATERIALIZED (
                     LIMIT 1) AS successor
              FROM sent, (SELECT sum(total) AS level, max(last_at) AS at
                            FROM latest -- another list of dimensions ends all series
-                          WHERE (names = (SELECT names FROM latest ORDER BY last_at DESC LIMIT 1)) IS NOT FALSE) l
+                          WHERE (names = newest_names) IS NOT FALSE) l
             WHERE d.aggregate = 'last' AND d.sends AND d.shadow IS NOT TRUE
            OFFSET 0) l ON true
 
@@ -165,13 +202,20 @@ WITH due AS MATERIALIZED (
            -- so no item is stamped in between. A level gets a later second than the one before it, and a minute is kept
            -- free for that.
            least(greatest(least(date_trunc('second', coalesce(d.at, d.last_at)), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
-                          d.previous + interval '1 second', CASE WHEN safe THEN d.opens + interval '1 second' END),
-                 CASE WHEN safe THEN latest ELSE d.closes - interval '1 second' END) AS stamp
+                          d.previous + interval '1 second', CASE WHEN safe THEN o.opens + interval '1 second' END),
+                 CASE WHEN safe THEN latest ELSE o.closes - interval '1 second' END) AS stamp
       FROM levels d,
            LATERAL (SELECT CASE WHEN d.aggregate IN ('sum', 'count', 'time_weighted') THEN d.total - d.emitted - coalesce(d.written_off, 0)
                                 ELSE coalesce(d.share, d.level) END AS change) g,
-           LATERAL (SELECT date_trunc('minute', d.closes, 'UTC') - interval '1 second' AS latest) l,
-           LATERAL (SELECT latest >= greatest(d.opens + interval '1 second', d.previous) AS safe) s
+           -- A new price has closed the old one's line. A maximum or keys are owed to the period, so the open line takes them.
+           LATERAL (SELECT CASE WHEN d.share > 0 AND d.closes < least(d.period_ends, now()) THEN
+                           (SELECT max(e.at) FROM weir.edges e
+                             WHERE e.tenant_key = d.tenant_key AND e.learnt ? d.meter
+                               AND e.at >= d.closes AND e.at < least(d.period_ends, now())) END AS repriced
+                    OFFSET 0) r,
+           LATERAL (SELECT coalesce(repriced, d.opens) AS opens, CASE WHEN repriced IS NULL THEN d.closes ELSE d.period_ends END AS closes) o,
+           LATERAL (SELECT date_trunc('minute', o.closes, 'UTC') - interval '1 second' AS latest) l,
+           LATERAL (SELECT latest >= greatest(o.opens + interval '1 second', d.previous) AS safe) s
 ), judged AS MATERIALIZED (
     SELECT v.*,
            -- Another reporter may miss usage that arrives after weir has taken over from it.
@@ -261,7 +305,8 @@ WITH due AS MATERIALIZED (
             WHERE ctid = ANY (ARRAY(SELECT successor FROM judged WHERE successor IS NOT NULL)) AND next_at IS NULL
               FOR UPDATE SKIP LOCKED))
 )
-SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), count(*) > 0,
+SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), EXISTS (SELECT FROM due),
        (SELECT ids FROM late), (SELECT since FROM late),
-       (SELECT count(*) FROM items) < count(*) FILTER (WHERE verdict IS NULL) OR (SELECT count(*) FROM updated) < count(*)
+       (SELECT count(*) FROM items) < count(*) FILTER (WHERE verdict IS NULL)
+       OR (SELECT count(*) FROM updated) + (SELECT count(*) FROM postponed) < (SELECT count(*) FROM due)
   FROM judged

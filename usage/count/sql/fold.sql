@@ -149,14 +149,16 @@ WITH rows AS NOT MATERIALIZED (
        AND NOT EXISTS (SELECT FROM known WHERE place = t.ctid)
        AND NOT EXISTS (SELECT FROM weir.strays WHERE ctid = t.ctid FOR UPDATE SKIP LOCKED OFFSET 0)
 ), keys AS (
-    INSERT INTO weir.seen (source, tenant_key, meter, from_at, dimensions, key)
-    SELECT DISTINCT :source, tenant_key, meter, from_at, dimensions, key
+    INSERT INTO weir.seen (source, tenant_key, meter, from_at, dimensions, key, at)
+    SELECT :source, tenant_key, meter, from_at, dimensions, key, CASE WHEN NOT :strays THEN min(first_at) END
       FROM unseen
      WHERE aggregate = 'unique' AND key <> ''
+     GROUP BY tenant_key, meter, from_at, dimensions, key
         ON CONFLICT DO NOTHING
  RETURNING tenant_key, meter, from_at, dimensions
 ), windows AS (
-    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, destination, next_at, origin)
+    INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, destination, next_at, origin,
+                                   xact, last)
     SELECT :source, tenant_key, meter, from_at, dimensions, max(to_at), aggregate, sum(rows), sum(value),
            CASE aggregate
            WHEN 'sum' THEN sum(value)
@@ -176,7 +178,9 @@ WITH rows AS NOT MATERIALIZED (
            least(CASE WHEN aggregate IN ('last', 'max', 'unique', 'time_weighted') AND current_setting('weir.label', true) <> '' THEN -- to be held at once
                       (SELECT now() FROM weir.tenants t WHERE t.tenant_key = free.tenant_key AND t.state IN ('shared', 'moved')) END,
                  now() + every, greatest(max(to_at), now()) + grace, min(send_by)),
-           (SELECT database_name FROM weir.cursors WHERE source = 'usage') -- saves the trigger's work
+           (SELECT database_name FROM weir.cursors WHERE source = 'usage'), -- saves the trigger's work
+           CASE WHEN NOT :strays THEN (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = :source) END,
+           CASE aggregate WHEN 'max' THEN max(last) END
       FROM free
       LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k
      USING (tenant_key, meter, from_at, dimensions)
@@ -190,6 +194,14 @@ WITH rows AS NOT MATERIALIZED (
                    ELSE w.total + excluded.total END,
            first_at = least(coalesce(w.first_at, w.from_at), excluded.first_at),
            last_at = greatest(w.last_at, excluded.last_at),
+           last = greatest(w.last, excluded.last),
+           -- These tell torn.sql which rows it need not read. Those of a stray may be of any age.
+           xact = CASE WHEN NOT :strays THEN w.xact END,
+           marks = CASE WHEN :strays THEN NULL
+                        WHEN date_bin('1 hour', excluded.last_at, '2000-01-01Z') <= w.last_at THEN w.marks
+                        ELSE coalesce(jsonb_path_query_array(w.marks, '$[last - 1 to last]'), '[]')
+                             || jsonb_build_object('xact', excluded.xact, 'last_at', w.last_at, 'total', w.total, 'level',
+                                                   CASE WHEN w.last[1] = extract(epoch FROM w.last_at) THEN w.last[2] END) END,
            next_at = least(w.next_at, excluded.next_at) -- unchanged while the window is open, so the update is HOT
  RETURNING 1
 ), astray AS MATERIALIZED (

@@ -14,12 +14,13 @@ WITH given AS MATERIALIZED (
      ORDER BY key, (value ->> 'revision')::integer DESC, new DESC
 )
 INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since,
-                               destination, moved_at, brought, emitted, corrected, revision, billed_at, written_off, next_at)
+                               destination, moved_at, brought, emitted, corrected, revision, billed_at, written_off, next_at, last)
 SELECT g.source, g.tenant_key, g.meter, g.from_at, g.dimensions, g.to_at, g.aggregate, 0, 0,
        CASE g.aggregate WHEN 'time_weighted' THEN b.billed ELSE g.total END, g.names, g.first_at, g.last_at, g.since,
        g.destination, g.moved_at, b.brought, CASE g.aggregate WHEN 'last' THEN g.emitted ELSE b.billed END, -b.billed, least(g.revision, 1), g.billed_at,
        CASE WHEN g.aggregate = 'last' THEN g.written_off WHEN g.written_off IS NOT NULL THEN 0 END,
-       CASE WHEN g.aggregate <> 'time_weighted' AND (g.next_at IS NOT NULL OR g.last_at > now() - interval '35 days') THEN now() END
+       CASE WHEN g.aggregate <> 'time_weighted' AND (g.next_at IS NOT NULL OR g.last_at > now() - interval '35 days') THEN now() END,
+       g.last
   FROM given g, (SELECT coalesce(jsonb_object_agg(key, value), '{}') AS brought, coalesce(sum((value ->> 'billed')::numeric), 0) AS billed FROM bills) b
     ON CONFLICT (source, tenant_key, meter, from_at, dimensions) DO UPDATE
    SET total = CASE WHEN w.aggregate = 'time_weighted' THEN excluded.total
@@ -35,6 +36,7 @@ SELECT g.source, g.tenant_key, g.meter, g.from_at, g.dimensions, g.to_at, g.aggr
        billed_at = greatest(w.billed_at, excluded.billed_at),
        first_at = least(w.first_at, excluded.first_at),
        last_at = greatest(w.last_at, excluded.last_at),
+       last = greatest(w.last, excluded.last),
        destination = coalesce(w.destination, excluded.destination),
        moved_at = coalesce(w.moved_at, excluded.moved_at),
        written_off = coalesce(w.written_off, excluded.written_off),

@@ -2,6 +2,7 @@
 -- The tenant '' stands for all, and the edge infinity for none. A tenant's request stays while somebody has locked one
 -- of its affected windows. A request for all doesn't, since every pass would then retry all held windows.
 \set aside false
+\set locked '''{}'''
 WITH changed AS MATERIALIZED (
     SELECT id, tenant_key, edge FROM weir.flushes WHERE done_at IS NULL AND edge IS NOT NULL AND NOT :aside FOR UPDATE SKIP LOCKED
 ), affected AS MATERIALIZED (
@@ -31,5 +32,6 @@ WITH changed AS MATERIALIZED (
 ), taken AS (
     DELETE FROM weir.flushes
      WHERE id = ANY (ARRAY(SELECT id FROM changed WHERE tenant_key = '' OR tenant_key NOT IN (SELECT tenant_key FROM tried WHERE NOT free)))
+       AND tenant_key <> ALL (:locked::text[]) -- from tear.sql
 )
 UPDATE weir.windows w SET next_at = t.due FROM tried t WHERE t.free AND w.ctid = t.place

@@ -1,0 +1,224 @@
+package count
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file divides the windows that a late edge has torn: see Late edges in the package's comment.
+
+// changedEdgesSQL is the edges whose requests reopen.sql has yet to take.
+const changedEdgesSQL = `
+SELECT e.*
+  FROM (SELECT DISTINCT tenant_key, edge FROM weir.flushes WHERE done_at IS NULL AND isfinite(edge) AND NOT :aside) f,
+       LATERAL (SELECT * FROM weir.edges e WHERE (e.tenant_key, e.at) = (f.tenant_key, f.edge) LIMIT 1) e`
+
+var (
+	tearSQL       = statement("tear", variables{"edges": changedEdgesSQL})
+	tearTenantSQL = statement("tear", variables{"edges": `SELECT * FROM weir.edges WHERE tenant_key = $1`})
+	sentItemsSQL  = statement("sent", variables{"window": "$1"})
+	divideSQL     = statement("divide", variables{"split": "$1"})
+)
+
+// Recount divides the windows that don't fit the edges which have changed since the last cut. Cuts do that too, so it
+// is only for a caller that goes on to read the windows. It ignores the duration.
+func Recount(ctx context.Context, db DB, _ time.Duration) error {
+	var changed bool
+	err := reading(ctx, db, func(tx pgx.Tx) (err error) {
+		changed, err = fetch.Value[bool](ctx, tx, "look for late edges",
+			`SELECT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL AND isfinite(edge) AND edge < now())`)
+		return err
+	})
+	if changed {
+		err = interrupting(ctx, db, "", func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, aside{}.in(tearSQL))
+			return machine.Wrap("find torn windows", err)
+		})
+	}
+	if err == nil {
+		_, err = divider{db: db}.run(ctx)
+	}
+	return err
+}
+
+// refold divides a tenant's windows at its edges. The caller has interrupted counting.
+func refold(ctx context.Context, tx pgx.Tx, tenant string) error {
+	if _, err := tx.Exec(ctx, tearTenantSQL, tenant); err != nil {
+		return fmt.Errorf("find the tenant's torn windows: %w", err)
+	}
+	_, err := divider{db: savepoints{tx}, tenant: tenant}.run(ctx)
+	return err
+}
+
+// savepoints is a DB within a transaction.
+type savepoints struct{ pgx.Tx }
+
+func (s savepoints) BeginTx(ctx context.Context, _ pgx.TxOptions) (pgx.Tx, error) {
+	return s.Begin(ctx)
+}
+
+// divide has the torn windows divided that a cut has met: beside the cuts while Counter.Run runs, and otherwise now.
+func (c *Cutter) divide(ctx context.Context, done *Cut) error {
+	if c.torn != nil {
+		select {
+		case c.torn <- struct{}{}:
+		default:
+		}
+		return nil
+	}
+	divided, err := divider{db: c.DB, label: c.Label}.run(ctx)
+	done.More = done.More || divided
+	return err
+}
+
+// dividing is the job that cuts wake if they meet a torn window.
+func (c *Counter) dividing() job.Job {
+	return job.Job{
+		Run: func(ctx context.Context) error {
+			_, err := divider{db: c.DB, label: c.Label}.run(ctx)
+			return err
+		},
+		Failure: "windows aren't divided at late edges; trying again",
+		First:   job.Never,
+		Every:   job.Never,
+		Wake:    c.torn,
+		Least:   5 * cmp.Or(c.Interval, time.Second),
+	}
+}
+
+// divider divides torn windows. Any number of them may run at once.
+type divider struct {
+	db     DB
+	label  string
+	tenant string // "": all
+}
+
+// tornSourcesSQL returns the sources with torn windows, and whether each is still attached.
+const tornSourcesSQL = `
+WITH torn AS MATERIALIZED (SELECT source FROM weir.windows WHERE torn_at IS NOT NULL)
+SELECT coalesce(jsonb_object_agg(source, source IN (SELECT source FROM weir.cursors)), '{}') FROM torn`
+
+// run goes on while it gets anywhere, and reports whether it has. No source and no window stops the others.
+func (d divider) run(ctx context.Context) (progress bool, failed error) {
+	for more := true; more && failed == nil; {
+		more = false
+		var sources map[string]bool
+		failed = reading(ctx, d.db, func(tx pgx.Tx) (err error) {
+			sources, err = fetch.Value[map[string]bool](ctx, tx, "look for torn windows", tornSourcesSQL)
+			return err
+		})
+		for source, attached := range sources {
+			windows, err := d.read(ctx, source, attached)
+			failed = cmp.Or(failed, machine.Wrap("read the rows of "+relation(source)+" again", err))
+			for _, w := range windows {
+				err := interrupting(ctx, d.db, d.label, func(tx pgx.Tx) error { return w.divide(ctx, tx, attached) })
+				more = more || err == nil
+				if err != nil && !errors.Is(err, pgx.ErrNoRows) && !machine.IsLocked(err) {
+					failed = cmp.Or(failed, fmt.Errorf("divide a window of %s for %q: %w", w.Meter, w.Tenant, err))
+				}
+			}
+		}
+		progress = progress || more
+	}
+	return progress, failed
+}
+
+// wantedRowsSQL selects the rows for torn.sql. Only xact is sure to have an index.
+const wantedRowsSQL = countedSQL + `
+               AND xact >= (SELECT min(oldest) FROM wanted)
+               AND at BETWEEN (SELECT min(lo) FROM wanted) AND (SELECT max(hi) FROM wanted)
+               AND (tenant_key COLLATE "C" IN (SELECT tenant_key FROM wanted)) IS TRUE`
+
+// tornPlanSQL keeps torn.sql from scanning the rows once for each window, however few windows the planner expects.
+const tornPlanSQL = `; SET LOCAL enable_nestloop = off; SET LOCAL enable_sort = on`
+
+// read locks no window, so counting goes on meanwhile.
+func (d divider) read(ctx context.Context, source string, attached bool) ([]tornWindow, error) {
+	tx, err := d.db.BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
+	if err != nil {
+		return nil, err
+	}
+	defer tx.Rollback(ctx) //nolint:errcheck // it has only read
+	table := source
+	condition := wantedRowsSQL
+	if !attached {
+		table = Own
+		condition = never
+	}
+	if _, err := tx.Exec(ctx, fmt.Sprintf(beginSQL, relation(table))+tornPlanSQL); err != nil {
+		return nil, err
+	}
+	sql := statement("torn", variables{"source": "$1::text", "tenant": "$2::text", "rows": rowsSQL(table, condition)})
+	texts, err := fetch.Values[[]byte](ctx, tx, "torn windows", sql, source, d.tenant)
+	windows := make([]tornWindow, len(texts))
+	for i, text := range texts {
+		if err := json.Unmarshal(text, &windows[i]); err != nil {
+			return nil, err
+		}
+	}
+	return windows, err
+}
+
+const undividedSQL = `
+UPDATE weir.windows
+   SET torn_at = NULL, undivided = true, next_at = now()
+ WHERE (source, tenant_key, meter, from_at, dimensions) = ($1, $2, $3, $4, $5)
+RETURNING 1`
+
+// resumeSQL makes the windows due that have waited for a torn one, or are held because of it.
+const resumeSQL = `
+UPDATE weir.windows
+   SET next_at = now()
+ WHERE ctid = ANY (ARRAY(
+       SELECT ctid
+         FROM weir.windows
+        WHERE (tenant_key, meter) = ($1, $2)
+          AND (source = ANY (ARRAY(SELECT source FROM weir.cursors)) OR aggregate IN ('last', 'max', 'unique'))
+          AND (next_at - now() BETWEEN '0' AND '1 minute' OR held || '' = 'late_edge') -- so that no other index fits
+          FOR UPDATE SKIP LOCKED))`
+
+// divide returns pgx.ErrNoRows if the window has to be read again.
+func (w tornWindow) divide(ctx context.Context, tx pgx.Tx, attached bool) error {
+	if _, err := tx.Exec(ctx, emitPlanSQL+`; SET LOCAL enable_bitmapscan = on`); err != nil {
+		return err
+	}
+	text, err := json.Marshal(w)
+	if err != nil {
+		return err
+	}
+	var sent sentItems
+	if err := tx.QueryRow(ctx, sentItemsSQL, string(text)).Scan(&sent); err != nil {
+		return err
+	}
+	if split, ok := w.split(sent); ok && attached {
+		err = split.write(ctx, tx)
+	} else {
+		err = tx.QueryRow(ctx, undividedSQL, w.Source, w.Tenant, w.Meter, w.From, w.Dimensions).Scan(nil)
+	}
+	if err == nil {
+		_, err = tx.Exec(ctx, resumeSQL, w.Tenant, w.Meter)
+	}
+	return err
+}
+
+func (s windowSplit) write(ctx context.Context, tx pgx.Tx) error {
+	text, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	skipped, err := fetch.Value[bool](ctx, tx, "write its pieces", divideSQL, string(text))
+	if skipped {
+		return errSkipped
+	}
+	return err
+}
