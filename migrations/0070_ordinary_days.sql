@@ -14,6 +14,8 @@ ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS policy_until timestamp w
 
 ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS prove_at timestamp with time zone DEFAULT now();
 
+ALTER TABLE weir.seen ADD COLUMN IF NOT EXISTS at timestamp with time zone;
+
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS free numeric;
 
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS xact xid8;
@@ -1786,6 +1788,8 @@ ALTER TABLE weir.windows DROP COLUMN IF EXISTS last;
 ALTER TABLE weir.windows DROP COLUMN IF EXISTS xact;
 
 ALTER TABLE weir.windows DROP COLUMN IF EXISTS free;
+
+ALTER TABLE weir.seen DROP COLUMN IF EXISTS at;
 
 ALTER TABLE weir.invoice_lines DROP COLUMN IF EXISTS prove_at;
 

@@ -23,6 +23,8 @@ type Counter struct {
 	// now. The relay's settings are written into weir.meters before the first cut, as far as no other relay needs those
 	// that are there. Nil: no meters are configured.
 	Plans func() []Plan
+	// Prepare is called before each cut, if it is set.
+	Prepare func(context.Context)
 	// Interval is the time between cuts. Defaults to 1 s.
 	Interval time.Duration
 	// Position returns how far the server has written its log, or 0 if that isn't known. While it stands still and no
@@ -176,6 +178,9 @@ const maxPatience = time.Minute
 // count cuts until nothing is left.
 func (c *Counter) count(ctx context.Context, position uint64) {
 	for {
+		if c.Prepare != nil {
+			c.Prepare(ctx)
+		}
 		began := time.Now()
 		c.seenQuiet = time.Time{}
 		done, err := c.cut(ctx)

@@ -36,8 +36,8 @@
 // Several databases may bill to one account. A window's identity includes its database's name. Check holds the windows
 // of a name or a tenant that is in two of them; Rename and Move resolve that.
 //
-// The statements of a cut are the files in the directory sql, in this order: move, fold, reopen, emit. Each runs in psql.
-// Those of time-weighted meters come in between: see levels.go.
+// The statements of a cut are the files in the directory sql, in this order: move, fold, tear, reopen, emit.
+// Each runs in psql. Those of time-weighted meters come in between: see levels.go.
 //
 // # Failure
 //
@@ -90,8 +90,25 @@
 //
 // Stripe may cut an invoice line at the edge or at the start of the edge's minute. So no item gets a timestamp in
 // between: usage before an edge at 09:30:07 is stamped 09:29:59 at the latest, and usage after it 09:30:08 at the
-// earliest. This can't work for items that were sent before you inserted the edge, or between two edges in the same
-// minute.
+// earliest. This can't work between two edges in the same minute.
+//
+// # Late edges
+//
+// A line is owed the aggregate of the usage in its period. A window that an edge divides is torn, and its tenant's
+// meter sends nothing until it is divided, or for ten minutes. A relay reads the window's rows again beside the cuts,
+// from the transactions of the edge's hour on. One transaction then gives each side its usage, and takes back each item
+// that may be on the wrong line, at that item's own timestamp. So the two cancel out, wherever the provider cuts.
+// Each side then sends its difference. A level can't be taken back, only replaced.
+//
+// What was counted stays counted. If rows of an attached table were changed or deleted since, what they no longer show
+// stays before the edge, unless the window's first row is there and its last one is gone.
+//
+// A window can't be divided if its rows or items are gone or in another database, or if it was written off or
+// corrected. At a learnt edge it is then billed in the later period, and the comparison of invoices reports
+// across_bound. Otherwise it is held as late_edge.
+//
+// A new price doesn't divide "max" and "unique". Once it is learnt, their gains are dated after it, since the old
+// price's line is closed.
 //
 // # Cutovers
 //
@@ -149,20 +166,12 @@
 // period: otherwise a later move brings the wrong value back.
 //
 // If the writes move first, the new database counts usage without the tenant's edges, perhaps across the end of a
-// period. The move repairs that: it counts each such window that has sent nothing again from its rows, and splits sums
-// and counts that were sent. Counting in that database waits while the rows are read. Edges that weir learns later have
-// the same effect.
+// period. The move divides such windows, and counting in that database waits while their rows are read. So move the
+// tenant before the period's invoice is finalized, and within usage.keep.
 //
-// Move the tenant before the period's invoice is finalized, and within usage.keep. These cases remain:
-//
-//   - If rows of the window are gone, or its maximum was corrected, "max" and "unique" of both periods are held as
-//     late_edge.
-//   - If a "max" or "unique" was sent across an edge that its database lacked, as when a tenant comes back and the edge
-//     was inserted while it was away, the window is held as late_edge.
-//   - If an edge is only in a third database that the move didn't check (it was down, got the edge later, or no usage
-//     was counted yet), "last" may bill an earlier level, without a warning. Insert edges in every database that takes
-//     the tenant's writes.
-//   - If a sum or count of an attached table was sent across the edge, the comparison of invoices reports across_bound.
+// If an edge is only in a third database that the move didn't check (it was down, got the edge later, or no usage was
+// counted yet), "last" may bill an earlier level, without a warning. Insert edges in every database that takes the
+// tenant's writes.
 //
 // A relay of the first database compares the names and tenants of all databases. Here "last" includes time_weighted. It
 // does so every 3 seconds, or every minute if no meter is of "max", "unique" or "last"; it visits at most 20 databases

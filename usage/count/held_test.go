@@ -93,7 +93,7 @@ func TestHeld(t *testing.T) {
 				if tt.usage = ""; tt.held == "no_meter" {
 					db.Exec(t, `DELETE FROM weir.meters`)
 				} else {
-					db.Exec(t, `INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:15:00Z')`)
+					db.Exec(t, noRows+`INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:15:00Z')`)
 				}
 			}
 			if got := emitted(t, db, c, tt.usage+"\n u api 1 2026-03-10T12:10:00Z"); got != "" && got != "api/2026-03-10T12:00:00Z/2026-03-10T13:00:00Z/1 1 2026-03-10T12:10:00Z" {

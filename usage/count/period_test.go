@@ -31,15 +31,15 @@ func TestPeriodsAreBilledOnce(t *testing.T) {
 		"an edge in time":            {edge, "use 03-10 10 a", "use 03-20 10 a", "bills 20 2"},
 		"a deleted edge":             {edge, "use 03-10 10 a", "use 03-20 12 b", "use 03-20 1 a", noEdge, "bills 12 2", "use 03-21 15 b", "bills 15 2"},
 		"deleted after it is billed": {edge, "use 03-10 10 a", "use 03-20 10 a", "bills 20 2", noEdge, "use 03-21 1 a", "bills 10 1"},
-		"a late edge":                {"use 03-10 10 a", "use 03-16 10 a", edge, "use 03-20 10 a", "bills 10 1 late_edge", noEdge, "bills 10 1"},
-		"late, and owes nothing":     {"use 03-10 10 a", "bills 10 1", "use 03-16 5 a", edge, "use 03-20 7 a", "bills 17 2 late_edge"},
+		"a late edge":                {"use 03-10 10 a", "use 03-16 10 a", edge, "use 03-20 10 a", "bills 20 2", noEdge, "bills 10 1"},
+		"late, and owes nothing":     {"use 03-10 10 a", "bills 10 1", "use 03-16 5 a", edge, "use 03-20 7 a", "bills 17 2"},
 		"an edge before all usage":   {"use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 11 1"},
 		"deleted, in the next month": {edge, "use 04-16 10 a", "bills 10 1", noEdge, "use 04-17 11 a", "bills 11 1"},
-		"deleted, with two months":   {long, "use 03-16 10 a", "use 04-16 10 a", noEdge, "bills late_edge", long, "bills 10 1"},
-		"an edge within what is billed": {"use 03-10 1 a", "use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 10 1 late_edge",
+		"deleted, with two months":   {long, "use 03-16 10 a", "use 04-16 10 a", noEdge, "bills 20 2", long, "bills 10 1"},
+		"an edge within what is billed": {"use 03-10 1 a", "use 03-16 10 a", "bills 10 1", edge, "use 03-20 11 a", "bills 12 2",
 			`UPDATE weir.edges SET at = '2026-03-21Z'`, "bills 11 1", "use 03-22 3 a", "bills 14 2"},
-		"late, with no more usage": {"use 03-10 5 a", "use 03-16 3 a", "bills 5 1", edge, "bills 5 1 late_edge"},
-		"late, and so is a row":    {"use 03-16 5 a", "bills 5 1", edge, "use 03-10 3 a", "bills 5 1 late_edge"},
+		"late, with no more usage": {"use 03-10 5 a", "use 03-16 3 a", "bills 5 1", edge, "bills 8 2"},
+		"late, and so is a row":    {"use 03-16 5 a", "bills 5 1", edge, "use 03-10 3 a", "bills 8 2"},
 		"deleted and put back":     {edge, "use 03-10 5 a", "use 03-20 3 a", "bills 8 2", noEdge, "bills 5 1", edge, "bills 8 2"},
 		"a changed meter":          {"use 03-10 10 a", "bills 10 1", changed, "use 03-20 10 a", "bills 10 1", "use 03-21 12 b", "bills 12 2", "use 04-01 1 a", "bills 13 3"},
 		"another table": {"use 03-10 10 a", `UPDATE weir.windows SET source = 'old'; UPDATE weir.seen SET source = 'old'`,
@@ -115,7 +115,7 @@ func TestEdgesOfSubscriptions(t *testing.T) {
 }
 
 // Whatever is done to its edges in between, a tenant that ends with one period has paid for its maximum and its keys once.
-// While it has several, no item makes one of them cost more than that, and each is billed exactly unless a window is held.
+// While it has several, no item makes one of them cost more than that, and each is billed exactly.
 func TestEdgesAtRandom(t *testing.T) {
 	pgtest.Long(t)
 	db := pgtest.Migrated(t)
@@ -140,10 +140,9 @@ func TestEdgesAtRandom(t *testing.T) {
 			t.Fatalf("step %d: %s items bill too much", step, got)
 		}
 		if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.usage o, LATERAL (SELECT * FROM weir.period(o.tenant_key, o.meter, o.at)) p
-			WHERE (o.tenant_key, o.meter) NOT IN (SELECT tenant_key, meter FROM weir.windows WHERE held IS NOT NULL)
-			  AND `+strings.TrimSuffix(owed, ")")+` AND u.at >= p.begins AND u.at < p.ends) IS DISTINCT FROM
+			WHERE `+strings.TrimSuffix(owed, ")")+` AND u.at >= p.begins AND u.at < p.ends) IS DISTINCT FROM
 			      (SELECT sum(value) FROM billed b WHERE (b.tenant_key, b.meter) = (o.tenant_key, o.meter) AND b.at >= p.begins AND b.at < p.ends)`); got != "0" {
-			t.Fatalf("step %d: %s rows are in periods whose bill is wrong, and nothing is held", step, got)
+			t.Fatalf("step %d: %s rows are in periods whose bill is wrong", step, got)
 		}
 	}
 	db.Exec(t, `DELETE FROM weir.edges; INSERT INTO weir.edges SELECT t, unnest('{2026-02-01Z,2026-07-01Z}'::timestamptz[])`+tenants)

@@ -18,6 +18,9 @@ func writeOff(t *testing.T, db *pgtest.DB, f HeldFilter) (off []WrittenOff) {
 	return off
 }
 
+// noRows leaves nothing by which a window could be divided.
+const noRows = `SET LOCAL session_replication_role = replica; DELETE FROM weir.usage; RESET session_replication_role; `
+
 // A held window isn't due again for hours, but the next cut after its cause is gone sends it.
 func TestHeldWindowsRest(t *testing.T) {
 	const rows = "t api 1 2026-03-10T12:10:00Z {\"n\":1}\n t api 2 2026-03-10T12:20:00Z {\"n\":2}"
@@ -25,7 +28,7 @@ func TestHeldWindowsRest(t *testing.T) {
 		"no_customer": {`UPDATE weir.meters SET needs_customer = true`, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'cus_1')`},
 		"max_series":  {`UPDATE weir.meters SET max_series = 1`, `UPDATE weir.meters SET max_series = 2`},
 		"no_meter":    {`DELETE FROM weir.meters`, api},
-		"late_edge":   {`UPDATE weir.windows SET first_at = from_at; INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:05Z')`, `DELETE FROM weir.edges`},
+		"late_edge":   {noRows + `UPDATE weir.windows SET first_at = from_at; INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:05Z')`, `DELETE FROM weir.edges`},
 	} {
 		t.Run(held, func(t *testing.T) {
 			db := pgtest.Migrated(t)

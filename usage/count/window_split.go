@@ -117,6 +117,9 @@ func (w tornWindow) hasFirstRow() bool { return w.Found[0].First.Equal(w.Counted
 func (w tornWindow) hasLastRow() bool  { return w.Found[len(w.Found)-1].Last.Equal(w.Counted.Last) }
 func (w tornWindow) additive() bool    { return w.Aggregate == "sum" || w.Aggregate == "count" }
 
+// knowsStart reports whether the usage before the first edge is known from its beginning.
+func (w tornWindow) knowsStart() bool { return w.Mark != nil || w.hasFirstRow() || w.addsUp() }
+
 // pieces returns those with usage. The window itself adds what it knows of rows that are gone or weren't read.
 func (w tornWindow) pieces() []piece {
 	all := slices.Clone(w.Found)
@@ -152,7 +155,8 @@ func (w tornWindow) total(s *windowSplit, sent sentItems) bool {
 		return w.maxima(s.Pieces, before) || !after.IsPositive()
 	case "unique":
 		later := w.keys(s)
-		return w.hasFirstRow() || w.Mark != nil || w.addsUp() || later.GreaterThanOrEqual(after)
+		dated := slices.ContainsFunc(w.Found[len(w.Found)-1].Keys, func(k seenKey) bool { return k.Dated })
+		return w.knowsStart() || dated || later.GreaterThanOrEqual(after)
 	}
 	someRow := slices.ContainsFunc(w.Found, func(p piece) bool { return !p.First.IsZero() })
 	return someRow && !slices.ContainsFunc(s.Pieces, func(p piece) bool { return p.Rows < 1 })
@@ -194,7 +198,7 @@ func upTo(d, limit decimal.Decimal) decimal.Decimal {
 
 // maxima reports whether a piece shows the window's maximum. If none does, the first one gets it.
 func (w tornWindow) maxima(pieces []piece, sentBefore decimal.Decimal) (shown bool) {
-	if w.Mark == nil && !w.hasFirstRow() && !w.addsUp() {
+	if !w.knowsStart() {
 		pieces[0].raise(sentBefore)
 	}
 	for i, p := range pieces {

@@ -25,6 +25,7 @@ WITH RECURSIVE settings AS MATERIALIZED (
      UNION ALL
     SELECT t.tenant_key, t.meter, t.dimensions, t.era, t.names, t.width, t.grace, t.seconds, t.was, t.reached, t.to_at,
            least(date_bin(t.width, t.to_at, '2000-01-01Z') + t.width, p.until,
+                 (SELECT min(y.since) FROM weir.payers y WHERE y.tenant_key = t.tenant_key AND y.since > t.to_at),
                  (SELECT min(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (t.tenant_key, t.meter) AND moved_at > t.to_at)),
            p.since, p.send_by
       FROM tiles t, weir.period(t.tenant_key, t.meter, t.to_at) p

@@ -2,7 +2,7 @@
 -- somebody else has locked. It returns the number of items and of held windows, whether any window was due, the items
 -- that another copy of the database may have made a while ago, with that time, and whether a trigger has skipped a row.
 --
--- A window that another reporter bills makes no item, and is never held: see weir.cutovers.
+-- A window that another reporter bills makes no item, and is never held: see weir.cutovers. Nor does free usage.
 --
 -- A provider takes 15 digits, 12 of them decimals. What a value has besides stays in the window, which emits it at once
 -- in another item if it is 1e-12 or more. Nothing here may fail because of one window: weir.outbox would refuse all.
@@ -19,7 +19,8 @@ WITH due AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ), addressed AS MATERIALIZED (
     SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
-           coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, a.address ? 'shadow' AS shadow, d.to_at, d.next_at AS due_at,
+           coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, d.to_at, d.next_at AS due_at,
+           a.address ? 'shadow' OR a.configured ? 'free' AS shadow, (a.configured ? 'free') IS TRUE AS free,
            -- Of several databases, one bills a tenant's maxima, keys and levels: see check.go and move.go.
            CASE WHEN d.aggregate IN ('last', 'max', 'unique') OR d.aggregate = 'time_weighted' AND d.from_at > now() - interval '841 hours' THEN
            (SELECT CASE WHEN state = 'moved' THEN CASE WHEN d.carried = d.rows THEN 'nothing' ELSE 'tenant_moved' END
@@ -132,6 +133,8 @@ WITH due AS MATERIALIZED (
                        ORDER BY w.from_at DESC
                        LIMIT 1) newest
                 WHERE (SELECT address FROM weir.address(newest.w)) = d.address
+                  AND NOT EXISTS (SELECT FROM weir.payer(t.tenant_key, d.address ->> 'lane', d.meter, greatest(d.last_at, (newest.w).last_at))
+                                   WHERE standing = 'free')
                   AND NOT EXISTS (SELECT FROM weir.tenants m WHERE m.tenant_key = t.tenant_key AND m.state = 'moved' OFFSET 0)
            ), series (tenant_key, dimensions) AS (
                SELECT t.tenant_key,
@@ -219,7 +222,7 @@ WITH due AS MATERIALIZED (
 ), judged AS MATERIALIZED (
     SELECT v.*,
            -- Another reporter may miss usage that arrives after weir has taken over from it.
-           CASE WHEN v.shadow THEN
+           CASE WHEN v.shadow AND NOT v.free THEN
            v.due_at > greatest(v.to_at, (SELECT coalesce(min(greatest(c.at, c.decided_at)), 'infinity') FROM weir.cutovers c
                                           WHERE c.meter = v.meter AND c.tenant_key IN ('', v.tenant_key) AND c.at > v.from_at AND c.route IS NOT NULL))
            AND NOT EXISTS (SELECT FROM weir.meters m WHERE m.meter = v.meter AND v.due_at = v.to_at + m.grace) END AS overdue,
@@ -274,11 +277,13 @@ WITH due AS MATERIALIZED (
        SET emitted = CASE WHEN j.verdict IS NOT NULL THEN w.emitted WHEN w.aggregate = 'last' THEN j.item ELSE w.emitted + j.item END,
            revision = w.revision + (j.verdict IS NULL)::int,
            billed_at = CASE WHEN j.verdict IS NULL THEN j.stamp ELSE w.billed_at END,
-           destination = CASE WHEN j.shadow THEN NULL WHEN j.verdict <> 'nothing' THEN w.destination ELSE j.address END,
-           shadowed = CASE WHEN j.overdue THEN coalesce(w.shadowed, 0) WHEN j.shadow THEN w.total END,
+           destination = CASE WHEN j.shadow THEN CASE WHEN w.revision > 0 THEN w.destination END
+                              WHEN j.verdict <> 'nothing' THEN w.destination ELSE j.address END,
+           shadowed = CASE WHEN j.overdue THEN coalesce(w.shadowed, 0) WHEN j.shadow AND NOT j.free THEN w.total END,
+           free = CASE WHEN j.free THEN w.total - CASE w.aggregate WHEN 'last' THEN 0 ELSE w.emitted + coalesce(w.written_off, 0) END END,
            late_at = CASE WHEN j.overdue AND w.rows > 0 AND w.total <> coalesce(w.shadowed, 0) THEN now() END,
            -- For a change of destination that left no request, as in a table that logical replication fills.
-           moved_at = coalesce(w.moved_at, CASE WHEN j.address <> j.configured AND least(j.closes, CASE WHEN w.aggregate NOT IN ('max', 'unique') THEN w.to_at END) > now()
+           moved_at = coalesce(w.moved_at, CASE WHEN j.address <> j.configured AND NOT j.free AND least(j.closes, CASE WHEN w.aggregate NOT IN ('max', 'unique') THEN w.to_at END) > now()
                                                 THEN greatest(w.last_at + interval '1 microsecond', date_trunc('second', w.from_at) + interval '1 second') END),
            held = nullif(j.verdict, 'nothing'),
            owed = CASE WHEN j.verdict <> 'nothing' AND j.away IS NULL THEN coalesce(j.change, 0) END,

@@ -52,6 +52,7 @@ WITH rows AS NOT MATERIALIZED (
       FROM (SELECT g.tenant_key, g.meter, g.from_at, s.meter IS NULL AS unknown,
                    CASE WHEN s.aggregate = 'time_weighted' THEN g.rows > 1 WHEN g.first_at < g.last_at THEN
                    least((SELECT until FROM weir.period(g.tenant_key, g.meter, g.first_at)),
+                         (SELECT min(y.since) FROM weir.payers y WHERE y.tenant_key = g.tenant_key AND y.since > g.first_at),
                          (SELECT min(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (g.tenant_key, g.meter) AND moved_at > g.first_at)) <= g.last_at END AS torn
               FROM grouped g
               LEFT JOIN settings s ON s.meter = g.meter AND g.from_at >= s.valid_from AND g.from_at < s.valid_to) g
@@ -92,8 +93,10 @@ WITH rows AS NOT MATERIALIZED (
     SELECT p.tenant_key, p.meter, p.from_at, coalesce(p.to_at, p.from_at + coalesce(s.width, '1 hour')) AS to_at,
            coalesce(p.dimensions, '{}') AS dimensions, coalesce(p.key, '') AS key,
            p.rows, p.value, p.count, p.max, p.last, p.first_at, p.last_at,
-           greatest(b.since, (SELECT max(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND moved_at <= p.first_at)) AS since,
-           least(b.until, (SELECT min(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND moved_at > p.first_at)) AS until,
+           greatest(b.since, (SELECT max(y.since) FROM weir.payers y WHERE y.tenant_key = p.tenant_key AND y.since <= p.first_at),
+                    (SELECT max(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND moved_at <= p.first_at)) AS since,
+           least(b.until, (SELECT min(y.since) FROM weir.payers y WHERE y.tenant_key = p.tenant_key AND y.since > p.first_at),
+                 (SELECT min(moved_at) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (p.tenant_key, p.meter) AND moved_at > p.first_at)) AS until,
            b.since AS opens, b.send_by, s.aggregate, s.every, s.grace, s.valid_from, s.valid_to,
            CASE WHEN s.aggregate IN ('max', 'unique') AND isfinite(s.valid_from) -- a period keeps its dimensions: new series would bill it again
                 THEN (SELECT f.dimensions FROM settings f WHERE f.meter = s.meter AND f.aggregate = s.aggregate AND f.valid_to > b.begins ORDER BY f.valid_from LIMIT 1)

@@ -22,7 +22,7 @@ WITH changed AS MATERIALIZED (
                                         CASE WHEN o.aggregate NOT IN ('max', 'unique') THEN o.changed_at END) AS at
       FROM (SELECT *, max(last_at) FILTER (WHERE (w.window).rows > 0) OVER series AS counted, max(from_at) FILTER (WHERE (w.window).rows > 0 OR from_at <= changed_at) OVER series AS begun
               FROM open w WINDOW series AS (PARTITION BY tenant_key, meter)) o, weir.address(o.window) a
-     WHERE a.address IS DISTINCT FROM a.configured
+     WHERE a.address IS DISTINCT FROM a.configured AND (a.configured ? 'free') IS NOT TRUE
 )
 UPDATE weir.windows w
    SET destination = m.address, moved_at = m.at, next_at = CASE WHEN w.next_at IS NOT NULL THEN now() END

@@ -27,6 +27,10 @@ WITH changed AS MATERIALIZED (
                      WHERE (w.tenant_key, w.meter) = (c.tenant_key, m.meter) AND w.aggregate IN ('max', 'unique')
                        AND w.next_at IS NULL AND w.last_at >= least(p.begins, p.anchor)
                     OFFSET 0) w
+     UNION ALL
+    -- Usage that seemed free may be owed after all.
+    SELECT f.place, c.tenant_key, NULL, now()
+      FROM (SELECT DISTINCT tenant_key FROM changed WHERE edge = 'infinity') c, weir.owed_again(c.tenant_key) f (place)
 ), tried AS MATERIALIZED (
     SELECT a.*, EXISTS (SELECT FROM weir.windows WHERE ctid = a.place FOR UPDATE SKIP LOCKED OFFSET 0) AS free FROM affected a
 ), taken AS (
