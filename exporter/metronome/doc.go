@@ -19,8 +19,8 @@
 // # Invariants
 //
 //   - An event's transaction_id is the item's identifier, and the event is the same in all attempts.
-//   - A window isn't sent if the list of billable metrics shows that it can only be billed wrongly. A read that fails
-//     holds back nothing.
+//   - A window isn't sent if the list of billable metrics shows that it can only be billed wrongly, or not at all.
+//     A read that fails holds back nothing.
 //   - Only a call with a single event rejects an item.
 //   - Metronome may have stored some events of a call that it refuses, so none of them is Unsent afterwards.
 //   - An item of which an earlier attempt may have arrived is never rejected or quarantined, but uncertain.
@@ -32,6 +32,8 @@
 //   - The reason is timestamp_window if the item is more than 33 days and 23 hours old, or more than 23 hours ahead.
 //   - The reason is no_meter if the item names only a feature: the lane has no mapping.
 //   - The reason is meter_formula if the item is of raw usage, and its billable metric would bill it wrongly.
+//   - The reason is meter_unknown if the item is of raw usage, and no billable metric takes it. A metric counts only the
+//     events that arrive after its creation.
 //   - The reason is account_mismatch if the item has a destination_account.
 //   - The reason is dimensions_invalid if the item has a dimension called value.
 //   - The reason is cancel_unsupported if the item cancels an event. Enqueue a negative value instead.
@@ -49,13 +51,13 @@
 //
 // # Sums and searches
 //
-// Relays refuse to start if all billable metrics of a meter have the wrong aggregation or key. If none matches, or only
-// one with SQL, they send the items and confirm none. Metronome's list doesn't say which metric a product bills, so
+// Relays refuse to start if all billable metrics of a meter have the wrong aggregation or key. If only one
+// with SQL matches, they send the items and confirm none. Metronome's list doesn't say which metric a product bills, so
 // only an invoice proves that.
 //
 //   - weir compares with a metric that takes the SUM or LATEST of value, or for your own items the COUNT. If all such
 //     metrics filter, it adds up their sums, unless their filters overlap. Where that doesn't work, as with SQL, create
-//     a metric without filters: it needs no product.
+//     a metric without filters: it needs no product, and helps only from then on.
 //   - An hour is unclear if its customer is unknown or archived, or if no metric matches. Once you have added the
 //     missing alias, the next comparison confirms it.
 //   - Usage under a customer's id and under each of its aliases adds up to one sum. If such an hour differs, weir shows

@@ -114,8 +114,11 @@ func forbids(p api.Filter) bool { return p.Exists != nil && !*p.Exists }
 // billed reports whether a metric aggregates events as weir means them.
 func (f *fit) billed() bool { return len(f.whole)+len(f.partial) > 0 }
 
+// unmatched reports whether no metric can bill the events as weir means them. One that is created later won't either.
+func (f *fit) unmatched() bool { return !f.billed() && len(f.sql) == 0 }
+
 // miscounted reports whether only metrics with another aggregation can bill the events.
-func (f *fit) miscounted() bool { return !f.billed() && len(f.sql) == 0 && len(f.other) > 0 }
+func (f *fit) miscounted() bool { return f.unmatched() && len(f.other) > 0 }
 
 // meter returns what to compare weir's sums with. Its ID has the ids of the metrics whose sums add up, with commas between
 // them. Without an ID, no metric bills the events.
@@ -174,19 +177,21 @@ func (f *fit) issues() (all []Issue) {
 		all = append(all, Issue{exporter.Finding{Severity: severity, What: fmt.Sprintf(format, args...), Fix: fix}, code, f.event})
 	}
 	right := fmt.Sprintf("a billable metric for the event type %s with the aggregation %s of the property value", f.event, f.aggregation)
+	const fromThen = ", and counts only the events that arrive after that"
 	switch {
 	case f.miscounted():
 		add(exporter.Error, WrongFormula, "bill "+right+" instead", "%s", f.miscounts())
 	case !f.billed() && len(f.sql) > 0:
-		add(exporter.Warning, "meter_sql", "create "+right+": it needs no product",
+		add(exporter.Warning, "meter_sql", "create "+right+": it needs no product"+fromThen,
 			"only SQL may bill the events %s (%s): weir can't check that, nor confirm their items", f.event, names(f.sql))
 	case !f.billed() && len(f.blind) > 0:
 		add(exporter.Error, "meter_filters", "give the meter the dimensions that they ask for, or bill "+right,
 			"the property filters of %s drop all events %s, so they aren't billed", names(f.blind), f.event)
 	case !f.billed():
-		add(exporter.Error, "meter_unknown", "create "+right, "no billable metric matches the events %s, so they aren't billed", f.event)
+		add(exporter.Error, "meter_unknown", "create "+right+": it bills only the events that arrive after that",
+			"no billable metric matches the events %s, so they aren't billed", f.event)
 	case len(f.parts()) == 0:
-		add(exporter.Warning, "meter_filters", "create "+right+", without other filters: it needs no product",
+		add(exporter.Warning, "meter_filters", "create "+right+", without other filters: it needs no product"+fromThen,
 			"the property filters of %s overlap, so weir can't confirm the events %s", names(f.partial), f.event)
 	case len(f.whole) == 0:
 		add(exporter.Warning, "meter_filters", "check that the filters cover all values: an hour with others differs",

@@ -72,15 +72,18 @@ func (c *catalog) fit(event string, aggregations ...string) fit {
 	return fitOf(c.list(), event, uses, aggregations...)
 }
 
-// admit returns why Metronome would bill the windows of an event type wrongly, or nil. Without a list of the metrics,
-// windows are sent: the token may be for ingesting only.
+// admit returns why Metronome would bill the windows of an event type wrongly or never, or nil. Without a list of the
+// metrics, windows are sent: the token may be for ingesting only.
 func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 	var f fit
 	for _, most := range []time.Duration{aged, fresh} {
-		c.read(ctx, most) //nolint:errcheck // the old list, or none, decides
-		if f = c.fit(event, "LATEST", "SUM"); !f.miscounted() {
+		unread := c.read(ctx, most) // then the old list, or none, decides
+		if f = c.fit(event, "LATEST", "SUM"); !f.miscounted() && (unread != nil || !f.unmatched()) {
 			return nil
 		}
+	}
+	if !f.miscounted() {
+		return payload.Problemf("meter_unknown", "no billable metric takes the events %s: create one, then requeue", event)
 	}
 	return payload.Problemf(WrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }

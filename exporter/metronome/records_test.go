@@ -34,7 +34,7 @@ func metric(name, aggregation, key string, filters ...sandbox.Filter) sandbox.Me
 	return m
 }
 
-// Windows are held back only if every metric that can bill them does so wrongly.
+// Windows are held back only if no metric can bill them rightly.
 func TestMetricsAgainstMeters(t *testing.T) {
 	sum, count := metric("sum", "SUM", "value"), metric("count", "COUNT", "")
 	large := metric("large", "SUM", "value", sandbox.Filter{Name: "model", In: []string{"large"}})
@@ -84,7 +84,10 @@ func TestMetricsAgainstMeters(t *testing.T) {
 			items := newItems(2)
 			items[0].SubjectKind = windowKind
 			o := e.Deliver(t.Context(), items)
-			if held := o[0].Code == WrongFormula; held != (tt.issues == "error meter_formula") || held != (s.Len() == 1) || o[1].Kind != exporter.Accepted {
+			code := map[string]string{
+				"error meter_formula": WrongFormula, "error meter_unknown": "meter_unknown", "error meter_filters": "meter_unknown",
+			}[tt.issues]
+			if o[0].Code != code || (code != "") != (s.Len() == 1) || o[1].Kind != exporter.Accepted {
 				t.Errorf("got %+v", o)
 			}
 		})

@@ -48,10 +48,14 @@ func (a *accounts) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 			}
 		}
 		invoices, err := a.invoices(ctx, c.ID, wanted)
+		var contracts []contractJSON
+		if err == nil && concurrent(invoices) {
+			contracts, err = a.contracts(ctx, c.ID)
+		}
 		if err != nil {
 			return lines, denied(err, invoice.ErrPermission)
 		}
-		switch found := a.lines(c.ID, c.Aliases, invoices); {
+		switch found := a.lines(&c, invoices, filtersOf(contracts)); {
 		case q.Invoice == "":
 			lines = append(lines, found...)
 		case named == nil:
@@ -106,7 +110,8 @@ func (a *accounts) Account(ctx context.Context, name string, from time.Time, b *
 	if err != nil {
 		return account, err
 	}
-	account = invoice.Account{ID: c.ID, Aliases: c.Aliases, Lines: a.lines(c.ID, c.Aliases, invoices), Drafts: map[string]invoice.Draft{}}
+	account = invoice.Account{ID: c.ID, Aliases: c.Aliases, Drafts: map[string]invoice.Draft{}}
+	account.Lines = a.lines(c, invoices, filtersOf(contracts))
 	for _, in := range invoices {
 		if in.Status == draft {
 			account.Drafts[in.ID] = invoice.Draft{Customer: c.ID, Start: in.Start, Created: in.End, Due: in.End.Add(grace)}
@@ -129,6 +134,9 @@ func (a *accounts) expectations(c contractJSON, invoices []*invoiceJSON) invoice
 		switch {
 		case in.Contract != c.ID:
 		case in.Status == draft:
+			if s.Items == nil { // the latest
+				s.Uncollected = in.unbillable()
+			}
 			for _, meter := range append([]string{""}, slices.Sorted(maps.Values(a.billed(in)))...) {
 				s.Items = append(s.Items, invoice.SubscriptionItem{MeterID: meter, Period: invoice.Span{Start: in.Start, End: in.End}})
 			}

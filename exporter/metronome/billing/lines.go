@@ -9,6 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/exporter/metronome/internal/api"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -130,6 +131,9 @@ func (s *sum) line(in *invoiceJSON) invoice.Line {
 	if l.Roundings > 0 {
 		l.Notes = append(l.Notes, fmt.Sprintf("the product rounds the quantity, so a difference of less than %s can't be seen", s.up.Add(s.down)))
 	}
+	if l.Unbillable = in.unbillable(); l.Unbillable {
+		l.Notes = append(l.Notes, "the invoice is unbillable")
+	}
 	if in.From != "" {
 		l.Notes = append(l.Notes, "the invoice was regenerated from "+in.From)
 	}
@@ -146,7 +150,7 @@ func (s *sum) line(in *invoiceJSON) invoice.Line {
 
 // lines returns the metered lines of a customer's invoices, but for the drafts. A void line is replaced by any other that bills its
 // metric for some of its time: regenerating does that, and so does a new contract that begins in the past.
-func (r *reader) lines(customer string, aliases []string, invoices []*invoiceJSON) (all []invoice.Line) {
+func (r *reader) lines(c *api.Customer, invoices []*invoiceJSON, contracts filters) (all []invoice.Line) {
 	var valid []invoice.Line
 	status, corrected := map[string]string{}, map[string]bool{}
 	for _, in := range invoices {
@@ -162,14 +166,17 @@ func (r *reader) lines(customer string, aliases []string, invoices []*invoiceJSO
 	}
 	for i := range all {
 		l := &all[i]
-		if l.Customer, l.Aliases = customer, aliases; corrected[l.Invoice] {
+		l.Customer = c.ID
+		l.Aliases = c.Aliases
+		if corrected[l.Invoice] {
 			l.Credited, l.Notes = true, append(l.Notes, "another invoice corrects this one, and isn't compared")
 		}
 		for _, other := range valid {
-			if status[l.Invoice] == void && l.MeterID != "" && other.MeterID == l.MeterID && other.Start.Before(l.End) && l.Start.Before(other.End) {
+			if status[l.Invoice] == void && overlap(l, &other) && !contracts.divide(l, &other) {
 				l.ReplacedBy, l.Skip = other.Invoice, ""
 			}
 		}
 	}
+	contracts.join(all, invoices)
 	return all
 }

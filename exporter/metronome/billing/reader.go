@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/metronome/internal/api"
@@ -34,6 +35,7 @@ type invoiceJSON struct {
 	ID         string     `json:"id"`
 	Type       string     `json:"type"`
 	Status     string     `json:"status"`
+	Billable   string     `json:"billable_status"`
 	Contract   string     `json:"contract_id"`
 	Start      time.Time  `json:"start_timestamp"`
 	End        time.Time  `json:"end_timestamp"`
@@ -44,6 +46,8 @@ type invoiceJSON struct {
 		Of string `json:"corrected_invoice_id"`
 	} `json:"correction_record"`
 }
+
+func (in *invoiceJSON) unbillable() bool { return strings.EqualFold(in.Billable, "unbillable") }
 
 // The statuses of an invoice.
 const (
@@ -157,6 +161,7 @@ type contractJSON struct {
 		Anchor    time.Time `json:"billing_anchor_date"`
 		Frequency string    `json:"frequency"`
 	} `json:"usage_statement_schedule"`
+	Filters []filterJSON `json:"usage_filter"`
 }
 
 // contracts returns all contracts of a customer that aren't archived.

@@ -76,7 +76,7 @@ func (s *Sandbox) Len() int {
 
 // Matching returns a customer's events on a metric with a timestamp in [from, to), as far as they were processed at asOf.
 func (s *Sandbox) Matching(c Customer, m Metric, from, to, asOf time.Time) (events []Event) {
-	for _, e := range s.received() {
+	for _, e := range s.received()[m.missed:] {
 		if !e.repeat && !e.Processed.After(asOf) && !e.Timestamp.Before(from) && e.Timestamp.Before(to) && c.Has(e.CustomerID) && m.Matches(e) {
 			events = append(events, e)
 		}
@@ -104,7 +104,7 @@ func (s *Sandbox) search(r *http.Request) (any, error) {
 		result := map[string]any{
 			"id": UUID("event", i), "transaction_id": e.TransactionID, "customer_id": e.CustomerID, "event_type": e.EventType,
 			"timestamp": e.Timestamp, "properties": e.Properties, "processed_at": e.Processed, "is_duplicate": e.repeat,
-			"matched_billable_metrics": slices.DeleteFunc(s.Metrics(), func(m Metric) bool { return !m.Matches(e) }),
+			"matched_billable_metrics": slices.DeleteFunc(s.Metrics(), func(m Metric) bool { return i < m.missed || !m.Matches(e) }),
 		}
 		if c, ok := s.Customer(e.CustomerID); ok {
 			result["matched_customer"] = map[string]string{"id": c.ID, "name": c.Name}

@@ -7,11 +7,16 @@ import (
 	"slices"
 )
 
-// AddMetric adds a metric, or replaces the one with its ID, and returns the ID.
+// AddMetric adds a metric, or replaces the one with its ID, and returns the ID. A new metric counts only the events
+// that arrive from now on.
 func (s *Sandbox) AddMetric(m Metric) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m.ID = cmp.Or(m.ID, UUID("metric", len(s.metrics)))
+	m.missed = len(s.events)
+	if i := slices.IndexFunc(s.metrics, func(other Metric) bool { return other.ID == m.ID }); i >= 0 {
+		m.missed = s.metrics[i].missed
+	}
 	s.metrics = append(slices.DeleteFunc(s.metrics, func(other Metric) bool { return other.ID == m.ID }), m)
 	return m.ID
 }

@@ -41,6 +41,8 @@ type Metric struct {
 	GroupKeys   [][]string `json:"group_keys,omitempty"`
 	SQL         string     `json:"sql,omitempty"`
 	ArchivedAt  *time.Time `json:"archived_at,omitempty"`
+
+	missed int // the events that had arrived at its creation, and that it never counts
 }
 
 // Filter selects events by their type, or by the property Name.

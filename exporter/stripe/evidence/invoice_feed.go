@@ -1,7 +1,10 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -20,6 +23,8 @@ const (
 	manyDrafts  = 10                 // above this, listing the young drafts again is cheaper than reading each
 	pricesKept  = 5000
 	draftsApart = 7 * 24 * time.Hour // the longest time between two reads of a draft
+
+	failuresAtOnce = 10 // after so many, the cause is hardly one invoice's
 )
 
 // News implements invoice.Feed. Stripe lists invoices by their creation only, so drafts are followed by id.
@@ -34,6 +39,24 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 	if p.Drafts == nil {
 		p.Drafts = map[string]invoice.Draft{}
 	}
+	if p.Paid == nil {
+		p.Paid = map[string]int{}
+	}
+	var failures []error
+	// postpone lets the feed go on if Stripe refuses a read for one invoice, which is then followed by id like a draft.
+	postpone := func(id string, d invoice.Draft, err error) error {
+		refused, ok := errors.AsType[*api.RefusedError](err)
+		if !ok || refused.Credentials() || refused.Status == http.StatusTooManyRequests {
+			return err
+		}
+		d.Due = now.Add(time.Microsecond)
+		p.Drafts[id] = d
+		if failures = append(failures, fmt.Errorf("invoice %s: %w", id, err)); len(failures) == failuresAtOnce {
+			return err
+		}
+		return nil
+	}
+	unseen := p.Since // list may go back further, for drafts
 	take := func(in *invoiceJSON) error {
 		if _, done := p.Done[in.ID]; done {
 			return nil
@@ -43,33 +66,40 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 			return nil
 		}
 		if err := r.complete(ctx, b, in); err != nil {
-			return err
+			return postpone(in.ID, in.draft(now), err)
 		}
 		metered, err := r.metered(ctx, b, in)
-		if err == nil {
-			lines, p.Done[in.ID] = append(lines, metered...), time.Unix(in.Created, 0)
-			delete(p.Drafts, in.ID)
+		if err != nil {
+			return postpone(in.ID, in.draft(now), err)
 		}
-		return err
+		created := second(in.Created)
+		if _, followed := p.Drafts[in.ID]; in.Paid > 0 && (followed || in.Created >= unseen.Unix()) {
+			p.Paid[created.Format(time.DateOnly)]++
+		}
+		lines = append(lines, metered...)
+		p.Done[in.ID] = created
+		delete(p.Drafts, in.ID)
+		return nil
 	}
 	if err := r.list(ctx, p, now, b, take); err != nil {
 		return lines, err
 	}
 	for _, id := range dueDrafts(p, now) {
 		var in invoiceJSON
-		err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", id), nil, &in)
-		if api.Refused(err, http.StatusNotFound) {
+		switch err = r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", id), nil, &in); {
+		case api.Refused(err, http.StatusNotFound):
 			delete(p.Drafts, id) // it was deleted
 			continue
-		}
-		if err == nil {
+		case err != nil:
+			err = postpone(id, p.Drafts[id], err)
+		default:
 			err = take(&in)
 		}
 		if err != nil {
 			return lines, err
 		}
 	}
-	return lines, nil
+	return lines, cmp.Or(failures...)
 }
 
 // list calls take for the invoices that were created since p, or continues such a listing.
@@ -124,6 +154,7 @@ func dueDrafts(p *invoice.Position, now time.Time) []string {
 // may finalize it.
 func (in *invoiceJSON) draft(now time.Time) invoice.Draft {
 	d := invoice.Draft{Customer: in.Customer, Start: minute(in.PeriodStart), Created: time.Unix(in.Created, 0)}
+	d.Stalled = in.Status == string(sdk.InvoiceStatusDraft) && !in.Advances && in.Finalizes == 0
 	d.Due = now.Add(min(max(now.Sub(d.Created)/2, time.Second), draftsApart))
 	if at := time.Unix(in.Finalizes, 0); at.After(now) && at.Before(d.Due) {
 		d.Due = at

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -30,6 +31,8 @@ type invoiceJSON struct {
 	Created     int64  `json:"created"`
 	PeriodStart int64  `json:"period_start"`
 	Finalizes   int64  `json:"automatically_finalizes_at"`
+	Advances    bool   `json:"auto_advance"`
+	Paid        int64  `json:"amount_paid"`
 	Transitions struct {
 		Finalized int64 `json:"finalized_at"`
 	} `json:"status_transitions"`
@@ -64,12 +67,22 @@ type lineJSON struct {
 type parentJSON struct {
 	Subscription string `json:"subscription"`
 	Item         string `json:"subscription_item"`
+	InvoiceItem  string `json:"invoice_item"`
 	Proration    bool   `json:"proration"`
+}
+
+func (l *lineJSON) subscription() string {
+	return cmp.Or(l.Parent.Item.Subscription, l.Parent.InvoiceItem.Subscription)
+}
+
+// mayBeMetered spares reading the price that every invoice item for a plain amount has.
+func (l *lineJSON) mayBeMetered() bool {
+	return l.Pricing.Details.Price != "" && l.subscription() != "" && l.Period.Start < l.Period.End
 }
 
 func minute(unix int64) time.Time { return time.Unix(unix, 0).UTC().Truncate(time.Minute) }
 
-// merge returns the invoice's lines that have a price, with those of one item, price and period added up: tiers and
+// merge returns the invoice's lines that may be metered, with those of one item, price and period added up: tiers and
 // flat fees have a line each.
 func (in *invoiceJSON) merge() (lines []invoice.Line) {
 	type key struct {
@@ -79,7 +92,7 @@ func (in *invoiceJSON) merge() (lines []invoice.Line) {
 	index, counted := map[key]int{}, map[int]bool{}
 	for _, raw := range in.Lines.Data {
 		k := key{raw.Parent.Item.Item, raw.Pricing.Details.Price, raw.Period.Start, raw.Period.End}
-		if k.price == "" {
+		if !raw.mayBeMetered() {
 			continue
 		}
 		i, known := index[k]
@@ -113,7 +126,7 @@ func (in *invoiceJSON) merge() (lines []invoice.Line) {
 // line returns a line without its quantity and its meter.
 func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 	l := invoice.Line{
-		Invoice: in.ID, Customer: in.Customer, Subscription: raw.Parent.Item.Subscription, Item: raw.Parent.Item.Item,
+		Invoice: in.ID, Customer: in.Customer, Subscription: raw.subscription(), Item: raw.Parent.Item.Item,
 		Price: raw.Pricing.Details.Price, Start: minute(raw.Period.Start), End: minute(raw.Period.End), Quantity: decimal.Zero,
 		Drafted: time.Unix(in.Created, 0), Fixed: time.Unix(in.Created, 0),
 	}
@@ -121,11 +134,12 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 		l.InvoiceStart = minute(in.PeriodStart)
 	}
 	// A renewal counts again when it is finalized. So does the invoice of a schedule's phase, which may be an update.
-	if in.Transitions.Finalized > in.Created {
+	if in.Transitions.Finalized > in.Created && in.Reason != thresholdInvoice {
 		l.Fixed = time.Unix(in.Transitions.Finalized, 0)
 	}
-	if l.Item == "" { // it was counted when its price was removed, in the minute in which its period ends
-		l.Subscription, l.Drafted = raw.Parent.InvoiceItem.Subscription, l.End
+	removed := l.Item == "" || raw.Parent.Item.InvoiceItem != ""
+	if removed { // it was counted when its price was removed, in the minute in which its period ends
+		l.Drafted = l.End
 		l.Doubt = "it is an invoice item, such as the usage of a removed price, and Stripe doesn't say which usage that covers"
 	}
 	if in.From != nil {
@@ -137,9 +151,7 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 	switch {
 	case in.Status == string(sdk.InvoiceStatusVoid):
 		l.Skip = "the invoice is void, so it bills nothing"
-	case in.Reason == thresholdInvoice:
-		l.Skip = "it is a threshold invoice: only the invoice at the end of a period is compared"
-	case raw.Parent.Item.Proration:
+	case raw.Parent.Item.Proration && !removed:
 		l.Skip = "it is a proration"
 	case !l.Start.Before(l.End):
 		l.Skip = "the line has no period, or one of less than a minute"
@@ -148,5 +160,6 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 	case in.Status == string(sdk.InvoiceStatusUncollectible):
 		l.Notes = append(l.Notes, "the invoice is marked uncollectible")
 	}
+	l.Interim = in.Reason == thresholdInvoice && !removed // until endsPeriod says otherwise
 	return l
 }

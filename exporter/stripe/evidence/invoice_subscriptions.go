@@ -18,11 +18,11 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 	}
 	for {
 		var page listJSON[*sdk.Subscription]
-		if err := r.get(ctx, b, "subscription_read", "/v1/subscriptions", query, &page); err != nil {
+		if err := r.getFor(ctx, b, "subscription_read", "/v1/subscriptions", query, &page); err != nil {
 			return nil, err
 		}
 		for _, s := range page.Data {
-			if s.Customer == nil || s.Items == nil {
+			if s.Customer == nil || s.Items == nil || unstarted(s.Status) || customer != "" && s.Customer.ID != customer {
 				continue
 			}
 			for s.Items.HasMore && len(s.Items.Data) > 0 {
@@ -48,6 +48,8 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		ID: s.ID, Customer: s.Customer.ID, Started: time.Unix(s.StartDate, 0),
 		KeepsRemoved: s.BillingMode != nil && s.BillingMode.Type == sdk.SubscriptionBillingModeTypeFlexible,
 	}
+	out.CollectionPaused = s.PauseCollection != nil
+	out.Uncollected = s.Status == sdk.SubscriptionStatusUnpaid
 	if s.EndedAt > 0 {
 		out.Ended = time.Unix(s.EndedAt, 0)
 	}
@@ -62,6 +64,9 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		}
 		if it.Price != nil && it.Price.Recurring != nil {
 			item.MeterID = it.Price.Recurring.Meter
+		}
+		if p := s.PauseCollection; p != nil && item.MeterID != "" {
+			out.Uncollected = out.Uncollected || p.ResumesAt == 0 || p.ResumesAt >= it.CurrentPeriodEnd
 		}
 		out.Items, latest = append(out.Items, item), max(latest, it.CurrentPeriodStart)
 	}

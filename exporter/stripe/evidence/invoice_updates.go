@@ -2,7 +2,6 @@ package evidence
 
 import (
 	"context"
-	"errors"
 	"net/url"
 	"slices"
 	"time"
@@ -29,15 +28,9 @@ func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b 
 ) (next string, err error) {
 	query := pageAfter(page, url.Values{"type": {"customer.subscription.updated"}, "created[gte]": {unix(since)}})
 	var list listJSON[updateJSON]
-	for _, limit := range []string{"100", "20"} { // 100 updates of many items exceed the size of a response
-		query.Set("limit", limit)
-		err = r.get(ctx, b, "event_read", "/v1/events", query, &list)
-		if page != "" && api.Unknown(err) {
-			return r.Updates(ctx, since, "", b, note) // the page's event has expired
-		}
-		if err == nil || errors.As(err, new(*api.RefusedError)) {
-			break
-		}
+	err = r.get(ctx, b, "event_read", "/v1/events", query, &list)
+	if page != "" && api.Unknown(err) {
+		return r.Updates(ctx, since, "", b, note) // the page's event has expired
 	}
 	if err != nil {
 		return "", err

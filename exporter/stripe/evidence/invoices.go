@@ -46,12 +46,25 @@ func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path 
 	return err
 }
 
+// getFor is get for a list that may name a customer. If Stripe no longer knows the customer, it takes that filter out
+// of the query, so the caller must check each object.
+func (r *invoices) getFor(ctx context.Context, b *invoice.Budget, permission, path string, query url.Values,
+	into sdk.LastResponseSetter,
+) error {
+	err := r.get(ctx, b, permission, path, query, into)
+	if !api.Unknown(err) || !query.Has("customer") {
+		return err
+	}
+	query.Del("customer")
+	return r.get(ctx, b, permission, path, query, into)
+}
+
 // each calls do for the finalized invoices of a list, newest first.
 func (r *invoices) each(ctx context.Context, b *invoice.Budget, query url.Values, do func(*invoiceJSON) error) error {
 	query.Set("limit", "100")
 	for {
 		var page listJSON[invoiceJSON]
-		if err := r.get(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
+		if err := r.getFor(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
 			return err
 		}
 		for i := range page.Data {
@@ -91,6 +104,9 @@ func (r *invoices) complete(ctx context.Context, b *invoice.Budget, in *invoiceJ
 func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget) (lines []invoice.Line, err error) {
 	var unpriced error
 	add := func(in *invoiceJSON) error {
+		if q.Customer != "" && in.Customer != q.Customer {
+			return nil
+		}
 		if err := r.complete(ctx, b, in); err != nil {
 			return err
 		}
@@ -122,25 +138,103 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 // metered returns the metered lines of a complete invoice, and as skipped those whose price can't be read.
 func (r *invoices) metered(ctx context.Context, b *invoice.Budget, in *invoiceJSON) (lines []invoice.Line, unpriced error) {
 	for _, l := range in.merge() {
-		price, err := r.price(ctx, b, l.Price)
-		if err != nil {
-			l.Skip, unpriced = "its price couldn't be read: "+err.Error(), cmp.Or(unpriced, err)
-		} else if price.MeterID == "" {
+		price, err := r.price(ctx, b, &l)
+		switch {
+		case errors.Is(err, errDeletedPrice):
+			l.Skip = err.Error()
+		case err != nil:
+			l.Skip = "its price couldn't be read: " + err.Error()
+			unpriced = cmp.Or(unpriced, err)
+		case price.MeterID == "":
 			continue
+		case l.Interim:
+			ends, err := r.endsPeriod(ctx, b, &l)
+			if l.Interim = !ends; l.Interim {
+				l.Skip = cmp.Or(l.Skip, "it is a threshold invoice: only the invoice at the end of a period is compared")
+			}
+			if !unavailable(err) {
+				unpriced = cmp.Or(unpriced, err)
+			}
 		}
-		l.MeterID, l.DivideBy, l.RoundUp = price.MeterID, price.DivideBy, price.RoundUp
+		l.MeterID = price.MeterID
+		l.DivideBy = price.DivideBy
+		l.RoundUp = price.RoundUp
 		lines = append(lines, l)
 	}
 	return lines, unpriced
 }
 
-func (r *invoices) price(ctx context.Context, b *invoice.Budget, id string) (invoice.Price, error) {
-	price, known := r.prices[id]
+// unavailable reports whether reading something again would fail again.
+func unavailable(err error) bool { return api.Unknown(err) || errors.Is(err, invoice.ErrPermission) }
+
+// endsPeriod reports whether the line of a threshold invoice is the last of its period. A threshold can reset the anchor.
+func (r *invoices) endsPeriod(ctx context.Context, b *invoice.Budget, l *invoice.Line) (bool, error) {
+	s, err := r.subscription(ctx, b, l.Subscription)
+	if err != nil || minute(s.BillingCycleAnchor).Before(l.End) {
+		return false, err
+	}
+	begins := minute(s.BillingCycleAnchor).Equal(l.End) // a period at the line's end
+	if begins && s.BillingThresholds != nil && s.BillingThresholds.ResetBillingCycleAnchor {
+		return true, nil
+	}
+	continues := false
+	query := url.Values{"subscription": {l.Subscription}, "created[gte]": {unix(l.Fixed)}}
+	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
+		if in.ID == l.Invoice {
+			return nil
+		}
+		err := r.complete(ctx, b, in)
+		for _, later := range in.merge() {
+			begins = begins || later.InvoiceStart.Equal(l.End)
+			continues = continues || later.Price == l.Price && later.Start.Before(l.End)
+		}
+		return err
+	})
+	return err == nil && begins && !continues, err
+}
+
+func (r *invoices) subscription(ctx context.Context, b *invoice.Budget, id string) (*sdk.Subscription, error) {
+	if s := r.subscriptions[id]; s != nil {
+		return s, nil
+	}
+	s := &sdk.Subscription{}
+	if err := r.get(ctx, b, "subscription_read", sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, s); err != nil {
+		return nil, err
+	}
+	r.subscriptions[id] = s
+	return s, nil
+}
+
+var errDeletedPrice = errors.New("its price is deleted, and its subscription no longer shows it")
+
+// deletedPrice returns a line's price as its subscription embeds it. Subscribers keep a plan that is deleted.
+func (r *invoices) deletedPrice(ctx context.Context, b *invoice.Budget, l *invoice.Line) (*sdk.Price, error) {
+	s, err := r.subscription(ctx, b, l.Subscription)
+	switch {
+	case unavailable(err):
+	case err != nil:
+		return nil, err
+	case s.Items != nil:
+		for _, it := range s.Items.Data {
+			if it.Price != nil && it.Price.ID == l.Price {
+				return it.Price, nil
+			}
+		}
+	}
+	return nil, errDeletedPrice
+}
+
+func (r *invoices) price(ctx context.Context, b *invoice.Budget, l *invoice.Line) (invoice.Price, error) {
+	price, known := r.prices[l.Price]
 	if known {
 		return price, nil
 	}
-	var read sdk.Price
-	if err := r.get(ctx, b, "plan_read", sdk.FormatURLPath("/v1/prices/%s", id), nil, &read); err != nil {
+	read := &sdk.Price{}
+	err := r.get(ctx, b, "plan_read", sdk.FormatURLPath("/v1/prices/%s", l.Price), nil, read)
+	if api.Unknown(err) || read.Deleted {
+		read, err = r.deletedPrice(ctx, b, l)
+	}
+	if err != nil {
 		return price, err
 	}
 	if read.Recurring != nil {
@@ -149,7 +243,7 @@ func (r *invoices) price(ctx context.Context, b *invoice.Budget, id string) (inv
 	if t := read.TransformQuantity; t != nil {
 		price.DivideBy, price.RoundUp = t.DivideBy, t.Round == sdk.PriceTransformQuantityRoundUp
 	}
-	r.prices[id] = price
+	r.prices[l.Price] = price
 	return price, nil
 }
 
@@ -158,13 +252,9 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 	if l.Subscription == "" {
 		return terms, nil
 	}
-	s := r.subscriptions[l.Subscription]
-	if s == nil {
-		s = &sdk.Subscription{}
-		if err := r.get(ctx, b, "subscription_read", sdk.FormatURLPath("/v1/subscriptions/%s", l.Subscription), nil, s); err != nil {
-			return terms, err
-		}
-		r.subscriptions[l.Subscription] = s
+	s, err := r.subscription(ctx, b, l.Subscription)
+	if err != nil {
+		return terms, err
 	}
 	if terms.Trial = s.TrialEnd > 0 && l.Start.Before(minute(s.TrialEnd)) && l.End.After(minute(s.TrialStart)); terms.Trial || l.Total {
 		return terms, nil
@@ -173,7 +263,7 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 		"subscription": {l.Subscription}, "created[gte]": {unix(l.Start)}, "created[lte]": {unix(l.Fixed)},
 	}
 	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
-		if in.Reason != thresholdInvoice {
+		if in.Reason != thresholdInvoice || in.ID == l.Invoice {
 			return nil
 		}
 		err := r.complete(ctx, b, in)

@@ -116,12 +116,13 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 type subscriptionJSON struct {
 	sdk.APIResource
 	periodJSON
-	ID       string `json:"id"`
-	Customer string `json:"customer"`
-	Live     bool   `json:"livemode"`
-	Created  int64  `json:"created"`
-	CancelAt int64  `json:"cancel_at"`
-	EndedAt  int64  `json:"ended_at"`
+	ID       string                 `json:"id"`
+	Customer string                 `json:"customer"`
+	Status   sdk.SubscriptionStatus `json:"status"`
+	Live     bool                   `json:"livemode"`
+	Created  int64                  `json:"created"`
+	CancelAt int64                  `json:"cancel_at"`
+	EndedAt  int64                  `json:"ended_at"`
 	Mode     *struct {
 		Type string `json:"type"`
 	} `json:"billing_mode"`
@@ -145,6 +146,12 @@ type itemJSON struct {
 	} `json:"price"`
 }
 
+// unstarted reports whether a subscription's first payment is missing. It bills no usage unless it becomes active, and
+// then from its start.
+func unstarted(s sdk.SubscriptionStatus) bool {
+	return s == sdk.SubscriptionStatusIncomplete || s == sdk.SubscriptionStatusIncompleteExpired
+}
+
 func second(unix int64) time.Time { return time.Unix(unix, 0).UTC() }
 
 func (s *subscriptionJSON) state() periods.Subscription {
@@ -162,6 +169,9 @@ func (s *subscriptionJSON) state() periods.Subscription {
 			p.Start = max(p.Start, it.Created)
 		}
 		p.End = min(p.End, cmp.Or(s.EndedAt, s.CancelAt, p.End))
+		if unstarted(s.Status) { // a period without length also takes back one that was learnt before
+			p.End = p.Start
+		}
 		state.Items = append(state.Items, periods.Item{
 			ID: it.ID, Price: it.Price.ID, Meter: it.Price.Recurring.Meter, Added: second(it.Created), Begins: second(p.Start), Ends: second(p.End),
 		})

@@ -162,17 +162,26 @@ func (r *Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (m
 	return out, nil
 }
 
-// fetch makes a GET request.
+// fetch makes a GET request. If a page of a list is too large, it asks for a smaller one.
 func (r *Records) fetch(ctx context.Context, step, path string, query url.Values, into sdk.LastResponseSetter) error {
-	ctx, cancel := r.api.Bound(ctx)
+	bounded, cancel := r.api.Bound(ctx)
 	defer cancel()
-	params := &sdk.Params{Context: ctx}
+	observed, call := api.Observe(bounded)
+	params := &sdk.Params{Context: observed}
 	r.api.SetAccount(params)
 	service := r.api.V1Invoices
-	if err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into); err != nil {
+	err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into)
+	switch limit, _ := strconv.Atoi(query.Get("limit")); {
+	case err == nil:
+		return nil
+	case !call.Cut:
 		return api.ReadError(step, err)
+	case limit < 10:
+		return fmt.Errorf("stripe: %s: the response is too large", step)
+	default:
+		query.Set("limit", strconv.Itoa(limit/10))
+		return r.fetch(ctx, step, path, query, into)
 	}
-	return nil
 }
 
 // checkMode refuses an object of the other mode than the key's.

@@ -4,6 +4,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -169,21 +170,29 @@ func List[T any](ctx context.Context, c *Client, r Request) ([]T, error) {
 	r.Query = query
 	for seen := map[string]bool{}; ; {
 		var page struct {
-			Data []T    `json:"data"`
-			Next string `json:"next_page"`
+			Data   []T    `json:"data"`
+			Next   string `json:"next_page"`
+			Cursor string `json:"cursor"` // in its place; the next request has it in its body
 		}
 		if err := c.Do(ctx, r, &page); err != nil {
 			return nil, err
 		}
+		next := cmp.Or(page.Next, page.Cursor)
 		switch all = append(all, page.Data...); {
 		case page.Data == nil:
 			return nil, Unexpected(r.Path, "the list has no data")
-		case page.Next == "":
+		case next == "":
 			return all, nil
-		case seen[page.Next]:
+		case seen[next]:
 			return nil, Unexpected(r.Path, "the list repeats a page")
 		}
-		seen[page.Next] = true
-		query.Set("next_page", page.Next)
+		seen[next] = true
+		if body, ok := r.Body.(map[string]string); ok && page.Next == "" {
+			body = maps.Clone(body)
+			body["cursor"] = next
+			r.Body = body
+		} else {
+			query.Set("next_page", next)
+		}
 	}
 }

@@ -20,6 +20,7 @@ type Call struct {
 	Status int  // 0 if there was no response
 	Header http.Header
 	First  byte // of the response's body, after white space
+	Cut    bool // the body reached the limit of its size
 }
 
 type callKey struct{}
@@ -46,8 +47,8 @@ func newObserver(c Config, clock *clock) *observer {
 }
 
 const (
-	maxPage     = 4 << 20   // bytes of a response to a read
-	MaxResponse = 256 << 10 // and to a write; both are far more than Stripe sends
+	maxPage     = 32 << 20  // bytes of a response to a read
+	MaxResponse = 256 << 10 // and to a write, which is far more than Stripe sends
 )
 
 func (o *observer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -72,7 +73,7 @@ func (o *observer) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	o.clock.read(response.Header, sent, time.Now())
 	c.Status, c.Header = response.StatusCode, response.Header
-	response.Body = &bounded{io.LimitReader(response.Body, limit), response.Body, c}
+	response.Body = &bounded{rest: io.LimitedReader{R: response.Body, N: limit}, Closer: response.Body, call: c}
 	return response, nil
 }
 
@@ -94,13 +95,14 @@ func length(r *http.Request) int64 {
 }
 
 type bounded struct {
-	io.Reader
 	io.Closer
+	rest io.LimitedReader
 	call *Call
 }
 
 func (b *bounded) Read(p []byte) (int, error) {
-	n, err := b.Reader.Read(p)
+	n, err := b.rest.Read(p)
+	b.call.Cut = b.rest.N == 0
 	if b.call.First == 0 {
 		if text := bytes.TrimSpace(p[:n]); len(text) > 0 {
 			b.call.First = text[0]

@@ -171,13 +171,17 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 	for _, l := range in.Lines {
 		total += l.Amount
 	}
+	var paid int64
+	if in.Status == invoicing.Paid {
+		paid = max(total, 0)
+	}
 	return object{
 		"id": in.ID, "object": "invoice", "customer": in.Customer, "status": in.Status, "billing_reason": in.Reason, "livemode": c.World.Live,
 		"created": in.Created.Unix(), "period_start": in.Start.Unix(), "period_end": in.End.Unix(), "currency": in.Currency,
 		"subtotal": total, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
 		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": nil,
-		"auto_advance": !in.Finalizes.IsZero() || in.Status == invoicing.Open,
-		"parent":       object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},
+		"auto_advance": !in.Finalizes.IsZero() || in.Status == invoicing.Open, "amount_paid": paid,
+		"parent": object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},
 		"status_transitions": object{
 			"finalized_at": unix(in.FinalizedAt), "paid_at": unix(in.PaidAt), "voided_at": unix(in.VoidedAt), "marked_uncollectible_at": unix(in.UncollectibleAt),
 		},
