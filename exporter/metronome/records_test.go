@@ -1,6 +1,7 @@
 package metronome
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -87,7 +88,7 @@ func TestMetricsAgainstMeters(t *testing.T) {
 			code := map[string]string{
 				"error meter_formula": WrongFormula, "error meter_unknown": "meter_unknown", "error meter_filters": "meter_unknown",
 			}[tt.issues]
-			if o[0].Code != code || (code != "") != (s.Len() == 1) || o[1].Kind != exporter.Accepted {
+			if o[0].Code != cmp.Or(code, "http_200") || (code != "") != (s.Len() == 1) || o[1].Kind != exporter.Accepted {
 				t.Errorf("got %+v", o)
 			}
 		})

@@ -3,6 +3,7 @@ package billing
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -28,6 +29,16 @@ func (s *schedules) Meters(context.Context) (map[string]string, error) {
 		ids[event] = event
 	}
 	return ids, nil
+}
+
+// Customers returns the names of each customer who isn't archived: the id, and then the ingest aliases.
+func (s *schedules) Customers(ctx context.Context, spend func() error) (names [][]string, err error) {
+	request := api.Request{Path: "/v1/customers", Query: url.Values{"limit": {"100"}}}
+	all, err := api.List[api.Customer](api.Metered(ctx, spend), s.client, request)
+	for _, c := range all {
+		names = append(names, append([]string{c.ID}, c.Aliases...))
+	}
+	return names, denied(err, periods.ErrDenied)
 }
 
 // Periods implements periods.Schedules.

@@ -75,6 +75,10 @@ func (l *lineJSON) subscription() string {
 	return cmp.Or(l.Parent.Item.Subscription, l.Parent.InvoiceItem.Subscription)
 }
 
+func (l *lineJSON) invoiceItem() bool {
+	return l.Parent.Item.Item == "" || l.Parent.Item.InvoiceItem != ""
+}
+
 // mayBeMetered spares reading the price that every invoice item for a plain amount has.
 func (l *lineJSON) mayBeMetered() bool {
 	return l.Pricing.Details.Price != "" && l.subscription() != "" && l.Period.Start < l.Period.End
@@ -137,7 +141,7 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 	if in.Transitions.Finalized > in.Created && in.Reason != thresholdInvoice {
 		l.Fixed = time.Unix(in.Transitions.Finalized, 0)
 	}
-	removed := l.Item == "" || raw.Parent.Item.InvoiceItem != ""
+	removed := raw.invoiceItem()
 	if removed { // it was counted when its price was removed, in the minute in which its period ends
 		l.Drafted = l.End
 		l.Doubt = "it is an invoice item, such as the usage of a removed price, and Stripe doesn't say which usage that covers"

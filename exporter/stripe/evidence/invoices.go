@@ -161,7 +161,25 @@ func (r *invoices) metered(ctx context.Context, b *invoice.Budget, in *invoiceJS
 		l.RoundUp = price.RoundUp
 		lines = append(lines, l)
 	}
-	return lines, unpriced
+	return append(lines, r.bare(in)...), unpriced
+}
+
+// bare returns the invoice items of subscriptions that may bill the usage of a removed price, without showing which.
+func (r *invoices) bare(in *invoiceJSON) (lines []invoice.Line) {
+	for _, raw := range in.Lines.Data {
+		price, known := r.prices[raw.Pricing.Details.Price]
+		proration := raw.Parent.Item.Proration || raw.Parent.InvoiceItem.Proration
+		shown := raw.mayBeMetered() && (!known || price.MeterID != "" || proration)
+		if raw.subscription() != "" && raw.invoiceItem() && !shown {
+			l := in.line(&raw)
+			l.Item = raw.ID
+			l.Start = l.End
+			l.Bare = true
+			l.Skip = "it is an invoice item without a metered price or a period"
+			lines = append(lines, l)
+		}
+	}
+	return lines
 }
 
 // unavailable reports whether reading something again would fail again.

@@ -28,6 +28,8 @@ type Records struct {
 	api     *api.Client
 	account *account.Account
 	read    func(*machine.Item) (*payload.Event, *payload.Problem)
+
+	deletions deletions
 }
 
 var _ reconcile.Records = (*Records)(nil)

@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/core/action"
 )
@@ -43,7 +46,7 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 	c.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
 	c.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
 	c.StringArrayVar(&o.aliases, "customer", nil, "customer to create in Metronome, by its ingest `alias`; repeatable")
-	c.StringArrayVar(&o.Subscribed, "subscribe", nil, "`customer` to subscribe to all meters; repeatable")
+	c.StringSliceVar(&o.Subscribed, "subscribe", nil, "`customers` to subscribe to each --meter, or else to usage.meters")
 	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
 	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
 	c.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
@@ -114,6 +117,20 @@ func (o *sandboxOptions) complete() error {
 	return nil
 }
 
+// configuredMeters returns the provider's meters that usage.meters need.
+func configuredMeters(settings *config.Config) (meters []sandbox.Meter) {
+	for name, m := range sorted.Map(settings.Usage.Meters) {
+		meter := sandbox.Meter{EventName: settings.Event(name)}
+		if m.Aggregate == "last" {
+			meter.Formula = sandbox.FormulaLast
+		}
+		if !slices.ContainsFunc(meters, func(other sandbox.Meter) bool { return other.EventName == meter.EventName }) {
+			meters = append(meters, meter)
+		}
+	}
+	return meters
+}
+
 func (o *sandboxOptions) run(ctx context.Context, a *kit.App) error {
 	if err := o.complete(); err != nil {
 		return err
@@ -121,6 +138,9 @@ func (o *sandboxOptions) run(ctx context.Context, a *kit.App) error {
 	settings, err := a.Load()
 	if err != nil {
 		return err
+	}
+	if len(o.Subscribed) > 0 && len(o.Meters) == 0 {
+		o.Meters = configuredMeters(settings)
 	}
 	o.Logger = a.Logger(settings)
 	listener, err := net.Listen("tcp", o.listen)
@@ -145,7 +165,7 @@ For a Metronome lane, use the same url and the token %[3]s.
 	if len(o.Subscribed) > 0 {
 		a.Stderr.Say("To end the period and get its invoices: curl -X POST http://%s/_sandbox/close", listener.Addr())
 	}
-	if len(o.meters) == 0 {
+	if len(o.Meters) == 0 {
 		a.Stderr.Say("It has no meters, so it refuses every event: add some with --meter event_name.")
 	}
 	s := sandbox.New(o.Config)

@@ -1,0 +1,153 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/machine"
+)
+
+// A provider takes no usage of a deleted customer, and gives no sums. Nobody can change that, so no person is asked:
+//
+//   - Items that it refused, or accepted only after the deletion, are abandoned by the actor "weir".
+//   - For earlier items its acceptance is the last word, so they are confirmed.
+//
+// The comparison of invoices still counts both, and finds what is owed and on no line. Each step can be repeated.
+
+// deletions are Records that can tell a deleted customer from one that never existed, which is a mistake to be fixed.
+type deletions interface {
+	// Deleted returns by when each of the customers was deleted, if it was, also beside an error.
+	Deleted(ctx context.Context, customers []string, now time.Time, spend func() error) (map[string]time.Time, error)
+}
+
+// refusedSQL selects the items that wait for a person because the provider lacks their customer.
+const refusedSQL = `
+  FROM weir.deliveries d
+  JOIN weir.outbox o ON o.id = d.id
+ WHERE d.attention
+   AND (d.exporter, o.mode) = ($1, $2)
+   AND d.state IN ('rejected', 'quarantined')
+   AND split_part(d.last_error, ':', 1) IN ('customer_not_found', 'meter_event_customer_not_found')
+   AND o.payload ->> 'customer' IS NOT NULL`
+
+const refusedCustomersSQL = `
+SELECT o.payload ->> 'customer'` + refusedSQL + `
+ UNION
+SELECT customer
+  FROM weir.drifts
+ WHERE (exporter, mode) = ($1, $2) AND resolved_at IS NULL AND side = 'unclear' AND found = 0`
+
+const refusedItemsSQL = `SELECT d.id, d.lease_token, o.identity` + refusedSQL + ` AND o.payload ->> 'customer' = $3`
+
+// inquiriesAtOnce limits a round's requests about customers. With a key of another account, all are refused.
+const inquiriesAtOnce = 20
+
+var errInquiries = errors.New("no request is left to ask about customers")
+
+// settleDeleted finishes the items and hours of deleted customers.
+func (r *pass) settleDeleted(ctx context.Context) error {
+	records, tells := r.config.Records.(deletions)
+	if !tells {
+		return nil
+	}
+	var customers []string
+	err := r.each(func(d *site) error {
+		found, err := fetch.Values[string](ctx, d.DB, "read refused customers",
+			refusedCustomersSQL, r.config.Exporter, r.config.Records.Mode())
+		customers = ledger.Names(customers, found)
+		return err
+	})
+	if err != nil || len(customers) == 0 {
+		return err
+	}
+	reads := r.Lender()
+	left, err := reads.Left(ctx)
+	if err != nil {
+		return err
+	}
+	left = min(left, inquiriesAtOnce)
+	deleted, err := records.Deleted(ctx, customers, r.sites[0].now, func() error {
+		if left--; left < 0 {
+			return errInquiries
+		}
+		return reads.Spend(ctx, 1)
+	})
+	if errors.Is(err, errInquiries) {
+		err = nil
+	}
+	for customer, at := range sorted.Map(deleted) {
+		failed := r.each(func(d *site) error { return d.abandonRefused(ctx, customer, at) })
+		if failed == nil {
+			failed = r.closeHours(ctx, customer, at)
+		}
+		err = errors.Join(err, failed)
+	}
+	return err
+}
+
+// abandonRefused abandons the items that the provider has refused or dropped since it deleted their customer.
+func (r *site) abandonRefused(ctx context.Context, customer string, deleted time.Time) error {
+	to := machine.Destination{Exporter: r.config.Exporter, Mode: r.config.Records.Mode()}
+	cause := machine.Cause{Code: "customer_not_found", Detail: "the customer " + customer + " is deleted at the provider"}
+	var dropped []machine.Refusal
+	err := r.part().Each(ctx, ledger.Awaiting(deleted).Named([]string{customer}), func(e *ledger.Entry) {
+		if e.Kind == ledger.Used && !e.Duplicate {
+			to.Account = cmp.Or(e.Account, to.Account)
+			dropped = append(dropped, machine.Refusal{Identity: e.Identity, Cause: cause})
+		}
+	})
+	if err != nil {
+		return err
+	}
+	err = pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
+		store := machine.NewStore(tx, machine.DefaultPolicy())
+		if _, err := store.Report(ctx, to, dropped); err != nil {
+			return err
+		}
+		var items []machine.Version
+		var ref machine.Ref
+		var identity []byte
+		rows := fetch.Rows(ctx, tx, "read", refusedItemsSQL, to.Exporter, to.Mode, customer)
+		err := rows.Each([]any{&ref.ID, &ref.Token, &identity}, func() error {
+			items = append(items, machine.Version{Ref: ref, Identity: [32]byte(identity)})
+			return nil
+		})
+		if err == nil {
+			_, err = store.AbandonAll(ctx, items, machine.Operator{Actor: "weir", Reason: cause.Detail})
+		}
+		return err
+	})
+	return machine.Wrap("abandon the items of the deleted customer "+customer, err)
+}
+
+// closeHours confirms what the provider had accepted for a customer before it was deleted, and resolves the drifts.
+func (r *pass) closeHours(ctx context.Context, customer string, deleted time.Time) error {
+	s := scope{mode: r.config.Records.Mode(), customer: customer}
+	items := ledger.Awaiting(time.Time{}).Until(r.sites[0].now).Named([]string{customer})
+	buckets, err := r.collect(ctx, s, items)
+	if err == nil {
+		err = r.drifted(ctx, s, func(d drift) { at(buckets, d.Key).concerns(d.in) })
+	}
+	for _, q := range plan(buckets, nil) {
+		if err == nil {
+			err = r.addConfirmed(ctx, q, scope{among: buckets}, buckets)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for key, b := range buckets {
+		_, failed := r.confirm(ctx, &Comparison{Key: key, bucket: b})
+		err = errors.Join(err, failed)
+	}
+	r.config.Logger.Info("reconcile: the customer is deleted, so its hours are closed without the provider's sums",
+		"customer", customer, "deleted", deleted.Format(time.RFC3339), "hours", len(buckets))
+	return err
+}
