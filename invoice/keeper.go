@@ -7,13 +7,14 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but Databases and
-// CarryForward are required.
+// Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but Databases,
+// Reconciler and CarryForward are required.
 type Keeper struct {
 	DB DB
 	// Databases are as in Config.
@@ -24,6 +25,8 @@ type Keeper struct {
 	Feed func() Feed
 	// Reads is the lane's allowance of requests.
 	Reads reconcile.Lender
+	// Reconciler confirms the items that the lines prove. It has the same databases. Nil: none are confirmed.
+	Reconciler *reconcile.Reconciler
 	// Interval is the time between two rounds, by the database's clock.
 	Interval time.Duration
 	// CarryForward has the meters, by event name, whose late usage is carried forward without a person.
@@ -60,6 +63,7 @@ type progress struct {
 // outcomeSQL is written at the end of a turn. It keeps the progress only if $4 isn't empty.
 const outcomeSQL = `,
        invoices_progress = coalesce(nullif($4, '')::jsonb, invoices_progress),
+       allotment = $6,
        invoices_problem = nullif($5, ''),
        invoices_at = CASE WHEN $5 = '' THEN now() ELSE invoices_at END`
 
@@ -91,13 +95,23 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	}
 	working, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
+	halfway := time.Now().Add(lease / 2)
 	err = cmp.Or(r.run(working), ctx.Err())
+	var more bool
+	var unconfirmed error // it doesn't cost the round its progress
+	if err == nil && k.Reconciler != nil {
+		more, unconfirmed = r.config.confirm(working, k.Reconciler, halfway)
+	}
+	if pgerr.Missing(unconfirmed) { // the role need not allow reconciling, and the reconciler says so
+		unconfirmed = nil
+	}
 
 	spent := k.Reads.Spend(ctx, r.budget.Used)
 	if ctx.Err() != nil { // the next relay begins again at once
 		return Outcome{}, cmp.Or(err, taken.End(ctx, 0, ""))
 	}
 	out := Outcome{Ran: true, Carried: r.carried, Problem: cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)}
+	allotment := r.Position.allotment(r.feed, r.now)
 	var saved []byte
 	if err == nil {
 		saved, err = json.Marshal(&r.progress)
@@ -106,12 +120,13 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if (errors.Is(r.unread, ErrPermission) || errors.Is(r.unread, reconcile.ErrDenied)) && !r.ReadAt.Equal(r.now) {
 		rest = task.Longest
 	}
-	if r.unchecked || errors.Is(r.unread, errMore) { // neither wastes a request
+	if more || r.unchecked || errors.Is(r.unread, errMore) {
 		rest = min(k.Interval, time.Minute)
 	}
-	ended := taken.End(ctx, rest, outcomeSQL, string(saved), out.Problem)
+	ended := taken.End(ctx, rest, outcomeSQL, string(saved), out.Problem, allotment)
 	r.config.tell(ctx, out.Problem)
-	return out, cmp.Or(err, spent, machine.Wrap("end the turn to compare invoices", ended))
+	unconfirmed = machine.Wrap("confirm invoiced items", unconfirmed)
+	return out, cmp.Or(err, spent, unconfirmed, machine.Wrap("end the turn to compare invoices", ended))
 }
 
 func words(err error) string {

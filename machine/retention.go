@@ -77,7 +77,7 @@ WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
        FOR UPDATE SKIP LOCKED
 ), gone AS (
     DELETE FROM weir.deliveries d USING rest WHERE d.id = rest.id
-    RETURNING d.id, d.exporter, d.state, d.accepted_at
+    RETURNING d.id, d.exporter, d.state, d.accepted_at, d.confirmed_at
 ), intents AS (
     DELETE FROM weir.outbox o USING rest WHERE o.id = rest.id
 ), removed AS (
@@ -85,16 +85,23 @@ WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
 ), former AS (
     DELETE FROM weir.removals r USING (SELECT id FROM weir.removals ORDER BY id FOR UPDATE SKIP LOCKED) f
      WHERE r.id = f.id AND EXISTS (SELECT FROM gone)
-    RETURNING r.unconfirmed
+    RETURNING r.unconfirmed, r.confirmed
 ), unconfirmed AS (
     SELECT exporter, max(accepted_at) AS latest
       FROM (SELECT exporter, accepted_at FROM gone WHERE state = 'accepted'
              UNION ALL
             SELECT key, value::timestamptz FROM former, jsonb_each_text(former.unconfirmed)) u
      GROUP BY exporter
+), confirmed AS (
+    SELECT exporter, max(confirmed_at) AS latest
+      FROM (SELECT exporter, confirmed_at FROM gone WHERE state = 'confirmed'
+             UNION ALL
+            SELECT key, value::timestamptz FROM former, jsonb_each_text(former.confirmed)) c
+     GROUP BY exporter
 ), announced AS (
-    INSERT INTO weir.removals (removed, unconfirmed)
-    SELECT jsonb_object_agg(exporter, states), (SELECT jsonb_object_agg(u.exporter, u.latest) FROM unconfirmed u)
+    INSERT INTO weir.removals (removed, unconfirmed, confirmed)
+    SELECT jsonb_object_agg(exporter, states), (SELECT jsonb_object_agg(u.exporter, u.latest) FROM unconfirmed u),
+           (SELECT jsonb_object_agg(c.exporter, c.latest) FROM confirmed c)
       FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM removed GROUP BY exporter) e
     HAVING count(*) > 0
 )

@@ -99,9 +99,8 @@ func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machi
 	if err := r.recordDrift(ctx, tx, f); err != nil {
 		return 0, err
 	}
-	err = fenced(ctx, tx, errChanged, addToBucketSQL, r.args(f.Key, events, value, lastAt, lastValue,
-		known.Events, known.Sum)...)
-	if err != nil {
+	surplus := gain{Key: f.Key, Known: known, Events: events, Value: value, LastAt: lastAt, LastValue: lastValue}
+	if err := r.addToBuckets(ctx, tx, surplus); err != nil {
 		return 0, err
 	}
 	err = tx.QueryRow(ctx, acknowledgeSQL, r.args(f.Key, by.Actor, by.Reason,

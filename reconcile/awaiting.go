@@ -152,7 +152,10 @@ func (r *site) relist(ctx context.Context, entry int64) error {
 	if err != nil || meter == "" && len(unreadable) == len(items) {
 		return err
 	}
-	return r.writeEntries(ctx, buckets, unreadable, oldest, unlistSQL, entry)
+	if err := r.writeEntries(ctx, buckets, unreadable, oldest, unlistSQL, entry); !errors.Is(err, errListing) {
+		return err
+	}
+	return nil // another round has done it, or an invoice has confirmed the items
 }
 
 // unreadableSQL has the entries of unreadable items. The modes let it use the index.

@@ -53,7 +53,7 @@ func fenced(ctx context.Context, db machine.DB, stale error, sql string, args ..
 	return err
 }
 
-// portion is at most portionSize accepted items of one database, confirmed in one transaction.
+// portion is at most portionSize accepted items of one database.
 type portion struct {
 	in     *site
 	shares []share
@@ -65,6 +65,7 @@ type share struct {
 	machine.Ref // the claim under which it was accepted
 	ledger.Event
 	in      *site
+	of      *bucket
 	sibling *ledger.Sibling
 	back    bool // it cancels this usage
 	repeats bool // it adds nothing: a twin counts in its place, or it is void
@@ -116,6 +117,7 @@ type bucket struct {
 // add adds an accepted item: usage, or the cancellation of usage.
 func (b *bucket) add(in *site, s share) {
 	s.in = in
+	s.of = b
 	b.shares = append(b.shares, s)
 	b.concerns(in)
 }

@@ -45,12 +45,14 @@ func (r *site) group(ctx context.Context, s scope, buckets map[Key]*bucket,
 		} else if k := keyOf(e); s.contains(k) {
 			b := at(buckets, k)
 			b.waitsSince(e.Accepted)
-			b.add(r, share{
-				Ref: e.Ref(), Event: eventOf(e), sibling: r.sibling(e), back: e.Cancels != nil, repeats: e.Void,
-			})
+			b.add(r, r.shareOf(e))
 		}
 	})
 	return unreadable, err
+}
+
+func (r *site) shareOf(e *ledger.Entry) share {
+	return share{Ref: e.Ref(), Event: eventOf(e), sibling: r.sibling(e), back: e.Cancels != nil, repeats: e.Void}
 }
 
 func at(buckets map[Key]*bucket, k Key) *bucket {

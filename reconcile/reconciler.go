@@ -16,7 +16,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/machine"
@@ -117,12 +116,12 @@ type Config struct {
 	Grace time.Duration `yaml:"grace"`
 	// How often weir compares accepted items with the provider's sums, and asks for changes of subscriptions. Relays on one database take turns.
 	Interval time.Duration `yaml:"interval"`
-	// Maximum number of requests an hour with which a lane confirms accepted items. One request covers 100 hours of a
+	// Maximum number of requests an hour for hourly sums. One request covers 100 hours of a
 	// customer on a meter; Metronome needs two or three for that. They count towards read_allowance, and slow down as that runs low.
 	RequestsPerHour int `yaml:"requests_per_hour"`
-	// Maximum number of requests to the provider in any 30 days, for each lane. Items that are older than policy.horizon may use
-	// them in a burst, even if reconciling is off. Stripe allows 500 for each of the account's transactions, and at least
-	// 10000. 0: 10000 for each 12 of requests_per_hour.
+	// Maximum number of requests to the provider in any 30 days, for each lane. Billing periods come first, then
+	// invoices, then sums. 0: 200 for each paid invoice of the last month, where Stripe allows 500, and at least 10000
+	// for each 12 of requests_per_hour; at Metronome 200 for each customer, and at least 100000.
 	Allowance int `yaml:"read_allowance"`
 	// PeriodEnds returns when the billing periods end in which tenants had usage at these times. Old items of the nearest
 	// invoice are asked about first. Nil: those with the oldest usage are.
@@ -158,9 +157,6 @@ func Defaults() Config {
 	return Config{Grace: 15 * time.Minute, Interval: 15 * time.Minute, RequestsPerHour: 12, Keep: 60 * 24 * time.Hour, MaxItems: 200_000}
 }
 
-// defaultAllowance is the least that Stripe gives an account.
-const defaultAllowance = allowance.Least
-
 func (c Config) withDefaults() (Config, error) {
 	if c.DB == nil || c.Records == nil || c.Exporter == "" {
 		return c, errors.New("reconcile: DB, Records and Exporter are required")
@@ -177,7 +173,6 @@ func (c Config) withDefaults() (Config, error) {
 	d := Defaults()
 	c.Grace, c.Interval, c.Keep = cmp.Or(c.Grace, d.Grace), cmp.Or(c.Interval, d.Interval), cmp.Or(c.Keep, d.Keep)
 	c.RequestsPerHour, c.MaxItems = cmp.Or(c.RequestsPerHour, d.RequestsPerHour), cmp.Or(c.MaxItems, d.MaxItems)
-	c.Allowance = allowance.Allowance{PerHour: c.RequestsPerHour, Total: c.Allowance}.Limit()
 	if c.Owner == "" {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%s:%d", host, os.Getpid())

@@ -1,29 +1,13 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/weir-relay/weir/machine"
 )
-
-// The bucket must still hold what was compared: of two rounds at the same time, only one succeeds.
-const addToBucketSQL = `
-INSERT INTO weir.buckets AS b (exporter, mode, meter, customer, hour, events, value, last_at, last_value)
-VALUES ($1, $2, $3, $4, $5, $6, $7::numeric, $8, $9::numeric)
-    ON CONFLICT (exporter, mode, meter, customer, hour) DO UPDATE
-   SET events = b.events + excluded.events,
-       value = b.value + excluded.value,
-       last_at = excluded.last_at,
-       last_value = excluded.last_value,
-       updated_at = clock_timestamp()
- WHERE b.events = $10
-   AND b.value = $11::numeric`
 
 const resolveSQL = `
 UPDATE weir.drifts
@@ -32,80 +16,20 @@ UPDATE weir.drifts
  WHERE ` + keySQL + `
    AND resolved_at IS NULL`
 
-// errChanged rolls a confirmation back: the bucket no longer holds what was compared. The next round compares it again.
-var errChanged = errors.New("the bucket has changed since it was compared")
-
-// confirm confirms the items of a bucket that agrees, one portion a transaction. Each database's weir.buckets has only what
-// is confirmed in that database. So after a crash between two portions or databases the total is the same, and the
-// remaining items are compared again.
-//
-// ORDER: an item that a twin stands for is confirmed after all others. A confirmed twin then proves that a bucket has the value.
+// confirm confirms the items of a bucket that agrees, and resolves its drift.
 func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int, err error) {
 	var refused machine.RowErrors
-	for _, repeats := range []bool{false, true} {
-		if repeats && len(refused) > 0 {
-			break
-		}
-		for _, p := range f.bucket.portions() {
-			shares := slices.DeleteFunc(slices.Clone(p.shares), func(s share) bool { return s.repeats != repeats })
-			if len(shares) == 0 {
-				continue
-			}
-			n, err := p.in.confirmShares(ctx, f, shares)
-			confirmed += n
-			r.metrics.confirmed.Add(float64(n))
-			if errors.Is(err, errChanged) {
-				return confirmed, nil
-			}
-			if refused.Keep(err) != nil {
-				return confirmed, fmt.Errorf("confirm the usage of %s on meter %s at %s: %w", f.Customer, f.Meter, f.Hour.Format(time.RFC3339), p.in.Wrap(err))
-			}
-		}
+	confirmed, err = f.bucket.sites.confirmAll(ctx, []*bucket{f.bucket})
+	if errors.Is(err, errChanged) {
+		return confirmed, nil
+	}
+	if refused.Keep(err) != nil {
+		return confirmed, fmt.Errorf("confirm its usage: %w", err)
 	}
 	return confirmed, refused.Or(f.bucket.sites.each(func(d *site) error {
 		_, err := d.DB.Exec(ctx, resolveSQL, r.args(f.Key)...)
 		return machine.Wrap("resolve drift", err)
 	}))
-}
-
-// confirmShares confirms items, and adds them to the database's part of the bucket.
-func (r *site) confirmShares(ctx context.Context, f *Comparison, shares []share) (confirmed int, err error) {
-	known := f.bucket.parts[r.Label]
-	var changed error
-	confirm := func(tx machine.DB, shares []share) (int, error) {
-		claims := make([]machine.Ref, len(shares))
-		for i, s := range shares {
-			claims[i] = s.Ref
-		}
-		ids, err := machine.NewStore(tx, machine.DefaultPolicy()).ConfirmEach(ctx, claims)
-		if err != nil || len(claims) == 0 {
-			return 0, cmp.Or(changed, err) // a change ends Apart, since it is no row's fault
-		}
-		// Another round has confirmed some of the items, or a report has rejected one.
-		if len(ids) != len(claims) {
-			changed = errChanged
-			return 0, changed
-		}
-		next := tally(known, shares)
-		lastAt, lastValue := latest(next, f.Found)
-		tag, err := tx.Exec(ctx, addToBucketSQL, r.args(f.Key, next.Events-known.Events,
-			next.Sum.Sub(known.Sum), lastAt, lastValue, known.Events, known.Sum)...)
-		if err != nil {
-			return 0, fmt.Errorf("add to the bucket: %w", err)
-		}
-		if tag.RowsAffected() != 1 {
-			changed = errChanged
-			return 0, changed
-		}
-		known = next
-		return len(ids), nil
-	}
-	parts, err := machine.Apart(ctx, r.DB, shares, func(s share) int64 { return s.ID }, confirm)
-	for _, n := range parts {
-		confirmed += n
-	}
-	f.bucket.parts[r.Label] = known
-	return confirmed, err
 }
 
 // A bucket that differs is compared again after a delay that doubles, up to a day.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -136,7 +137,7 @@ func (r *pass) sample(ctx context.Context, w *Watch) error {
 		return nil
 	}
 	var busy []*handed
-	requests := max(1, int(float64(r.config.Allowance)/defaultAllowance*r.config.Interval.Hours()*4))
+	requests := max(1, int(float64(r.allowance().Floor())/allowance.Least*r.config.Interval.Hours()*4))
 	eager := false
 	for _, h := range list {
 		if h.shadow {
@@ -155,6 +156,9 @@ func (r *pass) sample(ctx context.Context, w *Watch) error {
 	left, err := r.Lender().Left(ctx)
 	if requests = min(requests, left, len(list)); requests == 0 {
 		return cmp.Or(err, errors.New("reconcile.read_allowance is used up"))
+	}
+	if spare, err := r.allowance().Burst(ctx); !eager && spare == 0 { // periods and invoices need the rest
+		return err
 	}
 	slices.SortFunc(list, func(a, b *handed) int { return cmp.Compare(a.place, b.place) })
 	next := max(0, slices.IndexFunc(list, func(h *handed) bool { return h.place > w.Turn }))

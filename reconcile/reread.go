@@ -9,12 +9,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// reread completes buckets after the provider was asked. It marks what isn't settled, and takes the items that a twin
-// stands for out of their sums and doubts.
+// reread completes buckets after the provider was asked.
 func (all sites) reread(ctx context.Context, buckets map[Key]*bucket) error {
 	if err := all.each(func(d *site) error { return d.markUnsettled(ctx, buckets) }); err != nil {
 		return err
 	}
+	return all.findTwins(ctx, buckets)
+}
+
+// findTwins takes the items that a twin stands for out of the buckets' sums and doubts.
+func (all sites) findTwins(ctx context.Context, buckets map[Key]*bucket) error {
 	var siblings []*ledger.Sibling
 	for _, b := range buckets {
 		if len(b.sites) < 2 {

@@ -102,8 +102,9 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 	return min(taken.Wait, r.config.Interval), err
 }
 
-// half returns half of the budget. An odd request goes to each half in turn.
-func (r *pass) half() int { return (r.budget + int(r.number%2)) / 2 }
+// half returns half of the budget. An odd request goes to each half in turn. The turns shift every 17 rounds, since a
+// slow pace may give only every second round a request.
+func (r *pass) half() int { return (r.budget + int((r.number+r.number/17)%2)) / 2 }
 
 // round polls for error reports, and compares as many buckets as the budget allows, those that have waited longest
 // first.

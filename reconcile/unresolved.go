@@ -68,7 +68,11 @@ func (all sites) addDueDrifts(ctx context.Context, s scope, buckets map[Key]*buc
 	return skip, all.drifted(ctx, s, func(d drift) {
 		if !d.rests {
 			b := at(buckets, d.Key)
-			b.oldest = d.checked // buckets that were never compared come first
+			// Buckets that were never compared come first, unless there are so many that they never all will be.
+			b.oldest = d.checked
+			if d.overdue() {
+				b.oldest = time.Unix(2, d.checked.Unix()) // after the sample, and still in order
+			}
 			b.drifted = true
 		}
 		skip[d.Key] = buckets[d.Key] == nil || !buckets[d.Key].drifted
@@ -82,6 +86,9 @@ type drift struct {
 	checked time.Time // when it was last compared
 	rests   bool      // it isn't due yet
 }
+
+// overdue reports whether a drift has waited longer than any rests. No invoice confirms its hour until it is resolved.
+func (d drift) overdue() bool { return d.in.now.Sub(d.checked) > sampleAfter }
 
 const driftedSQL = `
 SELECT mode, meter, customer, hour, checked_at, next_check_at > clock_timestamp()

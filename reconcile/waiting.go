@@ -75,6 +75,9 @@ func (r *pass) choose(ctx context.Context) (requests []request, candidates map[K
 	if err := r.each(func(d *site) error { return d.waiting(ctx, s, past.Items, r.budget, candidates, items) }); err != nil {
 		return nil, nil, err
 	}
+	if err := r.hurry(ctx, past.Items, candidates, items); err != nil {
+		return nil, nil, err
+	}
 	skip, err := r.addDueDrifts(ctx, s, candidates)
 	if err != nil {
 		return nil, nil, err

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // invoiceRounds is how many reconcile.interval lie between two comparisons of a lane's invoices.
@@ -28,7 +29,7 @@ type invoiceKeepers struct {
 	lines, incomplete *prometheus.GaugeVec
 }
 
-func (w *work) invoiceKeepers() *invoiceKeepers {
+func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *invoiceKeepers {
 	k := &invoiceKeepers{
 		work: w,
 		lines: w.metrics.Gauge("invoice_lines",
@@ -43,9 +44,14 @@ func (w *work) invoiceKeepers() *invoiceKeepers {
 		return k
 	}
 	for _, l := range w.accounts.lanes {
+		var confirming *reconcile.Reconciler
+		if c.Confirms(l.name) {
+			confirming = reconcilers[l.name]
+		}
 		k.keepers = append(k.keepers, &invoice.Keeper{
 			DB: w.Pool, Databases: lanes.Invoiced(w.with.All), Lane: l.name, Records: l.Records, Feed: l.Records.InvoiceFeed,
 			Reads:        lanes.Lender(c, w.Pool, l.name),
+			Reconciler:   confirming,
 			Interval:     invoiceRounds * c.Reconcile.Interval,
 			CarryForward: lanes.CarriedForward(c, l.name),
 		})

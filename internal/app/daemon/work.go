@@ -68,7 +68,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w.countUsage(recorder)
 	w.follow(subscribed)
 	old := w.remover()
-	invoices := w.invoiceKeepers()
+	invoices := w.invoiceKeepers(reconcilers)
 	recorder.Problems = func() []health.Problem {
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}

@@ -38,7 +38,7 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 			return err
 		}})
 	}
-	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane)}
+	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane).ForPeriods()}
 	switch records := records.(type) {
 	case interface{ Subscriptions() periods.Provider }:
 		l.Provider = records.Subscriptions()

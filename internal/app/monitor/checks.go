@@ -26,6 +26,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"Levels", checkSharedLevels},
 		{"Subscriptions", checkSubscriptions},
 		{"Accepted items", checkUnconfirmable},
+		{"Verification", checkVerification},
 		{"Unused slots", checkSlots},
 	}, in.Checks...))
 }

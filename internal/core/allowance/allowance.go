@@ -1,8 +1,7 @@
 // Package allowance limits the requests with which relays read from a provider.
 //
 // A lane has one allowance for any 30 days, for all relays together. weir.reconcilers has what was spent on each day.
-// Rounds pace themselves so that what is left would last another 30 days. Old items may use it in a burst, and the
-// readers of invoices and billing periods borrow from it.
+// Each reader leaves a reserve for the more important ones: billing periods come first, then invoices, then sums.
 package allowance
 
 import (
@@ -15,10 +14,19 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Least is what Stripe gives any account in 30 days, and LeastPerHour the pace that fits it.
+// Least is what Stripe gives any account in 30 days, and LeastPerHour the pace that fits it. PerPayment is what it
+// gives for each transaction.
 const (
 	Least        = 10_000
 	LeastPerHour = 12
+	PerPayment   = 500
+)
+
+// What each reader leaves of the allowance, in percent. Periods may use all of it.
+const (
+	afterInvoices = 20
+	afterRounds   = 25
+	afterBursts   = 30
 )
 
 // Allowance is that of one lane.
@@ -26,11 +34,11 @@ type Allowance struct {
 	DB      machine.DB // the first of the databases that bill to the account
 	Lane    string
 	PerHour int // the fastest pace of the rounds
-	Total   int // 0: in proportion to PerHour
+	Total   int // 0: two fifths of the provider's allotment, and at least Floor
 }
 
-// Limit returns how many requests any 30 days may have.
-func (a Allowance) Limit() int { return cmp.Or(a.Total, a.PerHour*Least/LeastPerHour) }
+// Floor returns how many requests any 30 days may have, whatever the provider's allotment.
+func (a Allowance) Floor() int { return cmp.Or(a.Total, a.PerHour*Least/LeastPerHour) }
 
 // recentSQL has the days of r, a row of weir.reconcilers, that count towards the allowance.
 const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests)
@@ -59,18 +67,27 @@ func (a Allowance) Spend(ctx context.Context, requests, paced int) error {
 	return machine.Wrap("deduct requests", err)
 }
 
-// leftSQL is what is left of $2 requests.
-const leftSQL = `greatest(0, $2::bigint - ` + spentSQL + `)`
+// limitSQL is how many requests any 30 days may have: $2, or more if it follows the allotment ($3).
+const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END)`
+
+// leftSQL is what is left above a reserve of $4 percent.
+const leftSQL = `greatest(0, greatest(1, ` + limitSQL + ` * (100 - $4::integer) / 100) - ` + spentSQL + `)`
+
+// paceSQL is how many requests an hour the rounds get: at most $5, and so that they near three fifths of the allowance
+// only in 30 days. While invoices confirm the items, and no setting asks for more ($8), they take an eighth of the
+// allotment. All readers together then use less than half of even the least one.
+const paceSQL = `least($5::float8,
+       greatest(0, ` + limitSQL + ` * 0.6 - ` + spentSQL + `) / 720,
+       CASE WHEN $8 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with
-// a full one. It refills at $3 an hour, or so that what is left lasts for 30 days. The first round gets at least $4.
+// a full one. The first round gets at least $6.
 const roundSQL = `
 UPDATE weir.reconcilers r
-   SET owner = $5,
+   SET owner = $7,
        passes = passes + 1,
-       reads = greatest(CASE WHEN passes = 0 THEN $4::float8 ELSE 0 END,
-                        least($3::float8, reads + least($3, ` + leftSQL + ` / 720.0)
-                                                  * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
+       reads = greatest(CASE WHEN passes = 0 THEN $6::float8 ELSE 0 END,
+                        least($5::float8, reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
  WHERE exporter = $1
 RETURNING passes, least(floor(reads), ` + leftSQL + `, 1000000)::integer`
@@ -78,32 +95,38 @@ RETURNING passes, least(floor(reads), ` + leftSQL + `, 1000000)::integer`
 // Round records that owner has the turn for a round. It returns the round's number, and how many requests it may make.
 func (a Allowance) Round(ctx context.Context, owner string, every time.Duration) (number int64, budget int, err error) {
 	pace := float64(a.PerHour)
-	err = fetch.Rows(ctx, a.DB, "start a round", roundSQL, a.Lane, a.Limit(), pace, max(1, pace*every.Hours()), owner).
-		One(&number, &budget)
+	samples := a.Total == 0 && a.PerHour == LeastPerHour
+	err = fetch.Rows(ctx, a.DB, "start a round", roundSQL, a.Lane, a.Floor(), a.Total == 0, afterRounds,
+		pace, max(1, pace*every.Hours()), owner, samples).One(&number, &budget)
 	return number, budget, err
 }
 
-// Burst returns how many requests old items may take. It leaves a tenth of the allowance, so that rounds go on.
-func (a Allowance) Burst(ctx context.Context) (int, error) { return a.left(ctx, a.Limit()/10) }
+// Burst returns how many requests old items may take at once.
+func (a Allowance) Burst(ctx context.Context) (int, error) { return a.left(ctx, afterBursts) }
 
 func (a Allowance) left(ctx context.Context, reserve int) (int, error) {
 	const sql = `SELECT ` + leftSQL + ` FROM weir.reconcilers r WHERE exporter = $1`
-	return fetch.Value[int](ctx, a.DB, "read the allowance", sql, a.Lane, a.Limit()-reserve)
+	return fetch.Value[int](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0, reserve)
 }
 
 // Lender lends an allowance to other readers of the same account.
-type Lender struct{ of Allowance }
+type Lender struct {
+	of      Allowance
+	reserve int
+}
 
-// Lender returns the allowance's lender.
-func (a Allowance) Lender() Lender { return Lender{of: a} }
+// Lender returns the lender for invoices.
+func (a Allowance) Lender() Lender { return Lender{of: a, reserve: afterInvoices} }
 
-// Left returns how many requests others may make. It leaves a fifth of the allowance, rounded up, so that old items are
-// still sent and rounds go on. Afterwards the lane has a row in weir.reconcilers.
+// ForPeriods returns the lender for billing periods, which leaves no reserve.
+func (l Lender) ForPeriods() Lender { return Lender{of: l.of} }
+
+// Left returns how many requests may be made. Afterwards the lane has a row in weir.reconcilers.
 func (l Lender) Left(ctx context.Context) (int, error) {
 	if err := (turn.Task{DB: l.of.DB, Column: turn.Sums, Key: l.of.Lane}).Enrol(ctx); err != nil {
 		return 0, machine.Wrap("read the allowance", err)
 	}
-	return l.of.left(ctx, (l.of.Limit()+4)/5)
+	return l.of.left(ctx, l.reserve)
 }
 
 // Spend deducts requests that were made.

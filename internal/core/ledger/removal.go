@@ -11,16 +11,18 @@ import (
 )
 
 // removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
-// of three times is one:
+// of four times is one:
 //   - The latest removal.
 //   - The oldest confirmation that is left, since items are removed by that time. The day allows for a pass of
 //     retention that is under way. Looking only at the first items can make this time later, which is safe.
+//   - The latest confirmation that was removed. It is a month earlier where invoices confirm all items on one day.
 //   - The latest hour with confirmed usage, which weir.buckets keeps for $2 seconds.
 const removedSQL = `
 SELECT least(at,
              (SELECT min(confirmed_at) + interval '1 day'
                 FROM (SELECT confirmed_at FROM weir.deliveries
                        WHERE exporter = $1 AND confirmed_at IS NOT NULL ORDER BY id LIMIT 1000) oldest),
+             (SELECT max((confirmed ->> $1::text)::timestamptz) + interval '1 day' FROM weir.removals),
              (SELECT greatest(max(hour), now() - $2 * interval '1 second') FROM weir.buckets WHERE exporter = $1))
   FROM coalesce((SELECT max(removed_at) FROM weir.removed_items WHERE exporter = $1),
                 (SELECT now() FROM weir.removals WHERE removed ? $1::text LIMIT 1)) AS at

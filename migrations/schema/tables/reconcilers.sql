@@ -16,6 +16,7 @@ CREATE TABLE weir.reconcilers (
     invoices_progress jsonb,                                                 -- where the next round continues
     lost_until        timestamptz,                                           -- the gaps of weir.home that had ended by then are compared
     lost_after        text[],                                                -- in the next gap, the meter and customer that were compared last
+    allotment         bigint,                                                -- the reads that the provider allows in 30 days, by its invoices
 
     CONSTRAINT reconcilers_pkey PRIMARY KEY (exporter),
     CONSTRAINT reconcilers_reads_check CHECK (reads >= 0::double precision)

@@ -8,6 +8,7 @@ CREATE TABLE weir.removals (
     -- {exporter: time}: the latest acceptance of an item that was removed without a confirmation. No bucket holds its
     -- value, so weir's sums up to then may be too low. Each removal takes this over from the rows that it deletes.
     unconfirmed jsonb,
+    confirmed   jsonb,                                                       -- likewise, the latest confirmation of a removed item
 
     CONSTRAINT removals_pkey PRIMARY KEY (id)
 );

@@ -1,0 +1,74 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// arrears is what a lane's verification is behind with. Items that wait for their invoice are no arrears.
+type arrears struct {
+	Lane     string
+	Cause    string     // why the latest round of invoices was incomplete
+	Invoices *time.Time // when they were last compared, if rounds have failed for a day since
+	Sums     *time.Time // since when an item waits, if that is a week and invoices were never compared
+	Proofs   *time.Time // since when the items of a line are due, if rounds have left them for a day
+}
+
+const arrearsSQL = `
+SELECT exporter, coalesce(invoices_problem, ''),
+       CASE WHEN invoices_problem IS NOT NULL AND invoices_at < least(invoices_next_at, now()) - interval '26 hours'
+            THEN invoices_at END,
+       (SELECT min(oldest)
+          FROM (SELECT * FROM weir.awaiting ORDER BY id LIMIT 1000) a
+         WHERE r.invoices_at IS NULL
+           AND r.reads < 1
+           AND a.exporter = r.exporter
+           AND a.meter <> ''
+           AND a.oldest < r.reads_at - interval '7 days'),
+       (SELECT min(prove_at)
+          FROM weir.invoice_lines l
+         WHERE (l.exporter, l.mode) = (r.exporter, r.invoices_progress ->> 'mode')
+           AND NOT unsettled
+           AND prove_at < r.invoices_at - interval '26 hours')
+  FROM weir.reconcilers r
+ ORDER BY 1`
+
+// checkVerification looks for lanes whose invoices or items aren't verified in time.
+func checkVerification(ctx context.Context, in *Inspection) error {
+	if !in.Settings.First() { // its relays verify for all databases
+		return nil
+	}
+	all, err := fetch.Structs[arrears](ctx, in.DB, "read what isn't verified", arrearsSQL)
+	if pgerr.Missing(err) { // a relay that doesn't reconcile need not read them
+		return nil
+	}
+	for _, a := range all {
+		add := func(code string, since *time.Time, fix, text string) {
+			p := in.Add(code, health.Warn, fix, "lane %s: %s since %s", a.Lane, text, since.UTC().Format(time.RFC3339))
+			p.Lane = a.Lane
+			p.Since = since
+			p.Cause = a.Cause
+		}
+		switch {
+		case in.Settings.Lanes[a.Lane] == nil:
+		case a.Invoices != nil:
+			add("unverified.invoices_behind", a.Invoices,
+				"remove the cause; if requests are lacking, raise reconcile.read_allowance",
+				"a wrong bill may go unnoticed, as its invoices haven't all been compared")
+		case !in.Settings.Confirms(a.Lane):
+		case a.Sums != nil:
+			add("unverified.sums_behind", a.Sums,
+				"let weir read the invoices, or raise reconcile.requests_per_hour and reconcile.read_allowance",
+				"no invoices are compared, and hourly sums don't keep up: items have waited for confirmation")
+		case a.Proofs != nil:
+			add("unverified.confirmation_behind", a.Proofs,
+				"run weir migrate roles, upgrade all relays, and keep one running until it has caught up",
+				"the items of finalized invoices have waited for confirmation")
+		}
+	}
+	return err
+}

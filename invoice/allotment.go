@@ -1,0 +1,32 @@
+package invoice
+
+import (
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/allowance"
+)
+
+const (
+	// paidFor is how long a paid invoice counts. It bridges a month of 31 days.
+	paidFor = 32 * 24 * time.Hour
+	// leastVisited is the least number of customers for whom a provider without an allotment is given one.
+	leastVisited = 500
+)
+
+// allotment returns how many reads the provider allows the account in 30 days, as far as its invoices show. It forgets
+// those that no longer count. A provider that is asked customer by customer has no such rule, so each customer counts.
+func (p *Position) allotment(feed Feed, now time.Time) int {
+	if _, visits := feed.(*visitor); visits {
+		return allowance.PerPayment * max(leastVisited, len(p.Visits))
+	}
+	payments := 0
+	oldest := now.Add(-paidFor).UTC().Format(time.DateOnly)
+	for day, n := range p.Paid {
+		if day > oldest {
+			payments += n
+		} else {
+			delete(p.Paid, day)
+		}
+	}
+	return allowance.PerPayment * payments
+}

@@ -1,0 +1,157 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/machine"
+)
+
+// errChanged rolls a confirmation back: a bucket no longer holds what was compared. A later round compares it again.
+var errChanged = errors.New("the bucket has changed since it was compared")
+
+// confirmAll confirms the items of buckets, one portion a transaction. Each database's weir.buckets has only what is
+// confirmed in that database. So after a crash between two portions or databases the total is the same.
+//
+// ORDER: an item that a twin stands for is confirmed after all others. A confirmed twin then proves that a bucket has
+// the value.
+//
+// Errors: errChanged; machine.RowErrors, after the other items are confirmed.
+func (all sites) confirmAll(ctx context.Context, buckets []*bucket) (confirmed int, err error) {
+	for _, repeats := range []bool{false, true} {
+		shares := map[*site][]share{}
+		for _, b := range buckets {
+			for _, s := range b.shares {
+				if s.repeats == repeats {
+					shares[s.in] = append(shares[s.in], s)
+				}
+			}
+		}
+		var refused machine.RowErrors
+		for _, d := range all {
+			for some := range slices.Chunk(shares[d], portionSize) {
+				n, err := d.confirmShares(ctx, some)
+				confirmed += n
+				d.metrics.confirmed.Add(float64(n))
+				if refused.Keep(err) != nil {
+					return confirmed, d.Wrap(err)
+				}
+			}
+		}
+		if len(refused) > 0 {
+			return confirmed, refused
+		}
+	}
+	return confirmed, nil
+}
+
+// confirmShares confirms items, and adds them to the database's parts of their buckets.
+func (r *site) confirmShares(ctx context.Context, shares []share) (confirmed int, err error) {
+	var changed error
+	confirm := func(tx machine.DB, shares []share) (int, error) {
+		claims := make([]machine.Ref, len(shares))
+		for i, s := range shares {
+			claims[i] = s.Ref
+		}
+		ids, err := machine.NewStore(tx, machine.DefaultPolicy()).ConfirmEach(ctx, claims)
+		if err != nil || len(claims) == 0 {
+			return 0, cmp.Or(changed, err) // a change ends Apart, since it is no row's fault
+		}
+		err = errChanged // another round has confirmed some of the items, or a report has rejected one
+		if len(ids) == len(claims) {
+			err = r.addShares(ctx, tx, shares)
+		}
+		if errors.Is(err, errChanged) {
+			changed = err
+		}
+		return len(ids), err
+	}
+	parts, err := machine.Apart(ctx, r.DB, shares, func(s share) int64 { return s.ID }, confirm)
+	for _, n := range parts {
+		confirmed += n
+	}
+	return confirmed, err
+}
+
+func (r *site) addShares(ctx context.Context, tx machine.DB, shares []share) error {
+	next := map[*bucket]ledger.Total{}
+	for i, s := range shares {
+		total, begun := next[s.of]
+		if !begun {
+			total = s.of.parts[r.Label]
+		}
+		next[s.of] = tally(total, shares[i:i+1])
+	}
+	var gains []gain
+	for b, total := range next {
+		known := b.parts[r.Label]
+		g := gain{Key: b.Key, Known: known, Events: total.Events - known.Events, Value: total.Sum.Sub(known.Sum)}
+		g.LastAt, g.LastValue = latest(total, b.found)
+		gains = append(gains, g)
+	}
+	if err := r.addToBuckets(ctx, tx, gains...); err != nil {
+		return err
+	}
+	for b, total := range next {
+		b.parts[r.Label] = total
+	}
+	return nil
+}
+
+// gain is what is added to a database's part of a bucket.
+type gain struct {
+	Key
+	Known     ledger.Total    `json:"known"` // what the part held when it was compared
+	Events    int64           `json:"events"`
+	Value     decimal.Decimal `json:"value"`
+	LastAt    *time.Time      `json:"last_at"`
+	LastValue *string         `json:"last_value"`
+}
+
+// addToBucketsSQL returns how many of the buckets still held what was compared.
+const addToBucketsSQL = `
+WITH gains AS (
+    SELECT *
+      FROM jsonb_to_recordset($2::text::jsonb) AS g (mode text, meter text, customer text, hour timestamptz,
+               events bigint, value numeric, last_at timestamptz, last_value numeric, known jsonb)
+), added AS (
+    INSERT INTO weir.buckets AS b (exporter, mode, meter, customer, hour, events, value, last_at, last_value)
+    SELECT $1, mode, meter, customer, hour, events, value, last_at, last_value
+      FROM gains
+     ORDER BY 2, 3, 4, 5
+        ON CONFLICT (exporter, mode, meter, customer, hour) DO UPDATE
+       SET events = b.events + excluded.events,
+           value = b.value + excluded.value,
+           last_at = excluded.last_at,
+           last_value = excluded.last_value,
+           updated_at = clock_timestamp()
+ RETURNING mode, meter, customer, hour, events, value
+)
+SELECT count(*)
+  FROM (TABLE added
+        INTERSECT
+        SELECT mode, meter, customer, hour, events + (known ->> 'Events')::bigint, value + (known ->> 'Sum')::numeric
+          FROM gains) AS expected`
+
+// addToBuckets returns errChanged if a bucket has changed, and tx must then be rolled back. So of two rounds at the same
+// time, only one succeeds.
+func (r *site) addToBuckets(ctx context.Context, tx machine.DB, gains ...gain) error {
+	text, err := json.Marshal(gains)
+	if err != nil {
+		return fmt.Errorf("add to the bucket: %w", err)
+	}
+	unchanged, err := fetch.Value[int](ctx, tx, "add to the bucket", addToBucketsSQL, r.config.Exporter, string(text))
+	if err == nil && unchanged != len(gains) {
+		return errChanged
+	}
+	return err
+}

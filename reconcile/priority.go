@@ -1,0 +1,114 @@
+package reconcile
+
+import (
+	"context"
+	"encoding/json"
+	"math/rand/v2"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+)
+
+// Where the requests don't suffice for all hours, invoices confirm most items. The hours that have waited longest are
+// then the least useful to compare, so others come before them.
+
+// stretch is some hours of a series.
+type stretch struct {
+	Mode, Meter, Customer string
+	From, To              time.Time
+}
+
+// unexplainedSQL returns the lines of invoices with a difference that weir's items don't explain.
+const unexplainedSQL = `
+SELECT mode, meter, name, date_trunc('hour', period_start, 'UTC'), period_end
+  FROM weir.invoice_lines,
+       jsonb_array_elements_text(coalesce(result -> 'aliases', '[]') || to_jsonb(customer)) AS name
+ WHERE unsettled
+   AND exporter = $1
+   AND result @? '$.causes[*].code ? (@ == "more_at_provider" || @ == "less_at_provider")'
+ LIMIT 1000`
+
+// sampleSQL returns what one request covers of $2 series with recent usage.
+const sampleSQL = `
+SELECT mode, meter, customer, max(hour) - ($4::integer - 1) * interval '1 hour', max(hour) + interval '1 hour'
+  FROM (SELECT * FROM weir.awaiting ORDER BY id DESC LIMIT $5) a
+ WHERE exporter = $1
+   AND meter <> ''
+   AND hour < $3
+ GROUP BY 1, 2, 3
+ ORDER BY random()
+ LIMIT $2`
+
+const stretchesSQL = `
+SELECT e.*
+  FROM jsonb_to_recordset($6::text::jsonb)
+           AS s ("Mode" text, "Meter" text, "Customer" text, "From" timestamptz, "To" timestamptz),
+       LATERAL (SELECT mode, meter, customer, hour, sum(cardinality(items))
+                  FROM weir.awaiting a
+                 WHERE (a.mode, a.meter, a.customer) = (s."Mode", s."Meter", s."Customer")
+                   AND a.hour >= s."From"
+                   AND a.hour < s."To"
+                   AND ` + comparableSQL + `
+                 GROUP BY 1, 2, 3, 4) e
+ LIMIT $7`
+
+const (
+	// sampleAfter is how long a bucket must have waited before half of the requests go to a sample of recent usage.
+	sampleAfter = 24 * time.Hour
+	// sampleAmong is how many of the latest entries a sample is drawn from.
+	sampleAmong = 50_000
+)
+
+// hurry makes the first candidates of the hours of lines that differ, and the next ones of a sample.
+func (r *pass) hurry(ctx context.Context, removed time.Time, candidates map[Key]*bucket, items map[Key]int64) error {
+	if len(candidates) <= r.budget {
+		return nil
+	}
+	lines, err := fetch.Structs[stretch](ctx, r.keeper(), "read invoice lines", unexplainedSQL, r.config.Exporter)
+	if err != nil && !pgerr.Missing(err) {
+		return err
+	}
+	sample, err := r.drawSample(ctx, candidates)
+	if err != nil {
+		return err
+	}
+	for rank, stretches := range [][]stretch{lines, sample} {
+		if len(stretches) == 0 {
+			continue
+		}
+		text, err := json.Marshal(stretches)
+		if err != nil {
+			return err
+		}
+		err = r.each(func(d *site) error {
+			var k Key
+			var n int64
+			rows := fetch.Rows(ctx, d.DB, "read waiting buckets", stretchesSQL, r.config.Exporter, r.warnedMeters(),
+				r.over(), removed, r.config.Keep.Seconds(), string(text), min(r.budget*MaxHours, r.config.MaxItems))
+			return rows.Each([]any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &n}, func() error {
+				k.Hour = k.Hour.UTC()
+				at(candidates, k).waitsSince(time.Unix(int64(rank+1), 0)) // after the items in doubt
+				items[k] = max(items[k], n)
+				return nil
+			})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// drawSample returns recent usage of one database, if the candidates show that not all hours get compared in time.
+func (r *pass) drawSample(ctx context.Context, candidates map[Key]*bucket) ([]stretch, error) {
+	d := r.sites[rand.IntN(len(r.sites))]
+	for _, b := range candidates {
+		if d.now.Sub(b.oldest) > sampleAfter {
+			found, err := fetch.Structs[stretch](ctx, d.DB, "draw a sample",
+				sampleSQL, r.config.Exporter, r.half(), r.over(), MaxHours, sampleAmong)
+			return found, d.Wrap(err)
+		}
+	}
+	return nil, nil
+}
