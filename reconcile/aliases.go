@@ -19,7 +19,7 @@ func (all sites) deductAliases(ctx context.Context, a response, covered map[Key]
 	others := map[Key]*bucket{}
 	sharing := map[*bucket][]*bucket{}
 	for _, k := range keysIn(covered, a.request) {
-		if b := covered[k]; !b.inFlight && (!same(b.expected().Numbers(b.formula)[0], b.found) || len(b.doubts) > 0) {
+		if b := covered[k]; !b.inFlight && (!b.is(b.found) || len(b.doubts) > 0) {
 			for _, name := range names {
 				k.Customer = name
 				sharing[b] = append(sharing[b], at(others, k))
@@ -56,6 +56,7 @@ func (b *bucket) deduct(others []*bucket) {
 		b.inFlight = b.inFlight || o.inFlight || len(o.doubts) > 0
 		if sent := o.expected(); !sent.Empty() {
 			b.shared = true
+			b.aliasedEvents += sent.Events
 			b.aliased = b.aliased.Add(sent.Numbers(b.formula)[0])
 		}
 	}

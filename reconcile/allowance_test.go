@@ -46,7 +46,7 @@ func TestRoundsSpendAhead(t *testing.T) {
 // Bursts and rounds share one allowance, across restarts. A request counts for 30 days.
 func TestOneAllowanceForThirtyDays(t *testing.T) {
 	r := newRig(t, sandbox.Config{})
-	r.config.Allowance = 10
+	r.config.Allowance = 20
 	spent := func() int64 {
 		return r.count(`SELECT sum(value::bigint)::bigint FROM weir.reconcilers, jsonb_each_text(spent)`)
 	}
@@ -77,14 +77,14 @@ func TestOneAllowanceForThirtyDays(t *testing.T) {
 		r.accept(ids)
 	}
 	burst(6, 6)
-	burst(6, 3) // a tenth is left to the rounds
+	burst(12, 8) // three tenths are left, and the rounds leave a quarter to invoices and periods
 	r.round()
 	r.round()
-	if n := r.count(`SELECT count(*) FROM weir.deliveries WHERE state = 'confirmed'`); n != 1 || spent() != 10 {
-		t.Errorf("rounds have confirmed %d items, and %d requests are spent; want 1 and 10", n, spent())
+	if n := r.count(`SELECT count(*) FROM weir.deliveries WHERE state = 'confirmed'`); n != 1 || spent() != 15 {
+		t.Errorf("rounds have confirmed %d items, and %d requests are spent; want 1 and 15", n, spent())
 	}
 	age := func(days int) {
-		r.db.Exec(t, `UPDATE weir.reconcilers SET spent = jsonb_build_object((now() AT TIME ZONE 'UTC')::date - $1::integer, 10)`, days)
+		r.db.Exec(t, `UPDATE weir.reconcilers SET spent = jsonb_build_object((now() AT TIME ZONE 'UTC')::date - $1::integer, 20)`, days)
 	}
 	age(29)
 	burst(1, 0)

@@ -24,6 +24,9 @@ func (b *oldBucket) judge(formula Formula, found decimal.Decimal) (v Verdict, wh
 		return CannotTell, fmt.Sprintf("the provider has %s, and its meter keeps only one event of the hour", found), b.moving
 	}
 	expected := numbers[0]
+	size := expected.Abs().Add(old.sum.Abs()).Add(open.sum.Abs())
+	found = sharpen(found, blur(b.counted.Events+int64(old.n+open.n), size),
+		expected, expected.Add(old.sum), expected.Add(open.sum), expected.Add(old.sum).Add(open.sum))
 	surplus := found.Sub(expected)
 	if same(expected, found) {
 		surplus = decimal.Zero

@@ -112,6 +112,8 @@ type bucket struct {
 	doubts    []UncertainItem         // uncertain items
 	reported  []UncertainItem         // uncertain items that the sum needn't decide: an error report names them, or they have a twin
 	refused   []UncertainItem         // rejected items, for an explanation
+
+	aliasedEvents int64 // how many events aliased has
 }
 
 // add adds an accepted item: usage, or the cancellation of usage.

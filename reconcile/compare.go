@@ -80,6 +80,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 	if report.Comparisons, err = all.examine(ctx, buckets, responses, whole); err != nil {
 		return nil, err
 	}
+	report.Requests += all.further
 	if q.Uncertain {
 		report.Comparisons = slices.DeleteFunc(report.Comparisons, func(f Comparison) bool { return len(f.Doubts) == 0 })
 		return report.withDeprecated(), asking
@@ -207,6 +208,9 @@ func (r *pass) examine(ctx context.Context, buckets map[Key]*bucket, responses [
 				covered[k] = at(buckets, k)
 				covered[k].answer = answer{formula: a.meter.Formula, found: found, refusal: a.err}
 			}
+		}
+		if err := r.tryOtherMeters(ctx, a, covered); err != nil {
+			return nil, err
 		}
 	}
 	err := r.drifted(ctx, scope{among: covered}, func(d drift) {
@@ -369,6 +373,8 @@ func (e *Examination) withDeprecated() *Examination {
 // conclude confirms or records what so many requests have found. It returns how many more it has made.
 func (r *pass) conclude(ctx context.Context, findings []Comparison, made int) (searches int, err error) {
 	if searches, err = r.weighLosses(ctx, findings); err == nil {
+		searches += r.further
+		r.further = 0
 		err = r.spend(ctx, searches)
 	}
 	if err != nil {

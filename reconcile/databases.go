@@ -31,8 +31,9 @@ type sites []*site
 type pass struct {
 	*Reconciler
 	sites
-	number int64 // of a round
-	budget int   // the requests that a round has left
+	number  int64 // of a round
+	budget  int   // the requests that a round has left
+	further int   // requests that examine has made, and that aren't counted yet
 }
 
 // own returns the database of Config.DB, without asking it anything.

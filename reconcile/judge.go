@@ -18,6 +18,7 @@ import (
 // It trusts the provider's word: what it accepted is counted, unless it has reported otherwise since. So whatever the
 // sum has beyond the accepted items must come from uncertain ones.
 func judge(b *bucket, formula Formula, found decimal.Decimal) Comparison {
+	found = b.sharpen(formula, found)
 	sent := b.expected()
 	numbers := sent.Numbers(formula)
 	f := Comparison{

@@ -16,10 +16,14 @@ UPDATE weir.drifts
  WHERE ` + keySQL + `
    AND resolved_at IS NULL`
 
+// unlistHiddenSQL leaves the items that no sum can prove to their invoice.
+const unlistHiddenSQL = `DELETE FROM weir.awaiting WHERE ` + keySQL + ` AND items <@ $6::bigint[]`
+
 // confirm confirms the items of a bucket that agrees, and resolves its drift.
 func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int, err error) {
 	var refused machine.RowErrors
-	confirmed, err = f.bucket.sites.confirmAll(ctx, []*bucket{f.bucket})
+	proven := f.bucket.withoutHidden()
+	confirmed, err = proven.sites.confirmAll(ctx, []*bucket{proven})
 	if errors.Is(err, errChanged) {
 		return confirmed, nil
 	}
@@ -28,6 +32,9 @@ func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int,
 	}
 	return confirmed, refused.Or(f.bucket.sites.each(func(d *site) error {
 		_, err := d.DB.Exec(ctx, resolveSQL, r.args(f.Key)...)
+		if err == nil && len(refused) == 0 && len(proven.shares) < len(f.bucket.shares) {
+			_, err = d.DB.Exec(ctx, unlistHiddenSQL, r.args(f.Key, f.bucket.ids(d.Label))...)
+		}
 		return machine.Wrap("resolve drift", err)
 	}))
 }

@@ -158,7 +158,7 @@ func (s *SeriesSums) compareShadow(hours []owned, found map[int64]decimal.Decima
 		} else {
 			s.Weir, s.Provider = s.Weir.Add(o.total), s.Provider.Add(theirs)
 		}
-		if !same(o.total, theirs) {
+		if !roughly(o.total, theirs) {
 			s.Differ = append(s.Differ, HourSums{time.Unix(o.at, 0).UTC(), o.total, theirs})
 		}
 	}
@@ -214,7 +214,7 @@ func (all sites) findDoubled(ctx context.Context, h *handed, names []string, s *
 		if s.formula == Last {
 			sums.Weir = nearest(append(levels[o.at], decimal.Zero), sums.Provider)
 		}
-		if !same(sums.Weir, sums.Provider) && (s.formula == Last || sums.Provider.GreaterThan(sums.Weir)) {
+		if !roughly(sums.Weir, sums.Provider) && (s.formula == Last || sums.Provider.GreaterThan(sums.Weir)) {
 			s.Doubled = append(s.Doubled, sums)
 		}
 	}

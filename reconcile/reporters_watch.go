@@ -189,7 +189,7 @@ func (r *pass) watchSeries(ctx context.Context, h *handed, w *Watch) error {
 		return err
 	}
 	w.Differ = slices.DeleteFunc(w.Differ, func(o SeriesSums) bool { return o.Meter == s.Meter && o.Customer == s.Customer })
-	if n := len(s.Differ); n > 0 && h.shadow && !same(s.Weir, s.Provider) {
+	if n := len(s.Differ); n > 0 && h.shadow && !roughly(s.Weir, s.Provider) {
 		kept := s
 		kept.Differ, kept.Doubled = s.Differ[n-1:], nil
 		w.Differ = append([]SeriesSums{kept}, w.Differ[:min(len(w.Differ), keptSeries-1)]...)

@@ -56,7 +56,7 @@ func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operati
 		last = append(last, Step{Kind: "reported", Text: "Refused by the provider after it was accepted", Detail: *r.LastError})
 	}
 	if r.ConfirmedAt != nil {
-		last = append(last, Step{At: *r.ConfirmedAt, Kind: "confirmed", Text: "Confirmed by the provider's sums"})
+		last = append(last, Step{At: *r.ConfirmedAt, Kind: "confirmed", Text: "Confirmed by the provider's sums or invoice"})
 	}
 	steps = gaveUp(steps, r.State)
 	at := len(steps)
