@@ -39,8 +39,8 @@ type cloudEvent struct {
 // attributes are the names above. An extension whose name differs only in case is meant as one of them.
 var attributes = []string{"specversion", "id", "source", "type", "subject", "time", "datacontenttype", "data", "data_base64"}
 
-// usage returns the usage that the event reports: subject is the tenant, type the meter.
-func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
+// validate checks the attributes that every event needs.
+func (c *cloudEvent) validate() error {
 	for _, required := range []struct{ name, value, means string }{
 		{"id", c.ID, ""},
 		{"source", c.Source, ""},
@@ -49,14 +49,19 @@ func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
 	} {
 		switch {
 		case required.value == "":
-			return usage.Event{}, fmt.Errorf("%s is missing%s", required.name, required.means)
+			return fmt.Errorf("%s is missing%s", required.name, required.means)
 		case strings.ContainsRune(required.value, utf8.RuneError):
-			return usage.Event{}, fmt.Errorf("%s has lost a character: send it in UTF-8", required.name)
+			return fmt.Errorf("%s has lost a character: send it in UTF-8", required.name)
 		}
 	}
 	if c.SpecVersion != "1.0" {
-		return usage.Event{}, fmt.Errorf("specversion is %.20q: weir reads 1.0", c.SpecVersion)
+		return fmt.Errorf("specversion is %.20q: weir reads 1.0", c.SpecVersion)
 	}
+	return nil
+}
+
+// usage returns the usage that the event reports: subject is the tenant, type the meter.
+func (c *cloudEvent) usage(meters map[string]*Meter) (usage.Event, error) {
 	m := meters[c.Type]
 	e, err := c.data(m)
 	if err == nil {

@@ -30,20 +30,29 @@ type fields struct {
 	Key        json.RawMessage `json:"key,omitempty"`
 }
 
-// data reads the data of an event whose meter is m, or nil if that isn't known. A key that weir doesn't read is refused
-// if it may be meant as the value: so unless the meter names that field, or only counts events.
-func (c *cloudEvent) data(m *Meter) (e usage.Event, err error) {
+// content returns the event's data as JSON.
+func (c *cloudEvent) content() ([]byte, error) {
 	text := bytes.TrimSpace(c.Data)
 	if c.DataBase64 != nil {
 		if text != nil {
-			return e, errors.New("has both data and data_base64")
+			return nil, errors.New("has both data and data_base64")
 		}
 		text = c.DataBase64
 	}
 	if len(text) == 0 || string(text) == "null" {
 		text = []byte("{}")
 	} else if !isJSON(c.DataContentType) {
-		return e, fmt.Errorf("datacontenttype is %.60q: weir reads JSON", c.DataContentType)
+		return nil, fmt.Errorf("datacontenttype is %.60q: weir reads JSON", c.DataContentType)
+	}
+	return text, nil
+}
+
+// data reads the data of an event whose meter is m, or nil if that isn't known. A key that weir doesn't read is refused
+// if it may be meant as the value: so unless the meter names that field, or only counts events.
+func (c *cloudEvent) data(m *Meter) (e usage.Event, err error) {
+	text, err := c.content()
+	if err != nil {
+		return e, err
 	}
 	var known fields
 	if m != nil && (m.ValueField != "" || m.Aggregate == "count") {

@@ -49,6 +49,8 @@
 //     it is refused. A "count" meter needs none.
 //   - dimensions name fields of data, in place of groupBy. weir ignores all other fields.
 //   - Values are rounded to 20 decimals.
+//   - An event is refused for all its meters if one can't read it. The filter "cached!=" skips those without that field.
+//   - Each meter remembers the event by itself, so one that is added counts a repeat of an earlier event once.
 //
 // # Time zones of totals
 //

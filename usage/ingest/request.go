@@ -27,12 +27,14 @@ type Refusal struct {
 // request holds the events of a request.
 type request struct {
 	meters  map[string]*Meter
-	events  []*entry // the valid ones
+	routes  []Route
+	count   int      // of the events that were read
+	events  []*entry // of the valid ones
 	refused []Refusal
 	done    chan error // gets the result of their transaction
 }
 
-// entry is a valid event of a request.
+// entry is a valid event's usage of one meter.
 type entry struct {
 	usage.Event
 	of    *request
@@ -40,24 +42,23 @@ type entry struct {
 	other *identity // nil if it has only one: see identity.go
 }
 
+// refuse lists the entry's event once. The entries of an event follow each other.
 func (e *entry) refuse(why string) {
-	e.of.refused = append(e.of.refused, Refusal{Index: e.place, ID: e.ID, Error: why})
+	if n := len(e.of.refused); n == 0 || e.of.refused[n-1].Index != e.place {
+		e.of.refused = append(e.of.refused, Refusal{Index: e.place, ID: e.ID, Error: why})
+	}
 }
 
 func (r *request) add(event *cloudEvent, err error) {
-	e := &entry{of: r, place: len(r.events) + len(r.refused)}
+	var entries []*entry
 	if err == nil {
-		e.Event, err = event.usage(r.meters)
+		entries, err = r.entries(event)
 	}
 	if err != nil {
-		e.ID = event.ID
-		e.refuse(err.Error())
-		return
+		r.refused = append(r.refused, Refusal{Index: r.count, ID: event.ID, Error: err.Error()})
 	}
-	if event.other != (identity{e.Source, e.ID}) && event.other.storable() {
-		e.other = new(event.other)
-	}
-	r.events = append(r.events, e)
+	r.events = append(r.events, entries...)
+	r.count++
 }
 
 // limit refuses the events of all but some tenants.
@@ -86,7 +87,7 @@ func refuse(status int, format string, args ...any) error {
 
 // read reads a request in one of the three content modes of CloudEvents. Plain JSON is an event or a batch,
 // as for OpenMeter. It may hold most events.
-func read(r *http.Request, most int, meters map[string]*Meter) (*request, error) {
+func read(r *http.Request, most int, meters map[string]*Meter, routes ...Route) (*request, error) {
 	kind, parameters, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if charset := strings.ToLower(parameters["charset"]); err == nil && charset != "" && charset != "utf-8" && charset != "us-ascii" {
 		return nil, refuse(http.StatusUnsupportedMediaType, "the charset is %.20q: use UTF-8", charset)
@@ -102,7 +103,7 @@ func read(r *http.Request, most int, meters map[string]*Meter) (*request, error)
 	body = bytes.TrimPrefix(body, []byte("\ufeff"))
 	list := bytes.HasPrefix(bytes.TrimSpace(body), []byte("["))
 	plain := !binary && kind == "application/json"
-	all := &request{meters: meters}
+	all := &request{meters: meters, routes: routes}
 	switch {
 	case kind == "application/cloudevents-batch+json", plain && list:
 		var events []json.RawMessage // each is read strictly: a bad one doesn't stop the others

@@ -42,6 +42,8 @@ func (c Config) Validate() error {
 type Server struct {
 	// Meters are the meters that the server knows, by name. Set them before the first request.
 	Meters map[string]*Meter
+	// Routes say which events feed the meters. Set them before the first request.
+	Routes []Route
 	// All are the databases over which the usage so far adds up, if there are several. Set them before the first request.
 	All []Database
 
@@ -111,15 +113,18 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) (any, error) {
 	tenants, known := s.authorize(r.Header.Get("Authorization"))
 	q, asks := questions[r.URL.Path]
 	method := http.MethodPost
-	if asks {
+	if asks || r.URL.Path == DescriptionPath {
 		method = http.MethodGet
 	}
 	switch {
-	case !asks && r.URL.Path != "/v1/events" && r.URL.Path != "/api/v1/events": // the second is OpenMeter's
-		return nil, refuse(http.StatusNotFound, "there are only POST /v1/events, GET /v1/usage and GET %s", SoFarPath)
+	case method == http.MethodPost && r.URL.Path != "/v1/events" && r.URL.Path != "/api/v1/events": // the second is OpenMeter's
+		return nil, refuse(http.StatusNotFound, "there are only POST /v1/events, GET /v1/usage and GET %s: see %s",
+			SoFarPath, DescriptionPath)
 	case r.Method != method:
 		w.Header().Set("Allow", method)
 		return nil, refuse(http.StatusMethodNotAllowed, "use %s", method)
+	case r.URL.Path == DescriptionPath:
+		return description()
 	case !known:
 		s.bad.Add(1)
 		w.Header().Set("WWW-Authenticate", "Bearer")
@@ -139,7 +144,7 @@ func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) 
 	if err := b.open(w, r, s.config.MaxBody); err != nil {
 		return err
 	}
-	all, err := read(r, s.config.MaxEvents, s.Meters)
+	all, err := read(r, s.config.MaxEvents, s.Meters, s.Routes...)
 	if err != nil {
 		return err
 	}

@@ -17,13 +17,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Total is what a tenant's meter has counted in an hour, day or month.
+// Total is what a tenant's meter has counted in an hour, day, month or billing period.
 type Total struct {
-	From  time.Time `json:"from"` // when the hour, day or month begins
-	Meter string    `json:"meter"`
-	Group string    `json:"group,omitempty"` // the value of the dimension by which the request groups
-	Rows  int64     `json:"rows"`
-	Total string    `json:"total"` // an exact decimal
+	From  time.Time  `json:"from"` // when that begins
+	Meter string     `json:"meter"`
+	Group string     `json:"group,omitempty"` // the value of the dimension by which the request groups
+	Rows  int64      `json:"rows"`
+	Total string     `json:"total"`        // an exact decimal
+	To    *time.Time `json:"to,omitempty"` // when a billing period ends
 }
 
 // report is the body of a response with totals.
@@ -41,16 +42,19 @@ var offset = regexp.MustCompile(`^(?i:UTC|GMT)? *[-+]?[0-9]`)
 // maxTotals limits the totals of a response.
 const maxTotals = 10_000
 
-// totalsSQL adds up windows by $1 in the time zone $2. Each series has one last value, that of its latest window. The
-// sources are looked up one by one, since the index of the windows begins with them. A total is shifted if it begins
-// within a window.
-const totalsSQL = `
+// sourcesSQL looks up the sources one by one, since the index of the windows begins with them.
+const sourcesSQL = `
 WITH RECURSIVE sources (source) AS (
     SELECT min(source) FROM weir.windows
      UNION ALL
     SELECT (SELECT min(w.source) FROM weir.windows w WHERE w.source > s.source) FROM sources s WHERE s.source IS NOT NULL
-)
-SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bigint, trim_scale(sum(total))::text, bool_or(shifted)
+)`
+
+// totalsSQL adds up windows by $1 in the time zone $2. Each series has one last value, that of its latest window.
+// A total is shifted if it begins within a window.
+const totalsSQL = sourcesSQL + `
+SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bigint, trim_scale(sum(total))::text, bool_or(shifted),
+       NULL::timestamptz
   FROM (SELECT date_trunc($1, w.from_at, $2) AS at, w.source, w.meter, w.dimensions, sum(w.rows) AS rows,
                CASE w.aggregate WHEN 'last' THEN (array_agg(w.total ORDER BY w.from_at DESC))[1] ELSE sum(w.total) END AS total,
                bool_or(CASE WHEN w.aggregate IN ('max', 'unique') OR b.second % 3600 = 0 THEN false
@@ -69,6 +73,30 @@ SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bi
  ORDER BY 1, 2, 3
  LIMIT $8`
 
+// periodsSQL is totalsSQL for the billing periods that overlap $4 to $5. A window counts where its usage began.
+const periodsSQL = sourcesSQL + `, asked AS MATERIALIZED (
+    SELECT meter, p.begins, coalesce(nullif($5, '')::timestamptz, 'infinity') AS ends
+      FROM (SELECT DISTINCT meter FROM weir.meters WHERE $3 IN ('', meter)) m,
+           weir.period($2, m.meter, coalesce(nullif($4, '')::timestamptz, now())) p
+)
+SELECT begins, meter, coalesce(dimensions::jsonb ->> $1, ''), sum(rows)::bigint, trim_scale(sum(total))::text, false, ends
+  FROM (SELECT p.begins, p.ends, w.meter, w.dimensions, sum(w.rows) AS rows,
+               CASE WHEN w.aggregate = 'last' THEN (array_agg(w.total ORDER BY w.last_at DESC))[1]
+                    WHEN w.aggregate IN ('max', 'unique') THEN max(w.total)
+                    ELSE sum(w.total) END AS total
+          FROM sources s, asked a,
+               LATERAL (SELECT *
+                          FROM weir.windows w
+                         WHERE (w.source, w.tenant_key, w.meter) = (s.source, $2, a.meter)
+                           AND coalesce(w.first_at, w.from_at) >= a.begins
+                        OFFSET 0) w,
+               weir.period($2, w.meter, coalesce(w.first_at, w.from_at)) p
+         WHERE p.begins < a.ends
+         GROUP BY 1, 2, 3, 4, w.aggregate) series
+ GROUP BY 1, 2, 3, ends
+ ORDER BY 1, 2, 3
+ LIMIT $6`
+
 var totalsQuestion = question{
 	parameters: []string{"tenant", "meter", "from", "to", "by", "zone", "group"},
 	times:      []string{"from", "to"},
@@ -77,8 +105,8 @@ var totalsQuestion = question{
 		switch zone := query.Get("zone"); {
 		case query.Get("tenant") == "":
 			return errors.New("tenant is missing")
-		case !slices.Contains([]string{"", "hour", "day", "month"}, query.Get("by")):
-			return fmt.Errorf("by is %.40q: use hour, day or month", query.Get("by"))
+		case !slices.Contains([]string{"", "hour", "day", "month", "period"}, query.Get("by")):
+			return fmt.Errorf("by is %.40q: use hour, day or month, or period for billing periods", query.Get("by"))
 		case offset.MatchString(zone) && strings.ContainsAny(zone, "123456789"):
 			return fmt.Errorf("zone is %.40q: use a name such as Asia/Kolkata", zone)
 		}
@@ -89,22 +117,48 @@ var totalsQuestion = question{
 func (s *Server) totals(ctx context.Context, query url.Values) (any, error) {
 	all := report{Usage: []Total{}} // none is an empty list, not null
 	err := pgx.BeginFunc(ctx, s.db, func(tx pgx.Tx) error {
-		var t Total
-		var shifted bool
-		return fetch.Rows(ctx, tx, "read totals", totalsSQL,
-			cmp.Or(query.Get("by"), "day"), cmp.Or(query.Get("zone"), "UTC"), query.Get("group"),
-			query.Get("tenant"), query.Get("meter"), query.Get("from"), query.Get("to"), maxTotals+1,
-		).Each([]any{&t.From, &t.Meter, &t.Group, &t.Rows, &t.Total, &shifted}, func() error {
-			t.From = t.From.UTC()
-			all.Usage = append(all.Usage, t)
-			if shifted {
-				all.Warning = shiftedWarning
+		if _, err := tx.Exec(ctx, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL jit = off`); err != nil {
+			return err
+		}
+		if err := all.read(ctx, tx, query); err != nil {
+			return err
+		}
+		if len(all.Usage) > maxTotals {
+			return refuse(http.StatusBadRequest, "there are more than %d totals: ask for a shorter time", maxTotals)
+		}
+		if group := query.Get("group"); group != "" {
+			if err := all.checkGroups(ctx, tx, query.Get("meter"), group); err != nil {
+				return err
 			}
-			return nil
-		})
+		}
+		if query.Get("by") == "period" {
+			return all.totalPeriods(ctx, tx, query.Get("tenant"))
+		}
+		return nil
 	})
-	if len(all.Usage) > maxTotals {
-		err = refuse(http.StatusBadRequest, "there are more than %d totals: ask for a shorter time", maxTotals)
-	}
 	return all, err
+}
+
+// read adds up the windows that a request asks for.
+func (r *report) read(ctx context.Context, tx pgx.Tx, query url.Values) error {
+	sql := periodsSQL
+	args := []any{query.Get("group"), query.Get("tenant"), query.Get("meter"), query.Get("from"), query.Get("to")}
+	if by := cmp.Or(query.Get("by"), "day"); by != "period" {
+		sql = totalsSQL
+		args = append([]any{by, cmp.Or(query.Get("zone"), "UTC")}, args...)
+	}
+	var t Total
+	var shifted bool
+	rows := fetch.Rows(ctx, tx, "read totals", sql, append(args, maxTotals+1)...)
+	return rows.Each([]any{&t.From, &t.Meter, &t.Group, &t.Rows, &t.Total, &shifted, &t.To}, func() error {
+		t.From = t.From.UTC()
+		if t.To != nil {
+			t.To = new(t.To.UTC())
+		}
+		r.Usage = append(r.Usage, t)
+		if shifted {
+			r.Warning = shiftedWarning
+		}
+		return nil
+	})
 }

@@ -19,6 +19,9 @@ func TestTotals(t *testing.T) {
 		               ('usage', 't', 'level', 'x', '2026-03-10T08:00:00Z', 9), ('usage', 't', 'level', 'x', '2026-03-10T09:00:00Z', 7), ('usage', 't', 'level', 'y', '2026-03-10T08:00:00Z', 1),
 		               ('usage', 't', 'fine', 'x', '2026-03-10T22:00:00Z', 5), ('usage', 'u', 'm', 'x', '2026-03-10T22:00:00Z', 100)) v (source, tenant, meter, a, at, total)`)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, width) VALUES ('fine', 'sum', 'test', '15 minutes')`)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, dimensions) VALUES ('m', 'sum', 'test', '{a,b}'), ('level', 'last', 'test', '{a}')`)
+	db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) VALUES ('t', '2026-03-10T09:00:00Z'), ('t', '2026-03-10T23:00:00Z')`)
+	const periods = "tenant=t&by=period&from=2026-03-10T22:30:00Z"
 	server := start(t, New(Defaults(), db.Pool(), func() []string { return []string{"any", "limited tenants=t"} }, slog.New(slog.DiscardHandler)))
 	for _, tt := range []struct {
 		token, query string
@@ -33,6 +36,13 @@ func TestTotals(t *testing.T) {
 		{"any", "tenant=t&meter=m&from=2026-03-01T00:00:00Z&zone=Asia/Kolkata", 200, `"total":"7.5"}],"warning":"the offset of this zone`},
 		{"any", "tenant=t&meter=fine&from=2026-03-01T00:00:00Z&zone=Asia/Kathmandu", 200, `"total":"5"}]}`},
 		{"any", "tenant=t&zone=%2B05:30", 400, "use a name"},
+		{"any", periods + "&meter=m", 200, `[{"from":"2026-03-10T09:00:00Z","meter":"m","rows":2,"total":"3.5","to":"2026-03-10T23:00:00Z"},{"from":"2026-03-10T23:00:00Z"`},
+		{"any", periods + "&meter=m&group=a&to=2026-03-10T23:00:00Z", 200, `"group":"y","rows":1,"total":"2","to":"2026-03-10T23:00:00Z"}]}`},
+		{"any", periods + "&meter=level", 200, `"total":"8"`},
+		{"any", periods + "&meter=level&group=a", 200, `period's total of 8"`},
+		{"any", "tenant=t&meter=level&group=b", 400, "can't group by"},
+		{"any", "tenant=t&group=c", 400, "can't group by"},
+		{"any", "tenant=t&group=b&from=2026-03-01T00:00:00Z", 200, `"warning":"usage of fine, level has no group`},
 		{"limited", "tenant=u", 403, "may not see"},
 		{"nobody", "tenant=t", 401, "Bearer"},
 		{"any", "", 400, "tenant is missing"},

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -26,8 +27,11 @@ func (p *process) listenForEvents(ctx context.Context, address string) (*listene
 	}
 	tokens.Changed = lanes.Reread(log, "the token of usage.ingest")
 	meters := map[string]*ingest.Meter{}
-	for name, rules := range lanes.Rules(c) {
-		meters[name] = &ingest.Meter{Rules: *rules, ValueField: c.Usage.Meters[name].ValueField}
+	var routes []ingest.Route
+	for name, rules := range sorted.Map(lanes.Rules(c)) {
+		m := c.Usage.Meters[name]
+		meters[name] = &ingest.Meter{Rules: *rules, ValueField: m.ValueField}
+		routes = append(routes, ingest.Route{Meter: name, Type: m.FromType, Filter: m.Filter})
 	}
 	mux := http.NewServeMux()
 	path := labelledPath
@@ -36,6 +40,7 @@ func (p *process) listenForEvents(ctx context.Context, address string) (*listene
 	for i, s := range p.served {
 		server := ingest.New(c.Usage.Ingest.Config, s.Pool, func() []string { return tokens.Current().Lines() }, s.log)
 		server.Meters = meters
+		server.Routes = routes
 		s.labelled(p.registry).MustRegister(intakeMetrics(server.Status))
 		p.beside.Go(func() { server.Run(ctx) })
 		if !c.Several() {
@@ -47,6 +52,7 @@ func (p *process) listenForEvents(ctx context.Context, address string) (*listene
 			}
 			if i == 0 {
 				mux.Handle(ingest.SoFarPath, server)
+				mux.Handle(ingest.DescriptionPath, server)
 			}
 		}
 	}
