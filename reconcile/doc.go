@@ -1,5 +1,5 @@
-// Package reconcile confirms accepted items by the provider's own sums (T7), and works out what those sums prove about
-// uncertain items.
+// Package reconcile confirms accepted items (T7) by invoices or the provider's hourly sums, and works out what those
+// sums prove about uncertain items.
 //
 // A bucket is the usage of one customer on one meter in one hour: exporter, mode, meter, customer, hour. The provider
 // knows its sum, by the meter's formula; weir knows what it has sent. The database is authoritative for the items and
@@ -9,6 +9,17 @@
 //	accepted items ──collect──> buckets ──plan──> requests ──ask──> the provider's sums
 //	                                                                       │
 //	    confirm, or record a drift <──judge<── items in flight, or uncertain
+//
+// # Invoices
+//
+// Package invoice decides which items a line accounts for, and ConfirmInvoiced adds them to their buckets as a round
+// would, so later sums of those hours still agree. Nothing of an unsettled line is confirmed that way.
+//
+//   - A line proves an item if it equals all that may have reached it, and wouldn't without the item. So it proves no
+//     late item, and none that its rounding hides. A level proves the period's earlier levels with it.
+//   - After 60 days no sum can be compared any more. The remaining items are then confirmed if nothing is left to bill:
+//     their line is equal, carried forward or written off, or they are from a trial or a pause.
+//   - An hour that differs, or has items in doubt, is left to its sum.
 //
 // # Finding the items
 //
@@ -27,8 +38,9 @@
 //
 // # Requests
 //
-// Providers limit requests. One request covers a hundred hours of a customer on a meter, and the customers who have
-// waited longest come first. weir.reconcilers keeps one allowance for 30 days, for all relays together. A
+// Providers limit requests. One request covers a hundred hours of a customer on a meter, and they go to items in
+// doubt, then to lines with an unexplained difference, and then to the hours that have waited longest. If those have
+// waited for a day, half of the requests go to a sample of recent usage. A
 // bucket that differs is compared again after a delay that doubles, up to a day. Hours in which weir has no usage are
 // compared only if a person asks.
 //
@@ -45,13 +57,14 @@
 //
 // # Invariants
 //
-//   - A bucket is confirmed as a whole, or not at all: only if the sums are equal, nothing is in flight, and no
+//   - A sum confirms a bucket only if the sums are equal, nothing is in flight, and no
 //     uncertain item could make up for a missing one.
 //   - The provider is asked after the items are collected, and weir's rows are read again after the provider was asked.
 //     Whatever may have reached the provider in between has left a trace by then, and postpones the bucket.
 //   - No transaction spans two databases, and none changes their total.
 //   - weir.buckets changes in the transaction that confirms the items, and only if it still holds what was compared.
-//   - Sums are decimals, compared in their first 15 digits: the provider's are floating point.
+//   - Sums are decimals, compared in their first 15 digits: the provider's are floating point. Each fraction may add
+//     an error of 2⁻⁵³ of the sum, and an item that is smaller than that error is left to its invoice.
 //   - Evidence trusts the provider's word: it has counted what it accepted, unless it has reported otherwise since.
 //   - Only Settle moves an item out of uncertain, and it does exactly what a person was shown. Nothing here sends an
 //     item.
@@ -80,12 +93,10 @@
 // sums, weir doctor warns; with reconcile.enabled set to true, it fails. If reconcile.enabled isn't set,
 // poll_error_reports on any lane counts as true. Where nothing is compared, the verdict says so.
 //
-//   - Old items may use nine tenths of the allowance in a burst. weir begins with the customers whose billing period
-//     ends soonest.
-//   - Comparing accepted items and polling for error reports take at most reconcile.requests_per_hour. They slow down
-//     as the allowance is used, and leave about half of it for a burst. By default they make 7 requests an hour in the
-//     long run, which keeps up with 700 busy customers on one meter. Customers whose items have waited longest come
-//     first.
+//   - Billing periods may use all of the allowance, and invoices four fifths.
+//   - Old items may use seven tenths in a burst. weir begins with the customers whose billing period ends soonest.
+//   - Sums and polling for error reports take at most reconcile.requests_per_hour, and slow down as the allowance is
+//     used. At the defaults, while invoices are compared, they take an eighth of the provider's allotment.
 //
 // Commands such as weir recover have their own limit, --max-requests. They and the relay's reads of the list of meters
 // don't count towards the allowance.
