@@ -90,12 +90,15 @@ func TestLinesConfirmItems(t *testing.T) {
 			r.accept(cancel, 2*hour)
 			r.db.Exec(r, `UPDATE weir.deliveries SET accepted_at = $2, first_attempt_at = $2 WHERE id = $1`, it.ID, r.zero.Add(hour))
 		}},
-		"an abandoned item makes up for a dropped one": {drifts: true, then: func(r *rig) {
+		"an uncertain item makes up for a dropped one": {drifts: true, then: func(r *rig) {
 			r.drop("7")
 			it := r.claim(r.enqueue("7", hour), hour)
 			r.deliver(it, hour)
 			ok(r.store.Doubt(r.Context(), []machine.Failure{{Ref: it.Ref(), Cause: machine.Cause{Code: "timeout"}}}))
-			r.db.Exec(r, `UPDATE weir.deliveries SET abandoned_at = now(), abandoned_by = 'a', abandon_reason = 'b' WHERE id = $1`, it.ID)
+			r.round(r.keeper("sk_test_weir", 0))
+			if err := r.apply(invoice.PlanWriteOff(&r.unsettled("7 uncertain")[0])); err != nil {
+				r.Fatal(err)
+			}
 		}},
 		"in doubt after a failover": {want: "7", then: func(r *rig) {
 			r.db.Exec(r, `UPDATE weir.deliveries SET provider_ref = 'duplicate'`)

@@ -14,6 +14,10 @@ ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS policy_until timestamp w
 
 ALTER TABLE weir.invoice_lines ADD COLUMN IF NOT EXISTS prove_at timestamp with time zone DEFAULT now();
 
+ALTER TABLE weir.reconcilers ADD COLUMN IF NOT EXISTS allotment bigint;
+
+ALTER TABLE weir.removals ADD COLUMN IF NOT EXISTS confirmed jsonb;
+
 ALTER TABLE weir.seen ADD COLUMN IF NOT EXISTS at timestamp with time zone;
 
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS free numeric;
@@ -1790,6 +1794,10 @@ ALTER TABLE weir.windows DROP COLUMN IF EXISTS xact;
 ALTER TABLE weir.windows DROP COLUMN IF EXISTS free;
 
 ALTER TABLE weir.seen DROP COLUMN IF EXISTS at;
+
+ALTER TABLE weir.removals DROP COLUMN IF EXISTS confirmed;
+
+ALTER TABLE weir.reconcilers DROP COLUMN IF EXISTS allotment;
 
 ALTER TABLE weir.invoice_lines DROP COLUMN IF EXISTS prove_at;
 

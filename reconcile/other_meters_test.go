@@ -39,6 +39,7 @@ func TestYoungerMetric(t *testing.T) {
 	s.AddMetric(metric)
 	r.config.Records = open().Records()
 	r.round()
+	r.round()
 	r.states(machine.Confirmed, good)
 	wantDrift(t, r.drift(), "weir", "6", "5")
 }

@@ -3,6 +3,7 @@ package count
 import (
 	"cmp"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
@@ -35,6 +36,11 @@ type Meter struct {
 	// Field of an HTTP event's data that holds the value, or for unique the key, as in total_tokens or $.usage.input.
 	// The dimensions are then fields of data too, and other fields are ignored. Empty: data has weir's own form.
 	ValueField string `yaml:"value_field"`
+	// Type of the HTTP events that feed the meter, besides its name. Several meters may have the same one.
+	FromType string `yaml:"from_type"`
+	// Conditions on the data of an HTTP event, as in [status=ok, model!=free]. The meter ignores other events. Of
+	// several conditions with = on one field, one must hold. A missing field is empty.
+	Filter []string `yaml:"filter"`
 	// Whether weir only counts a new meter's usage and compares it with the provider's sums, while another job reports it.
 	// It applies when weir first sees the meter. From then on, only weir usage cutover changes who bills.
 	Shadow bool `yaml:"shadow"`
@@ -126,6 +132,12 @@ func (m Meter) validate() error {
 		m.Aggregate)
 	wrong.Check(m.WriteOffUpTo == "" || quantity.MatchString(m.WriteOffUpTo), "write_off_up_to",
 		"%s is no quantity: write a number such as 0, 5000 or 2.5", m.WriteOffUpTo)
+	for _, condition := range m.Filter {
+		name, value, found := strings.Cut(condition, "=")
+		named := field.MatchString(strings.TrimSuffix(name, "!")) && !strings.ContainsAny(name, "<> ")
+		wrong.Check(found && named && value == strings.Trim(value, `='" `), "filter",
+			"%s is no condition: write it as in status=ok or model!=free", condition)
+	}
 	for _, name := range m.Dimensions {
 		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
 	}

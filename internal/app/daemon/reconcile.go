@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -41,6 +42,18 @@ func (w *work) reconcile(registry prometheus.Registerer) (map[string]*reconcile.
 		w.loops = append(w.loops, made.Run)
 	}
 	return out, nil
+}
+
+// reconcileOnce runs the rounds of sums that are due, for weir run --once.
+func (w *work) reconcileOnce(ctx context.Context, reconcilers map[string]*reconcile.Reconciler) {
+	if !w.atHome() {
+		return
+	}
+	for lane, r := range reconcilers {
+		if _, err := r.RunIfDue(ctx); err != nil && ctx.Err() == nil {
+			w.log.Warn("reconcile: round failed; results so far are saved", "lane", lane, "error", err)
+		}
+	}
 }
 
 // listenForWebhooks takes the providers' webhooks.

@@ -75,6 +75,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w.state.run = func(ctx context.Context) error {
 		if s.with.Once {
 			defer runner.Once(ctx, old.jobs()...)
+			defer w.reconcileOnce(ctx, reconcilers)
 			return w.drain(ctx, runner, invoices)
 		}
 		ctx = connect.Patient(ctx, c.Several())

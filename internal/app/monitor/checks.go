@@ -23,7 +23,6 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"Raw usage", checkUsage},
 		{"The application's tables", checkTables},
 		{"Billing periods", checkPeriods},
-		{"Levels", checkSharedLevels},
 		{"Subscriptions", checkSubscriptions},
 		{"Accepted items", checkUnconfirmable},
 		{"Verification", checkVerification},

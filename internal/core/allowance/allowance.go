@@ -73,11 +73,11 @@ const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END
 // leftSQL is what is left above a reserve of $4 percent.
 const leftSQL = `greatest(0, greatest(1, ` + limitSQL + ` * (100 - $4::integer) / 100) - ` + spentSQL + `)`
 
-// paceSQL is how many requests an hour the rounds get: at most $5, and so that they near three fifths of the allowance
-// only in 30 days. While invoices confirm the items, and no setting asks for more ($8), they take an eighth of the
+// paceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the allowance
+// are spent. While invoices confirm the items, and no setting asks for more ($8), they take an eighth of the
 // allotment. All readers together then use less than half of even the least one.
 const paceSQL = `least($5::float8,
-       greatest(0, ` + limitSQL + ` * 0.6 - ` + spentSQL + `) / 720,
+       greatest(0, ` + limitSQL + ` - ` + spentSQL + ` / 0.6) / 720,
        CASE WHEN $8 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with

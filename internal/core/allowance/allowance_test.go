@@ -46,10 +46,10 @@ func TestAllotment(t *testing.T) {
 		invoices        bool
 		limit, hourly   int
 	}{
-		{limit: 10_000, hourly: 8},
+		{limit: 10_000, hourly: 12},
 		{invoices: true, payments: 6, limit: 10_000, hourly: 1},
 		{invoices: true, payments: 1000, limit: 200_000, hourly: 12},
-		{total: 5000, invoices: true, payments: 1000, limit: 5000, hourly: 4},
+		{total: 5000, invoices: true, payments: 1000, limit: 5000, hourly: 6},
 	} {
 		db.Exec(t, `UPDATE weir.reconcilers SET reads = 0, reads_at = now() - interval '1 hour', allotment = $1,
 			invoices_at = CASE WHEN $2 THEN now() END`, tt.payments*allowance.PerPayment, tt.invoices)
