@@ -7,9 +7,6 @@
 // If the provider can only be asked about one customer at a time, the Learner asks about those of the tenants instead: a new
 // one at once, each when a period ends, and all in turn.
 //
-// An edge that is learnt ahead of time splits usage exactly. One that is learnt after usage on both of its sides was
-// counted into one window leaves that window whole: package count bills it in the later period.
-//
 // Of several databases, only the first reads the provider, and has all periods. In each round it gives every other one the periods
 // of its own customers, derives its edges there, and leaves it a State. A database that has become the first takes over what the
 // others know, and lists all subscriptions, before it replaces any of their periods.
@@ -38,24 +35,18 @@
 // A new rate is no edge. Rates begin on full hours, where windows end anyway. But a gain of "max" or "unique" may be
 // sent after that hour, and get the new rate. To prevent that, insert an edge of the kind price.
 //
-// # Late edges
+// # Who pays
 //
-// If an edge is learnt late but within usage.keep, weir reads the rows of the windows across it again. It splits those
-// of "sum", "count" and "last", and each side sends its difference. A window stays whole if it comes from an attached
-// table, has an item in the edge's minute, or has sent a level after the edge. It is then billed in the later period,
-// and the comparison reports the lines that this leaves in doubt. To avoid that, announce a change.
-//
-// For "max" and "unique", whatever such a window has sent since the edge counts as already billed in the later period.
-// The same applies to the period that is under way when weir first learns periods. If the period began within
-// usage.keep, weir reads weir.usage once more and bills it exactly. Otherwise, and for attached tables and corrected
-// maxima, the period's bill is what was already sent or what is counted afterwards, whichever is greater. That is exact
-// for "max". For "unique" it can be too little: 5 keys before and 3 others afterwards bill 5.
+// Once a lane has free tenants, each round also notes in weir.payers when each payer has a subscription, and looks for
+// subscriptions whose customer no tenant names in any database. A change of who pays makes a round due early, and has
+// Metronome asked about that customer. Metronome's other customers are listed every 24 intervals, or less often if
+// there are 500 or more.
 //
 // # Repeated levels
 //
 // Stripe bills nothing for a period without an event, and Metronome may not. With "repeat: true", a meter of the
-// aggregate "last" sends each tenant's level again in every period, within reconcile.interval of its start. That stops
-// when the level is 0 or the subscription ends. A new price in flexible mode doesn't repeat it.
+// aggregate "last" or "max" sends each tenant's level again in every period, within reconcile.interval of its start.
+// That stops when the level is 0 or the subscription ends. A new price in flexible mode doesn't repeat it.
 //
 // If a whole period passes while no relay runs or the provider can't be read, or if the key may not read subscriptions
 // and you insert no edges, a period's level can be missed. The comparison of invoices reports that as missed_level.

@@ -25,7 +25,7 @@ type Meter struct {
 	NeedsCustomer bool `json:"needs_customer"`
 }
 
-// derive brings a database's weir.edges in line with its weir.periods and weir.customers.
+// derive brings a database's weir.edges and weir.payers in line with its weir.periods and weir.customers.
 // With give, the database first gets the periods of its customers.
 func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	type identified struct {
@@ -48,7 +48,8 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	}
 	err = locked(ctx, db, level, func(tx pgx.Tx) (err error) {
 		var customers []string // nil: all
-		if several {
+		_, err = tx.Exec(ctx, completeSQL, r.Lane)
+		if err == nil && several {
 			customers, err = r.customers(ctx, tx)
 		}
 		if err == nil && give {
@@ -57,30 +58,45 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 		if err == nil {
 			_, err = tx.Exec(ctx, edgesSQL, r.Lane, string(text), customers)
 		}
+		if err == nil && (give || db == r.DB) {
+			err = r.noteSubscribed(ctx, tx, string(text))
+		}
 		return err
 	})
 	return machine.Wrap("derive the tenants' edges", err)
 }
 
-// customersSQL returns the customers of a database's tenants. If a tenant may be its own customer ($2), it steps through the
-// windows' index from one tenant to the next. A tenant who was moved here has edges.
-const customersSQL = `
+// tenantsSQL begins a statement with the tenants that have windows, if a tenant may be its own customer ($2). It steps
+// through the windows' index from one tenant to the next.
+const tenantsSQL = `
 WITH RECURSIVE tenants (source, tenant_key) AS (
     (SELECT source, tenant_key FROM weir.windows WHERE $2 ORDER BY 1, 2 LIMIT 1)
      UNION ALL
     SELECT n.* FROM tenants t, LATERAL (
            SELECT w.source, w.tenant_key FROM weir.windows w WHERE (w.source, w.tenant_key) > (t.source, t.tenant_key) ORDER BY 1, 2 LIMIT 1) n
-)
+)`
+
+// customersSQL returns the present and recent customers of a database's tenants. A tenant who was moved here has edges.
+const customersSQL = tenantsSQL + `
 SELECT tenant_key FROM tenants
  UNION
-SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
+SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1 AND customer IS NOT NULL
+ UNION
+SELECT customer COLLATE "C"
+  FROM weir.payers
+ WHERE exporter = $1 AND customer IS NOT NULL
+   AND tenant_key IN (SELECT tenant_key FROM weir.payers WHERE exporter = $1 AND noted_at > now() - interval '40 days')
  UNION
 SELECT l.value COLLATE "C" FROM weir.edges e, jsonb_each_text(e.learnt) l WHERE e.learnt IS NOT NULL AND e.at > now() - interval '35 days'`
 
 // customers is never nil without an error, since edges.sql takes nil for all.
 func (l *Learner) customers(ctx context.Context, tx pgx.Tx) ([]string, error) {
-	return fetch.Values[string](ctx, tx, "read the tenants' customers",
-		customersSQL, l.Lane, slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer }))
+	return fetch.Values[string](ctx, tx, "read the tenants' customers", customersSQL, l.Lane, l.ownCustomers())
+}
+
+// ownCustomers reports whether a tenant without a row in weir.customers is its own customer for some meter.
+func (l *Learner) ownCustomers() bool {
+	return slices.ContainsFunc(l.Meters, func(m Meter) bool { return !m.NeedsCustomer })
 }
 
 const ofCustomersSQL = `SELECT coalesce(jsonb_agg(p), '[]')::text FROM weir.periods p WHERE exporter = $1 AND customer = ANY ($2::text[])`

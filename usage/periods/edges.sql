@@ -12,7 +12,17 @@ WITH meters AS MATERIALIZED (
       JOIN meters m ON m.id = p.meter
      CROSS JOIN LATERAL (
            SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(p.customer) AND c.customer = p.customer COLLATE "default" AND c.exporter = $1
-            UNION ALL
+            UNION
+           -- A former customer's periods hold while the tenant has no other, or if they were over by then.
+           SELECT y.tenant_key
+             FROM weir.payers y
+            WHERE hashtext(y.customer) = hashtext(p.customer) AND y.customer = p.customer COLLATE "default"
+              AND y.exporter = $1
+              AND (SELECT min(n.noted_at) > p.begins
+                          AND (min(n.noted_at) FILTER (WHERE n.customer <> y.customer) >= p.ends) IS NOT FALSE
+                     FROM weir.payers n
+                    WHERE (n.tenant_key, n.exporter) = (y.tenant_key, $1) AND n.noted_at > y.noted_at)
+            UNION
            SELECT p.customer WHERE NOT m.needs_customer AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = p.customer AND c.exporter = $1)) t
      WHERE p.exporter = $1 AND p.ends > now() - interval '35 days' AND ($3::text[] IS NULL OR p.customer IN (SELECT unnest($3::text[]) COLLATE "C"))
 ), known AS MATERIALIZED (

@@ -95,6 +95,11 @@ func (r *round) give(ctx context.Context, d Database, mine State) (followed *tim
 			return nil, err
 		}
 	}
+	if mine.Denied != "" {
+		if err := assumeSubscribed(ctx, d.DB, r.Lane); err != nil {
+			return nil, err
+		}
+	}
 	state, err := json.Marshal(told)
 	if err == nil {
 		_, err = d.DB.Exec(ctx, givenSQL, kind+r.Lane, string(state))

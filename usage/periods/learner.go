@@ -45,6 +45,12 @@ type State struct {
 	Failing time.Time `json:"failing,omitzero"`
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
+	// Unnamed are the first 20, as of Searched. SearchAt is when a Directory is next listed for them.
+	Unnamed  []Unnamed `json:"unnamed,omitempty"`
+	Searched time.Time `json:"searched,omitzero"`
+	SearchAt time.Time `json:"search_at,omitzero"`
+	// Hurried is until when the share of early rounds is used up: see Learner.Hurry.
+	Hurried time.Time `json:"hurried,omitzero"`
 
 	// Term names the database that has learnt these periods for several, and since when it has been the first.
 	Term string `json:"term,omitempty"`
@@ -78,6 +84,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	retry := min(l.Interval, time.Minute)
 	r := round{Learner: l, state: &State{}}
 	task := turn.Task{DB: l.DB, Column: turn.Periods, Key: kind + l.Lane, Lease: retry, Longest: deniedFor * l.Interval}
+	l.Hurry(ctx)
 	taken, err := task.Take(ctx, r.state)
 	if err != nil {
 		return retry, machine.Wrap("learn billing periods", err)
@@ -85,6 +92,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	if !taken.Mine {
 		return min(taken.Wait, l.Interval), nil
 	}
+	r.began = taken.Now
 	r.now = taken.Now.UTC().Truncate(time.Second)
 	if r.state.From != "" { // it has become the first, and has only its own customers' periods
 		*r.state = State{Followed: r.state.Followed}
@@ -111,6 +119,12 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 func (r *round) run(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, roundWithin)
 	defer cancel()
+	defer func() {
+		if errors.Is(err, ErrDenied) {
+			r.state.Unnamed = nil
+			err = cmp.Or(assumeSubscribed(ctx, r.DB, r.Lane), err)
+		}
+	}()
 	read := r.read
 	if r.Schedules != nil {
 		read = r.visit
@@ -126,10 +140,14 @@ func (r *round) run(ctx context.Context) (err error) {
 		return err
 	}
 	unread := read(ctx)
+	r.denied = errors.Is(unread, ErrDenied)
 	if err = r.derive(ctx, r.DB, false); err == nil {
 		r.state.Conflicts, err = r.conflicts(ctx, r.DB)
 	}
-	return cmp.Or(err, unread)
+	if err = cmp.Or(err, unread); err != nil {
+		return err
+	}
+	return r.findUnnamed(ctx)
 }
 
 // note records the outcome of a round, logs it if it is new, and returns the time until the next.

@@ -24,10 +24,12 @@ var errSpent = errors.New("the allowance of requests is used up: raise reconcile
 // round is one turn of reading.
 type round struct {
 	*Learner
-	now   time.Time
-	state *State
-	left  int  // requests
-	again bool // the next round is needed soon
+	began  time.Time
+	now    time.Time // the same, cut off at the second
+	state  *State
+	left   int  // requests
+	denied bool // the key may not read subscriptions
+	again  bool // the next round is needed soon
 
 	meters  map[string]string         // the provider's, by event name; nil if they couldn't be read
 	changes map[string][]Subscription // that it has read, by subscription
@@ -48,18 +50,24 @@ func (r *round) read(ctx context.Context) error {
 	if s.Followed.IsZero() || r.now.Sub(s.Followed) > remembered {
 		s.Listed, s.Missed = time.Time{}, cmp.Or(s.Missed, s.Followed)
 	}
+	var unread error
 	if s.Blind == "" || r.listingDue() {
-		err := r.follow(ctx)
-		if s.Blind = ""; errors.Is(err, ErrDenied) {
-			s.Blind, s.Followed = err.Error(), r.now
-		} else if err != nil {
-			return err
+		unread = r.follow(ctx)
+		if s.Blind = ""; errors.Is(unread, ErrDenied) {
+			s.Blind = unread.Error()
+			s.Followed = r.now
+			unread = nil
 		}
 	}
-	if !r.listingDue() {
-		return nil
+	due := r.listingDue()
+	if unread != nil { // Only listings tell of new periods now. A short failure waits, since changes are more exact.
+		due = due || r.now.Sub(s.Followed) >= time.Hour &&
+			r.now.Sub(s.Listed) >= max(time.Hour, time.Duration(s.Pages)*r.Interval)
 	}
-	return r.list(ctx)
+	if !due {
+		return unread
+	}
+	return cmp.Or(unread, r.list(ctx))
 }
 
 // listingDue paces listings, so that they take about as many requests as following changes would, or a thirtieth of that

@@ -25,6 +25,10 @@ const (
 	roundsPerTurn = 3
 	// idleFor is the longest wait for a customer to get a subscription.
 	idleFor = 7 * 24 * time.Hour
+	// A customer without a subscription is asked about every usingFor while its tenant has usage. Visits that aren't
+	// urgent are limited to one for each spareShare of the requests that are left.
+	usingFor   = 6 * time.Hour
+	spareShare = 100
 	// edgesFor is how far back edges.sql derives edges.
 	edgesFor = 35 * 24 * time.Hour
 )
@@ -48,8 +52,19 @@ func (r *round) visit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	err = r.ask(ctx, due[:min(len(due), visitsAtOnce)])
+	if !errors.Is(err, ErrDenied) && !errors.Is(err, errSpent) {
+		r.state.Followed = r.now
+		r.state.Listed = r.now
+	}
+	r.again = len(due) > visitsAtOnce && err == nil
+	return err
+}
+
+// ask reads and stores the periods of some customers.
+func (r *round) ask(ctx context.Context, customers []string) (err error) {
 	failures := 0
-	for _, customer := range due[:min(len(due), visitsAtOnce)] {
+	for _, customer := range customers {
 		items, failed := r.Schedules.Periods(ctx, customer, r.now.Add(-edgesFor), r.now, func() error { return r.spend(ctx) })
 		if errors.Is(failed, ErrDenied) || errors.Is(failed, errSpent) {
 			return failed
@@ -72,23 +87,29 @@ func (r *round) visit(ctx context.Context) error {
 			}
 		}
 	}
-	r.state.Followed, r.state.Listed, r.again = r.now, r.now, len(due) > visitsAtOnce && err == nil
 	return err
 }
 
 // due returns the customers to ask about: the new ones, and then those who have waited longest.
 func (r *round) due(ctx context.Context) ([]string, error) {
-	customers, err := r.allCustomers(ctx)
+	customers, news, err := r.allCustomers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	known, err := fetch.Structs[visited](ctx, r.DB, "read billing periods", visitedSQL, r.Lane)
 	turn := time.Duration(roundsPerTurn*len(customers)) * r.Interval / time.Duration(max(1, r.left/paceBudget))
+	spare := r.left / spareShare
 	for _, v := range known {
 		if _, wanted := customers[v.Customer]; !wanted {
 			continue
 		}
-		if customers[v.Customer] = v.At; v.Due.After(r.now) && r.now.Sub(v.At) < max(turn, time.Second) {
+		customers[v.Customer] = v.At
+		age := r.now.Sub(v.At)
+		switch n := news[v.Customer]; {
+		case !v.Due.After(r.now), age >= max(turn, time.Second), !n.Changed.Before(v.At):
+		case n.Using && age >= usingFor && spare > 0 && r.left > paceBudget/4:
+			spare--
+		default:
 			delete(customers, v.Customer)
 		}
 	}
@@ -99,17 +120,45 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 const mappedSQL = `
 SELECT tenant_key::text COLLATE "C" FROM weir.customers WHERE exporter = $1
 EXCEPT
-SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1`
+SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
+EXCEPT
+SELECT customer COLLATE "C" FROM weir.payers WHERE exporter = $1`
+
+// hint is a sign that a customer's subscription may have begun or ended.
+type hint struct {
+	Customer string
+	Changed  time.Time // when the application last said something new about one of its tenants
+	Using    bool      // such a tenant has recent usage that is free only for lack of a subscription
+}
+
+const hintsSQL = `
+SELECT customer, max(changed), bool_or(noted_at = changed AND paying IS NULL AND tenant_key IN (
+       SELECT tenant_key FROM weir.windows
+        WHERE next_at IS NULL AND to_at > now() - interval '1 day' AND last_at > now() - interval '1 day'
+          AND free IS NOT NULL))
+  FROM (SELECT *, max(noted_at) OVER (PARTITION BY tenant_key) AS changed FROM weir.payers WHERE exporter = $1) y
+ WHERE customer IS NOT NULL
+ GROUP BY 1`
 
 // allCustomers returns the customers of all databases' tenants. If one of the others fails, its customers wait, and giveAll
 // reports it.
-func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, error) {
+func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, map[string]hint, error) {
 	all := map[string]time.Time{}
+	news := map[string]hint{}
 	add := func(db DB) error {
 		return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			customers, err := r.customers(ctx, tx)
 			if err != nil {
 				return err
+			}
+			hints, err := fetch.Structs[hint](ctx, tx, "read who pays", hintsSQL, r.Lane)
+			if err != nil {
+				return err
+			}
+			for _, h := range hints {
+				if h.Changed.After(news[h.Customer].Changed) {
+					news[h.Customer] = h
+				}
 			}
 			mapped, err := fetch.Values[string](ctx, tx, "read the tenants' customers", mappedSQL+` ORDER BY 1`, r.Lane)
 			for _, name := range customers {
@@ -125,7 +174,7 @@ func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, error) 
 			_ = add(d.DB)
 		}
 	}
-	return all, add(r.DB)
+	return all, news, add(r.DB)
 }
 
 // schedule replaces a customer's spans. It is due again when a period ends. One without a period is due soon, and then ever later.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/usage/periods"
@@ -35,6 +36,9 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 				"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
 		case s.Blind != "":
 			in.Add("periods.no_events", health.Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
+		}
+		if err := in.addAll(payers.Forgotten(ctx, in.DB, s)); err != nil {
+			return err
 		}
 		for _, why := range s.Behind {
 			in.Add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)

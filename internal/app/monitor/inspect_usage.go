@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -71,10 +72,21 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 			in.Add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 		}
 	}
+	if view := in.Settings.Usage.CustomersFrom; view != "" {
+		return in.addAll(payers.Problems(ctx, in.DB, view))
+	}
 	return nil
 }
 
-// checkStrayCustomers looks for rows of weir.customers that were probably meant for a meter's lane.
+// addAll adds the results of another package's check.
+func (in *Inspection) addAll(found []health.Problem, err error) error {
+	for _, p := range found {
+		in.found = append(in.found, &p)
+	}
+	return err
+}
+
+// checkStrayCustomers looks for rows of weir.customers that were probably meant for another lane or meter.
 func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 	var billing []string
 	for _, m := range in.Settings.Usage.Meters {
@@ -88,7 +100,10 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 			s.Unknown, s.Tenant, s.Lane)
 		found.Tenant = s.Tenant
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return in.addAll(payers.UnknownMeters(ctx, in.DB, slices.Collect(maps.Keys(in.Settings.Usage.Meters))))
 }
 
 // checkOddUsage looks for usage that is counted and looks wrong.

@@ -1,0 +1,66 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/payers"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// followPayers adds what copies the application's view of customers, and what stands in for a learner of periods in
+// the lanes that have none.
+func (w *work) followPayers(counter *count.Counter) {
+	c := w.Settings
+	unread := slices.Collect(maps.Keys(c.Lanes))
+	for _, l := range w.accounts.lanes {
+		if lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log) != nil {
+			unread = slices.DeleteFunc(unread, func(lane string) bool { return lane == l.name })
+		}
+	}
+	mirror := newMirror(c, w.Pool)
+	if mirror != nil {
+		counter.Prepare = mirror.Prepare
+	} else if len(unread) == 0 {
+		return
+	}
+	follow := job.Job{
+		Failure: "weir doesn't learn who pays",
+		Every:   time.Minute,
+		Run:     func(ctx context.Context) error { return readPayers(ctx, w.Pool, mirror, unread) },
+	}
+	w.jobs = append(w.jobs, follow)
+	w.enqueue = slices.Insert(w.enqueue, 0, follow.Run) // before periods are learnt
+}
+
+// newMirror returns nil without usage.customers_from.
+func newMirror(c *config.Config, db periods.DB) *payers.Mirror {
+	if c.Usage.CustomersFrom == "" {
+		return nil
+	}
+	mirror := &payers.Mirror{DB: db, View: c.Usage.CustomersFrom}
+	for _, m := range c.Usage.Meters {
+		if !slices.Contains(mirror.Lanes, m.Lane) {
+			mirror.Lanes = append(mirror.Lanes, m.Lane)
+		}
+	}
+	return mirror
+}
+
+// readPayers copies the view, if there is one, and lets the rows alone decide who pays in the unread lanes.
+func readPayers(ctx context.Context, db periods.DB, mirror *payers.Mirror, unread []string) (err error) {
+	if mirror != nil {
+		err = mirror.Copy(ctx)
+	}
+	for _, lane := range unread {
+		err = errors.Join(err, periods.DoWithout(ctx, db, lane))
+	}
+	return err
+}

@@ -1,0 +1,29 @@
+// Package payers copies the application's view of who pays into weir.customers.
+//
+//	view ──Mirror──▶ weir.customers ──trigger──▶ weir.payers ◀── subscriptions (package periods)
+//	                                                  │
+//	                                             weir.payer() ──▶ weir.address()
+//
+// The SQL function weir.payer alone says who pays for usage. An aggregation pass leaves a window unsent if nobody pays
+// for its earliest usage, and windows end where the answer may change. Nothing is discarded: if a payer turns up later,
+// the window is due again.
+//
+// # Rules
+//
+//   - A lane has opted in once one of its rows is mirrored or free, or has paying or meters. Until then all is sent.
+//   - A change holds from the second in which it reaches weir.customers. A payer's earlier usage stays owed.
+//   - A payer's row reaches back to the start of the subscription. The exception is a time for which the application
+//     has turned off paying, or a meter, in the middle of a subscription.
+//   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
+//     a day ahead of a subscription's start, or behind its end.
+//   - If weir can't read a lane's subscriptions, a row with a customer pays for as long as it holds.
+//   - A view without the column exporter holds for each lane that has meters.
+//   - A row that somebody has inserted into weir.customers stays, unless the view has the tenant and the row names no
+//     other customer. The view then takes it over.
+//
+// # Failure
+//
+// While the view can't be read, the copy holds, and the usage of new tenants is held. A tenant whose rows contradict
+// each other keeps its copy too. weir doctor reports both. A tenant that the view loses is unknown: its later usage is
+// held, and is billed when the row is back.
+package payers

@@ -1,0 +1,95 @@
+package payers
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// Problems returns what keeps the view from being copied.
+func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem, error) {
+	var found outcome
+	if err := machine.NewStore(db, machine.DefaultPolicy()).Recall(ctx, outcomeKind, &found); err != nil {
+		return nil, err
+	}
+	if _, err := rowsSQL(ctx, db, view); errors.Is(err, errNoView) { // only a relay has to be allowed to see it
+		found.Error = err.Error()
+	}
+	switch {
+	case found.Error != "":
+		return []health.Problem{health.New("payers.view", health.Bad,
+			"correct the view or usage.customers_from, and grant the relay's role SELECT on the view; no usage is lost",
+			"%s can't be read, so weir learns of no sign-up or cancellation: %s", view, found.Error)}, nil
+	case found.Unusable != "":
+		p := health.New("payers.row", health.Bad, "give the tenant one row, with a customer of at most 100 characters",
+			"%s has conflicting or invalid rows for tenant %q, which weir ignores", view, found.Unusable)
+		p.Tenant = found.Unusable
+		return []health.Problem{p}, nil
+	}
+	return nil, nil
+}
+
+const unknownMetersSQL = `
+SELECT DISTINCT ON (name) c.exporter, name, c.tenant_key, c.customer
+  FROM weir.customers c, unnest(c.meters) name
+ WHERE c.meters IS NOT NULL AND c.customer IS NOT NULL AND c.paying IS NOT FALSE
+   AND name <> ALL ($1::text[]) AND NOT EXISTS (SELECT FROM weir.meters m WHERE m.meter = name)
+ ORDER BY name, c.tenant_key
+ LIMIT 10`
+
+// UnknownMeters returns a problem for each name in a payer's list of meters that is neither configured nor stored. If
+// it is misspelt, the meter that was meant passes for free.
+func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]health.Problem, error) {
+	found, err := fetch.Structs[health.Subject](ctx, db, "read weir.customers", unknownMetersSQL, configured)
+	var all []health.Problem
+	for _, s := range found {
+		p := health.New("payers.unknown_meter", health.Bad, "use the names of usage.meters in the column meters",
+			"tenant %q pays for the meter %q, which doesn't exist; meters that its row doesn't list are free",
+			s.Tenant, s.Meter)
+		p.Subject = s
+		all = append(all, p)
+	}
+	return all, err
+}
+
+// signUpTakes is how long the application may need to store a new subscriber's customer.
+const signUpTakes = time.Hour
+
+const namedSQL = `
+SELECT EXISTS (SELECT FROM unnest($2::text[]) name, weir.customers
+                WHERE hashtext(customer) = hashtext(name) AND customer = name AND exporter = $1)`
+
+// Forgotten returns a problem for each subscriber that no tenant has named for longer than a sign-up takes.
+func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Problem, error) {
+	var all []health.Problem
+	for _, u := range s.Unnamed {
+		if s.Searched.Sub(u.Since) < signUpTakes || s.From != "" {
+			continue
+		}
+		names := append([]string{u.Customer}, u.Aliases...)
+		named, err := fetch.Value[bool](ctx, db, "read weir.customers", namedSQL, s.Lane, names)
+		if err != nil {
+			return all, err
+		}
+		if named {
+			continue
+		}
+		p := health.New("payers.unnamed", health.Bad,
+			"give its tenant this customer, and weir bills the usage since the subscription began; "+
+				"if it has no tenant, cancel the subscription, or insert it into weir.customers with any tenant_key",
+			"customer %s has a subscription for %s, but no tenant has named it for %s, so none of its usage is billed",
+			strings.Join(names, " alias "), u.Meter, units.Age(s.Now.Sub(u.Since)))
+		p.Subject = health.Subject{Lane: s.Lane, Meter: u.Meter, Customer: u.Customer}
+		p.Since = &u.Since
+		p.Unbilled = true
+		all = append(all, p)
+	}
+	return all, nil
+}

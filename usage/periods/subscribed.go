@@ -1,0 +1,91 @@
+package periods
+
+import (
+	"context"
+	_ "embed"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file tells weir.payer() when each payer has a subscription.
+
+//go:embed subscribed.sql
+var subscribedSQL string
+
+// completeSQL also has ranges written so that every session reads them alike.
+const completeSQL = `
+SELECT FROM weir.complete_payers($1), set_config('DateStyle', 'ISO', true) style, set_config('jit', 'off', true) jit`
+
+// noteSubscribed brings weir.payers in line with weir.periods, once that has all subscriptions.
+func (r *round) noteSubscribed(ctx context.Context, tx pgx.Tx, meters string) error {
+	s := r.state
+	if s.Listed.IsZero() || r.denied {
+		return nil
+	}
+	read := &s.Listed
+	if r.Schedules != nil {
+		read = nil
+	} else if s.Blind == "" && s.Followed.After(s.Listed) {
+		read = &s.Followed
+	}
+	_, err := tx.Exec(ctx, subscribedSQL, r.Lane, meters, read, r.began)
+	return err
+}
+
+// assumeSubscribed takes each of a lane's customers to have a subscription from now on.
+func assumeSubscribed(ctx context.Context, db DB, lane string) error {
+	return machine.Wrap("note who pays", locked(ctx, db, pgx.ReadCommitted, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, completeSQL, lane); err != nil {
+			return err
+		}
+		now, err := fetch.Value[time.Time](ctx, tx, "read the time", `SELECT clock_timestamp()`)
+		if err == nil {
+			_, err = tx.Exec(ctx, subscribedSQL, lane, "[]", now, now)
+		}
+		return err
+	}))
+}
+
+const unlearntSQL = `
+SELECT EXISTS (SELECT FROM weir.payers WHERE exporter = $1)
+   AND NOT EXISTS (SELECT FROM weir.audits WHERE kind = $2 AND next_at > now() - interval '26 hours')`
+
+// DoWithout stands in for the Learner of a lane that has none in any relay: usage that waits for the subscriptions to
+// be read is sent if its tenant has a customer.
+func DoWithout(ctx context.Context, db DB, lane string) error {
+	needed, err := fetch.Value[bool](ctx, db, "read who pays", unlearntSQL, lane, kind+lane)
+	if !needed {
+		return err
+	}
+	return assumeSubscribed(ctx, db, lane)
+}
+
+// A sign-up or a cancellation makes a round due early. On average that happens at most every hurryEvery intervals, and
+// hurriesAtOnce times in a row.
+const (
+	hurryEvery    = 4
+	hurriesAtOnce = 10
+)
+
+// hurrySQL leaves alone a round that may be under way.
+const hurrySQL = `
+UPDATE weir.audits a
+   SET next_at = now(),
+       result = (result::jsonb || jsonb_build_object(
+                 'hurried', greatest((result ->> 'hurried')::timestamptz, now() - $4::interval) + $3::interval))::json
+ WHERE kind = $2 AND next_at > now() + interval '1 minute' AND result ->> 'error' IS NULL
+   AND ((result ->> 'hurried')::timestamptz < now()) IS NOT FALSE
+   AND EXISTS (SELECT FROM weir.payers y
+                WHERE y.exporter = $1 AND y.noted_at >= a.at AND (y.customer IS NOT NULL OR isfinite(y.since))
+                  AND y.subscribed IS NULL)`
+
+// Hurry makes a round due if the application has changed who pays since the last one, and reports whether it has.
+func (l *Learner) Hurry(ctx context.Context) bool {
+	every := hurryEvery * l.Interval
+	tag, err := l.DB.Exec(ctx, hurrySQL, l.Lane, kind+l.Lane, every, hurriesAtOnce*every)
+	return err == nil && tag.RowsAffected() > 0 // the next round says if the database fails
+}

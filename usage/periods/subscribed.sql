@@ -1,0 +1,45 @@
+-- Notes in weir.payers when each payer of the lane $1 has a subscription for each meter. $2 lists the meters as for
+-- edges.sql. All subscriptions were last read at $3; if that is NULL, each customer's own were at its latest visit. The
+-- round began at $4, and those times are cut off at the second.
+--
+-- A subscription goes on until it is known to have ended, so usage never waits for news of a renewal. A meter that
+-- can't be followed any more counts as subscribed from then on. weir.periods forgets, so what lies more than 35 days
+-- back stays as it is.
+WITH meters AS MATERIALIZED (
+    SELECT * FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text)
+), terms AS MATERIALIZED (
+    SELECT y.*, coalesce($3::timestamptz, (
+           SELECT max(p.seen_at) FROM weir.periods p
+            WHERE (p.exporter, p.subscription, p.item) = ($1, y.customer, '') AND p.ends > p.seen_at)) AS read_at
+      FROM (SELECT *, lead(noted_at) OVER (PARTITION BY tenant_key ORDER BY noted_at) AS replaced_at
+              FROM weir.payers
+             WHERE exporter = $1) y
+     WHERE customer IS NOT NULL AND paying IS NOT FALSE
+       AND (subscribed IS NULL OR replaced_at > now() - interval '35 days') IS NOT FALSE
+), judged AS MATERIALIZED (
+    SELECT t.tenant_key, t.noted_at, t.subscribed AS was, s.*
+      FROM terms t, tstzmultirange(tstzrange(now() - interval '35 days', NULL)) recent, LATERAL (
+           WITH items AS MATERIALIZED (
+               SELECT meter, min(least(begins, CASE WHEN place = 1 THEN added END)) AS begins,
+                      CASE WHEN max(ends) <= greatest(t.read_at, max(seen_at)) THEN max(ends) END AS ends
+                 FROM (SELECT *, row_number() OVER (PARTITION BY subscription, item ORDER BY begins) AS place
+                         FROM (SELECT * FROM weir.periods p WHERE p.customer = t.customer OFFSET 0) p
+                        WHERE exporter = $1) p
+                GROUP BY subscription, item, meter
+           )
+           SELECT coalesce(jsonb_object_agg(name, spans), '{}') AS subscribed,
+                  bool_or(spans IS DISTINCT FROM (t.subscribed ->> name)::tstzmultirange) AS changed
+             FROM (SELECT m.name, coalesce((t.subscribed ->> m.name)::tstzmultirange - recent + spans * recent, spans)
+                     FROM meters m, LATERAL (
+                          SELECT coalesce(range_agg(tstzrange(begins, ends)), '{}') AS spans
+                            FROM items WHERE meter = m.id) i
+                    UNION ALL
+                   SELECT key, value::tstzmultirange + tstzmultirange(tstzrange(t.read_at, NULL))
+                     FROM jsonb_each_text(t.subscribed)
+                    WHERE key NOT IN (SELECT name FROM meters)) m (name, spans)) s
+     WHERE t.noted_at <= CASE t.read_at WHEN date_trunc('second', $4::timestamptz) THEN $4 ELSE t.read_at END
+)
+UPDATE weir.payers y
+   SET subscribed = j.subscribed
+  FROM judged j
+ WHERE (y.tenant_key, y.exporter, y.noted_at) = (j.tenant_key, $1, j.noted_at) AND (j.was IS NULL OR j.changed)

@@ -1,0 +1,231 @@
+package periods
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file finds the payers that the application has forgotten, whose usage would pass for free.
+
+// Unnamed is a customer that has a running subscription for one of the lane's meters, and that no tenant names.
+type Unnamed struct {
+	Customer string    `json:"customer"`
+	Aliases  []string  `json:"aliases,omitempty"`
+	Meter    string    `json:"meter"`
+	Since    time.Time `json:"since"` // it has been so
+}
+
+// Directory is implemented by Schedules that can list the provider's customers.
+type Directory interface {
+	// Customers returns the names of each customer: its id, and then its aliases. It calls spend before each request.
+	Customers(ctx context.Context, spend func() error) ([][]string, error)
+}
+
+const (
+	maxUnnamed = 20
+	// A Directory is listed every searchEvery intervals for each searchSize of its customers.
+	searchEvery = 24
+	searchSize  = 500
+)
+
+// namesSQL returns until when each customer was named, and whether its tenant has become free then.
+// A tenant without a row names itself if $2 allows that.
+const namesSQL = tenantsSQL + `
+SELECT customer, NULL::timestamptz, false, false FROM weir.customers WHERE exporter = $1 AND customer IS NOT NULL
+ UNION ALL
+SELECT *, false
+  FROM (SELECT customer, lead(noted_at) OVER w AS until, lead(listed AND customer IS NULL) OVER w
+          FROM weir.payers
+         WHERE exporter = $1
+        WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
+ WHERE customer IS NOT NULL AND until IS NOT NULL
+ UNION ALL
+SELECT tenant_key, NULL, false, true
+  FROM tenants t
+ WHERE NOT EXISTS (SELECT FROM weir.payers y WHERE y.tenant_key = t.tenant_key AND y.exporter = $1)
+   AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = t.tenant_key AND c.exporter = $1)`
+
+// naming is what the tenants say about a customer.
+type naming struct {
+	Customer string
+	Until    *time.Time // nil: a tenant names it now
+	Freed    bool       // its last tenant is still there, and free
+	Itself   bool       // the tenant has no row, and is its own customer
+}
+
+// namings has the latest naming of each customer.
+type namings map[string]naming
+
+func (all namings) add(n naming) {
+	if known, has := all[n.Customer]; !has || known.Until != nil && (n.Until == nil || n.Until.After(*known.Until)) {
+		all[n.Customer] = n
+	}
+}
+
+// of returns the latest naming of a customer with several names.
+func (all namings) of(names ...string) (naming, bool) {
+	one := namings{}
+	for _, name := range names {
+		if n, has := all[name]; has {
+			n.Customer = ""
+			one.add(n)
+		}
+	}
+	n, has := one[""]
+	return n, has
+}
+
+// namings reads all databases. It returns nil if the lane has opted in in none.
+func (r *round) namings(ctx context.Context) (namings, error) {
+	databases := []machine.DB{r.DB}
+	for _, d := range r.Databases[min(1, len(r.Databases)):] {
+		if err := d.check(ctx); err != nil {
+			return nil, err
+		}
+		databases = append(databases, d.DB)
+	}
+	var err error
+	opted := false
+	for i := 0; i < len(databases) && !opted && err == nil; i++ {
+		opted, err = fetch.Value[bool](ctx, databases[i], "read who pays",
+			`SELECT EXISTS (SELECT FROM weir.payers WHERE exporter = $1)`, r.Lane)
+	}
+	if !opted {
+		return nil, err
+	}
+	all := namings{}
+	for _, db := range databases {
+		found, err := fetch.Structs[naming](ctx, db, "read who pays", namesSQL, r.Lane, r.ownCustomers())
+		if err != nil {
+			return nil, err
+		}
+		for _, n := range found {
+			all.add(n)
+		}
+	}
+	return all, nil
+}
+
+// running is a customer's current period for a meter of the provider.
+type running struct {
+	Customer, Meter string
+	Added, Begins   time.Time
+}
+
+const runningSQL = `
+SELECT customer, meter, min(added), max(begins)
+  FROM weir.periods
+ WHERE exporter = $1 AND item <> '' AND begins <= now() AND now() < ends
+ GROUP BY 1, 2
+ ORDER BY 3, 1, 2`
+
+// findUnnamed sets State.Unnamed. That stays as it is while a database can't be read, which giveAll reports.
+func (r *round) findUnnamed(ctx context.Context) error {
+	named, unread := r.namings(ctx)
+	if named == nil {
+		if unread == nil {
+			r.state.Unnamed = nil
+		}
+		return nil
+	}
+	strangers, err := r.strangers(ctx, named)
+	if err != nil {
+		return err
+	}
+	periods, err := fetch.Structs[running](ctx, r.DB, "read billing periods", runningSQL, r.Lane)
+	if err != nil {
+		return err
+	}
+	// Where tenants are their own customers, a subscriber without usage is nothing unusual.
+	own := slices.ContainsFunc(slices.Collect(maps.Values(named)), func(n naming) bool { return n.Itself })
+	meters := map[string]string{}
+	for _, m := range r.Meters {
+		if id := r.meters[m.Event]; m.NeedsCustomer || !own {
+			meters[id] = max(meters[id], m.Name)
+		}
+	}
+	r.state.Unnamed = nil
+	r.state.Searched = r.now
+	found := map[string]bool{}
+	for _, p := range periods {
+		u, suspect := strangers[p.Customer]
+		if r.Schedules == nil {
+			u = Unnamed{Customer: p.Customer, Since: p.Added}
+			suspect = true
+		}
+		u.Meter = meters[p.Meter]
+		if suspect && u.Meter != "" && !found[u.Customer] && len(found) < maxUnnamed && !named.excuse(&u, p.Begins) {
+			found[u.Customer] = true
+			r.state.Unnamed = append(r.state.Unnamed, u)
+		}
+	}
+	return nil
+}
+
+// excuse reports whether a tenant names the customer, or has left it a period to run out. It also corrects u.Since.
+func (all namings) excuse(u *Unnamed, begins time.Time) bool {
+	n, has := all.of(append([]string{u.Customer}, u.Aliases...)...)
+	if !has || n.Until == nil {
+		return has
+	}
+	if n.Until.After(u.Since) {
+		u.Since = *n.Until
+	}
+	return !n.Freed && n.Until.After(begins)
+}
+
+// strangers returns the customers of a Directory that may be unnamed, by their ids. Now and then it lists all, and
+// visits those that no tenant names.
+func (r *round) strangers(ctx context.Context, named namings) (map[string]Unnamed, error) {
+	directory, can := r.Schedules.(Directory)
+	if !can {
+		return nil, nil
+	}
+	known := map[string]Unnamed{}
+	for _, u := range r.state.Unnamed {
+		known[u.Customer] = u
+	}
+	if r.now.Before(r.state.SearchAt) {
+		return known, nil
+	}
+	r.state.SearchAt = r.now.Add(searchEvery * r.Interval) // also if it fails
+	customers, err := directory.Customers(ctx, func() error { return r.spend(ctx) })
+	if err != nil {
+		return nil, err
+	}
+	r.state.SearchAt = r.now.Add(searchEvery * r.Interval * time.Duration(1+len(customers)/searchSize))
+	visits, err := fetch.Structs[visited](ctx, r.DB, "read billing periods", visitedSQL, r.Lane)
+	if err != nil {
+		return nil, err
+	}
+	due := map[string]time.Time{}
+	for _, v := range visits {
+		due[v.Customer] = v.Due
+	}
+	strangers := map[string]Unnamed{}
+	var ask []string
+	for _, names := range customers {
+		if n, has := named.of(names...); has && n.Until == nil {
+			continue
+		}
+		id := names[0]
+		u, reported := known[id]
+		strangers[id] = Unnamed{Customer: id, Aliases: names[1:], Since: cmp.Or(u.Since, r.now)}
+		if reported || !due[id].After(r.now) || due[id].Sub(r.now) > idleFor {
+			ask = append(ask, id)
+		}
+	}
+	slices.SortFunc(ask, func(a, b string) int { return due[a].Compare(due[b]) })
+	ask = ask[:min(len(ask), visitsAtOnce, r.left/spareShare)]
+	maps.DeleteFunc(strangers, func(id string, _ Unnamed) bool { // only fresh periods raise an alarm
+		_, reported := known[id]
+		return !reported && !slices.Contains(ask, id)
+	})
+	return strangers, r.ask(ctx, ask)
+}
