@@ -68,7 +68,22 @@ SELECT tenant_key, at, kind, meters, learnt FROM jsonb_populate_recordset(NULL::
 	customersOutSQL = `SELECT to_jsonb(c)::text FROM weir.customers c WHERE tenant_key = $1`
 	customersInSQL  = `
 INSERT INTO weir.customers SELECT * FROM jsonb_populate_recordset(NULL::weir.customers, $1::text::jsonb)
-    ON CONFLICT (tenant_key, exporter) DO UPDATE SET customer = excluded.customer`
+    ON CONFLICT (tenant_key, exporter) DO UPDATE
+   SET customer = excluded.customer, paying = excluded.paying, meters = excluded.meters
+ WHERE customers.mirrored IS NOT TRUE -- that database's own view knows better`
+
+	// The tenant's history replaces the new database's, which has only begun or has a gap. Rows for the time after its
+	// end are added again by weir.complete_payers().
+	payersOutSQL = `SELECT jsonb_agg(y)::text FROM weir.payers y WHERE tenant_key = $1 AND listed HAVING count(*) > 0`
+	payersInSQL  = `
+WITH given AS MATERIALIZED (
+    SELECT * FROM jsonb_populate_recordset(NULL::weir.payers, $1::text::jsonb -> 0)
+), removed AS (
+    DELETE FROM weir.payers y
+     WHERE (tenant_key, exporter) IN (SELECT tenant_key, exporter FROM given)
+       AND (exporter, noted_at) NOT IN (SELECT exporter, noted_at FROM given)
+)
+INSERT INTO weir.payers TABLE given ON CONFLICT DO NOTHING`
 
 	// staleSQL removes the edges from before the tenant left: they may have been deleted or changed meanwhile.
 	staleSQL = `DELETE FROM weir.edges WHERE tenant_key = $1 AND (added_at >= $2) IS NOT TRUE`
@@ -117,6 +132,9 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 		}
 		if err == nil {
 			err = pipe(ctx, from, to, customersInSQL, customersOutSQL, tenant)
+		}
+		if err == nil {
+			err = pipe(ctx, from, to, payersInSQL, payersOutSQL, tenant)
 		}
 		if err != nil {
 			return nil, machine.Wrap("edges and customer", err)

@@ -53,7 +53,10 @@ SELECT (SELECT coalesce(json_agg(m ORDER BY meter, aggregate), '[]')
        (SELECT count(*) FROM weir.edges WHERE tenant_key = $1),
        (SELECT count(*) FROM weir.customers WHERE tenant_key = $1)`
 
-const customersSQL = `SELECT coalesce(jsonb_object_agg(exporter, customer), '{}') FROM weir.customers WHERE tenant_key = $1`
+const customersSQL = `
+SELECT coalesce(jsonb_object_agg(exporter, customer), '{}')
+  FROM weir.customers
+ WHERE tenant_key = $1 AND customer IS NOT NULL AND mirrored IS NOT TRUE`
 
 // side is what one of the two databases knows before a move.
 type side struct {

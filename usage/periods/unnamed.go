@@ -85,22 +85,26 @@ func (all namings) of(names ...string) (naming, bool) {
 func (r *round) namings(ctx context.Context) (namings, error) {
 	databases := []machine.DB{r.DB}
 	for _, d := range r.Databases[min(1, len(r.Databases)):] {
-		if err := d.check(ctx); err != nil {
-			return nil, err
-		}
 		databases = append(databases, d.DB)
 	}
 	var err error
 	opted := false
+	soon, cancel := context.WithTimeout(ctx, checkWithin)
+	defer cancel()
 	for i := 0; i < len(databases) && !opted && err == nil; i++ {
-		opted, err = fetch.Value[bool](ctx, databases[i], "read who pays",
+		opted, err = fetch.Value[bool](soon, databases[i], "read who pays",
 			`SELECT EXISTS (SELECT FROM weir.payers WHERE exporter = $1)`, r.Lane)
 	}
 	if !opted {
 		return nil, err
 	}
 	all := namings{}
-	for _, db := range databases {
+	for i, db := range databases {
+		if i > 0 {
+			if err := r.Databases[i].check(ctx); err != nil {
+				return nil, err
+			}
+		}
 		found, err := fetch.Structs[naming](ctx, db, "read who pays", namesSQL, r.Lane, r.ownCustomers())
 		if err != nil {
 			return nil, err
@@ -127,6 +131,9 @@ SELECT customer, meter, min(added), max(begins)
 
 // findUnnamed sets State.Unnamed. That stays as it is while a database can't be read, which giveAll reports.
 func (r *round) findUnnamed(ctx context.Context) error {
+	if r.state.Behind != nil {
+		return nil
+	}
 	named, unread := r.namings(ctx)
 	if named == nil {
 		if unread == nil {

@@ -130,7 +130,7 @@ var crumbs = decimal.New(1, -6)
 
 // leave names what windows haven't sent. If they aren't going to, it stays without a name.
 func (b *book) leave(t *tally, w *window, rest decimal.Decimal) {
-	if w.due || w.shadowed() {
+	if w.due || w.counted() {
 		b.pending(t, w, rest.Neg())
 	} else if rest.Abs().LessThan(crumbs) {
 		t.Steps.add(Rounded, rest.Neg())

@@ -72,9 +72,11 @@ func (b *book) hourOf(at time.Time) time.Time {
 	return ledger.Later(at, b.From).UTC().Truncate(time.Hour)
 }
 
-// pending adds the step for usage that a window hasn't sent, and is yet to send or leaves to another program.
+// pending adds the step for usage that a window hasn't sent, and is yet to send or only counts.
 func (b *book) pending(t *tally, w *window, quantity decimal.Decimal) {
 	switch {
+	case w.free():
+		t.Steps.add(Free, quantity)
 	case w.shadowed():
 		t.Steps.add(BeforeWeir, quantity)
 	case w.held == "":

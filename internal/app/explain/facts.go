@@ -73,7 +73,7 @@ func (s *surroundings) lostWindows(at time.Time) bool {
 type window struct {
 	in               *source
 	meter, aggregate string
-	destination      struct{ Lane, Shadow, Mode, Customer, Meter, Feature any }
+	destination      struct{ Lane, Shadow, Free, Mode, Customer, Meter, Feature any }
 	at               time.Time // places it in a period and an hour
 	dimensions       *string   // for sums, nil unless the row only has the total of these dimensions
 	source, tenant   string
@@ -84,6 +84,7 @@ type window struct {
 	items                                 int64 // that it has enqueued
 	due                                   bool  // it will send what is left, unless it is held
 	held                                  string
+	freed                                 bool // it has left the rest unsent, since nobody pays
 
 	names    string    // of the meter's dimensions
 	repriced bool      // it is after a change of price within its period
@@ -100,7 +101,13 @@ func (w *window) adds() bool { return w.aggregate != "last" && !w.peak() }
 func (w *window) peak() bool { return w.aggregate == "max" || w.aggregate == "unique" }
 
 // shadowed reports whether weir only counts the window, and another program reports its usage.
-func (w *window) shadowed() bool { return w.destination.Shadow != nil }
+func (w *window) shadowed() bool { return w.destination.Shadow != nil && !w.free() }
+
+// free reports whether nobody pays for what the window hasn't sent.
+func (w *window) free() bool { return w.destination.Free != nil || w.freed && !w.due }
+
+// counted reports whether weir only counts the window.
+func (w *window) counted() bool { return w.free() || w.shadowed() }
 
 // rest returns what the window hasn't sent or written off.
 func (w *window) rest() decimal.Decimal { return w.total.Sub(w.emitted).Sub(w.writtenOff) }
@@ -112,7 +119,7 @@ func (d *source) readWindows(ctx context.Context, db machine.DB, bounds []time.T
 		found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (*window, error) {
 			w := &window{in: d}
 			columns := []any{&w.meter, &w.aggregate, &w.destination, &w.at, &w.dimensions, &w.source, &w.tenant, &w.first, &w.last, &w.rows,
-				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held,
+				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held, &w.freed,
 				&w.ignored, &w.names, &w.repriced, &w.begins, &w.lowered}
 			return w, row.Scan(columns[:len(row.FieldDescriptions())]...)
 		})

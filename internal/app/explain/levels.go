@@ -38,7 +38,7 @@ func (b *book) levels() *tally {
 	switch {
 	case latest != nil && latest.fate != "" && (cause == nil || latest.level.Equal(t.Total)):
 		t.Steps.add(latest.fate, lacks)
-	case cause != nil && (cause.due || cause.shadowed()):
+	case cause != nil && (cause.due || cause.counted()):
 		b.pending(t, cause, lacks)
 	case len(t.tenants) > 1:
 		t.Steps.add(SharedLevel, lacks)
@@ -91,10 +91,10 @@ func (b *book) followLevels(t *tally) (cause *window) {
 		}
 		t.hours[b.hourOf(w.last)] = level
 		t.rows += w.rows
-		if cause != nil && cause.shadowed() { // only the latest level is billed
+		if cause != nil && cause.counted() { // only the latest level is billed
 			cause = nil
 		}
-		if w.held != "" || w.shadowed() || (w.due || !w.writtenOff.IsZero()) && (cause == nil || !cause.due) {
+		if w.held != "" || w.counted() || (w.due || !w.writtenOff.IsZero()) && (cause == nil || !cause.due) {
 			cause = w
 		}
 	}

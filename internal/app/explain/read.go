@@ -73,7 +73,9 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 // tenantsSQL returns the tenants of the customers $1, their first and latest items, and what was cancelled since
 // a year before $2. A customer may be its own tenant.
 const tenantsSQL = `
-SELECT $1::text[] || ARRAY(SELECT tenant_key COLLATE "default" FROM unnest($1::text[]) c, weir.customers WHERE hashtext(customer) = hashtext(c) AND customer = c),
+SELECT $1::text[] || ARRAY(SELECT tenant_key COLLATE "default" FROM unnest($1::text[]) c, weir.customers WHERE hashtext(customer) = hashtext(c) AND customer = c)
+       || ARRAY(SELECT tenant_key COLLATE "default" FROM unnest($1::text[]) c, weir.payers
+                 WHERE hashtext(customer) = hashtext(c) AND customer = c),
        (SELECT json_agg(e)
                FROM unnest($1::text[]) c, LATERAL (
                     (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(c) ORDER BY o.inserted_at LIMIT 20)

@@ -87,7 +87,7 @@ type Listed struct {
 
 // Bill is one customer's usage of one of the provider's meters in one billing period.
 type Bill struct {
-	Customer string    `json:"customer"` // "" if the tenant has none yet
+	Customer string    `json:"customer"` // "" if the tenant has none yet, or the usage is free
 	Meter    string    `json:"meter"`
 	Lane     string    `json:"lane"`
 	Mode     string    `json:"mode"`
@@ -118,6 +118,9 @@ type Bill struct {
 func (b *Bill) Has(code Code) bool {
 	return b.Steps.has(code) || b.Invoice != nil && b.Invoice.Steps.has(code)
 }
+
+// Free reports whether the bill has the usage that nobody pays for. It has no customer.
+func (b *Bill) Free() bool { return b.Customer == "" && b.Steps.has(Free) }
 
 // Level reports whether the days and hours are levels, which don't add up.
 func (b *Bill) Level() bool { return b.Aggregate == "last" }

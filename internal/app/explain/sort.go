@@ -24,7 +24,7 @@ func (r *reader) sort(c *calendar) {
 		for _, w := range d.windows {
 			text := func(field any) string { s, _ := field.(string); return s }
 			to := w.destination
-			lane := cmp.Or(text(to.Lane), text(to.Shadow))
+			lane := cmp.Or(text(to.Lane), text(to.Shadow), text(to.Free))
 			a := account{lane, text(to.Mode), text(to.Customer), cmp.Or(r.meter(lane, text(to.Meter), text(to.Feature)), w.meter)}
 			var b *book
 			if a.customer == "" || slices.Contains(r.Customers, a.customer) {

@@ -23,6 +23,7 @@ type Code string
 
 // The codes.
 const (
+	Free         Code = "free"
 	Unsent       Code = "unsent"
 	Held         Code = "held"
 	Quarantined  Code = "quarantined"
@@ -65,6 +66,7 @@ type wording struct {
 
 // wordings has the steps in the order in which they are shown.
 var wordings = []wording{
+	{Free, false, "Free", "the application says so, or weir knows of no subscription for it; it isn't sent"},
 	{BeforeWeir, false, "Before weir", "weir has only counted it; reporting it was another program's job"},
 	{Unsent, false, "Not sent yet", "weir sends it by itself"},
 	{Held, true, "Held", "weir doesn't send it until somebody releases it or removes the cause"},

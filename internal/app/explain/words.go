@@ -85,6 +85,8 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("The invoice has %s, exactly what was used.", total)
 	case b.Invoice != nil:
 		said = fmt.Sprintf("The invoice has %s, and weir has recorded %s.", Number(b.Invoice.Quantity), total)
+	case b.Free():
+		said = fmt.Sprintf("%s used free of charge.", total)
 	case b.Open:
 		said = fmt.Sprintf("%s used so far. The period hasn't ended.", total)
 	default:

@@ -119,7 +119,9 @@ WITH meters AS MATERIALIZED (
 ), windows AS MATERIALIZED (
     SELECT w.*
       FROM weir.cursors c,
-           (SELECT tenant_key FROM weir.customers WHERE hashtext(customer) = hashtext($1) AND customer = $1 UNION SELECT $1::text) t,
+           (SELECT tenant_key FROM weir.customers WHERE hashtext(customer) = hashtext($1) AND customer = $1
+             UNION SELECT tenant_key FROM weir.payers WHERE hashtext(customer) = hashtext($1) AND customer = $1
+             UNION SELECT $1::text) t,
            (SELECT DISTINCT meter FROM meters) m,
            LATERAL (SELECT *
                       FROM weir.windows w

@@ -45,11 +45,18 @@ const (
 	longestRest = time.Minute
 )
 
-// beginSQL lets one relay copy at a time, so that an older state never replaces a newer one.
+// beginSQL lets one relay copy at a time, so that an older state never replaces a newer one. The view is read whole,
+// with the server's usual plans.
 const beginSQL = `
 SET LOCAL lock_timeout = '500ms';
 SET LOCAL statement_timeout = '2min';
 SET LOCAL jit = off;
+SET LOCAL enable_seqscan = on;
+SET LOCAL enable_hashjoin = on;
+SET LOCAL seq_page_cost = 1;
+SET LOCAL random_page_cost = 4;
+SET LOCAL cpu_index_tuple_cost = 0.005;
+SET LOCAL max_parallel_workers_per_gather = 0;
 SET LOCAL work_mem = '64MB';
 SELECT pg_advisory_xact_lock('weir.customers'::regclass::oid::int, 0)`
 

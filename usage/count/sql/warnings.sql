@@ -70,6 +70,9 @@ WITH waiting AS MATERIALIZED (
 SELECT kind, meter, tenant_key, at, number, CASE WHEN place = 10 THEN alike - place ELSE 0 END
   FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY number DESC, meter, tenant_key) AS place,
                count(*) OVER (PARTITION BY kind) AS alike
-          FROM found) f
+          FROM found
+         WHERE NOT EXISTS ( -- free usage raises nothing
+               SELECT FROM meters m, weir.payer(found.tenant_key, m.exporter, m.meter, found.at) y
+                WHERE m.meter = found.meter AND y.standing = 'free')) f
  WHERE place <= 10
  ORDER BY kind, place

@@ -5,6 +5,9 @@
      UNION ALL
     SELECT customer FROM weir.customers WHERE tenant_key = ANY ($1)
      UNION ALL
+    (SELECT customer FROM weir.payers WHERE tenant_key = ANY ($1) AND customer IS NOT NULL
+      ORDER BY noted_at DESC LIMIT 1)
+     UNION ALL
     (SELECT NULL FROM weir.strays WHERE tenant_key = ANY ($1) LIMIT 1)
 )
 SELECT ARRAY(SELECT DISTINCT customer FROM billed WHERE customer IS NOT NULL),

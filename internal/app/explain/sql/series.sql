@@ -25,9 +25,12 @@ SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir
                   FROM weir.windows o, weir.period(w.tenant_key, w.meter, w.last_at) p
                  WHERE (o.tenant_key, o.meter, o.dimensions) = (w.tenant_key, w.meter, w.dimensions) AND o.aggregate = 'unique'
                    AND o.last_at >= p.begins AND coalesce(o.first_at, o.from_at) < p.until AND (o.destination = w.destination) IS NOT FALSE
+                   AND (SELECT a.address -> 'free' FROM weir.address(o) a)
+                       IS NOT DISTINCT FROM (SELECT a.address -> 'free' FROM weir.address(w) a)
                 HAVING count(*) > 1) END, w.total),
        (w.emitted - b.billed), (w.corrected + b.billed), coalesce(w.written_off, 0),
        CASE WHEN w.brought IS NULL THEN w.revision % 1000000 ELSE 0 END::bigint, w.next_at IS NOT NULL, coalesce(w.held, ''),
+       w.free IS NOT NULL,
        0, coalesce(w.names::text, ''), coalesce(p.since > p.begins, false), coalesce(p.begins, w.from_at), w.lowered IS TRUE
   FROM steps s, weir.windows w
  CROSS JOIN LATERAL (

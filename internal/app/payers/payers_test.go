@@ -1,0 +1,218 @@
+package payers_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// However the application says it, and whenever weir learns it, exactly the usage within the subscriptions is sent.
+func TestSignUpCancellationAndReturn(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		free, pays, cancels string
+		byCustomer          bool
+	}{
+		"the subscription decides": {
+			free: `INSERT INTO accounts VALUES ('t')`, pays: `UPDATE accounts SET customer = 'cus'`, cancels: `SELECT`,
+		},
+		"the customer is removed": {
+			free: `INSERT INTO accounts VALUES ('t', '')`, pays: `UPDATE accounts SET customer = 'cus'`,
+			cancels: `UPDATE accounts SET customer = NULL`, byCustomer: true,
+		},
+		"the application vouches": {
+			free: `INSERT INTO weir.customers VALUES ('t', 'stripe', 'cus', false)`,
+			pays: `UPDATE weir.customers SET paying = true`, cancels: `UPDATE weir.customers SET paying = false`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			if c.byCustomer {
+				w.learner.Schedules = w.provider
+			}
+			learn := func() { // the last visit was before the application's change
+				w.exec(`UPDATE weir.periods SET seen_at = seen_at - interval '6 days'`)
+				w.learn()
+			}
+			use := func(at time.Duration, value int) {
+				w.use("t", "tokens", at, value)
+				w.use("t", "seats", at, value)
+			}
+			const start = -5*day + 30*time.Minute
+			w.say(-55*day, c.free)
+			use(-55*day, 7000)
+			use(start-10*time.Minute, 900)
+			use(start+10*time.Minute, 40)
+			use(start+time.Hour, 2)
+			w.bills("")
+
+			w.subscribe("cus", start, 25*day)
+			w.say(-4*day, c.pays)
+			w.bills("")
+			learn()
+			w.bills("cus seats 40, cus tokens 42")
+
+			use(-3*day+10*time.Minute, 50)
+			use(-3*day+25*time.Minute, 3000)
+			use(-2*day, 5000)
+			w.subscribe("cus", start, -3*day+20*time.Minute)
+			w.say(-3*day+30*time.Minute, c.cancels)
+			learn()
+			w.bills("cus seats 50, cus tokens 92")
+
+			use(-day+5*time.Minute, 1)
+			w.subscribe("cus", -day, 29*day)
+			w.say(-day+10*time.Minute, c.pays)
+			learn()
+			w.bills("cus seats 51, cus tokens 93")
+			w.reports("")
+		})
+	}
+}
+
+func TestWhatRowsSay(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	for _, tenant := range []string{"some", "gift", "gone", "late", "bare"} {
+		w.use(tenant, "tokens", -50*day, 1000)
+		w.use(tenant, "tokens", -3*day+10*time.Minute, 1)
+		w.use(tenant, "tokens", -3*day+40*time.Minute, 10)
+		w.use(tenant, "tokens", -day, 100)
+		if tenant != "bare" {
+			w.subscribe(tenant, -5*day, 25*day)
+		}
+	}
+	w.use("some", "seats", -day, 3)
+	w.say(-5*day, `INSERT INTO accounts VALUES ('some', 'some', true, '{seats}');
+		INSERT INTO accounts VALUES ('gift', 'gift'), ('gone', 'gone'), ('bare', NULL)`)
+	w.say(-3*day+30*time.Minute, `DELETE FROM accounts WHERE tenant_key = 'gone';
+		UPDATE accounts SET paying = false WHERE tenant_key = 'gift';
+		UPDATE accounts SET customer = 'bare', paying = true WHERE tenant_key = 'bare'`)
+	w.say(-2*day, `UPDATE accounts SET paying = NULL WHERE tenant_key = 'gift'`)
+	w.reports("payers.unnamed:late")
+	w.bills("bare tokens 110, gift tokens 101, gone tokens 1, no_customer gone 110, no_customer late 1111, some seats 3")
+
+	w.say(-time.Hour, `INSERT INTO accounts VALUES ('late', 'late', true), ('gone', 'gone', NULL)`)
+	w.bills("bare tokens 110, gift tokens 101, gone tokens 1, some seats 3")
+	w.reports("")
+	w.bills("bare tokens 110, gift tokens 101, gone tokens 111, late tokens 111, some seats 3")
+}
+
+// Nothing changes before a row says more than a customer, and that row's earlier usage stays owed.
+func TestOptingIn(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.subscribe("a", -5*day, 25*day)
+	w.subscribe("stranger", -5*day, 25*day)
+	w.say(-5*day, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('a', 'a'), ('b', 'b')`)
+	w.use("b", "tokens", -4*day, 1)
+	w.reports("")
+	w.bills("b tokens 1")
+
+	w.use("a", "tokens", -3*day, 2)
+	w.use("a", "tokens", -day, 20)
+	w.use("b", "tokens", -day, 10)
+	w.say(-2*day, `UPDATE weir.customers SET customer = NULL WHERE tenant_key = 'a'`)
+	w.reports("payers.unnamed:a payers.unnamed:stranger")
+	w.learn()
+	w.bills("a tokens 2, b tokens 1")
+}
+
+func TestRowsDecideWithoutSubscriptions(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-5*day, `INSERT INTO accounts VALUES ('a'), ('b')`)
+	for _, tenant := range []string{"a", "b"} {
+		w.use(tenant, "tokens", -4*day, 10)
+		w.use(tenant, "tokens", -day, 1)
+	}
+	w.say(-3*day, `UPDATE accounts SET customer = 'a' WHERE tenant_key = 'a'`)
+	w.must(periods.DoWithout(t.Context(), w.pool, "stripe"))
+	w.bills("a tokens 1")
+
+	w.say(-2*day, `UPDATE accounts SET customer = 'b' WHERE tenant_key = 'b'`)
+	w.denied = periods.ErrDenied
+	w.learn()
+	w.bills("a tokens 1, b tokens 1")
+}
+
+// A subscription goes on until its end is known, and a sign-up doesn't wait for the next round.
+func TestUsageWaitsForNoRound(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.learn()
+	if w.learner.Hurry(t.Context()) {
+		t.Error("a round is due without news")
+	}
+	w.subscribe("a", -day, 2*time.Hour)
+	w.exec(`INSERT INTO accounts VALUES ('a', 'a')`)
+	w.mirror.Prepare(t.Context())
+	if !w.learner.Hurry(t.Context()) {
+		t.Error("no round is due after a sign-up")
+	}
+	w.learn()
+	w.exec(`BEGIN; DELETE FROM weir.customers; INSERT INTO weir.customers VALUES ('a', 'stripe', 'a'); COMMIT`)
+	w.use("a", "tokens", 3*time.Hour, 1)
+	w.bills("a tokens 1")
+}
+
+func TestBrokenViewLosesNothing(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.exec(`INSERT INTO weir.customers VALUES ('2', 'stripe', 'by_hand', true)`)
+	w.mirror.View = `public."Who; pays"`
+	w.reports("payers.view:")
+	w.say(-day, `INSERT INTO accounts VALUES ('1', 'a', true), ('1', 'a', true), ('2', NULL, NULL);
+		CREATE VIEW "Who; pays" AS
+		SELECT tenant_key::bigint, customer, paying, meters, 'stripe' AS exporter FROM accounts`)
+	w.exec(`INSERT INTO accounts VALUES ('x', 'c', true)`)
+	if w.mirror.Copy(t.Context()) == nil {
+		t.Error("the view hasn't failed")
+	}
+	for _, tenant := range []string{"1", "2", "3"} {
+		w.use(tenant, "tokens", -2*time.Hour, 1)
+	}
+	w.reports("payers.view:")
+	w.bills("a tokens 1, by_hand tokens 1, no_customer 3 1")
+
+	w.say(-time.Hour, `INSERT INTO accounts VALUES ('1', 'other');
+		UPDATE accounts SET tenant_key = '3', meters = '{tokens,saets}' WHERE tenant_key = 'x'`)
+	w.use("1", "tokens", 0, 1)
+	w.reports("payers.row:1 payers.unknown_meter:3")
+	w.bills("a tokens 2, by_hand tokens 1, c tokens 1")
+}
+
+func TestForgottenPayersOfSeveralDatabases(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	other := newWorld(t)
+	there := func(context.Context) error { return nil }
+	w.learner.Databases = []periods.Database{
+		{Label: "eu", DB: w.pool, Check: there}, {Label: "us", DB: other.pool, Check: there},
+	}
+	w.subscribe("elsewhere", -day, 29*day)
+	w.subscribe("forgotten", -day, 29*day)
+	w.subscribe("new", time.Since(w.zero).Truncate(time.Second)-5*time.Minute, 30*day)
+	other.say(-day, `INSERT INTO accounts VALUES ('t', 'elsewhere')`)
+	other.use("t", "tokens", -2*day, 10)
+	other.use("t", "tokens", -time.Hour, 1)
+	w.reports("payers.unnamed:forgotten")
+	other.bills("elsewhere tokens 1")
+}
+
+func TestForgottenPayersOfADirectory(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.learner.Schedules = w.provider
+	w.subscribe("known", -day, 29*day)
+	w.subscribe("forgotten", -day, 29*day)
+	w.say(-day, `INSERT INTO accounts VALUES ('a', 'known')`)
+	w.reports("")
+	w.exec(`UPDATE weir.audits SET result = jsonb_set(result::jsonb, '{unnamed,0,since}', '"2020-01-01T00:00:00Z"')`)
+	w.reports("payers.unnamed:id_forgotten")
+	w.say(-time.Hour, `INSERT INTO accounts VALUES ('b', 'forgotten')`)
+	w.reports("")
+}
