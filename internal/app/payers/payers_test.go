@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/usage/periods"
 )
 
@@ -215,4 +217,23 @@ func TestForgottenPayersOfADirectory(t *testing.T) {
 	w.reports("payers.unnamed:id_forgotten")
 	w.say(-time.Hour, `INSERT INTO accounts VALUES ('b', 'forgotten')`)
 	w.reports("")
+}
+
+func TestSerializableSignUpsDontConflict(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	var open []pgx.Tx
+	for _, tenant := range []string{"a", "b"} {
+		tx, err := w.pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.Serializable})
+		w.must(err)
+		defer tx.Rollback(t.Context()) //nolint:errcheck // it has committed
+		_, err = tx.Exec(t.Context(), `INSERT INTO weir.customers (tenant_key) VALUES ($1)`, tenant)
+		w.must(err)
+		open = append(open, tx)
+		w.use(tenant, "tokens", -day, 1)
+	}
+	for _, tx := range open {
+		w.must(tx.Commit(t.Context()))
+	}
+	w.bills("")
 }

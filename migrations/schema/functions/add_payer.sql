@@ -14,6 +14,8 @@ BEGIN
     IF present THEN
         DELETE FROM weir.payers
          WHERE (tenant_key, exporter) = (said.tenant_key, said.exporter) AND NOT listed
+           AND noted_at = (SELECT max(noted_at) FROM weir.payers
+                            WHERE (tenant_key, exporter) = (said.tenant_key, said.exporter))
      RETURNING * INTO gap;
     END IF;
     SELECT * INTO latest
