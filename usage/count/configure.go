@@ -150,6 +150,10 @@ type Difference struct {
 	Relay string `json:"relay"`
 	Meter string `json:"meter"`
 	What  string `json:"what"` // such as: mode is live, not test
+
+	mode   bool // the mode differs
+	shadow bool // the relay is wrong about shadow mode,
+	billed bool // and weir bills the meter
 }
 
 func (d Difference) String() string {
@@ -157,27 +161,28 @@ func (d Difference) String() string {
 }
 
 // Mode reports whether the relay's key is of the other mode than the one in which the meter is billed.
-func (d Difference) Mode() bool { return strings.Contains("; "+d.What, "; mode is ") }
+func (d Difference) Mode() bool { return d.mode }
 
 // Shadow reports whether the relay's configuration is wrong about whether weir bills the meter.
-func (d Difference) Shadow() bool { return strings.HasPrefix(d.What, "shadow is ") }
+func (d Difference) Shadow() bool { return d.shadow }
 
 // Mend returns what to do about it.
 func (d Difference) Mend() string {
 	if d.Mode() {
 		return "if the relay's key is the wrong one, replace it; if the meter shall change to the key's mode, run weir usage mode"
 	}
-	switch d.What {
-	case "shadow is true, not false":
+	switch {
+	case d.shadow && !d.billed:
 		return "weir bills nothing of this meter: run weir usage cutover to start, or put shadow: true back"
-	case "shadow is false, not true":
+	case d.shadow:
 		return "weir bills this meter all the same: run weir usage cutover --back to stop, or remove shadow: true"
 	}
 	return "correct the configuration of one of the relays; a new one holds as soon as the relays with the old one have ended"
 }
 
 var differencesSQL = `
-SELECT p.relay, g.meter, string_agg(format('%s is %s, not %s', s.key, coalesce(f.settings ->> s.key, 'missing'), s.value), '; ' ORDER BY s.key)
+SELECT p.relay, g.meter, string_agg(format('%s is %s, not %s', s.key, coalesce(f.settings ->> s.key, 'missing'), s.value), '; ' ORDER BY s.key),
+       bool_or(s.key = 'mode'), false, false
   FROM jsonb_to_recordset($1::text::jsonb) AS p (relay text, meters jsonb)
  CROSS JOIN LATERAL jsonb_to_recordset(p.meters) AS g ` + planSQL + `
  CROSS JOIN LATERAL jsonb_each_text(` + settings("g") + `) s
@@ -185,7 +190,8 @@ SELECT p.relay, g.meter, string_agg(format('%s is %s, not %s', s.key, coalesce(f
  WHERE s.value IS DISTINCT FROM f.settings ->> s.key
  GROUP BY p.relay, g.meter
  UNION ALL
-SELECT p.relay, g.meter, CASE WHEN g.shadow THEN 'shadow is false, not true' ELSE 'shadow is true, not false' END
+SELECT p.relay, g.meter, CASE WHEN g.shadow THEN 'shadow is false, not true' ELSE 'shadow is true, not false' END,
+       false, true, g.shadow IS TRUE
   FROM jsonb_to_recordset($1::text::jsonb) AS p (relay text, meters jsonb)
  CROSS JOIN LATERAL jsonb_to_recordset(p.meters) AS g ` + planSQL + `
  CROSS JOIN LATERAL (SELECT bool_or(route IS NULL) AS ever, bool_and(route IS NULL AND NOT isfinite(at)) AS always FROM weir.cutovers WHERE meter = g.meter) s
@@ -198,7 +204,10 @@ func Differences(ctx context.Context, db machine.DB, plans []Plan) ([]Difference
 	if err != nil {
 		return nil, fmt.Errorf("compare meters: %w", err)
 	}
-	return fetch.Structs[Difference](ctx, db, "compare meters", differencesSQL, string(text))
+	rows := fetch.Rows(ctx, db, "compare meters", differencesSQL, string(text))
+	return fetch.Fields(rows, func(d *Difference) []any {
+		return []any{&d.Relay, &d.Meter, &d.What, &d.mode, &d.shadow, &d.billed}
+	})
 }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%f seconds", d.Seconds()) }
