@@ -78,7 +78,9 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 		}
 		switch l := f.line; l.Status {
 		case Equal:
-			l.doubt(AcrossBound, total, why)
+			if terms, _ := c.terms(l); !terms.Trial { // the comparison notes the error
+				l.doubt(AcrossBound, total, why)
+			}
 		case Differs:
 			l.Notes, l.facts.Crossed = append(l.Notes, why), true
 		}

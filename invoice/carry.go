@@ -21,8 +21,6 @@ import (
 // maxCounted is how many events one settlement may enqueue for a meter that counts them.
 const maxCounted = 100_000
 
-const nearBound = "the customer's billing period begins or ends within minutes: try again later"
-
 const guessedMeter = "weir has no record of the meter that some of this usage was sent to: " +
 	"if its feature was ever mapped to another meter, check that no invoice has billed it there"
 
@@ -88,12 +86,15 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	return c.planCarry(ctx, feed, s, false, b)
 }
 
-func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertain bool, b *Budget) (*Settlement, error) {
+// planCarry is PlanCarry. If no person attends, it refuses what a person would be warned of.
+func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, unattended bool, b *Budget) (*Settlement, error) {
 	plan := PlanWriteOff(s)
-	refuse := func(why string) (*Settlement, error) {
+	leave := func(then next, why string) (*Settlement, error) {
 		plan.Refused = why
+		plan.then = then
 		return plan, nil
 	}
+	refuse := func(why string) (*Settlement, error) { return leave(toWriteOff, why) }
 	switch {
 	case s.mode != c.Records.Mode():
 		return refuse("the line is from mode " + s.mode + ", and the lane's key isn't")
@@ -107,32 +108,36 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 	if err != nil {
 		return nil, err
 	}
+	now, err := Ago(ctx, c.DB, 0)
+	if err != nil {
+		return nil, err
+	}
+	open := openLines(subscriptions, s.facts.Line.MeterID, now)
+	if unattended && s.Invoice == "" && !s.facts.Proven && open.count > 0 {
+		return leave(toNextSweep, "no finalized line proves yet that the usage is missing")
+	}
 	if s, err = c.refresh(ctx, s, subscriptions, b); err != nil {
 		return nil, err
 	} else if s == nil {
-		return refuse("the usage has got its line")
+		return leave(toNextRound, "the usage has got its line")
 	}
 	rival, copied, err := c.rivals(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	now, err := Ago(ctx, c.DB, 0)
-	if err != nil {
-		return nil, err
-	}
 	amount := s.Missed()
-	if onlyCertain {
-		amount = s.certain()
+	if unattended {
+		amount = c.unattended(s)
 	}
 	switch plan = PlanWriteOff(s); {
 	case !s.Unsettled:
 		return refuse(cmp.Or(s.Why, "the line is settled"))
 	case c.several() && s.facts.Shared == nil:
-		return refuse("the line can no longer be compared with the total of all databases")
+		return leave(toPerson, "the line can no longer be compared with the total of all databases")
 	case s.facts.Line.Credited:
 		return refuse("the invoice has credit notes")
-	case copied && onlyCertain:
-		return refuse("another copy of the database may have carried the usage")
+	case copied && unattended:
+		return leave(toPerson, "another copy of the database may have carried the usage")
 	case s.facts.Line.NoCarry != "" && s.ReplacedBy == "":
 		return refuse(s.facts.Line.NoCarry)
 	case rival && s.ReplacedBy == "":
@@ -145,17 +150,20 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 		return refuse(unowed[s.facts.Pricing])
 	case amount.IsZero() && !s.facts.Unowed.IsZero() && s.Invoice == "":
 		return refuse("the usage that had a price is settled: weir invoices late says what to do about the rest")
-	case s.facts.Pricing >= priceUnproven, amount.IsZero() && !s.facts.Unowed.IsZero(), !onlyCertain && s.pricedLater(subscriptions):
+	case s.facts.Pricing >= priceUnproven, amount.IsZero() && !s.facts.Unowed.IsZero(), !unattended && s.pricedLater(subscriptions):
 		return refuse(unshownPrice + byHand)
 	case amount.IsZero():
 		return refuse("the difference isn't accepted usage that missed the invoice")
 	case s.facts.Formula == reconcile.Count && (!amount.IsInteger() || amount.IsNegative() || amount.IntPart() > maxCounted):
 		return refuse(fmt.Sprintf("the meter counts events, and only 1 to %d of them can be carried forward", maxCounted))
-	case now.Before(s.End.Add(time.Minute)):
-		return refuse(nearBound)
+	case open.count == 0:
+		return refuse("the customer has no subscription that would bill the usage in its current period")
+	case open.nearBound, now.Before(s.End.Add(time.Minute)):
+		return leave(toNextRound, "the customer's billing period begins or ends within minutes: try again later")
 	}
-	if why := unbillable(subscriptions, s.facts.Line.MeterID, now); why != "" {
-		return refuse(why)
+	caution := open.caution(s)
+	if unattended && caution != "" {
+		return refuse(caution)
 	}
 	if plan.Amount = amount; copied {
 		plan.Warning = "a restore or failover may have lost the record of an earlier carry: check with weir reconcile that the provider has no more than weir sent"
@@ -163,6 +171,9 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, onlyCertai
 		plan.Warning = "an item that carries this usage isn't accepted, so taking it back may bill too little instead"
 	} else if s.facts.Crossed {
 		plan.Warning = "weir didn't know a bound of this line in time, so some of the usage may belong to another period or to none"
+	}
+	if caution != "" {
+		plan.warn(caution)
 	}
 	if s.facts.Guessed {
 		plan.warn(guessedMeter)
@@ -218,21 +229,47 @@ func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscri
 	return &found[0], nil
 }
 
-// unbillable returns why usage of a meter at a time may be on no line, or "".
-func unbillable(subscriptions []Subscription, meterID string, at time.Time) string {
-	why := "the customer has no subscription that would bill the usage in its current period"
+// opening describes the coming lines that would bill usage of a meter at some time.
+type opening struct {
+	count       int
+	nearBound   bool // the usage might miss one of them
+	uncollected bool
+}
+
+func openLines(subscriptions []Subscription, meterID string, at time.Time) (o opening) {
+	inside := false
 	for _, s := range subscriptions {
+		if !s.prices(meterID) || !s.Ended.IsZero() || s.Trial.has(at) || s.Pause.has(at) {
+			continue
+		}
+		o.uncollected = o.uncollected || s.Uncollected
 		for _, it := range s.Items {
+			safe := Span{Start: it.Period.Start.Add(time.Minute), End: it.Period.End.Add(-time.Minute - lag)}
 			switch {
-			case it.MeterID != meterID || !s.Ended.IsZero() || s.Trial.has(at) || s.Pause.has(at):
-			case Span{it.Period.Start.Add(time.Minute), it.Period.End.Add(-time.Minute - lag)}.has(at):
-				return ""
-			default:
-				why = nearBound
+			case it.MeterID != meterID:
+			case !inside:
+				o.count = 1
+				inside = safe.has(at)
+			case it.Period.has(at):
+				o.count++
 			}
 		}
 	}
-	return why
+	o.nearBound = !inside
+	return o
+}
+
+// caution returns why only a person may carry a line's usage there, or "".
+func (o opening) caution(from *Stored) string {
+	switch {
+	case from.facts.Line.Unbillable:
+		return "the invoice is unbillable, so another system may have billed the usage"
+	case o.uncollected:
+		return "the subscription is unpaid or its collection is paused, so its next invoice may never be collected"
+	case o.count > 1:
+		return "several subscription items bill this meter now, and each may bill the usage"
+	}
+	return ""
 }
 
 const modelSQL = `
@@ -241,16 +278,28 @@ SELECT tenant_key, destination_account, mapping_version,
   FROM weir.outbox
  WHERE id = $1`
 
-// draw gives a plan its items, which are like the line's first item, and checks that the lane reads them as intended.
+// draw gives a plan its items.
 func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error {
-	value := plan.Amount
-	if plan.items = 1; plan.line.facts.Formula == reconcile.Count {
-		plan.items, value = plan.Amount.IntPart(), decimal.NewFromInt(1)
+	for _, part := range plan.line.divide(plan.Amount) {
+		if err := c.drawShare(ctx, plan, part, at); err != nil || plan.Refused != "" {
+			return err
+		}
+	}
+	return nil
+}
+
+// drawShare adds the items of a share, which are like its model, and checks that the lane reads them as intended.
+func (c *Config) drawShare(ctx context.Context, plan *Settlement, part share, at time.Time) error {
+	value := part.Amount
+	copies := int64(1)
+	if plan.line.facts.Formula == reconcile.Count {
+		copies = value.IntPart()
+		value = decimal.NewFromInt(1)
 	}
 	it := &machine.Item{Exporter: c.Lane, Mode: c.Records.Mode(), SubjectKind: CarryKind}
-	all, f := c.ledger(), &plan.line.facts
-	holder := all[max(0, slices.IndexFunc(all, func(d ledger.Part) bool { return d.Label == f.ModelIn }))]
-	err := fetch.Rows(ctx, holder.DB, "read an item", modelSQL, f.Model, value.String(), at.Unix()).
+	all := c.ledger()
+	holder := all[max(0, slices.IndexFunc(all, func(d ledger.Part) bool { return d.Label == part.ModelIn }))]
+	err := fetch.Rows(ctx, holder.DB, "read an item", modelSQL, part.Model, value.String(), at.Unix()).
 		One(&it.TenantKey, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
 	if errors.Is(err, pgx.ErrNoRows) {
 		plan.Refused = "the line's items were removed"
@@ -264,7 +313,7 @@ func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error
 	} else if kind != ledger.Used || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
 		plan.Refused = "the lane couldn't send an item with this amount"
 	}
-	plan.model = it
+	plan.items = append(plan.items, carriedItem{Item: it, copies: copies})
 	return nil
 }
 

@@ -51,6 +51,16 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 // judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
 func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Selection, budget *Budget) (unread, err error) {
 	all := &comparison{Config: c, tallies: tallies(report.Lines), tenants: map[string]map[string]bool{}}
+	all.terms = func(t *tally) (Terms, error) {
+		if t.facts.Terms != nil {
+			return *t.facts.Terms, nil
+		}
+		terms, err := c.Provider.Terms(ctx, &t.Line, budget)
+		if unread = cmp.Or(unread, err); err == nil {
+			t.facts.Terms = &terms
+		}
+		return terms, err
+	}
 	forgotten, err := all.count(ctx, items, report)
 	if err == nil {
 		err = all.addLevels(ctx)
@@ -72,19 +82,12 @@ func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Sele
 		case t.ReplacedBy != "":
 			t.judgeReplaced()
 		default:
-			judgeShared(t, func(l *Line) (Terms, error) {
-				if t.facts.Terms != nil {
-					return *t.facts.Terms, nil
-				}
-				terms, err := c.Provider.Terms(ctx, l, budget)
-				if unread = cmp.Or(unread, err); err == nil {
-					t.facts.Terms = &terms
-				}
-				return terms, err
-			})
+			judgeShared(t, func(*Line) (Terms, error) { return all.terms(t) })
 		}
 	}
-	return unread, all.doubtBounds(ctx)
+	all.judgeOverlaps()
+	err = all.doubtBounds(ctx)
+	return unread, err
 }
 
 // results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
@@ -125,7 +128,7 @@ func tallies(results []Result) (all []*tally) {
 		t := &tally{Result: r, formula: r.facts.Formula, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
 		for _, other := range open[r.Customer] {
 			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) && other.ReplacedBy+t.ReplacedBy == "" {
-				t.shared, other.shared = true, true
+				pair(t, other)
 			}
 		}
 		open[r.Customer] = append(open[r.Customer], t)

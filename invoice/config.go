@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -14,7 +15,8 @@ type DB interface {
 	BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
 }
 
-// Config says whose invoices are compared with which items. All fields but Databases are required.
+// Config says whose invoices are compared with which items. All fields but Databases and WriteOffUpTo are
+// required.
 type Config struct {
 	// DB keeps the results. Compare only reads it.
 	DB DB
@@ -26,6 +28,8 @@ type Config struct {
 	Records reconcile.Records
 	// Provider reads the invoices of the same account.
 	Provider Provider
+	// WriteOffUpTo has the meters with a standing policy, by event name, and the most that it writes off for a line.
+	WriteOffUpTo map[string]decimal.Decimal
 }
 
 // Database is one of several that bill to the same account.

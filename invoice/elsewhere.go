@@ -31,6 +31,7 @@ func (r *Result) noteCarry(it *ledger.Entry) {
 		if _, err := fmt.Sscanf(rest, "%d/", &carry); err == nil {
 			r.carried, r.carryCount = r.carried.Add(it.Value), max(r.carryCount, carry)
 			r.carryOpen = r.carryOpen || !it.Arrived()
+			r.carriedShares.add(it, r.facts.Formula, -1)
 		}
 	}
 }

@@ -51,13 +51,22 @@ func (r reading) value(c choice) decimal.Decimal { return r.scale(r.usage(c)) }
 // matches reports whether the provider would show value as the line's quantity. Tiers end at whole numbers, so only one
 // of a price's lines can lose a fraction. A quantity with decimals has 12 of them, and 15 significant digits.
 func (r reading) matches(value decimal.Decimal) bool {
+	blur := r.blur()
 	if r.Truncated {
-		return value.Floor().Equal(r.Quantity)
+		return value.Add(blur).GreaterThanOrEqual(r.Quantity) && value.Sub(blur).Floor().LessThanOrEqual(r.Quantity)
 	}
 	if !r.Less.IsZero() || !r.More.IsZero() {
-		return value.GreaterThan(r.Quantity.Sub(r.Less)) && value.LessThan(r.Quantity.Add(r.More))
+		return value.Add(blur).GreaterThan(r.Quantity.Sub(r.Less)) && value.Sub(blur).LessThan(r.Quantity.Add(r.More))
 	}
-	return value.Sub(r.Quantity).Abs().LessThan(decimal.Max(decimal.New(1, -12), value.Shift(-15)))
+	return value.Sub(r.Quantity).Abs().LessThan(decimal.Max(decimal.New(1, -12), value.Shift(-15)).Add(blur))
+}
+
+// blur returns how far a sum of doubles may be from the exact one: each addition of a fraction may be off by 2^-53.
+func (r reading) blur() decimal.Decimal {
+	if !r.fractions || r.formula != reconcile.Sum || r.divided {
+		return decimal.Zero
+	}
+	return r.size.Mul(decimal.NewFromInt(r.total(nil).Events + 1)).Mul(decimal.New(112, -18))
 }
 
 // choices returns the groups that can't be on the line, and those that may be, in a fixed order.

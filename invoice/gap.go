@@ -14,6 +14,8 @@ import (
 // gap is a customer's usage of a meter between two lines, which has the same reason for being on neither.
 type gap struct {
 	Result
+	cause    Code // unless it is there on purpose
+	unsent   bool // some of it may still be accepted
 	all      ledger.Total
 	accepted [priceAbsent + 1]struct { // by pricing
 		ledger.Total
@@ -26,12 +28,16 @@ func (g *gap) add(it *ledger.Entry, p pricing) {
 	g.Start = ledger.Earlier(cmp.Or(g.Start, minute), minute)
 	g.End = ledger.Later(g.End, minute.Add(time.Minute))
 	g.all.Add(eventOf(it, g.facts.Formula))
+	g.unsent = g.unsent || !it.GivenUp && !it.Arrived()
 	if it.Arrived() {
 		if g.facts.Formula == reconcile.Last { // levels don't add up, and are never carried
 			p = priceShown
 		}
 		g.accepted[p].Add(eventOf(it, g.facts.Formula))
 		g.accepted[p].items.add(it)
+		if g.cause == NoLine && p < priceUnproven {
+			g.accepted[p].items.shares.add(it, g.facts.Formula, 1)
+		}
 		g.offer(it)
 	}
 }
@@ -45,6 +51,10 @@ func (g *gap) judge() bool {
 		return !all.IsZero()
 	}
 	g.Status, g.Expected, g.Difference = Differs, decimal.NewNullDecimal(all), decimal.NewNullDecimal(all.Neg())
+	if g.cause != NoLine {
+		g.Causes = []Cause{{Code: g.cause, Quantity: all.Neg(), Why: meanings[g.cause]}}
+		return !all.IsZero()
+	}
 	var accepted decimal.Decimal
 	for p := range priceAbsent {
 		amount := g.accepted[p].Numbers(g.facts.Formula)[0]
@@ -65,8 +75,12 @@ func (g *gap) judge() bool {
 		g.Causes = append(g.Causes, cause)
 		accepted = accepted.Add(amount)
 	}
-	if !all.Equal(accepted) {
-		g.Causes = append(g.Causes, Cause{Code: Unsent, Quantity: accepted.Sub(all), Why: "on no line, and not accepted either"})
+	switch rest := accepted.Sub(all); {
+	case rest.IsZero():
+	case g.unsent:
+		g.Causes = append(g.Causes, Cause{Code: Unsent, Quantity: rest, Why: "on no line, and not accepted either"})
+	default:
+		g.Causes = append(g.Causes, Cause{Code: customerGone, Quantity: rest, Why: meanings[customerGone]})
 	}
 	return !all.IsZero()
 }

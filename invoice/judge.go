@@ -7,7 +7,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// judge sets the status of a line. It calls terms only if the line lacks usage.
+const freeTrial = "the period is a trial, whose usage is free"
+
+// judge sets the status of a line. It calls terms only if the line differs.
 func judge(t *tally, terms func(*Line) (Terms, error)) {
 	r := read(t)
 	sure, _ := t.choices()
@@ -32,12 +34,12 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	case lacks && t.shared:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
 	}
-	if t.Why == "" && lacks {
+	if t.Why == "" && !equal && len(t.cells) > 0 {
 		found, err := terms(&t.Line)
 		switch {
 		case found.Trial:
-			t.Why = "the period is a trial, whose usage is free"
-		case explained:
+			t.Why = freeTrial
+		case explained, !lacks:
 		case err != nil:
 			t.Why = fmt.Sprintf("the line has less than weir's %s, perhaps because of a trial or a threshold, which couldn't be read: %v", expected, err)
 		case len(found.Earlier) == 0 || t.Total:
@@ -55,8 +57,9 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		t.Status, t.Difference, t.Causes = Differs, decimal.NewNullDecimal(t.Quantity.Sub(expected)), causes
 	}
 	t.foreign, t.facts.Divided = len(t.cells) == 0, r.divided || t.Roundings > 0
+	t.facts.Rounded = !equal && !explained && t.Truncated && t.fractions
 	for _, c := range t.Causes {
-		if c.Code == Late && (c.sure || t.Estimated) && explained {
+		if c.Code == Late && (c.group.sure || t.Estimated) && explained {
 			t.facts.Late = t.facts.Late.Sub(c.Quantity)
 		}
 	}

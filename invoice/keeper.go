@@ -7,6 +7,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
@@ -14,7 +16,7 @@ import (
 )
 
 // Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but Databases,
-// Reconciler and CarryForward are required.
+// Reconciler, CarryForward and WriteOffUpTo are required.
 type Keeper struct {
 	DB DB
 	// Databases are as in Config.
@@ -31,6 +33,8 @@ type Keeper struct {
 	Interval time.Duration
 	// CarryForward has the meters, by event name, whose late usage is carried forward without a person.
 	CarryForward []string
+	// WriteOffUpTo is as in Config.
+	WriteOffUpTo map[string]decimal.Decimal
 }
 
 const (
@@ -56,6 +60,7 @@ type progress struct {
 	ReadAt   time.Time           `json:"read_at"`           // when one last read all new invoices
 	SweptAt  time.Time           `json:"swept_at"`
 	Unswept  string              `json:"unswept,omitempty"`  // why that sweep was incomplete
+	Unlisted int                 `json:"unlisted,omitempty"` // how many sweeps save the listing of subscriptions
 	Watched  []string            `json:"watched,omitempty"`  // customers who may have usage without a line
 	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
 }
@@ -72,6 +77,8 @@ type Outcome struct {
 	Ran     bool
 	Carried []Decision
 	Problem string // why it couldn't read all that it needed from the provider, or ""
+	// WrittenOff is what the standing policy has written off.
+	WrittenOff []Decision
 }
 
 // RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
@@ -89,6 +96,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	r.now = taken.Now
 	r.feed = k.Feed()
 	r.config = Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: r.feed}
+	r.config.WriteOffUpTo = k.WriteOffUpTo
 	if mode := k.Records.Mode(); r.Mode != mode {
 		from := r.now.Add(-lookBack)
 		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
@@ -112,6 +120,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	}
 	out := Outcome{Ran: true, Carried: r.carried, Problem: cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)}
 	allotment := r.Position.allotment(r.feed, r.now)
+	out.WrittenOff = r.writtenOff
 	var saved []byte
 	if err == nil {
 		saved, err = json.Marshal(&r.progress)

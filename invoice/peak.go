@@ -55,9 +55,15 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		return err
 	})
 	for i := range results {
-		if r := &results[i]; r.facts.Peak && r.restarted.IsPositive() && !r.restarted.LessThan(r.Expected.Decimal) {
+		switch r := &results[i]; {
+		case !r.facts.Peak || !r.restarted.IsPositive() || !r.hasCause(NoLine):
+		case !r.restarted.LessThan(r.Expected.Decimal):
 			r.excuse(fmt.Sprintf("%s of usage is on no line: the period's maximum or unique keys started again "+
 				"at a new price, whose line bills %s", r.Expected.Decimal, r.restarted))
+		case c.hasPolicy(r.Meter): // only the excess is lost
+			r.Expected.Decimal = r.Expected.Decimal.Sub(r.restarted)
+			r.Difference.Decimal = r.Expected.Decimal.Neg()
+			r.Causes[0].Quantity = r.Causes[0].Quantity.Add(r.restarted)
 		}
 	}
 	return err

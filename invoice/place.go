@@ -27,10 +27,12 @@ const (
 var onPurpose = map[place]string{
 	inTrial:      "it is from a trial, and free on purpose",
 	inPause:      "it is from a pause, and free on purpose",
-	inDraft:      "its invoice remains a draft",
 	unpriced:     "the customer had no price for this meter at that time",
 	unsubscribed: "the customer had no subscription at that time",
 }
+
+// faults has the cause for each place at which a payer's usage must not be.
+var faults = map[place]Code{lost: NoLine, inDraft: onDraft, unpriced: noPrice, unsubscribed: noSubscription}
 
 const (
 	draftLag  = 2 * time.Hour      // how long after a period its draft may be created
@@ -98,7 +100,7 @@ func (r *Result) covers() Span {
 	switch {
 	case r.End.After(r.Fixed.Add(time.Minute)), r.ReplacedBy != "":
 		return Span{}
-	case slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.Code == AtEnd }):
+	case r.hasCause(AtEnd):
 		return Span{r.Start, r.End.Add(time.Minute)}
 	}
 	return Span{r.Start, r.End}
@@ -117,11 +119,38 @@ func (p priceState) misses(s *Subscription, at, bound, now time.Time) bool {
 	return !p.until.IsZero() && (p.until.Before(bound) || !at.Before(bound))
 }
 
+// invoicedUntil returns when the latest period ended whose invoice could bill a meter through an item. Another meter's
+// item may have a longer period, but a removed price is billed on the subscription's next invoice.
+func (s *Subscription) invoicedUntil(it SubscriptionItem, meterID string) time.Time {
+	if !s.Ended.IsZero() {
+		return s.Ended
+	}
+	bound := it.Period.Start
+	if it.MeterID != meterID && s.dated() {
+		for _, other := range s.Items {
+			if other.Period.Start.After(other.Added) { // adding an item makes no invoice
+				bound = ledger.Later(bound, other.Period.Start)
+			}
+		}
+	}
+	return bound
+}
+
+// proves reports whether the meter has a finalized line after a gap, so that no coming invoice will bill the gap.
+func (a account) proves(g *gap) bool {
+	return slices.ContainsFunc(a.lines, func(r *Result) bool {
+		return r.Meter == g.Meter && !r.Interim && !r.covers().End.Before(g.End)
+	})
+}
+
 // place returns the place of usage, and the end of the latest line before it.
-func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p place, after time.Time) {
+func (a account) place(u *ledger.Entry, meterID string, now time.Time) (p place, after time.Time) {
 	priced, last := false, time.Time{} // last is the end of the meter's latest line
 	for _, r := range a.lines {
 		if r.Meter != u.Meter && r.Meter != "" { // a meter that was replaced has no name
+			continue
+		}
+		if r.Bare || r.Interim && u.Accepted.After(r.Fixed) {
 			continue
 		}
 		span := r.covers()
@@ -136,22 +165,19 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 		last = ledger.Later(last, span.End)
 	}
 	p = unsubscribed
-	waits, goesOn := false, false
+	var waits, goesOn, paused bool
 	for _, s := range a.subscriptions {
 		live := s.Ended.IsZero()
-		if u.At.Before(s.Started) || !live && !u.At.Before(s.Ended) {
+		if !s.lasts(u.At) {
 			continue
 		}
 		if s.Pause.has(u.At) && s.prices(meterID) {
 			return inPause, after
 		}
+		paused = paused || live && s.CollectionPaused
 		price := a.prices.at(&s, meterID, u.At)
 		for _, it := range s.Items {
-			bound := s.Ended
-			if live {
-				bound = it.Period.Start
-			}
-			bound = bound.Truncate(time.Minute)
+			bound := s.invoicedUntil(it, meterID).Truncate(time.Minute)
 			if price.misses(&s, u.At, bound, now) {
 				continue
 			}
@@ -172,10 +198,13 @@ func (a account) place(u reconcile.Usage, meterID string, now time.Time) (p plac
 		}
 	}
 	for _, d := range a.drafts {
-		if p == lost && (Span{d.Start, d.Created}).has(u.At) {
-			if now.Sub(d.Created) > longDraft {
-				return inDraft, after
-			}
+		switch age := now.Sub(d.Created); {
+		case p != lost || !(Span{Start: d.Start, End: d.Created}).has(u.At):
+		case paused && age > longDraft:
+			return inPause, after
+		case age > longDraft, d.Stalled && !goesOn && !paused && age > draftLag:
+			return inDraft, after
+		default:
 			waits = true
 		}
 	}

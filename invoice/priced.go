@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // pricing is how sure it is that usage without a line had a price at its time. Only such usage is owed. So usage is carried
@@ -35,49 +36,61 @@ var unowed = map[pricing]string{
 // unlinedUsage is usage that no line covers.
 type unlinedUsage struct {
 	*ledger.Entry
-	meterID string
+	meter   reconcile.Meter
+	place   place
+	after   time.Time // the end of the latest line before it
+	pricing pricing
+	optedIn bool // its meter has a standing policy, or the application says whether its tenant pays
+	vouched bool
 }
 
 // pricing returns the surest pricing that one of the customer's subscriptions gives. Invoices are known from a time on.
-func (a account) pricing(u unlinedUsage, known time.Time) pricing {
+func (a account) pricing(u *unlinedUsage, known time.Time) pricing {
 	surest := priceAbsent
 	for i := range a.subscriptions {
 		s := &a.subscriptions[i]
-		if !u.At.Before(s.Started) && (s.Ended.IsZero() || u.At.Before(s.Ended)) {
+		if s.lasts(u.At) {
 			surest = min(surest, a.pricingBy(s, u, known))
 		}
 	}
 	return surest
 }
 
-func (a account) pricingBy(s *Subscription, u unlinedUsage, known time.Time) pricing {
+func (a account) pricingBy(s *Subscription, u *unlinedUsage, known time.Time) pricing {
 	invoiced := a.pricingByInvoices(s, u, known)
 	if !s.dated() {
 		return invoiced
 	}
-	state := a.prices.at(s, u.meterID, u.At)
+	state := a.prices.at(s, u.meter.ID, u.At)
 	switch {
-	case invoiced == priceAbsent && !state.once:
+	case invoiced == priceAbsent && !state.once, state.known && !state.priced && u.optedIn:
 		return priceAbsent
 	case !state.known, !state.priced && !state.once:
 		return priceUnproven
 	case !state.priced:
 		return priceRemoved
-	case s.KeepsRemoved: // an invoice item that names no price may have billed the usage
+	case s.KeepsRemoved && a.hasBareItem(s, u.At):
+		return priceUnproven
+	case s.KeepsRemoved && !u.optedIn: // the price may have been removed without proration to waive the usage
 		return min(invoiced, priceUnproven)
 	}
 	return priceShown
 }
 
+// hasBareItem reports whether an invoice item that names no meter may have billed a subscription's usage of some time.
+func (a account) hasBareItem(s *Subscription, at time.Time) bool {
+	return slices.ContainsFunc(a.lines, func(r *Result) bool { return r.Bare && s.has(&r.Line) && r.Fixed.After(at) })
+}
+
 // pricingByInvoices assumes that a price stays throughout the period that an invoice with its line opens.
-func (a account) pricingByInvoices(s *Subscription, u unlinedUsage, known time.Time) pricing {
+func (a account) pricingByInvoices(s *Subscription, u *unlinedUsage, known time.Time) pricing {
 	period := s.longestPeriod()
-	added, priced := s.added(u.meterID)
+	added, priced := s.added(u.meter.ID)
 	earlier := false   // a line of the meter begins before the usage
 	var next time.Time // when the first invoice's period with a later line begins
 	for _, r := range a.lines {
 		switch {
-		case r.Meter != u.Meter && r.Meter != "" || !s.has(&r.Line):
+		case r.Meter != u.Meter && r.Meter != "" || !s.has(&r.Line) || r.Bare:
 		case !r.Start.After(u.At):
 			if s.dated() && u.At.Before(r.showsPriceUntil(period)) {
 				return priceShown
@@ -157,9 +170,7 @@ func (s *Stored) pricedLater(subscriptions []Subscription) bool {
 }
 
 // lacksTimely reports whether the line lacks usage that the provider had accepted in time.
-func (r *Result) lacksTimely() bool {
-	return slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.Code == LessAtProvider })
-}
+func (r *Result) lacksTimely() bool { return r.hasCause(LessAtProvider) }
 
 // notePricing keeps a line's usage from being carried if the line shows some time in which its meter had no price.
 // Where events are missing, timely usage may lack for that reason.

@@ -34,11 +34,15 @@ func (r *Report) Count(s Status) (n int) {
 	return n
 }
 
-// Open returns the number of differences that nobody has settled.
-func (r *Report) Open() int {
-	n := len(r.Unlined)
+// Open returns the number of differences that wait for a person.
+func (r *Report) Open() (n int) {
+	for i := range r.Unlined {
+		if !r.Unlined[i].Settling {
+			n++
+		}
+	}
 	for i := range r.Lines {
-		if r.Lines[i].flawed() && !r.Lines[i].Settled {
+		if r.Lines[i].flawed() && !r.Lines[i].Settled && !r.Lines[i].Settling {
 			n++
 		}
 	}
@@ -66,6 +70,8 @@ type Result struct {
 	Causes     []Cause             `json:"causes,omitempty"`
 	// Settled means that the difference was carried forward or written off. Recall sets it.
 	Settled bool `json:"settled,omitempty"`
+	// Settling means that the standing policy is about to settle it. Recall and List set it.
+	Settling bool `json:"settling,omitempty"`
 
 	facts     facts
 	before    int  // items of the invoice's period that are earlier than the line's
@@ -80,6 +86,12 @@ type Result struct {
 	carried    decimal.Decimal // by the items of all databases
 	carryCount int             // the number of the latest carry among them
 	carryOpen  bool            // one of them isn't accepted
+
+	carriedShares shares // the same items, negative
+}
+
+func (r *Result) hasCause(code Code) bool {
+	return slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.Code == code })
 }
 
 // flawed reports whether the line differs, or is in doubt.
@@ -105,7 +117,8 @@ type Cause struct {
 	Databases []string `json:"databases,omitempty"`
 	Why       string   `json:"why"`
 
-	sure bool // its items can't be on the line
+	group  group  // of its items
+	shares shares // of those that can be carried
 }
 
 // maxExamples is how many items a cause names.
@@ -158,7 +171,12 @@ const (
 	Swallowed      Code = "swallowed"
 	Regenerated    Code = "regenerated"
 
-	correctedMax Code = "corrected_max"
+	correctedMax   Code = "corrected_max"
+	customerGone   Code = "customer_deleted"
+	billedTwice    Code = "billed_twice"
+	onDraft        Code = "draft"
+	noPrice        Code = "no_price"
+	noSubscription Code = "no_subscription"
 )
 
 var meanings = map[Code]string{
@@ -179,6 +197,10 @@ var meanings = map[Code]string{
 	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
 	Regenerated:    "carried forward from an invoice that was then regenerated, so it is billed twice",
 	correctedMax:   "of a maximum that was lowered, but stays billed at the price before a change: correct the invoice by hand",
+	customerGone:   "refused, since the customer was deleted",
+	onDraft:        "on an invoice that remains a draft",
+	noPrice:        "on no line: the application says that the customer pays, but the subscription had no price for it",
+	noSubscription: "on no line: the application says that the customer pays, but there was no subscription",
 	Held:           "in windows that are held, and have no item yet",
 	MissedLevel:    "the period's level was never sent, since weir didn't know the period in time",
 	SharedLevel:    "several tenants have sent their levels to this customer, and the provider keeps only the latest",

@@ -3,12 +3,9 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math/bits"
 	"slices"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
@@ -19,12 +16,13 @@ import (
 type round struct {
 	*Keeper
 	progress
-	config  Config
-	feed    Feed
-	budget  *Budget
-	now     time.Time // the database's
-	unread  error     // the first thing that the provider didn't tell
-	carried []Decision
+	config Config
+	feed   Feed
+	budget *Budget
+	now    time.Time // the database's
+	unread error     // the first thing that the provider didn't tell
+
+	carried, writtenOff []Decision
 
 	unchecked bool // a database was missing from the start
 	followed  bool // it has asked for the changes of prices
@@ -73,7 +71,7 @@ func (r *round) run(ctx context.Context) error {
 			return machine.Wrap("remove usage that has got its line", err)
 		}
 	}
-	return r.carry(ctx)
+	return r.settle(ctx)
 }
 
 // news returns the lines of the invoices that were finalized since the last round.
@@ -195,13 +193,19 @@ func (r *round) followPrices(ctx context.Context) {
 	r.budget.Used += share.Used
 }
 
+// listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
+const listingsLeft = 30
+
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 	search := surveyor{Config: &r.config, progress: &r.progress, now: r.now}
-	if sweep && !r.ActiveAt.IsZero() {
-		share := r.share()
+	if sweep && r.Unlisted > 0 {
+		r.Unlisted--
+	} else if sweep && !r.ActiveAt.IsZero() {
+		share := &Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
 		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
 		r.budget.Used += share.Used
+		r.Unlisted = (share.Used - 1) * listingsLeft / max(r.budget.Max, 1)
 		if r.Unswept = ""; unread == nil {
 			search.subscriptions = subscriptions
 			r.Watched, err = search.sweep(ctx)
@@ -211,7 +215,7 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 	}
 	drafted := map[string]bool{}
 	for _, d := range r.Position.Drafts {
-		drafted[d.Customer] = true
+		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*draftLag
 	}
 	var asked, later []string
 	for _, customer := range r.Watched {
@@ -230,47 +234,4 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 	}
 	r.Watched = append(later, asked...)
 	return err
-}
-
-// carry carries forward the late usage of the meters that are set to.
-func (r *round) carry(ctx context.Context) error {
-	if len(r.CarryForward) == 0 {
-		return nil
-	}
-	open, err := List(ctx, r.DB, Filter{Lane: r.Lane, Unsettled: true})
-	if err != nil {
-		return err
-	}
-	for i := range open {
-		s := &open[i]
-		amount := s.certain()
-		if !slices.Contains(r.CarryForward, s.Meter) || amount.IsZero() || r.Declined[s.ID] == amount.String() {
-			continue
-		}
-		plan, err := r.config.planCarry(ctx, r.feed, s, true, r.budget)
-		if err != nil {
-			r.unread = cmp.Or(r.unread, err)
-			continue
-		}
-		if plan.Refused != "" {
-			if r.Declined == nil {
-				r.Declined = map[int64]string{}
-			}
-			if plan.Refused != nearBound {
-				r.Declined[s.ID] = amount.String()
-			}
-			continue
-		}
-		by := machine.Operator{Actor: "weir", Reason: "carry_forward is set, and invoice " + s.Invoice + " lacks the usage"}
-		if plan.line.ReplacedBy != "" {
-			by.Reason = "carry_forward is set, and invoice " + plan.line.ReplacedBy + " bills the usage that was carried from " + s.Invoice
-		}
-		switch err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return plan.Apply(ctx, tx, by) }); {
-		case err == nil:
-			r.carried = append(r.carried, plan.Decision)
-		case !errors.Is(err, ErrChanged):
-			r.unread = cmp.Or(r.unread, err)
-		}
-	}
-	return nil
 }

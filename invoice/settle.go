@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -33,8 +34,14 @@ type Decision struct {
 type Settlement struct {
 	Decision
 	line  *Stored       // as it was when this was planned
-	model *machine.Item // of the items that carry the usage; nil for a write-off
-	items int64
+	items []carriedItem // nil for a write-off
+	then  next          // if it is refused
+}
+
+// carriedItem is enqueued once, or once for each event that a meter counts.
+type carriedItem struct {
+	*machine.Item
+	copies int64
 }
 
 // ErrChanged is returned by Settlement.Apply if the line has another result, or somebody has settled it. Test with errors.Is.
@@ -50,17 +57,19 @@ const settleSQL = `
 UPDATE weir.invoice_lines
    SET carried = carried + $2::numeric,
        carries = carries + ($2::numeric <> 0)::integer,
-       written_off = written_off + $3::numeric
+       written_off = written_off + $3::numeric,
+       decisions = coalesce(decisions, '[]') || jsonb_build_object(
+           'at', now(), 'carried', $2::numeric, 'written_off', $3::numeric, 'actor', $8::text, 'reason', $9::text)
  WHERE id = $1
    AND unsettled
    AND (lacks, carries, written_off, carried) = ($4::numeric, $5, $6::numeric, $7::numeric)`
 
-// carrySQL enqueues $4 items, and records them.
+// carrySQL enqueues the $4 items that follow the first $11, and records them.
 const carrySQL = `
 WITH made AS (
     INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload)
     SELECT $1, '` + CarryKind + `', $2::text || '/' || n, $7, $8, $9, $10, $3::text::jsonb
-      FROM generate_series(1, $4::bigint) n
+      FROM generate_series($11::bigint + 1, $11::bigint + $4::bigint) n
  RETURNING id
 )
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
@@ -73,18 +82,55 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		return nil
 	}
 	l, carried, writtenOff := s.line, s.Amount, decimal.Zero
-	if s.model == nil {
+	if s.items == nil {
 		carried, writtenOff = writtenOff, carried
 	}
-	tag, err := tx.Exec(ctx, settleSQL, l.ID, carried, writtenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried)
-	want := int64(1)
-	if err == nil && tag.RowsAffected() == 1 && s.model != nil {
-		it, ref := s.model, fmt.Sprint(l.carryRef(), l.carries+1)
-		tag, err = tx.Exec(ctx, carrySQL, it.TenantKey, ref, string(it.Payload), s.items, by.Actor, by.Reason, it.Exporter, it.Account, it.Mode, it.MappingVersion)
-		want = s.items
+	change := func(rows int64, sql string, args ...any) error {
+		tag, err := tx.Exec(ctx, sql, args...)
+		if err == nil && tag.RowsAffected() != rows {
+			return ErrChanged
+		}
+		return machine.Wrap("settle an invoice line", err)
 	}
-	if err == nil && tag.RowsAffected() != want {
-		return ErrChanged
+	err := change(1, settleSQL,
+		l.ID, carried, writtenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried, by.Actor, by.Reason)
+	if err != nil {
+		return err
 	}
-	return machine.Wrap("settle an invoice line", err)
+	var made int64
+	for _, it := range s.items {
+		err := change(it.copies, carrySQL, it.TenantKey, fmt.Sprint(l.carryRef(), l.carries+1), string(it.Payload),
+			it.copies, by.Actor, by.Reason, it.Exporter, it.Account, it.Mode, it.MappingVersion, made)
+		if err != nil {
+			return err
+		}
+		made += it.copies
+	}
+	return nil
+}
+
+// Month adds up the decisions about a meter that were made in one month of UTC.
+type Month struct {
+	Month      string          `json:"month"` // as in 2026-04
+	Lane       string          `json:"lane"`
+	Mode       string          `json:"mode"`
+	Meter      string          `json:"meter"`
+	Carried    decimal.Decimal `json:"carried"`
+	WrittenOff decimal.Decimal `json:"written_off"`
+	Decisions  int             `json:"decisions"`
+	ByPolicy   int             `json:"by_policy"` // of those, how many needed no person
+}
+
+const monthsSQL = `
+SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM'), exporter, mode, meter, sum(carried), sum(written_off),
+       count(*), count(*) FILTER (WHERE actor = 'weir')
+  FROM weir.settlements
+ WHERE $1 IN ('', exporter) AND $3 IN ('', invoice) AND $4 IN ('', meter)
+   AND ($2 IN ('', customer) OR customer IN (SELECT customer FROM weir.invoice_lines WHERE result -> 'aliases' ? $2))
+ GROUP BY 1, 2, 3, 4
+ ORDER BY 1, 2, 3, 4`
+
+// Months adds up the decisions about the lines of a filter's lane, customer, invoice and meter, oldest first.
+func Months(ctx context.Context, db machine.DB, f Filter) ([]Month, error) {
+	return fetch.Structs[Month](ctx, db, "add up settlements", monthsSQL, f.Lane, f.Customer, f.Invoice, f.Meter)
 }

@@ -37,6 +37,10 @@ type facts struct {
 	Peak      bool            `json:",omitempty"` // it differs, and has items of a maximum or of unique keys
 	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
+	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
+	Proven    bool            `json:",omitempty"` // it is usage without a line, and the meter's next line is finalized
+	Shares    []share         `json:",omitempty"` // see Result.uncarried
+	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
 }
 
 // lineFacts is a Line whose JSON has all fields.
@@ -89,19 +93,24 @@ func (f *facts) fresh() Result {
 
 // storeSQL leaves what was decided as it is, and adds what other databases have decided. The items' $15 carries of $14
 // count unless the line knows of a later one. $16 is added to the write-off, unless that is no longer $17. A result outlives the
-// items that retention removes ($13).
+// items that retention removes ($13), and a comparison whose lines ($19) lack its twins. A difference that the
+// policy governs ($18) needs no person for a day.
 const storeSQL = `
-INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried, carries, written_off)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::numeric, $14::numeric, $15, $16::numeric)
+INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried, carries, written_off,
+                                     policy_until)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::numeric, $14::numeric, $15, $16::numeric,
+        CASE WHEN $18 THEN now() + interval '1 day' END)
     ON CONFLICT (exporter, mode, customer, invoice, part) DO UPDATE
    SET (meter, period_start, period_end, status, result, facts, lacks, compared_at) =
        (excluded.meter, excluded.period_start, excluded.period_end, excluded.status, excluded.result, excluded.facts, excluded.lacks, now()),
        carried = CASE WHEN excluded.carries >= l.carries THEN excluded.carried ELSE l.carried END,
        carries = greatest(l.carries, excluded.carries),
+       written_off = l.written_off + excluded.written_off,
        prove_at = now(),
-       written_off = l.written_off + excluded.written_off
+       policy_until = CASE WHEN l.unsettled AND $18 THEN l.policy_until ELSE excluded.policy_until END
  WHERE ((l.result, l.facts) <> (excluded.result, excluded.facts) OR excluded.carries >= l.carries AND (l.carried, l.carries) <> (excluded.carried, excluded.carries))
    AND l.written_off = coalesce($17::numeric, l.written_off)
+   AND (excluded.facts ? 'Why' OR (l.facts -> 'Twins' <@ to_jsonb($19::text[])) IS NOT FALSE)
    AND NOT $13`
 
 // Store keeps the results of a complete report. A line for which the lane has no usage at all is stored as not compared:
@@ -114,7 +123,11 @@ func Store(ctx context.Context, c Config, report *Report) error {
 	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, &p); err != nil {
 		return machine.Wrap("read the history of prices", err)
 	}
-	return c.store(ctx, report.Lines, &p.Prices)
+	if err := c.store(ctx, report.Lines, &p.Prices); err != nil {
+		return err
+	}
+	_, err := c.DB.Exec(ctx, coveredGapsSQL, c.Lane)
+	return machine.Wrap("note usage that has got its line", err)
 }
 
 const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.reconcilers WHERE exporter = $1), '{}')`
@@ -130,7 +143,12 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 			return err
 		}
 	}
+	keys := map[string][]string{} // by customer
+	for i := range lines {
+		keys[lines[i].Customer] = append(keys[lines[i].Customer], lines[i].key())
+	}
 	for _, r := range lines {
+		r.facts.Shares = r.uncarried()
 		if r.foreign && r.Status == Differs {
 			r.excuse("this lane has no usage for the line: another sender has reported it")
 		}
@@ -152,7 +170,8 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 			return err
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
-			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own)
+			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
+			c.governs(&r), keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}

@@ -12,18 +12,23 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Summary counts a lane's stored lines. Each line that bills usage is in one of the four counts.
+// Summary counts a lane's stored lines. Each line that bills usage is in one of the five counts.
 type Summary struct {
 	Lane        string `json:"lane"`
 	Equal       int    `json:"equal"`
-	Unsettled   int    `json:"unsettled"` // they differ, and nobody has decided
+	Unsettled   int    `json:"unsettled"` // they differ, and wait for a person
 	Settled     int    `json:"settled"`   // the difference was carried forward or written off
 	NotCompared int    `json:"not_compared"`
 	// ComparedAt is when a relay last compared all that was due; nil if none ever has.
 	ComparedAt *time.Time `json:"compared_at"`
 	// Problem is why the latest round couldn't, such as a missing permission, or "".
 	Problem string `json:"problem,omitempty"`
+	// Settling counts the lines that the standing policy is about to settle.
+	Settling int `json:"settling,omitempty"`
 }
+
+// settlingSQL holds for a line that the standing policy is about to settle.
+const settlingSQL = `(unsettled AND policy_until > now()) IS TRUE`
 
 // aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
 const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`
@@ -33,10 +38,11 @@ const uncomparedSQL = `status = 'not_compared' AND lacks = 0 AND NOT result ? 'r
 
 const summarySQL = `
 SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.settled, 0), coalesce(l.not_compared, 0),
-       r.invoices_at, coalesce(r.invoices_problem, '')
+       r.invoices_at, coalesce(r.invoices_problem, ''), coalesce(l.settling, 0)
   FROM (SELECT exporter,
                count(*) FILTER (WHERE status = 'equal' AND NOT unsettled) AS equal,
-               count(*) FILTER (WHERE unsettled) AS unsettled,
+               count(*) FILTER (WHERE unsettled AND NOT ` + settlingSQL + `) AS unsettled,
+               count(*) FILTER (WHERE ` + settlingSQL + `) AS settling,
                count(*) FILTER (WHERE (status = 'differs' OR lacks <> 0) AND NOT unsettled) AS settled,
                count(*) FILTER (WHERE ` + uncomparedSQL + `) AS not_compared
           FROM weir.invoice_lines
@@ -51,7 +57,8 @@ func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
 
 const versionSQL = `
 SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
-       (SELECT count(*) || ' ' || sum(id) FROM weir.invoice_lines WHERE unsettled),
+       (SELECT count(*) || ' ' || sum(id) || ' ' || count(*) FILTER (WHERE ` + settlingSQL + `)
+          FROM weir.invoice_lines WHERE unsettled),
        (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
 
 // Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep. Unlike
@@ -90,14 +97,14 @@ func (s *Stored) Open() decimal.Decimal {
 type Filter struct {
 	Lane, Customer, Invoice, Meter string
 	Status                         Status
-	Unsettled                      bool  // only those that wait for a person
+	Unsettled                      bool  // only those that wait for a person or the policy
 	Before                         int64 // only lower ids: the last one of the previous page
 	Limit                          int
 }
 
 const listSQL = `
 SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, unsettled, compared_at,
-       ` + uncomparedSQL + `
+       ` + uncomparedSQL + `, ` + settlingSQL + `
   FROM weir.invoice_lines
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
    AND (unsettled OR NOT $6)
@@ -114,7 +121,8 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	rows := fetch.Rows(ctx, db, "list invoice lines",
 		sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
-		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff, &s.Unsettled, &s.ComparedAt, &s.Uncompared)
+		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
+			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling)
 		s.Item = s.facts.Line.Item
 		s.Settled = s.flawed() && !s.Unsettled
 		return s, err
@@ -125,7 +133,9 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter})
 	settled := map[string]decimal.Decimal{}
+	settling := map[string]bool{}
 	for _, s := range stored {
+		settling[s.key()] = s.Settling
 		if s.Invoice == "" && s.Status == NotCompared && !s.Unsettled {
 			report.Excused = append(report.Excused, s)
 		} else if !s.Unsettled {
@@ -136,6 +146,7 @@ func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 	}
 	for i := range report.Lines {
 		r := &report.Lines[i]
+		r.Settling = settling[r.key()]
 		lacks, known := settled[r.key()]
 		r.Settled = known && r.flawed() && lacks.Equal(r.lacks())
 	}

@@ -25,6 +25,8 @@ func fate(it *ledger.Entry, l *Line) group {
 	switch {
 	case it.Lacking != "":
 		return group{code: Code(it.Lacking), sure: true}
+	case it.GivenUp:
+		return group{code: customerGone, sure: true}
 	case it.Abandoned:
 		return group{code: Abandoned}
 	case it.State.Open():
@@ -74,6 +76,9 @@ type tally struct {
 	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	reported   *reported        // another job's part of the line, or nil
 	shared     bool             // another line bills the same meter for a part of the period
+	overlaps   []overlap
+	fractions  bool            // an item has one
+	size       decimal.Decimal // the sum of the items' absolute values
 }
 
 // add adds an item's usage, if it concerns the line.
@@ -110,6 +115,14 @@ func (t *tally) add(it *ledger.Entry) {
 	c := t.cells[k]
 	c.Add(eventOf(it, t.formula))
 	t.cells[k] = c
+	t.size = t.size.Add(it.Value.Abs())
+	t.fractions = t.fractions || !it.Value.IsInteger()
+	if it.Arrived() && cancel == nil && k.cut.code != AtEnd {
+		t.addOverlap(it, k.usage)
+		if cause := t.groups[k.usage]; cause != nil {
+			cause.shares.add(it, t.formula, 1)
+		}
+	}
 	t.offer(it)
 	t.credited = t.credited || it.SubjectKind == CarryKind && it.Value.IsNegative()
 }
@@ -125,7 +138,7 @@ func (t *tally) note(g group, it *ledger.Entry) {
 	}
 	c := t.groups[g]
 	if c == nil {
-		c = &Cause{Code: g.code, Why: meanings[g.code], sure: g.sure}
+		c = &Cause{Code: g.code, Why: meanings[g.code], group: g}
 		t.groups[g] = c
 	}
 	if it.Lacking == "" {

@@ -13,11 +13,21 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
-const emptyGapsSQL = `
-UPDATE weir.invoice_lines
+const emptySQL = `
+UPDATE weir.invoice_lines g
    SET status = 'equal', lacks = 0, compared_at = now(),
-       result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'
+       result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'`
+
+// coveredGapsSQL empties the unsettled gaps that one line covers, as when a draft was finalized.
+const coveredGapsSQL = emptySQL + `
+ WHERE unsettled AND exporter = $1 AND invoice = '' AND status <> 'equal'
+   AND EXISTS (SELECT FROM weir.invoice_lines l
+                WHERE (l.exporter, l.mode, l.customer, l.meter) = (g.exporter, g.mode, g.customer, g.meter)
+                  AND l.invoice <> '' AND l.status <> 'not_compared' AND NOT l.result ? 'replaced_by'
+                  AND l.period_start <= g.period_start AND l.period_end >= g.period_end)`
+
+// emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
+const emptyGapsSQL = emptySQL + `
   FROM unnest($4::text[], $5::text[]) gone (name, which)
  WHERE (exporter, mode, customer, invoice, part) = ($1, $2, gone.name, '', gone.which) AND status <> 'equal' AND period_start > $3`
 
@@ -33,6 +43,7 @@ type survey struct {
 	gaps      map[[2]string]*gap // by customer and part
 	early     []string           // the customers for whom it is too early to tell
 	forgotten time.Time
+	aliases   map[string][]string // by customer
 }
 
 // surveyor looks for usage without a line.
@@ -118,6 +129,12 @@ func (c surveyor) survey(ctx context.Context, customers []string, since time.Tim
 	}
 	asked := ledger.Names(customers)
 	s := &survey{since: since, accounts: newAccounts(stored, c.subscriptions, c.Position.Drafts, &c.Prices), gaps: map[[2]string]*gap{}}
+	s.aliases = aliases
+	payers, err := c.payers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var claims []*unlinedUsage
 	carries := map[string][]*ledger.Entry{} // by customer
 	s.forgotten, err = c.eachEntry(ctx, since, items, func(it *ledger.Entry) {
 		if it.Kind != ledger.Used {
@@ -132,33 +149,61 @@ func (c surveyor) survey(ctx context.Context, customers []string, since time.Tim
 			m.Formula == "" || it.At.Before(since) || it.Abandoned || it.Cancel != nil && !it.Cancel.Abandoned {
 			return
 		}
-		why, after := s.accounts[it.Customer].place(it.Usage, m.ID, c.now)
-		if why == tooEarly && !slices.Contains(s.early, it.Customer) {
-			s.early = append(s.early, it.Customer)
+		says, mayVouch := payers.of(it)
+		a := s.accounts[it.Customer]
+		u := &unlinedUsage{Entry: it, meter: m, optedIn: says || c.hasPolicy(it.Meter)}
+		if u.place, u.after = a.place(it, m.ID, c.now); u.place == lost {
+			u.pricing = a.pricing(u, c.From)
 		}
-		if why == billed || why == tooEarly {
-			return
+		if u.pricing == priceAbsent || u.place == billed && mayVouch && a.lacksPrice(u) {
+			u.place = unpriced
 		}
-		priced := priceShown
-		if why == lost {
-			priced = s.accounts[it.Customer].pricing(unlinedUsage{Entry: it, meterID: m.ID}, c.From)
+		switch {
+		case u.place == billed:
+		case u.place == tooEarly:
+			s.watch(it.Customer)
+		case mayVouch && graces[u.place] > 0 && !a.exempts(it.At):
+			claims = append(claims, u)
+		default:
+			s.add(u)
 		}
-		if priced == priceAbsent {
-			why = unpriced
-		}
-		key := [2]string{it.Customer, fmt.Sprintf("%s/%s/%d", it.Meter, why, max(after.Unix(), 0))}
-		if s.gaps[key] == nil {
-			g := &gap{Result: Result{Line: Line{Customer: it.Customer, Aliases: aliases[it.Customer], Item: key[1], MeterID: m.ID}, Meter: it.Meter, Why: onPurpose[why]}}
-			g.facts.Meter, g.facts.Formula, s.gaps[key] = it.Meter, m.Formula, g
-		}
-		s.gaps[key].add(it, priced)
 	})
+	if err == nil {
+		err = c.addClaims(ctx, s, claims)
+	}
 	for _, g := range s.gaps {
 		for _, it := range carries[g.Customer] {
 			g.noteCarry(it)
 		}
 	}
 	return s, err
+}
+
+// watch notes that it is too early to tell about a customer.
+func (s *survey) watch(customer string) {
+	if !slices.Contains(s.early, customer) {
+		s.early = append(s.early, customer)
+	}
+}
+
+// add adds usage to its gap.
+func (s *survey) add(u *unlinedUsage) {
+	name := string(u.place)
+	why := onPurpose[u.place]
+	if u.vouched {
+		name = string(faults[u.place])
+		why = ""
+	}
+	key := [2]string{u.Customer, fmt.Sprintf("%s/%s/%d", u.Meter, name, max(u.after.Unix(), 0))}
+	if s.gaps[key] == nil {
+		s.gaps[key] = &gap{cause: faults[u.place], Result: Result{
+			Line:  Line{Customer: u.Customer, Aliases: s.aliases[u.Customer], Item: key[1], MeterID: u.meter.ID},
+			Meter: u.Meter,
+			Why:   why,
+			facts: facts{Meter: u.Meter, Formula: u.meter.Formula},
+		}}
+	}
+	s.gaps[key].add(u.Entry, u.pricing)
 }
 
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.
@@ -170,6 +215,7 @@ func (c *Config) keep(ctx context.Context, s *survey) error {
 			continue
 		}
 		g.restarted = s.accounts[g.Customer].restarted(g)
+		g.facts.Proven = s.accounts[g.Customer].proves(g)
 		stored := s.accounts[g.Customer].gaps
 		if i := slices.IndexFunc(stored, func(r *Result) bool { return r.Item == g.Item }); i >= 0 {
 			g.forgotten = !stored[i].Start.After(s.forgotten) || s.precedes(stored[i]) && !g.End.After(stored[i].End)

@@ -41,6 +41,7 @@ type comparison struct {
 	*Config
 	tallies []*tally
 	tenants map[string]map[string]bool // by customer, those whose raw usage went there
+	terms   func(*tally) (Terms, error)
 }
 
 // finding is a row of a statement that begins with linesSQL.

@@ -24,8 +24,11 @@ var heldReasons = []Reason{
 	{Code: "same_name", Words: "Another database has the same name", Mend: "Run `weir doctor`, which says how to use `weir usage shard`."},
 }
 
-// heldBetweenDatabases are the reasons for which a write-off is no remedy.
-var heldBetweenDatabases = []string{"tenant_shared", "tenant_moved", "tenant_unchecked", "name_unchecked", "same_name"}
+// heldWithOwnRemedy are the reasons whose fix already has a write-off, and those for which it is no remedy.
+var heldWithOwnRemedy = []string{
+	"invalid", "max_series", "late_edge", "mixed_dimensions",
+	"tenant_shared", "tenant_moved", "tenant_unchecked", "name_unchecked", "same_name",
+}
 
 const mendUnchecked = "If this lasts, start a relay of the first database, and see that it can reach all others."
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/invoice"
@@ -29,6 +31,7 @@ func (db *Database) invoiceLanes(ctx context.Context) (InvoiceLanes, error) {
 func (lanes InvoiceLanes) Total() (t invoice.Summary) {
 	for _, l := range lanes {
 		t.Equal, t.Unsettled, t.Settled, t.NotCompared = t.Equal+l.Equal, t.Unsettled+l.Unsettled, t.Settled+l.Settled, t.NotCompared+l.NotCompared
+		t.Settling += l.Settling
 	}
 	return t
 }
@@ -36,16 +39,116 @@ func (lanes InvoiceLanes) Total() (t invoice.Summary) {
 // differ says how many lines differ, or is "".
 func (lanes InvoiceLanes) differ() string {
 	if n := lanes.Total().Unsettled; n > 0 {
-		return agreeing(int64(n), "invoice line differs from weir's number.", "invoice lines differ from weir's numbers.")
+		return linesDiffer(n)
 	}
 	return ""
 }
 
-func (lanes InvoiceLanes) needs() []health.Problem {
-	if text := lanes.differ(); text != "" {
-		return []health.Problem{{Code: "invoice.differs", Level: health.Bad, Unbilled: true, Text: text, Fix: "`weir invoices late` shows the customers, amounts and causes, and how to settle them."}}
+func linesDiffer(n int) string {
+	return agreeing(int64(n), "invoice line differs from weir's number.", "invoice lines differ from weir's numbers.")
+}
+
+// lineFault describes lines by their cause.
+type lineFault struct{ what, fix string }
+
+const otherDifference = "differs"
+
+var lineFaults = map[invoice.Code]lineFault{
+	otherDifference: {
+		what: "isn't billed",
+		fix:  "`weir invoices late` shows the causes. Settle it with `weir invoices carry` or `weir invoices write-off`.",
+	},
+	"billed_twice": {
+		what: "is billed by two lines",
+		fix:  "Cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off`.",
+	},
+	"draft": {
+		what: "is on an invoice that remains a draft",
+		fix:  "Finalize the draft and run `weir invoices`, or waive the usage with `weir invoices write-off`.",
+	},
+	"no_price": {
+		what: "isn't billed, since the subscription has no price for it",
+		fix:  "Add the price, or take the meter off the tenant's `meters`. " + billByHand,
+	},
+	"no_subscription": {
+		what: "isn't billed, since there is no subscription",
+		fix:  "Subscribe the customer, or set the tenant's `paying` to false. " + billByHand,
+	},
+}
+
+const billByHand = "Bill the amount by hand if it is owed, and run `weir invoices write-off`."
+
+// wrongBill is the unsettled lines of one customer and meter that have the same fault.
+type wrongBill struct {
+	health.Subject
+	fault invoice.Code
+	lines int
+	lacks decimal.Decimal
+}
+
+func (b wrongBill) problem() health.Problem {
+	fault := lineFaults[b.fault]
+	if b.fault == otherDifference && b.lacks.IsNegative() {
+		fault.what = "is billed too much"
 	}
-	return nil
+	p := health.New("invoice."+string(b.fault), health.Bad, fault.fix, "%s For customer `%s`, %s of `%s` %s.",
+		linesDiffer(b.lines), b.Customer, b.lacks.Abs(), b.Meter, fault.what)
+	p.Subject = b.Subject
+	p.Amount = b.lacks.Abs().String()
+	p.Unbilled = true
+	return p
+}
+
+const (
+	linesRead  = 1000
+	billsNamed = 10
+)
+
+// invoiceProblems returns a problem for each of the latest wrong bills, and one for all others.
+func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem) {
+	total := lanes.Total()
+	rest := total.Unsettled
+	if rest == 0 {
+		return nil
+	}
+	lines, err := invoice.List(ctx, db, invoice.Filter{Unsettled: true, Limit: linesRead + total.Settling})
+	if err != nil {
+		all = append(all, health.Unchecked("Invoice lines", err))
+	}
+	bills := wrongBills(lines)
+	for _, b := range bills[:min(len(bills), billsNamed)] {
+		all = append(all, b.problem())
+		rest -= b.lines
+	}
+	if rest > 0 {
+		all = append(all, health.Problem{
+			Code: "invoice.differs", Level: health.Bad, Unbilled: true, Text: linesDiffer(rest),
+			Fix: "`weir invoices late` shows the customers, amounts and causes, and how to settle them.",
+		})
+	}
+	return all
+}
+
+func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
+	for _, l := range lines {
+		if l.Settling {
+			continue
+		}
+		of := wrongBill{Subject: health.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter}, fault: otherDifference}
+		for _, c := range l.Causes {
+			if _, named := lineFaults[c.Code]; named {
+				of.fault = c.Code
+			}
+		}
+		i := slices.IndexFunc(bills, func(b wrongBill) bool { return b.Subject == of.Subject && b.fault == of.fault })
+		if i < 0 {
+			i = len(bills)
+			bills = append(bills, of)
+		}
+		bills[i].lines++
+		bills[i].lacks = bills[i].lacks.Add(l.Open())
+	}
+	return bills
 }
 
 // invoicesFor is how long a comparison of invoices counts as recent.

@@ -14,8 +14,8 @@ import (
 )
 
 // needsOf returns the open problems, the most urgent first.
-func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices InvoiceLanes) []health.Problem {
-	all := append([]health.Problem{}, slices.Concat(unserved(f), losses(f, s), invoices.needs(),
+func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []health.Problem) []health.Problem {
+	all := append([]health.Problem{}, slices.Concat(unserved(f), losses(f, s), invoices,
 		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -79,7 +78,7 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		n.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}
 		n.Amount = h.Amount
-		if !strings.Contains(n.Fix, "write-off") && !slices.Contains(heldBetweenDatabases, why.Code) {
+		if !slices.Contains(heldWithOwnRemedy, why.Code) {
 			n.Fix += " To give the usage up, run `weir usage write-off`."
 		}
 		if h.Partial {

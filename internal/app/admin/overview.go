@@ -95,7 +95,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		}
 	}
 	queue := cmp.Or(o.Queue, &Waiting{})
-	o.Needs = needsOf(f, s, queue, o.Invoices)
+	o.Needs = needsOf(f, s, queue, db.invoiceProblems(ctx, o.Invoices))
 	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Title = o.safe() + " " + o.needed()
 	return o, nil

@@ -54,6 +54,7 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 			Reconciler:   confirming,
 			Interval:     invoiceRounds * c.Reconcile.Interval,
 			CarryForward: lanes.CarriedForward(c, l.name),
+			WriteOffUpTo: lanes.WriteOffLimits(c, l.name),
 		})
 	}
 	return k
@@ -87,6 +88,10 @@ func (k *invoiceKeepers) round(ctx context.Context) (failed error) {
 		for _, d := range out.Carried {
 			k.carried = true
 			k.log.Info("carried late usage forward", "lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
+		}
+		for _, d := range out.WrittenOff {
+			k.log.Info("wrote off usage that couldn't reach its line",
+				"lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 		}
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("lane %s: %w", keeper.Lane, err))

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/internal/app/config"
 )
 
@@ -29,4 +31,20 @@ func CarriedForward(c *config.Config, lane string) []string {
 		}
 	}
 	return carried
+}
+
+// WriteOffLimits returns the events of a lane for which all meters of raw usage have write_off_up_to, with the lowest.
+func WriteOffLimits(c *config.Config, lane string) map[string]decimal.Decimal {
+	limits := map[string]decimal.Decimal{}
+	unset := map[string]bool{}
+	for name, event := range events(c, lane) {
+		limit, err := decimal.NewFromString(c.Usage.Meters[name].WriteOffUpTo)
+		if err != nil {
+			unset[event] = true
+		} else if other, has := limits[event]; !has || limit.LessThan(other) {
+			limits[event] = limit
+		}
+	}
+	maps.DeleteFunc(limits, func(event string, _ decimal.Decimal) bool { return unset[event] })
+	return limits
 }

@@ -54,6 +54,7 @@ type Entry struct {
 	Accepted  time.Time // zero if it wasn't
 	Since     time.Time // by when it became uncertain, here or in a lost history; only Uncertain sets it
 	Abandoned bool
+	GivenUp   bool // weir has abandoned it, since its customer was deleted. It is still owed: Ledger.Read clears Abandoned
 	Refused   bool // rejected by the response to its only attempt: the provider can't have counted it
 	Duplicate bool // the provider has said that it had it already
 	Guessed   bool // see machine.GuessedMeterSQL

@@ -58,7 +58,7 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 	args := pgx.NamedArgs{"lane": p.Lane, "mode": p.Records.Mode()}
 	maps.Copy(args, s.args)
 	return fetch.Rows(ctx, p.DB, "read "+s.name, s.sql(), args).Each([]any{
-		&row.ID, &row.State, &row.Token, &attempted, &accepted, &cleared, &row.Abandoned,
+		&row.ID, &row.State, &row.Token, &attempted, &accepted, &cleared, &row.Abandoned, &row.GivenUp,
 		&since, &row.Refused, &row.Duplicate,
 		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,
 		&row.MappingVersion, &identity, (*[]byte)(&row.Payload), (*[]byte)(&row.FeatureRule), &row.Guessed, &row.Resent,

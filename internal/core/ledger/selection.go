@@ -24,6 +24,7 @@ type Selection struct {
 // can make an item count twice.
 const entriesSQL = `
 SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleared_at, d.abandoned_at IS NOT NULL,
+       (d.abandoned_by = 'weir') IS TRUE,
        CASE WHEN %t THEN greatest(d.next_attempt_at, (SELECT h.since FROM weir.home h WHERE h.one)) END,
        (d.state = 'rejected' AND d.from_state = 'leased' AND d.attempts <= 1) IS TRUE,
        ` + machine.RepeatedSQL + ` IS TRUE,

@@ -34,7 +34,7 @@ A Stripe key must be allowed to read invoices, prices, subscriptions and meters.
 must be allowed to read invoices, products, customers and billable metrics, and each customer
 takes a request. All requests count towards reconcile.read_allowance.
 
-The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something couldn't be read.`,
+The exit code is 3 if a difference needs you. Otherwise it is 1 if something couldn't be read.`,
 		Example: `  weir invoices
   weir invoices --customer cus_42 --since 90d --json`,
 		Check: func(*kit.App) (err error) {
@@ -53,7 +53,9 @@ The exit code is 3 if a difference is unsettled. Otherwise it is 1 if something 
 	c.StringVar(&q.Meter, "meter", "", "only lines of the meter with this `event_name`")
 	c.StringVar(&since, "since", "40d", "only invoices that were created within this `duration`")
 	c.PositiveVar(&q.MaxRequests, "max-requests", 100, "maximum number of requests to the provider for each lane")
-	c.Commands = []*kit.Command{invoicesLateCommand(), invoicesCarryCommand(), invoicesWriteOffCommand()}
+	c.Commands = []*kit.Command{
+		invoicesLateCommand(), invoicesCarryCommand(), invoicesWriteOffCommand(), invoicesSettledCommand(),
+	}
 	return c
 }
 
@@ -104,6 +106,8 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 		}
 		if r.Settled {
 			result += ", settled"
+		} else if r.Settling {
+			result += ", left to the policy"
 		}
 		for _, c := range r.Causes {
 			details = append(details, causeText(c))
@@ -166,6 +170,7 @@ func invoiceLane(db *admin.Database, lane string) (invoice.Config, error) {
 	}
 	return invoice.Config{
 		DB: db.Pool, Databases: lanes.Invoiced(db.All), Lane: lane, Records: records, Provider: records.InvoiceFeed(),
+		WriteOffUpTo: lanes.WriteOffLimits(db.Settings, lane),
 	}, nil
 }
 

@@ -36,7 +36,7 @@ func invoicesLateCommand() *kit.Command {
 has settled, by customer. It shows what the latest comparison has stored, and makes no request.
 
 UNBILLED is negative if the customer was billed too much. MISSED is the part that the provider
-has accepted, which weir invoices carry can bill. The exit code is 3 if anything is listed.`,
+has accepted, which weir invoices carry can bill. The exit code is 3 if anything needs you.`,
 		Example: "  weir invoices late --customer cus_42 --json",
 		On:      kit.FirstDatabase,
 		Run: func(ctx context.Context, a *kit.App) error {
@@ -58,6 +58,10 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 				return absent
 			}
 			printLate(w, lines)
+			lines = slices.DeleteFunc(slices.Clone(lines), func(l LateLine) bool { return l.Settling })
+			if len(lines) == 0 {
+				return absent
+			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
 				w.Say("Settle them with weir invoices carry or weir invoices write-off.")
 			} else {
@@ -82,6 +86,9 @@ func printLate(w kit.Text, lines []LateLine) {
 		}
 		if !l.WrittenOff.IsZero() {
 			why = append(why, l.WrittenOff.String()+" written off")
+		}
+		if l.Settling {
+			why = append(why, "left to the standing policy")
 		}
 		t.Row(customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start.Format(periodBound), l.End.Format(periodBound),
 			l.Amount, l.Missed, strings.Join(why, "; "))
@@ -248,12 +255,19 @@ func lateLines(stored []invoice.Stored) []LateLine {
 	return lines
 }
 
-// lateUsage returns the unsettled lines that a filter selects.
-func lateUsage(ctx context.Context, db *admin.Database, f invoice.Filter) ([]LateLine, error) {
+func checkFilter(f invoice.Filter) error {
 	for _, given := range []string{f.Lane, f.Customer, f.Invoice, f.Meter} {
 		if _, err := admin.CheckText(given); given != "" && err != nil {
-			return nil, action.Inputf("%w", err)
+			return action.Inputf("%w", err)
 		}
+	}
+	return nil
+}
+
+// lateUsage returns the unsettled lines that a filter selects.
+func lateUsage(ctx context.Context, db *admin.Database, f invoice.Filter) ([]LateLine, error) {
+	if err := checkFilter(f); err != nil {
+		return nil, err
 	}
 	f.Unsettled = true
 	stored, err := invoice.List(ctx, db, f)

@@ -1,0 +1,42 @@
+package bills
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/invoice"
+)
+
+func invoicesSettledCommand() *kit.Command {
+	var filter invoice.Filter
+	c := &kit.Command{
+		Use:   "settled",
+		Short: "Add up by month what was carried forward or written off",
+		Long: `Add up what people and the standing policy have carried forward or written off, by meter and by
+the month of the decision in UTC. The view weir.settlements has each decision.`,
+		Example: "  weir invoices settled --meter tokens --json",
+		On:      kit.FirstDatabase,
+		Run: func(ctx context.Context, a *kit.App) error {
+			if err := checkFilter(filter); err != nil {
+				return err
+			}
+			months, err := invoice.Months(ctx, a.DB, filter)
+			if err != nil {
+				return err
+			}
+			w := a.Result(map[string]any{"months": months})
+			if len(months) == 0 {
+				w.Say("Nothing was carried forward or written off.")
+				return nil
+			}
+			t := w.Table("MONTH", "LANE", "MODE", "METER", "CARRIED", "WRITTEN OFF", "DECISIONS", "BY POLICY")
+			for _, m := range months {
+				t.Row(m.Month, m.Lane, m.Mode, m.Meter, m.Carried, m.WrittenOff, m.Decisions, m.ByPolicy)
+			}
+			t.Print()
+			return nil
+		},
+	}
+	lineFlags(c, &filter)
+	return c
+}

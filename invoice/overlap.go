@@ -1,0 +1,93 @@
+package invoice
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// overlap is the usage in the periods of two lines of one meter. The line that ends later has it.
+type overlap struct {
+	earlier *tally
+	cells   map[[2]group]ledger.Total // by the items' fates for this line and the earlier one
+}
+
+// pair notes that the periods of two lines overlap.
+func pair(a, b *tally) {
+	a.shared = true
+	b.shared = true
+	// A revision or a removed price continues the same item.
+	sameItem := a.Subscription == b.Subscription && (a.Item == b.Item || a.Item == "" || b.Item == "")
+	if sameItem || a.Unbillable || b.Unbillable {
+		return
+	}
+	if cmp.Or(a.End.Compare(b.End), a.Start.Compare(b.Start), cmp.Compare(a.key(), b.key())) < 0 {
+		a, b = b, a
+	}
+	a.overlaps = append(a.overlaps, overlap{earlier: b, cells: map[[2]group]ledger.Total{}})
+	slices.SortFunc(a.overlaps, func(x, y overlap) int { return cmp.Compare(x.earlier.key(), y.earlier.key()) })
+}
+
+// addOverlap adds an item of the line's period to the first earlier line whose period has it too.
+func (t *tally) addOverlap(it *ledger.Entry, own group) {
+	for _, o := range t.overlaps {
+		if (Span{Start: o.earlier.Start, End: o.earlier.End}).has(it.At) {
+			fates := [2]group{own, fate(it, &o.earlier.Line)}
+			cell := o.cells[fates]
+			cell.Add(eventOf(it, t.formula))
+			o.cells[fates] = cell
+			return
+		}
+	}
+}
+
+// bills reports whether the line is known to have the items of a group.
+func (t *tally) bills(g group) bool {
+	return t.Status != NotCompared && !slices.ContainsFunc(t.Causes, func(c Cause) bool {
+		return c.Code == LessAtProvider || g.code != "" && c.group == g
+	})
+}
+
+// twice returns the usage that both lines bill.
+func (t *tally) twice(o overlap) decimal.Decimal {
+	var both ledger.Total
+	for fates, cell := range o.cells {
+		if t.bills(fates[0]) && o.earlier.bills(fates[1]) {
+			both.Plus(cell)
+		}
+	}
+	amount := both.Numbers(t.formula)[0]
+	if t.formula == reconcile.Last && amount.IsPositive() {
+		return decimal.Min(t.Quantity, o.earlier.Quantity)
+	}
+	return read(t).scale(amount)
+}
+
+// judgeOverlaps takes from each line's expected quantity what an earlier line has already billed.
+func (c *comparison) judgeOverlaps() {
+	for _, t := range c.tallies {
+		for _, o := range t.overlaps {
+			amount := decimal.Min(t.twice(o), t.Expected.Decimal)
+			if !amount.IsPositive() || c.mayBeFree(t) || c.mayBeFree(o.earlier) {
+				continue
+			}
+			t.Status = Differs
+			t.Expected.Decimal = t.Expected.Decimal.Sub(amount)
+			t.Difference = decimal.NewNullDecimal(t.Difference.Decimal.Add(amount))
+			t.Causes = append(t.Causes, Cause{
+				Code: billedTwice, Quantity: amount, Why: "billed by a line of invoice " + o.earlier.Invoice + " too",
+			})
+			t.facts.Twins = append(t.facts.Twins, o.earlier.key())
+		}
+	}
+}
+
+// mayBeFree reports whether the line is a trial, or that can't be read now.
+func (c *comparison) mayBeFree(t *tally) bool {
+	terms, err := c.terms(t)
+	return terms.Trial || err != nil
+}

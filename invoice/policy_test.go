@@ -1,0 +1,229 @@
+package invoice_test
+
+import (
+	"cmp"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/machine"
+)
+
+// withPolicy returns a keeper that carries the rig's meter forward, and writes off up to 150.
+func (r *rig) withPolicy() *invoice.Keeper {
+	k := r.keeper("sk_test_weir", 0, r.meter)
+	k.WriteOffUpTo = map[string]decimal.Decimal{r.meter: decimal.NewFromInt(150)}
+	return k
+}
+
+// policyDoes runs two rounds, and checks what is recorded and how many lines wait for the policy and for a person.
+func (r *rig) policyDoes(k *invoice.Keeper, want string) {
+	r.Helper()
+	for range 2 {
+		if out, _ := r.round(k); out.Problem != "" {
+			r.Error(out.Problem)
+		}
+		var carried, writtenOff decimal.Decimal
+		for _, m := range ok(invoice.Months(r.Context(), r.db.Pool(), invoice.Filter{})) {
+			carried = carried.Add(m.Carried)
+			writtenOff = writtenOff.Add(m.WrittenOff)
+			if m.ByPolicy != m.Decisions {
+				r.Errorf("a decision isn't recorded as the policy's: %+v", m)
+			}
+		}
+		s := ok(invoice.Summarize(r.Context(), r.db.Pool()))[0]
+		got := fmt.Sprintf("carried %s, off %s, policy %d, person %d", carried, writtenOff, s.Settling, s.Unsettled)
+		if got != want {
+			r.Fatalf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func (r *rig) upgrade(sub object, at time.Duration, form string) {
+	item := "items[0][id]=" + sub.Items.Data[0].ID + "&items[0][price]=" + r.price(r.meter, plain)
+	r.post(at, "/v1/subscriptions/"+sub.ID, item+"&"+form)
+}
+
+func (r *rig) cancelNow(sub object, at time.Duration, query string) {
+	r.request("DELETE", at, "/v1/subscriptions/"+sub.ID+"?"+query, "")
+}
+
+func (r *rig) subscribeAgain(at time.Duration, form string) object {
+	return r.post(at, "/v1/subscriptions", "customer="+r.customer+"&items[0][price]="+r.price(r.meter, plain)+"&"+form)
+}
+
+// Each change comes unannounced at the second hour, after 100 were sent. The usage of its last minutes follows it.
+func TestStandingPolicy(t *testing.T) {
+	const at = 2 * hour
+	upgrade := func(r *rig, sub object) { r.upgrade(sub, at, "") }
+	cancel := func(r *rig, sub object) { r.cancelNow(sub, at, "invoice_now=true") }
+	leave := func(r *rig, sub object) { r.cancelNow(sub, at, "") }
+	reset := func(r *rig, sub object) { r.post(at, "/v1/subscriptions/"+sub.ID, "billing_cycle_anchor=now") }
+	for name, tt := range map[string]struct {
+		readings          sandbox.Readings
+		meter, form, last string
+		change, then      func(*rig, object)
+		want              string
+	}{
+		"classic upgrade":  {form: classicMode, change: upgrade, want: "carried 107, off 0, policy 0, person 0"},
+		"flexible upgrade": {change: upgrade, want: "carried 7, off 0, policy 0, person 0"},
+		"without proration": {
+			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },
+			want:   "carried 107, off 0, policy 0, person 0",
+		},
+		"anchor reset":       {change: reset, want: "carried 7, off 0, policy 0, person 0"},
+		"a count":            {meter: "calls", change: reset, want: "carried 1, off 0, policy 0, person 0"},
+		"a level":            {meter: "seats", change: reset, want: "carried 0, off -93, policy 0, person 0"},
+		"cancellation":       {change: cancel, want: "carried 0, off 7, policy 0, person 0"},
+		"above the limit":    {change: cancel, last: "151", want: "carried 0, off 0, policy 0, person 1"},
+		"a refund is due":    {change: cancel, last: "-7", want: "carried 0, off 0, policy 0, person 1"},
+		"without an invoice": {change: leave, want: "carried 0, off 107, policy 0, person 0"},
+		"back, not yet invoiced": {
+			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(3*day, "") },
+			want: "carried 0, off 0, policy 1, person 0",
+		},
+		"back and invoiced": {
+			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(day, "") },
+			want: "carried 107, off 0, policy 0, person 0",
+		},
+		"still under way": {
+			change: cancel, then: func(r *rig, _ object) { r.enqueue("2", hour) },
+			want: "carried 0, off 0, policy 1, person 0",
+		},
+		"lost by the provider": {
+			change: cancel, then: func(r *rig, _ object) { r.accept(r.claim(r.enqueue("2", hour), hour), hour) },
+			want: "carried 0, off 0, policy 0, person 1",
+		},
+		"deleted customer": {
+			change: leave,
+			then: func(r *rig, _ object) {
+				item := r.claim(r.enqueue("2", hour), 3*hour)
+				refusal := machine.Failure{Ref: item.Ref(), Cause: machine.Cause{Code: "customer_not_found"}}
+				ok(r.store.Reject(r.Context(), []machine.Failure{refusal}))
+				ok(0, r.store.Abandon(r.Context(), item.ID, machine.Rejected, machine.Operator{Actor: "weir", Reason: "gone"}))
+				r.request("DELETE", 3*hour, "/v1/customers/"+r.customer, "")
+			},
+			want: "carried 0, off 109, policy 0, person 0",
+		},
+		"trial ended early": {
+			form: "trial_period_days=1", last: "-7",
+			change: func(r *rig, sub object) { r.post(at, "/v1/subscriptions/"+sub.ID, "trial_end=now") },
+			want:   "carried 0, off 0, policy 0, person 0",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRigAt(t, tt.readings, present)
+			sub := r.subscribe(cmp.Or(tt.meter, "tokens"), plain, tt.form)
+			r.send("100", hour, hour)
+			tt.change(r, sub)
+			r.send(cmp.Or(tt.last, "7"), at-5*time.Minute, at+10*time.Minute)
+			if tt.then != nil {
+				tt.then(r, sub)
+			}
+			r.policyDoes(r.withPolicy(), tt.want)
+		})
+	}
+}
+
+// The limit holds for all of a line's usage, however it arrives. What the policy fails to settle goes to a person.
+func TestPolicyLimitAddsUp(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	k := r.withPolicy()
+	k.CarryForward = nil
+	r.send("100", hour, 2*day)
+	r.policyDoes(k, "carried 0, off 100, policy 0, person 0")
+	r.send("-10", hour, present)
+	r.policyDoes(k, "carried 0, off 90, policy 0, person 0")
+	r.send("61", hour, present)
+	r.policyDoes(k, "carried 0, off 90, policy 0, person 1")
+	r.enqueue("1", day+hour)
+	r.policyDoes(k, "carried 0, off 90, policy 1, person 1")
+	r.db.Exec(t, `UPDATE weir.invoice_lines SET policy_until = policy_until - interval '1 day'`)
+	r.policyDoes(k, "carried 0, off 90, policy 0, person 2")
+}
+
+func TestCarriedUsageKeepsItsTenantAndDimensions(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	send := func(tenant, region, value string, at time.Duration) {
+		const form = `{"customer": %q, "meter": "tokens", "value": %q, "timestamp": %d, "dimensions": {"region": %q}}`
+		payload := fmt.Sprintf(form, r.customer, value, r.zero.Add(hour).Unix(), region)
+		item := r.claim(ok(fetch.Value[int64](t.Context(), r.db.Pool(), "enqueue",
+			`SELECT weir.enqueue($1, $2, 'test', '1', $3::jsonb)`, tenant, value, payload)), at)
+		r.deliver(item, at)
+		r.accept(item, at)
+	}
+	send("t1", "eu", "100", hour)
+	send("t2", "us", "900", 2*day)
+	send("t2", "eu", "30", 2*day)
+	k := r.keeper("sk_test_weir", 0, "tokens")
+	r.round(k)
+	send("t1", "us", "4", present)
+	send("t2", "us", "5", present)
+	r.policyDoes(k, "carried 939, off 0, policy 0, person 0")
+	got := ok(fetch.Value[string](t.Context(), r.db.Pool(), "read carries", `
+		SELECT string_agg(concat_ws(' ', tenant_key, payload #>> '{dimensions,region}', payload ->> 'value'), ', ' ORDER BY id)
+		  FROM weir.outbox WHERE subject_kind = 'carry'`))
+	if want := "t2 eu 30, t2 us 900, t2 us 5, t1 us 4"; got != want {
+		t.Errorf("carried %q, want %q", got, want)
+	}
+}
+
+// No policy hides that a payer's usage is on two finalized lines, or on none.
+func TestUsageEndsOnExactlyOneLine(t *testing.T) {
+	vouch := func(r *rig) {
+		r.db.Exec(r, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('t', $1, true)`, r.customer)
+		r.db.Exec(r, `UPDATE weir.payers SET since = '-infinity'`)
+	}
+	for name, tt := range map[string]struct {
+		story func(*rig, object)
+		want  []string
+	}{
+		"overlapping subscriptions": {want: []string{"-10 billed_twice"}, story: func(r *rig, _ object) {
+			r.send("3", hour, hour)
+			r.subscribeAgain(2*hour, "")
+			r.send("10", 3*hour, 3*hour)
+		}},
+		"a trial overlaps": {story: func(r *rig, _ object) {
+			r.subscribeAgain(2*hour, "trial_period_days=1")
+			r.send("10", 3*hour, 3*hour)
+		}},
+		"no price": {want: []string{"1 no_price"}, story: func(r *rig, _ object) {
+			vouch(r)
+			r.meter = "calls"
+			r.send("1", 3*day+hour, 3*day+hour)
+		}},
+		"no price, and nobody vouches": {story: func(r *rig, _ object) {
+			r.meter = "calls"
+			r.send("1", hour, hour)
+		}},
+		"no subscription": {want: []string{"10 no_subscription"}, story: func(r *rig, sub object) {
+			vouch(r)
+			r.cancelNow(sub, hour, "invoice_now=true")
+			r.send("10", 2*day, 2*day)
+		}},
+		"just cancelled": {story: func(r *rig, sub object) {
+			vouch(r)
+			r.cancelNow(sub, 3*day+2*hour, "invoice_now=true")
+			r.send("10", 3*day+3*hour, 3*day+3*hour)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newKept(t)
+			tt.story(r, r.subscribe("tokens", plain, ""))
+			r.policyDoes(r.withPolicy(), fmt.Sprintf("carried 0, off 0, policy 0, person %d", len(tt.want)))
+			for _, line := range r.unsettled(tt.want...) {
+				if plan := r.planCarry(&line); plan.Refused == "" {
+					t.Errorf("%+v", plan.Decision)
+				}
+			}
+			r.unsettled(tt.want...)
+		})
+	}
+}

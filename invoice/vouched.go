@@ -1,0 +1,135 @@
+package invoice
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
+)
+
+// Usage without a subscription or a price is owed only if the application vouches for it, with paying = true.
+
+// graces say how long the application and the provider may disagree, as around a sign-up or a cancellation.
+var graces = map[place]time.Duration{unpriced: eventLag, unsubscribed: 24 * time.Hour}
+
+const payersSQL = `
+SELECT tenant_key, min(noted_at) FILTER (WHERE paying)
+  FROM weir.payers
+ WHERE exporter = $1
+ GROUP BY 1`
+
+// payers has the tenants of whom the application says whether they pay, by database and key, with the time at which it
+// first vouched for each, or nil.
+type payers map[[2]string]*time.Time
+
+func (c *Config) payers(ctx context.Context) (payers, error) {
+	var mu sync.Mutex
+	all := payers{}
+	return all, c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+		// A role that counts no raw usage need not read them.
+		may, err := fetch.Value[bool](ctx, d.DB, "read privileges", `SELECT has_table_privilege('weir.payers', 'SELECT')`)
+		if err != nil || !may {
+			return err
+		}
+		var tenant string
+		var since *time.Time
+		return fetch.Rows(ctx, d.DB, "read who pays", payersSQL, c.Lane).Each([]any{&tenant, &since}, func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			all[[2]string{d.Label, tenant}] = since
+			since = nil
+			return nil
+		})
+	})
+}
+
+// of reports whether the application says who pays for an item, and whether it may have vouched for it.
+func (all payers) of(it *ledger.Entry) (says, mayVouch bool) {
+	since, says := all[[2]string{it.Database, it.TenantKey}]
+	return says, since != nil && !it.InsertedAt.Before(*since)
+}
+
+// vouchedSQL returns the numbers of the items that are vouched for. The subject_ref of a window begins with its source,
+// meter and start. Other items have only the provider's meter.
+const vouchedSQL = `
+SELECT i.n
+  FROM unnest($2::text[], $3::text[], $4::text[], $5::timestamptz[]) WITH ORDINALITY i (tenant, ref, event, at, n),
+       LATERAL (SELECT coalesce(max(meter), i.event) AS meter
+                  FROM weir.meters
+                 WHERE starts_with(substr(i.ref, strpos(i.ref, '/') + 1), meter || '/2')) m,
+       weir.payer(i.tenant, $1, m.meter, i.at) p
+ WHERE p.standing = 'vouched'`
+
+// noteVouched sets the field vouched of each usage.
+func (c *Config) noteVouched(ctx context.Context, all []*unlinedUsage) error {
+	return c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+		own := slices.DeleteFunc(slices.Clone(all), func(u *unlinedUsage) bool { return u.Database != d.Label })
+		if len(own) == 0 {
+			return nil
+		}
+		var tenants, refs, events []string
+		var times []time.Time
+		for _, u := range own {
+			tenants = append(tenants, u.TenantKey)
+			refs = append(refs, u.SubjectRef)
+			events = append(events, u.Meter)
+			times = append(times, u.At)
+		}
+		found, err := fetch.Values[int](ctx, d.DB, "read who pays", vouchedSQL, c.Lane, tenants, refs, events, times)
+		for _, n := range found {
+			own[n-1].vouched = true
+		}
+		return err
+	})
+}
+
+// addClaims adds usage that may be vouched for to a survey. It watches a customer whose usage is too recent to tell.
+func (c surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
+	if err := c.noteVouched(ctx, claims); err != nil {
+		return err
+	}
+	failed := map[string]bool{} // has the customers who are vouched for
+	for _, u := range claims {
+		seen := c.now
+		if v := c.Position.Visits[u.Customer]; v != nil {
+			seen = v.Read
+		}
+		due := u.At.Add(graces[u.place])
+		if u.vouched {
+			failed[u.Customer] = failed[u.Customer] || !due.After(seen)
+		}
+		if !u.vouched || !due.After(seen) {
+			s.add(u)
+		} else if v := c.Position.Visits[u.Customer]; v != nil && (v.Due.IsZero() || due.Before(v.Due)) {
+			v.Due = due
+		}
+	}
+	for customer, has := range failed {
+		if !has {
+			s.watch(customer)
+		}
+	}
+	return nil
+}
+
+// exempts reports whether usage is from a trial or a pause of any subscription.
+func (a account) exempts(at time.Time) bool {
+	return slices.ContainsFunc(a.subscriptions, func(s Subscription) bool {
+		return s.lasts(at) && (s.Trial.has(at) || s.Pause.has(at))
+	})
+}
+
+// lacksPrice reports whether the provider's events show that no subscription has a price for usage, so that there is
+// no need to wait for an invoice.
+func (a account) lacksPrice(u *unlinedUsage) bool {
+	for i := range a.subscriptions {
+		s := &a.subscriptions[i]
+		if state := a.prices.at(s, u.meter.ID, u.At); s.lasts(u.At) && (!state.known || state.priced) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(a.lines, func(r *Result) bool { return r.Meter == u.Meter && r.covers().has(u.At) })
+}
