@@ -48,8 +48,8 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 	return report, ctx.Err()
 }
 
-// judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
-func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Selection, budget *Budget) (unread, err error) {
+// judgeLines is judgeAll for lines whose periods are decided.
+func (c *Config) judgeLines(ctx context.Context, report *Report, items ledger.Selection, budget *Budget) (unread, err error) {
 	all := &comparison{Config: c, tallies: tallies(report.Lines), tenants: map[string]map[string]bool{}}
 	all.terms = func(t *tally) (Terms, error) {
 		if t.facts.Terms != nil {

@@ -45,8 +45,14 @@ func (r *rig) policyDoes(k *invoice.Keeper, want string) {
 }
 
 func (r *rig) upgrade(sub object, at time.Duration, form string) {
-	item := "items[0][id]=" + sub.Items.Data[0].ID + "&items[0][price]=" + r.price(r.meter, plain)
+	price := r.price(r.meter, plain)
+	item := "items[0][id]=" + sub.Items.Data[0].ID + "&items[0][price]=" + price
 	r.post(at, "/v1/subscriptions/"+sub.ID, item+"&"+form)
+	r.db.Exec(r, `
+		INSERT INTO weir.periods
+		       (exporter, subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at)
+		VALUES ('stripe', $1, '', $2, $3, $4, '', $5, $2, true, true, $2)`,
+		sub.ID, r.zero.Add(at), r.zero.Add(day), r.customer, price)
 }
 
 func (r *rig) cancelNow(sub object, at time.Duration, query string) {
@@ -72,6 +78,14 @@ func TestStandingPolicy(t *testing.T) {
 	}{
 		"classic upgrade":  {form: classicMode, change: upgrade, want: "carried 107, off 0, policy 0, person 0"},
 		"flexible upgrade": {change: upgrade, want: "carried 7, off 0, policy 0, person 0"},
+		"classic, the line shows the whole period": {
+			readings: sandbox.Readings{WholePeriodLines: true}, form: classicMode, change: upgrade,
+			want: "carried 107, off 0, policy 0, person 0",
+		},
+		"flexible, the line shows the whole period": {
+			readings: sandbox.Readings{WholePeriodLines: true}, change: upgrade,
+			want: "carried 7, off 0, policy 0, person 0",
+		},
 		"without proration": {
 			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },
 			want:   "carried 107, off 0, policy 0, person 0",
@@ -179,7 +193,7 @@ func TestCarriedUsageKeepsItsTenantAndDimensions(t *testing.T) {
 func TestUsageEndsOnExactlyOneLine(t *testing.T) {
 	vouch := func(r *rig) {
 		r.db.Exec(r, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('t', $1, true)`, r.customer)
-		r.db.Exec(r, `UPDATE weir.payers SET since = '-infinity'`)
+		r.db.Exec(r, `UPDATE weir.payers SET since = '-infinity', noted_at = noted_at - interval '4 days'`)
 	}
 	for name, tt := range map[string]struct {
 		story func(*rig, object)

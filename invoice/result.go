@@ -229,7 +229,7 @@ func (r *Result) part() string {
 	if r.Invoice == "" {
 		return r.Item
 	}
-	return fmt.Sprintf("%s/%s/%d/%d", r.Item, r.Price, r.Start.Unix(), r.End.Unix())
+	return fmt.Sprintf("%s/%s/%d/%d", r.Item, r.Price, cmp.Or(r.facts.Line.Start, r.Start).Unix(), r.End.Unix())
 }
 
 // key tells the lines of all invoices apart.

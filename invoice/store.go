@@ -196,7 +196,9 @@ func (c *Config) load(ctx context.Context, customers []string, since time.Time) 
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (Result, error) {
 		var r Result
 		err := row.Scan(&r, &r.facts)
+		start := r.Start // see startAtPrices
 		r.Line = Line(r.facts.Line)
+		r.Start = start
 		return r, err
 	})
 }

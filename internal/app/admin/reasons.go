@@ -65,12 +65,12 @@ var reasons = map[string]struct {
 
 	"no_customer":         {"The meter finds no customer in it", mendEither, inMeter},
 	"no_value":            {"The meter finds no value in it", mendEither, inMeter},
-	"meter_unknown":       {"Stripe has no such meter", "Create the meter at Stripe", inMeter},
+	"meter_unknown":       {"The provider has no such meter", "Create the meter at Stripe, or a billable metric at Metronome", inMeter},
 	"meter_inactive":      {"Its meter isn't active", "Create or reactivate the meter at Stripe", inMeter},
 	"meter_preaggregated": {"Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window", inMeter},
 	"meter_formula":       {"Its meter's formula would bill it wrongly", "For a window, replace the provider's meter or billable metric: weir doctor says with which. A negative value only corrects a meter that sums: abandon it, and cancel the original", inMeter},
 	"meter_keys":          {"Its meter reads other payload keys", "Configure the meter's keys in the lane and restart the relay", inMeter},
-	"customer_not_found":  {"Stripe has no such customer", "Check the account of the lane's key. If the customer was deleted, name another one with weir replace, or abandon it", inCustomer},
+	"customer_not_found":  {"Stripe has no such customer", "Check the account of the lane's key, or name another customer with weir replace. Relays abandon a deleted customer's items", inCustomer},
 	"original_not_found":  {"Stripe doesn't have the event that it cancels", "Wait until Stripe has processed the event", elsewhere},
 
 	"payload_invalid":           {"Its payload can't be read", mendPayload, inItem},

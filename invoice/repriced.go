@@ -1,0 +1,88 @@
+package invoice
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
+)
+
+// The line of a new price may show the whole period, and bill only the usage since the change. The standing policy must
+// tell that from usage which the provider has lost. So for its meters such a line begins with its price, and the earlier
+// usage is on another line or on none.
+
+// pricedFromSQL returns when the prices of some lines began, if that is within their periods. A line keeps the start
+// that it had when something was decided about it.
+const pricedFromSQL = `
+SELECT l.n, price.begins
+  FROM unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::timestamptz[])
+       WITH ORDINALITY l (customer, invoice, part, subscription, price, begins, ends, n),
+       LATERAL (SELECT coalesce(
+           (SELECT s.period_start FROM weir.invoice_lines s
+             WHERE (s.exporter, s.mode, s.customer, s.invoice, s.part) = ($1, $2, l.customer, l.invoice, l.part)
+               AND (s.carries > 0 OR s.written_off <> 0 OR s.period_start > l.begins)),
+           (SELECT date_trunc('minute', max(p.begins), 'UTC') FROM weir.periods p
+             WHERE (p.exporter, p.subscription, p.price) = ($1, l.subscription, l.price) AND p.begins < l.ends
+               AND (p.repriced OR p.begins = p.added) AND ($10::bool[])[l.n])) AS begins
+        OFFSET 0) price
+ WHERE price.begins > l.begins`
+
+// startAtPrices moves the start of each line to that of its price.
+func (c *Config) startAtPrices(ctx context.Context, lines []Result) error {
+	may, err := fetch.Value[bool](ctx, c.DB, "read privileges",
+		`SELECT has_table_privilege('weir.periods', 'SELECT') AND has_table_privilege('weir.invoice_lines', 'SELECT')`)
+	if err != nil || !may {
+		return err
+	}
+	var customers, invoices, parts, subscriptions, prices []string
+	var starts, ends []time.Time
+	var wanted []bool
+	for i := range lines {
+		l := &lines[i]
+		customers = append(customers, l.Customer)
+		invoices = append(invoices, l.Invoice)
+		parts = append(parts, l.part())
+		subscriptions = append(subscriptions, l.Subscription)
+		prices = append(prices, l.Price)
+		starts = append(starts, l.Start)
+		ends = append(ends, l.End)
+		wanted = append(wanted, c.hasPolicy(l.Meter) && l.Why == "" && !l.Sharp)
+	}
+	var n int
+	var begins time.Time
+	rows := fetch.Rows(ctx, c.DB, "read when prices began", pricedFromSQL,
+		c.Lane, c.Records.Mode(), customers, invoices, parts, subscriptions, prices, starts, ends, wanted)
+	return rows.Each([]any{&n, &begins}, func() error {
+		lines[n-1].Start = begins.UTC()
+		return nil
+	})
+}
+
+// judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
+// A line that has more than the usage since its price began is judged by the period that it shows.
+func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Selection, b *Budget) (unread, err error) {
+	if err := c.startAtPrices(ctx, report.Lines); err != nil {
+		return nil, err
+	}
+	if unread, err = c.judgeLines(ctx, report, items, b); err != nil {
+		return unread, err
+	}
+	again := false
+	for i := range report.Lines {
+		l := &report.Lines[i]
+		if l.Start.After(l.facts.Line.Start) && (l.hasCause(MoreAtProvider) || l.Status == NotCompared && !l.flawed()) {
+			l.Start = l.facts.Line.Start
+			again = true
+		}
+	}
+	if !again {
+		return unread, nil
+	}
+	for i, l := range report.Lines {
+		report.Lines[i] = l.facts.fresh()
+		report.Lines[i].Start = l.Start
+	}
+	report.Unreadable = 0
+	return c.judgeLines(ctx, report, items, b)
+}
