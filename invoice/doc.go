@@ -52,7 +52,7 @@
 //
 // # Why a line is not compared
 //
-//   - The invoice is void, a threshold invoice, or was created before the line's period ended.
+//   - The invoice is void, or was created before the line's period ended.
 //   - Retention may have removed items of the period, or the lane can't read an item that may belong to it.
 //   - The meter was replaced, or counts only one event in an hour or a day.
 //   - The key may not read something, or --max-requests is reached.
@@ -73,8 +73,8 @@
 // # Carrying
 //
 // Carrying enqueues the usage once, as an ordinary item of the kind carry with the database's current time. The next
-// invoice bills it at that period's price and tiers, and its comparison expects it. The item has the tenant and the
-// dimensions of the line's first item. A meter with the formula "count" gets one item for each event. A correction that
+// invoice bills it at that period's price and tiers, and its comparison expects it. Each tenant and set of dimensions
+// gets an item for its own usage. A meter with the formula "count" gets one item for each event. A correction that
 // missed its invoice is carried as a negative value; Stripe never bills less than 0, so a quiet period may swallow it,
 // which is then listed again.
 //
@@ -92,15 +92,33 @@
 // preview warns of that: first check whether the provider's sum for the current period exceeds what weir sent. It also
 // warns, and needs a person, if weir has no record of a feature's meter.
 //
-// # Usage without a line
+// # The standing policy
 //
-// Once a day, relays look for usage that no line covers and no coming invoice will. It is a difference with the cause
-// no_line if the subscription may have had a price for the meter by then, as after a price change in classic mode, a
-// removed item, or a cancellation without a last invoice. A flexible subscription is judged after its period.
+// A meter with a limit for write-offs has a standing policy. It governs a line if all causes arise without a fault: see
+// unreachable. With carry_forward it carries what a person could carry, but usage without a line only once the meter's
+// next line is finalized, and nothing from an unbillable invoice or into one that may not be collected. It writes the
+// rest off if the line's total stays within the limit. Otherwise it writes nothing off.
 //
-// Usage from a trial or a pause, from before a subscription or its first price for the meter, or of an invoice that
-// stays a draft, is stored as not compared, with its amount. It fails no check. Neither does a "max" or "unique" from
-// before a price change, if the new price's line bills at least as much.
+//   - Of a "max" or "unique" that a price change has dropped, only what exceeds the new price's line is written off.
+//   - The write-off of a level is negative if the invoice has an earlier, higher one. A correction that can't be
+//     carried is left to a person, who owes a refund.
+//   - Usage that weir has abandoned because its customer was deleted is still owed, until it is written off.
+//
+// Such a line fails no check until weir.invoice_lines.policy_until. That is a day after it began to differ, and moves
+// on only while a round waits for the next invoice. So a policy that has stopped working hides nothing for long.
+//
+// # Exactly one line
+//
+// If two subscription items bill the same usage, the line that ends later differs, with the cause billed_twice.
+//
+// Once a day, relays look for usage that no line covers and no coming invoice will. Unless it is from a trial or a
+// pause, it is a difference with one of these causes:
+//
+//   - no_line: the subscription may have had a price for the meter, as before a price change in classic mode or a
+//     cancellation without a last invoice. A "max" or "unique" is excused if the new price's line bills as much.
+//   - draft: its invoice has been a draft for four days, or for two hours if a cancellation has stopped it.
+//   - no_price, no_subscription: weir.payer says that the application vouches for it. Otherwise such usage is stored
+//     as not compared, with its amount.
 //
 // # Several databases
 //
@@ -183,10 +201,10 @@
 //   - New invoices take one request a round for every 100, or one a day if the lane has had no item for 40 days.
 //   - A draft takes one when it is due. If it stays a draft, it takes ever fewer, down to one a week.
 //   - A price is read once. An invoice with more than ten lines takes one more request for every 100.
-//   - A line that lacks usage takes two, once. Carrying it takes about five, for the preview and again for the
+//   - A line that differs takes two, once. Carrying it takes about five, for the preview and again for the
 //     confirmation.
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
-//     updates.
+//     updates. With few requests left, the subscriptions are listed less often.
 //   - A key that may not read invoices is tried once in six hours.
 //
 // A line is compared again from what is stored, without a request. A round reads the items of the customers that have a
