@@ -13,9 +13,9 @@ import (
 
 // crossingSQL returns the windows that don't fit the lines' bounds. An item that
 // is stamped in a bound's minute before the edge may be on either side. So may one at the bound itself, unless the
-// provider cuts exactly there.
+// provider cuts exactly there. A row names its meter if the window is about to be divided, or its edge to be learnt.
 const crossingSQL = linesSQL + `, found AS (
-    SELECT b.n, b.at, true AS crosses, w
+    SELECT b.n, b.at, true AS crosses, w, b.kind
       FROM bounds b, weir.cursors s,
            LATERAL (SELECT w FROM weir.windows w
                      WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter) AND w.from_at > b.at - interval '61 minutes' AND w.from_at <= b.at
@@ -23,13 +23,15 @@ const crossingSQL = linesSQL + `, found AS (
                        AND (w.first_at < b.at AND w.last_at >= b.at AND NOT (b.opens AND w.aggregate = 'last') -- a later level is right anyway
                             -- It had sent an item, dated at its start, before a late edge in that minute split it.
                             OR w.aggregate = 'time_weighted' AND w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC') AND w.from_at < b.at AND w.to_at > b.at
-                            OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
+                            OR (w.aggregate <> 'last' OR b.kind IS NULL) -- else addLevels knows the right level
+                           AND w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
                     OFFSET 0) w
      UNION ALL
-    SELECT b.n, b.at, true, w
+    SELECT b.n, b.at, true, w, b.kind
       FROM bounds b,
            LATERAL (SELECT w FROM weir.windows w
                      WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique')
+                       AND b.kind IS DISTINCT FROM 'price' -- they are owed once for the whole period
                        -- The later period is exact if it was recounted, and the earlier one if the window has gained nothing in the later.
                        -- Neither is certain if a move has brought other windows, since one of those may have billed this one's usage.
                        AND (w.first_at < b.at AND w.last_at >= b.at
@@ -41,7 +43,7 @@ const crossingSQL = linesSQL + `, found AS (
                             OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
                     OFFSET 0) w
      UNION ALL
-    SELECT l.n, w.begins, false, w.w
+    SELECT l.n, w.begins, false, w.w, 'period'
       FROM lines l,
            LATERAL (SELECT w, p.begins, min(p.begins) OVER (PARTITION BY w.destination) AS first
                       FROM weir.windows w, weir.period(w.tenant_key, w.meter, greatest(w.first_at, l.begins + interval '1 minute')) p
@@ -49,7 +51,10 @@ const crossingSQL = linesSQL + `, found AS (
                        AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND w.total <> 0) w
      WHERE w.begins > w.first
 )
-SELECT (f.w).tenant_key, a.address, a.mapping_version, f.at, f.n, '', f.at, f.crosses, abs((f.w).total)::text AS amount
+SELECT (f.w).tenant_key, a.address, a.mapping_version, f.at, f.n,
+       CASE WHEN (f.w).torn_at IS NOT NULL OR f.kind IS NULL AND f.at > now() - interval '2 hours'
+            THEN (f.w).meter ELSE '' END,
+       f.at, f.crosses, abs((f.w).total)::text AS amount
   FROM found f, weir.address(f.w) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
  AND (f.w).total <> 0
@@ -67,6 +72,7 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 	found, err := c.find(ctx, crossingSQL, nil)
 	noted := map[*tally]bool{}
 	for _, f := range found {
+		f.line.facts.Dividing = f.line.facts.Dividing || f.meter != ""
 		if noted[f.line] {
 			continue
 		}

@@ -19,11 +19,13 @@ const hasLevelSQL = `w.aggregate = 'last' AND (w.rows > 0 OR w.brought IS NOT NU
 const overlapping = "8"
 
 // levelsSQL returns the level that each tenant's windows give a line: the sum of the series' latest levels, as of the line's
-// latest usage, or as of its start if it has none and the meter repeats its level.
+// latest usage, or as of its start if it has none and the meter repeats its level. A row without the flag has a level
+// from before a new price, which counts only beside another tenant's.
 const levelsSQL = linesSQL + `
 SELECT l.tenant_key,
        a.address || jsonb_build_object('customer', coalesce(own.customer, next.customer, a.configured ->> 'customer')),
-       a.mapping_version, moment.at, l.n, l.meter, (v.newest).last_at, true, v.level
+       a.mapping_version, moment.at, l.n, l.meter, (v.newest).last_at,
+       own.last_at IS NOT NULL OR l.kind IS DISTINCT FROM 'price', v.level
   FROM (SELECT * FROM bounds WHERE opens) l
   JOIN (SELECT * FROM bounds WHERE NOT opens) closes USING (n, tenant_key, meter)
  CROSS JOIN LATERAL (
@@ -76,6 +78,10 @@ SELECT l.tenant_key,
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
    AND NOT l.moved -- its new database has all levels
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
+            WHEN l.kind = 'price' THEN EXISTS (
+                 SELECT FROM weir.period(l.tenant_key, l.meter, l.at) p, weir.windows w
+                  WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last'
+                    AND w.last_at >= p.begins AND w.last_at < l.at)
             ELSE EXISTS (SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins)
                  AND coalesce(l.kind = 'period', l.whole) END`
 
@@ -84,20 +90,25 @@ func (c *comparison) addLevels(ctx context.Context) error {
 	found, err := c.find(ctx, levelsSQL, func(t *tally) bool { return t.formula == reconcile.Last && !t.byHand })
 	// A tenant who has moved has a level in several databases. The one with the latest usage holds.
 	slices.SortStableFunc(found, func(a, b finding) int { return b.at.Compare(a.at) })
-	levels := map[*tally][]decimal.Decimal{} // one for each tenant's meter
+	levels := map[*tally][]finding{} // one for each tenant's meter
 	seen := map[finding]bool{}
 	for _, f := range found {
 		if of := (finding{line: f.line, tenant: f.tenant, meter: f.meter}); !seen[of] {
 			seen[of] = true
-			levels[f.line] = append(levels[f.line], f.amount)
+			levels[f.line] = append(levels[f.line], f)
 		}
 	}
 	for t, all := range levels {
-		level, cause := decimal.Sum(decimal.Zero, all...), MissedLevel
-		if len(all) > 1 {
-			cause = SharedLevel
+		var level decimal.Decimal
+		cause := MissedLevel
+		for _, f := range all {
+			level = level.Add(f.amount)
+			if f.database != all[0].database || f.meter != all[0].meter {
+				cause = SharedLevel
+			}
 		}
-		if !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
+		owed := slices.ContainsFunc(all, func(f finding) bool { return f.flag })
+		if owed && !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
 			t.addLacking(cause, level)
 		}
 	}

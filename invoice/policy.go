@@ -67,7 +67,7 @@ UPDATE weir.invoice_lines
 
 func (r *round) settleLine(ctx context.Context, s *Stored) error {
 	state := fmt.Sprint(s.Open(), r.config.unattended(s), s.facts.Proven, s.undecided(), r.WriteOffUpTo[s.Meter])
-	if s.mode != r.Mode || r.Declined[s.ID] == state {
+	if s.mode != r.Mode || s.facts.Dividing || r.Declined[s.ID] == state {
 		return nil
 	}
 	s, then, err := r.carry(ctx, s)

@@ -37,6 +37,7 @@ type facts struct {
 	Peak      bool            `json:",omitempty"` // it differs, and has items of a maximum or of unique keys
 	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
+	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
 	Proven    bool            `json:",omitempty"` // it is usage without a line, and the meter's next line is finalized
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
@@ -171,7 +172,7 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
 			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
-			c.governs(&r), keys[r.Customer])
+			c.governs(&r) || r.facts.Dividing && r.hasCause(AcrossBound), keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}

@@ -46,12 +46,13 @@ type comparison struct {
 
 // finding is a row of a statement that begins with linesSQL.
 type finding struct {
-	line   *tally
-	tenant string
-	meter  string // weir's
-	at     time.Time
-	flag   bool
-	amount decimal.Decimal
+	line     *tally
+	database string
+	tenant   string
+	meter    string // weir's
+	at       time.Time
+	flag     bool
+	amount   decimal.Decimal
 }
 
 // find runs a statement that begins with linesSQL in all databases, for the wanted lines, or all for nil. Its rows have
@@ -93,6 +94,7 @@ func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) b
 		}, func(tenant string, u ledger.Usage) {
 			f.line = lines[n-1]
 			f.tenant = tenant
+			f.database = d.Label
 			if u.Customer == customers[n-1] && u.Meter == f.line.Meter {
 				found[i] = append(found[i], f)
 			}
