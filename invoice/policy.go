@@ -26,7 +26,8 @@ func (c *Config) hasPolicy(meter string) bool {
 // governs reports whether the standing policy is responsible for a line's whole difference.
 func (c *Config) governs(r *Result) bool {
 	fault := func(cause Cause) bool { return !slices.Contains(unreachable, cause.Code) }
-	return c.hasPolicy(r.Meter) && !slices.ContainsFunc(r.Causes, fault) && !r.facts.Line.Credited && !r.facts.Guessed
+	billedElsewhere := r.facts.Line.Credited || r.facts.Guessed || r.facts.Itemized // perhaps
+	return c.hasPolicy(r.Meter) && !slices.ContainsFunc(r.Causes, fault) && !billedElsewhere
 }
 
 // next is what becomes of usage that isn't carried.

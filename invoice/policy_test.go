@@ -86,6 +86,10 @@ func TestStandingPolicy(t *testing.T) {
 			readings: sandbox.Readings{WholePeriodLines: true}, change: upgrade,
 			want: "carried 7, off 0, policy 0, person 0",
 		},
+		"an invoice item may have billed it": {
+			readings: sandbox.Readings{BareInvoiceItems: true}, change: upgrade,
+			want: "carried 0, off 0, policy 0, person 1",
+		},
 		"without proration": {
 			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },
 			want:   "carried 107, off 0, policy 0, person 0",

@@ -36,12 +36,13 @@ var unowed = map[pricing]string{
 // unlinedUsage is usage that no line covers.
 type unlinedUsage struct {
 	*ledger.Entry
-	meter   reconcile.Meter
-	place   place
-	after   time.Time // the end of the latest line before it
-	pricing pricing
-	optedIn bool // its meter has a standing policy, or the application says whether its tenant pays
-	vouched bool
+	meter    reconcile.Meter
+	place    place
+	after    time.Time // the end of the latest line before it
+	pricing  pricing
+	optedIn  bool // its meter has a standing policy, or the application says whether its tenant pays
+	vouched  bool
+	itemized bool // see facts.Itemized
 }
 
 // pricing returns the surest pricing that one of the customer's subscriptions gives. Invoices are known from a time on.
@@ -70,6 +71,7 @@ func (a account) pricingBy(s *Subscription, u *unlinedUsage, known time.Time) pr
 	case !state.priced:
 		return priceRemoved
 	case s.KeepsRemoved && a.hasBareItem(s, u.At):
+		u.itemized = true
 		return priceUnproven
 	case s.KeepsRemoved && !u.optedIn: // the price may have been removed without proration to waive the usage
 		return min(invoiced, priceUnproven)

@@ -38,6 +38,7 @@ type facts struct {
 	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
+	Itemized  bool            `json:",omitempty"` // a Bare line may have billed its usage
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
 	Proven    bool            `json:",omitempty"` // it is usage without a line, and the meter's next line is finalized
 	Shares    []share         `json:",omitempty"` // see Result.uncarried

@@ -203,7 +203,9 @@ func (s *survey) add(u *unlinedUsage) {
 			facts: facts{Meter: u.Meter, Formula: u.meter.Formula},
 		}}
 	}
-	s.gaps[key].add(u.Entry, u.pricing)
+	g := s.gaps[key]
+	g.facts.Itemized = g.facts.Itemized || u.itemized
+	g.add(u.Entry, u.pricing)
 }
 
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// invoiceProblem checks the code, customer and amount of the problems about invoices.
+func (d *invoicedDay) invoiceProblem(want string) {
+	d.t.Helper()
+	var status struct{ Needs []health.Problem }
+	d.run("status", "--json").json(&status)
+	got := ""
+	for _, p := range status.Needs {
+		if p.Kind() == "invoice" && p.Fails() {
+			got += p.Code + " " + p.Customer + " " + p.Amount
+		}
+	}
+	if got != want {
+		d.t.Errorf("got the problem %q, want %q", got, want)
+	}
+}
+
+// A classic upgrade drops 15 seats, and the new price bills 10.
+func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 0}}}")
+	sub := d.subscribe(0, "c", "classic", "seats")
+	d.use(time.Hour, "c", "seats", 15)
+	d.sendAt(2 * time.Hour)
+	d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID,
+		"items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+	d.use(4*time.Hour, "c", "seats", 10)
+	d.sendAt(5 * time.Hour)
+	d.compareNow()
+	d.invoiceProblem("invoice.differs cus_c 5")
+
+	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 5}}}")
+	d.compareNow()
+	d.invoiceProblem("")
+	var got struct{ Months []invoice.Month }
+	d.run("invoices", "settled", "--json").wants(exitOK).json(&got)
+	if len(got.Months) != 1 || got.Months[0].WrittenOff.String() != "5" || !got.Months[0].Carried.IsZero() {
+		t.Errorf("%+v", got)
+	}
+}
+
+// A cancellation stops the renewal's draft from finalizing. No policy writes off what that draft can still bill.
+func TestDraftThatACancellationLeaves(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.configure("usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 9000}}}")
+	sub := d.subscribe(0, "c", "flexible", "tokens")
+	d.use(time.Hour, "c", "tokens", 5000)
+	d.sendAt(2 * time.Hour)
+	d.ask(24*time.Hour+20*time.Minute, http.MethodDelete, "/v1/subscriptions/"+sub.ID, "")
+	d.compareNow()
+	d.invoiceProblem("invoice.draft cus_c 5000")
+
+	var draft string
+	const draftSQL = `SELECT jsonb_object_keys(invoices_progress #> '{position,drafts}') FROM weir.reconcilers`
+	must(d.db.Pool().QueryRow(t.Context(), draftSQL).Scan(&draft))
+	d.ask(30*time.Hour, http.MethodPost, "/v1/invoices/"+draft+"/finalize", "")
+	d.run("invoices").wants(exitOK, "1 equal")
+	d.invoiceProblem("")
+}
