@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -17,7 +18,9 @@ import (
 func (c *Config) validate() (errs []error) {
 	var wrong setting.Problems
 	for _, l := range c.settings {
-		if d, ok := l.value.Interface().(time.Duration); ok {
+		// A meter's every is 0 by default, and the meter checks it.
+		optional := strings.HasPrefix(l.path, "usage.meters.") && strings.HasSuffix(l.path, ".every")
+		if d, ok := l.value.Interface().(time.Duration); ok && !optional {
 			wrong.Positive(setting.Path(l.path), d)
 		}
 	}
