@@ -39,6 +39,7 @@ func (e *Event) UnmarshalJSON(line []byte) error {
 	type plain Event
 	var read struct {
 		plain
+		TenantKey  tenant     `json:"tenant_key"`
 		Value      amount     `json:"value"`
 		At         *string    `json:"at"`
 		Dimensions dimensions `json:"dimensions"`
@@ -47,6 +48,7 @@ func (e *Event) UnmarshalJSON(line []byte) error {
 		return err
 	}
 	*e = Event(read.plain)
+	e.TenantKey = string(read.TenantKey)
 	e.Value, e.Dimensions = string(read.Value), read.Dimensions
 	if read.At == nil {
 		return nil
@@ -56,6 +58,20 @@ func (e *Event) UnmarshalJSON(line []byte) error {
 		return &FieldError{"at", fmt.Sprintf("is %.40q: write it as in 2026-03-01T14:03:07Z", *read.At)}
 	}
 	return nil
+}
+
+// tenant reads a string or a whole number.
+type tenant string
+
+func (t *tenant) UnmarshalJSON(text []byte) error {
+	if whole.Match(text) {
+		*t = tenant(text)
+		return nil
+	}
+	if text[0] != '"' && string(text) != "null" {
+		return &FieldError{"tenant_key", fmt.Sprintf("is %.40s: need a string or a whole number", text)}
+	}
+	return strict.Unmarshal(text, (*string)(t))
 }
 
 // amount reads a number or a string, with every digit. An empty one is a mistake of the producer's: it doesn't count 1,

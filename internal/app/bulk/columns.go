@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,14 +14,20 @@ import (
 // columns maps the names that a file gives its columns, or the keys of its objects, to the keys of a schema.
 type columns struct {
 	schema
-	given map[string]string // by folded name; "" is ignored
+	given    map[string]string // by folded name; "" is ignored
+	selector *selector         // may be nil
+	lenient  bool              // unknown names are ignored
 }
 
 // maxName limits the length of a key, also in messages.
 const maxName = 256
 
 func newColumns(s schema, d Dialect) (*columns, error) {
-	c := &columns{s, map[string]string{}}
+	selector, err := newSelector(d.Selection)
+	if err != nil {
+		return nil, err
+	}
+	c := &columns{schema: s, given: map[string]string{}, selector: selector, lenient: d.IgnoreOthers}
 	for _, pair := range d.Columns {
 		at := strings.LastIndex(pair, "=")
 		if at < 0 || !c.has(pair[at+1:]) {
@@ -75,7 +82,10 @@ func (c *columns) resolve(name, what string) (string, error) {
 	known := slices.DeleteFunc(slices.Clone(c.inner), func(key string) bool { return !strings.EqualFold(key, inner) })
 	switch {
 	case !dotted || fold(object) != c.object:
-		return "", c.unknown(name, what)
+		if c.selector.reads(name) {
+			return "", nil
+		}
+		return "", errUnknown
 	case inner == "":
 		return "", fmt.Errorf("the %s %q is incomplete: write the key behind the dot", what, name)
 	case len(known) == 1:
@@ -86,8 +96,24 @@ func (c *columns) resolve(name, what string) (string, error) {
 	return c.object + "." + inner, nil
 }
 
-// unknown returns the error for a key or column that the schema doesn't have.
-func (s schema) unknown(name, what string) error {
+// errUnknown says that the schema has no such key or column.
+var errUnknown = errors.New("unknown name")
+
+// unknown returns the error for all keys or columns of a record that the schema doesn't have, or nil.
+func (c *columns) unknown(names []string, what string) error {
+	const most = 100
+	switch {
+	case len(names) == 0 || c.lenient:
+		return nil
+	case len(names) == 1:
+		return c.oneUnknown(names[0], what)
+	}
+	return fmt.Errorf("%d %ss aren't those of an %s: %s. There are %s. Map those that you need with --column FROM=TO%s",
+		len(names), what, c.noun, quotedList(names[:min(len(names), most)]), strings.Join(c.keys, ", "),
+		cmp.Or(c.advice, ", and leave out each other one with --ignore"))
+}
+
+func (s schema) oneUnknown(name, what string) error {
 	text := fmt.Sprintf("the %s %q isn't one of an %s", what, name, s.noun)
 	if near := setting.Nearest(name, s.keys); near != "" {
 		text += "; did you mean " + near + "?"

@@ -20,6 +20,9 @@ type Dialect struct {
 	Columns   []string `json:"columns,omitempty"`    // each FROM=TO
 	Ignore    []string `json:"ignore,omitempty"`
 
+	IgnoreOthers bool `json:"ignore_others,omitempty"` // all columns that have no meaning
+	Selection
+
 	Escaped bool     `json:"escaped,omitempty"` // set by the format copy
 	Valued  []string `json:"valued,omitempty"`  // set by Open: meters that have lines with a value and lines without
 }
@@ -55,6 +58,10 @@ func (d *Dialect) inherit(from Dialect) {
 	d.DateOrder = cmp.Or(d.DateOrder, from.DateOrder)
 	d.Zone = cmp.Or(d.Zone, from.Zone)
 	d.Escaped, d.Valued = from.Escaped, from.Valued
+	d.IgnoreOthers = d.IgnoreOthers || from.IgnoreOthers
+	if !from.empty() {
+		d.Selection = from.Selection
+	}
 	d.Null = append(from.Null, d.Null...)
 	d.Columns = append(from.Columns, d.Columns...)
 	d.Ignore = append(from.Ignore, d.Ignore...)

@@ -35,6 +35,15 @@
 //   - With --zone, a time that the clocks showed twice or never is refused.
 //   - In a payload, weir rewrites numbers and times only if it has a customer, and a meter or feature.
 //
+// # Several meters from one row
+//
+// Each --meter NAME=COLUMN makes an event of its own, unless its cell is empty. If the row has an event_id, the event's
+// source ends in " meter=NAME". So importing the file again with one more meter records only that meter. Each event is
+// refused by itself, and its line in the errors file names its meter.
+//
+// --where compares texts. Several values for one column are alternatives, and all columns must match. A cell that
+// differs from the value only as TRUE does from t, or 200.0 from 200, makes the file ambiguous.
+//
 // # Refused lines
 //
 // --errors FILE writes the refused lines as NDJSON. Correct the "input" of each line, leave the rest as it is, and load

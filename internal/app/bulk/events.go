@@ -11,7 +11,11 @@ import (
 )
 
 // Events is the kind of input whose records are raw usage.
-var Events = Kind[usage.Event]{schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions"}, buildEvent}
+var Events = Kind[usage.Event]{
+	schema: schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions",
+		advice: " or --meter NAME=COLUMN, give a missing one with --tenant or --meter NAME, and add --ignore-others"},
+	build: buildEvent,
+}
 
 // EventsOf is Events for meters with these rules. In a header whose case a program has changed, such as
 // DIMENSIONS.MODEL, it recognises their dimensions.
@@ -60,7 +64,13 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 	if set := s.sets.ofColumns(); set != nil {
 		e.Dimensions = set
 	}
+	if s.fanned && e.ID != "" { // as for an event that feeds several meters over HTTP
+		e.Source += " meter=" + e.Meter
+	}
 	switch {
+	case s.IgnoreOthers && !valued && !s.fanned:
+		first = errors.New("has no value, and an ignored column may be meant: " +
+			"name it with --column FROM=value, or count lines with --meter NAME=1")
 	case !s.settled:
 		if !e.At.IsZero() {
 			s.spans.Add(&e)

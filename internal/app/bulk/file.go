@@ -26,6 +26,7 @@ type File[T any] struct {
 	spanning bool     // JSON that isn't one object a line
 	header   []string // of CSV
 	refused  *Origin  // set if it is a file of refused lines
+	skipped  int64    // rows without a record, in the latest reading
 }
 
 // Open reads all of data, to find out how it is written. Its error is an InputError, a Doubt or that of ctx.
@@ -76,7 +77,9 @@ func (f *File[T]) detect() error {
 	default:
 		d.Format, d.Delimiter, d.HeaderLine = "csv", h.delimiter, h.line
 	}
-	f.spelling, err = newSpelling(d)
+	if f.spelling, err = newSpelling(d); err == nil && f.columns.selector != nil {
+		f.spelling.fanned = f.columns.selector.fanned
+	}
 	return err
 }
 
@@ -113,6 +116,9 @@ func (f *File[T]) survey(ctx context.Context) error {
 		}
 		return nil
 	})
+	if err == nil && f.columns.selector != nil && f.refused == nil {
+		err = f.columns.selector.unmet()
+	}
 	if err != nil {
 		return err
 	}
@@ -128,7 +134,14 @@ func (f *File[T]) survey(ctx context.Context) error {
 func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Record[T]) error) error {
 	read, err := f.rows(io.TeeReader(io.NewSectionReader(f.data, 0, f.data.Size()), progress))
 	charset := singleByte(f.dialect.Encoding)
-	for index := 0; err == nil; index++ {
+	f.skipped = 0
+	index := 0
+	numbered := func(r Record[T]) error {
+		r.index = index
+		index++
+		return visit(r)
+	}
+	for err == nil {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -146,14 +159,38 @@ func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Recor
 		if next.err == nil && charset != nil {
 			next.err = misdecoded(next.cells, charset)
 		}
-		r := Record[T]{Line: next.line, Input: next.input, Err: next.err, index: index, refused: next.refused}
-		if r.Err == nil {
-			f.spelling.line = r.Line
-			r.Item, r.Err = f.kind.build(next.cells, f.spelling)
+		before := index
+		if err = f.records(next, numbered); index == before {
+			f.skipped++
 		}
-		err = visit(r)
 	}
 	return err
+}
+
+// records visits the records that a row stands for.
+func (f *File[T]) records(from row, visit func(Record[T]) error) error {
+	f.spelling.line = from.line
+	one := func(meter string, cells []cell, err error) error {
+		r := Record[T]{Line: from.line, Input: from.input, Err: err, refused: from.refused, meter: meter}
+		if err == nil {
+			r.Item, r.Err = f.kind.build(cells, f.spelling)
+		}
+		return visit(r)
+	}
+	s := f.columns.selector
+	if s == nil || from.err != nil {
+		return one(from.meter, from.cells, from.err)
+	}
+	for _, m := range s.meters {
+		cells, err := s.event(m, from.cells, f.dialect.Null)
+		if errors.Is(err, errSkipped) || from.meter != "" && from.meter != m.name {
+			continue
+		}
+		if err := one(m.name, cells, err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func isEnd(err error) bool { return errors.Is(err, io.EOF) }

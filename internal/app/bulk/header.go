@@ -117,19 +117,29 @@ func (r *csvRows) isHeader(fields []string) bool {
 // name gives the columns their keys.
 func (r *csvRows) name(names []string, c *columns) error {
 	r.header, r.columns = slices.Clone(names), c
+	var unknown []string
 	for i, name := range names {
 		unnamed := strings.TrimSpace(name) == ""
 		if unnamed {
 			name = fmt.Sprint("#", i+1)
 		}
+		if c.selector.reads(name) {
+			if c.clash(selected(name), r.cells) != nil {
+				return inputError("the header names the column %q twice", name)
+			}
+			r.cells = append(r.cells, cell{name: selected(name)})
+			r.places = append(r.places, i)
+		}
 		key, err := c.resolve(name, "column")
 		switch {
 		case !utf8.ValidString(name) && len(name) <= maxName:
 			return inputError("the header's column %q is not valid UTF-8: name the encoding, as in --encoding windows-1252", name)
-		case err != nil && unnamed:
+		case err != nil && unnamed && !c.lenient:
 			r.unnamed = append(r.unnamed, i)
 		case err != nil && len(names) == 1 && len(name) <= maxName:
 			return inputError("the header is the one column %q: name what separates the columns with --delimiter, or the header's line with --header-line", name)
+		case errors.Is(err, errUnknown):
+			unknown = append(unknown, name)
 		case errors.As(err, new(Doubt)):
 			return err
 		case err != nil:
@@ -143,6 +153,9 @@ func (r *csvRows) name(names []string, c *columns) error {
 			}
 			r.cells, r.places = append(r.cells, cell{name: key}), append(r.places, i)
 		}
+	}
+	if err := c.unknown(unknown, "column"); err != nil {
+		return InputError{err}
 	}
 	return nil
 }

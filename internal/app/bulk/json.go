@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ type objects struct {
 	*columns
 	members strict.Members
 	cells   []cell
+	strange []string // the unknown keys of the object
 }
 
 func (o *objects) row(line int, text []byte) row {
@@ -28,7 +30,9 @@ func (o *objects) row(line int, text []byte) row {
 		text = o.clean(text)
 	}
 	o.cells = o.cells[:0]
+	o.strange = o.strange[:0]
 	err := o.members.Each(text, o.add)
+	err = cmp.Or(o.unknown(o.strange, "key"), err)
 	return row{line: line, input: input, cells: o.cells, err: err}
 }
 
@@ -36,14 +40,27 @@ func (o *objects) row(line int, text []byte) row {
 var wrapped = regexp.MustCompile(`^\[\s*\{`)
 
 func (o *objects) add(name, value string, isString bool) error {
+	if o.selector.reads(name) {
+		if err := o.keep(selected(name), value, isString); err != nil {
+			return err
+		}
+	}
 	key, err := o.resolve(name, "key")
-	if err != nil && !isString && wrapped.MatchString(value) {
+	if err != nil && !o.lenient && !isString && wrapped.MatchString(value) {
 		return fmt.Errorf("the key %.40q holds a list of objects: if these are the %ss, take the list out, as jq '.data' does for the key data; "+
 			"otherwise add --ignore %.40[1]q", name, o.noun)
+	}
+	if errors.Is(err, errUnknown) {
+		o.strange = append(o.strange[:min(len(o.strange), maxColumns)], name)
+		return nil
 	}
 	if key == "" {
 		return err
 	}
+	return o.keep(key, value, isString)
+}
+
+func (o *objects) keep(key, value string, isString bool) error {
 	if len(o.cells) == maxColumns {
 		return fmt.Errorf("has more than %d keys", maxColumns)
 	}

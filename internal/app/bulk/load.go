@@ -47,6 +47,7 @@ type Summary struct {
 	Existing   int64 `json:"existing"`
 	Mismatched int64 `json:"mismatched"`
 	Bad        int64 `json:"bad"`
+	Skipped    int64 `json:"skipped,omitempty"` // lines of which the Selection makes no event
 
 	UpTo int `json:"-"` // the last committed line
 }
@@ -79,6 +80,7 @@ func Load[T any](ctx context.Context, f *File[T], target Target[T], db *connect.
 			return r.Err != nil
 		}))
 	})
+	l.Skipped = f.skipped
 	return l.Summary, err
 }
 
@@ -104,7 +106,9 @@ func (l *loader[T]) count(r Record[T], o outcome) {
 		l.Inserted++
 	}
 	if o.refused != "" {
-		l.Report(Refused{r.Line, o.refused, r.Input, r.refused, &l.origin})
+		l.Report(Refused{
+			Line: r.Line, Error: o.refused, Input: r.Input, First: r.refused, Meter: r.meter, Origin: &l.origin,
+		})
 	}
 }
 

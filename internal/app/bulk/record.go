@@ -13,8 +13,9 @@ type Record[T any] struct {
 	Err   error
 	Input string // its text
 
-	index   int // its place among the records, counted from 0
-	refused int // in a file of refused lines, its line in the file that first had it
+	index   int    // its place among the records, counted from 0
+	refused int    // in a file of refused lines, its line in the file that first had it
+	meter   string // which of the events of its line it is; "" if it stands for the whole line
 }
 
 // InputError is a mistake in the input, or in the flags that describe it, that makes all of the input unreadable.
@@ -39,6 +40,7 @@ type schema struct {
 	keys   []string
 	object string   // a key whose own keys may be columns, as in payload.customer
 	inner  []string // keys of the object whose case is known
+	advice string   // ends the error about several unknown columns
 
 	clean func([]byte) []byte // changes a JSON object before it is parsed; may be nil
 }
@@ -50,7 +52,8 @@ type row struct {
 	cells []cell // valid until the next row is read
 	err   error
 
-	refused int // as in Record
+	refused int    // as in Record
+	meter   string // likewise
 }
 
 // rows yields the rows of an input, then io.EOF. Any other error ends the input.

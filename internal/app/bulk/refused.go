@@ -16,6 +16,7 @@ type Refused struct {
 	Error  string  `json:"error"`
 	Input  string  `json:"input,omitempty"`
 	First  int     `json:"first_line,omitempty"` // if the line is refused again, its Line at first
+	Meter  string  `json:"meter,omitempty"`      // of the refused event, if the line has several
 	Origin *Origin `json:"origin,omitempty"`
 }
 
@@ -48,7 +49,10 @@ func corrections(from *Origin, objects *objects) (func(int, []byte) row, error) 
 	}
 	return func(line int, text []byte) (corrected row) {
 		var r Refused
-		defer func() { corrected.refused = cmp.Or(r.First, r.Line) }()
+		defer func() {
+			corrected.refused = cmp.Or(r.First, r.Line)
+			corrected.meter = r.Meter
+		}()
 		err := strict.Unmarshal(text, &r)
 		switch {
 		case err != nil:

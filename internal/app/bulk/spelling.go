@@ -18,6 +18,7 @@ type spelling struct {
 	*Dialect
 	line    int  // of the record that is being read
 	settled bool // until then, what shows no spelling needn't be read
+	fanned  bool // as in selector
 	times   times.Reader
 
 	decimal, dateOrder choice

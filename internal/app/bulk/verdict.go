@@ -3,6 +3,7 @@ package bulk
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,7 +47,7 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 		return doubt("other imports of %q may have recorded a version of these lines: %s. "+corrected+
 			"If none of them is recorded in any version, add --append", im.Name, listed(u.lines))
 	case u.missing > 0 && u.gap.Kind == ledger.Marker:
-		return doubt("release df61312 has taken a text such as NULL for an event_id, and may have recorded one of these lines under it: %s. "+corrected+
+		return doubt("release 0.2.0 has taken a text such as NULL for an event_id, and may have recorded one of these lines under it: %s. "+corrected+
 			"It has recorded the first line with each such id, and kept NULL as text in the other columns too. "+
 			"If it has imported this file, remove that line. Then add --append", listed(u.lines))
 	case u.missing > 0:
@@ -72,7 +73,7 @@ func explained(gap ledger.Gap) string {
 	case ledger.Correction:
 		return fmt.Sprintf("A missing event is line %d as it was corrected in an --errors file: make the same correction in this file", gap.Line)
 	case ledger.Legacy:
-		return fmt.Sprintf("A missing event is line %d as release df61312 read it. If that line is unchanged, df61312 misread it: it took 1.734 for a decimal, "+
+		return fmt.Sprintf("A missing event is line %d as release 0.2.0 read it. If that line is unchanged, 0.2.0 misread it: it took 1.734 for a decimal, "+
 			"an empty value for 1, and NULL or spaces for text. Then --append would count it twice: write the line as it is in weir.usage", gap.Line)
 	}
 	return "A missing event was imported at " + time.UnixMicro(gap.Run).UTC().Format(time.RFC3339)
@@ -89,5 +90,5 @@ func listed(lines []int) string {
 	if len(lines) > shown {
 		texts = append(texts, "…")
 	}
-	return strings.Join(texts, ", ")
+	return strings.Join(slices.Compact(texts), ", ")
 }

@@ -69,7 +69,7 @@ func TestUsageImportOfDroppedIDs(t *testing.T) {
 	im.has("1 2 3 4 5 6")
 }
 
-// Release df61312 recorded the first line with the id NULL, and took NULL for text in its other columns.
+// Release 0.2.0 recorded the first line with the id NULL, and took NULL for text in its other columns.
 func TestUsageImportOfAMarkerAsID(t *testing.T) {
 	t.Parallel()
 	for _, source := range []string{"", "NULL"} {
@@ -77,7 +77,7 @@ func TestUsageImportOfAMarkerAsID(t *testing.T) {
 		im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 5, 'NULL', '2026-03-01T12:00:00Z', key => 'NULL', source => $1)`, source)
 		im.db.Exec(t, `UPDATE weir.usage_memory SET unnamed_until = now()`)
 		for _, line := range []string{"5,NULL,NULL", "6,NULL,NULL", "5,,"} {
-			im.lines("f.csv", "value,event_id,key", line, "--null", "NULL").wants(exitFindings, "df61312 has taken", "Nothing was recorded.")
+			im.lines("f.csv", "value,event_id,key", line, "--null", "NULL").wants(exitFindings, "0.2.0 has taken", "Nothing was recorded.")
 		}
 		later := time.Now().Add(time.Hour).Format(time.RFC3339)
 		im.file(saved(im.dir, "g.csv", "tenant_key,meter,value,at\nt,m,7,"+later)).wants(exitOK, "1 recorded")
@@ -160,7 +160,7 @@ func TestUsageBackfillOfRemovedEvents(t *testing.T) {
 	im.file(saved(im.dir, "f.csv", "tenant_key,meter,value,at,event_id\nt,m,4,2026-02-01T12:00:00Z,d"), "--backfill").wants(exitOK, "1 recorded")
 	im.has("2 3 4")
 
-	// Of release df61312's imports, weir knows only the names.
+	// Of release 0.2.0's imports, weir knows only the names.
 	im.db.Exec(t, `INSERT INTO weir.usage_events VALUES ('import/old', 'span unknown', 0, now() + interval '300 days')`)
 	im.lines("old.csv", "value", "5", "--backfill", "--append").wants(exitFindings, "an earlier import of this name", "0 recorded")
 }
@@ -188,7 +188,7 @@ func TestUsageImportOfChangedIDs(t *testing.T) {
 	im.file(saved(im.dir, "us.csv", strings.Replace(dates, "ID", "a", 1))).wants(exitFindings, "forgotten: 2.")
 }
 
-// Release df61312 didn't note which file an id came from, took NULL for a source, and forgot names with their events.
+// Release 0.2.0 didn't note which file an id came from, took NULL for a source, and forgot names with their events.
 func TestUsageImportOfUnnamedEvents(t *testing.T) {
 	t.Parallel()
 	im := newImporter(t)

@@ -182,14 +182,14 @@ func TestUsageImportOfChangedFiles(t *testing.T) {
 	im.has("1 2 2 2 3 4 5")
 }
 
-// Release df61312 recorded a line as "line N", and took NULL for an id.
+// Release 0.2.0 recorded a line as "line N", and took NULL for an id.
 func TestUsageImportAfterARelease(t *testing.T) {
 	t.Parallel()
 	im := newImporter(t)
 	for id, value := range map[string]string{"line 2": "1", "line 4": "1.734"} {
 		im.db.Exec(t, `SELECT weir.record_usage('t', 'm', $1::text::numeric, $2, '2026-03-01T12:00:00Z', source => 'import/march.csv')`, value, id)
 	}
-	im.values("1 1.734 2,5").wants(exitFindings, "line 4 as release df61312 read it", "Nothing was recorded.")
+	im.values("1 1.734 2,5").wants(exitFindings, "line 4 as release 0.2.0 read it", "Nothing was recorded.")
 	im.values("2,5 1,734 1").wants(exitOK, "1 recorded, 2 already there")
 	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 5, 'NULL', '2026-03-01T12:00:00Z')`)
 	nulls := saved(im.dir, "nulls.csv", "tenant_key,meter,value,at,event_id\n"+strings.Repeat("t,m,5,2026-03-01T12:00:00Z,NULL\n", 2))

@@ -64,7 +64,7 @@ type Kind byte
 const (
 	Event      Kind = iota // from a file of the name
 	Correction             // from a file of its refused lines
-	Legacy                 // from a file of the name, by release df61312
+	Legacy                 // from a file of the name, by release 0.2.0
 	Marker                 // from any file, with a text such as NULL as its id
 )
 

@@ -6,7 +6,7 @@ import (
 )
 
 // fileName matches a name with extensions that say how a file is saved, and not which file it is.
-// weir.imported_events() has the same list, since release df61312 kept a name as given.
+// weir.imported_events() has the same list, since release 0.2.0 kept a name as given.
 var fileName = regexp.MustCompile(`(?s)^(.+?)(\.(csv|tsv|tab|psv|txt|json|jsonl|ndjson|gz|gzip|zst|zstd|bz2|xz|lz4|zip))+$`)
 
 // Name returns the normal form of a name: in lower case, and without those extensions. Like Postgres in the collation

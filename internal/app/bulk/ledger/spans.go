@@ -85,7 +85,7 @@ func (l *Ledger) earlier(state, name, id string) {
 	var s Span
 	var count int
 	var sum uint64
-	if n, _ := fmt.Sscanf(id, spanID, &class, &s.From, &s.To, &count, &sum); n > 1 && !s.overlaps(file) { // release df61312 noted no times
+	if n, _ := fmt.Sscanf(id, spanID, &class, &s.From, &s.To, &count, &sum); n > 1 && !s.overlaps(file) { // release 0.2.0 noted no times
 		return
 	}
 	l.lapsed = l.lapsed || own && state != "kept"

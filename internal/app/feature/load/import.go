@@ -32,6 +32,7 @@ each file a name of its own, and keep it when you add, remove or correct lines. 
 are recorded under another name is refused.`,
 		Example: `  weir usage import events.ndjson
   weir usage import events.csv --errors bad.ndjson
+  weir usage import calls.csv --meter input=tokens_in --meter output=tokens_out --where status=ok
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,
 		Args: cobra.MaximumNArgs(1),
 		On:   kit.SettingsOnly,
@@ -42,6 +43,12 @@ are recorded under another name is refused.`,
 		},
 	}
 	o.flags(c, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
+	c.StringVar(&o.Tenant, "tenant", "", "`tenant_key` of all lines")
+	c.StringArrayVar(&o.Meters, "meter", nil,
+		"meter of all lines, as `NAME`; or NAME=COLUMN with its value, or NAME=1 to count; these two are repeatable")
+	c.StringArrayVar(&o.Where, "where", nil,
+		"take only lines with `COLUMN=VALUE` or COLUMN!=VALUE; begin with METER: for one meter; repeatable")
+	c.BoolVar(&o.IgnoreOthers, "ignore-others", false, "leave out all unknown columns")
 	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
 	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
 	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")

@@ -25,7 +25,11 @@ type complaints struct {
 
 func (c *complaints) report(r bulk.Refused) {
 	c.bar.Clear() //nolint:errcheck // it only draws
-	c.stderr.Say("line %d: %s", r.Line, r.Error)
+	if r.Meter != "" {
+		c.stderr.Say("line %d, meter %s: %s", r.Line, r.Meter, r.Error)
+	} else {
+		c.stderr.Say("line %d: %s", r.Line, r.Error)
+	}
 	if c.file != nil && c.failed == nil {
 		c.failed = c.file.Encode(r)
 	}
@@ -49,6 +53,9 @@ func (o loading) refusal(stderr kit.Text, err error) error {
 // summary prints the counts. compared is false for a dry run without a database.
 func (o loading) summary(w kit.Text, s bulk.Summary, compared bool) {
 	read := units.Plural(s.Read, "record") + " read"
+	if s.Skipped > 0 {
+		read += ", " + units.Plural(s.Skipped, "line") + " left out by --where or empty cells"
+	}
 	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
 	if !o.dryRun {
 		w.Say("%s: %s", read, result)
