@@ -42,6 +42,7 @@ var rows = map[string]map[string]string{
 		"period_start": "'2026-11-01Z'", "period_end": "'2026-12-01Z'", "status": "'equal'", "result": "'{}'", "facts": "'{}'", "lacks": "0"},
 	"removals":         {"removed": "'{}'"},
 	"removed_items":    {"identity": "'i'", "exporter": "'stripe'"},
+	"planned_meters":   {"meter": "'m'", "aggregate": "'sum'", "dimensions": "'{}'"},
 	"usage":            {"tenant_key": "'t'", "meter": "'m'"},
 	"usage_partitions": {"name": "'usage_7'"},
 	"cursors":          {"source": "'mine'", "history": "'1/00000001/1'", "since": "'3:3:'"},
@@ -221,7 +222,8 @@ var violations = map[string][]string{
 
 	"removals_pkey": {twice(insert("removals", "id = 1"))},
 
-	"removed_items_pkey": {twice(insert("removed_items"))},
+	"removed_items_pkey":  {twice(insert("removed_items"))},
+	"planned_meters_pkey": {twice(insert("planned_meters"))},
 
 	"usage_tenant_key_has_1_to_255_bytes": {insert("usage", "tenant_key = ''"), insert("usage", "tenant_key = repeat('é', 128)")},
 	"usage_meter_has_1_to_100_bytes":      {insert("usage", "meter = ''"), insert("usage", "meter = repeat('m', 101)")},

@@ -37,7 +37,8 @@ type Version struct {
 }
 
 // Up applies every migration that the database at url lacks, and repairs the publication weir if somebody has dropped
-// or changed it. If another process is migrating, it waits.
+// or changed it. If another process is migrating, it waits. A schema that was loaded without its rows, as from
+// pg_dump --schema-only, becomes a new installation.
 func Up(ctx context.Context, url string) error { return UpWith(ctx, url, Options{}) }
 
 // UpTelling is Up, and calls waiting with a description of each session that it waits for.
@@ -54,6 +55,9 @@ func UpWith(ctx context.Context, url string, o Options) error {
 			return err
 		}
 		if err := refuseCoordinator(ctx, s); err != nil {
+			return err
+		}
+		if err := revive(ctx, s); err != nil {
 			return err
 		}
 		if known == "" {
@@ -108,6 +112,9 @@ func Status(ctx context.Context, url string) ([]Version, error) {
 		if ever, err := migrated(ctx, s); !ever {
 			return err
 		}
+		if yes, err := bare(ctx, s); yes || err != nil {
+			return err
+		}
 		all, err := s.goose.Status(ctx)
 		for i, migration := range all {
 			versions[i].Applied = migration.State == goose.StateApplied
@@ -128,7 +135,7 @@ const versions = "weir.migrations"
 
 // session is an open database, with the embedded migrations.
 type session struct {
-	Queryer
+	*connect.Pool
 	db    *sql.DB // the same connections, as goose needs them
 	goose *goose.Provider
 }
@@ -158,7 +165,7 @@ func with(ctx context.Context, url string, o *Options, do func(session) error) e
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
-	s := session{Queryer: pool, db: db, goose: provider}
+	s := session{Pool: pool, db: db, goose: provider}
 	if o == nil {
 		err = do(s)
 	} else {

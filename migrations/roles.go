@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // grants is the one source of all privileges. docs/roles.md links to it, and privileges.txt is its effect.
@@ -23,6 +24,9 @@ type Roles struct {
 	Operator string // acts on items
 	Reader   string // only looks
 	Consumer string // uses the inbox
+
+	// CustomersView is the setting usage.customers_from, or "". Grant lets those who need it read that view.
+	CustomersView string
 }
 
 // Role is a role that Grant has given its privileges.
@@ -66,13 +70,35 @@ func Grant(ctx context.Context, db Beginner, r Roles) ([]Role, error) {
 				return err
 			}
 		}
-		_, err := tx.Conn().PgConn().Exec(ctx, r.SQL()).ReadAll()
+		views, err := r.viewsSQL(ctx, tx)
+		if err != nil {
+			return err
+		}
+		_, err = tx.Conn().PgConn().Exec(ctx, r.SQL()+views).ReadAll()
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("grant privileges: %w", err)
 	}
 	return roles, nil
+}
+
+const grantViewsSQL = `
+SELECT coalesce(string_agg(format('GRANT SELECT ON %s TO %I;', oid::regclass, grantee), ''), '')
+  FROM pg_class, unnest($2::text[]) grantee
+ WHERE (relnamespace = 'weir'::regnamespace AND relkind = 'v' AND relname ~ '^(source|subscription)_'
+        OR $1 IN (oid::regclass::text, relnamespace::regnamespace || '.' || relname))
+   AND has_table_privilege(oid, 'SELECT WITH GRANT OPTION')`
+
+// viewsSQL returns the grants on the views of the application's tables, as far as the caller may give them.
+func (r Roles) viewsSQL(ctx context.Context, db Queryer) (string, error) {
+	var readers []string
+	for _, role := range r.all() {
+		if slices.Contains([]string{"relay", "operator", "reader"}, role.Job) {
+			readers = append(readers, role.Name)
+		}
+	}
+	return fetch.Value[string](ctx, db, "list the views", grantViewsSQL, r.CustomersView, readers)
 }
 
 // mayGrant checks the caller and the schema: Postgres only warns if somebody else than the owner grants a privilege.

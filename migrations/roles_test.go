@@ -17,3 +17,21 @@ SELECT array_agg(relname::text) FROM pg_class WHERE relnamespace = 'weir'::regna
 		}
 	}
 }
+
+// A role that is made after a table was attached may read its view.
+func TestGrantCoversTheApplicationsViews(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Migrated(t)
+	db.Exec(t, attachedSQL+`; CREATE VIEW public.payers AS SELECT 1 AS tenant_key`)
+	relay := role(t, db)
+	other := db.Name()
+	tx, err := db.Pool().Begin(t.Context())
+	succeeds(t, err)
+	defer tx.Rollback(t.Context()) //nolint:errcheck // it removes the role
+	_, err = migrations.Grant(t.Context(), tx, migrations.Roles{
+		Relay: relay, Producer: other, Operator: other, Reader: other, Consumer: other, CustomersView: "public.payers",
+	})
+	succeeds(t, err)
+	_, err = tx.Exec(t.Context(), `SET LOCAL ROLE `+relay+`; SELECT FROM weir.source_jobs, public.payers`)
+	succeeds(t, err)
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Flush does what weir.flush_usage() does, through any pooler: it returns when all usage of the tenant that was committed
@@ -37,6 +38,16 @@ func Flush(ctx context.Context, db Queryer, tenant string, patience time.Duratio
 		return 0, fmt.Errorf("flush %s: %w", tenant, err)
 	}
 	return held, nil
+}
+
+// RequestFlushes asks the next aggregation pass to enqueue the usage of all tenants that have counted usage waiting.
+func RequestFlushes(ctx context.Context, db machine.DB) error {
+	_, err := db.Exec(ctx, `
+INSERT INTO weir.flushes (tenant_key)
+SELECT tenant_key FROM weir.windows WHERE next_at IS NOT NULL
+ UNION
+SELECT tenant_key FROM weir.accruals WHERE next_at IS NOT NULL`)
+	return machine.Wrap("flush all tenants", err)
 }
 
 // ErrUncounted is returned by Flush if the tenant's usage isn't in the outbox in time. The request stays in force.

@@ -46,8 +46,8 @@ func TestFailedDatabasesKeepNoOtherFromBeingMigrated(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	c := withList(t, "down", stopped, "mute", silent(t), "eu", polled(pgtest.New(t)), "us", polled(pgtest.New(t)))
-	r := c.run("migrate", "up").wants(exitFailed, "eu, us:\n  Applied 1 ", "FAILED in down", "databases.down.url", "FAILED in mute", "failed in 2 of 4 databases: down, mute")
-	if n := strings.Count(r.stdout, "Applied 1 "); n != 1 {
+	r := c.run("migrate", "up").wants(exitFailed, "eu, us:\n  Migrated the schema from version 0 ", "FAILED in down", "databases.down.url", "FAILED in mute", "failed in 2 of 4 databases: down, mute")
+	if n := strings.Count(r.stdout, "Migrated "); n != 1 {
 		t.Errorf("said %d times what was applied", n)
 	}
 	c.run("migrate", "status").wants(exitFailed, "eu, us:\n  The schema is at version", "lacks 0 migrations")

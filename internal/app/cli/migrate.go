@@ -14,11 +14,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/migrations"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // migrateCommand returns weir migrate, which updates the schema.
 func migrateCommand() *kit.Command {
-	return kit.Group("migrate", "Create, upgrade or remove weir's schema", migrateUpCommand(), migrateRolesCommand(), migrateCitusCommand(), migrateStatusCommand(), migrateDownCommand(), migrateRemoveCommand())
+	return kit.Group("migrate", "Create, upgrade or remove weir's schema", migrateUpCommand(), migrateSQLCommand(),
+		migrateRolesCommand(), migrateCitusCommand(), migrateStatusCommand(), migrateDownCommand(),
+		migrateRemoveCommand())
 }
 
 func migrateUpCommand() *kit.Command {
@@ -29,6 +32,9 @@ func migrateUpCommand() *kit.Command {
 		Short: "Apply the migrations that the database lacks",
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
 dropped it. Several processes may run this at once: one works, and the others wait.
+
+A schema from pg_dump --schema-only becomes a new installation, with its attached tables.
+weir.usage_so_far knows the configured meters from now on, even before a relay has run.
 
 Producers and relays keep running. If a migration can't get a lock within --lock-timeout, it
 stops waiting so that it doesn't block them. It then retries for up to ten minutes.
@@ -92,6 +98,9 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 	if err := migrations.UpWith(ctx, url, o); err != nil {
 		return nil, err
 	}
+	if err := count.Announce(ctx, db, db.Settings.Usage.Meters); err != nil {
+		return nil, err
+	}
 	u := &Upgrade{Applied: []migrations.Version{}}
 	for _, v := range before {
 		if !v.Applied {
@@ -113,13 +122,13 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 	return u, err
 }
 
-// firstRelease is the latest migration of release 77ac999.
+// firstRelease is the latest migration of release 0.1.0.
 const firstRelease = 2
 
 var firstReleaseNotes = []string{
-	"Rebuild Go producers that use package outbox of release 77ac999. If one of them enqueues an item again with a different payload, its whole transaction fails.",
+	"Rebuild Go producers that use package outbox of release 0.1.0. If one of them enqueues an item again with a different payload, its whole transaction fails.",
 	"Relays keep all items of this database until you set lanes.<lane>.remove.",
-	"docs/upgrading.md lists what else differs from release 77ac999.",
+	"docs/upgrading.md lists what else differs from release 0.1.0.",
 }
 
 // Upgrade says what upgrade has done, and what the schema still lacks.
@@ -132,8 +141,8 @@ type Upgrade struct {
 }
 
 func printUpgrade(w kit.Text, u *Upgrade) {
-	for _, v := range u.Applied {
-		w.Say("Applied %d %s.", v.Number, v.Name)
+	if n := len(u.Applied); n > 0 {
+		w.Say("Migrated the schema from version %d to %d.", u.Applied[0].Number-1, u.Applied[n-1].Number)
 	}
 	for _, note := range u.Notes {
 		fmt.Fprintln(w, note)

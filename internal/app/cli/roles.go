@@ -32,6 +32,7 @@ the role for database.replication_url yourself. It needs REPLICATION and no othe
 			if err := a.Connect(ctx, kit.AllDatabases); err != nil {
 				return err
 			}
+			names.CustomersView = a.Settings.Usage.CustomersFrom
 			return kit.Each[[]migrations.Role]{
 				Do: func(ctx context.Context, db *admin.Database) ([]migrations.Role, error) {
 					return migrations.Grant(ctx, db, names)

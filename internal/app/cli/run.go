@@ -12,12 +12,13 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/relay"
 )
 
 // runCommand returns weir run, which runs the relay.
 func runCommand() *kit.Command {
-	var once bool
+	var once, flush bool
 	c := &kit.Command{
 		Use:   "run",
 		Short: "Run the relay until stopped",
@@ -36,13 +37,17 @@ those items are sent again, with the same identifiers.
 With --once, for a scheduled job, the relay counts raw usage, reads subscriptions, sends items
 until none is due, and exits. The exit code is 1 if it couldn't finish, as in a provider's outage.`,
 		On:  kit.NoDatabase,
-		Run: func(ctx context.Context, a *kit.App) error { return deliver(ctx, a, once) },
+		Run: func(ctx context.Context, a *kit.App) error { return deliver(ctx, a, once, flush) },
 	}
 	c.BoolVar(&once, "once", false, "send what is due, then exit")
+	c.BoolVar(&flush, "flush", false, "with --once: also send the usage of windows that are still open")
 	return c
 }
 
-func deliver(ctx context.Context, a *kit.App, once bool) error {
+func deliver(ctx context.Context, a *kit.App, once, flush bool) error {
+	if flush && !once {
+		return action.Inputf("--flush needs --once")
+	}
 	a.Through(func(file io.Writer) io.Writer {
 		if _, blocks := file.(*os.File); !blocks {
 			return file
@@ -70,6 +75,7 @@ func deliver(ctx context.Context, a *kit.App, once bool) error {
 		Logger:   a.Logger(a.Settings),
 		Guard:    a.WithoutSecrets,
 		Once:     once,
+		Flush:    flush,
 		Checks:   a.Checks,
 		Desks:    a.Desks,
 	})

@@ -28,6 +28,7 @@ type Config struct {
 	Logger   *slog.Logger
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
 	Once     bool                            // send what is due and return, without reconcilers and listeners
+	Flush    bool                            // with Once: all usage is due now
 	Checks   []monitor.Check                 // of the features
 	Desks    []kit.Desk                      // likewise
 

@@ -2,10 +2,16 @@ package daemon
 
 import (
 	"context"
+	"log/slog"
+	"maps"
+	"slices"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // drain is weir run --once: it enqueues and sends what is due, and compares invoices. It also sends what that carries.
@@ -14,7 +20,11 @@ func (w *work) drain(ctx context.Context, runner *job.Runner, invoices *invoiceK
 	for _, s := range slots {
 		w.log.Warn("the server keeps its log for a slot, which weir run --once doesn't read", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
 	}
-	n, err := w.relay.Drain(ctx, w.enqueue...)
+	steps := w.enqueue
+	if w.with.Flush && len(w.Settings.Usage.Meters) > 0 {
+		steps = flushing(w.Pool, steps)
+	}
+	n, err := w.relay.Drain(ctx, steps...)
 	runner.Once(ctx, invoices.jobs()...)
 	if invoices.carried && err == nil {
 		var more relay.PassResult
@@ -24,4 +34,32 @@ func (w *work) drain(ctx context.Context, runner *job.Runner, invoices *invoiceK
 	}
 	w.log.Info("ran once", "accepted", n.Accepted, "retried", n.Retried, "uncertain", n.Uncertain, "rejected", n.Rejected, "quarantined", n.Quarantined)
 	return err
+}
+
+// step enqueues what is due.
+type step = func(context.Context) error
+
+// flushing returns steps that also enqueue the usage of open windows.
+func flushing(db *connect.Pool, steps []step) []step {
+	request := func(ctx context.Context) error { return count.RequestFlushes(ctx, db) }
+	return slices.Concat(steps, []step{request}, steps)
+}
+
+// Enqueue makes items of all usage and subscribed rows in a test database. It sends nothing, and asks no provider.
+func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.Logger) error {
+	steps := []step{newSubscriptions(c.Subscriptions, db, log).once}
+	if len(c.Usage.Meters) > 0 {
+		plans := []count.Plan{{Relay: "weir test", Meters: describeMeters(c, nil)}}
+		counter := &count.Counter{Cutter: count.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
+		payers := func(ctx context.Context) error {
+			return readPayers(ctx, db, newMirror(c, db), slices.Collect(maps.Keys(c.Lanes)))
+		}
+		steps = append(steps, flushing(db, []step{payers, counter.Once})...)
+	}
+	for _, do := range steps {
+		if err := do(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }

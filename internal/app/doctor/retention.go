@@ -17,7 +17,7 @@ func (d *Doctor) retention(ctx context.Context) {
 	rules, unasked, err := d.Config.RemovalsIn(ctx, d.db)
 	d.failed(check, err)
 	for _, lane := range unasked {
-		d.add(check, Note, "to remove old items, set lanes."+lane+".remove", "lane %s keeps all items, since the database comes from release 77ac999", lane)
+		d.add(check, Note, "to remove old items, set lanes."+lane+".remove", "lane %s keeps all items, since the database comes from release 0.1.0", lane)
 	}
 	for _, rule := range rules {
 		lane, keep := rule.Lane, units.Duration(rule.Keep)

@@ -23,13 +23,25 @@ DECLARE
     part    numeric;
     newest  timestamptz;
     reached timestamptz;
+    planned weir.planned_meters; -- its settings while no relay has stored any
 BEGIN
+    IF uncounted AND NOT EXISTS (SELECT FROM weir.meters WHERE meter = meter_name)
+       AND has_table_privilege('weir.planned_meters', 'SELECT') THEN
+        SELECT * INTO planned FROM weir.planned_meters WHERE meter = meter_name;
+        IF NOT EXISTS (SELECT FROM weir.planned_meters UNION ALL SELECT FROM weir.meters) THEN
+            RAISE WARNING 'weir knows no meters yet, so it takes % for a sum', to_json(left(meter_name, 100))
+                USING HINT = 'Run weir migrate up with your configuration, or start a relay.';
+            planned.aggregate := 'sum';
+        END IF;
+    END IF;
     -- A new aggregate is billed on top of the old one.
     FOR kind, spans, listed IN
         SELECT aggregate, range_agg(span), (array_agg(dimensions::text ORDER BY valid_from) FILTER (WHERE span && tstzrange(begins, ends)))[1]::text[]
           FROM (SELECT *, tstzrange(valid_from, lead(valid_from) OVER (ORDER BY valid_from)) AS span FROM weir.meters WHERE meter = meter_name) m
          GROUP BY aggregate
         HAVING bool_or(span && tstzrange(begins, ends))
+         UNION ALL
+        SELECT planned.aggregate, '{(,)}', planned.dimensions WHERE planned.aggregate IS NOT NULL
     LOOP
         spans := spans * tstzmultirange(tstzrange(CASE WHEN kind NOT IN ('last', 'time_weighted') THEN begins END, ends));
         SELECT coalesce(jsonb_agg(t), '[]') INTO loose
@@ -110,7 +122,9 @@ BEGIN
                          UNION ALL
                         SELECT s.dimensions, l.last, l.last_at, m.dimensions, true
                           FROM jsonb_to_recordset(loose) AS l (at timestamptz, last_at timestamptz, dimensions jsonb, last numeric),
-                               LATERAL (SELECT dimensions FROM weir.meters WHERE meter = meter_name AND valid_from <= l.at ORDER BY valid_from DESC LIMIT 1) m,
+                               LATERAL ((SELECT dimensions FROM weir.meters WHERE meter = meter_name AND valid_from <= l.at ORDER BY valid_from DESC LIMIT 1)
+                                         UNION ALL
+                                        SELECT planned.dimensions WHERE planned.aggregate IS NOT NULL) m,
                                weir.series(l.dimensions, m.dimensions) s
                          WHERE l.at <@ spans) u
                  ORDER BY dimensions, last_at DESC, total DESC
@@ -125,7 +139,10 @@ BEGIN
         ELSE -- Level × time, up to now. A period's last two minutes are billed ahead.
             reached := CASE WHEN ends <= now() + interval '2 minutes' THEN ends ELSE now() END;
             WITH settings AS MATERIALIZED (
-                SELECT * FROM weir.weighted_meters WHERE meter = meter_name
+                SELECT valid_from, valid_to, era, names, seconds FROM weir.weighted_meters WHERE meter = meter_name
+                 UNION ALL
+                SELECT '-infinity', 'infinity', '-infinity', planned.dimensions, extract(epoch FROM planned.unit)
+                 WHERE planned.aggregate IS NOT NULL
             ), pieces AS MATERIALIZED (
                 SELECT d.dimensions COLLATE "C" AS dimensions, coalesce(l.key, '') COLLATE "C" AS key, l.last_at AS at, l.last AS level, s.names
                   FROM jsonb_to_recordset(loose) AS l (last_at timestamptz, dimensions jsonb, key text, last numeric)

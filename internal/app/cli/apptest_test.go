@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/app/rehearsal"
+)
+
+// Totals are right before any relay has run, and the migration decides nothing about billing.
+func TestUsageSoFarBeforeAnyRelay(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	configure(t, c, `usage: {meters: {a: {}, b: {aggregate: count}, c: {aggregate: max}, d: {aggregate: last},
+  e: {aggregate: unique}, f: {aggregate: time_weighted}}}`)
+	db.Exec(t, `CREATE VIEW public.start AS SELECT date_trunc('month', now() - interval '3 hours', 'UTC') AS at;
+		INSERT INTO weir.usage (tenant_key, meter, value, key, at)
+		SELECT 't', m, v, 'k', at + h * interval '30 minutes'
+		  FROM public.start, unnest('{a,b,c,d,e,f}'::text[]) m, (VALUES (6, 0), (2, 1), (0, 2)) r (v, h)`)
+	totals := func(want string) {
+		t.Helper()
+		var got string
+		must(db.Pool().QueryRow(t.Context(), `SELECT string_agg(total::text, ' ' ORDER BY m)
+			FROM public.start, unnest('{a,b,c,d,e,f}'::text[]) m, weir.usage_so_far('t', m, at)
+			WHERE NOT weir.bills('t', m, at)`).Scan(&got))
+		if got != want {
+			t.Errorf("want %s, got %s", want, got)
+		}
+	}
+	totals("8 8 8 8 8 8")
+	c.run("migrate", "up").wants(exitOK)
+	totals("8 3 6 0 1 4")
+}
+
+// The provider takes the same usage as new after a reset and from a clone. Other copies are still detected.
+func TestTestDatabasesSendAtOnce(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
+	configure(t, c, "usage: {meters: {tokens: {}}}\n")
+	db.Exec(t, `CREATE TABLE public.tokens (tenant_key text DEFAULT 'cus_1', value int, at timestamptz DEFAULT now())`)
+	c.run("usage", "attach", "public.tokens", "--apply").wants(exitOK)
+	for range 2 {
+		db.Exec(t, `INSERT INTO public.tokens (value) VALUES (5)`)
+		c.run("run", "--once", "--flush").wants(exitOK, "accepted=1")
+		c.run("test", "billed", "--json").wants(exitOK, `"5"`)
+		db.Exec(t, `INSERT INTO public.tokens (value) VALUES (100); TRUNCATE public.tokens`)
+		c.run("test", "reset").wants(exitOK)
+	}
+	db.Exec(t, `INSERT INTO public.tokens (value) VALUES (5)`)
+	db.Pool().Reset()
+	on := func(suffix string) string {
+		t.Cleanup(func() { must(rehearsal.Drop(context.Background(), db.URL(), db.Name()+suffix)) })
+		return "--database-url=" + strings.Replace(db.URL(), "/"+db.Name(), "/"+db.Name()+suffix, 1)
+	}
+	c.run("test", "clone", db.Name()+"_a").wants(exitOK)
+	c.run("run", "--once", "--flush", on("_a")).wants(exitOK, "accepted=1")
+	db.Exec(t, `CREATE DATABASE `+db.Name()+`_b TEMPLATE `+db.Name())
+	copied := on("_b")
+	c.run("run", "--once", "--flush", copied).wants(exitFailed, "copy")
+	c.run("test", "reset", copied).wants(exitOK)
+	c.run("run", "--once", "--flush", copied).wants(exitOK, "accepted=0")
+	if u := s.Usage(); len(u) != 1 || u[0].Value.String() != "15" {
+		t.Errorf("Stripe bills %+v", u)
+	}
+}
+
+func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	db.Exec(t, `SELECT weir.record_usage('t', 'm')`)
+	const relay = `INSERT INTO weir.relays (owner, version, started_at, meters, lanes)
+		VALUES ('r', '1', now(), '[{"exporter": "l"}]', `
+	for _, sign := range []string{
+		`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'sum', 'live')`,
+		`SELECT weir.enqueue('t', 'r', 'live', '1', '{}')`,
+		`UPDATE weir.home SET destinations = '{"stripe": []}'`,
+		relay + `'{"l": {"mode": "live"}}')`,
+		relay + `'{"l": {"type": "webhook"}}')`,
+	} {
+		db.Exec(t, sign)
+		for _, command := range []string{"test reset", "test billed", "test clone never"} {
+			c.run(strings.Fields(command)...).wants(exitFailed, "no test database")
+		}
+		db.Exec(t, `TRUNCATE weir.meters, weir.outbox, weir.deliveries, weir.relays;
+			UPDATE weir.home SET destinations = '{}'`)
+	}
+	configure(t, c, "lanes: {m: {type: metronome, metronome: {mode: live, url: 'https://127.0.0.1:1'}}}\n")
+	c.run("test", "reset").wants(exitFailed, "lane m is live")
+	db.Exec(t, `SELECT 1 / count(*) FROM weir.usage`)
+}

@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/migrations"
+)
+
+func migrateSQLCommand() *kit.Command {
+	var script migrations.Script
+	c := &kit.Command{
+		Use:   "sql",
+		Short: "Print the schema, or an upgrade, for another migration tool",
+		Long: `Print the SQL that installs weir's schema, or with --from upgrades it. The first line names the
+version that it leads to. weir migrate up can take over at any time.
+
+An installation is one statement, and runs inside or outside a transaction. An upgrade builds
+indexes concurrently, so that producers keep running: have your tool run it statement by
+statement, without a transaction. If it can't, or the tables are small, add --single-transaction.
+
+A statement fails if it doesn't get a lock soon. Unlike weir migrate up, it doesn't try again.`,
+		Example: `  weir migrate sql > db/migrations/0042_weir.sql
+  weir migrate sql --from 62`,
+		On: kit.NoDatabase,
+		Run: func(_ context.Context, a *kit.App) error {
+			sql, err := script.SQL()
+			if err != nil {
+				return action.Inputf("--from: %w", err)
+			}
+			_, err = fmt.Fprint(a.Result(map[string]string{"sql": sql}), sql)
+			return err
+		},
+	}
+	c.Int64Var(&script.From, "from", 0, "`version` of the schema that the database has")
+	c.BoolVar(&script.SingleTransaction, "single-transaction", false,
+		"upgrade in one statement, while producers wait")
+	return c
+}

@@ -1,0 +1,94 @@
+// Package apptest has the commands for the tests of an application.
+package apptest
+
+import (
+	"context"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/rehearsal"
+)
+
+// Feature returns its commands.
+func Feature() kit.Feature {
+	return kit.Feature{Commands: kit.Commands{kit.Try: {
+		kit.Group("test", "Empty or clone a test database, and see what it would bill",
+			resetCommand(), cloneCommand(), billedCommand()),
+	}}}
+}
+
+const onlyTests = "\n\nThe command refuses to run with a live key, or where any meter, item or relay is live."
+
+func resetCommand() *kit.Command {
+	return &kit.Command{
+		Use:   "reset",
+		Short: "Migrate a test database, and empty weir's tables",
+		Long: `Migrate a test database, and delete all usage, items, customers and limits from weir's tables.
+Run it as the schema's owner. It also makes a copy usable that your test framework has made.
+
+Your own tables stay as they are, and attached ones stay attached. Their present rows don't
+count, so empty them before this command, and load fixtures after it.` + onlyTests,
+		Run: func(ctx context.Context, a *kit.App) error {
+			if err := rehearsal.Reset(ctx, a.DB); err != nil {
+				return err
+			}
+			a.Result(map[string]bool{"reset": true}).Say("Emptied weir's tables.")
+			return nil
+		},
+	}
+}
+
+func cloneCommand() *kit.Command {
+	return &kit.Command{
+		Use:   "clone NAME",
+		Short: "Copy a test database with its rows",
+		Long: `Copy a test database with its rows to the new database NAME on the same server. Relays send from
+the copy without weir adopt. Nobody may be connected to the original.` + onlyTests,
+		Args: cobra.ExactArgs(1),
+		On:   kit.SettingsOnly,
+		Run: func(ctx context.Context, a *kit.App) error {
+			if _, err := a.URL(); err != nil {
+				return err
+			}
+			if _, err := rehearsal.Clone(ctx, a.Settings, a.Args[0], a.Log()); err != nil {
+				return err
+			}
+			a.Result(map[string]string{"database": a.Args[0]}).Say("Created the database %s.", a.Args[0])
+			return nil
+		},
+	}
+}
+
+func billedCommand() *kit.Command {
+	var customer string
+	c := &kit.Command{
+		Use:   "billed",
+		Short: "Count all usage now, and print what customers would be billed",
+		Long: `Count and enqueue all usage of a test database now, and print each customer's quantities, over all
+billing periods. It needs no relay, key or sandbox, and sends nothing. So it takes every
+customer for subscribed. The exit code is 3 if any usage couldn't be billed.` + onlyTests,
+		Run: func(ctx context.Context, a *kit.App) error {
+			bill, err := rehearsal.Billed(ctx, a.DB)
+			if err != nil {
+				return err
+			}
+			if customer != "" {
+				bill.Lines = slices.DeleteFunc(bill.Lines, func(l rehearsal.Line) bool { return l.Customer != customer })
+			}
+			w := a.Result(bill)
+			t := w.Table("CUSTOMER", "METER", "QUANTITY", "LANE")
+			for _, l := range bill.Lines {
+				t.Row(l.Customer, l.Meter, l.Quantity, l.Lane)
+			}
+			t.PrintOr("Nothing would be billed.")
+			for _, why := range bill.Unbilled {
+				w.Say("Not billed: %s", why)
+			}
+			return kit.Findings(len(bill.Unbilled))
+		},
+	}
+	c.StringVar(&customer, "customer", "", "print only the customer with this `id` at the provider")
+	return c
+}

@@ -1,0 +1,113 @@
+// Package rehearsal serves the tests of an application: it empties and clones a test database, and says what its
+// customers would be billed. It sends nothing, and asks no provider.
+//
+// Invariant: nothing is changed, or even locked, in a database that shows any sign of live billing. No flag overrides
+// that. A copy of production has those signs too, so relays still detect it.
+package rehearsal
+
+import (
+	"context"
+	_ "embed" // the statements
+	"fmt"
+	"log/slog"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/daemon"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/seed"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
+)
+
+var (
+	//go:embed refuse_live.sql
+	refuseLiveSQL string
+	//go:embed empty.sql
+	emptySQL string
+)
+
+// refuseLive returns an error unless the settings and the database are for tests.
+func refuseLive(ctx context.Context, db machine.DB, c *config.Config) error {
+	for lane := range c.Lanes {
+		if !c.Bills(lane) {
+			continue
+		}
+		records, err := lanes.Offline(c, lane, slog.New(slog.DiscardHandler))
+		if err != nil {
+			return err
+		}
+		if records.Mode() != "test" {
+			return fmt.Errorf("lane %s is live, so nothing was changed: use a test key, or none", lane)
+		}
+	}
+	_, err := db.Exec(ctx, refuseLiveSQL)
+	return err
+}
+
+// Reset migrates the database and empties weir's tables. It then has the meters of the settings, if those name any.
+func Reset(ctx context.Context, db *admin.Database) error {
+	err := migrate(ctx, db)
+	if err != nil {
+		return err
+	}
+	statements := []string{lockSQL, refuseLiveSQL, leaveCopySQL, emptySQL, seed.SQL}
+	if len(db.Settings.Usage.Meters) > 0 {
+		statements = append(statements, `DELETE FROM weir.meters`, `DELETE FROM weir.cutovers`)
+	}
+	const attempts = 5 // a running relay takes its locks in another order
+	for range attempts {
+		if err = transact(ctx, db, statements...); !pgerr.Is(err, "40P01") {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("empty weir's tables: %w", err)
+	}
+	return daemon.Enqueue(ctx, db.Pool, db.Settings, db.Logger)
+}
+
+// migrate brings the schema of a test database up to date.
+func migrate(ctx context.Context, db *admin.Database) error {
+	if err := refuseLive(ctx, db, db.Settings); err != nil {
+		return err
+	}
+	if d, err := migrations.Compare(ctx, db); err == nil && len(d.Missing) == 0 {
+		return nil
+	}
+	return migrations.Up(ctx, db.Settings.Database.URL.Reveal())
+}
+
+func transact(ctx context.Context, db migrations.Beginner, statements ...string) error {
+	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		for _, sql := range statements {
+			if _, err := tx.Exec(ctx, sql); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// lockSQL begins with weir.usage, as an aggregation pass does.
+const lockSQL = `
+DO $$
+BEGIN
+    EXECUTE (SELECT 'LOCK TABLE weir.usage, ' || string_agg(oid::regclass::text, ', ')
+               FROM pg_class
+              WHERE relnamespace = 'weir'::regnamespace AND relkind = 'r' AND NOT relispartition);
+END
+$$`
+
+// leaveCopySQL removes from a copy what describes the original. In the original it stays, for the relays that run there.
+const leaveCopySQL = `
+DO $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.home WHERE history = ` + machine.HistorySQL + ` AND NOT copied) THEN
+        TRUNCATE weir.home, weir.relays, weir.checkpoints, weir.usage_partitions;
+    END IF;
+END
+$$`

@@ -1,0 +1,121 @@
+// Package weirtest lets an application's tests assert what a customer would be billed. It is covered by Semantic
+// Versioning.
+//
+//	w := weirtest.New(t, os.Getenv("TEST_DATABASE_URL"), "weir.yaml")
+//	// Let the application work, and commit.
+//	w.AssertBilled("cus_1", "tokens", 1734)
+//
+// It counts with the relay's code, but needs no relay, key or sandbox: it sends nothing, and takes every customer for
+// subscribed. It refuses a database in which any meter, item or relay is live, and ignores the environment's settings.
+// Other languages do the same with the command weir test.
+package weirtest
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/rehearsal"
+	"github.com/weir-relay/weir/internal/base/connect"
+)
+
+// Database is the database of one test.
+type Database struct {
+	// URL is where the application connects.
+	URL string
+
+	t  testing.TB
+	db *admin.Database
+}
+
+// New migrates the database at url as its owner, and empties weir's tables. configFile is the path of weir.yaml.
+//
+// The present rows of attached tables don't count: empty your own tables before New, and load fixtures after it.
+func New(t testing.TB, url, configFile string) *Database {
+	t.Helper()
+	d := open(t, url, configFile)
+	must(t, rehearsal.Reset(t.Context(), d.db))
+	return d
+}
+
+// Clone gives a test its own copy of the database at url, with its rows, and drops the copy when the test ends. Such
+// tests may run in parallel. Nobody may stay connected to the original.
+func Clone(t testing.TB, url, configFile string) *Database {
+	t.Helper()
+	name := "weirtest_" + strings.ToLower(rand.Text())
+	cloned, err := rehearsal.Clone(t.Context(), settings(t, url, configFile), name, logger(t))
+	must(t, err)
+	t.Cleanup(func() { must(t, rehearsal.Drop(context.Background(), url, name)) })
+	return open(t, cloned, configFile)
+}
+
+// Billed counts all committed usage, and returns a customer's quantity over all billing periods. customer and meter are
+// the provider's: its id and the event name. The test fails if any usage can't be billed, such as that of an unknown
+// tenant or meter.
+func (d *Database) Billed(customer, meter string) decimal.Decimal {
+	d.t.Helper()
+	bill, err := rehearsal.Billed(d.t.Context(), d.db)
+	must(d.t, err)
+	for _, why := range bill.Unbilled {
+		d.t.Errorf("weirtest: not billed: %s", why)
+	}
+	quantity := decimal.Zero
+	for _, line := range bill.Lines {
+		if line.Customer == customer && line.Meter == meter {
+			quantity = quantity.Add(line.Quantity)
+		}
+	}
+	return quantity
+}
+
+// AssertBilled fails the test unless Billed returns want: a number of any type, or a string such as "12.5".
+func (d *Database) AssertBilled(customer, meter string, want any) {
+	d.t.Helper()
+	quantity, err := decimal.NewFromString(fmt.Sprint(want))
+	must(d.t, err)
+	if got := d.Billed(customer, meter); !got.Equal(quantity) {
+		d.t.Errorf("weirtest: %s would be billed %s %s, want %s", customer, got, meter, quantity)
+	}
+}
+
+func open(t testing.TB, url, configFile string) *Database {
+	t.Helper()
+	c := settings(t, url, configFile)
+	pool, err := connect.Open(t.Context(), url, 2, map[string]string{"lock_timeout": "10s"})
+	must(t, err)
+	t.Cleanup(pool.Close)
+	return &Database{URL: url, t: t, db: &admin.Database{Pool: pool, Settings: c, Logger: logger(t)}}
+}
+
+func settings(t testing.TB, url, configFile string) *config.Config {
+	t.Helper()
+	if url == "" { // the driver would choose a database
+		t.Fatal("weirtest: the URL of the database is empty")
+	}
+	c, err := config.Load(config.Sources{
+		Types: lanes.Types(),
+		File:  configFile,
+		Flags: []config.Flag{{Name: "url", Path: "database.url", Value: url}},
+	})
+	must(t, err)
+	return c
+}
+
+func logger(t testing.TB) *slog.Logger {
+	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatalf("weirtest: %v", err)
+	}
+}
