@@ -587,6 +587,7 @@ CREATE OR REPLACE FUNCTION weir.harmless_notes(view text)
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
+ SET enable_seqscan TO 'off'
  SET row_security TO 'off'
  SET lock_timeout TO '100ms'
 AS $function$

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -8,50 +10,114 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// The guide's examples work in their order, in one shell. Only the database and the ports are the test's.
-func TestGuide(t *testing.T) {
-	pgtest.Long(t)
-	t.Parallel()
-	pages, err := filepath.Glob(repository + "/docs/guide/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+// reader follows the guide in an empty folder. Only the database and the ports are the test's.
+type reader struct {
+	*shell
+	db *pgtest.DB
+}
+
+func newReader(t *testing.T) reader {
 	db := pgtest.New(t)
-	address := "127.0.0.1:" + freePort(t)
+	s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t))
+	return reader{shell: s, db: db}
+}
+
+// follow runs the steps in one shell, and returns its output.
+func (r reader) follow(steps ...block) string {
+	r.t.Helper()
+	address := "127.0.0.1:" + freePort(r.t)
 	local := strings.NewReplacer(
-		"postgres://localhost/app", "'"+db.URL()+"'",
+		"postgres://localhost/app", "'"+r.db.URL()+"'",
 		"weir sandbox", "weir sandbox --listen "+address,
 		"127.0.0.1:12111", address,
 	)
 	script := `set -e
 trap 'kill $(jobs -p); wait' EXIT
-psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
+psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(r.t, r.db) + `'; }
 `
-	for _, page := range pages {
-		for _, step := range blocks(t, page, "") {
-			switch step.language {
-			case "yaml":
-				script += "(umask 077; cat >weir.yaml) <<'YAML'\n" + step.text + "YAML\n"
-			case "sql":
-				script += "psql <<'SQL'\n" + step.text + "SQL\n"
-			case "sh":
-				script += local.Replace(step.text)
-			}
+	for _, step := range steps {
+		switch step.language {
+		case "yaml":
+			script += "(umask 077; cat >weir.yaml) <<'YAML'\n" + step.text + "YAML\n"
+		case "sql":
+			script += "psql <<'SQL'\n" + step.text + "SQL\n"
+		case "sh":
+			script += local.Replace(step.text)
 		}
 	}
-	// Send the last page's correction. The relay is the latest job, and has saved its outcomes when it ends.
-	script += "weir usage flush --tenant cus_Q1\nkill $!\nwait $!\nweir run --once\n"
-	s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t))
-	t.Log(s.paste(script))
+	return r.paste(script)
+}
 
-	var billed string
-	err = db.Pool().QueryRow(t.Context(), `
-		SELECT string_agg(customer || ' ' || total, ', ' ORDER BY total)
-		  FROM (SELECT payload->>'customer' AS customer, sum((payload->>'value')::numeric) AS total
+// billed checks what the provider has accepted for each customer and meter.
+func (r reader) billed(want string) {
+	r.t.Helper()
+	var got string
+	err := r.db.Pool().QueryRow(r.t.Context(), `
+		SELECT coalesce(string_agg(name || ' ' || total, ', ' ORDER BY name COLLATE "C"), '')
+		  FROM (SELECT concat(payload->>'customer', ' ', payload->>'meter'), sum((payload->>'value')::numeric)
 		          FROM weir.items
 		         WHERE state IN ('accepted', 'confirmed')
-		         GROUP BY 1) totals`).Scan(&billed)
-	if want := "cus_T1 42, cus_Q1 1200, cus_Qa81 1984"; err != nil || billed != want {
-		t.Errorf("billed %q (%v), want %q", billed, err, want)
+		         GROUP BY 1) totals (name, total)`).Scan(&got)
+	if err != nil || got != want {
+		r.t.Errorf("billed %q (%v), want %q", got, err, want)
 	}
+}
+
+func textOf(path string) string {
+	text, err := os.ReadFile(path)
+	must(err)
+	return string(text)
+}
+
+func tutorial(t *testing.T) []block { return blocks(t, repository+"/docs/guide/1-tutorial.md", "") }
+
+// The tutorial leads to a checked invoice with the installed program, prints what it says, and makes the example's files.
+func TestTutorial(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	r := newReader(t)
+	must(os.Remove(r.dir + "/bin/weir"))
+	install := exec.CommandContext(t.Context(), "go", "install", "./cmd/weir")
+	install.Dir = repository
+	install.Env = append(os.Environ(), "GOBIN="+r.dir+"/bin")
+	if output, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	steps := tutorial(t)
+	output := r.follow(append(steps, block{language: "sh", text: "weir doctor\n"})...)
+	t.Log(output)
+	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420")
+
+	const example = "/examples/saas/"
+	printed := []string{textOf(repository + example + "weir.yaml"), textOf(repository + example + "billing.sql")}
+	for _, step := range steps {
+		if step.language == "text" {
+			printed = append(printed, strings.Split(step.text, "…")...)
+		}
+	}
+	for _, want := range printed {
+		if !strings.Contains(output, strings.TrimSpace(want)) {
+			t.Errorf("the output lacks:\n%s", want)
+		}
+	}
+	if textOf(repository+example+"schema.sql") != steps[0].text {
+		t.Error("the tutorial and examples/saas have different tables")
+	}
+}
+
+// The guide's examples work in their order.
+func TestGuide(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	pages, err := filepath.Glob(repository + "/docs/guide/*.md")
+	must(err)
+	var steps []block
+	for _, page := range pages {
+		steps = append(steps, blocks(t, page, "")...)
+	}
+	// Send the last page's correction. The relay is the latest job, and has saved its outcomes when it ends.
+	steps = append(steps, block{language: "sh", text: "kill $!\nwait $!\nweir run --once --flush\n"})
+	r := newReader(t)
+	t.Log(r.follow(steps...))
+	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1734")
 }

@@ -2,11 +2,13 @@
 package feature
 
 import (
+	"github.com/weir-relay/weir/internal/app/feature/apptest"
 	"github.com/weir-relay/weir/internal/app/feature/bills"
 	"github.com/weir-relay/weir/internal/app/feature/cleanup"
 	"github.com/weir-relay/weir/internal/app/feature/cutover"
 	"github.com/weir-relay/weir/internal/app/feature/items"
 	"github.com/weir-relay/weir/internal/app/feature/load"
+	"github.com/weir-relay/weir/internal/app/feature/setup"
 	"github.com/weir-relay/weir/internal/app/feature/status"
 	"github.com/weir-relay/weir/internal/app/feature/trial"
 	"github.com/weir-relay/weir/internal/app/feature/usage"
@@ -16,11 +18,13 @@ import (
 // All returns the features. Commands hold the values of their flags, so each call makes new ones.
 func All() []kit.Feature {
 	return []kit.Feature{
+		apptest.Feature(),
 		bills.Feature(),
 		cleanup.Feature(),
 		cutover.Feature(),
 		items.Feature(),
 		load.Feature(),
+		setup.Feature(),
 		status.Feature(),
 		trial.Feature(),
 		usage.Feature(),

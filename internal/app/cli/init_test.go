@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// The tutorial's commands lead to the right invoice on the schemas that frameworks make.
+func TestInitOnOtherSchemas(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	for name, want := range map[string]string{
+		"rails":  "cus_Q1 audio_seconds 90",
+		"django": "cus_Q1 sms 3, cus_Q1 voice_minutes 12",
+		"prisma": "cus_Q1 completion_tokens 20, cus_Q1 prompt_tokens 107",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tables, rows, _ := strings.Cut(textOf(repository+"/internal/app/cli/testdata/init/"+name+".sql"), "\n\n")
+			steps := tutorial(t)
+			steps[0].text = tables + "\n"
+			steps[1+slices.IndexFunc(steps[1:], func(b block) bool { return b.language == "sql" })].text = rows
+			r := newReader(t)
+			r.db.Exec(t, `ALTER DATABASE `+r.db.Name()+` SET TimeZone = 'America/Denver'`)
+			const repeat = `cp weir.yaml first; eval "$(grep -o 'weir init .*' first)"; cmp first weir.yaml; weir doctor`
+			output := r.follow(append(steps, block{language: "sh", text: repeat})...)
+			t.Log(output)
+			if !strings.Contains(output, " equal, 0 differ, 0 not compared") || strings.Contains(output, " 0 equal") {
+				t.Error("no invoice is checked")
+			}
+			r.billed(want)
+		})
+	}
+}
+
+// weir init changes nothing unasked, keeps the settings that there are, and sends nothing beside an old job.
+func TestInitAgain(t *testing.T) {
+	t.Parallel()
+	_, db := onDatabase(t)
+	db.Exec(t, textOf(repository+"/examples/saas/schema.sql"))
+	const own = "log:\n  level: warn # ours\n"
+	file := t.TempDir() + "/weir.yaml"
+	must(os.WriteFile(file, []byte(own), 0o600))
+	c := newCLI(t, append(way(t, db.URL()), "WEIR_CONFIG="+file)...)
+	sources := func(want string) {
+		t.Helper()
+		var got string
+		const sql = `SELECT string_agg(source, ' ' ORDER BY source) FROM weir.cursors`
+		if err := db.Pool().QueryRow(t.Context(), sql).Scan(&got); err != nil || got != want {
+			t.Errorf("the sources are %q (%v), want %q", got, err, want)
+		}
+	}
+
+	var proposed struct{ Customer string }
+	c.run("init", "--json").wants(exitOK).json(&proposed)
+	c.run("init", "--apply").wants(exitUsage, "--old-job")
+	c.run("init", "--old-job=no", "--apply", "--meter=tokns").wants(exitFailed, `"tokns" does not exist`)
+	c.run("init", "--old-job=no", "--apply", "--tenant=model").wants(exitFailed, "--customer")
+	sources("usage")
+	if textOf(file) != own || proposed.Customer != "public.accounts.stripe_customer_id" {
+		t.Errorf("got %+v, and the settings\n%s", proposed, textOf(file))
+	}
+
+	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens").wants(exitOK)
+	first := textOf(file)
+	c.run("init", "--old-job=yes", "--apply").wants(exitOK, "nothing was changed")
+	c.run("init", "--old-job=no", "--apply").wants(exitUsage, "cutover")
+	c.run("init", "--old-job=yes", "--apply", "--table=requests").wants(exitFailed, "guesses none")
+	sources("requests usage")
+	if textOf(file) != first || !strings.HasPrefix(first, own) || !strings.Contains(first, "shadow: true") {
+		t.Errorf("the settings are\n%s", textOf(file))
+	}
+
+	c.run("init", "--old-job=no", "--apply", "--meter=input_tokens", "--meter=#calls:=1").wants(exitOK)
+	sources("requests requests_calls usage")
+	c.run("init", "--old-job=yes", "--apply", "--meter=#calls:=1").wants(exitFailed, "cutover --back")
+	if !strings.HasPrefix(textOf(file), first) {
+		t.Errorf("the settings are\n%s", textOf(file))
+	}
+}

@@ -1,0 +1,212 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// These match the names of columns and tables, as words returns them.
+var (
+	customerName  = regexp.MustCompile(`(stripe|metronome|billing|payment|provider)_(customer|cus)(_id)?$`)
+	maybeCustomer = regexp.MustCompile(`customer|(stripe|metronome|processor|billing|external|provider)_id$`)
+	billingTable  = regexp.MustCompile(`stripe|billing|subscription|^pay_`)
+	customerTable = regexp.MustCompile(`customers?$`)
+	ledgerTable   = regexp.MustCompile(`invoice|payment|charge|order|checkout|webhook|price|product|plan`)
+	groupName     = regexp.MustCompile(`(account|org|organi[sz]ation|team|tenant|workspace|company|customer)s?(_id|_key)?$`)
+	personName    = regexp.MustCompile(`(user|owner|client|subscriber)s?(_id)?$`)
+	removedName   = regexp.MustCompile(`^(deleted_at|date_purged)$`)
+	latestName    = regexp.MustCompile(`^(created|inserted)`)
+)
+
+// customerColumns returns the columns that may have the provider's id of a customer, each with how sure that is.
+func (c catalog) customerColumns(ctx context.Context) map[*column]int {
+	found := map[*column]int{}
+	for _, t := range c.tables {
+		name := words(t.Name)
+		for _, col := range t.Columns {
+			named := customerName.MatchString(words(col.Name))
+			mirrored := col.Name == "id" && customerTable.MatchString(name)
+			if col.Kind != "text" || !named && !mirrored && !maybeCustomer.MatchString(words(col.Name)) {
+				continue
+			}
+			values := c.sample(ctx, t, col.SQL)
+			switch {
+			case slices.ContainsFunc(values, func(v string) bool { return strings.HasPrefix(v, "cus_") }):
+				found[col] = 40
+			case named:
+				found[col] = 30
+			case len(values) == 0 && col.namesCustomer():
+				found[col] = 20
+			default:
+				continue
+			}
+			if ledgerTable.MatchString(name) { // its rows only repeat the id
+				found[col] -= 15
+			}
+		}
+	}
+	return found
+}
+
+// namesCustomer reports whether a column is a customer's id by its name and its table's together.
+func (c *column) namesCustomer() bool {
+	table := words(c.table.Name)
+	switch words(c.Name) {
+	case "stripe_id", "metronome_id", "processor_id":
+		return groupName.MatchString(table) || personName.MatchString(table)
+	case "id":
+		return strings.Contains(table, "stripe")
+	case "customer_id", "customer":
+		return c.refers == nil && (billingTable.MatchString(table) || c.table.find("text", billingTable) != nil)
+	}
+	return false
+}
+
+// route leads from a row of usage to its tenant, and from there to the customer.
+type route struct {
+	path     []*column // each refers to the table of the next, and the last one to the tenant
+	link     *column   // joins the tenant's table and the customer's; nil if they are the same
+	owners   string    // the owner_type of the customers whose link is an owner_id without a foreign key
+	customer *column
+	score    int
+}
+
+const maxJoins = 3
+
+// route returns the likeliest route that begins with one of the columns. Its customer is nil if there is none.
+func (c catalog) route(ctx context.Context, from []*column, customers map[*column]int) (best route) {
+	var paths [][]*column
+	for _, col := range from {
+		if sure, ok := customers[col]; ok && sure > best.score {
+			best = route{customer: col, score: sure}
+		}
+		paths = append(paths, []*column{col})
+	}
+	for ; len(paths) > 0; paths = paths[1:] {
+		path := paths[0]
+		key := path[len(path)-1].refers
+		if key == nil || slices.ContainsFunc(path, func(c *column) bool { return c.table == key.table }) {
+			continue
+		}
+		for customer, sure := range customers {
+			r := route{path: path, customer: customer}
+			if c.join(ctx, &r) {
+				r.score = sure - r.doubt()
+				if best.customer == nil || cmp.Or(r.score-best.score, cmp.Compare(best.flag(), r.flag())) > 0 {
+					best = r
+				}
+			}
+		}
+		for _, next := range key.table.Columns {
+			if next.refers != nil && len(path) < maxJoins {
+				paths = append(paths, append(slices.Clip(path), next))
+			}
+		}
+	}
+	return best
+}
+
+// key is the column that names a tenant.
+func (r route) key() *column { return r.path[len(r.path)-1].refers }
+
+// flag is the value of --customer.
+func (r route) flag() string { return unquoted(r.customer.table.SQL) + "." + r.customer.Name }
+
+// join finds how the route's tenant leads to its customer, and reports whether it does.
+func (c catalog) join(ctx context.Context, r *route) bool {
+	tenants := r.key().table
+	payers := r.customer.table
+	if tenants == payers {
+		return true
+	}
+	name := words(payers.Name)
+	billing := billingTable.MatchString(name) || customerTable.MatchString(name)
+	r.link = first(tenants.Columns, func(c *column) bool { return billing && c.leadsTo(payers) })
+	// A team's owner_id doesn't say that the team pays for its owner.
+	r.link = cmp.Or(r.link, first(payers.Columns, func(c *column) bool {
+		return c.leadsTo(tenants) && (billing || c.Unique)
+	}))
+	if kind := payers.column("owner_type"); r.link == nil && kind != nil { // a polymorphic association of Rails
+		classes := c.sample(ctx, payers, kind.SQL)
+		if len(classes) == 0 {
+			classes = []string{"Account", "Organization", "Team", "User"}
+		}
+		for _, class := range classes {
+			if words(class) == singular(words(tenants.Name)) {
+				r.link = payers.column("owner_id")
+				r.owners = class
+			}
+		}
+	}
+	return r.link != nil
+}
+
+func (c *column) leadsTo(t *table) bool { return c.refers != nil && c.refers.table == t }
+
+// doubt grows with each join, and with each that a row may lack. A group is likelier to pay than its member.
+func (r route) doubt() (doubt int) {
+	for _, c := range r.path {
+		doubt += 3
+		if c.Nullable {
+			doubt++
+		}
+	}
+	if r.link != nil {
+		doubt++
+	}
+	if personName.MatchString(words(r.key().table.Name)) {
+		doubt += 5
+	}
+	return doubt
+}
+
+// tenantSQL returns the tenant of a row of usage.
+func (r route) tenantSQL() string {
+	switch len(r.path) {
+	case 0:
+		return r.customer.SQL
+	case 1:
+		return r.path[0].SQL
+	}
+	sql := r.path[0].table.SQL + "." + r.path[0].SQL
+	for i, c := range r.path[1:] {
+		sql = fmt.Sprintf("(SELECT %s FROM %s WHERE %s = %s)", c.SQL, c.table.SQL, r.path[i].refers.SQL, sql)
+	}
+	return sql
+}
+
+// viewSQL returns a query with one row for each tenant. Django stores an empty text for no customer.
+func (r route) viewSQL() string {
+	const view = "SELECT t.%s AS tenant_key,\n       %s AS customer\n  FROM %s t"
+	key := r.key()
+	if r.link == nil {
+		return fmt.Sprintf(view, key.SQL, "nullif(t."+r.customer.SQL+", '')", key.table.SQL)
+	}
+	payers := r.customer.table
+	var where string
+	switch {
+	case r.owners != "":
+		where = "c.owner_type = " + literal(r.owners) + " AND c.owner_id = t." + key.SQL
+	case r.link.table == payers:
+		where = "c." + r.link.SQL + " = t." + r.link.refers.SQL
+	default:
+		where = "c." + r.link.refers.SQL + " = t." + r.link.SQL
+	}
+	where += " AND c." + r.customer.SQL + " <> ''"
+	if r.owners != "" && payers.column("processor") != nil { // the gem Pay also has customers of other providers
+		where += " AND c.processor = 'stripe'"
+	}
+	if removed := payers.find("timestamp", removedName); removed != nil {
+		where += " AND c." + removed.SQL + " IS NULL"
+	}
+	if r.link.table == payers && !r.link.Unique {
+		latest := cmp.Or(payers.find("timestamp", latestName), payers.key(), r.customer)
+		where += "\n         ORDER BY c." + latest.SQL + " DESC NULLS LAST, 1 LIMIT 1"
+	}
+	customer := fmt.Sprintf("(SELECT c.%s FROM %s c\n         WHERE %s)", r.customer.SQL, payers.SQL, where)
+	return fmt.Sprintf(view, key.SQL, customer, key.table.SQL)
+}

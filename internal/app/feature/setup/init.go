@@ -1,0 +1,170 @@
+package setup
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/action"
+)
+
+func initCommand() *kit.Command {
+	var given answers
+	var meters []string
+	var apply bool
+	c := &kit.Command{
+		Use:   "init",
+		Short: "Set weir up for the tables that your application has",
+		Long: `Find your table of usage, its meters and your customers, and set weir up for them. The command
+shows its guesses, the settings and the SQL. It changes nothing until you agree, or add --apply.
+A flag replaces each guess.
+
+It then writes weir.yaml, creates a view that says who pays, and runs weir migrate up, weir usage
+attach and weir usage meters. Run it as the role that owns your tables.
+
+Running it again changes nothing. To add a meter, repeat the command that weir.yaml quotes with one
+more --meter, and restart the relays.`,
+		Example: `  weir init
+  weir init --table requests --meter 'tokens=input_tokens + output_tokens' --old-job no --apply`,
+		On: kit.NoDatabase,
+		Check: func(*kit.App) error {
+			for _, m := range meters {
+				name, sql, _ := strings.Cut(m, "=")
+				given.Meters = append(given.Meters, meter{Name: name, Value: cmp.Or(sql, name)})
+			}
+			return given.check()
+		},
+		Run: func(ctx context.Context, a *kit.App) error { return run(ctx, a, given, apply) },
+	}
+	c.StringVar(&given.Table, "table", "", "`table` that gets a row for each use")
+	c.StringArrayVar(&meters, "meter", nil, "`name=SQL` of a meter and its value, or a column's name for both; repeatable")
+	c.StringVar(&given.Aggregate, "aggregate", "", "`what` the meters bill: sum, or for levels such as seats max or last")
+	c.StringVar(&given.Tenant, "tenant", "", "`column` that leads to a row's tenant, or the tenant's SQL")
+	c.StringVar(&given.Customer, "customer", "", "`table.column` with the provider's id of each customer")
+	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
+	c.StringVar(&given.At, "at", "", "`column` or SQL of a row's time")
+	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a timestamp that has none, such as America/Los_Angeles")
+	c.StringVar(&given.Where, "where", "", "count only the rows that meet this `condition`")
+	c.StringVar(&given.Final, "final", "", "count a row when this `condition` first holds, if rows are completed later")
+	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
+	c.StringVar(&given.WriteOff, "write-off-up-to", "",
+		"`quantity` to waive if no invoice can take it (default: that of 10 to 100 typical rows)")
+	c.StringVar(&given.OldJob, "old-job", "",
+		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
+	c.BoolVar(&apply, "apply", false, "do it without asking; needs --old-job")
+	return c
+}
+
+var quantity = regexp.MustCompile(`^(\d+(\.\d+)?)?$`)
+
+func (a answers) check() error {
+	switch {
+	case !slices.Contains([]string{"", "yes", "no"}, a.OldJob):
+		return action.Inputf("--old-job: write yes or no")
+	case !slices.Contains([]string{"", "sum", "max", "last"}, a.Aggregate):
+		return action.Inputf("--aggregate: write sum, max or last")
+	case !quantity.MatchString(a.WriteOff):
+		return action.Inputf("--write-off-up-to: write a quantity, such as 1000")
+	case a.View != "" && a.Customer != "":
+		return action.Inputf("--customer and --customers-from both say who pays: keep one of them")
+	}
+	return nil
+}
+
+func run(ctx context.Context, a *kit.App, given answers, apply bool) error {
+	s, err := inspect(ctx, a)
+	if err != nil {
+		return err
+	}
+	if s.attached && s.configured() && len(given.Meters) == 0 && given.Table == "" {
+		return s.stay(given)
+	}
+	ask := questions(a)
+	if given.OldJob == "" && ask != nil {
+		given.OldJob = ask(ctx, "Does a job report your usage to "+s.provider+" today?")
+	}
+	if given.OldJob == "" && apply {
+		return action.Inputf("if a job reports this usage today, both would bill it: add --old-job yes or --old-job no")
+	}
+	p, err := s.plan(ctx, given)
+	if err != nil {
+		return err
+	}
+	w := a.Stdout
+	if a.JSON {
+		w = kit.Text{Writer: io.Discard}
+		defer a.Result(p)
+	}
+	s.show(w, p)
+	if !apply && (ask == nil || p.OldJob == "" || ask(ctx, "Apply this?") != "yes") {
+		if p.OldJob == "" {
+			w.Say("If a job reports this usage today, write --old-job yes below, or both would bill it.")
+		}
+		w.Say("Nothing was changed. Correct any wrong guess in this command, and run it:\n  %s", p.command()+a.Globals())
+		return nil
+	}
+	return s.apply(ctx, w, p)
+}
+
+// questions returns a function that asks until it gets yes or no, and returns "" if the person gives up. It returns nil
+// if there is nobody to ask.
+func questions(a *kit.App) func(context.Context, string) string {
+	keyboard, ok := a.Stdin.(*os.File)
+	if !ok || !kit.IsTerminal(keyboard) || !a.Terminal || a.JSON {
+		return nil
+	}
+	lines := bufio.NewScanner(keyboard)
+	return func(ctx context.Context, question string) string {
+		for {
+			fmt.Fprint(a.Screen, question, " [yes/no] ")
+			read := make(chan bool, 1)
+			crash.Go(func() { read <- lines.Scan() })
+			select {
+			case <-ctx.Done():
+				return ""
+			case ok := <-read:
+				if !ok {
+					return ""
+				}
+			}
+			switch strings.ToLower(strings.TrimSpace(lines.Text())) {
+			case "y", "yes":
+				return "yes"
+			case "n", "no":
+				return "no"
+			}
+		}
+	}
+}
+
+// show prints a proposal. The guesses come last, where they stay on the screen.
+func (s *site) show(w kit.Text, p *proposal) {
+	fmt.Fprintf(w, "-- The SQL, besides weir's own schema:\n%s\n", p.SQL)
+	if p.Settings != s.text {
+		fmt.Fprintf(w, "# %s:\n%s\n", s.file, s.settings.Redact(p.Settings))
+	}
+	rows := "each new row of " + p.Table
+	if p.Since != "" {
+		rows = "each row of " + p.Table + " since " + p.Since
+	}
+	t := w.Table()
+	t.Row("Usage", strings.Join(append([]string{rows}, flags("where", p.Where, "once", p.Final)...), " "))
+	for _, m := range p.Meters {
+		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.aggregate(m), m.Value))
+	}
+	t.Row("Time", strings.Join(append([]string{p.At}, flags("in", p.TimeZone)...), " "))
+	t.Row("Tenant", p.tenantSQL)
+	t.Row("Customer", cmp.Or(p.Customer, p.View))
+	for _, note := range p.Notes {
+		t.Row("Note", note)
+	}
+	t.PrintBetween("", "\n")
+}

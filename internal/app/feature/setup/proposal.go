@@ -1,0 +1,252 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
+)
+
+// answers are the flags of weir init. A proposal fills in those that are empty.
+type answers struct {
+	Table     string  `json:"table"`
+	Meters    []meter `json:"meters"`
+	Aggregate string  `json:"aggregate,omitempty"`
+	Tenant    string  `json:"tenant"`
+	Customer  string  `json:"customer,omitempty"`
+	View      string  `json:"customers_from,omitempty"`
+	At        string  `json:"at"`
+	TimeZone  string  `json:"time_zone,omitempty"`
+	Where     string  `json:"where,omitempty"`
+	Final     string  `json:"final,omitempty"`
+	Since     string  `json:"since,omitempty"`
+	WriteOff  string  `json:"write_off_up_to,omitempty"`
+	OldJob    string  `json:"old_job"`
+}
+
+// proposal is what weir init would do, or has done.
+type proposal struct {
+	answers
+	Notes    []string `json:"notes"` // what a person should check
+	Settings string   `json:"settings"`
+	SQL      string   `json:"sql"`
+	Applied  bool     `json:"applied"`
+
+	table     *table
+	tenantSQL string
+	viewSQL   string // the query of ownView; "" if it isn't needed
+}
+
+// ownView is the view of customers that weir init creates.
+const ownView = "public.weir_customers"
+
+func (p *proposal) note(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+// propose completes the answers. existing are the provider's meters.
+func propose(ctx context.Context, c catalog, given answers, existing []string) (*proposal, error) {
+	p := &proposal{answers: given}
+	customers := c.customerColumns(ctx)
+	if p.Customer != "" {
+		dot := strings.LastIndex(p.Customer, ".")
+		named := c.table(p.Customer[:max(dot, 0)]).column(p.Customer[dot+1:])
+		if named == nil {
+			return nil, action.Inputf("--customer names no column: write TABLE.COLUMN")
+		}
+		customers = map[*column]int{named: 100}
+	}
+	if err := p.findTable(ctx, c, customers); err != nil {
+		return nil, err
+	}
+	return p, errors.Join(p.findTenant(ctx, c, customers), p.findMeters(ctx, c, existing), p.findTime(c))
+}
+
+func (p *proposal) findTable(ctx context.Context, c catalog, customers map[*column]int) error {
+	if p.Table != "" {
+		if p.table = c.table(p.Table); p.table == nil {
+			return fmt.Errorf("there is no table %s: check --table and the database's URL", p.Table)
+		}
+		p.Table = unquoted(p.table.SQL)
+		return nil
+	}
+	var likely []string
+	scores := map[string]float64{}
+	for _, t := range c.tables {
+		if t.usageScore(route{}) >= 1 {
+			likely = append(likely, unquoted(t.SQL))
+			scores[unquoted(t.SQL)] = t.usageScore(c.route(ctx, t.Columns, customers))
+		}
+	}
+	if len(likely) == 0 {
+		return errors.New("no table seems to have a row for each use: name one with --table, " +
+			"or record usage in weir's own table, as docs/guide/3-recording.md shows")
+	}
+	slices.SortStableFunc(likely, func(a, b string) int { return cmp.Compare(scores[b], scores[a]) })
+	p.Table = likely[0]
+	p.table = c.table(p.Table)
+	if len(likely) > 1 {
+		p.note("Usage may also be in %s: choose with --table.", strings.Join(likely[1:min(len(likely), 5)], ", "))
+	}
+	return nil
+}
+
+func (p *proposal) findTenant(ctx context.Context, c catalog, customers map[*column]int) error {
+	from := p.table.Columns
+	named := p.table.column(p.Tenant)
+	if named != nil {
+		from = []*column{named}
+	}
+	r := c.route(ctx, from, customers)
+	// A tenant that no foreign key explains is taken to be the key of the customers' table.
+	explained := r.customer != nil && (p.Tenant == "" || named != nil)
+	if !explained && p.Tenant != "" && p.Customer != "" {
+		for customer := range customers {
+			if key := customer.table.key(); key != nil {
+				p.viewSQL = route{path: []*column{{refers: key}}, customer: customer}.viewSQL()
+			}
+		}
+	}
+	switch {
+	case p.View != "" && p.Tenant == "":
+		return action.Inputf("--customers-from needs --tenant: the SQL that gives a row's tenant_key in that view")
+	case p.View != "" || p.viewSQL != "":
+		p.tenantSQL = p.Tenant
+	case !explained:
+		return fmt.Errorf("no column says who pays for a row of %s: name its tenant with --tenant COLUMN, and "+
+			"the provider's id of that tenant with --customer TABLE.COLUMN or --customers-from VIEW", p.Table)
+	default:
+		start := append(slices.Clip(r.path), r.customer)[0]
+		p.Tenant = start.Name
+		p.Customer = r.flag()
+		p.tenantSQL = r.tenantSQL()
+		if len(r.path) > 0 {
+			p.viewSQL = r.viewSQL()
+		}
+		if start.Nullable && p.Where == "" {
+			p.note("weir reports a new row whose %s is NULL. If such rows are free, add --where %s.",
+				start.Name, sanitize.Argument(start.SQL+" IS NOT NULL"))
+		}
+	}
+	return nil
+}
+
+func (p *proposal) findMeters(ctx context.Context, c catalog, existing []string) error {
+	if p.table.keepsTotals() {
+		p.note("%s seems to keep running totals, but weir counts a row once. If so, name another --table, "+
+			"or record usage as docs/guide/3-recording.md shows.", p.Table)
+	}
+	if billable := p.table.find("boolean", billableName); billable != nil {
+		p.Where = cmp.Or(p.Where, billable.SQL)
+	}
+	if outcome := p.table.find("", outcomeName); outcome != nil && p.Where == "" {
+		p.note("Rows count whatever their %s is. To leave some out, use --where, or --final if it is set later.", outcome.Name)
+	}
+	for i, m := range p.Meters {
+		if col := p.table.column(m.Value); col != nil {
+			p.Meters[i].Value = col.SQL
+		}
+	}
+	if len(p.Meters) > 0 {
+		return nil
+	}
+	var kind *column
+	p.Meters, kind = c.meters(ctx, p.table, existing)
+	if len(p.Meters) == 0 {
+		return fmt.Errorf(`the column %s says what a row measures: give each meter as `+
+			`--meter "NAME=CASE %s WHEN 'KIND' THEN %s END"`, kind.Name, kind.SQL, p.table.quantities()[0].SQL)
+	}
+	if kind != nil {
+		p.note("Rows with any other %s aren't billed until you add a meter for them.", kind.Name)
+	}
+	var unused []string
+	for _, col := range p.table.numbers(anyName) {
+		used := slices.ContainsFunc(p.Meters, func(m meter) bool { return strings.Contains(m.Value, col.SQL) })
+		if !used && !outcomeName.MatchString(words(col.Name)) {
+			unused = append(unused, col.Name)
+		}
+	}
+	if len(unused) > 0 {
+		p.note("No meter bills %s. To choose the meters, give --meter for each.", strings.Join(unused, ", "))
+	}
+	return nil
+}
+
+// frameworks are known by the table in which they keep their state.
+var frameworks = []struct {
+	name, table string
+	utc         bool // it writes timestamps in UTC, whatever the server's zone is
+}{
+	{name: "Rails", table: "ar_internal_metadata", utc: true},
+	{name: "Prisma", table: "_prisma_migrations", utc: true},
+	{name: "Alembic", table: "alembic_version"},
+}
+
+func (p *proposal) findTime(c catalog) error {
+	at := p.table.column(p.At)
+	if p.At == "" {
+		if at = p.table.time(); at == nil {
+			return fmt.Errorf("%s has no timestamp: give the SQL of a row's time with --at", p.Table)
+		}
+		p.At = at.Name
+	}
+	if at != nil && at.Nullable && endName.MatchString(words(at.Name)) {
+		p.Final = cmp.Or(p.Final, at.SQL+" IS NOT NULL")
+	}
+	zoneless := at != nil && at.Kind == "timestamp"
+	for _, f := range frameworks {
+		if c.table(f.table) == nil {
+			continue
+		}
+		p.note("Tell %s about the new column weir_xact before your next migration: docs/tables.md#%s shows how.",
+			f.name, strings.ToLower(f.name))
+		if f.utc && zoneless {
+			p.TimeZone = cmp.Or(p.TimeZone, "UTC")
+		}
+	}
+	if zoneless && p.TimeZone == "" {
+		p.note("%s has no zone, and is read as UTC. --time-zone names another.", at.Name)
+	}
+	return nil
+}
+
+// flags returns those of the pairs of a flag and its value that have a value.
+func flags(pairs ...string) (args []string) {
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			args = append(args, pair...)
+		}
+	}
+	return args
+}
+
+// rowFlags returns the flags that weir init shares with weir usage attach.
+func (a answers) rowFlags() (args []string) {
+	for _, m := range a.Meters {
+		args = append(args, "--meter", strings.TrimSuffix(m.Name+"="+m.Value, "="+m.Name))
+	}
+	return append(args, flags("--where", a.Where, "--final", a.Final, "--time-zone", a.TimeZone, "--since", a.Since)...)
+}
+
+// pairs returns each answer as it stands on a command line.
+func (a answers) pairs() (pairs []string) {
+	args := slices.Concat(
+		flags("--table", a.Table, "--tenant", a.Tenant, "--customer", a.Customer, "--customers-from", a.View),
+		flags("--at", a.At), a.rowFlags(),
+		flags("--aggregate", a.Aggregate, "--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
+	for pair := range slices.Chunk(args, 2) {
+		pairs = append(pairs, pair[0]+" "+sanitize.Argument(sanitize.Line(strings.ReplaceAll(pair[1], "\n", " "))))
+	}
+	return pairs
+}
+
+// command returns the command line that gives all the answers.
+func (a answers) command() string {
+	a.OldJob = cmp.Or(a.OldJob, "no")
+	return "weir init " + strings.Join(a.pairs(), " ") + " --apply"
+}

@@ -1,0 +1,119 @@
+package setup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// settings returns the text of the configuration file, with what it lacks for the proposal. It changes no setting.
+func (p *proposal) settings(ctx context.Context, c catalog, now *config.Config, old, lane string) (string, error) {
+	var file yaml.Node
+	if err := yaml.Unmarshal([]byte(old), &file); err != nil {
+		return "", fmt.Errorf("%s: %w", now.File(), err)
+	}
+	var out bytes.Buffer
+	if len(file.Content) == 0 { // it has comments at most
+		out.WriteString(strings.TrimLeft(old+"\n", "\n"))
+		file = yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{}}}
+	}
+	usage := entry(file.Content[0], "usage", "")
+	if len(now.Usage.Meters) == 0 {
+		if view := p.customersView(); view != "" {
+			set(usage, "customers_from", view, "who pays; a tenant without a customer is free")
+		}
+		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
+	}
+	meters := entry(usage, "meters", "")
+	added := 0
+	for _, m := range p.Meters {
+		if _, exists := now.Usage.Meters[m.Name]; exists {
+			continue
+		}
+		var above string
+		if added++; added == 1 {
+			above = "To set up another database for these meters, run:\n" + p.command()
+		}
+		own := entry(meters, m.Name, above)
+		p.describe(own, m, lane, cmp.Or(p.WriteOff, c.smallQuantity(ctx, p.table, m)))
+		for _, node := range own.Content {
+			if added > 1 { // the first meter explains them
+				node.LineComment = ""
+			}
+		}
+	}
+	if added == 0 {
+		return old, nil
+	}
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	err := cmp.Or(encoder.Encode(&file), encoder.Close())
+	return out.String(), err
+}
+
+// customersView returns the view that says who pays, or "" if the rows name their customers.
+func (p *proposal) customersView() string {
+	if p.viewSQL != "" {
+		return ownView
+	}
+	return p.View
+}
+
+// describe gives a new meter the settings with which an ordinary day needs nobody.
+func (p *proposal) describe(own *yaml.Node, m meter, lane, small string) {
+	if lane != count.DefaultMeter().Lane {
+		set(own, "lane", lane, "")
+	}
+	if p.OldJob == "yes" {
+		set(own, "shadow", "true", "count and compare, but send nothing until weir usage cutover")
+	}
+	aggregate := p.aggregate(m)
+	if aggregate != "sum" {
+		set(own, "aggregate", aggregate, "")
+		set(own, "repeat", "true", "bill the level in a period without a new row too")
+		small = cmp.Or(p.WriteOff, "0")
+	}
+	if aggregate != "max" {
+		set(own, "every", "5m", "send this often, so that a cancellation misses little")
+	}
+	set(own, "carry_forward", "true", "bill usage that missed its invoice on the next one")
+	set(own, "write_off_up_to", small, "if there is no next one, waive up to this quantity; more needs you")
+}
+
+func (p *proposal) aggregate(m meter) string {
+	if strings.HasSuffix(m.Name, "seats") {
+		return cmp.Or(p.Aggregate, "max")
+	}
+	return cmp.Or(p.Aggregate, "sum")
+}
+
+// entry returns the value of a key in a mapping. A missing key is added, with a comment above it.
+func entry(mapping *yaml.Node, key, comment string) *yaml.Node {
+	mapping.Kind = yaml.MappingNode
+	mapping.Tag = ""
+	mapping.Style = 0
+	for i := 0; i < len(mapping.Content); i += 2 {
+		if mapping.Content[i].Value == key {
+			return mapping.Content[i+1]
+		}
+	}
+	name := &yaml.Node{HeadComment: comment}
+	name.SetString(key)
+	value := &yaml.Node{}
+	mapping.Content = append(mapping.Content, name, value)
+	return value
+}
+
+// set adds a setting, unless it is there.
+func set(mapping *yaml.Node, key, value, comment string) {
+	if node := entry(mapping, key, ""); node.IsZero() {
+		*node = yaml.Node{Kind: yaml.ScalarNode, Value: value, LineComment: comment}
+	}
+}

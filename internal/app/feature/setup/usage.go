@@ -1,0 +1,169 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// These match the names of tables and columns, as words returns them.
+var (
+	usageTable = regexp.MustCompile(`usage|meter|consumption`)
+	eventTable = regexp.MustCompile(`(request|event|call|log|message|generation|completion|run|job|build|render|` +
+		`email|deliver(y|ie)|quer(y|ie)|execution|invocation|view|scan|transcription|conversion|record)s?$`)
+	otherTable = regexp.MustCompile(`^(django|auth|djstripe|stripe|pay|active_storage|action_text|solid|good|delayed)_|` +
+		`migration|audit|webhook|session|invoice|payment|subscription|plan|price|limit|quota|balance`)
+
+	quantityName = regexp.MustCompile(`(^|_)(tokens|token_count|bytes|[kmg]b|seconds|secs|minutes|hours|credits|` +
+		`quantity|qty|units|characters|chars|words|pages|segments|images|requests|calls|seats)(_|$)`)
+	maybeQuantity = regexp.MustCompile(`(^|_)(amount|value|count|usage|cost|(compute|billed|billable|cpu|gpu)_\w+)(_|$)`)
+	noQuantity    = regexp.MustCompile(`_id$|(^|_)(max|min|limit|quota|per|price|latency|retry|retries|attempts?|` +
+		`errors?|remaining|balance|included|timeout|response_time)(_|$)`)
+	unnamedQuantity = regexp.MustCompile(`^(quantity|qty|amount|value|count|units|usage)$`)
+	meterName       = regexp.MustCompile(`^((meter|metric|feature|event|usage|resource)(_name|_type|_key)?|kind|type)$`)
+
+	endName      = regexp.MustCompile(`^(ended|finished|completed)(_at|_on)?$|^end_time$`)
+	eventTime    = regexp.MustCompile(`^(occurred|happened|used|recorded|requested|event)_|^(timestamp|time|ts|at)$`)
+	creationTime = regexp.MustCompile(`creat|insert|start|sent`)
+	anyName      = regexp.MustCompile(``)
+	totalsName   = regexp.MustCompile(`hourly|daily|monthly|summar|counter|rollup|aggregat|cumulat|stats$`)
+	periodName   = regexp.MustCompile(`^(date|day|month|(billing_)?period(_start)?)$`)
+	updateName   = regexp.MustCompile(`updated|modified`)
+	billableName = regexp.MustCompile(`^(is_)?billable$`)
+	outcomeName  = regexp.MustCompile(`status|^state$|succe|error|failed|(^|_)test`)
+)
+
+// usageScore says how much a table looks like one with a row for each use. Below 1, it doesn't.
+func (t *table) usageScore(r route) (score float64) {
+	name := words(t.Name)
+	if t.time() == nil || groupName.MatchString(name) || personName.MatchString(name) {
+		return 0
+	}
+	if usageTable.MatchString(name) {
+		score += 5
+	} else if eventTable.MatchString(name) {
+		score += 2
+	}
+	if len(t.numbers(quantityName)) > 0 {
+		score += 4
+	} else if len(t.numbers(maybeQuantity)) > 0 {
+		score++
+	}
+	if otherTable.MatchString(name) || t.keepsTotals() {
+		score -= 6
+	}
+	if score > 0 && r.customer != nil {
+		score += 4
+	}
+	return score + math.Log10(1+t.Rows)/10
+}
+
+// keepsTotals reports whether the application seems to add to a table's rows, where weir needs new ones.
+func (t *table) keepsTotals() bool {
+	return totalsName.MatchString(words(t.Name)) || t.find("", periodName) != nil && t.find("timestamp", updateName) != nil
+}
+
+// time returns the column that says when a row's usage happened, or nil.
+func (t *table) time() *column {
+	return t.find("timestamp", endName, eventTime, creationTime, anyName)
+}
+
+func (t *table) numbers(name *regexp.Regexp) []*column {
+	return slices.DeleteFunc(t.matching("number", name), func(c *column) bool {
+		return c.Primary || c.refers != nil || c.Name == "id" || noQuantity.MatchString(words(c.Name))
+	})
+}
+
+// quantities returns the columns that are likely to be billed. A total is left out beside its parts.
+func (t *table) quantities() []*column {
+	found := t.numbers(quantityName)
+	if len(found) == 0 {
+		found = t.numbers(maybeQuantity)
+	}
+	return slices.DeleteFunc(slices.Clone(found), func(c *column) bool {
+		unit := strings.TrimSuffix(strings.TrimPrefix(words(c.Name), "total_"), "_total")
+		parts := 0
+		for _, other := range found {
+			if other != c && strings.Contains(words(other.Name), unit) {
+				parts++
+			}
+		}
+		return parts > 1
+	})
+}
+
+// meter is a meter's name, and the SQL of its value.
+type meter struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+}
+
+const maxKinds = 20
+
+// meters guesses a table's meters, and prefers those that the provider has. It also returns the column that says which
+// of them a row has, or nil.
+func (c catalog) meters(ctx context.Context, t *table, existing []string) (found []meter, kind *column) {
+	rows := meter{Name: words(t.Name), Value: "1"}
+	if _, model, ok := strings.Cut(rows.Name, "_"); ok && c.table("django_migrations") != nil {
+		rows.Name = model
+	}
+	for _, col := range t.quantities() {
+		found = append(found, meter{Name: words(col.Name), Value: col.SQL})
+	}
+	switch {
+	case len(found) == 0:
+		found = []meter{rows}
+	case len(found) == 1 && unnamedQuantity.MatchString(found[0].Name):
+		found[0].Name = rows.Name
+		if kind = t.find("text", meterName); kind != nil {
+			return c.metersOfKinds(ctx, kind, found[0].Value), kind
+		}
+	}
+	candidates := append(slices.Clone(found), rows)
+	for _, col := range t.numbers(anyName) {
+		candidates = append(candidates, meter{Name: words(col.Name), Value: col.SQL})
+	}
+	var known []meter
+	for _, name := range existing {
+		if i := slices.IndexFunc(candidates, func(m meter) bool { return m.Name == words(name) }); i >= 0 {
+			known = append(known, meter{Name: name, Value: candidates[i].Value})
+		}
+	}
+	if len(known) > 0 {
+		return known, nil
+	}
+	return found, nil
+}
+
+// metersOfKinds returns a meter for each value of a column, or none if there are too many.
+func (c catalog) metersOfKinds(ctx context.Context, kind *column, value string) (found []meter) {
+	kinds := c.sample(ctx, kind.table, "unnest(enum_range("+kind.SQL+"))")
+	if len(kinds) == 0 {
+		kinds = c.sample(ctx, kind.table, kind.SQL)
+	}
+	if len(kinds) > maxKinds {
+		return nil
+	}
+	for _, k := range kinds {
+		sql := "CASE " + kind.SQL + " WHEN " + literal(k) + " THEN " + value + " END"
+		found = append(found, meter{Name: words(k), Value: sql})
+	}
+	return found
+}
+
+// smallQuantity returns what 10 to 100 typical rows of a meter add up to, as a power of ten.
+func (c catalog) smallQuantity(ctx context.Context, t *table, m meter) string {
+	var values []float64
+	for _, text := range c.sample(ctx, t, m.Value) {
+		if v, err := strconv.ParseFloat(text, 64); err == nil && v > 0 && !math.IsInf(v, 0) {
+			values = append(values, v)
+		}
+	}
+	slices.Sort(values)
+	typical := cmp.Or(append(values[len(values)/2:], 1)...)
+	return strconv.FormatFloat(math.Pow10(2+int(math.Floor(math.Log10(typical)))), 'f', -1, 64)
+}
