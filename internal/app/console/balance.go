@@ -50,7 +50,7 @@ func (c *Console) balance(m monitor.Meter) balance {
 		BC: newGap(b.B, b.C,
 			gapReason{b.Open.Neg(), "in open windows", ""},
 			gapReason{b.Held.Neg(), "held", "#held"},
-			gapReason{b.Unbilled.Neg(), "in shadow mode, too small to bill, or billed with another window", ""},
+			gapReason{b.Unbilled.Neg(), "free, in shadow mode, too small to bill, or billed with another window", ""},
 			gapReason{b.Corrected, "corrected after a failover", ""}),
 		CD: newGap(b.C, b.D,
 			gapReason{b.Sending.Neg(), "on their way", ""},
