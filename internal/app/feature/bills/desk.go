@@ -3,10 +3,12 @@ package bills
 import (
 	"context"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/invoice"
 )
@@ -23,8 +25,9 @@ func desk() kit.Desk {
 }
 
 func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
-	lines, err := lateUsage(ctx, db.First(), invoice.Filter{Limit: kit.MostCases})
-	for _, l := range lines {
+	lines, err := lateUsage(ctx, db.First(), invoice.Filter{Limit: monitor.Most})
+	lines = slices.DeleteFunc(lines, func(l LateLine) bool { return l.Settling })
+	for _, l := range lines[:min(len(lines), kit.MostCases)] {
 		var causes []string
 		for _, c := range l.Causes {
 			causes = append(causes, causeText(c))
