@@ -15,6 +15,9 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
+// Desks are the features' parts of the queue.
+type Desks = []kit.Desk
+
 // deskPart is a feature's part of the queue.
 type deskPart struct {
 	kit.Desk

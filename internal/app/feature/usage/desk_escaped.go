@@ -12,9 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -30,49 +28,10 @@ func escapedDesk() kit.Desk {
 	}
 }
 
-// escapes are the notes of one kind in one source.
-type escapes struct {
-	Source, What string
-	IDs          []int64
-	Shares       []escapedShare // the largest first
-}
-
-// escapedShare is what billing them adds for one tenant.
-type escapedShare struct {
-	Tenant, Meter string
-	Amount        string // "" if it isn't a sum or a count, or a row has no tenant or value
-}
-
-const escapesSQL = `
-SELECT source, what, ids,
-       (SELECT json_agg(json_build_object('tenant', tenant_key, 'meter', meter, 'amount', trim_scale(amount)::text)
-                        ORDER BY abs(amount) DESC NULLS LAST, tenant_key, meter)
-          FROM (SELECT tenant_key, meter, CASE WHEN count(amount) = count(*) THEN sum(amount) END AS amount
-                  FROM weir.escaped_usage('source_' || source, ids)
-                 GROUP BY 1, 2) s)
-  FROM weir.cursors c, unnest('{changed,copied,deleted}'::text[]) k (what), LATERAL (
-       SELECT ARRAY(SELECT e.id
-                      FROM weir.escaped_rows e
-                     WHERE e.view = 'source_' || c.source AND e.what = k.what
-                       AND (e.certain OR (e.what = 'deleted') <> pg_visible_in_snapshot(e.mark, c.snapshot))
-                     ORDER BY e.id
-                     LIMIT $1) AS ids
-       OFFSET 0) notes
- WHERE ids <> '{}'
- ORDER BY source, what`
-
-func readEscapes(ctx context.Context, db *admin.Database) ([]escapes, error) {
-	return fetch.Structs[escapes](ctx, db, "read escaped rows", escapesSQL, monitor.Most)
-}
-
-func (e escapes) words() string {
-	return fmt.Sprintf("%s of source %s", units.Plural(len(e.IDs), e.What+" row"), e.Source)
-}
-
 func escapedCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
-	found, err := readEscapes(ctx, db)
+	found, err := unbilled.ReadEscapes(ctx, db)
 	for _, e := range found {
-		c := kit.Case{Why: e.words()}
+		c := kit.Case{Why: e.Words()}
 		flags := url.Values{"source": {e.Source}, "what": {e.What}}
 		if len(e.Shares) > 0 {
 			c.Subject = health.Subject{Tenant: e.Shares[0].Tenant, Meter: e.Shares[0].Meter}
@@ -81,7 +40,7 @@ func escapedCases(ctx context.Context, db *admin.Database) (all []kit.Case, err 
 		if len(e.Shares) > 1 {
 			c.Why += fmt.Sprintf("; this is the largest of %d amounts", len(e.Shares))
 		}
-		if c.Amount != "" && !slices.ContainsFunc(e.Shares, func(s escapedShare) bool { return s.Amount == "" }) {
+		if c.Amount != "" && !slices.ContainsFunc(e.Shares, func(s unbilled.Share) bool { return s.Amount == "" }) {
 			c.Choices = append(c.Choices, kit.Choice{Command: "bill escaped rows", Flags: flags})
 		}
 		c.Choices = append(c.Choices, kit.Choice{Command: "dismiss escaped rows", Flags: flags})
@@ -109,22 +68,21 @@ func escapedCommand(bill bool, done string) *kit.Command {
 	source := c.String("source", "", "")
 	what := c.String("what", "", "")
 	c.Run = func(ctx context.Context, a *kit.App) error {
-		found, err := readEscapes(ctx, a.DB)
-		i := slices.IndexFunc(found, func(e escapes) bool { return e.Source == *source && e.What == *what })
+		found, err := unbilled.ReadEscapes(ctx, a.DB)
+		i := slices.IndexFunc(found, func(e unbilled.Escapes) bool { return e.Source == *source && e.What == *what })
 		if i < 0 {
 			return cmp.Or(err, errors.New("no such rows are left"))
 		}
 		e := found[i]
-		err = a.Action.Try(ctx, a.DB, e.words(), func(tx pgx.Tx) error {
+		err = a.Action.Try(ctx, a.DB, e.Words(), func(tx pgx.Tx) error {
 			a.Action.Show(e)
-			_, err := tx.Exec(ctx, `SELECT weir.settle_escaped('source_' || $1, $2, $3)`, e.Source, e.IDs, bill)
-			return err
+			return e.Settle(ctx, tx, bill)
 		})
 		if err != nil {
 			return err
 		}
 		w := a.Result(e)
-		w.Say("%s:", e.words())
+		w.Say("%s:", e.Words())
 		t := w.Table("TENANT", "METER", "DIFFERENCE")
 		for _, s := range e.Shares {
 			t.Row(cmp.Or(s.Tenant, "none"), s.Meter, cmp.Or(s.Amount, "unknown"))
