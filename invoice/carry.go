@@ -140,6 +140,8 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, unattended
 		return leave(toPerson, "another copy of the database may have carried the usage")
 	case s.facts.Line.NoCarry != "" && s.ReplacedBy == "":
 		return refuse(s.facts.Line.NoCarry)
+	case rival && s.Invoice == "":
+		return leave(toPerson, "another line bills the same meter in this period")
 	case rival && s.ReplacedBy == "":
 		return refuse("another line bills the same meter in this period")
 	case s.facts.Divided:

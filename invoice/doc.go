@@ -84,7 +84,7 @@
 //     thousands;
 //   - for an invoice that is void or has credit notes, which weir reads again first;
 //   - if another line bills the same meter in that period, or the usage's feature is mapped to another meter;
-//   - of a "max" or "unique" meter, if the provider has dropped it: another line may bill the same seats or keys;
+//   - of a "max" or "unique" meter, if it was dropped and has started again: another line may bill the same;
 //   - if the meter may have had no price at the time. Stripe's events tell, if a relay reads them within 30 days;
 //   - if no subscription would bill it now, or within three minutes of a period's bound.
 //

@@ -17,26 +17,34 @@ import (
 const peakOnce = "a maximum or a number of unique keys is billed once for each period, and another line may have the same"
 
 // peaksSQL returns the numbers of those items of windows whose meters had such an aggregate at some time between $2 and $3.
-// A subject_ref begins with the window's source, meter and start.
+// A subject_ref begins with the window's source, meter and start. It leaves out a peak that didn't start again, since
+// its tenant has an edge of the kind price in the minute $5: no other line has that.
 const peaksSQL = `
 SELECT DISTINCT w.n
-  FROM unnest($1::text[], $2::timestamptz[], $3::timestamptz[]) WITH ORDINALITY w (ref, begins, ends, n)
+  FROM unnest($1::text[], $2::timestamptz[], $3::timestamptz[], $4::text[], $5::timestamptz[])
+       WITH ORDINALITY w (ref, begins, ends, tenant, resumes, n)
   JOIN (SELECT meter, aggregate, tstzrange(valid_from, lead(valid_from) OVER (PARTITION BY meter ORDER BY valid_from)) AS valid
           FROM weir.meters) m ON starts_with(substr(w.ref, strpos(w.ref, '/') + 1), m.meter || '/2')
- WHERE m.aggregate IN ('max', 'unique') AND m.valid && tstzrange(w.begins, w.ends)`
+ WHERE m.aggregate IN ('max', 'unique') AND m.valid && tstzrange(w.begins, w.ends)
+   AND (SELECT bool_and(e.kind = 'price') AND max(e.at) >= w.resumes
+          FROM weir.edges e
+         WHERE e.tenant_key = w.tenant AND (m.meter = ANY (e.meters)) IS NOT FALSE
+           AND e.at >= w.begins + interval '1 minute' AND e.at < w.resumes + interval '1 minute') IS NOT TRUE`
 
 // notePeaks sets facts.Peak in the results that differ, and excuses the gaps whose peak a line has billed.
 func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 	err := c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		var asked []*Result
-		var refs []string
-		var starts, ends []time.Time
+		var refs, tenants []string
+		var starts, ends, resumes []time.Time
 		for i := range results {
 			if r := &results[i]; r.window != nil && r.window.Database == d.Label && r.Status == Differs {
 				asked = append(asked, r)
 				refs = append(refs, r.window.SubjectRef)
 				starts = append(starts, r.Start)
 				ends = append(ends, r.End)
+				tenants = append(tenants, r.window.TenantKey)
+				resumes = append(resumes, r.resumes)
 			}
 		}
 		if len(asked) == 0 {
@@ -44,11 +52,12 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		}
 		// A role that counts no raw usage need not read its meters.
 		may, err := fetch.Value[bool](ctx, d.DB, "read privileges",
-			`SELECT has_table_privilege('weir.meters', 'SELECT')`)
+			`SELECT has_table_privilege('weir.meters', 'SELECT') AND has_table_privilege('weir.edges', 'SELECT')`)
 		if err != nil || !may {
 			return err
 		}
-		peaks, err := fetch.Values[int](ctx, d.DB, "read the aggregates of meters", peaksSQL, refs, starts, ends)
+		peaks, err := fetch.Values[int](ctx, d.DB, "read the aggregates of meters",
+			peaksSQL, refs, starts, ends, tenants, resumes)
 		for _, n := range peaks {
 			asked[n-1].facts.Peak = true
 		}
@@ -69,13 +78,13 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 	return err
 }
 
-// restarted returns the quantity of the line that follows a gap within the period of one invoice, or 0.
-func (a account) restarted(g *gap) decimal.Decimal {
+// restarted returns the start and the quantity of the line that follows a gap within the period of one invoice, if any.
+func (a account) restarted(g *gap) (time.Time, decimal.Decimal) {
 	for _, r := range a.lines {
 		within := !r.InvoiceStart.IsZero() && Span{r.InvoiceStart, r.Start}.has(g.Start)
 		if r.Meter == g.Meter && within && r.covers() != (Span{}) {
-			return r.Quantity
+			return r.Start, r.Quantity
 		}
 	}
-	return decimal.Zero
+	return time.Time{}, decimal.Zero
 }

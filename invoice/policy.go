@@ -25,6 +25,9 @@ func (c *Config) hasPolicy(meter string) bool {
 
 // governs reports whether the standing policy is responsible for a line's whole difference.
 func (c *Config) governs(r *Result) bool {
+	if r.Invoice == "" && r.Status == Equal { // a person checks where usage that was carried has gone
+		return false
+	}
 	fault := func(cause Cause) bool { return !slices.Contains(unreachable, cause.Code) }
 	billedElsewhere := r.facts.Line.Credited || r.facts.Guessed || r.facts.Itemized // perhaps
 	return c.hasPolicy(r.Meter) && !slices.ContainsFunc(r.Causes, fault) && !billedElsewhere

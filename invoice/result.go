@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/shopspring/decimal"
 
@@ -81,6 +82,7 @@ type Result struct {
 	model      *ledger.Entry   // see facts.Model
 	window     *ledger.Entry   // any item of a window
 	restarted  decimal.Decimal // see account.restarted
+	resumes    time.Time       // likewise
 	source     string          // the label of a database that has usage for it
 	spread     bool            // others have some too
 	carried    decimal.Decimal // by the items of all databases

@@ -216,7 +216,7 @@ func (c *Config) keep(ctx context.Context, s *survey) error {
 			delete(s.gaps, key)
 			continue
 		}
-		g.restarted = s.accounts[g.Customer].restarted(g)
+		g.resumes, g.restarted = s.accounts[g.Customer].restarted(g)
 		g.facts.Proven = s.accounts[g.Customer].proves(g)
 		stored := s.accounts[g.Customer].gaps
 		if i := slices.IndexFunc(stored, func(r *Result) bool { return r.Item == g.Item }); i >= 0 {

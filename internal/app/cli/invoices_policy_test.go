@@ -68,3 +68,19 @@ func TestDraftThatACancellationLeaves(t *testing.T) {
 	d.run("invoices").wants(exitOK, "1 equal")
 	d.invoiceProblem("")
 }
+
+// In flexible mode a maximum goes on at the new price, so no line has what an upgrade without proration drops.
+func TestPolicyCarriesAPeakThatGoesOn(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 5}}}")
+	sub := d.subscribe(0, "c", "flexible", "seats")
+	d.use(time.Hour, "c", "seats", 4)
+	d.sendAt(2 * time.Hour)
+	d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID,
+		"proration_behavior=none&items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+	d.use(4*time.Hour, "c", "seats", 10)
+	d.sendAt(5 * time.Hour)
+	d.compareNow()
+	d.invoiceProblem("")
+	d.has("4 0 weir", `SELECT string_agg(concat_ws(' ', carried, written_off, actor), ', ') FROM weir.settlements`)
+}
