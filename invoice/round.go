@@ -194,7 +194,7 @@ func (r *round) followPrices(ctx context.Context) {
 }
 
 // listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
-const listingsLeft = 30
+const listingsLeft = 90
 
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {

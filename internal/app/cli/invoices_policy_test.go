@@ -22,8 +22,13 @@ func (d *invoicedDay) invoiceProblem(want string) {
 		}
 	}
 	if got != want {
-		d.t.Errorf("got the problem %q, want %q", got, want)
+		d.t.Errorf("got the problem %q, want %q:\n%s", got, want, d.run("invoices").stdout)
 	}
+}
+
+// upgradeEdge inserts an edge at the third hour. Relays miss the event, since the sandbox's clock is behind theirs.
+func (d *invoicedDay) upgradeEdge(kind string) {
+	d.db.Exec(d.t, `INSERT INTO weir.edges (tenant_key, at, kind) VALUES ('cus_c', $1, $2)`, d.zero.Add(3*time.Hour), kind)
 }
 
 // A classic upgrade drops 15 seats, and the new price bills 10.
@@ -35,6 +40,7 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	d.sendAt(2 * time.Hour)
 	d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID,
 		"items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+	d.upgradeEdge("period")
 	d.use(4*time.Hour, "c", "seats", 10)
 	d.sendAt(5 * time.Hour)
 	d.compareNow()
@@ -78,6 +84,7 @@ func TestPolicyCarriesAPeakThatGoesOn(t *testing.T) {
 	d.sendAt(2 * time.Hour)
 	d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID,
 		"proration_behavior=none&items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+	d.upgradeEdge("price")
 	d.use(4*time.Hour, "c", "seats", 10)
 	d.sendAt(5 * time.Hour)
 	d.compareNow()
