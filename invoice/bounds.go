@@ -24,7 +24,8 @@ const crossingSQL = linesSQL + `, found AS (
                             -- It had sent an item, dated at its start, before a late edge in that minute split it.
                             OR w.aggregate = 'time_weighted' AND w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC') AND w.from_at < b.at AND w.to_at > b.at
                             OR (w.aggregate <> 'last' OR b.kind IS NULL) -- else addLevels knows the right level
-                           AND w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
+                           AND w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at
+                           AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
                     OFFSET 0) w
      UNION ALL
     SELECT b.n, b.at, true, w, b.kind

@@ -49,7 +49,8 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 }
 
 // judgeLines is judgeAll for lines whose periods are decided.
-func (c *Config) judgeLines(ctx context.Context, report *Report, items ledger.Selection, budget *Budget) (unread, err error) {
+func (c *Config) judgeLines(ctx context.Context, report *Report, items ledger.Selection,
+	budget *Budget) (unread, err error) {
 	all := &comparison{Config: c, tallies: tallies(report.Lines), tenants: map[string]map[string]bool{}}
 	all.terms = func(t *tally) (Terms, error) {
 		if t.facts.Terms != nil {

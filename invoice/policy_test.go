@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	contracts "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/invoice"
@@ -186,7 +187,8 @@ func TestCarriedUsageKeepsItsTenantAndDimensions(t *testing.T) {
 	send("t2", "us", "5", present)
 	r.policyDoes(k, "carried 939, off 0, policy 0, person 0")
 	got := ok(fetch.Value[string](t.Context(), r.db.Pool(), "read carries", `
-		SELECT string_agg(concat_ws(' ', tenant_key, payload #>> '{dimensions,region}', payload ->> 'value'), ', ' ORDER BY id)
+		SELECT string_agg(concat_ws(' ', tenant_key, payload #>> '{dimensions,region}', payload ->> 'value'),
+		                  ', ' ORDER BY id)
 		  FROM weir.outbox WHERE subject_kind = 'carry'`))
 	if want := "t2 eu 30, t2 us 900, t2 us 5, t1 us 4"; got != want {
 		t.Errorf("carried %q, want %q", got, want)
@@ -244,4 +246,18 @@ func TestUsageEndsOnExactlyOneLine(t *testing.T) {
 			r.unsettled(tt.want...)
 		})
 	}
+}
+
+// Late usage is carried into a contract that goes on, and written off after one that has ended.
+func TestStandingPolicyAtMetronome(t *testing.T) {
+	r := newContracted(t, contracts.Invoicing{})
+	for value, terms := range map[string]contracts.Contract{"5": {}, "7": {To: r.zero.Add(week)}} {
+		r.contract(terms, nil, contracts.Product{})
+		r.send(r.customer, value, "a", day, week+25*hour)
+	}
+	k := r.keeper(0, "tokens")
+	k.WriteOffUpTo = map[string]decimal.Decimal{"tokens": decimal.NewFromInt(7)}
+	r.round(k)
+	r.unsettled()
+	r.carried("5")
 }

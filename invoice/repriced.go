@@ -9,8 +9,8 @@ import (
 )
 
 // The line of a new price may show the whole period, and bill only the usage since the change. The standing policy must
-// tell that from usage which the provider has lost. So for its meters such a line begins with its price, and the earlier
-// usage is on another line or on none.
+// tell that from usage which the provider has lost. So for its meters such a line begins with its price, and the
+// earlier usage is on another line or on none.
 
 // pricedFromSQL returns when the prices of some lines began, if that is within their periods. A line keeps the start
 // that it had when something was decided about it.

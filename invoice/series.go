@@ -75,8 +75,8 @@ func (r *Result) uncarried() (list []share) {
 	return list
 }
 
-// divide returns whose usage an amount is. If it is only a part of what the series lack, it is the latest usage. What no
-// series accounts for goes to that of the line's first item.
+// divide returns whose usage an amount is. If it is only a part of what the series lack, it is the latest usage. What
+// no series accounts for goes to that of the line's first item.
 func (s *Stored) divide(amount decimal.Decimal) (parts []share) {
 	var total decimal.Decimal
 	for _, part := range s.facts.Shares {
