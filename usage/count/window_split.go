@@ -84,7 +84,7 @@ func (w tornWindow) split(sent sentItems) (windowSplit, bool) {
 	}
 	own := w.Found[0]
 	if len(w.Found) > 1 {
-		if w.Trimmed && !w.hasFirstRow() && !w.addsUp() {
+		if w.Trimmed && !w.addsUp() {
 			return s, false
 		}
 		s.Pieces = w.pieces()

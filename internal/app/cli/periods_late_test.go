@@ -2,7 +2,6 @@ package cli
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -20,10 +19,20 @@ CREATE TRIGGER no_turn BEFORE UPDATE ON weir.audits FOR EACH ROW WHEN (old.kind 
 	}
 }
 
+// trimUsage removes the counted rows, as retention does.
+func (s *subscribed) trimUsage() {
+	s.db.Exec(s.t, `
+INSERT INTO weir.usage_partitions (name, lo, hi, newest, emptied_at, rows, value, meters)
+SELECT 'trimmed', '1', '2', now(), now(), sum(rows), sum(value), jsonb_object_agg(meter, to_jsonb(m) - 'meter')
+  FROM (SELECT meter, count(*) AS rows, sum(value) AS value FROM weir.usage GROUP BY meter) m;
+UPDATE weir.usage_partitions SET rows = 0, value = 0 WHERE emptied_at IS NULL;
+SET LOCAL session_replication_role = replica;
+DELETE FROM weir.usage`)
+}
+
 // lateStart has usage on both sides of a subscription's start counted and sent, before and after relays learn of it.
-func lateStart(t *testing.T, keep string) *subscribed {
+func lateStart(t *testing.T, keep bool) *subscribed {
 	s := newSubscribed(t, sandbox.Readings{})
-	s.env = append(s.env, "WEIR_USAGE_KEEP="+keep)
 	const start = 3 * time.Hour
 	s.ask(start, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+s.price("seats")+"&items[1][price]="+s.price("tokens"))
 	learn := s.ignorant()
@@ -33,6 +42,9 @@ func lateStart(t *testing.T, keep string) *subscribed {
 	s.use(time.Hour, "c", "seats", 20)
 	s.use(start+time.Hour, "c", "seats", 13)
 	s.work()
+	if !keep {
+		s.trimUsage()
+	}
 	s.use(start+6*time.Second, "c", "tokens", 4)
 	s.use(start-2*time.Second, "c", "tokens", 8)
 	learn()
@@ -46,7 +58,7 @@ func lateStart(t *testing.T, keep string) *subscribed {
 
 func TestLateEdgeSplitsWindows(t *testing.T) {
 	pgtest.Long(t)
-	s := lateStart(t, "168h")
+	s := lateStart(t, true)
 	s.has("9 6", `SELECT string_agg(trim_scale(total)::text, ' ' ORDER BY from_at) FROM weir.usage_hourly WHERE meter = 'tokens'`)
 	s.invoiced("c[{13} {6}]")
 	s.run("invoices").wants(exitOK, "2 equal, 0 differ")
@@ -55,7 +67,7 @@ func TestLateEdgeSplitsWindows(t *testing.T) {
 // Without its rows, a window stays whole and is billed in the later period.
 func TestLateEdgeLeavesALineInDoubt(t *testing.T) {
 	pgtest.Long(t)
-	s := lateStart(t, "1h")
+	s := lateStart(t, false)
 	s.invoiced("c[{20} {15}]")
 	s.run("invoices").wants(exitFindings, "a window with a total of 11 may have usage of both sides", "0 equal, 0 differ")
 	s.run("doctor").wants(exitFindings, "2 invoice lines")
@@ -106,10 +118,9 @@ func TestMissedLevelsAreReported(t *testing.T) {
 
 // The last release counts by calendar month. The first learnt period credits what it has sent.
 func TestFirstPeriodCreditsWhatWasSent(t *testing.T) {
-	for keep, want := range map[string]string{"168h": "c[{6}]", "1h": "c[{3}]"} { // without the rows, only later keys are known
+	for keep, want := range map[string]string{"kept": "c[{6}]", "trimmed": "c[{3}]"} { // without the rows, only later keys are known
 		t.Run(keep, func(t *testing.T) {
 			s := newSubscribed(t, sandbox.Readings{})
-			s.env = append(s.env, "WEIR_USAGE_KEEP="+keep)
 			s.subscribe(3*time.Hour, "c", "classic", "users")
 			learn := s.ignorant()
 			s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.zero) // so that no month ends in between
@@ -119,6 +130,9 @@ func TestFirstPeriodCreditsWhatWasSent(t *testing.T) {
 			}
 			use(time.Hour, "a", "b", "x", "y")
 			use(4*time.Hour, "a", "b", "c", "d")
+			if keep == "trimmed" {
+				s.trimUsage()
+			}
 			learn()
 			use(5*time.Hour, "a", "x", "e")
 			s.invoiced(want)
@@ -150,35 +164,13 @@ func TestTwoLateEdgesInOneWindow(t *testing.T) {
 	s.run("usage", "audit").wants(exitOK)
 }
 
-func TestTenantsThatShareALevelAreReported(t *testing.T) {
+func TestTenantsThatShareACustomerAddTheirLevels(t *testing.T) {
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "c", "classic", "disk")
 	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_c'), ('cus_b', 'cus_c')`)
 	s.use(time.Hour, "a", "disk", 500)
 	s.use(2*time.Hour, "b", "disk", 3)
 	s.work()
-	s.run("doctor").wants(exitFindings, "cus_a and cus_b both send a level of disk to customer cus_c")
-	s.invoiced("c[{3}]")
-	s.run("invoices").wants(exitFindings, "-500 several tenants have sent their levels")
-}
-
-// The level 0 replaces another tenant's level too, so the problem lasts until the bill will be right.
-func TestAdviceForASharedLevel(t *testing.T) {
-	s := newSubscribed(t, sandbox.Readings{})
-	s.subscribe(0, "c", "classic", "disk")
-	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_c'), ('cus_b', 'cus_c')`)
-	s.use(time.Hour, "b", "disk", 3)
-	s.use(2*time.Hour, "a", "disk", 503)
-	s.use(2*time.Hour+time.Minute, "b", "disk", 0)
-	s.work()
-	s.run("doctor").wants(exitFindings, "both send a level")
-	s.use(2*time.Hour+2*time.Minute, "a", "disk", 503) // a window doesn't send the same level twice
-	s.work()
-	s.run("doctor").wants(exitFindings, "both send a level")
-	s.use(3*time.Hour+2*time.Minute, "a", "disk", 503)
-	s.work()
-	if said := s.run("doctor").stdout; strings.Contains(said, "both send a level") {
-		t.Error(said)
-	}
 	s.invoiced("c[{503}]")
+	s.run("invoices").wants(exitOK, "1 equal, 0 differ")
 }

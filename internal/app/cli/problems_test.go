@@ -114,22 +114,18 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 	c.run("run", "--once")
 	w := watchRelay(c)
 	problems := w.shows(map[string]doctor.Level{
-		"usage.shared_level": doctor.Fail,
 		"usage.silent":       doctor.Warn,
 		"subscription.held":  doctor.Fail,
 		"held.unknown_meter": doctor.Fail,
 	})
-	if got := problems["usage.shared_level"].Subject; got != (health.Subject{Meter: "seats", Tenant: "a", Customer: "cus_1"}) {
-		t.Errorf("the shared level is about %+v", got)
-	}
 	if got := problems["held.unknown_meter"]; got.Tenant != "c" || got.Amount != "7" {
 		t.Errorf("the held usage is %+v", got)
 	}
-	if page := w.get(w.console + "/"); !strings.Contains(page, `Not billed until you act</dt><dd class="warn">3`) {
-		t.Errorf("the overview doesn't count three cases:\n%s", page)
+	if page := w.get(w.console + "/"); !strings.Contains(page, `Not billed until you act</dt><dd class="warn">2`) {
+		t.Errorf("the overview doesn't count two cases:\n%s", page)
 	}
-	if page := w.get(w.console + "/queue"); strings.Count(page, "data-code=") != 3 || strings.Contains(page, "Nothing in the queue") {
-		t.Errorf("the queue doesn't list three cases:\n%s", page)
+	if page := w.get(w.console + "/queue"); strings.Count(page, "data-code=") != 2 || strings.Contains(page, "Nothing in the queue") {
+		t.Errorf("the queue doesn't list two cases:\n%s", page)
 	}
 }
 

@@ -1,11 +1,8 @@
 package doctor
 
-import (
-	"github.com/weir-relay/weir/internal/app/monitor"
-)
+const mendSharedLevels = "move the tenants into one database with weir usage move: there their levels add up"
 
 // sharedLevels returns the first five customers whose tenants in two databases replace each other's level at the provider.
-// Each database's health has those within it.
 func sharedLevels(all []*Doctor) (found []Finding) {
 	type sender struct{ tenant, label string }
 	first := map[[3]string]sender{}
@@ -15,7 +12,7 @@ func sharedLevels(all []*Doctor) (found []Finding) {
 			if other, known := first[line]; !known {
 				first[line] = this
 			} else if other.tenant != this.tenant && other.label != this.label && len(found) < 5 {
-				found = append(found, finding("usage", Fail, monitor.MendSharedLevels,
+				found = append(found, finding("usage", Fail, mendSharedLevels,
 					"the tenants %q in %s and %q in %s both send a level of %s to customer %q, who is billed only the later one",
 					other.tenant, other.label, this.tenant, this.label, l.Meter, l.Customer))
 			}

@@ -37,7 +37,7 @@
 // deadline, and last what ends by itself. The list is "needs" in the JSON of top and status, where fails_doctor marks
 // those for which weir doctor exits with 3. weir doctor also tries the server, the role and the providers.
 //
-// Each problem has a code, such as usage.shared_level. Relays log it when it appears and when it has gone, and count it
+// Each problem has a code, such as usage.silent. Relays log it when it appears and when it has gone, and count it
 // in weir_problems. Usage that is owed and waits for a person always fails weir doctor.
 //
 // A lane is behind when its oldest open item is 5 minutes old. A pause or a failing customer fails weir doctor after an
