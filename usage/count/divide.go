@@ -109,28 +109,39 @@ WITH torn AS MATERIALIZED (SELECT source FROM weir.windows WHERE torn_at IS NOT 
 SELECT coalesce(jsonb_object_agg(source, source IN (SELECT source FROM weir.cursors)), '{}') FROM torn`
 
 // run goes on while it gets anywhere, and reports whether it has. No source and no window stops the others.
-func (d divider) run(ctx context.Context) (progress bool, failed error) {
-	for more := true; more && failed == nil; {
-		more = false
-		var sources map[string]bool
-		failed = reading(ctx, d.db, func(tx pgx.Tx) (err error) {
-			sources, err = fetch.Value[map[string]bool](ctx, tx, "look for torn windows", tornSourcesSQL)
-			return err
-		})
-		for source, attached := range sources {
-			windows, err := d.read(ctx, source, attached)
-			failed = cmp.Or(failed, machine.Wrap("read the rows of "+relation(source)+" again", err))
-			for _, w := range windows {
-				err := interrupting(ctx, d.db, d.label, func(tx pgx.Tx) error { return w.divide(ctx, tx, attached) })
-				more = more || err == nil
-				if err != nil && !errors.Is(err, pgx.ErrNoRows) && !machine.IsLocked(err) {
-					failed = cmp.Or(failed, fmt.Errorf("divide a window of %s for %q: %w", w.Meter, w.Tenant, err))
-				}
+func (d divider) run(ctx context.Context) (progress bool, err error) {
+	for {
+		tenants, err := d.round(ctx)
+		if len(tenants) == 0 {
+			return progress, err
+		}
+		progress = true
+		if err := execAlone(ctx, d.db, resumeSQL, tenants); err != nil {
+			return progress, fmt.Errorf("resume windows: %w", err)
+		}
+	}
+}
+
+// round reads each source once, and returns the tenants of the windows that are no longer torn.
+func (d divider) round(ctx context.Context) (tenants []string, failed error) {
+	var sources map[string]bool
+	failed = reading(ctx, d.db, func(tx pgx.Tx) (err error) {
+		sources, err = fetch.Value[map[string]bool](ctx, tx, "look for torn windows", tornSourcesSQL)
+		return err
+	})
+	for source, attached := range sources {
+		windows, err := d.read(ctx, source, attached)
+		failed = cmp.Or(failed, machine.Wrap("read the rows of "+relation(source)+" again", err))
+		for _, w := range windows {
+			err := interrupting(ctx, d.db, d.label, func(tx pgx.Tx) error { return w.divide(ctx, tx, attached) })
+			if err == nil {
+				tenants = append(tenants, w.Tenant)
+			} else if !errors.Is(err, pgx.ErrNoRows) && !machine.IsLocked(err) {
+				failed = cmp.Or(failed, fmt.Errorf("divide a window of %s for %q: %w", w.Meter, w.Tenant, err))
 			}
 		}
-		progress = progress || more
 	}
-	return progress, failed
+	return tenants, failed
 }
 
 // wantedRowsSQL selects the rows for torn.sql. Only xact is sure to have an index.
@@ -175,21 +186,20 @@ UPDATE weir.windows
  WHERE (source, tenant_key, meter, from_at, dimensions) = ($1, $2, $3, $4, $5)
 RETURNING 1`
 
-// resumeSQL makes the windows due that have waited for a torn one, or are held because of it.
+// resumeSQL makes the windows of some tenants due that have waited for a torn one, or are held because of it.
 const resumeSQL = `
 UPDATE weir.windows
    SET next_at = now()
  WHERE ctid = ANY (ARRAY(
        SELECT ctid
          FROM weir.windows
-        WHERE (tenant_key, meter) = ($1, $2)
-          AND (source = ANY (ARRAY(SELECT source FROM weir.cursors)) OR aggregate IN ('last', 'max', 'unique'))
-          AND (next_at - now() BETWEEN '0' AND '1 minute' OR held || '' = 'late_edge') -- so that no other index fits
+        WHERE next_at > now() AND (next_at <= now() + interval '1 minute' OR held = 'late_edge')
+          AND (tenant_key IN (SELECT unnest($1::text[]))) IS TRUE
           FOR UPDATE SKIP LOCKED))`
 
 // divide returns pgx.ErrNoRows if the window has to be read again.
 func (w tornWindow) divide(ctx context.Context, tx pgx.Tx, attached bool) error {
-	if _, err := tx.Exec(ctx, emitPlanSQL+`; SET LOCAL enable_bitmapscan = on`); err != nil {
+	if _, err := tx.Exec(ctx, emitPlanSQL); err != nil {
 		return err
 	}
 	text, err := json.Marshal(w)
@@ -200,15 +210,10 @@ func (w tornWindow) divide(ctx context.Context, tx pgx.Tx, attached bool) error 
 	if err := tx.QueryRow(ctx, sentItemsSQL, string(text)).Scan(&sent); err != nil {
 		return err
 	}
-	if split, ok := w.split(sent); ok && attached {
-		err = split.write(ctx, tx)
-	} else {
-		err = tx.QueryRow(ctx, undividedSQL, w.Source, w.Tenant, w.Meter, w.From, w.Dimensions).Scan(nil)
+	if split, ok := w.split(sent); ok && (attached || len(w.Found) == 1) {
+		return split.write(ctx, tx)
 	}
-	if err == nil {
-		_, err = tx.Exec(ctx, resumeSQL, w.Tenant, w.Meter)
-	}
-	return err
+	return tx.QueryRow(ctx, undividedSQL, w.Source, w.Tenant, w.Meter, w.From, w.Dimensions).Scan(nil)
 }
 
 func (s windowSplit) write(ctx context.Context, tx pgx.Tx) error {

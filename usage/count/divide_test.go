@@ -102,6 +102,7 @@ func TestLinesAreOwedTheirUsage(t *testing.T) {
 		{"repeated", "max", "9:00 12, 10:00 10, edge 14:40, repeat, repeat, = 12|10, 15:00 3, = 12|10, " +
 			"11:00 8, repeat, = 12|8, edge 16:00, repeat, = 12|8|3, edge 17:00, repeat, = 12|8|3|3"},
 		{"repeated after a late edge", "max", "9:00 10, 15:00 3, = 10, edge 14:40, repeat, = 10|10"},
+		{"repeated twice in a minute", "max", "9:00 10, edge 14:40:05, repeat, = 10|10, edge 14:40:30, repeat, = 10|10|10"},
 		{"level 0", "max", "9:00 10, 10:00 0, edge 14:40, repeat, = 10|0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) { d.play(t, tt.name, tt.meter, tt.story) })

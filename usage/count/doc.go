@@ -36,8 +36,8 @@
 // Several databases may bill to one account. A window's identity includes its database's name. Check holds the windows
 // of a name or a tenant that is in two of them; Rename and Move resolve that.
 //
-// The statements of a cut are the files in the directory sql, in this order: move, fold, tear, reopen, emit.
-// Each runs in psql. Those of time-weighted meters come in between: see levels.go.
+// The statements of a cut are the files in the directory sql, in this order: move, fold, tear, reopen, emit. Each runs
+// in psql. Those of time-weighted meters come in between: see levels.go.
 //
 // # Failure
 //

@@ -22,7 +22,7 @@ type Meter struct {
 	// Length of a window, from 1m to 1h. It must divide an hour. Each window and series becomes one item.
 	Window time.Duration `yaml:"window"`
 	// How often a window emits what it has gained while it is still open, 1m or more. A window that ends earlier emits
-	// at its end. 0 stands for 5m for max and unique, and for 24h otherwise.
+	// at its end. 0 stands for 5m for last, max and unique, and for 24h otherwise.
 	Every time.Duration `yaml:"every"`
 	// How long a window waits for late usage after its end. What comes later is another item. At the end of a billing
 	// period or of a price, no window waits.
@@ -78,7 +78,7 @@ func (m *Meter) SetDefaults() { *m = DefaultMeter() }
 func (m Meter) unit() time.Duration { return cmp.Or(m.Unit, time.Hour) }
 
 func (m Meter) every() time.Duration {
-	if m.Aggregate == "max" || m.Aggregate == "unique" {
+	if m.Aggregate == "last" || m.Aggregate == "max" || m.Aggregate == "unique" {
 		return cmp.Or(m.Every, 5*time.Minute)
 	}
 	return cmp.Or(m.Every, 24*time.Hour)

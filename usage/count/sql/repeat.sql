@@ -2,7 +2,7 @@
 -- or in one that has begun since the last time, which weir.audits has.
 -- It is a series of its own with the level 0, so it sends the sum of the others, and late rows correct that as usual.
 --
--- Time after the last learnt edge belongs to no subscription.
+-- Nothing is repeated after the last learnt edge, or between two subscriptions.
 \set meter '''storage'''
 WITH RECURSIVE noted AS (
     INSERT INTO weir.audits (kind, next_at, at) VALUES ('repeat/' || :meter, now(), now()) ON CONFLICT (kind) DO UPDATE SET at = excluded.at
@@ -23,7 +23,12 @@ WITH RECURSIVE noted AS (
            (SELECT * FROM weir.meters WHERE meter = :meter AND valid_from <= now() ORDER BY valid_from DESC LIMIT 1) m
      WHERE m.aggregate = 'last' AND m.valid_from < p.until
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
-       AND NOT (p.assumed AND EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = t.tenant_key AND e.at = p.anchor AND e.learnt ? :meter))
+       AND NOT EXISTS (SELECT FROM weir.edges e
+                        WHERE e.tenant_key = t.tenant_key AND e.at = p.anchor AND e.learnt ? :meter
+                          AND (p.assumed OR p.ends <= now() AND NOT EXISTS (
+                               SELECT FROM weir.periods s
+                                WHERE s.customer = e.learnt ->> :meter AND s.begins <= e.at AND s.ends > e.at))
+                       OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.windows w
                         WHERE w.tenant_key = t.tenant_key AND w.meter = :meter AND w.aggregate = 'last' AND w.from_at >= p.begins AND w.from_at < p.ends
                        OFFSET 0)

@@ -2,7 +2,7 @@
 -- which repeat.sql notes. The level is a window without rows, of a source that no table can have. A period bills the
 -- highest of its windows. A late row that changes the level changes that window, which sends the difference.
 --
--- Time after the last learnt edge belongs to no subscription.
+-- Nothing is repeated after the last learnt edge, or between two subscriptions.
 \set meter '''seats'''
 WITH RECURSIVE tenants (tenant_key) AS (
     SELECT min(tenant_key) FROM weir.windows
@@ -26,8 +26,12 @@ WITH RECURSIVE tenants (tenant_key) AS (
                      LIMIT 1) m
      WHERE m.aggregate = 'max'
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
-       AND NOT (p.assumed AND EXISTS (SELECT FROM weir.edges e
-                                       WHERE e.tenant_key = t.tenant_key AND e.at = p.anchor AND e.learnt ? :meter))
+       AND NOT EXISTS (SELECT FROM weir.edges e
+                        WHERE e.tenant_key = t.tenant_key AND e.at = p.anchor AND e.learnt ? :meter
+                          AND (p.assumed OR p.ends <= now() AND NOT EXISTS (
+                               SELECT FROM weir.periods s
+                                WHERE s.customer = e.learnt ->> :meter AND s.begins <= e.at AND s.ends > e.at))
+                       OFFSET 0)
 ), levels AS MATERIALIZED (
     SELECT p.*, l.dimensions, l.at, CASE WHEN l.replaced THEN 0 ELSE l.level END AS level, l.repeated
       FROM periods p, LATERAL (
@@ -41,7 +45,7 @@ WITH RECURSIVE tenants (tenant_key) AS (
                                   CASE WHEN noted THEN least(w.last[2], w.total)
                                        WHEN w.rows > 0 AND w.value = w.rows * w.total THEN w.total END AS level) v
             WHERE (w.tenant_key, w.meter) = (p.tenant_key, :meter) AND w.aggregate = 'max' AND w.names = p.names
-              AND earliest <= p.begins
+              AND (earliest <= p.begins OR w.source = '_repeat' AND w.from_at = p.begins)
            WINDOW series AS (PARTITION BY dimensions)
             ORDER BY dimensions, earliest < p.begins DESC, at DESC, lowered, level DESC) l
      WHERE l.last_at < p.begins -- else it has yet to be divided
@@ -49,8 +53,9 @@ WITH RECURSIVE tenants (tenant_key) AS (
 INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total,
                                names, first_at, last_at, last, since, next_at)
 SELECT '_repeat', tenant_key, :meter, begins, dimensions, ends, 'max', 0, 0, level,
-       names, begins, begins, ARRAY[at, level], begins, now()
-  FROM levels
+       names, dated, dated, ARRAY[at, level], begins, now()
+  FROM levels, -- A long period may have begun earlier than a provider takes usage for.
+       greatest(begins, date_trunc('day', least(now(), ends), 'UTC') - interval '768 hours') dated
  WHERE level <> coalesce(repeated, 0)
     ON CONFLICT (source, tenant_key, meter, from_at, dimensions) DO UPDATE
    SET total = excluded.total, last = excluded.last, next_at = now()

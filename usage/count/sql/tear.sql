@@ -11,7 +11,7 @@ WITH edges AS MATERIALIZED (
       JOIN (SELECT DISTINCT meter, aggregate FROM weir.meters) m ON (m.meter = ANY (e.meters)) IS NOT FALSE
 ), found AS MATERIALIZED (
     SELECT w.ctid AS place, true AS torn, e.tenant_key
-      FROM edges e, weir.cursors s, LATERAL (
+      FROM edges e, (SELECT source FROM weir.cursors UNION ALL SELECT '_repeat') s, LATERAL (
            SELECT w.ctid, w.*, coalesce(w.first_at, w.from_at) AS earliest
              FROM weir.windows w
             WHERE (w.source, w.tenant_key, w.meter, w.aggregate) = (s.source, e.tenant_key, e.meter, e.aggregate)
