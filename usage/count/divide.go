@@ -51,10 +51,19 @@ func Recount(ctx context.Context, db DB, _ time.Duration) error {
 	return err
 }
 
+// tearAllSQL is for the bounds that only follow from a tenant's edges. Elsewhere, emit.sql finds those.
+const tearAllSQL = `
+UPDATE weir.windows w
+   SET torn_at = now(), next_at = now()
+ WHERE tenant_key = $1 AND aggregate IN ('last', 'max', 'unique') AND rows > 0 AND torn_at IS NULL
+   AND last_at >= (SELECT ends FROM weir.period(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at)))`
+
 // refold divides a tenant's windows at its edges. The caller has interrupted counting.
 func refold(ctx context.Context, tx pgx.Tx, tenant string) error {
-	if _, err := tx.Exec(ctx, tearTenantSQL, tenant); err != nil {
-		return fmt.Errorf("find the tenant's torn windows: %w", err)
+	for _, sql := range []string{tearTenantSQL, tearAllSQL} {
+		if _, err := tx.Exec(ctx, sql, tenant); err != nil {
+			return fmt.Errorf("find the tenant's torn windows: %w", err)
+		}
 	}
 	_, err := divider{db: savepoints{tx}, tenant: tenant}.run(ctx)
 	return err

@@ -64,6 +64,10 @@ func (d diary) play(t *testing.T, tenant, meter, story string) {
 			d.Exec(t, `DELETE FROM facts WHERE tenant_key = $1 AND at = at($2)`, tenant, w[1])
 		case "change":
 			d.Exec(t, `UPDATE facts SET value = $3::text::numeric WHERE tenant_key = $1 AND at = at($2)`, tenant, w[1], w[2])
+		case "abandon":
+			d.Exec(t, `SET LOCAL session_replication_role = replica;
+				UPDATE weir.deliveries SET state = 'rejected', abandoned_at = now(), abandon_reason = 'waived'
+				 WHERE id = (SELECT max(id) FROM weir.outbox)`)
 		case "count":
 			cutAll(t, d.facts)
 		case "repeat":
@@ -93,6 +97,7 @@ func TestLinesAreOwedTheirUsage(t *testing.T) {
 		{"earlier row deleted", "sum", sent + "delete 14:10, edge 14:40, = 900|40"},
 		{"later row deleted", "sum", sent + "delete 14:50, edge 14:40, = 900|40"},
 		{"row changed", "sum", sent + "change 14:10 0, edge 14:40, = 900|40"},
+		{"item abandoned", "sum", sent + "abandon, edge 14:40, = 0|940"},
 		{"no row left", "sum", "14:10 9, 14:50 4, count, delete 14:10, delete 14:50, edge 14:40, = 0|0 late_edge"},
 		{"levels of an hour", "last", "14:10 2, 14:20 5, 14:50 9, = 9, edge 14:40, = 5|9"},
 		{"levels of three hours", "last", "12:10 2, 13:20 5, 14:50 9, = 9, edge 14:40, = 5|9"},
@@ -115,6 +120,28 @@ func TestTenantsOfACustomerAddTheirLevels(t *testing.T) {
 	d.play(t, "idle", "last", "-1:00 70")
 	d.play(t, "b", "last", "10:00 3")
 	d.play(t, "a", "last", "9:00 500, = 503, 9:30 400, = 403, 11:00 0, = 3")
+}
+
+// A cancellation takes no tenant's level out of the time that was paid for.
+func TestLevelsOfFormerPayersStillAddUp(t *testing.T) {
+	d := newDiary(t)
+	d.Exec(t, `INSERT INTO weir.payers (tenant_key, exporter, noted_at, since, listed, customer, subscribed)
+		SELECT tenant, 'stripe', at(clock), at(clock), true, customer, '{}'
+		  FROM unnest('{a,b}'::text[]) tenant, (VALUES ('0:00', 'a'), ('12:00', NULL)) v (clock, customer)`)
+	d.play(t, "b", "last", "9:00 81")
+	d.play(t, "a", "last", "10:00 39, = 120, edge 12:00, = 120|0")
+}
+
+// A single run leaves no gain for the next one that has waited long enough.
+func TestOnceSendsOldGains(t *testing.T) {
+	d := newDiary(t)
+	d.play(t, "t", "unique", "9:00 1 a")
+	if err := (&Counter{Cutter: Cutter{DB: d.own.DB}}).Once(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := text(t, d.Pool(), diaryLinesSQL, "t"); got != "1" {
+		t.Errorf("want the key sent, got %s", got)
+	}
 }
 
 // A running relay divides beside its cuts.

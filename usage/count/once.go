@@ -34,8 +34,8 @@ func (c *Counter) Once(ctx context.Context) error {
 	return err
 }
 
-// endedSQL makes the windows due whose grace has passed, or whose period is about to end. A cut has their usage wait for
-// more; here it would wait until the next run.
+// endedSQL makes the windows due whose grace or every has passed, or whose period is about to end. A cut has their
+// usage wait for more; here it would wait until the next run.
 const endedSQL = `
 WITH settings AS MATERIALIZED (` + settingsSQL + `
 ), ended AS MATERIALIZED (
@@ -45,6 +45,7 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
      WHERE w.next_at > now()
        AND w.held IS NULL
        AND (w.to_at + s.grace <= now()
+            OR w.last_at + s.every <= now() AND w.aggregate <> 'time_weighted'
             OR (SELECT p.until FROM weir.period(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at)) p) <= now() + interval '2 minutes')
        FOR UPDATE OF w SKIP LOCKED
 )

@@ -56,7 +56,7 @@ WITH given AS MATERIALIZED (
 ), earlier AS (
     UPDATE weir.windows w
        SET (rows, value, total, first_at, last_at) = (p.rows, p.value, p.total, p.first_at, p.last_at),
-           last = p.last,
+           last = CASE p.last_at WHEN w.last_at THEN w.last ELSE p.last END,
            shadowed = coalesce(p.shadowed, w.shadowed),
            revision = w.revision + (SELECT count(*) FROM reversals),
            emitted = CASE w.aggregate WHEN 'last' THEN coalesce((g.standing ->> 'value')::numeric, w.emitted)

@@ -126,6 +126,9 @@ WITH due AS MATERIALIZED (
                  FROM (SELECT c.tenant_key FROM weir.customers c
                         WHERE hashtext(c.customer) = hashtext(d.address ->> 'customer') AND c.exporter = d.address ->> 'lane'
                         UNION
+                       SELECT y.tenant_key FROM weir.payers y
+                        WHERE hashtext(y.customer) = hashtext(d.address ->> 'customer') AND y.exporter = d.address ->> 'lane'
+                        UNION
                        SELECT d.address ->> 'customer') t, LATERAL (
                       SELECT w FROM weir.windows w
                        WHERE t.tenant_key <> d.tenant_key AND (w.tenant_key, w.meter) = (t.tenant_key, d.meter) AND w.aggregate = 'last'
@@ -134,7 +137,7 @@ WITH due AS MATERIALIZED (
                        LIMIT 1) newest
                 WHERE (SELECT address FROM weir.address(newest.w)) = d.address
                   AND NOT EXISTS (SELECT FROM weir.payer(t.tenant_key, d.address ->> 'lane', d.meter, greatest(d.last_at, (newest.w).last_at))
-                                   WHERE standing = 'free')
+                                   WHERE standing = 'free' OR customer <> d.address ->> 'customer')
                   AND NOT EXISTS (SELECT FROM weir.tenants m WHERE m.tenant_key = t.tenant_key AND m.state = 'moved' OFFSET 0)
            ), series (tenant_key, dimensions) AS (
                SELECT t.tenant_key,

@@ -24,9 +24,9 @@ WITH given AS MATERIALIZED (
        AND (n.source, n.tenant_key, n.meter, n.from_at, n.dimensions)
          = (w.source, w.tenant_key, w.meter, f.since, w.dimensions)
 ), items AS MATERIALIZED (
-    SELECT r, (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
+    SELECT r, o.id, (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
       FROM locked w, weir.address(w.whole) a, generate_series(greatest(w.revision - 9999, 1), w.revision + 1) r,
-           LATERAL (SELECT payload FROM weir.outbox
+           LATERAL (SELECT id, payload FROM weir.outbox
                      WHERE identity = weir.identity(w.tenant_key, 'window', a.ref || '/' || r, a.address ->> 'lane',
                                                     a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
                      LIMIT 1) o
@@ -45,6 +45,9 @@ SELECT json_build_object(
                 OR w.to_at = 'infinity' AND (SELECT assumed FROM weir.period(w.tenant_key, w.meter, w.last_at))
                 OR EXISTS (SELECT FROM items WHERE r > w.revision) -- the outbox was restored
                 OR EXISTS (SELECT FROM parts p WHERE p.destination <> w.destination)
+                OR EXISTS (SELECT FROM items i JOIN weir.deliveries d USING (id) -- there may be nothing to take back
+                            WHERE d.abandon_reason IS NOT NULL AND w.aggregate <> 'last'
+                              AND i.at >= (SELECT date_trunc('minute', min(until), 'UTC') FROM parts))
                 -- The provider would refuse to take it back.
                 OR EXISTS (SELECT FROM items i, weir.edges e
                             WHERE (e.tenant_key, e.at) = (w.tenant_key, (SELECT min(until) FROM parts))

@@ -25,13 +25,14 @@ WITH edges AS MATERIALIZED (
      UNION ALL
     SELECT w.ctid, false, e.tenant_key
       FROM edges e, weir.period(e.tenant_key, e.meter, e.at - interval '1 second') p, LATERAL (
-           SELECT w.ctid, w.*
+           SELECT w.ctid, w.*, w AS whole
              FROM weir.windows w
             WHERE (w.tenant_key, w.meter) = (e.tenant_key, e.meter) AND w.aggregate = 'last'
               AND w.from_at > p.since - interval '1 hour' AND w.from_at < e.at AND w.last_at < e.at
             ORDER BY w.last_at DESC
             LIMIT 1) w
      WHERE e.aggregate = 'last' AND e.at <= now() AND w.last_at >= greatest(p.since, e.horizon) AND w.next_at IS NULL
+       AND (SELECT a.address = a.configured FROM weir.address(w.whole) a) -- else its fellow tenants aren't known
 ), tried AS MATERIALIZED (
     SELECT f.*, EXISTS (SELECT FROM weir.windows WHERE ctid = f.place FOR UPDATE SKIP LOCKED OFFSET 0) AS free
       FROM found f
