@@ -4,6 +4,7 @@
 //	go run ./internal/lab/torture/cmd -chaos -start 2 -step 10 -seeds 3
 //	go run ./internal/lab/torture/cmd -invoices -seeds 300
 //	go run ./internal/lab/torture/cmd -invoices -metronome -seeds 300
+//	go run ./internal/lab/torture/cmd -year -days 60 -seeds 40
 //	go run ./internal/lab/torture/cmd -shards -databases 20 -servers 4 -seeds 5
 package main
 
@@ -26,6 +27,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture"
 	"github.com/weir-relay/weir/internal/lab/torture/invoices"
 	"github.com/weir-relay/weir/internal/lab/torture/shards"
+	"github.com/weir-relay/weir/internal/lab/torture/year"
 )
 
 func main() {
@@ -39,7 +41,11 @@ func main() {
 	strikes := flag.String("strikes", "", "the only kinds of strikes and trials, separated by commas; empty: all")
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
-	metronome := flag.Bool("metronome", false, "with -invoices, bill through Metronome instead of Stripe")
+	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
+	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
+	days := flag.Int("days", 365, "with -year, for how many days customers come and go; below 90, periods are weeks")
+	every := flag.Int("every", 1, "with -year, weir runs on one in so many of the days on which no period ends")
+	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price or forgotten")
 	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
 	databases := flag.Int("databases", 3, "with -shards, how many databases")
 	servers := flag.Int("servers", 2, "with -shards, how many servers they lie on")
@@ -50,6 +56,8 @@ func main() {
 		k = simulation(invoices.Metronome, " -invoices -metronome")
 	} else if *simulate {
 		k = simulation(invoices.Stripe, " -invoices")
+	} else if *yearly {
+		k = business(year.Story{Metronome: *metronome, Days: *days, Every: *every, Mistake: year.Mistake(*mistake)})
 	} else if *chaos {
 		k = blows
 	} else if *sharded {
@@ -103,11 +111,30 @@ var (
 func simulation(p invoices.Provider, flags string) kind {
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := invoices.Open(ctx, invoices.Options{Program: o.Program, Provider: p, Dir: o.Dir, Keep: o.Keep})
+		if err != nil {
+			return arena{}, err
+		}
 		return arena{func(ctx context.Context, seed uint64) (string, error) {
 			result, err := a.Run(ctx, seed)
 			return "ok, " + result.String(), err
-		}, a.Close}, err
+		}, a.Close}, nil
 	}}
+}
+
+// business returns the kind in which nothing breaks, and nobody may be needed.
+func business(s year.Story) kind {
+	open := func(ctx context.Context, o torture.Options) (arena, error) {
+		a, err := year.Open(ctx, year.Options{Program: o.Program, Dir: o.Dir, Keep: o.Keep})
+		if err != nil {
+			return arena{}, err
+		}
+		return arena{close: a.Close, run: func(ctx context.Context, seed uint64) (string, error) {
+			result, err := a.Run(ctx, seed, s)
+			return "ok, " + result.String(), err
+		}}, nil
+	}
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -mistake=%s", s.Metronome, s.Days, s.Every, s.Mistake)
+	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 
 // sharding returns the kind with several databases. Its seeds mostly wait, unless they have many databases.

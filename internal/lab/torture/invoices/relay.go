@@ -57,7 +57,7 @@ func (w *world) once(ctx context.Context, r run) error {
 	defer ended()
 	w.gate.mu.Lock()
 	relay, err := process.Start(process.Options{
-		Program: w.arena.options.Program, Config: config, Home: w.arena.folder, Log: &w.journal, Args: []string{"--once"}, Env: []string{noCollector},
+		Program: w.arena.options.Program, Config: config, Home: w.arena.Folder, Log: &w.journal, Args: []string{"--once"}, Env: []string{noCollector},
 	})
 	w.gate.run, w.gate.relay, w.gate.seen = r, relay, 0
 	w.gate.mu.Unlock()

@@ -28,29 +28,26 @@ func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
 
 func (w *world) play(ctx context.Context) (result Result, err error) {
 	a := w.arena
-	if err := a.clock.Jump(w.moments[0]); err != nil {
+	if err := a.Reset(ctx, w.moments[0]); err != nil {
 		return result, err
 	}
-	if err := a.execute(ctx, "postgres", "DROP DATABASE IF EXISTS seed WITH (FORCE)", "CREATE DATABASE seed TEMPLATE template"); err != nil {
-		return result, err
-	}
-	if w.db, err = pgx.Connect(ctx, a.cluster.URL("seed")); err != nil {
+	if w.db, err = pgx.Connect(ctx, a.URL()); err != nil {
 		return result, err
 	}
 	defer w.db.Close(ctx)
 	if w.provider == Metronome {
-		w.biller = newMetronome(w.plan, a.clock.Now)
+		w.biller = newMetronome(w.plan, a.Clock.Now)
 	} else {
-		w.biller = newStripe(w.plan, a.clock.Now)
+		w.biller = newStripe(w.plan, a.Clock.Now)
 	}
-	w.gate = newGate(w.biller, a.clock.Now)
+	w.gate = newGate(w.biller, a.Clock.Now)
 	defer w.gate.Close()
 	hooks := httptest.NewServer(&w.receiver)
 	defer hooks.Close()
 	w.hooks = hooks.URL
 	w.note("periods of a %s, %s, learnt every %v, a lag of %v, %+v\n%s", w.interval, w.edges, w.learnEvery, w.lag, w.rules, w.config(w.moments[0], "", "", ""))
 	for _, s := range w.story() {
-		if err := a.clock.Jump(s.at); err != nil {
+		if err := a.Clock.Jump(s.at); err != nil {
 			return result, err
 		}
 		if err := s.do(ctx); err != nil {

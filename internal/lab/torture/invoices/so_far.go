@@ -88,7 +88,7 @@ func (w *world) checkSoFar(ctx context.Context, u run, ran bool) error {
 		return nil
 	}
 	var batch pgx.Batch
-	from := w.arena.clock.Now().Add(-time.Second)
+	from := w.arena.Clock.Now().Add(-time.Second)
 	for _, s := range w.spans() {
 		learnt := s.known.Before(u.at) || ran && u.fault == healthy && s.known.Equal(u.at)
 		if s.tenant != w.tenants[w.turn%tenants] || !s.clear || !learnt || u.at.Before(s.start.Add(spread)) || !u.at.Before(s.end) {
@@ -100,7 +100,7 @@ func (w *world) checkSoFar(ctx context.Context, u run, ran bool) error {
 			if err := r.Scan(&total, &begins); err != nil {
 				return err
 			}
-			to := w.arena.clock.Now().Add(2 * time.Second)
+			to := w.arena.Clock.Now().Add(2 * time.Second)
 			if s.end.Sub(to) <= 2*time.Minute {
 				to = s.end
 			}

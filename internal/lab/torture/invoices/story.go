@@ -100,7 +100,7 @@ func (w *world) flush(t *tenant, at time.Time) step {
 func (w *world) providerSteps(customer string, s *subscription) (steps []step) {
 	for _, c := range w.biller.changes(customer, s) {
 		steps = append(steps, step{c.at, func(context.Context) error {
-			w.arena.clock.Stop(c.at)
+			w.arena.Clock.Stop(c.at)
 			w.note("%s: %s", customer, c.what)
 			return c.do()
 		}})

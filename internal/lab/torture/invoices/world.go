@@ -36,7 +36,7 @@ type world struct {
 }
 
 func (w *world) note(format string, args ...any) {
-	fmt.Fprintf(&w.journal, "== %s %s\n", stamp(w.arena.clock.Now()), fmt.Sprintf(format, args...))
+	fmt.Fprintf(&w.journal, "== %s %s\n", stamp(w.arena.Clock.Now()), fmt.Sprintf(format, args...))
 }
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999999Z") }
@@ -54,8 +54,8 @@ const noCollector = "GOGC=off"
 
 // configure writes the configuration of a time for a role, and returns its path.
 func (w *world) configure(role string) (string, error) {
-	path := filepath.Join(w.arena.folder, "weir.yaml")
-	return path, os.WriteFile(path, []byte(w.config(w.arena.clock.Now(), stage.As(role, w.arena.cluster.URL("seed")), w.gate.URL, w.hooks)), 0o600)
+	path := filepath.Join(w.arena.Folder, "weir.yaml")
+	return path, os.WriteFile(path, []byte(w.config(w.arena.Clock.Now(), stage.As(role, w.arena.URL()), w.gate.URL, w.hooks)), 0o600)
 }
 
 // command runs a command of weir, and returns its standard output and its exit code.
@@ -66,7 +66,7 @@ func (w *world) command(ctx context.Context, role string, args ...string) (out [
 	}
 	w.note("weir %v", args)
 	c := exec.CommandContext(ctx, w.arena.options.Program, append(args, "--config", config)...)
-	c.Env, c.Stderr = []string{"HOME=" + w.arena.folder, "HTTPS_PROXY=http://127.0.0.1:1", noCollector}, &w.journal
+	c.Env, c.Stderr = []string{"HOME=" + w.arena.Folder, "HTTPS_PROXY=http://127.0.0.1:1", noCollector}, &w.journal
 	out, err = c.Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		return out, exit.ExitCode(), nil

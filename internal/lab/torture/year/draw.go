@@ -1,0 +1,286 @@
+package year
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+)
+
+// draw returns the plan of a seed.
+func draw(seed uint64, s Story) *plan {
+	d := dice{rand.New(rand.NewPCG(seed, 0))}
+	p := &plan{Story: s, dice: d, lag: pick(d, 0, 40*time.Second, time.Minute), view: seed%3 != 0}
+	p.rules = invoicing.Rules{
+		DraftDelay: pick(d, 0, 0, 10*time.Minute), Grace: time.Hour, EventDelay: pick(d, 0, 30*time.Second),
+		Readings: invoicing.Readings{
+			CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), OldEvents: d.oneIn(2),
+			LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), EmptyTrialLines: d.oneIn(2),
+			WholePeriodLines: seed%5 == 0,
+		},
+	}
+	if s.Metronome {
+		p.rules = invoicing.Rules{Grace: day}
+	}
+	p.meters = []meter{
+		{name: attached, aggregate: sum},
+		{name: "bytes", aggregate: sum},
+		{name: "calls", aggregate: count},
+		{name: "seats", aggregate: maximum, repeat: d.oneIn(2)},
+		{name: "users", aggregate: unique},
+		{name: "projects", aggregate: last, repeat: d.oneIn(2)},
+		{name: "machines", aggregate: weighted},
+	}
+	p.drawCalendar()
+	accounts := max(8, 160/p.moments()) // a short story has more
+	if s.Mistake != "" {
+		accounts = 1
+	}
+	for i := range accounts {
+		p.accounts = append(p.accounts, p.drawAccount(i))
+	}
+	if s.Mistake != "" {
+		p.plant()
+	}
+	slices.SortFunc(p.runs, func(a, b run) int { return a.at.Compare(b.at) })
+	return p
+}
+
+// drawCalendar draws the moments, on days that every month has, and plans the runs.
+func (p *plan) drawCalendar() {
+	first := time.Date(2025, time.Month(1+p.IntN(12)), 1+p.IntN(8), 0, 0, 0, 0, time.UTC)
+	apart := 10
+	if p.weekly() {
+		apart = 2
+	}
+	for i := range p.first {
+		hour := first.AddDate(0, 0, i*apart).Add(time.Duration(3+p.IntN(15)) * time.Hour)
+		p.first[i] = hour.Add(pick(p.dice, p.below(time.Hour), p.below(time.Hour), 55*time.Minute+p.below(time.Minute)))
+		if p.Metronome {
+			p.first[i] = hour
+		}
+	}
+	until := first.AddDate(0, 0, p.Days)
+	for p.moment(p.changes).Before(until) {
+		p.changes++
+	}
+	busy := map[time.Time]bool{}
+	for k := range p.moments() {
+		at := p.moment(k)
+		p.runs = append(p.runs, run{at: at.Add(sendsAt)})
+		if p.Every <= 1 || k < p.changes && k%2 == 0 {
+			p.runs = append(p.runs, run{at: at.Add(learnsAt)})
+		}
+		if at.Minute() >= 50 && k < p.changes { // the hour's windows are due before weir asks for changes again
+			p.runs = append(p.runs, run{at: nextHour(at).Add(grace + time.Second)})
+		}
+		busy[at.Truncate(day)] = true
+		busy[at.Add(p.rules.Grace).Truncate(day)] = true
+	}
+	end := p.moment(p.moments() - 1).Truncate(day).Add(day)
+	p.runs = append(p.runs, run{at: p.start().Add(time.Minute)})
+	for n := 0; !p.start().AddDate(0, 0, n).After(end); n++ {
+		date := p.start().AddDate(0, 0, n)
+		if busy[date] || date.Equal(end) || n%max(p.Every, 1) == 0 {
+			// Relays have more than a day between two evenings, for what they do daily.
+			p.runs = append(p.runs, run{at: date.Add(evening + time.Duration(n)*10*time.Second), doctor: true})
+		}
+	}
+}
+
+// drawAccount draws the i-th account. One in eight is free for ever.
+func (p *plan) drawAccount(i int) *account {
+	name := fmt.Sprintf("a%02d", i)
+	a := &account{name: name, tenants: []string{name}, rows: map[meter][]row{}}
+	a.habit = pick(p.dice, keeps, keeps, clears, vouches, vouches)
+	if i%4 == 1 {
+		a.tenants = append(a.tenants, name+"_eu")
+	}
+	for _, k := range p.Perm(len(p.meters))[:4] {
+		if len(a.meters) < 3 {
+			a.meters = append(a.meters, p.meters[k])
+		} else if p.oneIn(5) {
+			a.included = append(a.included, p.meters[k])
+		}
+	}
+	customer := "cus_" + name
+	for k := pick(p.dice, 0, p.IntN(anchors), p.IntN(p.changes/2+1)); k < p.changes && i%8 != 0; {
+		s, end := p.drawSubscription(k)
+		s.customer = customer
+		s.meters = a.meters
+		a.subscriptions = append(a.subscriptions, s)
+		if s.final().ending == deletion || p.oneIn(5) {
+			customer = fmt.Sprintf("cus_%s_%d", name, len(a.subscriptions))
+		}
+		k = end + pick(p.dice, 1, 1, 2, 5)
+	}
+	for _, m := range slices.Concat(a.meters, a.included) {
+		for _, tenant := range a.tenants {
+			a.rows[m] = append(a.rows[m], p.drawRows(a, tenant, m)...)
+		}
+		slices.SortStableFunc(a.rows[m], func(a, b row) int { return a.at.Compare(b.at) })
+	}
+	return a
+}
+
+// drawSubscription draws a subscription from the k-th moment on, and returns the moment of its end.
+func (p *plan) drawSubscription(k int) (*subscription, int) {
+	s := &subscription{flexible: !p.oneIn(3), payment: paid}
+	s.told = p.moment(k).Add(pick(p.dice, time.Second, time.Second, time.Second, 30*time.Minute))
+	trial := !p.Metronome && p.oneIn(3)
+	if !p.Metronome && !trial {
+		s.payment = pick(p.dice, paid, paid, paid, paidLater, retried, neverPaid)
+	}
+	switch s.payment {
+	case paidLater:
+		s.told = s.told.Add(paysAfter)
+	case neverPaid:
+		s.told = time.Time{}
+		s.periods = []period{{start: p.moment(k), ending: renewal}}
+		return s, k
+	}
+	for k < p.moments() && (s.periods == nil || !s.final().ending.cancels()) {
+		end := k + anchors
+		within := k + 1 + p.IntN(anchors-1)
+		next := period{start: p.moment(k), ending: renewal, trial: trial && s.periods == nil}
+		if next.trial {
+			end = k + 2
+			within = k + 1
+		}
+		next.planned = p.moment(end)
+		switch {
+		case within >= p.changes:
+		case next.trial:
+			next.ending = pick(p.dice, renewal, renewal, restart, restart, walkAway)
+		case p.Metronome:
+			next.ending = pick(p.dice, renewal, renewal, restart, cancelAtEnd, cancelNow)
+		case p.oneIn(4):
+			next.repriced = p.moment(within)
+			next.ending = pick(p.dice, renewal, renewal, renewal, cancelAtEnd)
+		case !p.oneIn(3):
+			next.ending = pick(p.dice, restart, restart, cancelAtEnd, cancelNow, cancelNow, walkAway, deletion)
+		}
+		if next.ending != renewal && next.ending != cancelAtEnd {
+			end = within
+		}
+		next.end = p.moment(end)
+		next.declined = next.ending == renewal && p.oneIn(4)
+		s.periods = append(s.periods, next)
+		k = end
+	}
+	return s, k
+}
+
+// changesAt reports whether a line of the account begins or ends at a time, and whether its prices change then.
+func (a *account) changesAt(at time.Time) (bound, repriced bool) {
+	for _, s := range a.subscriptions {
+		for _, p := range s.periods {
+			repriced = repriced || at.Equal(p.repriced)
+			bound = bound || repriced || at.Equal(p.start) || at.Equal(p.end)
+		}
+	}
+	return bound, repriced
+}
+
+// drawRows draws a tenant's usage, whether it pays or not. Most is near the bounds of its lines.
+func (p *plan) drawRows(a *account, tenant string, m meter) (rows []row) {
+	add := func(at time.Time, delay time.Duration) {
+		if slices.ContainsFunc(rows, func(r row) bool { return r.at.Equal(at) }) {
+			return
+		}
+		r := row{tenant: tenant, at: at, recorded: at.Add(delay), value: 1 + p.Int64N(99)}
+		if m.aggregate == unique {
+			r.key = fmt.Sprint(tenant, "/", p.IntN(6))
+		}
+		rows = append(rows, r)
+	}
+	for k := range p.moments() {
+		at := p.moment(k)
+		bound, repriced := a.changesAt(at)
+		from := p.start().Add(time.Hour)
+		if k > 0 {
+			from = p.moment(k - 1)
+		}
+		if !p.oneIn(3) {
+			add(from.Add(p.below(at.Sub(from)-time.Hour)), 0)
+		}
+		if !bound || k >= p.changes {
+			continue
+		}
+		if !p.oneIn(3) {
+			add(at.Add(-time.Second-p.below(pick(p.dice, 90*time.Second, 20*time.Minute, time.Hour))), 0)
+		}
+		if p.oneIn(2) || repriced && m.aggregate == last { // a new price bills a level only if it is recorded again
+			add(at.Add(p.below(pick(p.dice, 4*time.Minute, 30*time.Minute))), 0)
+		}
+		if p.oneIn(8) && (m.aggregate == sum || m.aggregate == count) { // a batch that comes after the invoice
+			add(at.Add(-p.below(3*time.Hour)), 30*time.Hour)
+		}
+	}
+	if m.aggregate == weighted {
+		return p.stretch(rows)
+	}
+	return rows
+}
+
+// stretch lets a machine run from each row's time on, and divides that time at hours and moments.
+func (p *plan) stretch(starts []row) (rows []row) {
+	for i, r := range starts {
+		r.key = fmt.Sprint("machine", i)
+		r.starts = true
+		for until := r.at.Add(time.Second + p.below(50*time.Minute)); r.at.Before(until); {
+			k := sort.Search(p.moments(), func(k int) bool { return p.moment(k).After(r.at) })
+			end := earliest(until, nextHour(r.at), p.moment(k))
+			r.value = end.Unix() - r.at.Unix()
+			r.recorded = end
+			r.stops = end.Equal(until)
+			rows = append(rows, r)
+			r.at = end
+			r.starts = false
+		}
+	}
+	return rows
+}
+
+// The mistake concerns this customer, and more usage than the policy writes off.
+const (
+	victim  = "cus_victim"
+	atStake = 9 * writeOffLimit
+)
+
+// plant adds an account with the mistake, and a last chance to find it. With Every, only the first run and the
+// evenings after its bounds remain.
+func (p *plan) plant() {
+	start := p.moment(0)
+	end := p.moment(anchors)
+	used := start.Add(time.Hour)
+	s := &subscription{customer: victim, meters: p.meters[:2], flexible: true, payment: paid, told: start}
+	s.periods = []period{{start: start, end: end, planned: end, ending: renewal}}
+	a := &account{name: "victim", tenants: []string{"victim"}, meters: s.meters, habit: vouches}
+	a.subscriptions = []*subscription{s}
+	a.rows = map[meter][]row{p.meters[0]: {{tenant: a.name, at: used, recorded: used, value: atStake}}}
+	p.planted = start
+	p.evident = end.Add(p.rules.DraftDelay + p.rules.Grace)
+	switch p.Mistake {
+	case Overlap:
+		a.subscriptions = append(a.subscriptions, s)
+	case Draft:
+		p.planted = end.Add(30 * time.Minute)
+		s.periods = append(s.periods, period{start: end, end: p.planted, ending: walkAway})
+	case NoPrice:
+		s.meters = s.meters[1:]
+	case Forgotten:
+		s.told = time.Time{}
+		p.evident = start
+	}
+	p.accounts = append(p.accounts, a)
+	deadline := p.evident.Add(day)
+	p.runs = slices.DeleteFunc(p.runs, func(r run) bool {
+		between := r.at.After(start.Add(day)) && r.at.Before(end)
+		return r.at.After(deadline) || p.Every > 1 && (between || !r.doctor && r.at.After(p.start().Add(time.Hour)))
+	})
+	p.runs = append(p.runs, run{at: deadline, doctor: true})
+}

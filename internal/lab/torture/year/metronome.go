@@ -1,0 +1,89 @@
+package year
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/metronome/sandbox"
+)
+
+// metronome sells contracts. A unit costs a cent.
+type metronome struct {
+	*sandbox.Sandbox
+	schedule sandbox.Schedule
+	products map[meter]string
+	cards    int
+}
+
+func newMetronome(p *plan, now func() time.Time) *metronome {
+	s := &metronome{
+		Sandbox:  sandbox.New(sandbox.Config{Clock: now, ProcessingDelay: p.lag}),
+		schedule: sandbox.Schedule{Frequency: "MONTHLY", Day: "CONTRACT_START"},
+		products: map[meter]string{},
+	}
+	if p.weekly() {
+		s.schedule.Frequency = "WEEKLY"
+	}
+	for _, m := range p.meters {
+		metric := sandbox.Summing(m.name)
+		if m.aggregate == last {
+			metric.Aggregation = "LATEST"
+		}
+		s.products[m] = s.AddProduct(sandbox.Product{Name: m.name, Metric: s.AddMetric(metric)})
+	}
+	return s
+}
+
+func (s *metronome) settings(url string) string {
+	return fmt.Sprintf("{type: metronome, metronome: {token: %s, url: %q, mode: live}}", sandbox.Token, url)
+}
+
+func (s *metronome) id(customer string) string { return sandbox.UUID(customer) }
+
+func (s *metronome) steps(sub *subscription) []step {
+	var contract string
+	begin := func(at time.Time) step {
+		return step{at: at, what: "contract", do: func() error {
+			contract = s.sign(sub, at)
+			return nil
+		}}
+	}
+	all := []step{begin(sub.start())}
+	for _, p := range sub.periods {
+		end := step{at: p.end, what: string(p.ending), do: func() error { return s.EndContract(contract, p.end) }}
+		if p.ending == cancelAtEnd {
+			end.at = p.end.Add(-day)
+		}
+		if p.ending != renewal {
+			all = append(all, end)
+		}
+		if p.ending == restart {
+			all = append(all, begin(p.end))
+		}
+	}
+	return all
+}
+
+// sign adds a contract with a rate card of its own, and returns its id.
+func (s *metronome) sign(sub *subscription, at time.Time) string {
+	id := s.AddCustomer(sandbox.Customer{ID: s.id(sub.customer), Name: sub.customer, Aliases: []string{sub.customer}})
+	s.cards++
+	card := sandbox.UUID("card", s.cards)
+	for _, m := range sub.meters {
+		s.AddRate(sandbox.Rate{Card: card, Product: s.products[m], From: at, Entitled: true, Price: 1})
+	}
+	return s.AddContract(sandbox.Contract{Customer: id, Card: card, From: at, Schedule: s.schedule})
+}
+
+func (s *metronome) finalized() (all []billed, _ error) {
+	for _, c := range s.Customers() {
+		for _, in := range s.Invoices(c.ID) {
+			for _, it := range in.Items {
+				if in.Status == "FINALIZED" {
+					all = append(all, billed{customer: c.Name, meter: it.Name, end: in.To, quantity: int64(it.Total)})
+				}
+			}
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,213 @@
+package year
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+)
+
+// Story is what a seed doesn't decide.
+type Story struct {
+	// Metronome bills there instead of at Stripe.
+	Metronome bool
+	// Days is for how long customers come and go. One more period follows. Below 90, periods are weeks.
+	Days int
+	// Every saves runs, which cost more than all else. weir runs on only one in so many evenings of the days on which
+	// nothing ends, and above 1 it learns of half the changes only in the evening. Defaults to 1.
+	Every int
+	// Mistake is planted, unless it is empty. The seed ends when it is found.
+	Mistake Mistake
+}
+
+// Mistake is something wrong that the seller does to one customer.
+type Mistake string
+
+// The mistakes.
+const (
+	Overlap   Mistake = "overlap"   // two subscriptions bill the same usage
+	Draft     Mistake = "draft"     // a cancellation stops an invoice from being finalized; only at Stripe
+	NoPrice   Mistake = "price"     // a payer's subscription lacks a meter
+	Forgotten Mistake = "forgotten" // the application never names a subscriber's customer
+)
+
+const (
+	day     = 24 * time.Hour
+	anchors = 3 // moments in a period
+	evening = 22*time.Hour + 30*time.Minute
+
+	sendsAt  = -115 * time.Second // from a moment: the period's last two minutes have begun
+	learnsAt = 16 * time.Minute   // reconcile.interval has passed
+	grace    = 2 * time.Minute    // of a window
+
+	// writeOffLimit exceeds every ordinary period's usage.
+	writeOffLimit = 1_000_000
+)
+
+// The aggregates.
+const (
+	sum      = "sum"
+	count    = "count"
+	maximum  = "max"
+	unique   = "unique"
+	last     = "last"
+	weighted = "time_weighted"
+)
+
+// attached is the meter whose rows are in the application's own table.
+const attached = "tokens"
+
+type meter struct {
+	name, aggregate string
+	repeat          bool
+}
+
+// adds reports whether usage of different times adds up, so that it can be carried.
+func (m meter) adds() bool {
+	return m.aggregate == sum || m.aggregate == count || m.aggregate == weighted
+}
+
+// plan is everything that a seed decides.
+type plan struct {
+	Story
+	dice
+	first    [anchors]time.Time
+	changes  int // subscriptions change at the moments before this one
+	rules    invoicing.Rules
+	lag      time.Duration // until the provider has processed an event
+	view     bool          // the application says who pays in a view, and not in weir.customers
+	meters   []meter
+	runs     []run
+	accounts []*account
+
+	planted, evident time.Time // of the mistake
+}
+
+// run is one weir run --once.
+type run struct {
+	at     time.Time
+	doctor bool // weir doctor follows
+}
+
+// account is a company that uses the application.
+type account struct {
+	name          string
+	tenants       []string
+	meters        []meter // that it pays for
+	included      []meter // that it uses for nothing
+	habit         habit
+	subscriptions []*subscription
+	rows          map[meter][]row // by their time
+}
+
+// habit is how the application says that an account pays.
+type habit string
+
+const (
+	keeps   habit = "keeps the customer's id"
+	clears  habit = "clears the id at the end"
+	vouches habit = "sets paying"
+)
+
+// subscription is the story of a subscription or contract.
+type subscription struct {
+	customer string
+	meters   []meter
+	flexible bool
+	payment  payment
+	told     time.Time // when the application says that the account pays; zero if it never does
+	periods  []period
+}
+
+func (s *subscription) start() time.Time { return s.periods[0].start }
+func (s *subscription) final() period    { return s.periods[len(s.periods)-1] }
+
+// payment is what becomes of the first one.
+type payment string
+
+const (
+	paid      payment = "paid at once"
+	paidLater payment = "declined, and paid later"
+	retried   payment = "paid after another subscription was declined"
+	neverPaid payment = "declined for good"
+
+	paysAfter = 2 * time.Hour
+)
+
+type period struct {
+	start, end time.Time
+	planned    time.Time // the end that the provider shows at the start
+	repriced   time.Time // when all prices change; zero if they don't
+	trial      bool
+	declined   bool // its invoice is paid only at the second attempt
+	ending     ending
+}
+
+// ending is why a period ends.
+type ending string
+
+const (
+	renewal     ending = "renewal"
+	restart     ending = "upgrade that restarts the period"
+	cancelAtEnd ending = "cancellation at the period's end"
+	cancelNow   ending = "cancellation with a last invoice"
+	walkAway    ending = "cancellation without an invoice"
+	deletion    ending = "deletion of the customer"
+)
+
+func (e ending) cancels() bool { return e != renewal && e != restart }
+
+// row is a row of usage. For a time-weighted meter, it is a level of 1 for value seconds, within an hour and a line.
+type row struct {
+	tenant, key   string
+	at, recorded  time.Time
+	value         int64
+	starts, stops bool // the level changes at its start, and at its end
+}
+
+func (p *plan) weekly() bool { return p.Days < 90 }
+
+func (p *plan) lane() string {
+	if p.Metronome {
+		return "metronome"
+	}
+	return "stripe"
+}
+
+// moment returns the time at which subscriptions can begin, renew or change for the k-th time.
+func (p *plan) moment(k int) time.Time {
+	if p.weekly() {
+		return p.first[k%anchors].AddDate(0, 0, 7*(k/anchors))
+	}
+	return p.first[k%anchors].AddDate(0, k/anchors, 0)
+}
+
+// moments is how many moments weir sees: the last change is then invoiced.
+func (p *plan) moments() int { return p.changes + anchors }
+
+func (p *plan) start() time.Time { return p.first[0].Truncate(day).Add(-day) }
+func (p *plan) end() time.Time   { return p.runs[len(p.runs)-1].at }
+
+// nextRun returns the time of the first run that is at or after all these times.
+func (p *plan) nextRun(times ...time.Time) time.Time {
+	i, _ := slices.BinarySearchFunc(p.runs, latest(times...), func(r run, t time.Time) int { return r.at.Compare(t) })
+	return p.runs[min(i, len(p.runs)-1)].at
+}
+
+func latest(times ...time.Time) time.Time   { return slices.MaxFunc(times, time.Time.Compare) }
+func earliest(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
+func nextHour(t time.Time) time.Time        { return t.Truncate(time.Hour).Add(time.Hour) }
+func stamp(t time.Time) string              { return t.UTC().Format(time.DateTime) }
+
+// dice draws from a seed.
+type dice struct{ *rand.Rand }
+
+func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+// below returns a duration in whole seconds.
+func (d dice) below(limit time.Duration) time.Duration {
+	return time.Duration(d.Int64N(int64(limit))).Truncate(time.Second)
+}
+
+func pick[T any](d dice, among ...T) T { return among[d.IntN(len(among))] }

@@ -1,0 +1,117 @@
+package year
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+)
+
+// configure writes weir's settings. Reconciling and its allowance are at their defaults.
+func (w *world) configure(url string) error {
+	var text bytes.Buffer
+	fmt.Fprintf(&text, `database: {url: %q, pool_size: 3}
+replication: {enabled: false}
+http: {listen: "off"}
+lanes:
+  %s: %s
+usage:
+`, stage.As(stage.RelayRole, w.server.URL()), w.lane(), w.provider.settings(url))
+	if w.view {
+		text.WriteString("  customers_from: public.payers\n")
+	}
+	text.WriteString("  meters:\n")
+	for _, m := range w.meters {
+		fmt.Fprintf(&text, "    %s: {aggregate: %s, lane: %s, customers: table, repeat: %t, ",
+			m.name, m.aggregate, w.lane(), m.repeat)
+		switch {
+		case m.aggregate == weighted:
+			text.WriteString("unit: 1s, ")
+		case m.aggregate == sum && m.name != attached:
+			text.WriteString("dimensions: [region], ")
+		}
+		fmt.Fprintf(&text, "carry_forward: true, write_off_up_to: %d}\n", writeOffLimit)
+	}
+	w.note("a lag of %v, %+v\n%s", w.lag, w.rules, &text)
+	return os.WriteFile(filepath.Join(w.server.Folder, "weir.yaml"), text.Bytes(), 0o600)
+}
+
+// command runs weir, and returns its standard output and its CPU time.
+func (w *world) command(ctx context.Context, args ...string) ([]byte, time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	c := exec.CommandContext(ctx, w.program, args...)
+	c.Dir = w.server.Folder
+	c.Env = []string{"HOME=" + c.Dir, "HTTPS_PROXY=http://127.0.0.1:1", "GOGC=off", "GOMAXPROCS=1"}
+	c.Stderr = &w.journal
+	out, err := c.Output()
+	if c.ProcessState == nil {
+		return nil, 0, err
+	}
+	return out, c.ProcessState.UserTime() + c.ProcessState.SystemTime(), err
+}
+
+// once runs weir run --once.
+func (w *world) once(ctx context.Context, r run) {
+	_, took, err := w.command(ctx, "run", "--once")
+	w.result.Runs++
+	w.result.RunCPU += took
+	if err != nil {
+		w.find("run", "weir run --once fails at %s: %v", stamp(r.at), err)
+	}
+}
+
+// problem is a finding of weir doctor.
+type problem struct{ Level, Code, What, Fix string }
+
+// codes has the problem that names each mistake.
+var codes = map[Mistake]string{
+	Overlap:   "invoice.billed_twice",
+	Draft:     "invoice.draft",
+	NoPrice:   "invoice.no_price",
+	Forgotten: "payers.unnamed",
+}
+
+// staged are the problems that the stage really has: Postgres's clock jumps, and the story vacuums instead of it.
+var staged = []string{"setup.clock", "setup.autovacuum"}
+
+var customerName = regexp.MustCompile(`cus_\w+|[0-9a-f-]{36}`)
+
+// doctor runs weir doctor, which may fail only for the mistake.
+func (w *world) doctor(ctx context.Context, r run) error {
+	out, took, failed := w.command(ctx, "doctor", "--json")
+	w.result.Checks++
+	w.result.CheckCPU += took
+	var problems []problem
+	if err := json.Unmarshal(out, &problems); err != nil {
+		return fmt.Errorf("weir doctor: %w", errors.Join(failed, err))
+	}
+	for _, p := range problems {
+		if p.Level != "ok" && p.Level != "note" && !strings.HasPrefix(p.Code, "setup.") {
+			w.note("doctor: %+v", p)
+		}
+		switch {
+		case p.Level != "fail" || slices.Contains(staged, p.Code):
+		case w.namesMistake(p) && r.at.After(w.planted):
+			w.result.Found = p.What
+		default:
+			w.find(p.Code+customerName.FindString(p.What), "false alarm from %s on: %s: %s", stamp(r.at), p.Code, p.What)
+		}
+	}
+	return nil
+}
+
+func (w *world) namesMistake(p problem) bool {
+	names := strings.Contains(p.What, victim) || strings.Contains(p.What, w.provider.id(victim))
+	return names && p.Code == codes[w.Mistake] && p.Fix != ""
+}

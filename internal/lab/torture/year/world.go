@@ -1,0 +1,67 @@
+package year
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+)
+
+// Result says how much a seed has checked, and what that took.
+type Result struct {
+	Lines            int // with usage
+	Owed, WrittenOff int64
+	Items, Confirmed int
+	Runs, Checks     int // of weir run --once and weir doctor
+	RunCPU, CheckCPU time.Duration
+	PostgresCPU      time.Duration
+	Found            string // the problem that names the mistake
+}
+
+func (r Result) String() string {
+	return cmp.Or(r.Found, fmt.Sprintf("%d lines with usage, %d of %d written off, %d of %d items confirmed; "+
+		"CPU: %.1f s in %d runs, %.1f s in %d checks, %.1f s in Postgres",
+		r.Lines, r.WrittenOff, r.Owed, r.Confirmed, r.Items,
+		r.RunCPU.Seconds(), r.Runs, r.CheckCPU.Seconds(), r.Checks, r.PostgresCPU.Seconds()))
+}
+
+// world is a seed while it runs.
+type world struct {
+	*plan
+	server   *stage.Server
+	program  string
+	db       *pgx.Conn // the application's
+	provider provider
+	journal  bytes.Buffer // what happened, with weir's log
+	recorded time.Time    // the rows until then are in the database
+
+	result   Result
+	findings []error
+	found    map[string]bool // by key
+}
+
+func (w *world) note(format string, args ...any) {
+	fmt.Fprintf(&w.journal, "== %s %s\n", stamp(w.server.Clock.Now()), fmt.Sprintf(format, args...))
+}
+
+// find records that something is wrong, once for each key.
+func (w *world) find(key, format string, args ...any) {
+	if w.found[key] {
+		return
+	}
+	w.found[key] = true
+	w.findings = append(w.findings, fmt.Errorf(format, args...))
+	w.note("FINDING: "+format, args...)
+}
+
+func (w *world) exec(ctx context.Context, sql string, args ...any) error {
+	if _, err := w.db.Exec(ctx, sql, args...); err != nil {
+		return fmt.Errorf("%s: %w", sql, err)
+	}
+	return nil
+}

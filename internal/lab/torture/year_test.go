@@ -1,0 +1,53 @@
+package torture
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/lab/torture/year"
+)
+
+// Ordinary weeks bill themselves, and weir doctor names each mistake in time; make year runs more.
+func TestOrdinaryWeeks(t *testing.T) {
+	pgtest.Long(t)
+	program := build(t)
+	for provider, mistakes := range map[string][]year.Mistake{
+		"stripe":    {year.Overlap, year.Draft, year.NoPrice, year.Forgotten},
+		"metronome": {year.Overlap, year.NoPrice, year.Forgotten},
+	} {
+		t.Run(provider, func(t *testing.T) {
+			t.Parallel()
+			arena := openYear(t, program)
+			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7}
+			result, err := arena.Run(t.Context(), 1, story)
+			if err != nil {
+				t.Error(err)
+			} else if result.Lines < 50 || result.Confirmed == 0 {
+				t.Errorf("the seed proves little: %v", result)
+			}
+			for _, story.Mistake = range mistakes {
+				if _, err := arena.Run(t.Context(), 1, story); err != nil {
+					t.Errorf("%s: %v", story.Mistake, err)
+				}
+			}
+		})
+	}
+}
+
+func openYear(t *testing.T, program string) *year.Arena {
+	t.Helper()
+	arena, err := year.Open(t.Context(), year.Options{Program: program, Dir: t.TempDir()})
+	if errors.Is(err, stage.ErrNoFaketime) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := arena.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return arena
+}
