@@ -43,8 +43,10 @@ func main() {
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
 	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
-	days := flag.Int("days", 365, "with -year, for how many days customers come and go; below 90, periods are weeks")
-	every := flag.Int("every", 1, "with -year, weir runs on one in so many of the days on which no period ends")
+	var story year.Story
+	flag.IntVar(&story.Days, "days", 365, "with -year, how long customers come and go; below 90, periods are weeks")
+	flag.IntVar(&story.Accounts, "accounts", 0, "with -year, how many accounts; 0: as suits the days")
+	flag.IntVar(&story.Every, "every", 1, "with -year, weir runs on one in so many of the quiet days")
 	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price or forgotten")
 	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
 	databases := flag.Int("databases", 3, "with -shards, how many databases")
@@ -57,7 +59,9 @@ func main() {
 	} else if *simulate {
 		k = simulation(invoices.Stripe, " -invoices")
 	} else if *yearly {
-		k = business(year.Story{Metronome: *metronome, Days: *days, Every: *every, Mistake: year.Mistake(*mistake)})
+		story.Metronome = *metronome
+		story.Mistake = year.Mistake(*mistake)
+		k = business(story)
 	} else if *chaos {
 		k = blows
 	} else if *sharded {
@@ -133,7 +137,8 @@ func business(s year.Story) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -mistake=%s", s.Metronome, s.Days, s.Every, s.Mistake)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -mistake=%s",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Mistake)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

@@ -1,6 +1,7 @@
 package year
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -19,7 +20,8 @@ func draw(seed uint64, s Story) *plan {
 		Readings: invoicing.Readings{
 			CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), OldEvents: d.oneIn(2),
 			LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), EmptyTrialLines: d.oneIn(2),
-			WholePeriodLines: seed%5 == 0,
+			WholePeriodLines: seed%5 == 0, RemovedUnderItem: seed%2 == 0, RemovedIsProration: seed%4 == 0,
+			DeletedUnlisted: seed%7 == 3,
 		},
 	}
 	if s.Metronome {
@@ -35,7 +37,7 @@ func draw(seed uint64, s Story) *plan {
 		{name: "machines", aggregate: weighted},
 	}
 	p.drawCalendar()
-	accounts := max(8, 160/p.moments()) // a short story has more
+	accounts := cmp.Or(s.Accounts, max(8, 160/p.moments()))
 	if s.Mistake != "" {
 		accounts = 1
 	}

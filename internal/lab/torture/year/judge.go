@@ -133,7 +133,9 @@ const evidenceSQL = `
   WHERE o.payload ->> 'customer' IN ($1, $2) AND o.payload ->> 'meter' = $3
   ORDER BY o.id)
 UNION ALL
-(SELECT 'stored ' || (jsonb_strip_nulls(to_jsonb(l)) - '{exporter, mode, customer, meter}'::text[])::text
+(SELECT concat_ws(' ', 'stored', period_start, period_end, status, 'expected', result ->> 'expected',
+                  'carried', carried, 'written off', written_off,
+                  result ->> 'why', jsonb_path_query_array(result, '$.causes[*].code'))
    FROM weir.invoice_lines l
   WHERE l.customer IN ($1, $2) AND l.meter = $3
   ORDER BY l.period_end)`

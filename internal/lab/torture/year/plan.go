@@ -17,6 +17,8 @@ type Story struct {
 	// Every saves runs, which cost more than all else. weir runs on only one in so many evenings of the days on which
 	// nothing ends, and above 1 it learns of half the changes only in the evening. Defaults to 1.
 	Every int
+	// Accounts is how many companies use the application. Defaults to 8 in a year, and more in a short story.
+	Accounts int
 	// Mistake is planted, unless it is empty. The seed ends when it is found.
 	Mistake Mistake
 }
