@@ -19,7 +19,7 @@ SELECT coalesce(sum(written_off), 0)
 	itemsSQL = `
 SELECT count(*),
        count(*) FILTER (WHERE state = 'confirmed'),
-       count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain'))
+       count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL)
   FROM weir.deliveries`
 )
 
