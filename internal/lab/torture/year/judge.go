@@ -90,6 +90,7 @@ func (w *world) judgeBill(ctx context.Context, b bill, finalized []billed) error
 			waived += full
 			continue
 		}
+		credit := max(invoiced-owed, 0)
 		owed += full
 		invoiced += has
 		w.result.Lines += int(min(full, 1))
@@ -103,9 +104,9 @@ func (w *world) judgeBill(ctx context.Context, b bill, finalized []billed) error
 			if !slices.Contains(w.levels(l, rows), has) {
 				wrong = append(wrong, "wrong level: "+text)
 			}
-		case has < min(timely, full):
+		case has+credit < min(timely, full):
 			wrong = append(wrong, "too little: "+text)
-		case invoiced > owed && has > full:
+		case min(invoiced-owed, has-full) > l.advance(rows):
 			wrong = append(wrong, "too much: "+text)
 		}
 	}

@@ -66,14 +66,11 @@ func (l line) has(at time.Time) bool { return !at.Before(l.from) && at.Before(l.
 // value returns the meter's aggregate of those rows that are in the line's time. The tenants' levels add up.
 func (l line) value(rows []row) (total int64) {
 	parts := map[string]int64{}
-	used := l.meter.repeat
 	for _, r := range rows {
-		used = used || l.has(r.at)
 		switch aggregate := l.meter.aggregate; {
-		case !r.at.Before(l.to):
-		case aggregate == last, l.meter.repeat && r.at.Before(l.from):
+		case !r.at.Before(l.to), r.at.Before(l.from) && !l.meter.repeat:
+		case aggregate == last, r.at.Before(l.from):
 			parts[r.tenant] = r.value
-		case r.at.Before(l.from):
 		case aggregate == maximum:
 			parts[r.tenant] = max(parts[r.tenant], r.value)
 		case aggregate == unique:
@@ -83,9 +80,6 @@ func (l line) value(rows []row) (total int64) {
 		default:
 			total += r.value
 		}
-	}
-	if !used {
-		return 0
 	}
 	for _, part := range parts {
 		total += part
@@ -109,6 +103,17 @@ func (p *plan) timely(l line, rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
 		return l.uninvoiced || !p.sent(r, l).Add(p.lag).Before(l.fixed)
 	})
+}
+
+// advance returns what a time-weighted line can have too much, and a later one gives back: the period's last two
+// minutes are sent ahead, and a machine may stop in them.
+func (l line) advance(rows []row) (total int64) {
+	for _, r := range rows {
+		if l.foreseen && r.stops && l.has(r.at) && r.recorded.After(l.to.Add(sendsAt)) {
+			total += l.to.Unix() - r.recorded.Unix()
+		}
+	}
+	return total
 }
 
 // stranded returns how much of a sum can miss its line, and then find no other.
