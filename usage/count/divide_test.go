@@ -66,7 +66,8 @@ func (d diary) play(t *testing.T, tenant, meter, story string) {
 			d.Exec(t, `UPDATE facts SET value = $3::text::numeric WHERE tenant_key = $1 AND at = at($2)`, tenant, w[1], w[2])
 		case "abandon":
 			d.Exec(t, `SET LOCAL session_replication_role = replica;
-				UPDATE weir.deliveries SET state = 'rejected', abandoned_at = now(), abandon_reason = 'waived'
+				UPDATE weir.deliveries SET state = 'rejected', last_error = 'no',
+				       abandoned_at = now(), abandoned_by = 'ada', abandon_reason = 'waived'
 				 WHERE id = (SELECT max(id) FROM weir.outbox)`)
 		case "count":
 			cutAll(t, d.facts)
