@@ -23,11 +23,11 @@ func TestGrantCoversTheApplicationsViews(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	db.Exec(t, attachedSQL+`; CREATE VIEW public.payers AS SELECT 1 AS tenant_key`)
-	relay := role(t, db)
+	relay := db.Name() + "_r"
 	other := db.Name()
 	tx, err := db.Pool().Begin(t.Context())
 	succeeds(t, err)
-	defer tx.Rollback(t.Context()) //nolint:errcheck // it removes the role
+	defer tx.Rollback(t.Context()) //nolint:errcheck // it removes the roles
 	_, err = migrations.Grant(t.Context(), tx, migrations.Roles{
 		Relay: relay, Producer: other, Operator: other, Reader: other, Consumer: other, CustomersView: "public.payers",
 	})

@@ -77,7 +77,7 @@ func TestStructureWithCopiedRowsIsRefused(t *testing.T) {
 	original.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
 	for _, without := range []string{"weir.migrations", "weir.(migrations|home|cursors|usage_memory|usage_partitions)"} {
 		db := dumped(t, original, "--exclude-table-data", without)
-		if err := migrations.Up(t.Context(), db.URL()); !pgerr.Is(err, "P0001") {
+		if err := migrations.Up(t.Context(), db.URL()); !pgerr.Is(err, "55000") {
 			t.Errorf("without %s: got %v", without, err)
 		}
 	}

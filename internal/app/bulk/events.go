@@ -35,7 +35,7 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 		var err error
 		switch c.name {
 		case "tenant_key":
-			e.TenantKey, err = s.word(c)
+			e.TenantKey, err = tenantKey(c, s)
 		case "meter":
 			e.Meter, err = s.word(c)
 		case "key":
@@ -92,6 +92,15 @@ func (s *spelling) noteValue(meter string, valued bool) {
 	case seen && first != valued && !slices.Contains(s.Valued, meter):
 		s.Valued = append(s.Valued, strings.Clone(meter))
 	}
+}
+
+// tenantKey refuses an integer that a program has saved as a float: it would be another tenant.
+func tenantKey(c cell, s *spelling) (string, error) {
+	word, err := s.word(c)
+	if number, float := strings.CutSuffix(word, ".0"); float && c.form == plain && whole.MatchString(number) {
+		return "", fmt.Errorf("%s is %.40s: export it as a whole number, or if it is text, as JSON", c.name, word)
+	}
+	return word, err
 }
 
 // identifier refuses spaces around an id instead of removing them: the id may be recorded with them or without.

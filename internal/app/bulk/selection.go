@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
@@ -203,7 +205,7 @@ func plainly(text string) string {
 	if isMarker(text) {
 		return ""
 	}
-	switch text = strings.ToLower(text); text {
+	switch text = strings.TrimSuffix(strings.ToLower(norm.NFKC.String(text)), "."); text {
 	case "t", "true", "yes":
 		return "1"
 	case "f", "false", "no":

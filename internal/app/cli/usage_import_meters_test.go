@@ -59,8 +59,15 @@ func TestUsageImportOfAReport(t *testing.T) {
 		with().wants(exitFindings, "has no value")
 		with(value, "--where", "prodct!=disk").wants(exitUsage, `no column "prodct"`)
 		with(value, "--where", "product!=CI").wants(exitFindings, "Nothing was recorded")
+		with(value, "--where", "product=ｃｉ.").wants(exitFindings, "Nothing was recorded")
 		with(value, "--column", "unit=tenant_key").wants(exitFindings, "Nothing was recorded")
 		with(value, "--where", "product=ci", "--where", "product=other").wants(exitOK)
 		wantsRecorded(t, db, meter, tenant+" 7 00:00")
 	}
+}
+
+func TestUsageImportOfIntegerTenantsAsFloats(t *testing.T) {
+	t.Parallel()
+	path := saved(t.TempDir(), "f.csv", "tenant_key,at\n41.0,2026-03-01T09:00:00Z\nv1.0,2026-03-01T09:00:00Z\n")
+	newCLI(t).run("usage", "import", path, "--meter", "m", "--dry-run").wants(exitFindings, "line 2", "1 valid")
 }

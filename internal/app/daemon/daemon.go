@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/console"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -30,7 +30,7 @@ type Config struct {
 	Once     bool                            // send what is due and return, without reconcilers and listeners
 	Flush    bool                            // with Once: all usage is due now
 	Checks   []monitor.Check                 // of the features
-	Desks    []kit.Desk                      // likewise
+	Desks    console.Desks                   // likewise
 
 	registry *prometheus.Registry // takes the metrics; only tests set it
 }

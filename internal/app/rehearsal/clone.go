@@ -71,7 +71,7 @@ func Drop(ctx context.Context, url, name string) error {
 
 // onServer runs a statement in the database postgres, so that several clones can be made at once.
 func onServer(ctx context.Context, url, sql string) error {
-	conn, err := pgx.Connect(ctx, sibling(url, "postgres"))
+	conn, err := connect.Direct(ctx, sibling(url, "postgres"), nil, func(*pgx.ConnConfig) {})
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,8 @@ BEGIN
         EXECUTE format('SELECT EXISTS (SELECT FROM %s t WHERE %s)', place.relation, place.sign) INTO live;
         IF live THEN
             RAISE EXCEPTION '% is no test database, so nothing was changed: % shows live billing',
-                            current_database(), place.relation;
+                            current_database(), place.relation
+                USING ERRCODE = 'object_not_in_prerequisite_state';
         END IF;
     END LOOP;
 END

@@ -48,7 +48,8 @@ BEGIN
            INTO from_afar;
         IF from_afar THEN
             RAISE EXCEPTION 'the table behind weir.% has rows from another server, which would be billed again: '
-                            'remove them, or set their column of type xid8 to ''0''', source;
+                            'remove them, or set their column of type xid8 to ''0''', source
+                USING ERRCODE = 'object_not_in_prerequisite_state';
         ELSIF starts_with(source, 'source_') THEN
             INSERT INTO weir.cursors (source, history, snapshot, since)
             VALUES (substr(source, 8), here, pg_current_snapshot(), pg_current_snapshot());
