@@ -468,7 +468,7 @@ groups:
       - alert: WeirProblem
         # Those that no other alert reports, and that end when they are fixed.
         expr: |
-          max by (database, code) (weir_problems{level!="note", code=~"(usage|thresholds|cutover|combinations|twice)[.].*",
+          max by (database, code) (weir_problems{level!="note", code=~"(usage|payers|thresholds|cutover|combinations|twice)[.].*|unverified.(sums|confirmation)_behind",
             code!~"usage.(no_meters|drift|source|uncounted|unwatched|max_series|(ended|negative|old)_level)|cutover.(two_reporters|late_usage)"}) > 0
         for: 15m
         labels: {severity: ticket}
