@@ -2,10 +2,12 @@ package invoice_test
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
@@ -146,6 +148,71 @@ func TestUsageFiltersAreComparedTogether(t *testing.T) {
 	r.unsettled()
 	r.send(id, "40", "a", hour, week+25*hour)
 	r.round(k)
+	r.unsettled("40 late")
+	r.carried("")
+}
+
+func TestSkippedThresholdLineProvesNoLateUsage(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", plain, "items[0][billing_thresholds][usage_gte]=500")
+	r.send("600", hour, hour)
+	r.send("150", hour, 2*hour)
+	r.request("DELETE", 3*hour, "/v1/subscriptions/"+sub.ID, "")
+	r.cleanRound()
+	r.unsettled("150 no_line")
+}
+
+func TestYearlyFeeHidesNoUsage(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", plain, r.withFee("year"))
+	r.send("300", hour, hour)
+	swap := "proration_behavior=none&items[0][id]=" + sub.Items.Data[0].ID + "&items[0][price]=" + r.price("tokens", plain)
+	r.post(2*hour, "/v1/subscriptions/"+sub.ID, swap)
+	r.send("5", 3*day+hour, 3*day+hour)
+	r.cleanRound()
+	r.unsettled("300 no_line")
+}
+
+func TestOnlyAPersonCarriesIntoAnUncollectedInvoice(t *testing.T) {
+	const age = present + 21*day // until the retries of a declined payment have ended
+	for _, form := range []string{"pause_collection[behavior]=void", "default_payment_method=" + invoicing.Declined} {
+		t.Run(form, func(t *testing.T) {
+			r := newRigAt(t, sandbox.Readings{}, age)
+			sub := r.subscribe("tokens", plain, r.withFee("day"))
+			r.send("100", hour, hour)
+			r.post(day+3*hour, "/v1/subscriptions/"+sub.ID, form)
+			r.send("40", hour, 2*day)
+			r.cleanRound("tokens")
+			r.carried("")
+			if plan := r.planCarry(&r.unsettled("40 late")[0]); plan.Warning == "" || plan.Refused != "" {
+				t.Errorf("got %+v", plan.Decision)
+			}
+		})
+	}
+}
+
+func TestLineOfAddedDoublesIsEqual(t *testing.T) {
+	r := newKept(t)
+	r.sandbox = sandbox.New(sandbox.Config{
+		Start: r.zero, Meters: []sandbox.Meter{{EventName: "tokens"}}, Behaviour: sandbox.Behaviour{FloatSums: true},
+	})
+	server := httptest.NewServer(r.sandbox.Handler())
+	t.Cleanup(server.Close)
+	r.url = server.URL
+	r.exporter = ok(stripe.New(stripe.Config{Key: "sk_test_weir", URL: r.url}))
+	r.subscribe("tokens", plain, "")
+	for range 10 {
+		r.send("0.1", hour, hour)
+	}
+	r.wants("equal 0/1") // 0.9999999999999999, truncated
+}
+
+func TestNothingIsCarriedFromAnUnbillableInvoice(t *testing.T) {
+	r := newContracted(t, metronome.Invoicing{})
+	id := r.contract(metronome.Contract{Billable: r.zero.Add(week)}, nil, metronome.Product{})
+	r.send(id, "60", "a", hour, hour)
+	r.send(id, "40", "a", hour, week+25*hour)
+	r.round(r.keeper(0, "tokens"))
 	r.unsettled("40 late")
 	r.carried("")
 }

@@ -352,3 +352,39 @@ func TestInvoicingRefuses(t *testing.T) {
 	}
 	s.wants(day, "")
 }
+
+// Each call closes one month, whatever its length and the delays. A meter that is created later is billed too.
+func TestClosePeriod(t *testing.T) {
+	for _, grace := range []time.Duration{-1, 72 * time.Hour} {
+		t.Run(grace.String(), func(t *testing.T) {
+			s := newShop(t, Config{Subscribed: []string{"cus_1", "cus_1"}, Invoicing: Invoicing{DraftDelay: time.Hour, Grace: grace}})
+			s.call("POST", "/v1/billing/meters", "display_name=m&event_name=mails&default_aggregation[formula]=sum")
+			s.use("100", -time.Hour, 0)
+			for months := range 4 {
+				s.call("POST", "/_sandbox/close", "")
+				s.wants(s.Now().Sub(s.zero), "cycle paid 100 0 0"+strings.Repeat("; cycle paid 0 0 0", months))
+			}
+		})
+	}
+}
+
+func TestLongerIntervalIsBilledAtItsOwnRenewal(t *testing.T) {
+	s := newShop(t, Config{})
+	fee := s.call("POST", "/v1/prices", monthly+"recurring[interval_count]=2&unit_amount=900")
+	s.subscribe("billing_mode[type]=flexible&items[1][quantity]=7&items[1][price]=" + fee)
+	s.wants(95*day, "cycle paid 0; cycle paid 0 7; cycle paid 0")
+}
+
+func TestDeclinedRenewal(t *testing.T) {
+	s := newShop(t, Config{})
+	sub := s.subscribe("default_payment_method=pm_card_chargeCustomerFail")
+	s.use("100", day, day)
+	s.wants(february+day, "cycle open 100")
+	statuses := []stripe.SubscriptionStatus{sub.Status, s.get(sub.ID).Status}
+	s.wants(62*day, "cycle open 100; cycle draft 0")
+	statuses = append(statuses, s.get(sub.ID).Status)
+	s.call("POST", "/v1/invoices/"+s.invoices()[0].ID+"/pay", "")
+	if got := fmt.Sprint(append(statuses, s.get(sub.ID).Status)); got != "[active past_due unpaid active]" {
+		t.Errorf("the statuses are %s", got)
+	}
+}

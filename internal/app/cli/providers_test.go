@@ -11,6 +11,7 @@ import (
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -74,4 +75,34 @@ reconcile: {interval: 1ms}`, provider, address, settings))
 			c.run("invoices").wants(exitOK)
 		})
 	}
+}
+
+func TestSubscriptionsAreListedIfEventsFail(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.subscribe(0, "a", "classic", "seats")
+	_, err := s.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: "/v1/events"}, Action: fault.Action{Kind: "status"}})
+	must(err)
+	s.use(time.Hour, "a", "seats", 10)
+	s.work()
+	s.edges("a 0 period {seats}, a 1440 period {seats}")
+}
+
+// Usage until a customer's deletion is written off by the policy, and later usage raises nothing.
+func TestDeletedCustomerLeavesNoProblem(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{DeletedUnlisted: true})
+	configure(t, s.cli, `
+reconcile: {interval: 1ms, grace: 1ms, requests_per_hour: 100000000}
+usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 100}}}`)
+	s.subscribe(0, "a", "flexible", "tokens")
+	s.use(time.Hour, "a", "tokens", 40)
+	s.ask(3*time.Hour, "DELETE", "/v1/customers/cus_a", "")
+	s.use(5*time.Hour, "a", "tokens", 7)
+	s.work()
+	s.work()
+	s.has("2", `SELECT count(*)::text FROM weir.deliveries WHERE abandoned_by = 'weir'`)
+	s.has("0", `SELECT count(*)::text FROM weir.drifts WHERE resolved_at IS NULL`)
+	s.run("invoices", "late").wants(exitOK)
+	s.has("40", `SELECT trim_scale(sum(written_off))::text FROM weir.invoice_lines`)
+	s.run("usage", "audit").wants(exitOK)
+	s.run("doctor").wants(exitOK)
 }

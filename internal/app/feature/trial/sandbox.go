@@ -164,8 +164,7 @@ For a Metronome lane, use the same url and the token %[3]s.
 `, listener.Addr(), key, metronome.Token)
 	if len(o.Subscribed) > 0 {
 		a.Stderr.Say("To end the period and get its invoices: curl -X POST http://%s/_sandbox/close", listener.Addr())
-	}
-	if len(o.Meters) == 0 {
+	} else if len(o.Meters) == 0 {
 		a.Stderr.Say("It has no meters, so it refuses every event: add some with --meter event_name.")
 	}
 	s := sandbox.New(o.Config)
