@@ -30,7 +30,8 @@ func (r *rig) cleanRound(carry ...string) {
 
 func TestUnpaidSubscriptionExpectsNoLine(t *testing.T) {
 	r := newKept(t)
-	r.subscribe("tokens", plain, r.withFee("day")+"&billing_mode[type]=classic&default_payment_method="+invoicing.Declined)
+	r.subscribe("tokens", plain,
+		r.withFee("day")+"&billing_mode[type]=classic&default_payment_method="+invoicing.Declined)
 	r.send("100", hour, hour)
 	r.cleanRound("tokens")
 	r.unsettled()
@@ -63,7 +64,8 @@ func TestUnreadableInvoiceStopsNoOther(t *testing.T) {
 	r.send("7", hour, present)
 	r.customer = healthy
 	r.send("7", hour, present)
-	ok(r.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: "/v1/prices/" + price}, Action: fault.Action{Kind: "status"}}))
+	ok(r.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: "/v1/prices/" + price},
+		Action: fault.Action{Kind: "status"}}))
 	if out, _ := r.round(r.keeper("sk_test_weir", 0)); !strings.Contains(out.Problem, price) {
 		t.Errorf("the problem is %q", out.Problem)
 	}
@@ -77,7 +79,8 @@ func TestThresholdThatEndsItsPeriodIsCompared(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		t.Run(fmt.Sprint("reset again ", again), func(t *testing.T) {
 			r := newKept(t)
-			r.subscribe("tokens", plain, "items[0][billing_thresholds][usage_gte]=500&billing_thresholds[reset_billing_cycle_anchor]=true")
+			r.subscribe("tokens", plain,
+				"items[0][billing_thresholds][usage_gte]=500&billing_thresholds[reset_billing_cycle_anchor]=true")
 			r.send("600", hour, hour)
 			if r.send("150", hour, 2*hour); again {
 				r.send("700", 3*hour, 3*hour)
@@ -115,7 +118,8 @@ func TestRemovedPriceIsComparedUnderEitherParent(t *testing.T) {
 	r := newRigAt(t, sandbox.Readings{RemovedUnderItem: true, RemovedIsProration: true}, present)
 	sub := r.subscribe("tokens", plain, "")
 	r.send("100", hour, hour)
-	r.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))
+	r.post(2*hour, "/v1/subscriptions/"+sub.ID,
+		"items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))
 	r.send("20", 3*hour, 3*hour)
 	r.wants("equal 100/100", "equal 20/20")
 }
@@ -140,7 +144,8 @@ func TestUsageFiltersAreComparedTogether(t *testing.T) {
 	}
 	id := r.contract(metronome.Contract{Filter: only("a")}, nil, metronome.Product{})
 	weekly := metronome.Schedule{Frequency: "WEEKLY", Day: "CONTRACT_START"}
-	r.m.AddContract(metronome.Contract{Customer: id, Card: r.customer, From: r.zero, Schedule: weekly, Filter: only("b")})
+	r.m.AddContract(metronome.Contract{Customer: id, Card: r.customer, From: r.zero,
+		Schedule: weekly, Filter: only("b")})
 	r.send(id, "60", "a", hour, hour)
 	r.send(id, "30", "b", hour, hour)
 	k := r.keeper(0, "tokens")
@@ -166,7 +171,8 @@ func TestYearlyFeeHidesNoUsage(t *testing.T) {
 	r := newKept(t)
 	sub := r.subscribe("tokens", plain, r.withFee("year"))
 	r.send("300", hour, hour)
-	swap := "proration_behavior=none&items[0][id]=" + sub.Items.Data[0].ID + "&items[0][price]=" + r.price("tokens", plain)
+	swap := "proration_behavior=none&items[0][id]=" + sub.Items.Data[0].ID +
+		"&items[0][price]=" + r.price("tokens", plain)
 	r.post(2*hour, "/v1/subscriptions/"+sub.ID, swap)
 	r.send("5", 3*day+hour, 3*day+hour)
 	r.cleanRound()

@@ -52,11 +52,23 @@ func (c *clearance) judge(ctx context.Context, responses []response) error {
 	if err != nil {
 		return err
 	}
+	var unknown []string
+	for _, a := range responses {
+		if a.err != nil {
+			unknown = append(unknown, a.customer)
+		}
+	}
+	deleted, unread := c.deletedAmong(ctx, ledger.Names(unknown))
 	cleared := machine.Finding{At: c.now}
 	for _, a := range responses {
 		for _, k := range keysIn(buckets, a.request) {
 			b, rested := buckets[k], c.clearing.rests[k].times
 			switch verdict, why, later := b.judge(a.meter.Formula, a.Sums[k.Hour.Unix()]); {
+			case !deleted[k.Customer].IsZero():
+				cleared.IDs = append(cleared.IDs, b.ids...)
+				delete(c.old, k)
+			case a.err != nil && unread != nil && rested < mostRests:
+				c.clearing.rests[k] = rest{until: c.now.Add(refusedRest << rested), times: rested + 1}
 			case a.err != nil:
 				c.leave(k, b, machine.CodeUnverified, a.err.Error())
 			case b.twin != "":

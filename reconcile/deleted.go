@@ -18,8 +18,9 @@ import (
 //
 //   - Items that it refused, or accepted only after the deletion, are abandoned by the actor "weir".
 //   - For earlier items its acceptance is the last word, so they are confirmed.
+//   - Old items are sent without asking the sums, since no invoice can bill them a second time.
 //
-// The comparison of invoices still counts both, and finds what is owed and on no line. Each step can be repeated.
+// The comparison of invoices still counts them all, and finds what is owed and on no line. Steps can be repeated.
 
 // deletions are Records that can tell a deleted customer from one that never existed, which is a mistake to be fixed.
 type deletions interface {
@@ -51,29 +52,19 @@ const inquiriesAtOnce = 20
 
 var errInquiries = errors.New("no request is left to ask about customers")
 
-// settleDeleted finishes the items and hours of deleted customers.
-func (r *pass) settleDeleted(ctx context.Context) error {
+// deletedAmong returns by when each of some customers was deleted, as far as that is known, also beside an error.
+func (r *site) deletedAmong(ctx context.Context, customers []string) (map[string]time.Time, error) {
 	records, tells := r.config.Records.(deletions)
-	if !tells {
-		return nil
-	}
-	var customers []string
-	err := r.each(func(d *site) error {
-		found, err := fetch.Values[string](ctx, d.DB, "read refused customers",
-			refusedCustomersSQL, r.config.Exporter, r.config.Records.Mode())
-		customers = ledger.Names(customers, found)
-		return err
-	})
-	if err != nil || len(customers) == 0 {
-		return err
+	if !tells || len(customers) == 0 {
+		return nil, nil
 	}
 	reads := r.Lender()
 	left, err := reads.Left(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	left = min(left, inquiriesAtOnce)
-	deleted, err := records.Deleted(ctx, customers, r.sites[0].now, func() error {
+	deleted, err := records.Deleted(ctx, customers, r.now, func() error {
 		if left--; left < 0 {
 			return errInquiries
 		}
@@ -82,6 +73,22 @@ func (r *pass) settleDeleted(ctx context.Context) error {
 	if errors.Is(err, errInquiries) {
 		err = nil
 	}
+	return deleted, err
+}
+
+// settleDeleted finishes the items and hours of deleted customers.
+func (r *pass) settleDeleted(ctx context.Context) error {
+	var customers []string
+	err := r.each(func(d *site) error {
+		found, err := fetch.Values[string](ctx, d.DB, "read refused customers",
+			refusedCustomersSQL, r.config.Exporter, r.config.Records.Mode())
+		customers = ledger.Names(customers, found)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	deleted, err := r.sites[0].deletedAmong(ctx, customers)
 	for customer, at := range sorted.Map(deleted) {
 		failed := r.each(func(d *site) error { return d.abandonRefused(ctx, customer, at) })
 		if failed == nil {
@@ -95,7 +102,7 @@ func (r *pass) settleDeleted(ctx context.Context) error {
 // abandonRefused abandons the items that the provider has refused or dropped since it deleted their customer.
 func (r *site) abandonRefused(ctx context.Context, customer string, deleted time.Time) error {
 	to := machine.Destination{Exporter: r.config.Exporter, Mode: r.config.Records.Mode()}
-	cause := machine.Cause{Code: "customer_not_found", Detail: "the customer " + customer + " is deleted at the provider"}
+	cause := machine.Cause{Code: "customer_not_found", Detail: customer + " is deleted at the provider"}
 	var dropped []machine.Refusal
 	err := r.part().Each(ctx, ledger.Awaiting(deleted).Named([]string{customer}), func(e *ledger.Entry) {
 		if e.Kind == ledger.Used && !e.Duplicate {

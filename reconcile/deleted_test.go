@@ -38,9 +38,11 @@ const abandonedByWeirSQL = `SELECT count(*) FROM weir.deliveries WHERE abandoned
 
 func TestDeletedCustomerNeedsNobody(t *testing.T) {
 	r := newRig(t, sandbox.Config{})
-	before := r.send(usage{customer: "cus_1", meter: "tokens", value: "5"}, usage{customer: "cus_1", meter: "seats", value: "2"})
+	before := r.send(usage{customer: "cus_1", meter: "tokens", value: "5"},
+		usage{customer: "cus_1", meter: "seats", value: "2"})
 	r.deleteCustomer("cus_1")
-	after := r.send(usage{customer: "cus_1", meter: "tokens", value: "7"}, usage{customer: "cus_1", meter: "tokens", value: "1", at: time.Hour})
+	after := r.send(usage{customer: "cus_1", meter: "tokens", value: "7"},
+		usage{customer: "cus_1", meter: "tokens", value: "1", at: time.Hour})
 	after = append(after, r.quarantineFor("cus_1"))
 	for range 2 {
 		r.round()
@@ -52,14 +54,15 @@ func TestDeletedCustomerNeedsNobody(t *testing.T) {
 	}
 }
 
-// Either the event or the customer proves a deletion. A customer who never existed is a mistake, and waits for a person.
+// Either the event or the customer proves a deletion. A customer who never existed waits for a person.
 func TestOnlyAProvenDeletionAbandonsItems(t *testing.T) {
 	for denied, want := range map[string]int64{"/v1/events": 1, "/v1/customers": 1, "/v1/events /v1/customers": 0} {
 		t.Run(denied, func(t *testing.T) {
 			r := newRig(t, sandbox.Config{})
 			r.deleteCustomer("cus_1")
 			for path := range strings.FieldsSeq(denied) {
-				rule := fault.Rule{Match: fault.Match{PathPrefix: path}, Action: fault.Action{Kind: "status", Status: 403}}
+				rule := fault.Rule{Match: fault.Match{PathPrefix: path},
+					Action: fault.Action{Kind: "status", Status: 403}}
 				if _, err := r.sandbox.AddFault(rule); err != nil {
 					t.Fatal(err)
 				}
@@ -71,4 +74,22 @@ func TestOnlyAProvenDeletionAbandonsItems(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOldItemOfADeletedCustomerNeedsNoSums(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.deleteCustomer("cus_1")
+	deleted := r.enqueue(usage{customer: "cus_1", meter: "tokens", value: "3"})
+	unknown := r.enqueue(usage{customer: "misspelt", meter: "tokens", value: "3"})
+	began := time.Now()
+	reconciler := r.reconciler()
+	for again := true; again; {
+		done, err := reconciler.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		again = done.Again > 0
+	}
+	r.states(machine.Pending, deleted)
+	r.states(machine.Uncertain, unknown)
 }

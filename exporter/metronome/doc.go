@@ -32,8 +32,8 @@
 //   - The reason is timestamp_window if the item is more than 33 days and 23 hours old, or more than 23 hours ahead.
 //   - The reason is no_meter if the item names only a feature: the lane has no mapping.
 //   - The reason is meter_formula if the item is of raw usage, and its billable metric would bill it wrongly.
-//   - The reason is meter_unknown if the item is of raw usage, and no billable metric takes it. A metric counts only the
-//     events that arrive after its creation.
+//   - The reason is meter_unknown if the item is of raw usage, and no billable metric takes it. A metric counts only
+//     the events that arrive after its creation.
 //   - The reason is account_mismatch if the item has a destination_account.
 //   - The reason is dimensions_invalid if the item has a dimension called value.
 //   - The reason is cancel_unsupported if the item cancels an event. Enqueue a negative value instead.

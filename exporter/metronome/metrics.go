@@ -83,7 +83,8 @@ func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 		}
 	}
 	if !f.miscounted() {
-		return payload.Problemf("meter_unknown", "no billable metric takes the events %s: create one, then requeue", event)
+		return payload.Problemf("meter_unknown",
+			"no billable metric takes the events %s: create one, then requeue", event)
 	}
 	return payload.Problemf(WrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }

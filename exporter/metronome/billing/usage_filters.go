@@ -75,15 +75,16 @@ func (all filters) join(lines []invoice.Line, invoices []*invoiceJSON) {
 				l.Less = l.Less.Add(other.Less)
 				l.More = l.More.Add(other.More)
 				l.Roundings += other.Roundings
-				l.Notes = append(l.Notes, fmt.Sprintf("with %s of invoice %s, by usage filters", other.Quantity, other.Invoice))
+				l.Notes = append(l.Notes, fmt.Sprintf("includes %s of invoice %s", other.Quantity, other.Invoice))
 			}
 		}
 		l.NoCarry = "usage filters divide the usage among contracts: void the invoice and regenerate it instead"
 	}
 }
 
-// parts returns the filtered lines that overlap l, with itself, by contract. They are whole if they add up to its period.
-func (all filters) parts(l *invoice.Line, lines []invoice.Line, invoices []*invoiceJSON) (parts []invoice.Line, whole bool) {
+// parts returns the filtered lines that overlap l, with itself, by contract. They are whole if they add up.
+func (all filters) parts(l *invoice.Line, lines []invoice.Line, invoices []*invoiceJSON,
+) (parts []invoice.Line, whole bool) {
 	whole = !slices.ContainsFunc(invoices, func(in *invoiceJSON) bool {
 		return in.Status == draft && in.Start.Before(l.End) && l.Start.Before(in.End) && all.limit(in.Contract, l)
 	})

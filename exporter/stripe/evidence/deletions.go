@@ -20,8 +20,8 @@ type deletions struct {
 	asked map[string]inquiry   // the others
 }
 
-// inquiry is when Stripe was asked about a customer who didn't seem deleted. The pauses double, since only an event that
-// is listed late can change the answer.
+// inquiry is when Stripe was asked about a customer who didn't seem deleted. The pauses double, since only an event
+// that is listed late can change the answer.
 type inquiry struct{ first, next time.Time }
 
 // Deleted tells package reconcile which of some customers are deleted, and by when. Stripe refuses them as it does ids

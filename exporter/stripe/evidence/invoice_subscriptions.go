@@ -22,7 +22,10 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 			return nil, err
 		}
 		for _, s := range page.Data {
-			if s.Customer == nil || s.Items == nil || unstarted(s.Status) || customer != "" && s.Customer.ID != customer {
+			if s.Customer == nil || s.Items == nil || unstarted(s.Status) {
+				continue
+			}
+			if customer != "" && s.Customer.ID != customer {
 				continue
 			}
 			for s.Items.HasMore && len(s.Items.Data) > 0 {

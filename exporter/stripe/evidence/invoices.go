@@ -150,7 +150,8 @@ func (r *invoices) metered(ctx context.Context, b *invoice.Budget, in *invoiceJS
 		case l.Interim:
 			ends, err := r.endsPeriod(ctx, b, &l)
 			if l.Interim = !ends; l.Interim {
-				l.Skip = cmp.Or(l.Skip, "it is a threshold invoice: only the invoice at the end of a period is compared")
+				l.Skip = cmp.Or(l.Skip,
+					"it is a threshold invoice: only the invoice at the end of a period is compared")
 			}
 			if !unavailable(err) {
 				unpriced = cmp.Or(unpriced, err)
@@ -185,7 +186,7 @@ func (r *invoices) bare(in *invoiceJSON) (lines []invoice.Line) {
 // unavailable reports whether reading something again would fail again.
 func unavailable(err error) bool { return api.Unknown(err) || errors.Is(err, invoice.ErrPermission) }
 
-// endsPeriod reports whether the line of a threshold invoice is the last of its period. A threshold can reset the anchor.
+// endsPeriod reports whether the line of a threshold invoice is the last of its period, by a reset of the anchor.
 func (r *invoices) endsPeriod(ctx context.Context, b *invoice.Budget, l *invoice.Line) (bool, error) {
 	s, err := r.subscription(ctx, b, l.Subscription)
 	if err != nil || minute(s.BillingCycleAnchor).Before(l.End) {

@@ -19,7 +19,8 @@ import (
 // A subscription gives edges only once its first invoice is paid, and then from its start.
 func TestDeclinedFirstPaymentGivesNoEdges(t *testing.T) {
 	s := newSubscribed(t, sandbox.Readings{})
-	fee := s.ask(0, "POST", "/v1/prices", "currency=usd&unit_amount=900&product_data[name]=p&recurring[interval]=day").ID
+	fee := s.ask(0, "POST", "/v1/prices",
+		"currency=usd&unit_amount=900&product_data[name]=p&recurring[interval]=day").ID
 	form := "customer=cus_a&billing_mode[type]=flexible&default_payment_method=" + invoicing.Declined +
 		"&items[0][price]=" + s.price("seats") + "&items[1][price]=" + fee
 	s.ask(-20*time.Hour, "POST", "/v1/subscriptions", form) // expires between the two uses
@@ -56,7 +57,10 @@ usage: {meters: {tokens: {lane: %[1]s}}}
 reconcile: {interval: 1ms}`, provider, address, settings))
 			var background sync.WaitGroup
 			t.Cleanup(background.Wait)
-			background.Go(func() { c.runContext(t.Context(), "sandbox", "--listen", address, "--subscribe", "cus_a,cus_b") })
+			background.Go(func() {
+				c.runContext(t.Context(), "sandbox", "--listen", address,
+					"--subscribe", "cus_a,cus_b")
+			})
 			post := func(path string) error {
 				response, err := http.Post("http://"+address+"/_sandbox/"+path, "", nil)
 				if err != nil {
@@ -65,7 +69,9 @@ reconcile: {interval: 1ms}`, provider, address, settings))
 				return response.Body.Close()
 			}
 			pgtest.Eventually(t, time.Minute, func() error { return post("publish") })
-			db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_a', 'tokens', 700, now() - interval '3 hours')`)
+			db.Exec(t,
+				`INSERT INTO weir.usage (tenant_key, meter, value, at)
+				 VALUES ('cus_a', 'tokens', 700, now() - interval '3 hours')`)
 			c.run("run", "--once").wants(exitOK)
 			db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
 			c.run("run", "--once").wants(exitOK)
@@ -80,7 +86,8 @@ reconcile: {interval: 1ms}`, provider, address, settings))
 func TestSubscriptionsAreListedIfEventsFail(t *testing.T) {
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "seats")
-	_, err := s.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: "/v1/events"}, Action: fault.Action{Kind: "status"}})
+	_, err := s.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: "/v1/events"},
+		Action: fault.Action{Kind: "status"}})
 	must(err)
 	s.use(time.Hour, "a", "seats", 10)
 	s.work()
@@ -93,13 +100,14 @@ func TestDeletedCustomerLeavesNoProblem(t *testing.T) {
 	configure(t, s.cli, `
 reconcile: {interval: 1ms, grace: 1ms, requests_per_hour: 100000000}
 usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 100}}}`)
-	s.subscribe(0, "a", "flexible", "tokens")
-	s.use(time.Hour, "a", "tokens", 40)
+	s.subscribe(-20*time.Hour, "a", "flexible", "tokens")
+	s.use(-19*time.Hour, "a", "tokens", 10)
+	s.use(time.Hour, "a", "tokens", 30)
 	s.ask(3*time.Hour, "DELETE", "/v1/customers/cus_a", "")
 	s.use(5*time.Hour, "a", "tokens", 7)
 	s.work()
 	s.work()
-	s.has("2", `SELECT count(*)::text FROM weir.deliveries WHERE abandoned_by = 'weir'`)
+	s.has("3", `SELECT count(*)::text FROM weir.deliveries WHERE abandoned_by = 'weir'`)
 	s.has("0", `SELECT count(*)::text FROM weir.drifts WHERE resolved_at IS NULL`)
 	s.run("invoices", "late").wants(exitOK)
 	s.has("40", `SELECT trim_scale(sum(written_off))::text FROM weir.invoice_lines`)

@@ -38,7 +38,8 @@ var probes = []probe{
 			s.use(day-10*time.Second, 2)
 			s.use(day, 4)
 			got := s.quantities()
-			return cmp.Or(map[string]string{"100": "later", "103": "later", "101": "earlier", "107": "earlier"}[got], got)
+			periods := map[string]string{"100": "later", "103": "later", "101": "earlier", "107": "earlier"}
+			return cmp.Or(periods[got], got)
 		},
 	},
 	{
@@ -232,7 +233,8 @@ var probes = []probe{
 		play: func(s *story) string {
 			s.report(0, 1, "&identifier="+s.event)
 			s.use(0, 1)
-			s.call("POST", "/v1/billing/meter_event_adjustments", "type=cancel&event_name="+s.event+"&cancel[identifier]="+s.event)
+			s.call("POST", "/v1/billing/meter_event_adjustments",
+				"type=cancel&event_name="+s.event+"&cancel[identifier]="+s.event)
 			return s.report(0, 1, "&identifier="+s.event).outcome()
 		},
 	},

@@ -20,8 +20,8 @@ const (
 	day  = 24 * hour
 )
 
-// story is a meter, and a customer on a test clock. Periods last a day. Durations count from the clock's start, which is
-// 20 seconds into a minute, and so far back that no usage lies in the future.
+// story is a meter, and a customer on a test clock. Periods last a day. Durations count from the clock's start, which
+// is 20 seconds into a minute, and so far back that no usage lies in the future.
 type story struct {
 	*testing.T
 	url, key                      string
@@ -61,7 +61,8 @@ func newStory(t *testing.T, url, key string) *story {
 	s.clock += clock
 	t.Cleanup(func() { s.try("DELETE", s.clock, "") })
 	s.customer = s.call("POST", "/v1/customers", "test_clock="+clock).ID
-	s.meter = s.call("POST", "/v1/billing/meters", "display_name=weir&default_aggregation[formula]=sum&event_name="+s.event).ID
+	s.meter = s.call("POST", "/v1/billing/meters",
+		"display_name=weir&default_aggregation[formula]=sum&event_name="+s.event).ID
 	t.Cleanup(func() { s.try("POST", "/v1/billing/meters/"+s.meter+"/deactivate", "") })
 	return s
 }
@@ -132,7 +133,8 @@ func (s *story) price(form string) string {
 func (s *story) subscribe(price, form string) {
 	card := s.call("POST", "/v1/payment_methods/pm_card_visa/attach", "customer="+s.customer).ID
 	s.subscription = s.call("POST", "/v1/subscriptions",
-		"billing_mode[type]=flexible&customer="+s.customer+"&default_payment_method="+card+"&items[0][price]="+price+form)
+		"billing_mode[type]=flexible&customer="+s.customer+"&default_payment_method="+card+
+			"&items[0][price]="+price+form)
 }
 
 // start subscribes to a plain price, and has 100 of usage after two hours.

@@ -54,7 +54,8 @@ func (b *Books) addToPlan(p *Plan, meter string) {
 			p.subscriptions[customer] = s
 		}
 		if s != nil && s.Ended.IsZero() {
-			s.Items = append(s.Items, Item{ID: newID("si"), Price: price, Quantity: 1, Created: s.Start, since: s.Start})
+			item := Item{ID: newID("si"), Price: price, Quantity: 1, Created: s.Start, since: s.Start}
+			s.Items = append(s.Items, item)
 			s.plan()
 			b.tellSubscription(event, s)
 		}

@@ -46,7 +46,8 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 	c.StringArrayVar(&o.keys, "key", nil, "API `key` to accept; repeatable (default: sk_test_weir and sk_live_weir)")
 	c.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
 	c.StringArrayVar(&o.aliases, "customer", nil, "customer to create in Metronome, by its ingest `alias`; repeatable")
-	c.StringSliceVar(&o.Subscribed, "subscribe", nil, "`customers` to subscribe to each --meter, or else to usage.meters")
+	c.StringSliceVar(&o.Subscribed, "subscribe", nil,
+		"`customers` to subscribe to each --meter, or else to usage.meters")
 	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
 	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
 	c.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")

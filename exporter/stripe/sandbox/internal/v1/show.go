@@ -74,7 +74,8 @@ func showPlan(c *wire.Call, p *invoicing.Price) object {
 		"object": "plan", "amount": price["unit_amount"], "amount_decimal": price["unit_amount_decimal"],
 		"transform_usage": price["transform_quantity"], "nickname": nil, "trial_period_days": nil,
 	}
-	for name := range strings.FieldsSeq("id active billing_scheme created currency livemode metadata product tiers_mode") {
+	const same = "id active billing_scheme created currency livemode metadata product tiers_mode"
+	for name := range strings.FieldsSeq(same) {
 		o[name] = price[name]
 	}
 	recurring, _ := price["recurring"].(object)
@@ -86,7 +87,8 @@ func showItem(c *wire.Call, s *invoicing.Subscription, it invoicing.Item) object
 	start, end := s.Period(it)
 	o := object{
 		"id": it.ID, "object": "subscription_item", "created": it.Created.Unix(), "subscription": s.ID, "price": showPrice(c, it.Price),
-		"current_period_start": start.Unix(), "current_period_end": end.Unix(), "billing_thresholds": nil, "metadata": object{},
+		"current_period_start": start.Unix(), "current_period_end": end.Unix(),
+		"billing_thresholds": nil, "metadata": object{},
 	}
 	if it.Price.Meter == "" {
 		o["quantity"] = it.Quantity
