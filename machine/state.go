@@ -122,7 +122,7 @@ func Next(from State, event Event) (State, error) {
 	return None, &TransitionError{from, event}
 }
 
-// FormatTable returns Table as Markdown, which docs/machine.md quotes.
+// FormatTable returns Table as Markdown, which README.md quotes.
 func FormatTable() string {
 	var b strings.Builder
 	line := func(row, from, event, to, predicate, stale string) {

@@ -130,7 +130,7 @@ func TestDocDrawsTheEvents(t *testing.T) {
 }
 
 func TestDocsQuoteTheMachine(t *testing.T) {
-	const path, begin, end = "../docs/machine.md", "<!-- machine -->\n", "<!-- /machine -->"
+	const path, begin, end = "README.md", "<!-- machine -->\n", "<!-- /machine -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -138,13 +138,13 @@ func TestDocsQuoteTheMachine(t *testing.T) {
 	before, rest, opened := strings.Cut(string(page), begin)
 	quote, after, closed := strings.Cut(rest, end)
 	if !opened || !closed {
-		t.Fatalf("docs/machine.md does not quote the machine: put %q and %q on lines of their own, then run go test ./machine -run Quote -update", strings.TrimSpace(begin), end)
+		t.Fatalf("README.md does not quote the machine: put %q and %q on lines of their own, then run go test ./machine -run Quote -update", strings.TrimSpace(begin), end)
 	}
 	if quote == FormatTable() {
 		return
 	}
 	if !*update {
-		t.Fatalf("docs/machine.md quotes another machine: run go test ./machine -run Quote -update. The machine is\n%s", FormatTable())
+		t.Fatalf("README.md quotes another machine: run go test ./machine -run Quote -update. The machine is\n%s", FormatTable())
 	}
 	if err := os.WriteFile(path, []byte(before+begin+FormatTable()+end+after), 0o644); err != nil {
 		t.Fatal(err)

@@ -87,6 +87,9 @@ func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
 		db.Exec(t, `TRUNCATE weir.meters, weir.outbox, weir.deliveries, weir.relays;
 			UPDATE weir.home SET destinations = '{}'`)
 	}
+	configure(t, c, "lanes: {l: {type: 'null'}}\nusage: {meters: {m: {lane: l}}}")
+	c.run("run", "--once", "--flush").wants(exitOK, "accepted=1")
+	c.run("test", "reset").wants(exitFailed, "lane l has sent usage")
 	configure(t, c, "lanes: {m: {type: metronome, metronome: {mode: live, url: 'https://127.0.0.1:1'}}}\n")
 	c.run("test", "reset").wants(exitFailed, "lane m is live")
 	db.Exec(t, `SELECT 1 / count(*) FROM weir.usage`)

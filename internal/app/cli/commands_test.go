@@ -96,12 +96,28 @@ var uses = map[string]use{
 	"weir requeue --reason-code REASON":           {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
 
 	"curl -X POST http://127.0.0.1:9464/audit": {given: relayed, says: "{"},
-	"weir completion bash":                     {says: "__start_weir"},
-	"weir list --attention --format csv":       {given: an(machine.Quarantined), says: ",quarantined,stripe,unknown_meter,"},
-	"weir man FOLDER":                          {says: "Wrote the manual pages"},
-	"weir operations":                          {given: acknowledged, says: "the importer"},
-	"weir queue":                               {given: an(machine.Quarantined), says: "unknown_meter: 1 quarantined", then: "Would requeue 1 item"},
-	"weir usage adopt --copied-at TIME":        {given: uncounted, says: "Nothing was changed", then: "2 were written here"},
+	"weir explain":                       {given: explained, says: "tokens"},
+	"weir migrate sql":                   {says: "CREATE TABLE weir.outbox"},
+	"weir test billed --json":            {given: unsent, says: "cus_1"},
+	"weir test clone NAME":               {given: cloned, says: "Created the database copy"},
+	"weir test reset":                    {given: unsent, says: "Emptied"},
+	"weir completion bash":               {says: "__start_weir"},
+	"weir list --attention --format csv": {given: an(machine.Quarantined), says: ",quarantined,stripe,unknown_meter,"},
+	"weir man FOLDER":                    {says: "Wrote the manual pages"},
+	"weir operations":                    {given: acknowledged, says: "the importer"},
+	"weir queue":                         {given: an(machine.Quarantined), says: "unknown_meter: 1 quarantined", then: "Would requeue 1 item"},
+	"weir usage adopt --copied-at TIME":  {given: uncounted, says: "Nothing was changed", then: "2 were written here"},
+}
+
+// explained completes a command that the text only names.
+func explained(s *scene) map[string]string {
+	unsent(s)
+	return map[string]string{"explain": "explain cus_1"}
+}
+
+func cloned(s *scene) map[string]string {
+	alone(s)
+	return map[string]string{"NAME": "copy"}
 }
 
 // documented are commands that a document shows within its text.

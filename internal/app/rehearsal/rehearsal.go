@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/seed"
 	"github.com/weir-relay/weir/machine"
@@ -32,10 +33,12 @@ var (
 
 // refuseLive returns an error unless the settings and the database are for tests.
 func refuseLive(ctx context.Context, db machine.DB, c *config.Config) error {
+	testing := []string{}
 	for lane := range c.Lanes {
 		if !c.Bills(lane) {
 			continue
 		}
+		testing = append(testing, lane)
 		records, err := lanes.Offline(c, lane, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return err
@@ -44,9 +47,26 @@ func refuseLive(ctx context.Context, db machine.DB, c *config.Config) error {
 			return fmt.Errorf("lane %s is live, so nothing was changed: use a test key, or none", lane)
 		}
 	}
-	_, err := db.Exec(ctx, refuseLiveSQL)
+	if _, err := db.Exec(ctx, refuseLiveSQL); err != nil {
+		return err
+	}
+	other, err := fetch.Values[string](ctx, db, "look for usage that was sent", sentElsewhereSQL, testing)
+	if len(other) > 0 {
+		return fmt.Errorf("lane %s has sent usage and has no test mode, so nothing was changed: "+
+			"if this is a test database, drop it and create it again", other[0])
+	}
+	if pgerr.Missing(err) { // there is no schema yet
+		return nil
+	}
 	return err
 }
+
+// sentElsewhereSQL finds a webhook or broker that has got a meter's usage. Its items say test even in production.
+const sentElsewhereSQL = `
+SELECT exporter
+  FROM weir.items
+ WHERE subject_kind = 'window' AND state IN ('accepted', 'confirmed') AND exporter <> ALL ($1::text[])
+ LIMIT 1`
 
 // Reset migrates the database and empties weir's tables. It then has the meters of the settings, if those name any.
 func Reset(ctx context.Context, db *admin.Database) error {

@@ -26,6 +26,7 @@ var reads = []string{"Getenv", "LookupEnv", "Environ", "ExpandEnv", "Setenv", "U
 var connecting = map[string]string{
 	"internal/lab/torture/invoices": "it plays the application, and shares no code with weir",
 	"internal/lab/torture/shards":   "it plays the application, and shares no code with weir",
+	"internal/lab/torture/year":     "it plays the application, and shares no code with weir",
 	"internal/lab/torture/stage":    "it prepares the simulations' databases, and shares no code with weir",
 	"internal/base/connect":         "the other packages connect through this one: to the primary, with weir's settings, and without functions that others may have planted",
 	"internal/lab/postgres":         "it starts the server, and checks whether that responds",
