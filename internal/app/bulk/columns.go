@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/weir-relay/weir/internal/base/setting"
 )
@@ -45,16 +44,6 @@ func newColumns(s schema, d Dialect) (*columns, error) {
 func (s schema) has(name string) bool {
 	inner, ok := strings.CutPrefix(name, s.object+".")
 	return ok && inner != "" || slices.Contains(s.keys, name)
-}
-
-// fold makes one name of Tenant Key, tenantKey and TENANT_KEY.
-func fold(name string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '_' || r == '-' || r == '\ufeff' || unicode.IsSpace(r) {
-			return -1
-		}
-		return unicode.ToLower(r)
-	}, name)
 }
 
 // resolve returns the key that a name stands for, or "" if it is ignored. what is "column" or "key".

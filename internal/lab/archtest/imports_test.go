@@ -185,7 +185,7 @@ var homes = []struct {
 	why      string // it is for no others
 }{
 	{"os/signal", []string{"internal/app/cli"}, "the process's signals belong to what main calls"},
-	{"flag", []string{"internal/lab/suite", "internal/lab/sample/generate", "internal/lab/torture/cmd"}, "weir's flags are cobra's"},
+	{"flag", []string{"examples/saas", "internal/lab/suite", "internal/lab/sample/generate", "internal/lab/torture/cmd"}, "weir's flags are cobra's"},
 	{"github.com/spf13/cobra", []string{"internal/app/cli", "internal/app/kit", "internal/app/feature"}, "the command line is the program's business"},
 	{"github.com/stripe/stripe-go", []string{"exporter/stripe", "exporter/stripe/account", "exporter/stripe/evidence", "exporter/stripe/internal/api"}, "one exporter knows Stripe's client"},
 	{"github.com/twmb/franz-go", []string{"exporter/kafka"}, "one exporter knows Kafka's client"},
@@ -195,7 +195,7 @@ var homes = []struct {
 	{"github.com/go-json-experiment/json", []string{"internal/base/strict"}, "one package knows which JSON is read in one way only"},
 	{"go.opentelemetry.io", []string{"outbox", "tracing", "internal/app/otlp"}, "tracing has no part in delivery"},
 	{"go.opentelemetry.io/otel/sdk", []string{"internal/app/otlp"}, "programs that import weir bring their own provider"},
-	{"go.yaml.in/yaml", []string{"internal/app/config", "internal/app/feature/setup", "usage/ingest"}, "one package reads the settings, one writes them, and one has the OpenAPI description"},
+	{"go.yaml.in/yaml", []string{"internal/app/config", "internal/app/propose", "usage/ingest"}, "one package reads the settings, one writes them, and one has the OpenAPI description"},
 	{"gorm.io", []string{"outbox/gormoutbox"}, "only those who use GORM are linked with it"},
 	{"github.com/pressly/goose", []string{"migrations"}, "one package changes the schema"},
 	{"github.com/prometheus", []string{"relay", "reconcile", "internal/app/daemon", "internal/core/metric"}, "what is counted below those two is answered to them, so the packages there need no registry"},

@@ -16,6 +16,7 @@ var environment = map[string]string{
 	"internal/lab/postgres": "WEIR_POSTGRES_BIN, and what the server's programs inherit",
 	"internal/lab/pgtest":   "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
 	"internal/lab/rabbit":   "WEIR_TEST_RABBITMQ: likewise",
+	"examples/saas":         "it is an application",
 	"internal/lab/loopback": "it leaves alone the hosts that such variables name",
 }
 
@@ -24,6 +25,7 @@ var reads = []string{"Getenv", "LookupEnv", "Environ", "ExpandEnv", "Setenv", "U
 
 // connecting lists the packages that may connect to Postgres by themselves.
 var connecting = map[string]string{
+	"examples/saas":                 "it is an application",
 	"internal/lab/torture/invoices": "it plays the application, and shares no code with weir",
 	"internal/lab/torture/shards":   "it plays the application, and shares no code with weir",
 	"internal/lab/torture/year":     "it plays the application, and shares no code with weir",
