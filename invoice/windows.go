@@ -21,6 +21,9 @@ WITH lines AS MATERIALIZED (
       FROM unnest($3::text[], $4::timestamptz[], $5::timestamptz[], $6::bool[], $8::bool[]) WITH ORDINALITY l (customer, begins, ends, whole, cuts, n),
            LATERAL (SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(l.customer) AND c.customer = l.customer AND c.exporter = $1
                      UNION
+                    SELECT y.tenant_key FROM weir.payers y
+                     WHERE hashtext(y.customer) = hashtext(l.customer) AND y.customer = l.customer AND y.exporter = $1
+                     UNION
                     SELECT l.customer
                      UNION
                     SELECT jsonb_object_keys($7::text::jsonb -> l.customer)) t,
