@@ -28,6 +28,8 @@ func (t table) lookUp(ctx context.Context, source string, o Options) (e existing
 		return e, fmt.Errorf("look at the source %s: %w", source, err)
 	}
 	switch {
+	case !e.cursor && used && len(o.Meters) > 0:
+		return e, fmt.Errorf("usage was counted as %s before: choose another name with --name", source)
 	case !e.cursor && used:
 		return e, fmt.Errorf("usage was counted as %s before: choose another name with --name, and keep the meter with --map \"meter='%[1]s'\"", source)
 	case e.cursor && e.view && !named && !slices.Contains(t.attached, source):

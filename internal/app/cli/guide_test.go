@@ -71,7 +71,8 @@ func textOf(path string) string {
 
 func tutorial(t *testing.T) []block { return blocks(t, repository+"/docs/guide/1-tutorial.md", "") }
 
-// The tutorial leads to a checked invoice with the installed program, prints what it says, and makes the example's files.
+// The tutorial leads to a checked invoice with the installed program, prints what it says, and makes the files of
+// examples/saas.
 func TestTutorial(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()

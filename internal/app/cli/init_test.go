@@ -26,7 +26,8 @@ func TestInitOnOtherSchemas(t *testing.T) {
 			steps[1+slices.IndexFunc(steps[1:], func(b block) bool { return b.language == "sql" })].text = rows
 			r := newReader(t)
 			r.db.Exec(t, `ALTER DATABASE `+r.db.Name()+` SET TimeZone = 'America/Denver'`)
-			const repeat = `cp weir.yaml first; eval "$(grep -o 'weir init .*' first)"; cmp first weir.yaml; weir doctor`
+			const repeat = `cp weir.yaml first; eval "$(grep -o 'weir init .*' first)"
+				cmp first weir.yaml; weir doctor`
 			output := r.follow(append(steps, block{language: "sh", text: repeat})...)
 			t.Log(output)
 			if !strings.Contains(output, " equal, 0 differ, 0 not compared") || strings.Contains(output, " 0 equal") {
@@ -70,6 +71,7 @@ func TestInitAgain(t *testing.T) {
 	c.run("init", "--old-job=yes", "--apply").wants(exitOK, "nothing was changed")
 	c.run("init", "--old-job=no", "--apply").wants(exitUsage, "cutover")
 	c.run("init", "--old-job=yes", "--apply", "--table=requests").wants(exitFailed, "guesses none")
+	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens=1").wants(exitUsage, "changes none")
 	sources("requests usage")
 	if textOf(file) != first || !strings.HasPrefix(first, own) || !strings.Contains(first, "shadow: true") {
 		t.Errorf("the settings are\n%s", textOf(file))

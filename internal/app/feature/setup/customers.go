@@ -16,10 +16,11 @@ var (
 	billingTable  = regexp.MustCompile(`stripe|billing|subscription|^pay_`)
 	customerTable = regexp.MustCompile(`customers?$`)
 	ledgerTable   = regexp.MustCompile(`invoice|payment|charge|order|checkout|webhook|price|product|plan`)
-	groupName     = regexp.MustCompile(`(account|org|organi[sz]ation|team|tenant|workspace|company|customer)s?(_id|_key)?$`)
-	personName    = regexp.MustCompile(`(user|owner|client|subscriber)s?(_id)?$`)
-	removedName   = regexp.MustCompile(`^(deleted_at|date_purged)$`)
-	latestName    = regexp.MustCompile(`^(created|inserted)`)
+	groupName     = regexp.MustCompile(
+		`(account|org|organi[sz]ation|team|tenant|workspace|company|customer)s?(_id|_key)?$`)
+	personName  = regexp.MustCompile(`(user|owner|client|subscriber)s?(_id)?$`)
+	removedName = regexp.MustCompile(`^(deleted_at|date_purged)$`)
+	latestName  = regexp.MustCompile(`^(created|inserted)`)
 )
 
 // customerColumns returns the columns that may have the provider's id of a customer, each with how sure that is.

@@ -45,8 +45,11 @@ more --meter, and restart the relays.`,
 		Run: func(ctx context.Context, a *kit.App) error { return run(ctx, a, given, apply) },
 	}
 	c.StringVar(&given.Table, "table", "", "`table` that gets a row for each use")
-	c.StringArrayVar(&meters, "meter", nil, "`name=SQL` of a meter and its value, or a column's name for both; repeatable")
-	c.StringVar(&given.Aggregate, "aggregate", "", "`what` the meters bill: sum, or for levels such as seats max or last")
+	c.StringVar(&given.Source, "name", "", "`name` of the source, if the table was attached under its own before")
+	c.StringArrayVar(&meters, "meter", nil,
+		"`name=SQL` of a meter and its value, or a column's name for both; repeatable")
+	c.StringVar(&given.Aggregate, "aggregate", "",
+		"`what` the meters bill: sum, or for levels such as seats max or last")
 	c.StringVar(&given.Tenant, "tenant", "", "`column` that leads to a row's tenant, or the tenant's SQL")
 	c.StringVar(&given.Customer, "customer", "", "`table.column` with the provider's id of each customer")
 	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
@@ -84,7 +87,7 @@ func run(ctx context.Context, a *kit.App, given answers, apply bool) error {
 	if err != nil {
 		return err
 	}
-	if s.attached && s.configured() && len(given.Meters) == 0 && given.Table == "" {
+	if len(s.attached) > 0 && s.configured() && len(given.Meters) == 0 && given.Table == "" {
 		return s.stay(given)
 	}
 	ask := questions(a)
@@ -108,7 +111,8 @@ func run(ctx context.Context, a *kit.App, given answers, apply bool) error {
 		if p.OldJob == "" {
 			w.Say("If a job reports this usage today, write --old-job yes below, or both would bill it.")
 		}
-		w.Say("Nothing was changed. Correct any wrong guess in this command, and run it:\n  %s", p.command()+a.Globals())
+		w.Say("Nothing was changed. Correct any wrong guess in this command, and run it:\n  %s",
+			p.command()+a.Globals())
 		return nil
 	}
 	return s.apply(ctx, w, p)

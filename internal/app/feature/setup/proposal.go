@@ -15,6 +15,7 @@ import (
 // answers are the flags of weir init. A proposal fills in those that are empty.
 type answers struct {
 	Table     string  `json:"table"`
+	Source    string  `json:"name,omitempty"`
 	Meters    []meter `json:"meters"`
 	Aggregate string  `json:"aggregate,omitempty"`
 	Tenant    string  `json:"tenant"`
@@ -145,7 +146,8 @@ func (p *proposal) findMeters(ctx context.Context, c catalog, existing []string)
 		p.Where = cmp.Or(p.Where, billable.SQL)
 	}
 	if outcome := p.table.find("", outcomeName); outcome != nil && p.Where == "" {
-		p.note("Rows count whatever their %s is. To leave some out, use --where, or --final if it is set later.", outcome.Name)
+		p.note("Rows count whatever their %s is. To leave some out, use --where, or --final if it is set later.",
+			outcome.Name)
 	}
 	for i, m := range p.Meters {
 		if col := p.table.column(m.Value); col != nil {
@@ -227,6 +229,7 @@ func flags(pairs ...string) (args []string) {
 
 // rowFlags returns the flags that weir init shares with weir usage attach.
 func (a answers) rowFlags() (args []string) {
+	args = flags("--name", a.Source)
 	for _, m := range a.Meters {
 		args = append(args, "--meter", strings.TrimSuffix(m.Name+"="+m.Value, "="+m.Name))
 	}

@@ -27,16 +27,20 @@ type site struct {
 	file, text     string // of the settings; text is "" if there is no such file
 	lane, provider string
 
-	installed bool   // the database has weir's schema,
-	attached  bool   // an attached table,
-	viewed    bool   // and ownView
-	readers   string // the other roles that may read weir.customers
-	keyless   bool   // the lane's settings don't reach a provider yet
+	installed bool     // the database has weir's schema,
+	attached  []string // these attached tables,
+	viewed    bool     // and ownView
+	readers   string   // the other roles that may read weir.customers
+	keyless   bool     // the lane's settings don't reach a provider yet
 }
 
 const siteSQL = `
 SELECT to_regclass('weir.cutovers') IS NOT NULL,
-       EXISTS (SELECT FROM pg_views WHERE schemaname = 'weir' AND starts_with(viewname, 'source_')),
+       ARRAY(SELECT attrelid::regclass::text
+               FROM pg_attribute
+               JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+              WHERE attname = 'weir_xact' AND pg_get_expr(adbin, adrelid) = 'pg_current_xact_id()'
+                AND EXISTS (SELECT FROM pg_views WHERE schemaname = 'weir' AND starts_with(viewname, 'source_'))),
        to_regclass($1) IS NOT NULL,
        (SELECT coalesce(string_agg(DISTINCT grantee::regrole::text, ', '), '')
           FROM pg_class, aclexplode(relacl)
@@ -70,12 +74,32 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 
 func (s *site) configured() bool { return len(s.settings.Usage.Meters) > 0 }
 
+var errSetUp = action.Inputf("these meters are set up already, and weir init changes none: to start again, run " +
+	"weir usage detach and remove them from the settings; to end shadow mode, run weir usage cutover")
+
+// keepMeters notes which meters stay as they are. If all do, it refuses answers that would have no effect.
+func (s *site) keepMeters(p *proposal) error {
+	var kept []string
+	for _, m := range p.Meters {
+		if _, exists := s.settings.Usage.Meters[m.Name]; exists {
+			kept = append(kept, m.Name)
+		}
+	}
+	if len(kept) == 0 || !slices.Contains(s.attached, p.table.SQL) {
+		return nil
+	}
+	if len(kept) == len(p.Meters) && !strings.Contains(s.text, p.command()) {
+		return errSetUp
+	}
+	p.note("Meters that the table has already stay as they are, whatever is shown for %s.", config.Some(kept))
+	return nil
+}
+
 // stay ends a repeated run, and refuses answers that would have no effect.
 func (s *site) stay(given answers) error {
 	for _, answer := range given.pairs() {
 		if !strings.Contains(s.text, " "+answer+" ") {
-			return action.Inputf("weir is set up already, and weir init changes no meter: " +
-				"edit the settings, or see weir usage detach --help and weir usage cutover --help")
+			return errSetUp
 		}
 	}
 	s.app.Result(proposal{Settings: s.text}).
@@ -105,6 +129,9 @@ func (s *site) plan(ctx context.Context, given answers) (*proposal, error) {
 		p.note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
 	}
 	if err := s.admit(ctx, p, len(given.Meters) == 0); err != nil {
+		return nil, err
+	}
+	if err := s.keepMeters(p); err != nil {
 		return nil, err
 	}
 	if p.Settings, err = p.settings(ctx, c, s.settings, s.text, s.lane); err != nil {
@@ -156,7 +183,7 @@ func (s *site) admit(ctx context.Context, p *proposal, guessed bool) error {
 			}
 		}
 		if billed {
-			return fmt.Errorf("weir bills the meter %s already: leave it to the job with weir usage cutover --back", m.Name)
+			return fmt.Errorf("weir bills %s already: leave it to the job with weir usage cutover --back", m.Name)
 		}
 	}
 	return nil
@@ -203,6 +230,9 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *proposal) error {
 	}
 	p.Applied = true
 	w.Say("New rows of %s count from now on.", p.Table)
+	if s.configured() && p.Settings != s.text {
+		w.Say("Restart any relay that runs, so that it knows the new meters.")
+	}
 	switch {
 	case p.OldJob == "yes":
 		w.Say("Next: weir run. It sends nothing yet: docs/cutover.md shows how to compare it with your job.")

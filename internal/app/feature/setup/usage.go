@@ -15,13 +15,14 @@ var (
 	usageTable = regexp.MustCompile(`usage|meter|consumption`)
 	eventTable = regexp.MustCompile(`(request|event|call|log|message|generation|completion|run|job|build|render|` +
 		`email|deliver(y|ie)|quer(y|ie)|execution|invocation|view|scan|transcription|conversion|record)s?$`)
-	otherTable = regexp.MustCompile(`^(django|auth|djstripe|stripe|pay|active_storage|action_text|solid|good|delayed)_|` +
+	otherTable = regexp.MustCompile(`^(django|auth|djstripe|stripe|pay|active_storage|solid|good|delayed)_|` +
 		`migration|audit|webhook|session|invoice|payment|subscription|plan|price|limit|quota|balance`)
 
 	quantityName = regexp.MustCompile(`(^|_)(tokens|token_count|bytes|[kmg]b|seconds|secs|minutes|hours|credits|` +
 		`quantity|qty|units|characters|chars|words|pages|segments|images|requests|calls|seats)(_|$)`)
-	maybeQuantity = regexp.MustCompile(`(^|_)(amount|value|count|usage|cost|(compute|billed|billable|cpu|gpu)_\w+)(_|$)`)
-	noQuantity    = regexp.MustCompile(`_id$|(^|_)(max|min|limit|quota|per|price|latency|retry|retries|attempts?|` +
+	maybeQuantity = regexp.MustCompile(
+		`(^|_)(amount|value|count|usage|cost|(compute|billed|billable|cpu|gpu)_\w+)(_|$)`)
+	noQuantity = regexp.MustCompile(`_id$|(^|_)(max|min|limit|quota|per|price|latency|retry|retries|attempts?|` +
 		`errors?|remaining|balance|included|timeout|response_time)(_|$)`)
 	unnamedQuantity = regexp.MustCompile(`^(quantity|qty|amount|value|count|units|usage)$`)
 	meterName       = regexp.MustCompile(`^((meter|metric|feature|event|usage|resource)(_name|_type|_key)?|kind|type)$`)
@@ -64,7 +65,8 @@ func (t *table) usageScore(r route) (score float64) {
 
 // keepsTotals reports whether the application seems to add to a table's rows, where weir needs new ones.
 func (t *table) keepsTotals() bool {
-	return totalsName.MatchString(words(t.Name)) || t.find("", periodName) != nil && t.find("timestamp", updateName) != nil
+	return totalsName.MatchString(words(t.Name)) ||
+		t.find("", periodName) != nil && t.find("timestamp", updateName) != nil
 }
 
 // time returns the column that says when a row's usage happened, or nil.
