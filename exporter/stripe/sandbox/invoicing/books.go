@@ -128,3 +128,10 @@ func (b *Books) tellInvoice(what string, in *Invoice) {
 
 // Now returns the time of the current call of At, in whole seconds.
 func (b *Books) Now() time.Time { return b.now }
+
+func (b *Books) checkCustomer(id, param string) *ledger.Problem {
+	if c, missing := b.world.Customer(id); missing != nil || c.Deleted {
+		return ledger.Missing("customer", id, param)
+	}
+	return nil
+}

@@ -108,12 +108,3 @@ func (b *Books) Closes() time.Time {
 	}
 	return last
 }
-
-// FinalizeDrafts finalizes all drafts but those that their subscription keeps.
-func (b *Books) FinalizeDrafts() {
-	for _, in := range b.Invoices {
-		if in.Status == Draft {
-			b.collect(in)
-		}
-	}
-}

@@ -6,13 +6,6 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
 
-func (b *Books) checkCustomer(id, param string) *ledger.Problem {
-	if c, missing := b.world.Customer(id); missing != nil || c.Deleted {
-		return ledger.Missing("customer", id, param)
-	}
-	return nil
-}
-
 // DeleteCustomer deletes a customer, and cancels its subscriptions without a last invoice.
 func (b *Books) DeleteCustomer(id string) *ledger.Problem {
 	if missing := b.checkCustomer(id, "id"); missing != nil {

@@ -162,3 +162,21 @@ func (b *Books) lines(in *Invoice) (lines []Line) {
 	}
 	return lines
 }
+
+// FinalizeDrafts finalizes all drafts but those that their subscription keeps.
+func (b *Books) FinalizeDrafts() {
+	for _, in := range b.Invoices {
+		if in.Status == Draft {
+			b.collect(in)
+		}
+	}
+}
+
+// declines reports whether charging an invoice fails.
+func (b *Books) declines(s *Subscription, in *Invoice) bool {
+	var total int64
+	for _, l := range b.lines(in) {
+		total += l.Amount
+	}
+	return total > 0 && !s.SendInvoice && (s.PaymentMethod == Declined || s.AwaitsPayment && in.Reason == reasonCreate)
+}

@@ -22,15 +22,6 @@ func (s *Subscription) keepsDrafts() bool {
 	return s.Pause.Behavior == "keep_as_draft" || s.Status == Unpaid
 }
 
-// declines reports whether charging an invoice fails.
-func (b *Books) declines(s *Subscription, in *Invoice) bool {
-	var total int64
-	for _, l := range b.lines(in) {
-		total += l.Amount
-	}
-	return total > 0 && !s.SendInvoice && (s.PaymentMethod == Declined || s.AwaitsPayment && in.Reason == reasonCreate)
-}
-
 func (b *Books) setStatus(s *Subscription, status string) {
 	s.Status = status
 	b.tellSubscription("updated", s)

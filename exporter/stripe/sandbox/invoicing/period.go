@@ -158,3 +158,20 @@ func (b *Books) checkThresholds(s *Subscription) {
 		}
 	}
 }
+
+// reset ends the period now, invoices it at once, and begins the next one.
+func (b *Books) reset(s *Subscription, reason string, prorate bool) {
+	for _, it := range s.Items {
+		if prorate {
+			b.prorate(s, it, -1)
+		}
+	}
+	in := b.invoice(s, reason, b.usage(s, false))
+	if s.Status == Trialing {
+		s.TrialEnd = b.now
+		s.Status = Active
+	}
+	s.Anchor = b.now
+	in.charges = append(in.charges, b.begin(s)...)
+	b.issue(in)
+}

@@ -129,23 +129,6 @@ func (b *Books) replaceItems(s *Subscription, items []Item, prorate bool) {
 	s.Items, s.checked = items, b.now
 }
 
-// reset ends the period now, invoices it at once, and begins the next one.
-func (b *Books) reset(s *Subscription, reason string, prorate bool) {
-	for _, it := range s.Items {
-		if prorate {
-			b.prorate(s, it, -1)
-		}
-	}
-	in := b.invoice(s, reason, b.usage(s, false))
-	if s.Status == Trialing {
-		s.TrialEnd = b.now
-		s.Status = Active
-	}
-	s.Anchor = b.now
-	in.charges = append(in.charges, b.begin(s)...)
-	b.issue(in)
-}
-
 // Cancel ends a subscription now. Its usage is billed only with invoiceNow, and its drafts stop finalizing by themselves.
 func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *ledger.Problem {
 	switch {
