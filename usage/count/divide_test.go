@@ -136,7 +136,7 @@ func TestLevelsOfFormerPayersStillAddUp(t *testing.T) {
 // A single run leaves no gain for the next one that has waited long enough.
 func TestOnceSendsOldGains(t *testing.T) {
 	d := newDiary(t)
-	d.play(t, "t", "unique", "9:00 1 a")
+	d.play(t, "t", "unique", "9:00 1 a, 48:00 1 a")
 	if err := (&Counter{Cutter: Cutter{DB: d.own.DB}}).Once(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,7 @@ WITH settings AS MATERIALIZED (` + settingsSQL + `
      WHERE w.next_at > now()
        AND w.held IS NULL
        AND (w.to_at + s.grace <= now()
-            OR w.last_at + s.every <= now() AND w.aggregate <> 'time_weighted'
+            OR coalesce(w.billed_at, w.first_at) + s.every <= now() AND w.aggregate <> 'time_weighted'
             OR (SELECT p.until FROM weir.period(w.tenant_key, w.meter, coalesce(w.first_at, w.from_at)) p) <= now() + interval '2 minutes')
        FOR UPDATE OF w SKIP LOCKED
 )

@@ -154,8 +154,6 @@ func TestPeriodsAreLearnt(t *testing.T) {
 				s := newSubscribed(t, sandbox.Readings{OldEvents: old})
 				sub, price := s.subscribe(0, "c", tt.mode, "seats"), s.price("seats")
 				s.use(time.Hour, "c", "seats", 10)
-				s.run("run", "--once").wants(exitOK)
-				s.db.Exec(t, `UPDATE weir.windows SET next_at = now()`)
 				s.sandbox.SetTime(s.zero.Add(2 * time.Hour))
 				s.run("run", "--once").wants(exitOK, "accepted=1")
 				s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, strings.NewReplacer("ITEM", sub.Items.Data[0].ID, "PRICE", price).Replace(tt.change))
