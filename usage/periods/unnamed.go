@@ -229,7 +229,7 @@ func (r *round) strangers(ctx context.Context, named namings) (map[string]Unname
 		}
 	}
 	slices.SortFunc(ask, func(a, b string) int { return due[a].Compare(due[b]) })
-	ask = ask[:min(len(ask), visitsAtOnce, r.left/spareShare)]
+	ask = ask[:min(len(ask), visitsAtOnce, searchEvery*r.left/spareShare)]
 	maps.DeleteFunc(strangers, func(id string, _ Unnamed) bool { // only fresh periods raise an alarm
 		_, reported := known[id]
 		return !reported && !slices.Contains(ask, id)

@@ -26,9 +26,9 @@ const (
 	// idleFor is the longest wait for a customer to get a subscription.
 	idleFor = 7 * 24 * time.Hour
 	// A customer without a subscription is asked about every usingFor while its tenant has usage. Visits that aren't
-	// urgent are limited to one for each spareShare of the requests that are left.
+	// urgent are limited, in a round, to one for each spareShare of the requests that are left.
 	usingFor   = 6 * time.Hour
-	spareShare = 100
+	spareShare = 20_000
 	// edgesFor is how far back edges.sql derives edges.
 	edgesFor = 35 * 24 * time.Hour
 )
@@ -98,6 +98,7 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 	}
 	known, err := fetch.Structs[visited](ctx, r.DB, "read billing periods", visitedSQL, r.Lane)
 	turn := time.Duration(roundsPerTurn*len(customers)) * r.Interval / time.Duration(max(1, r.left/paceBudget))
+	slices.SortFunc(known, func(a, b visited) int { return a.At.Compare(b.At) })
 	spare := r.left / spareShare
 	for _, v := range known {
 		if _, wanted := customers[v.Customer]; !wanted {
@@ -107,7 +108,7 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 		age := r.now.Sub(v.At)
 		switch n := news[v.Customer]; {
 		case !v.Due.After(r.now), age >= max(turn, time.Second), !n.Changed.Before(v.At):
-		case n.Using && age >= usingFor && spare > 0 && r.left > paceBudget/4:
+		case n.Using && age >= usingFor && spare > 0:
 			spare--
 		default:
 			delete(customers, v.Customer)

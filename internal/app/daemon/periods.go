@@ -68,7 +68,7 @@ func (w *work) keepCalendar() {
 
 // round learns periods, and then repeats levels: when that is due, or another database has given this one its edges.
 func (k *calendar) round(ctx context.Context) error {
-	if time.Now().Before(k.learnAt) && !k.gotEdges(ctx) {
+	if time.Now().Before(k.learnAt) && !k.gotEdges(ctx) && !k.hurried(ctx) {
 		return job.ErrNotDue
 	}
 	next, err := k.learn(ctx)
@@ -81,6 +81,11 @@ func (k *calendar) round(ctx context.Context) error {
 	}
 	k.learnAt = time.Now().Add(next)
 	return err
+}
+
+// hurried reports whether a sign-up or a cancellation has made a round due early.
+func (k *calendar) hurried(ctx context.Context) bool {
+	return k.Settings.First() && slices.ContainsFunc(k.learners, func(l *periods.Learner) bool { return l.Hurry(ctx) })
 }
 
 func (k *calendar) gotEdges(ctx context.Context) bool {

@@ -99,9 +99,10 @@ func (b *book) addPeaks(t *tally, peaks map[[4]string][]*window) {
 	var latest time.Time
 	for _, windows := range peaks {
 		highest := slices.MaxFunc(windows, func(a, b *window) int { return a.total.Cmp(b.total) })
-		t.use(highest.in, highest.tenant, highest.total)
-		t.dimensions.add(pairs(*highest.dimensions, b.hide), highest.total)
-		rest, cause := highest.total, highest
+		rest := peakOf(windows, highest.total)
+		t.use(highest.in, highest.tenant, rest)
+		t.dimensions.add(pairs(*highest.dimensions, b.hide), rest)
+		cause := highest
 		for _, w := range windows {
 			if rest = rest.Sub(w.emitted).Sub(w.writtenOff); w.held != "" || w.due && !cause.due {
 				cause = w
@@ -123,6 +124,18 @@ func (b *book) addPeaks(t *tally, peaks map[[4]string][]*window) {
 	if !rest.IsZero() {
 		t.place(b.hourOf(latest), rest)
 	}
+}
+
+// peakOf returns the total of a series. If a window goes on after the line's end, that is at least what was sent.
+func peakOf(windows []*window, highest decimal.Decimal) decimal.Decimal {
+	if !slices.ContainsFunc(windows, func(w *window) bool { return w.part }) {
+		return highest
+	}
+	var sent decimal.Decimal
+	for _, w := range windows {
+		sent = sent.Add(w.emitted)
+	}
+	return decimal.Max(highest, sent)
 }
 
 // crumbs is more than windows keep because a provider takes only 12 decimals.

@@ -1,10 +1,15 @@
 package explain
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // The new customer's level includes the series that last reported for the former one.
@@ -94,4 +99,47 @@ func TestAWindowWithItemsInTwoPeriods(t *testing.T) {
 	after.Start = before.End
 	w.invoice(before, after)
 	bills(t, w.read(Query{Name: "in_1"}), "tokens 33 = 33 = 33", "tokens 10 = 10 = 10")
+}
+
+// Each line is explained after weir has learnt late of a new period or price.
+func TestLateEdgesAreExplained(t *testing.T) {
+	for kind, seats := range map[string][2]string{
+		"period": {"seats 10 = 10", "seats 10 = 10"},
+		"price":  {"seats 4 = 4", "seats 10 earlier_price-4 = 6"},
+	} {
+		w := newWorld(t)
+		edge := 2*day + 30*time.Minute
+		w.use("acme", "seats", day, 4, "a")
+		w.send()
+		for _, meter := range []string{"seats", "stored", "tokens"} {
+			w.use("acme", meter, edge-10*time.Minute, 10, "a")
+			w.use("acme", meter, edge+10*time.Minute, 10, "a")
+		}
+		w.use("beta", "stored", edge+time.Hour, 3, "a")
+		w.send()
+		w.exec(`INSERT INTO weir.edges (tenant_key, at, kind, learnt)
+			SELECT tenant_key, $1, $2, '{"seats": "cus_1", "stored": "cus_1", "tokens": "cus_1"}' FROM weir.customers`,
+			begins.Add(edge), kind)
+		w.must(count.Recount(t.Context(), w.pool, 0))
+		w.sendInTime()
+		var lines []invoice.Line
+		want := []string{seats[0], seats[1], "stored 10 = 10", "stored 13 = 13", "tokens 10 = 10", "tokens 10 = 10"}
+		for i, ledger := range want {
+			words := strings.Fields(ledger)
+			line := lineOf(words[0], decimal.RequireFromString(words[len(words)-1]).IntPart())
+			if i%2 == 0 {
+				line.End = begins.Add(edge)
+			} else {
+				line.Start = begins.Add(edge)
+			}
+			lines = append(lines, line)
+			want[i] += " = " + line.Quantity.String()
+		}
+		w.invoice(lines...)
+		r := w.read(Query{Name: "in_1"})
+		bills(t, r, want...)
+		for _, b := range r.Bills {
+			same(t, b.Invoice.Status, "equal")
+		}
+	}
 }

@@ -2,7 +2,8 @@
 // and the JSON and CSV forms only render.
 //
 // A Bill is one customer's usage of one of the provider's meters in one billing period. Its period is that of its invoice
-// line, if weir has stored one. The databases are authoritative for everything; no provider is asked.
+// line, if weir has stored one. The databases are authoritative for everything; no provider is asked. Free usage has
+// a Bill of its own, without a customer.
 //
 //	windows ────┐                   items                   weir.invoice_lines
 //	            ├─► Total ──Steps──► Sent ──Invoice.Steps──► Invoice.Quantity
@@ -45,6 +46,6 @@
 //   - A tenant that has only items of its own, and no row in weir.customers, is looked for in the newest 20,000 items.
 //   - A producer's own items are taken to add up, until an invoice line shows the meter's formula.
 //   - Items that were enqueued more than 35 days before their period or 80 days after it may be missed.
-//   - These show as unexplained: an item that two databases have both sent, and a "max", "unique" or "last" window with
-//     items in two periods.
+//   - These show as unexplained: an item that two databases have both sent, and a window with items in two periods that
+//     couldn't be divided.
 package explain

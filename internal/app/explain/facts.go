@@ -90,6 +90,7 @@ type window struct {
 	repriced bool      // it is after a change of price within its period
 	begins   time.Time // that period
 	lowered  bool      // a person has corrected its maximum
+	part     bool      // it has only the items that a window has sent before a bound, and no total
 
 	ignored decimal.Decimal // of corrected, what the provider didn't count: it kept other values from before a failover
 }
@@ -120,7 +121,7 @@ func (d *source) readWindows(ctx context.Context, db machine.DB, bounds []time.T
 			w := &window{in: d}
 			columns := []any{&w.meter, &w.aggregate, &w.destination, &w.at, &w.dimensions, &w.source, &w.tenant, &w.first, &w.last, &w.rows,
 				&w.total, &w.emitted, &w.corrected, &w.writtenOff, &w.items, &w.due, &w.held, &w.freed,
-				&w.ignored, &w.names, &w.repriced, &w.begins, &w.lowered}
+				&w.ignored, &w.names, &w.repriced, &w.begins, &w.lowered, &w.part}
 			return w, row.Scan(columns[:len(row.FieldDescriptions())]...)
 		})
 		if err != nil {

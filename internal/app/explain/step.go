@@ -80,7 +80,7 @@ var wordings = []wording{
 	{Carried, false, "Carried over", "usage of an earlier period that missed its invoice"},
 	{Corrected, false, "Corrections", "they make up for a maximum that was corrected by hand, or for usage that has moved"},
 	{EarlierPrice, false, "Billed at the earlier price", "after a change of price, only what exceeds the period so far is billed"},
-	{SharedLevel, true, "Levels of other tenants", "PROVIDER keeps only the latest level of a customer, whichever tenant it is from"},
+	{SharedLevel, true, "Levels of other tenants", "PROVIDER keeps only the latest level of a customer, whichever database or meter it is from"},
 	{Arrived, false, "Counted after all", "the invoice has it, although weir has no acceptance from PROVIDER"},
 	{Late, false, "Late", "it reached PROVIDER too late for this invoice"},
 	{Boundary, false, "On the next or previous invoice", "it was used in the minute in which the period changes"},

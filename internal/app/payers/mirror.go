@@ -35,6 +35,7 @@ type Mirror struct {
 // outcome is what the latest copy has found wrong. weir.audits keeps it.
 type outcome struct {
 	Error    string `json:"error,omitempty"`
+	Grant    string `json:"grant,omitempty"`    // the statement that the relay's role may need
 	Unusable string `json:"unusable,omitempty"` // a tenant
 }
 
@@ -105,6 +106,10 @@ func (m *Mirror) Copy(ctx context.Context) error {
 	}
 	if err != nil {
 		found.Error = pgerr.Text(err)
+	}
+	if pgerr.Is(err, "42501") {
+		found.Grant, _ = fetch.Value[string](ctx, m.DB, "read the role", // the error alone will do
+			`SELECT format('GRANT SELECT ON %s TO %I', $1::text, current_user)`, m.View)
 	}
 	return errors.Join(machine.Wrap("read "+m.View, err), m.record(ctx, found))
 }

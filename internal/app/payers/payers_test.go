@@ -237,3 +237,18 @@ func TestSerializableSignUpsDontConflict(t *testing.T) {
 	}
 	w.bills("")
 }
+
+// If the rows are gone when the payer is named, the window at the subscription's start doesn't pass for free.
+func TestAWindowThatCantBeDividedIsBilled(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-20*day, `INSERT INTO accounts VALUES ('t')`)
+	w.use("t", "seats", -10*day, 1)
+	w.use("t", "seats", -10*day+40*time.Minute, 8)
+	w.bills("")
+	w.exec(`UPDATE weir.windows SET lowered = true`) // its rows are never read again
+	w.subscribe("cus", -10*day+30*time.Minute, 20*day)
+	w.say(-day, `UPDATE accounts SET customer = 'cus'`)
+	w.learn()
+	w.bills("cus seats 8")
+}

@@ -24,8 +24,11 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem
 	}
 	switch {
 	case found.Error != "":
-		return []health.Problem{health.New("payers.view", health.Bad,
-			"correct the view or usage.customers_from, and grant the relay's role SELECT on the view; no usage is lost",
+		fix := "correct the view or usage.customers_from"
+		if found.Grant != "" {
+			fix = "run `" + found.Grant + "` and `weir migrate roles`"
+		}
+		return []health.Problem{health.New("payers.view", health.Bad, fix,
 			"%s can't be read, so weir learns of no sign-up or cancellation: %s", view, found.Error)}, nil
 	case found.Unusable != "":
 		p := health.New("payers.row", health.Bad, "give the tenant one row, with a customer of at most 100 characters",

@@ -51,7 +51,10 @@ SELECT ref, mapping_version, configured, coalesce(
                                       coalesce(other ->> 'mapping_version', m.mapping_version) AS mapping_version, coalesce(other -> 'payload', m.payload) AS payload,
                                       coalesce((other ->> 'needs_customer')::boolean, m.needs_customer) AS needs_customer) r
                  LEFT JOIN LATERAL (
-                      SELECT * FROM weir.payer(w.tenant_key, r.exporter, w.meter, coalesce(w.first_at, w.from_at))
+                      -- One that couldn't be divided at a subscription's start is billed, and the comparison reports it.
+                      SELECT * FROM weir.payer(w.tenant_key, r.exporter, w.meter, CASE
+                             WHEN w.undivided AND (weir.payer(w.tenant_key, r.exporter, w.meter, w.first_at)).standing = 'free'
+                             THEN w.last_at ELSE coalesce(w.first_at, w.from_at) END)
                        WHERE EXISTS (SELECT FROM weir.payers)
                       OFFSET 0) y ON true) s ON true
         OFFSET 0) n

@@ -1,5 +1,7 @@
 -- Returns the windows of the tenants $1 whose totals don't add up, between the bounds $2. Of a level, it also returns each
 -- series' latest window before them. What other databases have billed for a window counts there, not here.
+--
+-- A maximum or keys may have sent items on both sides of a change of price. Those before a bound get rows of their own.
 WITH RECURSIVE steps (tenant_key, meter, dimensions) AS (
     SELECT t COLLATE "C", '' COLLATE "C", '' COLLATE "C" FROM unnest($1::text[]) t
      UNION ALL
@@ -14,11 +16,12 @@ WITH RECURSIVE steps (tenant_key, meter, dimensions) AS (
 )
 SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir.address(w) a), '{}'),
        -- As in sums.sql. A level that another series has sent belongs before an edge in its minute, like that item.
-       coalesce(w.billed_at, least(greatest(w.from_at, w.first_at - interval '1 minute'),
+       coalesce(part.at, w.billed_at, least(greatest(w.from_at, w.first_at - interval '1 minute'),
                 CASE WHEN w.aggregate = 'last' AND w.rows > 0 AND w.from_at = date_trunc('minute', w.to_at) THEN w.from_at - interval '1 second' END)),
-       w.dimensions, w.source, w.tenant_key, coalesce(w.first_at, w.from_at), w.last_at, w.rows,
+       w.dimensions, w.source, w.tenant_key, coalesce(w.first_at, w.from_at), coalesce(part.at, w.last_at),
+       CASE WHEN part.at IS NULL THEN w.rows ELSE 0 END,
        -- Keys that several windows of a period have seen count once.
-       coalesce(CASE WHEN w.aggregate = 'unique' THEN (
+       coalesce(CASE WHEN part.at IS NOT NULL THEN 0 WHEN w.aggregate = 'unique' THEN (
                 SELECT (SELECT count(DISTINCT k.key)
                           FROM unnest(array_agg(o.source), array_agg(o.from_at)) part (source, from_at)
                           JOIN weir.seen k ON (k.source, k.tenant_key, k.meter, k.from_at, k.dimensions) = (part.source, w.tenant_key, w.meter, part.from_at, w.dimensions))
@@ -28,14 +31,36 @@ SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir
                    AND (SELECT a.address -> 'free' FROM weir.address(o) a)
                        IS NOT DISTINCT FROM (SELECT a.address -> 'free' FROM weir.address(w) a)
                 HAVING count(*) > 1) END, w.total),
-       (w.emitted - b.billed), (w.corrected + b.billed), coalesce(w.written_off, 0),
-       CASE WHEN w.brought IS NULL THEN w.revision % 1000000 ELSE 0 END::bigint, w.next_at IS NOT NULL, coalesce(w.held, ''),
-       w.free IS NOT NULL,
-       0, coalesce(w.names::text, ''), coalesce(p.since > p.begins, false), coalesce(p.begins, w.from_at), w.lowered IS TRUE
+       part.emitted, part.corrected, part.written_off, part.items, part.due, part.held, w.free IS NOT NULL,
+       0, coalesce(w.names::text, ''), coalesce(p.since > p.begins, false), coalesce(p.begins, w.from_at), w.lowered IS TRUE,
+       part.at IS NOT NULL
   FROM steps s, weir.windows w
  CROSS JOIN LATERAL (
        SELECT CASE WHEN w.brought IS NULL THEN 0 ELSE (SELECT coalesce(sum((value ->> 'billed')::numeric), 0) FROM jsonb_each(w.brought)) END AS billed) b
-  LEFT JOIN LATERAL (SELECT * FROM weir.period(w.tenant_key, w.meter, w.last_at) WHERE w.aggregate <> 'last' OFFSET 0) p ON true
+ CROSS JOIN LATERAL (
+       WITH earlier AS MATERIALIZED (
+           SELECT max(o.at) AS at, sum(o.value) AS value, count(*) AS items
+             FROM weir.address(w) a, LATERAL (
+                  SELECT (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
+                    FROM weir.outbox o
+                   WHERE o.identity = ANY (ARRAY(
+                         SELECT weir.identity(w.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane',
+                                              a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
+                           FROM generate_series(1, w.revision) n))
+                  OFFSET 0) o
+            WHERE w.aggregate <> 'last' AND w.revision BETWEEN 2 AND 999999
+              AND width_bucket(w.from_at, $2::timestamptz[]) < width_bucket(w.billed_at, $2)
+              AND width_bucket(o.at, $2) < width_bucket(w.billed_at, $2)
+            GROUP BY width_bucket(o.at, $2)
+       )
+       SELECT at, value AS emitted, 0 AS corrected, 0 AS written_off, items, false AS due, '' AS held FROM earlier
+        UNION ALL
+       SELECT NULL, w.emitted - b.billed - coalesce(sum(value), 0), w.corrected + b.billed, coalesce(w.written_off, 0),
+              CASE WHEN w.brought IS NULL THEN w.revision % 1000000 - coalesce(sum(items), 0) ELSE 0 END::bigint,
+              w.next_at IS NOT NULL, coalesce(w.held, '')
+         FROM earlier) part
+  LEFT JOIN LATERAL (SELECT * FROM weir.period(w.tenant_key, w.meter, coalesce(part.at, greatest(w.last_at, w.billed_at)))
+                      WHERE w.aggregate <> 'last' OFFSET 0) p ON true
  WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, s.meter, s.dimensions) AND w.aggregate IN ('last', 'max', 'unique')
    AND w.from_at < ($2::timestamptz[])[cardinality($2)] + interval '1 minute'
    AND w.from_at >= coalesce((SELECT max(o.from_at) FROM weir.windows o
