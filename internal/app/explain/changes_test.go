@@ -101,7 +101,7 @@ func TestAWindowWithItemsInTwoPeriods(t *testing.T) {
 	bills(t, w.read(Query{Name: "in_1"}), "tokens 33 = 33 = 33", "tokens 10 = 10 = 10")
 }
 
-// Each line is explained after weir has learnt late of a new period or price.
+// Each line is explained although its edge came after the usage was sent.
 func TestLateEdgesAreExplained(t *testing.T) {
 	for kind, seats := range map[string][2]string{
 		"period": {"seats 10 = 10", "seats 10 = 10"},
@@ -117,8 +117,7 @@ func TestLateEdgesAreExplained(t *testing.T) {
 		}
 		w.use("beta", "stored", edge+time.Hour, 3, "a")
 		w.send()
-		w.exec(`INSERT INTO weir.edges (tenant_key, at, kind, learnt)
-			SELECT tenant_key, $1, $2, '{"seats": "cus_1", "stored": "cus_1", "tokens": "cus_1"}' FROM weir.customers`,
+		w.exec(`INSERT INTO weir.edges (tenant_key, at, kind) SELECT tenant_key, $1, $2 FROM weir.customers`,
 			begins.Add(edge), kind)
 		w.must(count.Recount(t.Context(), w.pool, 0))
 		w.sendInTime()

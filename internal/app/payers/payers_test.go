@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
 
@@ -251,4 +252,23 @@ func TestAWindowThatCantBeDividedIsBilled(t *testing.T) {
 	w.say(-day, `UPDATE accounts SET customer = 'cus'`)
 	w.learn()
 	w.bills("cus seats 8")
+}
+
+func TestATenantsHistoryMovesWithIt(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	other := newWorld(t)
+	w.say(-5*day, `INSERT INTO weir.customers VALUES ('t', 'stripe', 'cus', true)`)
+	w.say(-2*day, `UPDATE weir.customers SET customer = NULL`)
+	w.must(periods.DoWithout(t.Context(), w.pool, "stripe"))
+	other.say(-day, `INSERT INTO weir.customers VALUES ('t')`)
+	other.use("t", "tokens", -3*day, 1)
+	other.use("t", "tokens", -day, 10)
+	other.bills("")
+	all := []count.Listed{{Label: "a", DB: w.pool}, {Label: "b", DB: other.pool}}
+	move, err := count.Move{Tenant: "t", From: all[0], To: all[1], All: all}.Plan(t.Context())
+	w.must(err)
+	w.must(pgx.BeginFunc(t.Context(), w.pool, func(tx pgx.Tx) error { return move.Leave(t.Context(), tx) }))
+	w.must(move.Carry(t.Context()))
+	other.bills("cus tokens 1")
 }
