@@ -156,7 +156,10 @@ SELECT ref, mapping_version, configured, coalesce(
                                       coalesce(other ->> 'mapping_version', m.mapping_version) AS mapping_version, coalesce(other -> 'payload', m.payload) AS payload,
                                       coalesce((other ->> 'needs_customer')::boolean, m.needs_customer) AS needs_customer) r
                  LEFT JOIN LATERAL (
-                      SELECT * FROM weir.payer(w.tenant_key, r.exporter, w.meter, coalesce(w.first_at, w.from_at))
+                      -- One that couldn't be divided at a subscription's start is billed, and the comparison reports it.
+                      SELECT * FROM weir.payer(w.tenant_key, r.exporter, w.meter, CASE
+                             WHEN w.undivided AND (weir.payer(w.tenant_key, r.exporter, w.meter, w.first_at)).standing = 'free'
+                             THEN w.last_at ELSE coalesce(w.first_at, w.from_at) END)
                        WHERE EXISTS (SELECT FROM weir.payers)
                       OFFSET 0) y ON true) s ON true
         OFFSET 0) n
@@ -820,7 +823,8 @@ BEGIN
         RAISE EXCEPTION 'weir.note_payer() belongs to weir.customers alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF TG_OP = 'DELETE' OR NEW.customer IS NOT NULL AND num_nonnulls(NEW.paying, NEW.meters, NEW.mirrored) = 0 THEN
-        IF (SELECT min(noted_at) FROM weir.payers WHERE exporter = coalesce(NEW.exporter, OLD.exporter)) IS NULL THEN
+        IF (SELECT min(noted_at) FROM weir.payers
+             WHERE hashtext(exporter) = hashtext(coalesce(NEW.exporter, OLD.exporter))) IS NULL THEN
             RETURN NULL;
         END IF;
     END IF;

@@ -25,6 +25,13 @@ type Meter struct {
 	NeedsCustomer bool `json:"needs_customer"`
 }
 
+// plannerSQL keeps the work linear while the statistics still call the tables empty, as after the first listing.
+const plannerSQL = `
+SET LOCAL enable_seqscan = off;
+SET LOCAL enable_nestloop = off;
+SET LOCAL enable_hashjoin = on;
+SET LOCAL jit = off`
+
 // derive brings a database's weir.edges and weir.payers in line with its weir.periods and weir.customers.
 // With give, the database first gets the periods of its customers.
 func (r *round) derive(ctx context.Context, db DB, give bool) error {
@@ -47,6 +54,9 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 		level = pgx.RepeatableRead
 	}
 	err = locked(ctx, db, level, func(tx pgx.Tx) (err error) {
+		if _, err := tx.Exec(ctx, plannerSQL); err != nil {
+			return err
+		}
 		var customers []string // nil: all
 		_, err = tx.Exec(ctx, completeSQL, r.Lane)
 		if err == nil && several {

@@ -38,7 +38,9 @@ SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt 
   FROM (SELECT e.tenant_key, l.key AS meter, l.value AS customer, e.at
           FROM weir.edges e, jsonb_each_text(e.learnt) l
          WHERE e.learnt IS NOT NULL AND e.at > now() AND l.key IN (SELECT meter FROM weir.meters WHERE aggregate IN ('max', 'unique'))) k
-  JOIN weir.periods p ON p.customer = k.customer COLLATE "C" AND p.meter = $2::text::jsonb ->> k.meter AND p.exporter = $1 AND p.ends > now()
+  JOIN LATERAL (SELECT * FROM weir.periods p -- by index, whatever the statistics say
+                 WHERE p.customer = k.customer COLLATE "C" AND p.meter = $2::text::jsonb ->> k.meter
+                OFFSET 0) p ON p.exporter = $1 AND p.ends > now()
  CROSS JOIN LATERAL (
        SELECT * FROM weir.edges e
         WHERE e.tenant_key = k.tenant_key AND e.kind = 'period' AND (k.meter = ANY (e.meters)) IS NOT FALSE

@@ -18,7 +18,7 @@ var subscribedSQL string
 
 // completeSQL also has ranges written so that every session reads them alike.
 const completeSQL = `
-SELECT FROM weir.complete_payers($1), set_config('DateStyle', 'ISO', true) style, set_config('jit', 'off', true) jit`
+SELECT FROM weir.complete_payers($1), set_config('DateStyle', 'ISO', true) style`
 
 // noteSubscribed brings weir.payers in line with weir.periods, once that has all subscriptions.
 func (r *round) noteSubscribed(ctx context.Context, tx pgx.Tx, meters string) error {
@@ -39,6 +39,9 @@ func (r *round) noteSubscribed(ctx context.Context, tx pgx.Tx, meters string) er
 // assumeSubscribed takes each of a lane's customers to have a subscription from now on.
 func assumeSubscribed(ctx context.Context, db DB, lane string) error {
 	return machine.Wrap("note who pays", locked(ctx, db, pgx.ReadCommitted, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, plannerSQL); err != nil {
+			return err
+		}
 		if _, err := tx.Exec(ctx, completeSQL, lane); err != nil {
 			return err
 		}
@@ -80,8 +83,8 @@ UPDATE weir.audits a
  WHERE kind = $2 AND next_at > now() + interval '1 minute' AND result ->> 'error' IS NULL
    AND ((result ->> 'hurried')::timestamptz < now()) IS NOT FALSE
    AND EXISTS (SELECT FROM weir.payers y
-                WHERE y.exporter = $1 AND y.noted_at >= a.at AND (y.customer IS NOT NULL OR isfinite(y.since))
-                  AND y.subscribed IS NULL)`
+                WHERE hashtext(y.exporter) = hashtext($1) AND y.noted_at >= a.at AND y.subscribed IS NULL
+                  AND (y.customer IS NOT NULL OR isfinite(y.since)))`
 
 // Hurry makes a round due if the application has changed who pays since the last one, and reports whether it has.
 func (l *Learner) Hurry(ctx context.Context) bool {

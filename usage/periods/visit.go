@@ -148,6 +148,9 @@ func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, map[str
 	news := map[string]hint{}
 	add := func(db DB) error {
 		return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, plannerSQL); err != nil {
+				return err
+			}
 			customers, err := r.customers(ctx, tx)
 			if err != nil {
 				return err

@@ -11,6 +11,8 @@
      WHERE CASE WHEN j.usable IS NULL THEN c.mirrored
                 WHEN c.mirrored THEN (c.customer, c.paying, c.meters) IS DISTINCT FROM (j.customer, j.paying, j.meters)
                 ELSE c.customer IS NULL OR c.customer = j.customer END
+     ORDER BY j.usable IS FALSE, j.customer IS NULL
+     LIMIT 50000 -- a large first copy takes several rounds, and payers come first
 ), removed AS (
     DELETE FROM weir.customers c
      USING changed g

@@ -272,3 +272,17 @@ func TestATenantsHistoryMovesWithIt(t *testing.T) {
 	w.must(move.Carry(t.Context()))
 	other.bills("cus tokens 1")
 }
+
+// Vouched usage is sent from the subscription's start, so that the comparison finds a missing price.
+func TestVouchingReachesBackWithoutAPrice(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-5*day, `INSERT INTO accounts VALUES ('t')`)
+	w.use("t", "tokens", -4*day, 900)
+	w.use("t", "tokens", -2*day, 40)
+	w.subscribe("cus", -3*day, 27*day)
+	w.all[0].Items = w.all[0].Items[1:]
+	w.say(-day, `UPDATE accounts SET customer = 'cus', paying = true`)
+	w.learn()
+	w.bills("cus tokens 40")
+}

@@ -15,7 +15,8 @@ BEGIN
         RAISE EXCEPTION 'weir.note_payer() belongs to weir.customers alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF TG_OP = 'DELETE' OR NEW.customer IS NOT NULL AND num_nonnulls(NEW.paying, NEW.meters, NEW.mirrored) = 0 THEN
-        IF (SELECT min(noted_at) FROM weir.payers WHERE exporter = coalesce(NEW.exporter, OLD.exporter)) IS NULL THEN
+        IF (SELECT min(noted_at) FROM weir.payers
+             WHERE hashtext(exporter) = hashtext(coalesce(NEW.exporter, OLD.exporter))) IS NULL THEN
             RETURN NULL;
         END IF;
     END IF;

@@ -12,12 +12,14 @@ CREATE OR REPLACE FUNCTION weir.payer(tenant text, lane text, meter_name text, m
  STABLE SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
+ SET enable_seqscan TO 'off'
 AS $function$
 DECLARE
     slack CONSTANT interval := '1 day'; -- how far the application may be ahead of a subscription, or behind it
     term  record;
     paid  boolean := false;             -- in a term before the moment
     given timestamptz;                  -- when the application made a payer's usage free
+    idle  boolean := false;             -- the tenant paid for no meter at the moment
 BEGIN
     FOR term IN
         SELECT y.*, lead(y.since, 1, 'infinity') OVER (ORDER BY y.noted_at) AS until,
@@ -27,11 +29,16 @@ BEGIN
          WHERE y.tenant_key = tenant AND y.exporter = lane
          ORDER BY y.noted_at
     LOOP
+        IF idle AND term.paying AND NOT term.spans && tstzrange(moment, greatest(moment, term.noted_at + slack)) THEN
+            -- The subscription lacks the price, so its other meters tell when it began.
+            term.spans := (SELECT range_agg(value::tstzmultirange) FROM jsonb_each_text(term.subscribed));
+        END IF;
         IF term.until <= moment THEN
             paid := paid OR term.customer IS NOT NULL AND NOT term.waived;
         ELSIF term.customer IS NULL OR term.waived THEN
             CONTINUE WHEN standing IS NOT NULL;
             standing := CASE WHEN term.listed THEN 'free' ELSE 'unknown' END;
+            idle := term.customer IS NULL OR term.paying IS FALSE;
             given := CASE WHEN paid AND term.waived THEN term.since END;
         ELSIF term.spans @> moment THEN -- Also a later term: a payer owes from the subscription's start on.
             CONTINUE WHEN given IS NOT NULL AND term.spans @> tstzrange(given - interval '2 seconds', moment);

@@ -19,4 +19,5 @@ CREATE TABLE weir.payers (
 
 CREATE INDEX payers_customer_idx ON weir.payers (hashtext(customer));
 
-CREATE INDEX payers_noted_idx ON weir.payers (exporter, noted_at);
+-- The hash keeps the planner from taking this index for one tenant's rows.
+CREATE INDEX payers_noted_idx ON weir.payers (hashtext(exporter), noted_at);
