@@ -24,10 +24,6 @@ const maxCounted = 100_000
 const guessedMeter = "weir has no record of the meter that some of this usage was sent to: " +
 	"if its feature was ever mapped to another meter, check that no invoice has billed it there"
 
-// missed has the causes whose usage the provider has accepted, and bills nowhere. Usage of any other cause may still be
-// sent with another time, or is on a neighbouring invoice.
-var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine}
-
 // carriable reports whether the usage of a cause can be carried forward from the line.
 func (s *Stored) carriable(code Code) bool {
 	dropped := code == NoLine || code == LessAtProvider
@@ -340,4 +336,45 @@ func (c *Config) rivals(ctx context.Context, s *Stored) (rival, copied bool, err
 			One(&rivals[i], &copies[i])
 	})
 	return slices.Contains(rivals, true), slices.Contains(copies, true), err
+}
+
+// unattended returns the part of Missed that carry_forward covers.
+func (c *Config) unattended(s *Stored) decimal.Decimal {
+	if !c.governs(&s.Result) || s.facts.Peak && s.facts.Crossed {
+		return s.certain()
+	}
+	amount := s.Missed()
+	switch {
+	case s.undecided(), !s.overWrittenOff().IsZero():
+		return decimal.Zero
+	case s.facts.Rounded && amount.IsPositive():
+		return decimal.Max(amount.Sub(decimal.NewFromInt(1)), decimal.Zero)
+	}
+	return amount
+}
+
+// divide returns whose usage an amount is. If it is only a part of what the series lack, it is the latest usage. What
+// no series accounts for goes to that of the line's first item.
+func (s *Stored) divide(amount decimal.Decimal) (parts []share) {
+	var total decimal.Decimal
+	for _, part := range s.facts.Shares {
+		total = total.Add(part.Amount)
+	}
+	if total.Equal(amount) && s.carries == 0 {
+		return s.facts.Shares
+	}
+	for _, part := range s.facts.Shares {
+		if part.Amount.Sign() != amount.Sign() {
+			continue
+		}
+		if part.Amount.Abs().GreaterThan(amount.Abs()) {
+			part.Amount = amount
+		}
+		parts = append(parts, part)
+		amount = amount.Sub(part.Amount)
+	}
+	if !amount.IsZero() {
+		parts = append(parts, share{Amount: amount, Model: s.facts.Model, ModelIn: s.facts.ModelIn})
+	}
+	return parts
 }

@@ -205,3 +205,31 @@ func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time
 	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
 	return now.Add(-age), machine.Wrap("read the database's clock", err)
 }
+
+// judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
+// A line that has more than the usage since its price began is judged by the period that it shows.
+func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Selection, b *Budget) (unread, err error) {
+	if err := c.startAtPrices(ctx, report.Lines); err != nil {
+		return nil, err
+	}
+	if unread, err = c.judgeLines(ctx, report, items, b); err != nil {
+		return unread, err
+	}
+	again := false
+	for i := range report.Lines {
+		l := &report.Lines[i]
+		if l.Start.After(l.facts.Line.Start) && (l.hasCause(MoreAtProvider) || l.Status == NotCompared && !l.flawed()) {
+			l.Start = l.facts.Line.Start
+			again = true
+		}
+	}
+	if !again {
+		return unread, nil
+	}
+	for i, l := range report.Lines {
+		report.Lines[i] = l.facts.fresh()
+		report.Lines[i].Start = l.Start
+	}
+	report.Unreadable = 0
+	return c.judgeLines(ctx, report, items, b)
+}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shopspring/decimal"
-
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -49,13 +47,6 @@ SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
                  LIMIT 1) m
  WHERE l.tenant_key <> l.customer
     OR EXISTS (SELECT FROM weir.windows w WHERE w.source = ANY (s.names) AND (w.tenant_key, w.meter) = (l.tenant_key, l.meter))`
-
-// reported is another job's part of a line.
-type reported struct {
-	amount decimal.Decimal // as weir has counted it
-	whole  bool            // weir was counting from the line's start
-	atEnd  bool            // the other job has the line's end, and so its level
-}
 
 // addReported notes in each tally what another job has reported to its line.
 func (c *comparison) addReported(ctx context.Context) error {

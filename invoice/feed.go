@@ -98,3 +98,8 @@ func (s *Subscription) prices(meterID string) bool {
 func (s *Subscription) lasts(at time.Time) bool {
 	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
 }
+
+// dated reports whether the provider tells when items were added.
+func (s *Subscription) dated() bool {
+	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return !it.Added.IsZero() })
+}

@@ -3,6 +3,7 @@ package invoice
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -83,4 +84,11 @@ func (g *gap) judge() bool {
 		g.Causes = append(g.Causes, Cause{Code: customerGone, Quantity: rest, Why: meanings[customerGone]})
 	}
 	return !all.IsZero()
+}
+
+// proves reports whether the meter has a finalized line after a gap, so that no coming invoice will bill the gap.
+func (a account) proves(g *gap) bool {
+	return slices.ContainsFunc(a.lines, func(r *Result) bool {
+		return r.Meter == g.Meter && !r.Interim && !r.covers().End.Before(g.End)
+	})
 }

@@ -10,12 +10,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// overlap is the usage in the periods of two lines of one meter. The line that ends later has it.
-type overlap struct {
-	earlier *tally
-	cells   map[[2]group]ledger.Total // by the items' fates for this line and the earlier one
-}
-
 // pair notes that the periods of two lines overlap.
 func pair(a, b *tally) {
 	a.shared = true
@@ -30,19 +24,6 @@ func pair(a, b *tally) {
 	}
 	a.overlaps = append(a.overlaps, overlap{earlier: b, cells: map[[2]group]ledger.Total{}})
 	slices.SortFunc(a.overlaps, func(x, y overlap) int { return cmp.Compare(x.earlier.key(), y.earlier.key()) })
-}
-
-// addOverlap adds an item of the line's period to the first earlier line whose period has it too.
-func (t *tally) addOverlap(it *ledger.Entry, own group) {
-	for _, o := range t.overlaps {
-		if (Span{Start: o.earlier.Start, End: o.earlier.End}).has(it.At) {
-			fates := [2]group{own, fate(it, &o.earlier.Line)}
-			cell := o.cells[fates]
-			cell.Add(eventOf(it, t.formula))
-			o.cells[fates] = cell
-			return
-		}
-	}
 }
 
 // bills reports whether the line is known to have the items of a group.

@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
@@ -134,13 +133,6 @@ func (s *Subscription) invoicedUntil(it SubscriptionItem, meterID string) time.T
 		}
 	}
 	return bound
-}
-
-// proves reports whether the meter has a finalized line after a gap, so that no coming invoice will bill the gap.
-func (a account) proves(g *gap) bool {
-	return slices.ContainsFunc(a.lines, func(r *Result) bool {
-		return r.Meter == g.Meter && !r.Interim && !r.covers().End.Before(g.End)
-	})
 }
 
 // place returns the place of usage, and the end of the latest line before it.

@@ -143,11 +143,6 @@ func (s *Subscription) longestPeriod() (longest time.Duration) {
 	return longest
 }
 
-// dated reports whether the provider tells when items were added.
-func (s *Subscription) dated() bool {
-	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return !it.Added.IsZero() })
-}
-
 // added returns when the oldest item with a price for the meter was added, and whether there is one.
 func (s *Subscription) added(meterID string) (first time.Time, priced bool) {
 	for _, it := range s.Items {

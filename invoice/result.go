@@ -253,3 +253,15 @@ func (r *Result) lacks() (sum decimal.Decimal) {
 	}
 	return sum
 }
+
+// missed has the causes whose usage the provider has accepted, and bills nowhere. Usage of any other cause may still be
+// sent with another time, or is on a neighbouring invoice.
+var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine}
+
+// group is a reason for which items may be on a line although weir doesn't count them, or the reverse. The zero value
+// is no such reason.
+type group struct {
+	code  Code
+	sure  bool // the items can't be on the line
+	draft bool // JustBefore refers to the draft
+}

@@ -3,7 +3,6 @@ package invoice
 import (
 	"cmp"
 	"encoding/json"
-	"slices"
 
 	"github.com/shopspring/decimal"
 
@@ -55,48 +54,4 @@ func (all *shares) plus(others shares) {
 
 func latestFirst(a, b share) int {
 	return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(b.Model, a.Model), cmp.Compare(b.ModelIn, a.ModelIn))
-}
-
-// uncarried returns what each series lacks on the line and hasn't had carried, the latest first.
-func (r *Result) uncarried() (list []share) {
-	var all shares
-	all.plus(r.carriedShares)
-	for _, c := range r.Causes {
-		if slices.Contains(missed, c.Code) {
-			all.plus(c.shares)
-		}
-	}
-	for _, s := range all {
-		if !s.Amount.IsZero() {
-			list = append(list, s)
-		}
-	}
-	slices.SortFunc(list, latestFirst)
-	return list
-}
-
-// divide returns whose usage an amount is. If it is only a part of what the series lack, it is the latest usage. What
-// no series accounts for goes to that of the line's first item.
-func (s *Stored) divide(amount decimal.Decimal) (parts []share) {
-	var total decimal.Decimal
-	for _, part := range s.facts.Shares {
-		total = total.Add(part.Amount)
-	}
-	if total.Equal(amount) && s.carries == 0 {
-		return s.facts.Shares
-	}
-	for _, part := range s.facts.Shares {
-		if part.Amount.Sign() != amount.Sign() {
-			continue
-		}
-		if part.Amount.Abs().GreaterThan(amount.Abs()) {
-			part.Amount = amount
-		}
-		parts = append(parts, part)
-		amount = amount.Sub(part.Amount)
-	}
-	if !amount.IsZero() {
-		parts = append(parts, share{Amount: amount, Model: s.facts.Model, ModelIn: s.facts.ModelIn})
-	}
-	return parts
 }

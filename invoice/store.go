@@ -204,3 +204,34 @@ func (c *Config) load(ctx context.Context, customers []string, since time.Time) 
 		return r, err
 	})
 }
+
+const emptySQL = `
+UPDATE weir.invoice_lines g
+   SET status = 'equal', lacks = 0, compared_at = now(),
+       result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'`
+
+// coveredGapsSQL empties the unsettled gaps that one line covers, as when a draft was finalized.
+const coveredGapsSQL = emptySQL + `
+ WHERE unsettled AND exporter = $1 AND invoice = '' AND status <> 'equal'
+   AND EXISTS (SELECT FROM weir.invoice_lines l
+                WHERE (l.exporter, l.mode, l.customer, l.meter) = (g.exporter, g.mode, g.customer, g.meter)
+                  AND l.invoice <> '' AND l.status <> 'not_compared' AND NOT l.result ? 'replaced_by'
+                  AND l.period_start <= g.period_start AND l.period_end >= g.period_end)`
+
+// uncarried returns what each series lacks on the line and hasn't had carried, the latest first.
+func (r *Result) uncarried() (list []share) {
+	var all shares
+	all.plus(r.carriedShares)
+	for _, c := range r.Causes {
+		if slices.Contains(missed, c.Code) {
+			all.plus(c.shares)
+		}
+	}
+	for _, s := range all {
+		if !s.Amount.IsZero() {
+			list = append(list, s)
+		}
+	}
+	slices.SortFunc(list, latestFirst)
+	return list
+}

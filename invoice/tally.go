@@ -11,14 +11,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// group is a reason for which items may be on a line although weir doesn't count them, or the reverse. The zero value
-// is no such reason.
-type group struct {
-	code  Code
-	sure  bool // the items can't be on the line
-	draft bool // JustBefore refers to the draft
-}
-
 // fate returns the group of an item for a line.
 func fate(it *ledger.Entry, l *Line) group {
 	untried := it.Attempted.IsZero() || !l.Estimated && it.Attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
@@ -163,4 +155,30 @@ func (t *tally) usage(c choice) decimal.Decimal {
 		return value
 	}
 	return decimal.Max(value, decimal.Zero)
+}
+
+// reported is another job's part of a line.
+type reported struct {
+	amount decimal.Decimal // as weir has counted it
+	whole  bool            // weir was counting from the line's start
+	atEnd  bool            // the other job has the line's end, and so its level
+}
+
+// overlap is the usage in the periods of two lines of one meter. The line that ends later has it.
+type overlap struct {
+	earlier *tally
+	cells   map[[2]group]ledger.Total // by the items' fates for this line and the earlier one
+}
+
+// addOverlap adds an item of the line's period to the first earlier line whose period has it too.
+func (t *tally) addOverlap(it *ledger.Entry, own group) {
+	for _, o := range t.overlaps {
+		if (Span{Start: o.earlier.Start, End: o.earlier.End}).has(it.At) {
+			fates := [2]group{own, fate(it, &o.earlier.Line)}
+			cell := o.cells[fates]
+			cell.Add(eventOf(it, t.formula))
+			o.cells[fates] = cell
+			return
+		}
+	}
 }

@@ -13,19 +13,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-const emptySQL = `
-UPDATE weir.invoice_lines g
-   SET status = 'equal', lacks = 0, compared_at = now(),
-       result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'`
-
-// coveredGapsSQL empties the unsettled gaps that one line covers, as when a draft was finalized.
-const coveredGapsSQL = emptySQL + `
- WHERE unsettled AND exporter = $1 AND invoice = '' AND status <> 'equal'
-   AND EXISTS (SELECT FROM weir.invoice_lines l
-                WHERE (l.exporter, l.mode, l.customer, l.meter) = (g.exporter, g.mode, g.customer, g.meter)
-                  AND l.invoice <> '' AND l.status <> 'not_compared' AND NOT l.result ? 'replaced_by'
-                  AND l.period_start <= g.period_start AND l.period_end >= g.period_end)`
-
 // emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
 const emptyGapsSQL = emptySQL + `
   FROM unnest($4::text[], $5::text[]) gone (name, which)
@@ -240,3 +227,32 @@ func (c *Config) keep(ctx context.Context, s *survey) error {
 }
 
 func (s *survey) precedes(r *Result) bool { return r.Start.Before(s.since.Truncate(time.Minute)) }
+
+// addClaims adds usage that may be vouched for to a survey. It watches a customer whose usage is too recent to tell.
+func (c surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
+	if err := c.noteVouched(ctx, claims); err != nil {
+		return err
+	}
+	failed := map[string]bool{} // has the customers who are vouched for
+	for _, u := range claims {
+		seen := c.now
+		if v := c.Position.Visits[u.Customer]; v != nil {
+			seen = v.Read
+		}
+		due := u.At.Add(graces[u.place])
+		if u.vouched {
+			failed[u.Customer] = failed[u.Customer] || !due.After(seen)
+		}
+		if !u.vouched || !due.After(seen) {
+			s.add(u)
+		} else if v := c.Position.Visits[u.Customer]; v != nil && (v.Due.IsZero() || due.Before(v.Due)) {
+			v.Due = due
+		}
+	}
+	for customer, has := range failed {
+		if !has {
+			s.watch(customer)
+		}
+	}
+	return nil
+}

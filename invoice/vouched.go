@@ -86,35 +86,6 @@ func (c *Config) noteVouched(ctx context.Context, all []*unlinedUsage) error {
 	})
 }
 
-// addClaims adds usage that may be vouched for to a survey. It watches a customer whose usage is too recent to tell.
-func (c surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
-	if err := c.noteVouched(ctx, claims); err != nil {
-		return err
-	}
-	failed := map[string]bool{} // has the customers who are vouched for
-	for _, u := range claims {
-		seen := c.now
-		if v := c.Position.Visits[u.Customer]; v != nil {
-			seen = v.Read
-		}
-		due := u.At.Add(graces[u.place])
-		if u.vouched {
-			failed[u.Customer] = failed[u.Customer] || !due.After(seen)
-		}
-		if !u.vouched || !due.After(seen) {
-			s.add(u)
-		} else if v := c.Position.Visits[u.Customer]; v != nil && (v.Due.IsZero() || due.Before(v.Due)) {
-			v.Due = due
-		}
-	}
-	for customer, has := range failed {
-		if !has {
-			s.watch(customer)
-		}
-	}
-	return nil
-}
-
 // exempts reports whether usage is from a trial or a pause of any subscription.
 func (a account) exempts(at time.Time) bool {
 	return slices.ContainsFunc(a.subscriptions, func(s Subscription) bool {
