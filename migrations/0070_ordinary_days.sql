@@ -481,7 +481,7 @@ REVOKE ALL ON ROUTINE weir.complete_payers(text) FROM PUBLIC;
 -- The usage that some notes of an attached table stand for. A changed row appears twice: as it is, and negated as it
 -- was counted. amount is NULL unless the row is a valid one of a sum or a count. A view of several tables yields nothing.
 CREATE OR REPLACE FUNCTION weir.escaped_usage(view text, ids bigint[])
- RETURNS TABLE(tenant_key text, meter text, at timestamp with time zone, dimensions jsonb, aggregate text, amount numeric)
+ RETURNS TABLE(tenant_key text, meter text, at timestamp with time zone, dimensions jsonb, aggregate text, amount numeric, rows integer, value numeric)
  LANGUAGE plpgsql
  STABLE SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -498,7 +498,8 @@ BEGIN
             'SELECT v.tenant_key::text COLLATE "default", v.meter::text COLLATE "default", v.at, coalesce(v.dimensions, ''{}''),
                     m.aggregate, $3 * CASE WHEN coalesce(v.tenant_key, '''') = '''' THEN NULL
                                            WHEN m.aggregate = ''sum'' THEN v.value
-                                           WHEN m.aggregate = ''count'' THEN CASE WHEN v.value < 0 THEN -1 WHEN v.value >= 0 THEN 1 END END
+                                           WHEN m.aggregate = ''count'' THEN CASE WHEN v.value < 0 THEN -1 WHEN v.value >= 0 THEN 1 END END,
+                    $3, $3 * v.value
                FROM (%s) v
                LEFT JOIN LATERAL (SELECT aggregate FROM weir.meters m WHERE m.meter = v.meter AND m.valid_from <= v.at
                                    ORDER BY m.valid_from DESC LIMIT 1) m ON true',
@@ -1103,6 +1104,16 @@ BEGIN
                generate_series(1, CASE d.aggregate WHEN 'sum' THEN 1 ELSE abs(d.amount) END)
          WHERE d.amount <> 0;
     END IF;
+    -- The audit finds changed and copied rows in the table, as they are now.
+    INSERT INTO weir.past_windows AS p (source, meter, windows, rows, value, total, emitted, corrected)
+    SELECT c.source, u.meter, 0, sum(u.rows), sum(round(u.value, least(scale(u.value), 20))), 0, 0, 0
+      FROM weir.cursors c, weir.escaped_usage(view, ARRAY(
+           SELECT e.id FROM weir.escaped_rows e
+            WHERE e.view = view AND e.id = ANY (ids) AND e.what <> 'deleted' AND e.mark > '2'
+              AND pg_visible_in_snapshot(e.mark, c.since) IS NOT TRUE)) u
+     WHERE 'source_' || c.source = view AND u.tenant_key <> '' AND u.meter <> '' AND num_nulls(u.value, u.at) = 0
+     GROUP BY 1, 2
+        ON CONFLICT (source, meter) DO UPDATE SET rows = p.rows + excluded.rows, value = p.value + excluded.value;
     DELETE FROM weir.escaped_rows e WHERE e.view = view AND e.id = ANY (ids);
 END
 $function$;

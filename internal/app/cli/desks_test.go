@@ -105,6 +105,7 @@ func settlesInTheQueue(t *testing.T, chromium *browser.Browser, width int64) {
 	p.Open("http://" + address + "/queue")
 	settle("Preview: write off", "Write off", "tokns")
 	comesTo("5 0", `SELECT count(*) || ' ' || (SELECT count(*) FROM weir.escaped_rows) FROM weir.acts WHERE actor = 'ada'`)
+	s.run("usage", "audit").wants(exitOK)
 	p.Open("http://" + address + "/customer")
 	fits("customers")
 }

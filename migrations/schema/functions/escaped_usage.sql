@@ -1,7 +1,7 @@
 -- The usage that some notes of an attached table stand for. A changed row appears twice: as it is, and negated as it
 -- was counted. amount is NULL unless the row is a valid one of a sum or a count. A view of several tables yields nothing.
 CREATE OR REPLACE FUNCTION weir.escaped_usage(view text, ids bigint[])
- RETURNS TABLE(tenant_key text, meter text, at timestamp with time zone, dimensions jsonb, aggregate text, amount numeric)
+ RETURNS TABLE(tenant_key text, meter text, at timestamp with time zone, dimensions jsonb, aggregate text, amount numeric, rows integer, value numeric)
  LANGUAGE plpgsql
  STABLE SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -18,7 +18,8 @@ BEGIN
             'SELECT v.tenant_key::text COLLATE "default", v.meter::text COLLATE "default", v.at, coalesce(v.dimensions, ''{}''),
                     m.aggregate, $3 * CASE WHEN coalesce(v.tenant_key, '''') = '''' THEN NULL
                                            WHEN m.aggregate = ''sum'' THEN v.value
-                                           WHEN m.aggregate = ''count'' THEN CASE WHEN v.value < 0 THEN -1 WHEN v.value >= 0 THEN 1 END END
+                                           WHEN m.aggregate = ''count'' THEN CASE WHEN v.value < 0 THEN -1 WHEN v.value >= 0 THEN 1 END END,
+                    $3, $3 * v.value
                FROM (%s) v
                LEFT JOIN LATERAL (SELECT aggregate FROM weir.meters m WHERE m.meter = v.meter AND m.valid_from <= v.at
                                    ORDER BY m.valid_from DESC LIMIT 1) m ON true',

@@ -37,6 +37,16 @@ BEGIN
                generate_series(1, CASE d.aggregate WHEN 'sum' THEN 1 ELSE abs(d.amount) END)
          WHERE d.amount <> 0;
     END IF;
+    -- The audit finds changed and copied rows in the table, as they are now.
+    INSERT INTO weir.past_windows AS p (source, meter, windows, rows, value, total, emitted, corrected)
+    SELECT c.source, u.meter, 0, sum(u.rows), sum(round(u.value, least(scale(u.value), 20))), 0, 0, 0
+      FROM weir.cursors c, weir.escaped_usage(view, ARRAY(
+           SELECT e.id FROM weir.escaped_rows e
+            WHERE e.view = view AND e.id = ANY (ids) AND e.what <> 'deleted' AND e.mark > '2'
+              AND pg_visible_in_snapshot(e.mark, c.since) IS NOT TRUE)) u
+     WHERE 'source_' || c.source = view AND u.tenant_key <> '' AND u.meter <> '' AND num_nulls(u.value, u.at) = 0
+     GROUP BY 1, 2
+        ON CONFLICT (source, meter) DO UPDATE SET rows = p.rows + excluded.rows, value = p.value + excluded.value;
     DELETE FROM weir.escaped_rows e WHERE e.view = view AND e.id = ANY (ids);
 END
 $function$;
