@@ -74,6 +74,11 @@
 //   - If the application has row security that applies to the view's owner, give that role BYPASSRLS, or a policy FOR
 //     SELECT USING (true).
 //
+// After pg_resetwal -x with too low an id, counting stops, and the triggers record new rows as "copied". It resumes
+// when the server's ids pass the cursor; a reset with a higher id gets them there at once. Then call weir.bill_escaped.
+// A table without triggers stops as it does in a copy, and so does weir.usage: run weir usage adopt with the time of
+// the reset. Start a relay before the application, or the ids may catch up unnoticed.
+//
 // # What weir can't tell
 //
 //   - A copy without its mark is new usage, with two exceptions. Its transaction deletes a counted row with the same
