@@ -85,7 +85,7 @@ func TestNightInAShell(t *testing.T) {
 	p.does(requeue, `cause gone\? +Yes.*cus_mapped +t_mapped +12 +search +78\n`, "search is mapped")
 
 	tenant := p.sees(p.reads("WeirAttention", "the fix for each"), `quarantined +stripe +(\w+) .*customer_not_found`)
-	p.does(p.reads("WeirAttention", "deleted for good", "REASON", "customer_not_found", "TENANT", tenant), "Would abandon 3 items", "written off")
+	p.does(p.reads("WeirAttention", "will never have", "REASON", "customer_not_found", "TENANT", tenant), "Would abandon 3 items", "written off")
 
 	p.sees(p.reads("WeirDrift", shell), `cus_import +tokens +3 +43`)
 	p.does(p.reads("WeirDrift", "Stripe has more"), "cus_import.*surplus of 40", "finance has imported it")
