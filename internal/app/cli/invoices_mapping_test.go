@@ -96,10 +96,11 @@ func TestRemappedFeatureIsBilledOnce(t *testing.T) {
 			d.sendAt(2 * time.Hour)
 
 			d.mapChat("words", versions, "")
+			d.sandbox.SetTime(time.Now())
+			d.run("reconcile").wants(exitOK, "1 agree, 0 differ")
 			d.compareNow()
 			d.run("invoices").wants(exitOK, "2 equal, 0 differ, 0 not compared")
 			d.run("invoices", "late").wants(exitOK, "No difference")
-			d.run("reconcile", "--apply").wants(exitOK, "1 agree, 0 differ")
 			d.has("confirmed", `SELECT string_agg(state, ' ') FROM weir.deliveries`)
 			d.explains("tokens", "100")
 		})
