@@ -25,8 +25,8 @@ import (
 )
 
 var (
-	monthCustomers = flag.Int("month.customers", 120, "customers of TestMonth; the promise is about 10000")
-	monthDays      = flag.Int("month.days", 10, "days between two runs of TestMonth's relay")
+	monthCustomers = flag.Int("month.customers", 101, "customers of TestMonth; the promise is about 10000")
+	monthDays      = flag.Int("month.days", 30, "days between two runs of TestMonth's relay")
 )
 
 // busyMonth is a business whose customers all renew at the same moment. Its relay has the default settings.
@@ -64,6 +64,8 @@ func openBusyMonth(t *testing.T, start time.Time) *busyMonth {
 	}
 	m.must(err)
 	t.Cleanup(func() { m.must(m.arena.Close()) })
+	m.must(m.arena.execute(t.Context(), "postgres",
+		"ALTER SYSTEM SET autovacuum = on", "ALTER SYSTEM SET autovacuum_naptime = 15", "SELECT pg_reload_conf()"))
 	database := m.arena.cluster.URL("template")
 	m.db, err = pgx.Connect(t.Context(), database)
 	m.must(err)
@@ -110,7 +112,6 @@ SELECT concat_ws(', ',
 func (m *busyMonth) run(at time.Time) {
 	m.must(m.arena.clock.Jump(at))
 	m.must(m.stripe.Call(http.MethodGet, "/v1/invoices", nil, &struct{}{})) // the sandbox catches up
-	m.must(m.arena.execute(m.Context(), "template", "ANALYZE"))             // the server has no autovacuum
 	var log strings.Builder
 	relay := exec.Command(m.arena.options.Program, "run", "--config", m.config)
 	relay.Env = []string{"HOME=" + m.arena.folder}
