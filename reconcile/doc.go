@@ -49,6 +49,8 @@
 // Records are all that a reconciler knows of a provider. Some offer more: meters that match by filters (Matcher), customers
 // with several names (Detailed), and a search for single events (Finder), which Search asks about uncertain items.
 //
+// A deleted customer has no sums. Its refused items are abandoned, and the earlier ones confirmed by their acceptance.
+//
 // # Old items
 //
 // Clear asks the same sums about pending items that are so old that the provider may have forgotten their identifiers

@@ -93,7 +93,9 @@ func TestRemappedFeatureIsBilledOnce(t *testing.T) {
 			d.subscribeBoth()
 			d.mapChat("tokens", `version: "1"`, "")
 			d.enqueueChat(100)
+			d.env = append(d.env, "WEIR_RECONCILE_ENABLED=false") // the item must still wait when the mapping changes
 			d.sendAt(2 * time.Hour)
+			d.env = d.env[:len(d.env)-1]
 
 			d.mapChat("words", versions, "")
 			d.sandbox.SetTime(time.Now())

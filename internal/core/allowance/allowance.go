@@ -7,6 +7,7 @@ package allowance
 import (
 	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -71,7 +72,7 @@ func (a Allowance) Spend(ctx context.Context, requests, paced int) error {
 const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END)`
 
 // leftSQL is what is left above a reserve of $4 percent.
-const leftSQL = `greatest(0, greatest(1, ` + limitSQL + ` * (100 - $4::integer) / 100) - ` + spentSQL + `)`
+const leftSQL = `greatest(0, ` + limitSQL + ` * (100 - $4::integer) / 100.0 - ` + spentSQL + `)`
 
 // paceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the allowance
 // are spent. While invoices confirm the items, and no setting asks for more ($8), they take an eighth of the
@@ -90,7 +91,7 @@ UPDATE weir.reconcilers r
                         least($5::float8, reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
  WHERE exporter = $1
-RETURNING passes, least(floor(reads), ` + leftSQL + `, 1000000)::integer`
+RETURNING passes, floor(least(reads, ` + leftSQL + `, 1000000))::integer`
 
 // Round records that owner has the turn for a round. It returns the round's number, and how many requests it may make.
 func (a Allowance) Round(ctx context.Context, owner string, every time.Duration) (number int64, budget int, err error) {
@@ -102,11 +103,14 @@ func (a Allowance) Round(ctx context.Context, owner string, every time.Duration)
 }
 
 // Burst returns how many requests old items may take at once.
-func (a Allowance) Burst(ctx context.Context) (int, error) { return a.left(ctx, afterBursts) }
+func (a Allowance) Burst(ctx context.Context) (int, error) {
+	left, err := a.left(ctx, afterBursts)
+	return int(math.Ceil(left)), err
+}
 
-func (a Allowance) left(ctx context.Context, reserve int) (int, error) {
+func (a Allowance) left(ctx context.Context, reserve int) (float64, error) {
 	const sql = `SELECT ` + leftSQL + ` FROM weir.reconcilers r WHERE exporter = $1`
-	return fetch.Value[int](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0, reserve)
+	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0, reserve)
 }
 
 // Lender lends an allowance to other readers of the same account.
@@ -126,7 +130,8 @@ func (l Lender) Left(ctx context.Context) (int, error) {
 	if err := (turn.Task{DB: l.of.DB, Column: turn.Sums, Key: l.of.Lane}).Enrol(ctx); err != nil {
 		return 0, machine.Wrap("read the allowance", err)
 	}
-	return l.of.left(ctx, l.reserve)
+	left, err := l.of.left(ctx, l.reserve)
+	return int(left), err
 }
 
 // Spend deducts requests that were made.
