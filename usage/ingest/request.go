@@ -61,6 +61,51 @@ func (r *request) add(event *cloudEvent, err error) {
 	r.count++
 }
 
+// routesOf returns the routes of the meters that take a type of events.
+func (r *request) routesOf(kind string) (found []Route) {
+	for _, route := range r.routes {
+		if route.Meter == kind || route.Type == kind {
+			found = append(found, route)
+		}
+	}
+	named := slices.ContainsFunc(found, func(route Route) bool { return route.Meter == kind })
+	if found == nil || !named && r.meters[kind] != nil {
+		found = append(found, Route{Meter: kind})
+	}
+	return found
+}
+
+// entries returns an event's usage of each meter that takes it. It returns none if one of them can't read the event.
+func (r *request) entries(event *cloudEvent) (all []*entry, err error) {
+	if err := event.validate(); err != nil {
+		return nil, err
+	}
+	for _, route := range r.routesOf(event.Type) {
+		if passes, err := route.passes(event); err != nil {
+			return nil, err
+		} else if !passes {
+			continue
+		}
+		own := *event
+		if route.Meter != event.Type {
+			own.Type = route.Meter
+			own.Source = sourceFor(event.Source, route.Meter)
+			own.other.source = sourceFor(event.other.source, route.Meter)
+		}
+		e := &entry{of: r, place: r.count}
+		if e.Event, err = own.usage(r.meters); err != nil && route.Meter != event.Type {
+			return nil, fmt.Errorf("meter %s: %w", route.Meter, err)
+		} else if err != nil {
+			return nil, err
+		}
+		if own.other != (identity{source: e.Source, id: e.ID}) && own.other.storable() {
+			e.other = new(own.other)
+		}
+		all = append(all, e)
+	}
+	return all, nil
+}
+
 // limit refuses the events of all but some tenants.
 func (r *request) limit(tenants []string) {
 	r.events = slices.DeleteFunc(r.events, func(e *entry) bool {

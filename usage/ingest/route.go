@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/shopspring/decimal"
@@ -20,51 +19,6 @@ type Route struct {
 	// Filter has conditions on fields of data, as in status=ok or model!=free. All must hold, but of those with = only one
 	// for each field. A field that is missing or null is empty.
 	Filter []string
-}
-
-// routesOf returns the routes of the meters that take a type of events.
-func (r *request) routesOf(kind string) (found []Route) {
-	for _, route := range r.routes {
-		if route.Meter == kind || route.Type == kind {
-			found = append(found, route)
-		}
-	}
-	named := slices.ContainsFunc(found, func(route Route) bool { return route.Meter == kind })
-	if found == nil || !named && r.meters[kind] != nil {
-		found = append(found, Route{Meter: kind})
-	}
-	return found
-}
-
-// entries returns an event's usage of each meter that takes it. It returns none if one of them can't read the event.
-func (r *request) entries(event *cloudEvent) (all []*entry, err error) {
-	if err := event.validate(); err != nil {
-		return nil, err
-	}
-	for _, route := range r.routesOf(event.Type) {
-		if passes, err := route.passes(event); err != nil {
-			return nil, err
-		} else if !passes {
-			continue
-		}
-		own := *event
-		if route.Meter != event.Type {
-			own.Type = route.Meter
-			own.Source = sourceFor(event.Source, route.Meter)
-			own.other.source = sourceFor(event.other.source, route.Meter)
-		}
-		e := &entry{of: r, place: r.count}
-		if e.Event, err = own.usage(r.meters); err != nil && route.Meter != event.Type {
-			return nil, fmt.Errorf("meter %s: %w", route.Meter, err)
-		} else if err != nil {
-			return nil, err
-		}
-		if own.other != (identity{source: e.Source, id: e.ID}) && own.other.storable() {
-			e.other = new(own.other)
-		}
-		all = append(all, e)
-	}
-	return all, nil
 }
 
 // maxSource is the length of the longest source that weir.usage_events takes.

@@ -117,7 +117,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) (any, error) {
 		method = http.MethodGet
 	}
 	switch {
-	case method == http.MethodPost && r.URL.Path != "/v1/events" && r.URL.Path != "/api/v1/events": // the second is OpenMeter's
+	case method == http.MethodPost && r.URL.Path != "/v1/events" && r.URL.Path != "/api/v1/events": // OpenMeter's
 		return nil, refuse(http.StatusNotFound, "there are only POST /v1/events, GET /v1/usage and GET %s: see %s",
 			SoFarPath, DescriptionPath)
 	case r.Method != method:

@@ -10,28 +10,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
-
-// Total is what a tenant's meter has counted in an hour, day, month or billing period.
-type Total struct {
-	From  time.Time  `json:"from"` // when that begins
-	Meter string     `json:"meter"`
-	Group string     `json:"group,omitempty"` // the value of the dimension by which the request groups
-	Rows  int64      `json:"rows"`
-	Total string     `json:"total"`        // an exact decimal
-	To    *time.Time `json:"to,omitempty"` // when a billing period ends
-}
-
-// report is the body of a response with totals.
-type report struct {
-	Usage   []Total `json:"usage"`
-	Warning string  `json:"warning,omitempty"`
-}
 
 const shiftedWarning = "the offset of this zone isn't a whole number of windows, so each total lacks its first minutes, which " +
 	"are in the total before it: for exact totals from the next hour on, set the meter's window to 15m"
@@ -53,8 +36,8 @@ WITH RECURSIVE sources (source) AS (
 // totalsSQL adds up windows by $1 in the time zone $2. Each series has one last value, that of its latest window.
 // A total is shifted if it begins within a window.
 const totalsSQL = sourcesSQL + `
-SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bigint, trim_scale(sum(total))::text, bool_or(shifted),
-       NULL::timestamptz
+SELECT at, meter, coalesce(dimensions::jsonb ->> $3, '') AS value, sum(rows)::bigint, trim_scale(sum(total))::text,
+       bool_or(shifted), NULL::timestamptz
   FROM (SELECT date_trunc($1, w.from_at, $2) AS at, w.source, w.meter, w.dimensions, sum(w.rows) AS rows,
                CASE w.aggregate WHEN 'last' THEN (array_agg(w.total ORDER BY w.from_at DESC))[1] ELSE sum(w.total) END AS total,
                bool_or(CASE WHEN w.aggregate IN ('max', 'unique') OR b.second % 3600 = 0 THEN false

@@ -88,7 +88,8 @@ UPDATE weir.reconcilers r
    SET owner = $7,
        passes = passes + 1,
        reads = greatest(CASE WHEN passes = 0 THEN $6::float8 ELSE 0 END,
-                        least($5::float8, reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
+                        least($5::float8, reads + ` + paceSQL + `
+                                                  * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
  WHERE exporter = $1
 RETURNING passes, floor(least(reads, ` + leftSQL + `, 1000000))::integer`

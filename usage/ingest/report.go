@@ -15,6 +15,22 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
+// Total is what a tenant's meter has counted in an hour, day, month or billing period.
+type Total struct {
+	From  time.Time  `json:"from"` // when that begins
+	Meter string     `json:"meter"`
+	Group string     `json:"group,omitempty"` // the value of the dimension by which the request groups
+	Rows  int64      `json:"rows"`
+	Total string     `json:"total"`        // an exact decimal
+	To    *time.Time `json:"to,omitempty"` // when a billing period ends
+}
+
+// report is the body of a response with totals.
+type report struct {
+	Usage   []Total `json:"usage"`
+	Warning string  `json:"warning,omitempty"`
+}
+
 // keptSQL returns the meters that have ever kept a dimension, and whether they always have.
 const keptSQL = `
 SELECT meter, bool_and($2 = ANY (dimensions))
