@@ -134,6 +134,21 @@ func (c *Counter) Run(ctx context.Context) {
 	}
 }
 
+// dividing is the job that cuts wake if they meet a torn window.
+func (c *Counter) dividing() job.Job {
+	return job.Job{
+		Run: func(ctx context.Context) error {
+			_, err := divider{db: c.DB, label: c.Label}.run(ctx)
+			return err
+		},
+		Failure: "windows aren't divided at late edges; trying again",
+		First:   job.Never,
+		Every:   job.Never,
+		Wake:    c.torn,
+		Least:   5 * cmp.Or(c.Interval, time.Second),
+	}
+}
+
 // tick cuts if there may be something to do, and it can't wait.
 func (c *Counter) tick(ctx context.Context) {
 	position := c.position()

@@ -39,6 +39,10 @@ SET LOCAL max_parallel_workers_per_gather = 0;
 SET LOCAL work_mem = '64MB';
 SET LOCAL weir.weighs = on` // see weir.check_weighing()
 
+// emitPlanSQL has the windows, of which there are many, found by their index. weir.cutovers tells this release from older
+// ones: see weir.refuse_old_relay().
+const emitPlanSQL = `SET LOCAL weir.cutovers = known; SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off`
+
 var stateSQL = cursor.StateSQL(`'source_' || source`)
 
 // readSQL takes the transaction's snapshot. Through a pooler it was taken before the lock; the files of the tables %s

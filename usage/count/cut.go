@@ -69,6 +69,10 @@ type Cut struct {
 	torn bool // windows wait to be divided
 }
 
+// locksLast is how long cuts expect locked windows after they have met one. Meanwhile they don't wait for locks, and
+// only the first of them tries to place strays until the lock is gone.
+const locksLast = time.Minute
+
 const firstSpan = 1 << 12
 
 // These statements act on the requests that changed edges, customers and meters leave in weir.flushes.
@@ -101,6 +105,20 @@ func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
 		err = c.divide(ctx, &cut)
 	}
 	return cut, err
+}
+
+// divide has the torn windows divided that a cut has met: beside the cuts while Counter.Run runs, and otherwise now.
+func (c *Cutter) divide(ctx context.Context, done *Cut) error {
+	if c.torn != nil {
+		select {
+		case c.torn <- struct{}{}:
+		default:
+		}
+		return nil
+	}
+	divided, err := divider{db: c.DB, label: c.Label}.run(ctx)
+	done.More = done.More || divided
+	return err
 }
 
 // try cuts in a transaction. With search, it first finds the tenants that have to be set aside.

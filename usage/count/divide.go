@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -74,35 +73,6 @@ type savepoints struct{ pgx.Tx }
 
 func (s savepoints) BeginTx(ctx context.Context, _ pgx.TxOptions) (pgx.Tx, error) {
 	return s.Begin(ctx)
-}
-
-// divide has the torn windows divided that a cut has met: beside the cuts while Counter.Run runs, and otherwise now.
-func (c *Cutter) divide(ctx context.Context, done *Cut) error {
-	if c.torn != nil {
-		select {
-		case c.torn <- struct{}{}:
-		default:
-		}
-		return nil
-	}
-	divided, err := divider{db: c.DB, label: c.Label}.run(ctx)
-	done.More = done.More || divided
-	return err
-}
-
-// dividing is the job that cuts wake if they meet a torn window.
-func (c *Counter) dividing() job.Job {
-	return job.Job{
-		Run: func(ctx context.Context) error {
-			_, err := divider{db: c.DB, label: c.Label}.run(ctx)
-			return err
-		},
-		Failure: "windows aren't divided at late edges; trying again",
-		First:   job.Never,
-		Every:   job.Never,
-		Wake:    c.torn,
-		Least:   5 * cmp.Or(c.Interval, time.Second),
-	}
 }
 
 // divider divides torn windows. Any number of them may run at once.

@@ -11,15 +11,13 @@ import (
 
 // This file enqueues an item for each window that is due, with the usage that it has gained since its last item.
 
-// emitPlanSQL has the windows, of which there are many, found by their index. weir.cutovers tells this release from older
-// ones: see weir.refuse_old_relay().
-const emitPlanSQL = `SET LOCAL weir.cutovers = known; SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off`
-
 var emitSQL = statement("emit", variables{"modes": "$1", "items": "$2"})
 
 // oursSQL excludes the windows that this relay's lanes can't send, since their keys are of the other mode. $1 has the
 // lanes' modes. Such windows stay due, for a relay that can. So do those of tenants that are set aside.
 const oursSQL = `NOT :aside AND meter NOT IN (SELECT m.meter FROM weir.meters m WHERE $1::text::jsonb ->> m.exporter <> m.mode)`
+
+const nextAccrualSQL = `SELECT min(next_at) FROM weir.accruals WHERE next_at IS NOT NULL AND NOT :aside`
 
 const nextSQL = `
 SELECT least(min(next_at), (` + nextAccrualSQL + `)) AS next_at FROM weir.windows WHERE next_at IS NOT NULL AND ` + oursSQL

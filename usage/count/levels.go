@@ -27,8 +27,6 @@ var (
 	accrueSQL = statement("accrue", variables{"series": "$1"})
 )
 
-const nextAccrualSQL = `SELECT min(next_at) FROM weir.accruals WHERE next_at IS NOT NULL AND NOT :aside`
-
 // accrue gives the windows of due series their totals, and reports whether more series are due.
 func accrue(ctx context.Context, tx pgx.Tx, a aside, w work) (more bool, err error) {
 	if !w.levels {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -13,10 +12,6 @@ import (
 
 // This file keeps a window whose item is locked or refused from stopping the others. fold.sql deals with locked
 // windows.
-
-// locksLast is how long cuts expect locked windows after they have met one. Meanwhile they don't wait for locks, and
-// only the first of them tries to place strays until the lock is gone.
-const locksLast = time.Minute
 
 // Postgres doesn't say which of many items a statement has failed for, so half as many are tried until one is left.
 
