@@ -113,5 +113,6 @@ func (w *world) doctor(ctx context.Context, r run) error {
 
 func (w *world) namesMistake(p problem) bool {
 	names := strings.Contains(p.What, victim) || strings.Contains(p.What, w.provider.id(victim))
-	return names && p.Code == codes[w.Mistake] && p.Fix != ""
+	amount := w.Mistake == Forgotten || strings.Contains(strings.ReplaceAll(p.What, ",", ""), fmt.Sprint(atStake))
+	return names && amount && p.Code == codes[w.Mistake] && p.Fix != ""
 }
