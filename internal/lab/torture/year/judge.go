@@ -84,7 +84,8 @@ func (w *world) judgeBill(ctx context.Context, b bill, finalized []billed) error
 		full := l.value(rows)
 		timely := l.value(w.timely(l, rows))
 		has := b.invoiced(finalized, l.from, l.to)
-		text := fmt.Sprintf("%s to %s is owed %d (%d in time) and has %d", stamp(l.from), stamp(l.to), full, timely, has)
+		text := fmt.Sprintf("%s to %s is owed %d (%d in time) and has %d",
+			stamp(l.from), stamp(l.to), full, timely, has)
 		table = append(table, fmt.Sprintf("line %s; flexible %t, uninvoiced %t", text, l.flexible, l.uninvoiced))
 		if l.waived {
 			waived += full
@@ -150,7 +151,8 @@ func (w *world) explain(ctx context.Context, b bill, table []string) error {
 		}
 	}
 	for _, r := range b.rows[b.meter] {
-		story = append(story, fmt.Sprintf("%s %s uses %d %s +%v", stamp(r.at), r.tenant, r.value, r.key, r.recorded.Sub(r.at)))
+		story = append(story, fmt.Sprintf("%s %s uses %d %s +%v",
+			stamp(r.at), r.tenant, r.value, r.key, r.recorded.Sub(r.at)))
 	}
 	slices.Sort(story)
 	rows, _ := w.db.Query(ctx, evidenceSQL, b.customer, w.provider.id(b.customer), b.meter.name) // rows has the error

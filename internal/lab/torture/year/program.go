@@ -105,7 +105,8 @@ func (w *world) doctor(ctx context.Context, r run) error {
 		case w.namesMistake(p) && r.at.After(w.planted):
 			w.result.Found = p.What
 		default:
-			w.find(p.Code+customerName.FindString(p.What), "false alarm from %s on: %s: %s", stamp(r.at), p.Code, p.What)
+			key := p.Code + customerName.FindString(p.What)
+			w.find(key, "false alarm from %s on: %s: %s", stamp(r.at), p.Code, p.What)
 		}
 	}
 	return nil

@@ -119,7 +119,7 @@ func (s *stripe) steps(sub *subscription) (all []step) {
 	})
 	switch sub.payment {
 	case retried:
-		add(sub.start().Add(-10*time.Minute), "declined subscription", func() error { return s.subscribe(sub, c, true) })
+		add(sub.start().Add(-10*time.Minute), "declined attempt", func() error { return s.subscribe(sub, c, true) })
 	case paidLater:
 		add(sub.start().Add(paysAfter), "payment", func() error { return s.pay(c) })
 	}
