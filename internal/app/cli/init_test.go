@@ -84,3 +84,30 @@ func TestInitAgain(t *testing.T) {
 		t.Errorf("the settings are\n%s", textOf(file))
 	}
 }
+
+// weir init finds a customer in JSON rather than among the tenant's own customers. The same command can be repeated,
+// and its view lets a column's type change.
+func TestInitWithCustomersInJSON(t *testing.T) {
+	t.Parallel()
+	_, db := onDatabase(t)
+	db.Exec(t, `CREATE TABLE accounts (id int PRIMARY KEY, attributes jsonb);
+		CREATE TABLE customers (id int PRIMARY KEY, account_id int, stripe_customer_id text);
+		CREATE TABLE messages (account_id int NOT NULL, outgoing boolean, created_at timestamptz);
+		INSERT INTO accounts VALUES (1, '{"stripe_customer_id": "cus_Q1"}');
+		INSERT INTO customers VALUES (1, 1, 'cus_Theirs')`)
+	file := t.TempDir() + "/weir.yaml"
+	must(os.WriteFile(file, nil, 0o600))
+	c := newCLI(t, append(way(t, db.URL()), "WEIR_CONFIG="+file)...)
+	c.run("init", "--customer=accounts.attributes").wants(exitUsage, "JSON")
+	args := []string{"init", "--where=outgoing", "--old-job=no", "--apply"}
+	c.run(args...).wants(exitOK, "may also be in public.customers")
+	c.run(append(args, "--customer=accounts.attributes->>'stripe_customer_id'")...).wants(exitOK)
+
+	db.Exec(t, `SELECT weir.drop_view('source_messages'); ALTER TABLE accounts ALTER id TYPE bigint;
+		SELECT weir.restore_view('source_messages'); TABLE weir.source_messages`)
+	var customer string
+	err := db.Pool().QueryRow(t.Context(), `SELECT customer FROM public.weir_customers`).Scan(&customer)
+	if err != nil || customer != "cus_Q1" {
+		t.Errorf("got %q, %v", customer, err)
+	}
+}

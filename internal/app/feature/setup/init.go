@@ -12,12 +12,13 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/propose"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
 func initCommand() *kit.Command {
-	var given answers
+	var given propose.Answers
 	var meters []string
 	var apply bool
 	c := &kit.Command{
@@ -38,9 +39,9 @@ more --meter, and restart the relays.`,
 		Check: func(*kit.App) error {
 			for _, m := range meters {
 				name, sql, _ := strings.Cut(m, "=")
-				given.Meters = append(given.Meters, meter{Name: name, Value: cmp.Or(sql, name)})
+				given.Meters = append(given.Meters, propose.Meter{Name: name, Value: cmp.Or(sql, name)})
 			}
-			return given.check()
+			return check(given)
 		},
 		Run: func(ctx context.Context, a *kit.App) error { return run(ctx, a, given, apply) },
 	}
@@ -51,7 +52,8 @@ more --meter, and restart the relays.`,
 	c.StringVar(&given.Aggregate, "aggregate", "",
 		"`what` the meters bill: sum, or for levels such as seats max or last")
 	c.StringVar(&given.Tenant, "tenant", "", "`column` that leads to a row's tenant, or the tenant's SQL")
-	c.StringVar(&given.Customer, "customer", "", "`table.column` with the provider's id of each customer")
+	c.StringVar(&given.Customer, "customer", "",
+		"`table.column` with the provider's id of each customer; may end in ->>'key'")
 	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
 	c.StringVar(&given.At, "at", "", "`column` or SQL of a row's time")
 	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a timestamp that has none, such as America/Los_Angeles")
@@ -68,7 +70,7 @@ more --meter, and restart the relays.`,
 
 var quantity = regexp.MustCompile(`^(\d+(\.\d+)?)?$`)
 
-func (a answers) check() error {
+func check(a propose.Answers) error {
 	switch {
 	case !slices.Contains([]string{"", "yes", "no"}, a.OldJob):
 		return action.Inputf("--old-job: write yes or no")
@@ -82,13 +84,13 @@ func (a answers) check() error {
 	return nil
 }
 
-func run(ctx context.Context, a *kit.App, given answers, apply bool) error {
+func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) error {
 	s, err := inspect(ctx, a)
 	if err != nil {
 		return err
 	}
-	if len(s.attached) > 0 && s.configured() && len(given.Meters) == 0 && given.Table == "" {
-		return s.stay(given)
+	if len(s.Attached) > 0 && s.configured() && given.Open() {
+		return s.stay(given.OldJob)
 	}
 	ask := questions(a)
 	if given.OldJob == "" && ask != nil {
@@ -112,7 +114,7 @@ func run(ctx context.Context, a *kit.App, given answers, apply bool) error {
 			w.Say("If a job reports this usage today, write --old-job yes below, or both would bill it.")
 		}
 		w.Say("Nothing was changed. Correct any wrong guess in this command, and run it:\n  %s",
-			p.command()+a.Globals())
+			p.Command()+a.Globals())
 		return nil
 	}
 	return s.apply(ctx, w, p)
@@ -150,7 +152,7 @@ func questions(a *kit.App) func(context.Context, string) string {
 }
 
 // show prints a proposal. The guesses come last, where they stay on the screen.
-func (s *site) show(w kit.Text, p *proposal) {
+func (s *site) show(w kit.Text, p *propose.Proposal) {
 	fmt.Fprintf(w, "-- The SQL, besides weir's own schema:\n%s\n", p.SQL)
 	if p.Settings != s.text {
 		fmt.Fprintf(w, "# %s:\n%s\n", s.file, s.settings.Redact(p.Settings))
@@ -159,13 +161,14 @@ func (s *site) show(w kit.Text, p *proposal) {
 	if p.Since != "" {
 		rows = "each row of " + p.Table + " since " + p.Since
 	}
+	conditions := propose.Flags("where", p.Where, "once", p.Final)
 	t := w.Table()
-	t.Row("Usage", strings.Join(append([]string{rows}, flags("where", p.Where, "once", p.Final)...), " "))
+	t.Row("Usage", strings.Join(append([]string{rows}, conditions...), " "))
 	for _, m := range p.Meters {
-		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.aggregate(m), m.Value))
+		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.AggregateOf(m), m.Value))
 	}
-	t.Row("Time", strings.Join(append([]string{p.At}, flags("in", p.TimeZone)...), " "))
-	t.Row("Tenant", p.tenantSQL)
+	t.Row("Time", strings.Join(append([]string{p.At}, propose.Flags("in", p.TimeZone)...), " "))
+	t.Row("Tenant", p.TenantSQL)
 	t.Row("Customer", cmp.Or(p.Customer, p.View))
 	for _, note := range p.Notes {
 		t.Row("Note", note)

@@ -11,12 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/app/propose"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
@@ -27,24 +25,9 @@ type site struct {
 	file, text     string // of the settings; text is "" if there is no such file
 	lane, provider string
 
-	installed bool     // the database has weir's schema,
-	attached  []string // these attached tables,
-	viewed    bool     // and ownView
-	readers   string   // the other roles that may read weir.customers
-	keyless   bool     // the lane's settings don't reach a provider yet
+	propose.Installation
+	keyless bool // the lane's settings don't reach a provider yet
 }
-
-const siteSQL = `
-SELECT to_regclass('weir.cutovers') IS NOT NULL,
-       ARRAY(SELECT attrelid::regclass::text
-               FROM pg_attribute
-               JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
-              WHERE attname = 'weir_xact' AND pg_get_expr(adbin, adrelid) = 'pg_current_xact_id()'
-                AND EXISTS (SELECT FROM pg_views WHERE schemaname = 'weir' AND starts_with(viewname, 'source_'))),
-       to_regclass($1) IS NOT NULL,
-       (SELECT coalesce(string_agg(DISTINCT grantee::regrole::text, ', '), '')
-          FROM pg_class, aclexplode(relacl)
-         WHERE oid = to_regclass('weir.customers') AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner))`
 
 func inspect(ctx context.Context, a *kit.App) (*site, error) {
 	s := &site{app: a}
@@ -68,8 +51,8 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 	}
 	s.lane = billing[0]
 	s.provider = a.Settings.Provider(s.lane)
-	rows := fetch.Rows(ctx, a.DB, "look for weir's schema", siteSQL, ownView)
-	return s, rows.One(&s.installed, &s.attached, &s.viewed, &s.readers)
+	s.Installation, err = propose.ReadInstallation(ctx, a.DB)
+	return s, err
 }
 
 func (s *site) configured() bool { return len(s.settings.Usage.Meters) > 0 }
@@ -78,55 +61,49 @@ var errSetUp = action.Inputf("these meters are set up already, and weir init cha
 	"weir usage detach and remove them from the settings; to end shadow mode, run weir usage cutover")
 
 // keepMeters notes which meters stay as they are. If all do, it refuses answers that would have no effect.
-func (s *site) keepMeters(p *proposal) error {
+func (s *site) keepMeters(p *propose.Proposal) error {
 	var kept []string
 	for _, m := range p.Meters {
 		if _, exists := s.settings.Usage.Meters[m.Name]; exists {
 			kept = append(kept, m.Name)
 		}
 	}
-	if len(kept) == 0 || !slices.Contains(s.attached, p.table.SQL) {
+	if len(kept) == 0 || !slices.Contains(s.Attached, p.TableSQL) {
 		return nil
 	}
-	if len(kept) == len(p.Meters) && !strings.Contains(s.text, p.command()) {
+	if len(kept) == len(p.Meters) && !strings.Contains(s.text, p.Command()) {
 		return errSetUp
 	}
-	p.note("Meters that the table has already stay as they are, whatever is shown for %s.", config.Some(kept))
+	p.Note("Meters that the table has already stay as they are, whatever is shown for %s.", config.Some(kept))
 	return nil
 }
 
-// stay ends a repeated run, and refuses answers that would have no effect.
-func (s *site) stay(given answers) error {
-	for _, answer := range given.pairs() {
-		if !strings.Contains(s.text, " "+answer+" ") {
-			return errSetUp
-		}
+// stay ends a repeated run that names nothing to set up.
+func (s *site) stay(oldJob string) error {
+	if oldJob != "" && !strings.Contains(s.text, "--old-job "+oldJob) {
+		return errSetUp
 	}
-	s.app.Result(proposal{Settings: s.text}).
+	s.app.Result(propose.Proposal{Settings: s.text}).
 		Say("weir is set up already, so nothing was changed. weir doctor checks it, and --meter adds a meter.")
 	return nil
 }
 
 // plan makes a proposal with its settings and SQL.
-func (s *site) plan(ctx context.Context, given answers) (*proposal, error) {
-	c, err := readCatalog(ctx, s.app.DB)
-	if err != nil {
-		return nil, err
-	}
+func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Proposal, error) {
 	asking, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	existing, unread := lanes.ExistingMeters(asking, s.settings, s.lane, s.app.Log())
 	s.keyless = kit.Misused(unread)
-	p, err := propose(ctx, c, given, existing)
+	p, err := propose.New(ctx, s.app.DB, given, existing)
 	if err != nil {
 		return nil, err
 	}
 	if unread != nil {
-		p.note("The meters at %s weren't read: %s", s.provider, kit.ErrorLine(unread))
+		p.Note("The meters at %s weren't read: %s", s.provider, kit.ErrorLine(unread))
 	}
-	isNew := func(m meter) bool { return !slices.Contains(existing, m.Name) }
+	isNew := func(m propose.Meter) bool { return !slices.Contains(existing, m.Name) }
 	if len(existing) > 0 && slices.ContainsFunc(p.Meters, isNew) {
-		p.note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
+		p.Note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
 	}
 	if err := s.admit(ctx, p, len(given.Meters) == 0); err != nil {
 		return nil, err
@@ -134,39 +111,31 @@ func (s *site) plan(ctx context.Context, given answers) (*proposal, error) {
 	if err := s.keepMeters(p); err != nil {
 		return nil, err
 	}
-	if p.Settings, err = p.settings(ctx, c, s.settings, s.text, s.lane); err != nil {
+	if p.Settings, err = p.MergeSettings(ctx, s.settings, s.text, s.lane); err != nil {
 		return nil, err
 	}
 	var sql strings.Builder
-	sql.WriteString(s.createViewSQL(p))
-	args := []string{"usage", "attach", p.table.SQL, "--map", "tenant_key=" + p.tenantSQL, "--map", "at=" + p.At}
+	sql.WriteString(s.CreateViewSQL(p))
+	args := []string{"usage", "attach", p.TableSQL, "--map", "tenant_key=" + p.TenantSQL, "--map", "at=" + p.At}
 	// A column that happens to have one of these names may hold anything, such as an API key.
 	args = append(args, "--map", "key=NULL", "--map", "dimensions='{}'::jsonb")
-	err = s.app.Call(ctx, &sql, append(args, p.rowFlags()...)...)
+	err = s.app.Call(ctx, &sql, append(args, p.RowFlags()...)...)
 	p.SQL = sql.String()
 	return p, err
 }
 
 // admit refuses a proposal that doesn't fit what is set up.
-func (s *site) admit(ctx context.Context, p *proposal, guessed bool) error {
-	if p.View != "" && !strings.Contains(p.View, ".") {
-		p.View = "public." + p.View
-	}
+func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) error {
 	switch view := s.settings.Usage.CustomersFrom; {
-	case s.configured() && guessed && !strings.Contains(s.text, p.command()):
+	case s.configured() && guessed && !strings.Contains(s.text, p.Command()):
 		return fmt.Errorf("%s has meters already, so weir guesses none: run the command that it quotes, "+
 			"or name each with --meter", s.file)
-	case (s.configured() || view != "") && view != p.customersView():
+	case (s.configured() || view != "") && view != p.CustomersView():
 		return fmt.Errorf("%s says in another way who pays: add --customers-from with its view and --tenant, "+
 			"or use weir usage attach", s.file)
 	}
-	if s.viewed && p.viewSQL != "" {
-		p.note("%s exists, and stays as it is. It must name the same tenants.", ownView)
-	}
-	if p.View != "" {
-		if _, err := s.app.DB.Exec(ctx, "SELECT tenant_key, customer FROM "+p.View+" LIMIT 0"); err != nil {
-			return fmt.Errorf("--customers-from: %s", kit.ErrorLine(err))
-		}
+	if s.HasView && p.View == "" && p.CustomersView() != "" {
+		p.Note("%s exists, and stays as it is. It must name the same tenants.", propose.OwnView)
 	}
 	if p.OldJob != "yes" {
 		return nil
@@ -176,45 +145,25 @@ func (s *site) admit(ctx context.Context, p *proposal, guessed bool) error {
 		if was.Shadow {
 			continue
 		}
-		if !billed && s.installed {
-			rows := fetch.Rows(ctx, s.app.DB, "look at the meters", `SELECT weir.bills('', $1, now())`, m.Name)
-			if err := rows.One(&billed); err != nil {
-				return err
-			}
+		known, err := s.Bills(ctx, s.app.DB, m.Name)
+		if err != nil {
+			return err
 		}
-		if billed {
+		if billed || known {
 			return fmt.Errorf("weir bills %s already: leave it to the job with weir usage cutover --back", m.Name)
 		}
 	}
 	return nil
 }
 
-// createViewSQL returns the statements that create ownView, or "".
-func (s *site) createViewSQL(p *proposal) string {
-	if s.viewed || p.viewSQL == "" {
-		return ""
-	}
-	sql := "CREATE VIEW " + ownView + " AS\n" + p.viewSQL + ";\n"
-	if s.readers != "" {
-		sql += "GRANT SELECT ON " + ownView + " TO " + s.readers + ";\n"
-	}
-	return sql + "\n"
-}
-
 // apply carries out a proposal of plan.
 //
 // THE ORDER MATTERS: the settings come before the schema, which notes whether a meter begins in shadow mode. The table
 // comes last in the database, since a repeated run takes it for the sign that all is done.
-func (s *site) apply(ctx context.Context, w kit.Text, p *proposal) error {
+func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error {
 	a := s.app
-	if sql := s.createViewSQL(p); sql != "" {
-		err := pgx.BeginFunc(ctx, a.DB, func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("create %s: %s", ownView, kit.ErrorLine(err))
-		}
+	if err := s.CreateView(ctx, a.DB.Pool, p); err != nil {
+		return fmt.Errorf("create %s: %s", propose.OwnView, kit.ErrorLine(err))
 	}
 	if p.Settings != s.text {
 		if err := os.WriteFile(s.file, []byte(p.Settings), 0o644); err != nil {
@@ -225,7 +174,7 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *proposal) error {
 	if err := a.Call(ctx, w, "migrate", "up"); err != nil {
 		return err
 	}
-	if err := a.Call(ctx, io.Discard, "usage", "attach", p.table.SQL, "--apply"); err != nil {
+	if err := a.Call(ctx, io.Discard, "usage", "attach", p.TableSQL, "--apply"); err != nil {
 		return err
 	}
 	p.Applied = true

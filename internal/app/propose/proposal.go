@@ -1,4 +1,6 @@
-package setup
+// Package propose guesses from an application's tables what is to be billed to whom, and writes the settings and the
+// view of customers for that. It goes by names, foreign keys and a sample of the rows. weir init shows its proposal.
+package propose
 
 import (
 	"cmp"
@@ -8,15 +10,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
-// answers are the flags of weir init. A proposal fills in those that are empty.
-type answers struct {
+// Answers are the flags of weir init. A proposal fills in those that are empty.
+type Answers struct {
 	Table     string  `json:"table"`
 	Source    string  `json:"name,omitempty"`
-	Meters    []meter `json:"meters"`
+	Meters    []Meter `json:"meters"`
 	Aggregate string  `json:"aggregate,omitempty"`
 	Tenant    string  `json:"tenant"`
 	Customer  string  `json:"customer,omitempty"`
@@ -30,45 +33,62 @@ type answers struct {
 	OldJob    string  `json:"old_job"`
 }
 
-// proposal is what weir init would do, or has done.
-type proposal struct {
-	answers
+// Proposal is what weir init would do, or has done.
+type Proposal struct {
+	Answers
 	Notes    []string `json:"notes"` // what a person should check
 	Settings string   `json:"settings"`
 	SQL      string   `json:"sql"`
 	Applied  bool     `json:"applied"`
 
-	table     *table
-	tenantSQL string
-	viewSQL   string // the query of ownView; "" if it isn't needed
+	TableSQL  string `json:"-"`
+	TenantSQL string `json:"-"`
+
+	catalog catalog
+	table   *table
+	viewSQL string // the query of OwnView; "" if it isn't needed
 }
 
-// ownView is the view of customers that weir init creates.
-const ownView = "public.weir_customers"
+// OwnView is the view of customers that weir init creates.
+const OwnView = "public.weir_customers"
 
-func (p *proposal) note(format string, args ...any) {
+// Note adds something that a person should check.
+func (p *Proposal) Note(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
-// propose completes the answers. existing are the provider's meters.
-func propose(ctx context.Context, c catalog, given answers, existing []string) (*proposal, error) {
-	p := &proposal{answers: given}
+// New completes the answers. existing are the provider's meters.
+func New(ctx context.Context, db fetch.DB, given Answers, existing []string) (*Proposal, error) {
+	c, err := readCatalog(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	p := &Proposal{Answers: given, catalog: c}
+	if p.View != "" {
+		if !strings.Contains(p.View, ".") {
+			p.View = "public." + p.View
+		}
+		const sql = "SELECT concat(tenant_key, customer) FROM %s LIMIT 0"
+		if _, err := fetch.Values[string](ctx, db, "--customers-from", fmt.Sprintf(sql, p.View)); err != nil {
+			return nil, errors.New(err.Error()) // its SQLSTATE would be explained as a fault of weir's schema
+		}
+	}
 	customers := c.customerColumns(ctx)
 	if p.Customer != "" {
-		dot := strings.LastIndex(p.Customer, ".")
-		named := c.table(p.Customer[:max(dot, 0)]).column(p.Customer[dot+1:])
+		named := c.customerColumn(p.Customer)
 		if named == nil {
-			return nil, action.Inputf("--customer names no column: write TABLE.COLUMN")
+			return nil, action.Inputf("--customer names no text: write TABLE.COLUMN, or TABLE.COLUMN->>'KEY' for JSON")
 		}
 		customers = map[*column]int{named: 100}
 	}
 	if err := p.findTable(ctx, c, customers); err != nil {
 		return nil, err
 	}
+	p.TableSQL = p.table.SQL
 	return p, errors.Join(p.findTenant(ctx, c, customers), p.findMeters(ctx, c, existing), p.findTime(c))
 }
 
-func (p *proposal) findTable(ctx context.Context, c catalog, customers map[*column]int) error {
+func (p *Proposal) findTable(ctx context.Context, c catalog, customers map[*column]int) error {
 	if p.Table != "" {
 		if p.table = c.table(p.Table); p.table == nil {
 			return fmt.Errorf("there is no table %s: check --table and the database's URL", p.Table)
@@ -92,12 +112,12 @@ func (p *proposal) findTable(ctx context.Context, c catalog, customers map[*colu
 	p.Table = likely[0]
 	p.table = c.table(p.Table)
 	if len(likely) > 1 {
-		p.note("Usage may also be in %s: choose with --table.", strings.Join(likely[1:min(len(likely), 5)], ", "))
+		p.Note("Usage may also be in %s: choose with --table.", strings.Join(likely[1:min(len(likely), 5)], ", "))
 	}
 	return nil
 }
 
-func (p *proposal) findTenant(ctx context.Context, c catalog, customers map[*column]int) error {
+func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*column]int) error {
 	from := p.table.Columns
 	named := p.table.column(p.Tenant)
 	if named != nil {
@@ -117,36 +137,41 @@ func (p *proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 	case p.View != "" && p.Tenant == "":
 		return action.Inputf("--customers-from needs --tenant: the SQL that gives a row's tenant_key in that view")
 	case p.View != "" || p.viewSQL != "":
-		p.tenantSQL = p.Tenant
+		p.TenantSQL = p.Tenant
 	case !explained:
 		return fmt.Errorf("no column says who pays for a row of %s: name its tenant with --tenant COLUMN, and "+
-			"the provider's id of that tenant with --customer TABLE.COLUMN or --customers-from VIEW", p.Table)
+			"the provider's id of that tenant with --customer TABLE.COLUMN. Or give --customers-from "+
+			"a view with the columns tenant_key and customer", p.Table)
 	default:
 		start := append(slices.Clip(r.path), r.customer)[0]
 		p.Tenant = start.Name
 		p.Customer = r.flag()
-		p.tenantSQL = r.tenantSQL()
+		p.TenantSQL = r.tenantSQL()
 		if len(r.path) > 0 {
 			p.viewSQL = r.viewSQL()
 		}
+		delete(customers, r.customer)
+		if other := c.route(ctx, from, customers); other.customer != nil {
+			p.Note("The customer may also be in %s: choose with --customer.", other.flag())
+		}
 		if start.Nullable && p.Where == "" {
-			p.note("weir reports a new row whose %s is NULL. If such rows are free, add --where %s.",
+			p.Note("weir reports a new row whose %s is NULL. If such rows are free, add --where %s.",
 				start.Name, sanitize.Argument(start.SQL+" IS NOT NULL"))
 		}
 	}
 	return nil
 }
 
-func (p *proposal) findMeters(ctx context.Context, c catalog, existing []string) error {
+func (p *Proposal) findMeters(ctx context.Context, c catalog, existing []string) error {
 	if p.table.keepsTotals() {
-		p.note("%s seems to keep running totals, but weir counts a row once. If so, name another --table, "+
+		p.Note("%s seems to keep running totals, but weir counts a row once. If so, name another --table, "+
 			"or record usage as docs/guide/3-recording.md shows.", p.Table)
 	}
 	if billable := p.table.find("boolean", billableName); billable != nil {
 		p.Where = cmp.Or(p.Where, billable.SQL)
 	}
 	if outcome := p.table.find("", outcomeName); outcome != nil && p.Where == "" {
-		p.note("Rows count whatever their %s is. To leave some out, use --where, or --final if it is set later.",
+		p.Note("Rows count whatever their %s is. To leave some out, use --where, or --final if it is set later.",
 			outcome.Name)
 	}
 	for i, m := range p.Meters {
@@ -163,18 +188,19 @@ func (p *proposal) findMeters(ctx context.Context, c catalog, existing []string)
 		return fmt.Errorf(`the column %s says what a row measures: give each meter as `+
 			`--meter "NAME=CASE %s WHEN 'KIND' THEN %s END"`, kind.Name, kind.SQL, p.table.quantities()[0].SQL)
 	}
+	slices.SortFunc(p.Meters, func(a, b Meter) int { return cmp.Compare(a.Name, b.Name) })
 	if kind != nil {
-		p.note("Rows with any other %s aren't billed until you add a meter for them.", kind.Name)
+		p.Note("Rows with any other %s aren't billed until you add a meter for them.", kind.Name)
 	}
 	var unused []string
 	for _, col := range p.table.numbers(anyName) {
-		used := slices.ContainsFunc(p.Meters, func(m meter) bool { return strings.Contains(m.Value, col.SQL) })
+		used := slices.ContainsFunc(p.Meters, func(m Meter) bool { return strings.Contains(m.Value, col.SQL) })
 		if !used && !outcomeName.MatchString(words(col.Name)) {
 			unused = append(unused, col.Name)
 		}
 	}
 	if len(unused) > 0 {
-		p.note("No meter bills %s. To choose the meters, give --meter for each.", strings.Join(unused, ", "))
+		p.Note("No meter bills %s. To choose the meters, give --meter for each.", strings.Join(unused, ", "))
 	}
 	return nil
 }
@@ -189,7 +215,7 @@ var frameworks = []struct {
 	{name: "Alembic", table: "alembic_version"},
 }
 
-func (p *proposal) findTime(c catalog) error {
+func (p *Proposal) findTime(c catalog) error {
 	at := p.table.column(p.At)
 	if p.At == "" {
 		if at = p.table.time(); at == nil {
@@ -205,20 +231,20 @@ func (p *proposal) findTime(c catalog) error {
 		if c.table(f.table) == nil {
 			continue
 		}
-		p.note("Tell %s about the new column weir_xact before your next migration: docs/tables.md#%s shows how.",
+		p.Note("Tell %s about the new column weir_xact before your next migration: docs/tables.md#%s shows how.",
 			f.name, strings.ToLower(f.name))
 		if f.utc && zoneless {
 			p.TimeZone = cmp.Or(p.TimeZone, "UTC")
 		}
 	}
 	if zoneless && p.TimeZone == "" {
-		p.note("%s has no zone, and is read as UTC. --time-zone names another.", at.Name)
+		p.Note("%s has no zone, and is read as UTC. --time-zone names another.", at.Name)
 	}
 	return nil
 }
 
-// flags returns those of the pairs of a flag and its value that have a value.
-func flags(pairs ...string) (args []string) {
+// Flags returns those of the pairs of a flag and its value that have a value.
+func Flags(pairs ...string) (args []string) {
 	for pair := range slices.Chunk(pairs, 2) {
 		if pair[1] != "" {
 			args = append(args, pair...)
@@ -227,29 +253,35 @@ func flags(pairs ...string) (args []string) {
 	return args
 }
 
-// rowFlags returns the flags that weir init shares with weir usage attach.
-func (a answers) rowFlags() (args []string) {
-	args = flags("--name", a.Source)
+// RowFlags returns the flags that weir init shares with weir usage attach.
+func (a Answers) RowFlags() (args []string) {
+	args = Flags("--name", a.Source)
 	for _, m := range a.Meters {
 		args = append(args, "--meter", strings.TrimSuffix(m.Name+"="+m.Value, "="+m.Name))
 	}
-	return append(args, flags("--where", a.Where, "--final", a.Final, "--time-zone", a.TimeZone, "--since", a.Since)...)
+	return append(args, Flags("--where", a.Where, "--final", a.Final, "--time-zone", a.TimeZone, "--since", a.Since)...)
 }
 
 // pairs returns each answer as it stands on a command line.
-func (a answers) pairs() (pairs []string) {
+func (a Answers) pairs() (pairs []string) {
 	args := slices.Concat(
-		flags("--table", a.Table, "--tenant", a.Tenant, "--customer", a.Customer, "--customers-from", a.View),
-		flags("--at", a.At), a.rowFlags(),
-		flags("--aggregate", a.Aggregate, "--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
+		Flags("--table", a.Table, "--tenant", a.Tenant, "--customer", a.Customer, "--customers-from", a.View),
+		Flags("--at", a.At), a.RowFlags(),
+		Flags("--aggregate", a.Aggregate, "--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
 	for pair := range slices.Chunk(args, 2) {
 		pairs = append(pairs, pair[0]+" "+sanitize.Argument(sanitize.Line(strings.ReplaceAll(pair[1], "\n", " "))))
 	}
 	return pairs
 }
 
-// command returns the command line that gives all the answers.
-func (a answers) command() string {
+// Open reports whether the answers leave everything about the tables to a guess.
+func (a Answers) Open() bool {
+	a.OldJob = ""
+	return len(a.pairs()) == 0
+}
+
+// Command returns the command line that gives all the answers.
+func (a Answers) Command() string {
 	a.OldJob = cmp.Or(a.OldJob, "no")
 	return "weir init " + strings.Join(a.pairs(), " ") + " --apply"
 }

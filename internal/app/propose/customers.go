@@ -1,4 +1,4 @@
-package setup
+package propose
 
 import (
 	"cmp"
@@ -28,6 +28,15 @@ func (c catalog) customerColumns(ctx context.Context) map[*column]int {
 	found := map[*column]int{}
 	for _, t := range c.tables {
 		name := words(t.Name)
+		if groupName.MatchString(name) || personName.MatchString(name) {
+			for _, col := range t.matching("json", anyName) {
+				for _, key := range c.sample(ctx, t, "jsonb_object_keys("+col.SQL+"::jsonb)") {
+					if customerName.MatchString(words(key)) {
+						found[col.field(key)] = 30
+					}
+				}
+			}
+		}
 		for _, col := range t.Columns {
 			named := customerName.MatchString(words(col.Name))
 			mirrored := col.Name == "id" && customerTable.MatchString(name)
@@ -51,6 +60,28 @@ func (c catalog) customerColumns(ctx context.Context) map[*column]int {
 		}
 	}
 	return found
+}
+
+// customerColumn returns the text that --customer names, or nil.
+func (c catalog) customerColumn(flag string) *column {
+	name, key, inJSON := strings.Cut(flag, "->>")
+	dot := strings.LastIndex(name, ".")
+	switch col := c.table(name[:max(dot, 0)]).column(strings.TrimSpace(name[dot+1:])); {
+	case col == nil || inJSON != strings.HasPrefix(col.Kind, "json"):
+		return nil
+	case inJSON:
+		return col.field(strings.Trim(key, "' "))
+	case col.Kind != "text":
+		return &column{Name: col.Name, SQL: col.SQL + "::text", table: col.table}
+	default:
+		return col
+	}
+}
+
+// field returns a key of a JSON column as a column.
+func (c *column) field(key string) *column {
+	path := "->>" + literal(key)
+	return &column{Name: c.Name + path, SQL: c.SQL + path, table: c.table}
 }
 
 // namesCustomer reports whether a column is a customer's id by its name and its table's together.
@@ -158,6 +189,10 @@ func (r route) doubt() (doubt int) {
 	}
 	if r.link != nil {
 		doubt++
+		// A tenant that has many customers is likely to bill them itself.
+		if r.link.table == r.customer.table && !r.link.Unique && !billingTable.MatchString(words(r.link.table.Name)) {
+			doubt += 15
+		}
 	}
 	if personName.MatchString(words(r.key().table.Name)) {
 		doubt += 5

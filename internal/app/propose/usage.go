@@ -1,4 +1,4 @@
-package setup
+package propose
 
 import (
 	"cmp"
@@ -98,8 +98,8 @@ func (t *table) quantities() []*column {
 	})
 }
 
-// meter is a meter's name, and the SQL of its value.
-type meter struct {
+// Meter is a meter's name, and the SQL of its value.
+type Meter struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
@@ -108,17 +108,17 @@ const maxKinds = 20
 
 // meters guesses a table's meters, and prefers those that the provider has. It also returns the column that says which
 // of them a row has, or nil.
-func (c catalog) meters(ctx context.Context, t *table, existing []string) (found []meter, kind *column) {
-	rows := meter{Name: words(t.Name), Value: "1"}
+func (c catalog) meters(ctx context.Context, t *table, existing []string) (found []Meter, kind *column) {
+	rows := Meter{Name: words(t.Name), Value: "1"}
 	if _, model, ok := strings.Cut(rows.Name, "_"); ok && c.table("django_migrations") != nil {
 		rows.Name = model
 	}
 	for _, col := range t.quantities() {
-		found = append(found, meter{Name: words(col.Name), Value: col.SQL})
+		found = append(found, Meter{Name: words(col.Name), Value: col.SQL})
 	}
 	switch {
 	case len(found) == 0:
-		found = []meter{rows}
+		found = []Meter{rows}
 	case len(found) == 1 && unnamedQuantity.MatchString(found[0].Name):
 		found[0].Name = rows.Name
 		if kind = t.find("text", meterName); kind != nil {
@@ -127,12 +127,12 @@ func (c catalog) meters(ctx context.Context, t *table, existing []string) (found
 	}
 	candidates := append(slices.Clone(found), rows)
 	for _, col := range t.numbers(anyName) {
-		candidates = append(candidates, meter{Name: words(col.Name), Value: col.SQL})
+		candidates = append(candidates, Meter{Name: words(col.Name), Value: col.SQL})
 	}
-	var known []meter
+	var known []Meter
 	for _, name := range existing {
-		if i := slices.IndexFunc(candidates, func(m meter) bool { return m.Name == words(name) }); i >= 0 {
-			known = append(known, meter{Name: name, Value: candidates[i].Value})
+		if i := slices.IndexFunc(candidates, func(m Meter) bool { return m.Name == words(name) }); i >= 0 {
+			known = append(known, Meter{Name: name, Value: candidates[i].Value})
 		}
 	}
 	if len(known) > 0 {
@@ -142,7 +142,7 @@ func (c catalog) meters(ctx context.Context, t *table, existing []string) (found
 }
 
 // metersOfKinds returns a meter for each value of a column, or none if there are too many.
-func (c catalog) metersOfKinds(ctx context.Context, kind *column, value string) (found []meter) {
+func (c catalog) metersOfKinds(ctx context.Context, kind *column, value string) (found []Meter) {
 	kinds := c.sample(ctx, kind.table, "unnest(enum_range("+kind.SQL+"))")
 	if len(kinds) == 0 {
 		kinds = c.sample(ctx, kind.table, kind.SQL)
@@ -152,13 +152,13 @@ func (c catalog) metersOfKinds(ctx context.Context, kind *column, value string) 
 	}
 	for _, k := range kinds {
 		sql := "CASE " + kind.SQL + " WHEN " + literal(k) + " THEN " + value + " END"
-		found = append(found, meter{Name: words(k), Value: sql})
+		found = append(found, Meter{Name: words(k), Value: sql})
 	}
 	return found
 }
 
 // smallQuantity returns what 10 to 100 typical rows of a meter add up to, as a power of ten.
-func (c catalog) smallQuantity(ctx context.Context, t *table, m meter) string {
+func (c catalog) smallQuantity(ctx context.Context, t *table, m Meter) string {
 	var values []float64
 	for _, text := range c.sample(ctx, t, m.Value) {
 		if v, err := strconv.ParseFloat(text, 64); err == nil && v > 0 && !math.IsInf(v, 0) {

@@ -1,4 +1,4 @@
-package setup
+package propose
 
 import (
 	"context"
@@ -26,7 +26,7 @@ type table struct {
 
 type column struct {
 	Name, SQL string
-	Kind      string // number, text, uuid, boolean, timestamp, timestamptz or other
+	Kind      string // number, text, uuid, json, jsonb, boolean, timestamp, timestamptz or other
 	Nullable  bool
 	Primary   bool      // it is the whole primary key
 	Unique    bool      // no two rows have the same value
@@ -43,7 +43,7 @@ SELECT c.relname::text, c.oid::regclass::text, greatest(c.reltuples, 0)::float8,
            'kind', CASE WHEN typcategory = 'N' THEN 'number'
                         WHEN typcategory IN ('S', 'E') THEN 'text'
                         WHEN typcategory = 'B' THEN 'boolean'
-                        WHEN typname IN ('uuid', 'timestamp', 'timestamptz') THEN typname
+                        WHEN typname IN ('uuid', 'json', 'jsonb', 'timestamp', 'timestamptz') THEN typname
                         ELSE 'other' END,
            'primary', key.is_primary, 'unique', key.is_primary IS NOT NULL,
            'foreign', (SELECT ARRAY[confrelid::regclass::text, quote_ident(f.attname)]

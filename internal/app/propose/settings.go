@@ -1,4 +1,4 @@
-package setup
+package propose
 
 import (
 	"bytes"
@@ -13,8 +13,8 @@ import (
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// settings returns the text of the configuration file, with what it lacks for the proposal. It changes no setting.
-func (p *proposal) settings(ctx context.Context, c catalog, now *config.Config, old, lane string) (string, error) {
+// MergeSettings returns the text of the configuration file, with what it lacks for the proposal. It changes no setting.
+func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, lane string) (string, error) {
 	var file yaml.Node
 	if err := yaml.Unmarshal([]byte(old), &file); err != nil {
 		return "", fmt.Errorf("%s: %w", now.File(), err)
@@ -26,7 +26,7 @@ func (p *proposal) settings(ctx context.Context, c catalog, now *config.Config, 
 	}
 	usage := entry(file.Content[0], "usage", "")
 	if len(now.Usage.Meters) == 0 {
-		if view := p.customersView(); view != "" {
+		if view := p.CustomersView(); view != "" {
 			set(usage, "customers_from", view, "who pays; a tenant without a customer is free")
 		}
 		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
@@ -39,10 +39,10 @@ func (p *proposal) settings(ctx context.Context, c catalog, now *config.Config, 
 		}
 		var above string
 		if added++; added == 1 {
-			above = "To set up another database for these meters, run:\n" + p.command()
+			above = "To set up another database for these meters, run:\n" + p.Command()
 		}
 		own := entry(meters, m.Name, above)
-		p.describe(own, m, lane, cmp.Or(p.WriteOff, c.smallQuantity(ctx, p.table, m)))
+		p.describe(own, m, lane, cmp.Or(p.WriteOff, p.catalog.smallQuantity(ctx, p.table, m)))
 		for _, node := range own.Content {
 			if added > 1 { // the first meter explains them
 				node.LineComment = ""
@@ -58,23 +58,23 @@ func (p *proposal) settings(ctx context.Context, c catalog, now *config.Config, 
 	return out.String(), err
 }
 
-// customersView returns the view that says who pays, or "" if the rows name their customers.
-func (p *proposal) customersView() string {
+// CustomersView returns the view that says who pays, or "" if the rows name their customers.
+func (p *Proposal) CustomersView() string {
 	if p.viewSQL != "" {
-		return ownView
+		return OwnView
 	}
 	return p.View
 }
 
 // describe gives a new meter the settings with which an ordinary day needs nobody.
-func (p *proposal) describe(own *yaml.Node, m meter, lane, small string) {
+func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 	if lane != count.DefaultMeter().Lane {
 		set(own, "lane", lane, "")
 	}
 	if p.OldJob == "yes" {
 		set(own, "shadow", "true", "count and compare, but send nothing until weir usage cutover")
 	}
-	aggregate := p.aggregate(m)
+	aggregate := p.AggregateOf(m)
 	if aggregate != "sum" {
 		set(own, "aggregate", aggregate, "")
 		set(own, "repeat", "true", "bill the level in a period without a new row too")
@@ -87,7 +87,8 @@ func (p *proposal) describe(own *yaml.Node, m meter, lane, small string) {
 	set(own, "write_off_up_to", small, "if there is no next one, waive up to this quantity; more needs you")
 }
 
-func (p *proposal) aggregate(m meter) string {
+// AggregateOf returns what a new meter bills.
+func (p *Proposal) AggregateOf(m Meter) string {
 	if strings.HasSuffix(m.Name, "seats") {
 		return cmp.Or(p.Aggregate, "max")
 	}
