@@ -478,6 +478,38 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.complete_payers(text) FROM PUBLIC;
 
+-- Drops a view, and the triggers that depend on columns of its tables, so that the columns' types can change. Call
+-- weir.restore_view in the same transaction. The view of customers that weir init has made goes along with a source's.
+CREATE OR REPLACE FUNCTION weir.drop_view(view text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    dropped regclass[] := ARRAY(
+        SELECT oid FROM pg_class
+         WHERE oid = to_regclass(format('weir.%I', view))
+            OR starts_with(view, 'source_') AND relname = 'weir_customers' AND relnamespace = to_regnamespace('public')
+           AND relkind = 'v' AND pg_has_role(relowner, 'USAGE')
+         ORDER BY relname <> 'weir_customers');
+BEGIN
+    UPDATE weir.views v
+       SET saved = concat((SELECT string_agg(concat(
+                          format('CREATE VIEW %1$s %2$s AS %3$s ALTER VIEW %1$s OWNER TO %4$s;', c.oid::regclass,
+                                 'WITH (' || array_to_string(c.reloptions, ', ') || ')', pg_get_viewdef(c.oid), c.relowner::regrole),
+                          (SELECT string_agg(format('GRANT SELECT ON %s TO %s;', c.oid::regclass, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END), '')
+                             FROM aclexplode(c.relacl) WHERE privilege_type = 'SELECT')), '' ORDER BY array_position(dropped, c.oid::regclass))
+                             FROM pg_class c WHERE c.oid = ANY (dropped)),
+                          (SELECT string_agg(pg_get_triggerdef(id) || ';', '') FROM weir.guards(v.view) WHERE job IN ('begun', 'final') AND NOT cloned))
+     WHERE v.view = drop_view.view AND to_regclass(format('weir.%I', v.view)) IS NOT NULL;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'weir.drop_view: weir.% is not the view of an attached table or a subscription', view USING ERRCODE = 'undefined_table';
+    END IF;
+    EXECUTE format('DROP VIEW %s;', array_to_string(dropped, ', '))
+         || (SELECT coalesce(string_agg(format('DROP TRIGGER %I ON %s', name, relation), ';'), '') FROM weir.guards(view) WHERE job IN ('begun', 'final') AND NOT cloned);
+END
+$function$;
+
 -- The usage that some notes of an attached table stand for. A changed row appears twice: as it is, and negated as it
 -- was counted. amount is NULL unless the row is a valid one of a sum or a count. A view of several tables yields nothing.
 CREATE OR REPLACE FUNCTION weir.escaped_usage(view text, ids bigint[])
@@ -1861,6 +1893,28 @@ END
 $function$;
 
 DROP ROUTINE IF EXISTS weir.escaped_usage(text,bigint[]);
+
+CREATE OR REPLACE FUNCTION weir.drop_view(view text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    UPDATE weir.views v
+       SET saved = concat(format('CREATE VIEW %1$s %2$s AS %3$s ALTER VIEW %1$s OWNER TO %4$s;', c.oid::regclass,
+                                 'WITH (' || array_to_string(c.reloptions, ', ') || ')', pg_get_viewdef(c.oid), c.relowner::regrole),
+                          (SELECT string_agg(format('GRANT SELECT ON %s TO %s;', c.oid::regclass, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END), '')
+                             FROM aclexplode(c.relacl) WHERE privilege_type = 'SELECT'),
+                          (SELECT string_agg(pg_get_triggerdef(id) || ';', '') FROM weir.guards(v.view) WHERE job IN ('begun', 'final') AND NOT cloned))
+      FROM pg_class c
+     WHERE v.view = drop_view.view AND c.oid = to_regclass(format('weir.%I', v.view));
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'weir.drop_view: weir.% is not the view of an attached table or a subscription', view USING ERRCODE = 'undefined_table';
+    END IF;
+    EXECUTE format('DROP VIEW weir.%I;', view)
+         || (SELECT coalesce(string_agg(format('DROP TRIGGER %I ON %s', name, relation), ';'), '') FROM weir.guards(view) WHERE job IN ('begun', 'final') AND NOT cloned);
+END
+$function$;
 
 DROP ROUTINE IF EXISTS weir.complete_payers(text);
 

@@ -42,7 +42,7 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 			above = "To set up another database for these meters, run:\n" + p.Command()
 		}
 		own := entry(meters, m.Name, above)
-		p.describe(own, m, lane, cmp.Or(p.WriteOff, p.catalog.smallQuantity(ctx, p.table, m)))
+		p.describe(own, m, lane, cmp.Or(p.WriteOff, p.catalog.smallQuantity(ctx, p.table, m, p.AggregateOf(m))))
 		for _, node := range own.Content {
 			if added > 1 { // the first meter explains them
 				node.LineComment = ""
@@ -78,7 +78,6 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 	if aggregate != "sum" {
 		set(own, "aggregate", aggregate, "")
 		set(own, "repeat", "true", "bill the level in a period without a new row too")
-		small = cmp.Or(p.WriteOff, "0")
 	}
 	if aggregate != "max" {
 		set(own, "every", "5m", "send this often, so that a cancellation misses little")

@@ -157,8 +157,8 @@ func (c catalog) metersOfKinds(ctx context.Context, kind *column, value string) 
 	return found
 }
 
-// smallQuantity returns what 10 to 100 typical rows of a meter add up to, as a power of ten.
-func (c catalog) smallQuantity(ctx context.Context, t *table, m Meter) string {
+// smallQuantity returns what 10 to 100 typical rows of a meter add up to, or 1 to 10 levels, as a power of ten.
+func (c catalog) smallQuantity(ctx context.Context, t *table, m Meter, aggregate string) string {
 	var values []float64
 	for _, text := range c.sample(ctx, t, m.Value) {
 		if v, err := strconv.ParseFloat(text, 64); err == nil && v > 0 && !math.IsInf(v, 0) {
@@ -167,5 +167,8 @@ func (c catalog) smallQuantity(ctx context.Context, t *table, m Meter) string {
 	}
 	slices.Sort(values)
 	typical := cmp.Or(append(values[len(values)/2:], 1)...)
-	return strconv.FormatFloat(math.Pow10(2+int(math.Floor(math.Log10(typical)))), 'f', -1, 64)
+	if aggregate == "sum" {
+		typical *= 10
+	}
+	return strconv.FormatFloat(math.Pow10(1+int(math.Floor(math.Log10(typical)))), 'f', -1, 64)
 }

@@ -61,7 +61,7 @@ more --meter, and restart the relays.`,
 	c.StringVar(&given.Final, "final", "", "count a row when this `condition` first holds, if rows are completed later")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
-		"`quantity` to waive if no invoice can take it (default: that of 10 to 100 typical rows)")
+		"`quantity` to waive if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
 	c.StringVar(&given.OldJob, "old-job", "",
 		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
 	c.BoolVar(&apply, "apply", false, "do it without asking; needs --old-job")
