@@ -42,7 +42,8 @@ func (b *book) bill() *Bill {
 	bill.Days = b.days(t, bill.Level())
 	if b.line != nil {
 		bill.Invoice = b.invoiced(t)
-		bill.Agrees = b.line.Quantity.Equal(t.Total) && b.line.Status != invoice.NotCompared && !b.line.Unsettled && !b.partial && !bill.Has(Unexplained)
+		bill.Agrees = b.line.Quantity.Equal(t.Total) && b.line.Status != invoice.NotCompared && !b.line.Unsettled && !b.partial && !bill.Has(Unexplained) &&
+			b.line.caused(surely, billedTwice).IsZero()
 	}
 	bill.Notes, bill.Summary = b.notes(t, bill), bill.summary()
 	return bill
@@ -99,7 +100,7 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 		switch {
 		case l.Invoice != "" || !l.Start.Before(b.To) || !l.End.After(b.From):
 		case !l.Lacks.IsZero():
-			outcome := (&Invoice{Carried: l.Carried, WrittenOff: l.WrittenOff, Undecided: l.Open()}).Outcome()
+			outcome := l.shown().Outcome()
 			note("%s, used between %s and %s, is on no invoice. %s", Number(l.Lacks), moment(l.Start), moment(l.End), outcome)
 		case l.Why != "":
 			note("Usage between %s and %s is on no invoice: %s.", moment(l.Start), moment(l.End), l.Why)
@@ -114,6 +115,8 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 	for _, c := range b.line.Causes {
 		if c.Possible || b.line.Status == invoice.NotCompared {
 			note("Up to %s: %s.", Number(c.Quantity.Abs()), c.Why)
+		} else if c.Code == billedTwice {
+			note("%s is %s.", Number(c.Quantity), c.Why)
 		}
 	}
 	for _, text := range b.line.Notes {

@@ -142,3 +142,33 @@ func TestLateEdgesAreExplained(t *testing.T) {
 		}
 	}
 }
+
+// A correction was first sent in time and accepted too late, beside usage that was sent too late.
+func TestLateItemsOfBothSigns(t *testing.T) {
+	w := newWorld(t)
+	w.use("acme", "tokens", day, 20, "a")
+	w.sendInTime()
+	w.use("acme", "tokens", day, -3, "a")
+	w.use("acme", "tokens", 2*day, 10, "a")
+	w.send()
+	w.force(`UPDATE weir.deliveries SET first_attempt_at = (SELECT min(first_attempt_at) FROM weir.deliveries)
+		WHERE id = (SELECT id FROM weir.outbox WHERE payload ->> 'value' = '-3')`)
+	w.invoice(lineOf("tokens", 20))
+	w.exec(`UPDATE weir.invoice_lines SET policy_until = now() + interval '1 hour'`)
+	r := w.read(Query{Name: "in_1"})
+	bills(t, r, "tokens 27 = 27 late-7 = 20")
+	says(t, r.Bills[0].Invoice.Outcome(), "7 is about to be settled by the policy")
+}
+
+func TestUsageOnTwoLinesIsOwedOnce(t *testing.T) {
+	w := newWorld(t)
+	w.use("acme", "tokens", day, 1000, "a")
+	w.sendInTime()
+	second := lineOf("tokens", 1000)
+	second.Invoice = "in_2"
+	second.Subscription = "sub_2"
+	w.invoice(lineOf("tokens", 1000), second)
+	b := w.read(Query{Name: "in_2"}).Bills[0]
+	same(t, b.Invoice.Owed.Decimal, "0")
+	says(t, b.Notes, "1,000 is billed by a line of invoice in_1 too")
+}

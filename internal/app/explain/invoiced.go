@@ -81,16 +81,18 @@ func (b *book) invoiced(t *tally) *Invoice {
 	default:
 		steps.add(b.nameless(), open)
 	}
-	return &Invoice{l.Invoice, steps.worded(b.provider), l.Quantity, l.Status, l.Carried, l.WrittenOff, l.Open(), l.ComparedAt.UTC()}
+	shown := l.shown()
+	shown.Steps = steps.worded(b.provider)
+	return shown
 }
 
-// knowsLater reports whether the comparison has found late items besides those that were first sent too late. Levels don't add
-// up, so there it has if only its amount leads to the line.
+// knowsLater reports whether the comparison has found late items besides those that were first sent too late. It has if its
+// amount leads to the line, or else if that is greater and no level.
 func (b *book) knowsLater(t *tally, stored, late decimal.Decimal) bool {
-	if b.levelled() {
-		return !stored.IsZero() && t.Sent.Add(stored).Equal(b.line.Quantity)
+	if !stored.IsZero() && t.Sent.Add(stored).Equal(b.line.Quantity) {
+		return true
 	}
-	return stored.Abs().GreaterThan(late.Abs())
+	return !b.levelled() && stored.Abs().GreaterThan(late.Abs())
 }
 
 // isPart reports whether an amount lies between 0 and a whole, which it may equal.

@@ -42,6 +42,17 @@ type line struct {
 
 func (l *line) span() span { return span{l.Start.UTC(), l.End.UTC(), true} }
 
+// shown returns the comparison's figures and the decisions, without steps.
+func (l *line) shown() *Invoice {
+	return &Invoice{
+		ID: l.Invoice, Quantity: l.Quantity, Owed: l.Expected, Status: l.Status, ComparedAt: l.ComparedAt.UTC(),
+		Carried: l.Carried, WrittenOff: l.WrittenOff, Undecided: l.Open(), Settling: l.Settling,
+	}
+}
+
+// billedTwice is the cause of a line whose usage another line has too. No step shows that.
+const billedTwice invoice.Code = "billed_twice"
+
 // ahead reports whether the line only announces the period ahead, as a new subscription's first invoice does.
 func (l *line) ahead() bool {
 	fixed := l.facts.Line.Fixed
@@ -68,7 +79,8 @@ WITH RECURSIVE lanes (exporter) AS (
      UNION ALL
     SELECT (SELECT min(exporter) FROM weir.invoice_lines WHERE exporter > l.exporter) FROM lanes l WHERE l.exporter IS NOT NULL
 )
-SELECT exporter, mode, customer, meter, result, facts, lacks, carried, written_off, unsettled, compared_at
+SELECT exporter, mode, customer, meter, result, facts, lacks, carried, written_off, unsettled, compared_at,
+       (unsettled AND policy_until > now()) IS TRUE
   FROM weir.invoice_lines
  WHERE exporter = ANY (ARRAY(TABLE lanes)) AND mode = ANY ('{live,test}')`
 
@@ -87,7 +99,7 @@ func scanLine(row pgx.CollectableRow) (*line, error) {
 	l := &line{}
 	a := &l.account
 	return l, row.Scan(&a.lane, &a.mode, &a.customer, &a.meter, &l.Result, &l.facts,
-		&l.Lacks, &l.Carried, &l.WrittenOff, &l.Unsettled, &l.ComparedAt)
+		&l.Lacks, &l.Carried, &l.WrittenOff, &l.Unsettled, &l.ComparedAt, &l.Settling)
 }
 
 // Whether a cause accounts for all of its amount, or for any part of it: see invoice.Cause.Possible.

@@ -142,6 +142,10 @@ type Invoice struct {
 	Steps    Steps           `json:"steps"`
 	Quantity decimal.Decimal `json:"quantity"`
 	Status   invoice.Status  `json:"status"`
+	// Owed is what the comparison expects of the line; null if it isn't compared.
+	Owed decimal.NullDecimal `json:"owed"`
+	// Settling means that the standing policy is about to decide.
+	Settling bool `json:"settling,omitempty"`
 	// Carried and WrittenOff are what was decided about the usage that the line lacks; Undecided is the rest.
 	Carried    decimal.Decimal `json:"carried"`
 	WrittenOff decimal.Decimal `json:"written_off"`

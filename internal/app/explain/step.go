@@ -74,7 +74,7 @@ var wordings = []wording{
 	{Rejected, true, "Refused", "PROVIDER has refused it; an operator has to fix it"},
 	{Uncertain, true, "Uncertain", "it was sent, but nobody knows whether it has arrived"},
 	{WrittenOff, false, "Written off", "a person has decided not to bill it"},
-	{Abandoned, false, "Given up", "a person has abandoned or replaced it"},
+	{Abandoned, false, "Given up", "it was abandoned or replaced"},
 	{Replacement, false, "Replacements", "corrected copies of usage that was given up"},
 	{Cancelled, false, "Cancelled", "it was sent, and then taken back"},
 	{Carried, false, "Carried over", "usage of an earlier period that missed its invoice"},

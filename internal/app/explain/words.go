@@ -105,11 +105,15 @@ func (b *Bill) summary() string {
 
 // Outcome says what has become of the usage that the line lacks, or "" if it lacks none.
 func (i *Invoice) Outcome() string {
+	waits := "waits for a decision"
+	if i.Settling {
+		waits = "is about to be settled by the policy"
+	}
 	var parts []string
 	for _, part := range []struct {
 		quantity decimal.Decimal
 		words    string
-	}{{i.Carried, "was carried over to a later invoice"}, {i.WrittenOff, "was written off"}, {i.Undecided, "waits for a decision"}} {
+	}{{i.Carried, "was carried over to a later invoice"}, {i.WrittenOff, "was written off"}, {i.Undecided, waits}} {
 		if !part.quantity.IsZero() {
 			parts = append(parts, Number(part.quantity.Abs())+" "+part.words)
 		}

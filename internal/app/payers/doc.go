@@ -16,6 +16,7 @@
 //     has turned off paying, or a meter, in the middle of a subscription.
 //   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
 //     a day ahead of a subscription's start, or behind its end.
+//   - A window across a subscription's start that can't be divided is billed whole, and the comparison reports that.
 //   - If weir can't read a lane's subscriptions, a row with a customer pays for as long as it holds.
 //   - A view without the column exporter holds for each lane that has meters.
 //   - A row that somebody has inserted into weir.customers stays, unless the view has the tenant and the row names no
@@ -26,4 +27,7 @@
 // While the view can't be read, the copy holds, and the usage of new tenants is held. A tenant whose rows contradict
 // each other keeps its copy too. weir doctor reports both. A tenant that the view loses is unknown: its later usage is
 // held, and is billed when the row is back.
+//
+// Opt in only when no relay of an earlier release runs. Such a relay sends no free usage, but it may take the request
+// that makes free usage due for a new payer.
 package payers
