@@ -99,6 +99,12 @@ UPDATE weir.flushes f
    SET done_at = now(),
        held = (SELECT count(*) FROM weir.windows w WHERE w.tenant_key = f.tenant_key AND w.held IS NOT NULL)
             + (SELECT count(*) FROM weir.strays s WHERE s.tenant_key = f.tenant_key)
+            + (SELECT count(*) -- those of a new payer, until its subscriptions are read
+                 FROM (SELECT DISTINCT exporter FROM weir.payers y
+                        WHERE y.tenant_key = f.tenant_key AND y.subscribed IS NULL
+                          AND y.customer IS NOT NULL AND y.paying IS NOT FALSE) y, weir.windows w,
+                      weir.payer(w.tenant_key, y.exporter, w.meter, coalesce(w.first_at, w.from_at)) p
+                WHERE w.tenant_key = f.tenant_key AND w.free IS NOT NULL AND p.standing = 'pending')
  WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND NOT :aside FOR UPDATE SKIP LOCKED))
    AND tenant_key NOT IN (SELECT w.tenant_key FROM weir.windows w
                            WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL OR w.held IN ('tenant_unchecked', 'name_unchecked'))

@@ -49,6 +49,8 @@ type State struct {
 	Unnamed  []Unnamed `json:"unnamed,omitempty"`
 	Searched time.Time `json:"searched,omitzero"`
 	SearchAt time.Time `json:"search_at,omitzero"`
+	// Woken is when free usage was last searched for some that has got a payer unnoticed.
+	Woken time.Time `json:"woken,omitzero"`
 	// Hurried is until when the share of early rounds is used up: see Learner.Hurry.
 	Hurried time.Time `json:"hurried,omitzero"`
 
@@ -101,6 +103,9 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 		r.state.Term, r.state.Behind, r.state.Gathered = "", nil, nil
 	} else if r.state.Term == "" {
 		r.state.Term = l.Databases[0].Label + " " + r.now.Format(time.RFC3339)
+	}
+	if r.now.Sub(r.state.Woken) >= wakeEvery {
+		r.state.Woken = r.now
 	}
 	next = r.note(r.run(ctx), retry)
 	if r.giveAll(ctx); r.again {

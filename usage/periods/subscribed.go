@@ -20,11 +20,33 @@ var subscribedSQL string
 const completeSQL = `
 SELECT FROM weir.complete_payers($1), set_config('DateStyle', 'ISO', true) style`
 
+// wakeSQL makes up for a relay of an earlier release, which takes a new payer's request and leaves its windows unsent.
+const wakeSQL = `
+UPDATE weir.windows
+   SET next_at = now()
+ WHERE ctid = ANY (ARRAY(
+       SELECT ctid FROM weir.windows
+        WHERE ctid = ANY (ARRAY(
+              SELECT place
+                FROM (SELECT DISTINCT tenant_key FROM weir.payers, jsonb_each_text(subscribed) s
+                       WHERE exporter = $1 AND now() - interval '35 days' < ANY (
+                             SELECT noted_at UNION ALL SELECT lower(unnest(s.value::tstzmultirange)))) y,
+                     weir.owed_again(y.tenant_key) place))
+          FOR UPDATE SKIP LOCKED))`
+
+// wakeEvery is how often wakeSQL runs.
+const wakeEvery = 24 * time.Hour
+
 // noteSubscribed brings weir.payers in line with weir.periods, once that has all subscriptions.
 func (r *round) noteSubscribed(ctx context.Context, tx pgx.Tx, meters string) error {
 	s := r.state
 	if s.Listed.IsZero() || r.denied {
 		return nil
+	}
+	if s.Woken.Equal(r.now) {
+		if _, err := tx.Exec(ctx, wakeSQL, r.Lane); err != nil {
+			return err
+		}
 	}
 	read := &s.Listed
 	if r.Schedules != nil {

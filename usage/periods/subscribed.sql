@@ -4,7 +4,7 @@
 --
 -- A subscription goes on until it is known to have ended, so usage never waits for news of a renewal. A meter that
 -- can't be followed any more counts as subscribed from then on. weir.periods forgets, so what lies more than 35 days
--- back stays as it is.
+-- back stays as it is. An edge that a person has announced a few seconds off stands for the bound, as in edges.sql.
 WITH meters AS MATERIALIZED (
     SELECT * FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text)
 ), terms AS MATERIALIZED (
@@ -31,8 +31,16 @@ WITH meters AS MATERIALIZED (
                   bool_or(spans IS DISTINCT FROM (t.subscribed ->> name)::tstzmultirange) AS changed
              FROM (SELECT m.name, coalesce((t.subscribed ->> m.name)::tstzmultirange - recent + spans * recent, spans)
                      FROM meters m, LATERAL (
-                          SELECT coalesce(range_agg(tstzrange(begins, ends)), '{}') AS spans
-                            FROM items WHERE meter = m.id) i
+                          SELECT coalesce(range_agg(tstzrange(least(b.at[1], b.at[2]), b.at[2])), '{}') AS spans
+                            FROM items, LATERAL (
+                                 SELECT array_agg(coalesce((
+                                        SELECT CASE WHEN e.learnt IS NULL THEN e.at END FROM weir.edges e
+                                         WHERE e.tenant_key = t.tenant_key AND (m.name = ANY (e.meters)) IS NOT FALSE
+                                           AND e.at BETWEEN bound - interval '1 minute' AND bound + interval '1 minute'
+                                         ORDER BY greatest(e.at - bound, bound - e.at)
+                                         LIMIT 1), bound) ORDER BY n) AS at
+                                   FROM unnest(ARRAY[begins, ends]) WITH ORDINALITY u (bound, n)) b
+                           WHERE meter = m.id) i
                     UNION ALL
                    SELECT key, value::tstzmultirange + tstzmultirange(tstzrange(t.read_at, NULL))
                      FROM jsonb_each_text(t.subscribed)

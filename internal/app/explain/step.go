@@ -66,7 +66,7 @@ type wording struct {
 
 // wordings has the steps in the order in which they are shown.
 var wordings = []wording{
-	{Free, false, "Free", "the application says so, or weir knows of no subscription for it; it isn't sent"},
+	{Free, false, "Free", "it isn't sent, unless weir learns of a subscription that pays for it"},
 	{BeforeWeir, false, "Before weir", "weir has only counted it; reporting it was another program's job"},
 	{Unsent, false, "Not sent yet", "weir sends it by itself"},
 	{Held, true, "Held", "weir doesn't send it until somebody releases it or removes the cause"},

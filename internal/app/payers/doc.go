@@ -29,5 +29,5 @@
 // held, and is billed when the row is back.
 //
 // Opt in only when no relay of an earlier release runs. Such a relay sends no free usage, but it may take the request
-// that makes free usage due for a new payer.
+// that makes free usage due for a new payer, which then waits for up to a day.
 package payers

@@ -61,9 +61,11 @@ SET LOCAL max_parallel_workers_per_gather = 0;
 SET LOCAL work_mem = '64MB';
 SELECT pg_advisory_xact_lock('weir.customers'::regclass::oid::int, 0)`
 
-// awaitedSQL reports whether usage is about to be flushed, or to be held for lack of a customer.
+// awaitedSQL reports whether the usage of a tenant without a row is about to be held.
 const awaitedSQL = `
-SELECT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND asked_at > now() - interval '5s')
+SELECT EXISTS (SELECT FROM weir.flushes f
+                WHERE done_at IS NULL AND edge IS NULL AND asked_at > now() - interval '5s'
+                  AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = f.tenant_key))
     OR EXISTS (SELECT FROM weir.windows w
                 WHERE next_at BETWEEN now() - interval '5s' AND now() + interval '1s' AND held IS NULL
                   AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = w.tenant_key))`

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -285,4 +286,37 @@ func TestVouchingReachesBackWithoutAPrice(t *testing.T) {
 	w.say(-day, `UPDATE accounts SET customer = 'cus', paying = true`)
 	w.learn()
 	w.bills("cus tokens 40")
+}
+
+// Windows end at an announced edge instead of the subscription's own bound.
+func TestAnAnnouncedStartHolds(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-2*day, `INSERT INTO accounts VALUES ('t', 'cus')`)
+	w.exec(`INSERT INTO weir.edges (tenant_key, at) VALUES ('t', $1)`, w.zero.Add(-day))
+	w.subscribe("cus", -day+2*time.Second, 29*day)
+	w.use("t", "seats", -day-time.Second, 50)
+	w.use("t", "seats", -day, 8)
+	w.learn()
+	w.bills("cus seats 8")
+}
+
+// A flush counts a new payer's waiting window. It is sent even if a relay of an earlier release takes the request.
+func TestPendingUsageIsNotForgotten(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-day, `INSERT INTO accounts VALUES ('t', 'cus')`)
+	w.subscribe("cus", -day, 29*day)
+	w.use("t", "tokens", -time.Hour, 5)
+	w.exec(`INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
+	w.bills("")
+	held, err := fetch.Value[int](t.Context(), w.pool, "flush", `SELECT held FROM weir.flushes WHERE edge IS NULL`)
+	if held != 1 {
+		t.Errorf("the flush reports %d windows: %v", held, err)
+	}
+	w.learn()
+	w.exec(`DELETE FROM weir.flushes; UPDATE weir.audits SET result = (result::jsonb - 'woken')::json`)
+	w.bills("")
+	w.learn()
+	w.bills("cus tokens 5")
 }
