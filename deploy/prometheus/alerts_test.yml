@@ -523,7 +523,7 @@ tests:
   - name: WeirProblem
     interval: 1m
     input_series:
-      - {series: 'weir_problems{code="usage.shared_level",level="fail"}', values: _x5 1x16 stale}
+      - {series: 'weir_problems{code="payers.unnamed",level="fail"}', values: _x5 1x16 stale}
       - {series: 'weir_problems{code="usage.silent",level="warn"}', values: _x5 1x16 stale}
       - {series: 'weir_problems{code="usage.drift",level="fail"}', values: 1x30}
       - {series: 'weir_problems{code="cutover.shadow",level="note"}', values: 1x30}

@@ -29,7 +29,7 @@ const (
 
 // Problem is something that is wrong. Its texts are for people, with names and commands in back quotes.
 type Problem struct {
-	// Code is a kind, a dot and a case, as in usage.shared_level. Programs rely on it, so it never changes.
+	// Code is a kind, a dot and a case, as in usage.silent. Programs rely on it, so it never changes.
 	Code  string `json:"code"`
 	Level Level  `json:"level"`
 	// Broken reports that a bill is or will be wrong, or that items can't be sent.
