@@ -64,14 +64,14 @@ func openBusyMonth(t *testing.T, start time.Time) *busyMonth {
 	}
 	m.must(err)
 	t.Cleanup(func() { m.must(m.arena.Close()) })
-	m.must(m.arena.execute(t.Context(), "postgres",
+	m.must(stage.Execute(t.Context(), m.arena.Cluster.URL("postgres"),
 		"ALTER SYSTEM SET autovacuum = on", "ALTER SYSTEM SET autovacuum_naptime = 15", "SELECT pg_reload_conf()"))
-	database := m.arena.cluster.URL("template")
+	database := m.arena.Cluster.URL("template")
 	m.db, err = pgx.Connect(t.Context(), database)
 	m.must(err)
-	m.arena.clock.Stop(start)
+	m.arena.Clock.Stop(start)
 	meters := []sandbox.Meter{{EventName: "tokens"}, {EventName: "calls"}, {EventName: "seats", Formula: "last"}}
-	m.stripe.Sandbox = sandbox.New(sandbox.Config{Clock: m.arena.clock.Now, Meters: meters})
+	m.stripe.Sandbox = sandbox.New(sandbox.Config{Clock: m.arena.Clock.Now, Meters: meters})
 	server := httptest.NewServer(m.stripe.Handler())
 	t.Cleanup(server.Close)
 	form := url.Values{}
@@ -110,18 +110,18 @@ SELECT concat_ws(', ',
 
 // run runs a relay from a time on, until it has nothing to do.
 func (m *busyMonth) run(at time.Time) {
-	m.must(m.arena.clock.Jump(at))
+	m.must(m.arena.Clock.Jump(at))
 	m.must(m.stripe.Call(http.MethodGet, "/v1/invoices", nil, &struct{}{})) // the sandbox catches up
 	var log strings.Builder
 	relay := exec.Command(m.arena.options.Program, "run", "--config", m.config)
-	relay.Env = []string{"HOME=" + m.arena.folder}
+	relay.Env = []string{"HOME=" + m.arena.Folder}
 	relay.Stderr = &log
 	m.must(relay.Start())
 	defer func() {
 		if err := errors.Join(relay.Process.Signal(syscall.SIGTERM), relay.Wait()); err != nil || m.Failed() {
 			m.Fatalf("%v\n%s", err, &log)
 		}
-		m.Logf("%s: busy for %v", at.Format(time.DateTime), m.arena.clock.Now().Sub(at).Round(time.Second))
+		m.Logf("%s: busy for %v", at.Format(time.DateTime), m.arena.Clock.Now().Sub(at).Round(time.Second))
 	}()
 	patience := time.Minute + time.Duration(*monthCustomers)*100*time.Millisecond
 	for range time.Tick(patience / 500) {
@@ -129,7 +129,7 @@ func (m *busyMonth) run(at time.Time) {
 		if m.must(err); busy == "" {
 			return
 		}
-		if m.arena.clock.Now().Sub(at) > patience {
+		if m.arena.Clock.Now().Sub(at) > patience {
 			m.Fatalf("the relay is still busy with %s", busy)
 		}
 	}
@@ -145,7 +145,7 @@ func TestMonth(t *testing.T) {
 	reads := allowance.Allowance{DB: m.db, Lane: "stripe"}
 	for day := *monthDays; day <= 30; day += *monthDays {
 		at := start.AddDate(0, 0, day).Add(3 * time.Hour)
-		m.must(m.arena.clock.Jump(at))
+		m.must(m.arena.Clock.Jump(at))
 		_, err := m.db.Exec(t.Context(), `
 			INSERT INTO weir.usage (tenant_key, meter, value, at)
 			SELECT 'cus_' || n, meter, 1 + n % 97, now() - interval '150 minutes'
