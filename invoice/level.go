@@ -74,7 +74,12 @@ SELECT l.tenant_key,
        HAVING bool_and(last_at < moment.at AND written_off IS NULL)
               -- Retention may have removed a series' level of that time.
           AND (count(*) = cardinality(array_remove(series.list, '{"": ""}')) OR NOT EXISTS (SELECT FROM weir.past_windows p WHERE p.meter = l.meter))) v
- CROSS JOIN LATERAL weir.address(v.newest) a
+ CROSS JOIN LATERAL ( -- A level that was recorded while it was free is repeated for whoever pays at the line's start.
+       SELECT CASE WHEN own.last_at IS NULL AND (v.newest).free IS NOT NULL
+                   THEN jsonb_populate_record(v.newest, jsonb_build_object('first_at', l.at))
+                   ELSE v.newest END AS w
+       OFFSET 0) billed
+ CROSS JOIN LATERAL weir.address(billed.w) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
    AND NOT l.moved -- its new database has all levels
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at

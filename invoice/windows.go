@@ -62,17 +62,37 @@ type finding struct {
 // the columns of ledger.Windows, a line's number, and the fields of a finding from meter on. It returns those that
 // the lane sends to the line's customer and meter.
 func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) bool) ([]finding, error) {
+	var all []finding
+	for some := range slices.Chunk(c.tallies, linesAtOnce) {
+		found, err := c.findAmong(ctx, some, sql, wanted)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// linesAtOnce keeps a statement small. A relay's sessions join only by nested loops, so its time grows quadratically.
+const linesAtOnce = 100
+
+func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
+	wanted func(*tally) bool) ([]finding, error) {
+	tenants := map[string]map[string]bool{}
 	var lines []*tally // each once for each name of its customer
 	var customers []string
 	var starts, ends []time.Time
 	var whole []bool // the line starts with its invoice's period
 	var sharp []bool
-	for _, t := range c.tallies {
+	for _, t := range some {
 		if wanted != nil && !wanted(t) {
 			continue
 		}
 		first := t.facts.Line.InvoiceStart
 		for _, name := range t.names() {
+			if c.tenants[name] != nil {
+				tenants[name] = c.tenants[name]
+			}
 			lines = append(lines, t)
 			customers = append(customers, name)
 			starts = append(starts, t.Start)
@@ -84,7 +104,7 @@ func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) b
 	if lines == nil {
 		return nil, nil
 	}
-	named, _ := json.Marshal(c.tenants) // texts: it can't fail
+	named, _ := json.Marshal(tenants) // texts: it can't fail
 	found := make([][]finding, len(c.ledger()))
 	err := c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
 		var n int

@@ -41,7 +41,7 @@ var mayRun = map[string]string{
 	`DELETE FROM weir.inbox WHERE false`:                      "relay",
 	`UPDATE weir.checkpoints SET counts = '{}' WHERE false`:   "relay",
 	`UPDATE weir.windows SET total = 0 WHERE false`:           "relay",
-	`UPDATE weir.customers SET customer = 'c' WHERE false`:    "operator",
+	`UPDATE weir.customers SET customer = 'c' WHERE false`:    "relay operator",
 	`INSERT INTO weir.usage (meter) SELECT '' WHERE false`:    "producer",
 	`INSERT INTO weir.inbox (consumer) SELECT '' WHERE false`: "relay consumer",
 	`INSERT INTO weir.outbox (mode) SELECT '' WHERE false`:    "producer relay operator",
