@@ -42,6 +42,7 @@ var rows = map[string]map[string]string{
 		"period_start": "'2026-11-01Z'", "period_end": "'2026-12-01Z'", "status": "'equal'", "result": "'{}'", "facts": "'{}'", "lacks": "0"},
 	"removals":         {"removed": "'{}'"},
 	"removed_items":    {"identity": "'i'", "exporter": "'stripe'"},
+	"payers":           {"tenant_key": "'t'", "exporter": "'stripe'", "noted_at": "'2026-03-01Z'", "since": "'2026-03-01Z'", "listed": "true"},
 	"planned_meters":   {"meter": "'m'", "aggregate": "'sum'", "dimensions": "'{}'"},
 	"usage":            {"tenant_key": "'t'", "meter": "'m'"},
 	"usage_partitions": {"name": "'usage_7'"},
@@ -223,6 +224,7 @@ var violations = map[string][]string{
 	"removals_pkey": {twice(insert("removals", "id = 1"))},
 
 	"removed_items_pkey":  {twice(insert("removed_items"))},
+	"payers_pkey":         {twice(insert("payers"))},
 	"planned_meters_pkey": {twice(insert("planned_meters"))},
 
 	"usage_tenant_key_has_1_to_255_bytes": {insert("usage", "tenant_key = ''"), insert("usage", "tenant_key = repeat('é', 128)")},
