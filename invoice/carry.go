@@ -278,6 +278,7 @@ SELECT tenant_key, destination_account, mapping_version,
 
 // draw gives a plan its items.
 func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) error {
+	plan.items = new([]carriedItem)
 	for _, part := range plan.line.divide(plan.Amount) {
 		if err := c.drawShare(ctx, plan, part, at); err != nil || plan.Refused != "" {
 			return err
@@ -311,7 +312,7 @@ func (c *Config) drawShare(ctx context.Context, plan *Settlement, part share, at
 	} else if kind != ledger.Used || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
 		plan.Refused = "the lane couldn't send an item with this amount"
 	}
-	plan.items = append(plan.items, carriedItem{Item: it, copies: copies})
+	*plan.items = append(*plan.items, carriedItem{Item: it, copies: copies})
 	return nil
 }
 

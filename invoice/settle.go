@@ -33,9 +33,9 @@ type Decision struct {
 // Settlement is a Decision that isn't applied yet.
 type Settlement struct {
 	Decision
-	line  *Stored       // as it was when this was planned
-	items []carriedItem // nil for a write-off
-	then  next          // if it is refused
+	line  *Stored        // as it was when this was planned
+	items *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
+	then  next           // if it is refused
 }
 
 // carriedItem is enqueued once, or once for each event that a meter counts.
@@ -94,11 +94,11 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 	}
 	err := change(1, settleSQL,
 		l.ID, carried, writtenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried, by.Actor, by.Reason)
-	if err != nil {
+	if err != nil || s.items == nil {
 		return err
 	}
 	var made int64
-	for _, it := range s.items {
+	for _, it := range *s.items {
 		err := change(it.copies, carrySQL, it.TenantKey, fmt.Sprint(l.carryRef(), l.carries+1), string(it.Payload),
 			it.copies, by.Actor, by.Reason, it.Exporter, it.Account, it.Mode, it.MappingVersion, made)
 		if err != nil {
