@@ -20,7 +20,18 @@ jobs:
       - run: chown -R root . # git and weir refuse files of other users
       - run: .ci/run
 
-  newest: # the job above has no micromamba, with which .ci/run would get this version
+  torture:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container:
+      image: golang:1.26-bookworm
+      options: --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with: {persist-credentials: false}
+      - run: chown -R root . && make torture SEEDS=20
+
+  newest: # the first job has no micromamba, with which .ci/run would get this version
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     container:
