@@ -18,7 +18,7 @@ func TestMigrate(t *testing.T) {
 	c := newCLI(t, way(t, db.URL())...)
 	c.run("migrate", "status").wants(exitOK, "missing")
 	c.run("migrate", "down").wants(exitOK, "No migration is applied")
-	c.run("migrate", "up").wants(exitOK, "Applied ")
+	c.run("migrate", "up").wants(exitOK, "Migrated the schema from version 0 ")
 	c.run("migrate", "up").wants(exitOK, "The schema is up to date.")
 	c.run("migrate", "status").wants(exitOK, "applied")
 	stage(t, db, "a", machine.Pending)
