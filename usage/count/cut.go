@@ -32,6 +32,8 @@ type Cutter struct {
 	Modes map[string]string
 	// Label is the database's label if others bill to the same accounts. Windows then emit only as far as Check allows.
 	Label string
+	// Flushing gets a value, if it has room, whenever a cut leaves a request for a flush waiting.
+	Flushing chan<- struct{}
 
 	unmapped unmapped
 	aside    aside
@@ -300,9 +302,7 @@ func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, a aside, flush bool, done 
 		return err
 	}
 	if flush {
-		if _, err := tx.Exec(ctx, a.in(flushedSQL)); err != nil {
-			return fmt.Errorf("flush: %w", err)
-		}
+		return c.fulfil(ctx, tx, a)
 	}
 	return nil
 }

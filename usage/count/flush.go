@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
@@ -88,6 +90,32 @@ UPDATE weir.windows
                               WHERE done_at IS NULL AND edge IS NULL AND ($1 OR asked_at > now() - interval '1 minute'))
           FOR UPDATE SKIP LOCKED))`
 
+// pendingSQL counts the windows of the request f that wait until a new payer's subscriptions are read. The request
+// waits with them, and reports them as held before its caller's usual patience ends.
+const pendingSQL = `
+SELECT count(*)
+  FROM (SELECT DISTINCT exporter FROM weir.payers y
+         WHERE y.tenant_key = f.tenant_key AND y.subscribed IS NULL
+           AND y.customer IS NOT NULL AND y.paying IS NOT FALSE) y, weir.windows w,
+       weir.payer(w.tenant_key, y.exporter, w.meter, coalesce(w.first_at, w.from_at)) p
+ WHERE w.tenant_key = f.tenant_key AND w.free IS NOT NULL AND p.standing = 'pending'`
+
+// fulfil ends the requests for a flush that it can, and signals if any is left.
+func (c *Cutter) fulfil(ctx context.Context, tx pgx.Tx, a aside) error {
+	if _, err := tx.Exec(ctx, a.in(flushedSQL)); err != nil {
+		return fmt.Errorf("flush: %w", err)
+	}
+	waits, err := fetch.Value[bool](ctx, tx, "flush",
+		`SELECT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL)`)
+	if waits {
+		select {
+		case c.Flushing <- struct{}{}:
+		default:
+		}
+	}
+	return err
+}
+
 // flushedSQL fulfils the requests whose tenants' windows have all emitted, or are held. One that somebody has locked
 // keeps its tenant's request waiting, and no other. It also removes old requests.
 const flushedSQL = `
@@ -99,15 +127,11 @@ UPDATE weir.flushes f
    SET done_at = now(),
        held = (SELECT count(*) FROM weir.windows w WHERE w.tenant_key = f.tenant_key AND w.held IS NOT NULL)
             + (SELECT count(*) FROM weir.strays s WHERE s.tenant_key = f.tenant_key)
-            + (SELECT count(*) -- those of a new payer, until its subscriptions are read
-                 FROM (SELECT DISTINCT exporter FROM weir.payers y
-                        WHERE y.tenant_key = f.tenant_key AND y.subscribed IS NULL
-                          AND y.customer IS NOT NULL AND y.paying IS NOT FALSE) y, weir.windows w,
-                      weir.payer(w.tenant_key, y.exporter, w.meter, coalesce(w.first_at, w.from_at)) p
-                WHERE w.tenant_key = f.tenant_key AND w.free IS NOT NULL AND p.standing = 'pending')
+            + (` + pendingSQL + `)
  WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND NOT :aside FOR UPDATE SKIP LOCKED))
    AND tenant_key NOT IN (SELECT w.tenant_key FROM weir.windows w
                            WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL OR w.held IN ('tenant_unchecked', 'name_unchecked'))
                              AND w.tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL)))
+   AND (asked_at < now() - interval '45 seconds' OR (` + pendingSQL + `) = 0)
    AND NOT EXISTS (SELECT FROM weir.accruals a WHERE a.tenant_key = f.tenant_key AND a.next_at IS NOT NULL AND a.stale_from < f.asked_at OFFSET 0)
    AND NOT EXISTS (SELECT FROM weir.cursors c WHERE c.source <> 'usage' AND NOT pg_visible_in_snapshot(f.xact, c.snapshot))`

@@ -58,10 +58,12 @@ func (w *work) keepCalendar() {
 		return
 	}
 	w.enqueue = append(w.enqueue, k.learnOnce, k.repeat)
+	w.flushing = make(chan struct{}, 1)
 	w.jobs = append(w.jobs, job.Job{
 		Failure: "billing periods aren't kept up to date",
 		Code:    "periods.upkeep",
 		Pause:   func() time.Duration { return min(time.Until(k.learnAt), time.Minute) },
+		Wake:    w.flushing,
 		Run:     k.round,
 	})
 }

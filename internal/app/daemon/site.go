@@ -64,6 +64,8 @@ type work struct {
 	jobs    []job.Job
 	loops   []func(context.Context)       // keep their own pace
 	enqueue []func(context.Context) error // what weir run --once calls before it sends, in this order
+
+	flushing chan struct{} // wakes the calendar, since a flush may wait for subscriptions
 }
 
 // atHome reports whether the database is known not to be a copy.

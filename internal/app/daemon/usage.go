@@ -34,6 +34,7 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans, Position: w.relay.Position,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
+	counter.Flushing = w.flushing
 	w.followPayers(counter)
 	once := counter.Once
 	if c.Several() {

@@ -301,14 +301,32 @@ func TestAnAnnouncedStartHolds(t *testing.T) {
 	w.bills("cus seats 8")
 }
 
-// A flush counts a new payer's waiting window. It is sent even if a relay of an earlier release takes the request.
+// A flush waits for a new payer's subscriptions, and ends with its usage enqueued.
+func TestFlushWaitsForANewPayer(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-day, `INSERT INTO accounts VALUES ('t', 'cus')`)
+	w.subscribe("cus", -day, 29*day)
+	w.use("t", "tokens", -time.Hour, 5)
+	w.exec(`INSERT INTO weir.flushes (tenant_key, asked_at) VALUES ('t', now() + interval '1 hour')`)
+	w.bills("")
+	w.learn()
+	w.bills("cus tokens 5")
+	held, err := fetch.Value[int](t.Context(), w.pool, "flush", `SELECT held FROM weir.flushes WHERE edge IS NULL`)
+	if err != nil || held != 0 {
+		t.Errorf("the flush reports %d windows: %v", held, err)
+	}
+}
+
+// A flush that has waited long counts a new payer's window. That is sent even if a relay of an earlier release takes
+// the request.
 func TestPendingUsageIsNotForgotten(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.say(-day, `INSERT INTO accounts VALUES ('t', 'cus')`)
 	w.subscribe("cus", -day, 29*day)
 	w.use("t", "tokens", -time.Hour, 5)
-	w.exec(`INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
+	w.exec(`INSERT INTO weir.flushes (tenant_key, asked_at) VALUES ('t', now() - interval '50 seconds')`)
 	w.bills("")
 	held, err := fetch.Value[int](t.Context(), w.pool, "flush", `SELECT held FROM weir.flushes WHERE edge IS NULL`)
 	if held != 1 {
