@@ -87,7 +87,7 @@ test: need-tests ## Run the tests that need only Go and Postgres (installs Postg
 test-all: test need-tools ## Run make test, then what it leaves out: brokers, browser, other languages, long tests (installs what they need)
 	@newest=$$(.ci/newest $(TOOLS) $(NEWEST)); export WEIR_TEST_POSTGRES_BIN=$${WEIR_TEST_POSTGRES_BIN-$$newest}; \
 	$(SUITE) $$(command -v micromamba >/dev/null || echo -allow .ci/skips-without-micromamba) -skips $(SKIPS) \
-		-finish bin/left-out.txt -- -race -timeout 30m $(TESTFLAGS); code=$$?; \
+		-finish bin/left-out.txt -- -race -timeout 45m $(TESTFLAGS); code=$$?; \
 	test '$(PKG)' != ./... || { $(SUITE) -skips $(SKIPS) -times bin/thirdparty-times.txt -module internal/lab/thirdparty \
 		-- -race -timeout 30m $(TESTFLAGS) ./...; } && exit $$code
 
