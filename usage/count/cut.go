@@ -302,7 +302,7 @@ func (c *Cutter) emit(ctx context.Context, tx pgx.Tx, a aside, flush bool, done 
 		return err
 	}
 	if flush {
-		return c.fulfil(ctx, tx, a)
+		return fulfil(ctx, tx, a, c.Flushing)
 	}
 	return nil
 }

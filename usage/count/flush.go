@@ -101,7 +101,7 @@ SELECT count(*)
  WHERE w.tenant_key = f.tenant_key AND w.free IS NOT NULL AND p.standing = 'pending'`
 
 // fulfil ends the requests for a flush that it can, and signals if any is left.
-func (c *Cutter) fulfil(ctx context.Context, tx pgx.Tx, a aside) error {
+func fulfil(ctx context.Context, tx pgx.Tx, a aside, left chan<- struct{}) error {
 	if _, err := tx.Exec(ctx, a.in(flushedSQL)); err != nil {
 		return fmt.Errorf("flush: %w", err)
 	}
@@ -109,7 +109,7 @@ func (c *Cutter) fulfil(ctx context.Context, tx pgx.Tx, a aside) error {
 		`SELECT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL)`)
 	if waits {
 		select {
-		case c.Flushing <- struct{}{}:
+		case left <- struct{}{}:
 		default:
 		}
 	}

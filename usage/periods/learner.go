@@ -69,8 +69,6 @@ type State struct {
 }
 
 const (
-	// kind is the start of a lane's kind in weir.audits.
-	kind = "periods/"
 	// roundWithin limits a round.
 	roundWithin = 30 * time.Minute
 	// deniedFor is how many intervals a key that was denied rests.

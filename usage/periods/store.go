@@ -11,6 +11,9 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
+// kind is the start of a lane's kind in weir.audits.
+const kind = "periods/"
+
 // DB reaches the database: a *pgxpool.Pool.
 type DB interface {
 	machine.DB
