@@ -132,7 +132,13 @@ func (s *scene) awaitSlot(upTo string) {
 		check(s.t, s.query(s.primary, "app", upTo, &end))
 		condition = `SELECT restart_lsn >= '` + end + `' FROM pg_replication_slots WHERE slot_name = 'weir'`
 	}
+	switched := time.Now()
 	await(s.t, "the standby keeps no old WAL for the slot", func() error {
+		// Patroni advances the copy only when the original moves, and one advance may leave its start behind.
+		if time.Since(switched) > 10*time.Second {
+			switched = time.Now()
+			check(s.t, s.query(s.primary, "app", `SELECT pg_switch_wal()`))
+		}
 		if s.copied {
 			if err := s.query(s.standby, "app", documented(s.t, "SELECT")); err != nil {
 				return err
