@@ -66,7 +66,8 @@ func (w *world) command(ctx context.Context, role string, args ...string) (out [
 	}
 	w.note("weir %v", args)
 	c := exec.CommandContext(ctx, w.arena.options.Program, append(args, "--config", config)...)
-	c.Env, c.Stderr = []string{"HOME=" + w.arena.Folder, "HTTPS_PROXY=http://127.0.0.1:1", noCollector}, &w.journal
+	c.Env = []string{"HOME=" + w.arena.Folder, "HTTPS_PROXY=http://127.0.0.1:1", noCollector}
+	c.Stderr = &w.journal
 	out, err = c.Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		return out, exit.ExitCode(), nil
