@@ -71,9 +71,11 @@ func TestNoCommitWaitsForTheStream(t *testing.T) {
 	r, server := setUpCluster(t, postgres.Options{NoFsync: true})
 	r.start().streaming()  // without Config.DB it never looks
 	r.positions.keep(true) // and it confirms nothing more
-	if _, err := server.Standby(t.Context(), nil); err != nil {
+	standby, err := server.Standby(t.Context(), nil)
+	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = standby.Stop() })
 	if err := server.Set(t.Context(), "synchronous_standby_names", "*"); err != nil {
 		t.Fatal(err)
 	}

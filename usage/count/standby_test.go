@@ -50,6 +50,7 @@ func waitForStandby(t *testing.T, slot string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = standby.Stop() })
 	becomes(`SELECT count(*) FROM (SELECT backend_xmin FROM pg_stat_replication UNION ALL SELECT s.xmin FROM pg_replication_slots s) f
 	          WHERE backend_xmin IS NOT NULL`, "1")
 	conn, err := pgx.Connect(t.Context(), standby.URL("postgres"))

@@ -225,8 +225,9 @@ func TestPollingBesideSynchronousStandbys(t *testing.T) {
 	t.Parallel()
 	server := pgtest.Cluster(t, postgres.Options{NoFsync: true})
 	must(pgtest.Migrate(t.Context(), server.URL("postgres")))
-	_, err := server.Standby(t.Context(), nil)
+	standby, err := server.Standby(t.Context(), nil)
 	must(err)
+	t.Cleanup(func() { _ = standby.Stop() })
 	must(server.Set(t.Context(), "synchronous_standby_names", "*"))
 	s := &site{ended: make(chan struct{})}
 	s.cli = newCLI(t, "WEIR_DATABASE_URL="+server.URL("postgres"), "WEIR_HTTP_LISTEN=127.0.0.1:0",

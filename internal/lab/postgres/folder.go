@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // folder is a cluster's private folder. This process owns the folder and every name in it. If the server runs as
@@ -26,6 +27,10 @@ const (
 	lockName     = "lock"
 	dataName     = "data"
 )
+
+// heldLocks has the lock of each folder until it is removed. Otherwise the garbage collector could close that of a
+// running server, whose folder would then pass for abandoned.
+var heldLocks sync.Map
 
 // newFolder creates a folder with an empty data folder for the server's account. Before that, it removes folders that
 // killed processes have left behind.
@@ -64,6 +69,7 @@ func (f *folder) make(lock bool) (err error) {
 		if f.lock, err = lockFile(f.root, lockName+".new", os.O_CREATE); err != nil {
 			return err
 		}
+		heldLocks.Store(f.lock, nil)
 		if err := f.root.Rename(lockName+".new", lockName); err != nil {
 			return err
 		}
@@ -104,6 +110,7 @@ func (f *folder) hand(name, text string) error {
 func (f *folder) remove() error {
 	err := f.parent.RemoveAll(f.name())
 	if f.lock != nil {
+		heldLocks.Delete(f.lock)
 		err = errors.Join(err, f.lock.Close())
 	}
 	if f.root != nil {
