@@ -108,7 +108,7 @@
 // across_bound. Otherwise it is held as late_edge.
 //
 // A new price doesn't divide "max" and "unique". Once it is learnt, their gains are dated after it, since the old
-// price's line is closed.
+// price's line is closed. A gain that was sent between the change and then is taken back, and dated anew.
 //
 // # Cutovers
 //

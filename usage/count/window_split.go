@@ -63,6 +63,7 @@ type datedItem struct {
 	At     time.Time       `json:"at"`
 	Value  decimal.Decimal `json:"value"`
 	OpenAt time.Time       `json:"open_at"` // At, or a later time of its period at which a line is still open
+	Missed bool            `json:"missed"`  // it was made after a new price had closed its line, and its period goes on
 }
 
 // windowSplit is the parameter of divide.sql.
@@ -96,6 +97,8 @@ func (w tornWindow) split(sent sentItems) (windowSplit, bool) {
 	for _, item := range sent.Items {
 		switch {
 		case w.Aggregate != "last" && !own.surelyHas(item.At):
+			s.reverse(item)
+		case item.Missed && len(w.Found) == 1:
 			s.reverse(item)
 		case item.At.Before(own.Until):
 			s.Standing = &item

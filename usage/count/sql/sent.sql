@@ -24,9 +24,10 @@ WITH given AS MATERIALIZED (
        AND (n.source, n.tenant_key, n.meter, n.from_at, n.dimensions)
          = (w.source, w.tenant_key, w.meter, f.since, w.dimensions)
 ), items AS MATERIALIZED (
-    SELECT r, o.id, (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
+    SELECT r, o.id, o.inserted_at,
+           (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
       FROM locked w, weir.address(w.whole) a, generate_series(greatest(w.revision - 9999, 1), w.revision + 1) r,
-           LATERAL (SELECT id, payload FROM weir.outbox
+           LATERAL (SELECT id, inserted_at, payload FROM weir.outbox
                      WHERE identity = weir.identity(w.tenant_key, 'window', a.ref || '/' || r, a.address ->> 'lane',
                                                     a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
                      LIMIT 1) o
@@ -39,7 +40,12 @@ SELECT json_build_object(
                            FROM weir.period(w.tenant_key, w.meter, i.at) p, weir.edges e
                           WHERE w.periodic AND e.tenant_key = w.tenant_key AND e.learnt ? w.meter
                             AND e.at > i.at AND e.at < least(p.ends, now())
-                            AND i.at > (SELECT min(until) FROM parts)))) ORDER BY r)
+                            AND i.at > (SELECT min(until) FROM parts))),
+                        'missed', EXISTS ( -- with a margin for the provider's clock
+                         SELECT FROM weir.period(w.tenant_key, w.meter, i.at) p, weir.edges e
+                          WHERE w.periodic AND e.tenant_key = w.tenant_key AND e.learnt ? w.meter
+                            AND e.at > i.at AND e.at < i.inserted_at - interval '10 seconds' AND now() < p.ends
+                            AND i.at > now() - interval '34 days')) ORDER BY r)
                    FROM items i),
        'fixed', w.written_off IS NOT NULL OR w.lowered OR w.corrected <> 0 OR w.carried = w.rows
                 OR w.to_at = 'infinity' AND (SELECT assumed FROM weir.period(w.tenant_key, w.meter, w.last_at))

@@ -5,7 +5,7 @@
 -- The statement returns the tenants for which it must be repeated, since somebody has locked such a window.
 \set edges 'SELECT * FROM weir.edges'
 WITH edges AS MATERIALIZED (
-    SELECT e.tenant_key, e.at, e.kind, m.meter, m.aggregate, date_trunc('minute', e.at, 'UTC') AS minute,
+    SELECT e.tenant_key, e.at, e.kind, e.learnt, m.meter, m.aggregate, date_trunc('minute', e.at, 'UTC') AS minute,
            CASE WHEN e.learnt IS NULL THEN '-infinity' ELSE now() - interval '34 days' END AS horizon
       FROM (:edges) e
       JOIN (SELECT DISTINCT meter, aggregate FROM weir.meters) m ON (m.meter = ANY (e.meters)) IS NOT FALSE
@@ -22,6 +22,16 @@ WITH edges AS MATERIALIZED (
      WHERE w.earliest < e.at AND w.last_at >= e.at
         OR w.aggregate <> 'last' AND w.billed_at >= e.minute AND (w.earliest < e.at OR w.billed_at <= e.at)
            AND w.billed_at > e.horizon
+     UNION ALL -- A maximum or keys may have sent a gain to the old price's line after that was closed.
+    SELECT w.ctid, true, e.tenant_key
+      FROM edges e, weir.period(e.tenant_key, e.meter, e.at) p, LATERAL (
+           SELECT w.ctid
+             FROM weir.windows w
+            WHERE (w.tenant_key, w.meter) = (e.tenant_key, e.meter) AND w.aggregate IN ('max', 'unique')
+              AND w.from_at < e.at AND w.billed_at > greatest(p.begins, e.horizon)
+              AND w.written_off IS NULL AND w.lowered IS NOT TRUE
+           OFFSET 0) w
+     WHERE e.kind = 'price' AND e.learnt ? e.meter AND e.at < now() AND now() < p.ends
      UNION ALL
     SELECT w.ctid, false, e.tenant_key
       FROM edges e, weir.period(e.tenant_key, e.meter, e.at - interval '1 second') p, LATERAL (
