@@ -100,7 +100,8 @@
 // rest off if the line's total stays within the limit. Otherwise it writes nothing off.
 //
 //   - Of a "max" or "unique" that a price change has dropped, only what exceeds the new price's line is written off.
-//   - The write-off of a level is negative if the invoice has an earlier, higher one. A correction that can't be
+//   - The write-off of a level is negative if the invoice has an earlier, higher one. So is that of a
+//     time-weighted level that was billed ahead, and fell in the line's last hour. Any other correction that can't be
 //     carried is left to a person, who owes a refund.
 //   - Usage that weir has abandoned because its customer was deleted is still owed, until it is written off.
 //

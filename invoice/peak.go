@@ -18,20 +18,22 @@ const peakOnce = "a maximum or a number of unique keys is billed once for each p
 
 // peaksSQL returns the numbers of those items of windows whose meters had such an aggregate at some time between $2 and $3.
 // A subject_ref begins with the window's source, meter and start. It leaves out a peak that didn't start again, since
-// its tenant has an edge of the kind price in the minute $5: no other line has that.
+// its tenant has an edge of the kind price in the minute $5: no other line has that. It also returns those of
+// time-weighted meters, with true.
 const peaksSQL = `
-SELECT DISTINCT w.n
+SELECT DISTINCT w.n, m.aggregate = 'time_weighted'
   FROM unnest($1::text[], $2::timestamptz[], $3::timestamptz[], $4::text[], $5::timestamptz[])
        WITH ORDINALITY w (ref, begins, ends, tenant, resumes, n)
   JOIN (SELECT meter, aggregate, tstzrange(valid_from, lead(valid_from) OVER (PARTITION BY meter ORDER BY valid_from)) AS valid
           FROM weir.meters) m ON starts_with(substr(w.ref, strpos(w.ref, '/') + 1), m.meter || '/2')
- WHERE m.aggregate IN ('max', 'unique') AND m.valid && tstzrange(w.begins, w.ends)
+ WHERE m.aggregate IN ('max', 'unique', 'time_weighted') AND m.valid && tstzrange(w.begins, w.ends)
    AND (SELECT bool_and(e.kind = 'price') AND max(e.at) >= w.resumes
           FROM weir.edges e
          WHERE e.tenant_key = w.tenant AND (m.meter = ANY (e.meters)) IS NOT FALSE
            AND e.at >= w.begins + interval '1 minute' AND e.at < w.resumes + interval '1 minute') IS NOT TRUE`
 
-// notePeaks sets facts.Peak in the results that differ, and excuses the gaps whose peak a line has billed.
+// notePeaks sets facts.Peak and facts.Ahead in the results that differ, and excuses the gaps whose peak a line has
+// billed.
 func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 	err := c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		var asked []*Result
@@ -56,12 +58,17 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		if err != nil || !may {
 			return err
 		}
-		peaks, err := fetch.Values[int](ctx, d.DB, "read the aggregates of meters",
-			peaksSQL, refs, starts, ends, tenants, resumes)
-		for _, n := range peaks {
-			asked[n-1].facts.Peak = true
-		}
-		return err
+		var n int
+		var weighted bool
+		rows := fetch.Rows(ctx, d.DB, "read the aggregates of meters", peaksSQL, refs, starts, ends, tenants, resumes)
+		return rows.Each([]any{&n, &weighted}, func() error {
+			if r := asked[n-1]; weighted {
+				r.facts.Ahead = r.Difference.Decimal.IsPositive() && !r.correctedEarlier
+			} else {
+				r.facts.Peak = true
+			}
+			return nil
+		})
 	})
 	for i := range results {
 		switch r := &results[i]; {

@@ -135,6 +135,16 @@ func (s *Subscription) invoicedUntil(it SubscriptionItem, meterID string) time.T
 	return bound
 }
 
+// endedBefore returns the latest minute in which a subscription ended up to a time, or the zero time.
+func (a account) endedBefore(at time.Time) (latest time.Time) {
+	for _, s := range a.subscriptions {
+		if !s.Ended.After(at) && !s.lasts(at) {
+			latest = ledger.Later(latest, s.Ended.Truncate(time.Minute))
+		}
+	}
+	return latest
+}
+
 // place returns the place of usage, and the end of the latest line before it.
 func (a account) place(u *ledger.Entry, meterID string, now time.Time) (p place, after time.Time) {
 	priced, last := false, time.Time{} // last is the end of the meter's latest line

@@ -51,9 +51,9 @@ func (s *Stored) overWrittenOff() decimal.Decimal {
 }
 
 // refundable reports whether a line that has too much bills something that the customer hasn't used. An earlier level
-// was used, and so was the next period's first minute.
+// was used, and so was the next period's first minute. A time-weighted level's last minutes are billed ahead by design.
 func (s *Stored) refundable() bool {
-	return s.facts.Formula != reconcile.Last && !s.hasCause(AtEnd)
+	return s.facts.Formula != reconcile.Last && !s.hasCause(AtEnd) && !s.facts.Ahead
 }
 
 func (s *Stored) shortfall() string {

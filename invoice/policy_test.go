@@ -110,6 +110,15 @@ func TestStandingPolicy(t *testing.T) {
 			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(day, "") },
 			want: "carried 107, off 0, policy 0, person 0",
 		},
+		"a level, and gone twice": {
+			meter: "seats", change: leave,
+			then: func(r *rig, _ object) {
+				sub := r.subscribeAgain(4*hour, "")
+				r.send("20", 5*hour, 5*hour)
+				r.cancelNow(sub, 6*hour, "")
+			},
+			want: "carried 0, off 27, policy 0, person 0",
+		},
 		"still under way": {
 			change: cancel, then: func(r *rig, _ object) { r.enqueue("2", hour) },
 			want: "carried 0, off 0, policy 1, person 0",
@@ -165,6 +174,39 @@ func TestPolicyLimitAddsUp(t *testing.T) {
 	r.policyDoes(k, "carried 0, off 90, policy 1, person 1")
 	r.db.Exec(t, `UPDATE weir.invoice_lines SET policy_until = policy_until - interval '1 day'`)
 	r.policyDoes(k, "carried 0, off 90, policy 0, person 2")
+}
+
+// Nobody is called for a level that was billed ahead, and fell just before the subscription ended.
+func TestPolicySettlesWhatWasBilledAhead(t *testing.T) {
+	for _, tt := range []struct {
+		aggregate string
+		corrected time.Duration
+		want      string
+	}{
+		{aggregate: "time_weighted", corrected: 3 * hour, want: "carried 0, off -41, policy 0, person 0"},
+		{aggregate: "time_weighted", corrected: hour, want: "carried 0, off 0, policy 0, person 1"},
+		{aggregate: "sum", corrected: 3 * hour, want: "carried 0, off 0, policy 0, person 1"},
+	} {
+		t.Run(fmt.Sprint(tt.aggregate, tt.corrected), func(t *testing.T) {
+			r := newKept(t)
+			sub := r.subscribe("tokens", plain, "")
+			r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, unit)
+			VALUES ('tokens', $1, 'test', CASE $1 WHEN 'time_weighted' THEN interval '1 hour' END)`, tt.aggregate)
+			send := func(value string, at time.Duration) {
+				const form = `{"customer": %q, "meter": "tokens", "value": %q, "timestamp": %d}`
+				item := r.claim(ok(fetch.Value[int64](t.Context(), r.db.Pool(), "enqueue", `
+				INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+				VALUES ('t', 'window', 'usage/tokens/2026/' || $1, 'test', '1', $2::jsonb) RETURNING id`,
+					value, fmt.Sprintf(form, r.customer, value, r.zero.Add(tt.corrected).Unix()))), at)
+				r.deliver(item, at)
+				r.accept(item, at)
+			}
+			send("100", 3*hour)
+			r.cancelNow(sub, 3*hour+30*time.Minute, "invoice_now=true")
+			send("-41", 9*hour)
+			r.policyDoes(r.withPolicy(), tt.want)
+		})
+	}
 }
 
 func TestCarriedUsageKeepsItsTenantAndDimensions(t *testing.T) {

@@ -35,6 +35,7 @@ type facts struct {
 	Divided   bool            `json:",omitempty"` // the amounts are in the price's unit, or rounded
 	Guessed   bool            `json:",omitempty"` // an item of the line may have been sent to another meter
 	Peak      bool            `json:",omitempty"` // it differs, and has items of a maximum or of unique keys
+	Ahead     bool            `json:",omitempty"` // it has too much of a time-weighted level, and only in its last hour
 	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided

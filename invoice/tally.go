@@ -115,6 +115,9 @@ func (t *tally) add(it *ledger.Entry) {
 			cause.shares.add(it, t.formula, 1)
 		}
 	}
+	if k.usage.code != "" && it.Value.IsNegative() && it.At.Before(t.End.Add(-time.Hour-lag)) || cancel != nil {
+		t.correctedEarlier = true
+	}
 	t.offer(it)
 	t.credited = t.credited || it.SubjectKind == CarryKind && it.Value.IsNegative()
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
@@ -141,6 +142,9 @@ func (c surveyor) survey(ctx context.Context, customers []string, since time.Tim
 		u := &unlinedUsage{Entry: it, meter: m, optedIn: says || c.hasPolicy(it.Meter)}
 		if u.place, u.after = a.place(it, m.ID, c.now); u.place == lost {
 			u.pricing = a.pricing(u, c.From)
+			if m.Formula == reconcile.Last { // each subscription is owed its own level
+				u.after = ledger.Later(u.after, a.endedBefore(it.At))
+			}
 		}
 		if u.pricing == priceAbsent || u.place == billed && mayVouch && a.lacksPrice(u) {
 			u.place = unpriced
