@@ -16,6 +16,7 @@ type span struct {
 	meter      *meter
 	start, end time.Time
 	known      time.Time // from when weir has its start, and the end that the provider shows then
+	endKnown   time.Time // from when weir has its real end
 	clear      bool      // weir counted nothing of it, or of the time around it, without knowing its bounds
 }
 
@@ -38,6 +39,7 @@ func (p *plan) spansOf(t *tenant, s *subscription, m *meter) (all []*span) {
 	add := func(period period, closes bound) {
 		shown := p.planned(period.planned, period.start)
 		next := &span{tenant: t, meter: m, start: opens.at, end: closes.at, known: slices.MaxFunc([]time.Time{p.known(opens), p.known(shown)}, time.Time.Compare)}
+		next.endKnown = p.known(closes)
 		shown.at = opens.at
 		next.clear = !p.blurred(l, opens) && !p.blurred(l, shown) && !p.blurred(l, closes) && (t.moved.IsZero() || m.adds())
 		all, opens = append(all, next), closes

@@ -65,18 +65,20 @@ func (p *plan) limitAt(t *tenant, m *meter, at time.Time) (found limit) {
 }
 
 // crossings returns the steps that a period may have reached, and for each whether it must have. A run with a fault may
-// not count. A level is compared at some time between the end of its last window and that of the run.
+// not count. A level is compared at some time between the end of its last window and that of the run. A limit
+// from after a sudden end may apply until weir can know of that end.
 func (p *plan) crossings(s *span) map[crossing]bool {
 	all := map[crossing]bool{}
 	for _, u := range p.runs {
 		l := p.limitAt(s.tenant, s.meter, u.at)
-		if u.fault == absent || l.quantity == 0 || !l.set.Before(s.end) {
+		applies := l.set.Before(s.end)
+		if u.fault == absent || l.quantity == 0 || !applies && !u.at.Before(s.endKnown) {
 			continue
 		}
 		least, most := s.soFar(u.at, u.at.Truncate(time.Hour)), s.soFar(u.at, u.at.Add(spread+2*time.Minute))
 		for _, step := range l.steps {
 			if c, needs := (crossing{s.tenant.key, s.meter.name, l.quantity, quantity(step) * unit, s.start}), l.quantity*quantity(step); most*100 >= needs {
-				all[c] = all[c] || u.fault == healthy && least*100 >= needs
+				all[c] = all[c] || applies && u.fault == healthy && least*100 >= needs
 			}
 		}
 	}
