@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
@@ -127,6 +128,10 @@ func (t table) typed(ctx context.Context, column, sql string, o Options) (string
 	}
 	if len(found) != 1 {
 		return "", fmt.Errorf("%s: %s isn't one column", column, sql)
+	}
+	if _, err := t.fields(ctx, sql+", *"); pgerr.Is(err, "42803") { // grouping_error
+		return "", fmt.Errorf("%s: %s combines rows, but weir needs the usage of one row: to count rows, write 1. "+
+			"For seats, storage or distinct users, see docs/guide/3-recording.md", column, sql)
 	}
 	from := found[0].DataTypeOID
 	cast, ok := kinds[column][from]

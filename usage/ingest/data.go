@@ -115,7 +115,8 @@ func (m *Meter) quantity(data map[string]json.RawMessage) (fields, error) {
 	path := strings.TrimPrefix(m.ValueField, "$.")
 	switch value := lookUp(data, path); {
 	case value == nil || string(value) == `""`:
-		return fields{}, fmt.Errorf("data.%s is missing or empty: it is the meter's value_field", path)
+		return fields{}, fmt.Errorf("data.%s is missing or empty: it is the meter's value_field. "+
+			"If events may lack it, give the meter filter: [%[1]s!=]", path)
 	case m.Aggregate != "unique":
 		return fields{Value: rounded(value)}, nil
 	case whole.Match(value):

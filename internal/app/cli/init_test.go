@@ -60,6 +60,8 @@ func TestInitAgain(t *testing.T) {
 	c.run("init", "--json").wants(exitOK).json(&proposed)
 	c.run("init", "--apply").wants(exitUsage, "--old-job")
 	c.run("init", "--old-job=no", "--apply", "--meter=tokns").wants(exitFailed, `"tokns" does not exist`)
+	c.run("init", "--old-job=no", "--apply", "--meter=n=count(*)").wants(exitFailed, "combines rows")
+	c.run("init", "--old-job=no", "--apply", "--meter=seats=1").wants(exitUsage, "always 1")
 	c.run("init", "--old-job=no", "--apply", "--tenant=model").wants(exitFailed, "--customer")
 	sources("usage")
 	if textOf(file) != own || proposed.Customer != "public.accounts.stripe_customer_id" {
@@ -110,4 +112,25 @@ func TestInitWithCustomersInJSON(t *testing.T) {
 	if err != nil || customer != "cus_Q1" {
 		t.Errorf("got %q, %v", customer, err)
 	}
+}
+
+// A test database begins empty, and a job is billed when a later attempt succeeds.
+func TestInitWithRetriedJobs(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.Exec(t, `CREATE TABLE "App_TeamTable" (id int PRIMARY KEY, stripe_id text);
+		CREATE TABLE files (team_id int, bytes int, deleted_at timestamptz);
+		CREATE TABLE jobs (id int PRIMARY KEY, team_id int NOT NULL, status text, total_tokens int, prompt_tokens int,
+			finished_at timestamptz);
+		INSERT INTO "App_TeamTable" VALUES (1, 'cus_Q1')`)
+	file := t.TempDir() + "/weir.yaml"
+	must(os.WriteFile(file, nil, 0o600))
+	c := newCLI(t, append(way(t, db.URL()), "WEIR_CONFIG="+file)...)
+	c.run("test", "reset").wants(exitOK)
+	c.run("init", "--table=files").wants(exitFailed, "says when")
+	c.run("init", "--where=status = 'done'", "--old-job=no", "--apply").wants(exitOK, "No meter bills prompt_tokens")
+	db.Exec(t, `INSERT INTO jobs VALUES (1, 1, 'failed', 70, 30, now())`)
+	c.run("test", "billed").wants(exitOK, "Nothing would be billed")
+	db.Exec(t, `UPDATE jobs SET status = 'done'`)
+	c.run("test", "billed", "--json").wants(exitOK, `"70"`)
 }

@@ -38,7 +38,9 @@ type Config struct {
 // Run runs a relay for each database that it serves, their reconcilers, and the listeners until ctx ends.
 func Run(ctx context.Context, with Config) error {
 	c, log := with.Settings, with.Logger
-	for _, warning := range c.Warnings() {
+	used := *c
+	used.Replication.Enabled = c.Replication.Enabled && !with.Once // a single run opens no stream
+	for _, warning := range used.Warnings() {
 		log.Warn(warning)
 	}
 	p := &process{Config: with}

@@ -139,7 +139,8 @@ WITH said AS (
       FROM %[4]s v, unnest(CASE WHEN %[3]s IS NULL THEN $1::text[] ELSE ARRAY[%[3]s::text] END) l (lane)
 )`
 
-var errNoView = errors.New("there is no such view with the columns tenant_key and customer")
+var errNoView = errors.New("there is no such view with the columns tenant_key and customer " +
+	"(if weir init has made it, run the command that weir.yaml quotes)")
 
 // rowsSQL returns the beginning of a statement that has the view's rows.
 func rowsSQL(ctx context.Context, db machine.DB, view string) (string, error) {

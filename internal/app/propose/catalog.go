@@ -69,7 +69,7 @@ func readCatalog(ctx context.Context, db fetch.DB) (catalog, error) {
 	named := map[string][]*table{} // by each ending of their names: Django's app_account is an account
 	for _, t := range tables {
 		c.tables = append(c.tables, &t)
-		parts := strings.Split(singular(words(t.Name)), "_")
+		parts := strings.Split(singular(t.noun()), "_")
 		for i := range parts {
 			ending := strings.Join(parts[i:], "")
 			named[ending] = append(named[ending], &t)
@@ -106,6 +106,9 @@ func (t *table) column(name string) *column {
 	}
 	return first(t.Columns, func(c *column) bool { return c.Name == name || c.SQL == name })
 }
+
+// noun returns what a table's name says of its rows.
+func (t *table) noun() string { return strings.TrimSuffix(words(t.Name), "_table") }
 
 func (t *table) key() *column { return first(t.Columns, func(c *column) bool { return c.Primary }) }
 

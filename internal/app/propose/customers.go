@@ -27,7 +27,7 @@ var (
 func (c catalog) customerColumns(ctx context.Context) map[*column]int {
 	found := map[*column]int{}
 	for _, t := range c.tables {
-		name := words(t.Name)
+		name := t.noun()
 		if groupName.MatchString(name) || personName.MatchString(name) {
 			for _, col := range t.matching("json", anyName) {
 				for _, key := range c.sample(ctx, t, "jsonb_object_keys("+col.SQL+"::jsonb)") {
@@ -86,7 +86,7 @@ func (c *column) field(key string) *column {
 
 // namesCustomer reports whether a column is a customer's id by its name and its table's together.
 func (c *column) namesCustomer() bool {
-	table := words(c.table.Name)
+	table := c.table.noun()
 	switch words(c.Name) {
 	case "stripe_id", "metronome_id", "processor_id":
 		return groupName.MatchString(table) || personName.MatchString(table)
@@ -155,7 +155,7 @@ func (c catalog) join(ctx context.Context, r *route) bool {
 	if tenants == payers {
 		return true
 	}
-	name := words(payers.Name)
+	name := payers.noun()
 	billing := billingTable.MatchString(name) || customerTable.MatchString(name)
 	r.link = first(tenants.Columns, func(c *column) bool { return billing && c.leadsTo(payers) })
 	// A team's owner_id doesn't say that the team pays for its owner.
@@ -168,7 +168,7 @@ func (c catalog) join(ctx context.Context, r *route) bool {
 			classes = []string{"Account", "Organization", "Team", "User"}
 		}
 		for _, class := range classes {
-			if words(class) == singular(words(tenants.Name)) {
+			if words(class) == singular(tenants.noun()) {
 				r.link = payers.column("owner_id")
 				r.owners = class
 			}
@@ -190,11 +190,11 @@ func (r route) doubt() (doubt int) {
 	if r.link != nil {
 		doubt++
 		// A tenant that has many customers is likely to bill them itself.
-		if r.link.table == r.customer.table && !r.link.Unique && !billingTable.MatchString(words(r.link.table.Name)) {
+		if r.link.table == r.customer.table && !r.link.Unique && !billingTable.MatchString(r.link.table.noun()) {
 			doubt += 15
 		}
 	}
-	if personName.MatchString(words(r.key().table.Name)) {
+	if personName.MatchString(r.key().table.noun()) {
 		doubt += 5
 	}
 	return doubt

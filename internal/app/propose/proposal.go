@@ -52,6 +52,8 @@ type Proposal struct {
 // OwnView is the view of customers that weir init creates.
 const OwnView = "public.weir_customers"
 
+const forLevels = "To bill how many seats or files there are, record each new number: see docs/guide/3-recording.md"
+
 // Note adds something that a person should check.
 func (p *Proposal) Note(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
@@ -178,6 +180,9 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog, existing []string)
 		if col := p.table.column(m.Value); col != nil {
 			p.Meters[i].Value = col.SQL
 		}
+		if aggregate := p.AggregateOf(m); aggregate != "sum" && m.Value == "1" {
+			return action.Inputf("the %s of rows with the value 1 is always 1. %s", aggregate, forLevels)
+		}
 	}
 	if len(p.Meters) > 0 {
 		return nil
@@ -219,12 +224,16 @@ func (p *Proposal) findTime(c catalog) error {
 	at := p.table.column(p.At)
 	if p.At == "" {
 		if at = p.table.time(); at == nil {
-			return fmt.Errorf("%s has no timestamp: give the SQL of a row's time with --at", p.Table)
+			return fmt.Errorf("no column of %s says when a row was used: give its SQL with --at. %s", p.Table, forLevels)
 		}
 		p.At = at.Name
 	}
 	if at != nil && at.Nullable && endName.MatchString(words(at.Name)) {
-		p.Final = cmp.Or(p.Final, at.SQL+" IS NOT NULL")
+		final := at.SQL + " IS NOT NULL"
+		if outcomeName.MatchString(strings.ToLower(p.Where)) { // a job that has failed may be tried again
+			final += " AND (" + p.Where + ")"
+		}
+		p.Final = cmp.Or(p.Final, final)
 	}
 	zoneless := at != nil && at.Kind == "timestamp"
 	for _, f := range frameworks {

@@ -30,6 +30,7 @@ var (
 	endName      = regexp.MustCompile(`^(ended|finished|completed)(_at|_on)?$|^end_time$`)
 	eventTime    = regexp.MustCompile(`^(occurred|happened|used|recorded|requested|event)_|^(timestamp|time|ts|at)$`)
 	creationTime = regexp.MustCompile(`creat|insert|start|sent`)
+	otherTime    = regexp.MustCompile(`delet|purg|archiv|revok|cancel|expir|updat|modif`)
 	anyName      = regexp.MustCompile(``)
 	totalsName   = regexp.MustCompile(`hourly|daily|monthly|summar|counter|rollup|aggregat|cumulat|stats$`)
 	periodName   = regexp.MustCompile(`^(date|day|month|(billing_)?period(_start)?)$`)
@@ -40,7 +41,7 @@ var (
 
 // usageScore says how much a table looks like one with a row for each use. Below 1, it doesn't.
 func (t *table) usageScore(r route) (score float64) {
-	name := words(t.Name)
+	name := t.noun()
 	if t.time() == nil || groupName.MatchString(name) || personName.MatchString(name) {
 		return 0
 	}
@@ -71,7 +72,8 @@ func (t *table) keepsTotals() bool {
 
 // time returns the column that says when a row's usage happened, or nil.
 func (t *table) time() *column {
-	return t.find("timestamp", endName, eventTime, creationTime, anyName)
+	other := first(t.matching("timestamp", anyName), func(c *column) bool { return !otherTime.MatchString(words(c.Name)) })
+	return cmp.Or(t.find("timestamp", endName, eventTime, creationTime), other)
 }
 
 func (t *table) numbers(name *regexp.Regexp) []*column {
@@ -80,22 +82,25 @@ func (t *table) numbers(name *regexp.Regexp) []*column {
 	})
 }
 
-// quantities returns the columns that are likely to be billed. A total is left out beside its parts.
+// quantities returns the columns that are likely to be billed: either a total, or its several parts.
 func (t *table) quantities() []*column {
 	found := t.numbers(quantityName)
 	if len(found) == 0 {
 		found = t.numbers(maybeQuantity)
 	}
-	return slices.DeleteFunc(slices.Clone(found), func(c *column) bool {
+	repeated := map[*column]bool{}
+	for _, c := range found {
 		unit := strings.TrimSuffix(strings.TrimPrefix(words(c.Name), "total_"), "_total")
-		parts := 0
-		for _, other := range found {
-			if other != c && strings.Contains(words(other.Name), unit) {
-				parts++
-			}
+		parts := slices.DeleteFunc(slices.Clone(found), func(other *column) bool {
+			return other == c || !strings.Contains(words(other.Name), unit)
+		})
+		if len(parts) > 1 {
+			repeated[c] = true
+		} else if len(parts) == 1 && unit != words(c.Name) {
+			repeated[parts[0]] = true
 		}
-		return parts > 1
-	})
+	}
+	return slices.DeleteFunc(found, func(c *column) bool { return repeated[c] })
 }
 
 // Meter is a meter's name, and the SQL of its value.
@@ -109,7 +114,7 @@ const maxKinds = 20
 // meters guesses a table's meters, and prefers those that the provider has. It also returns the column that says which
 // of them a row has, or nil.
 func (c catalog) meters(ctx context.Context, t *table, existing []string) (found []Meter, kind *column) {
-	rows := Meter{Name: words(t.Name), Value: "1"}
+	rows := Meter{Name: t.noun(), Value: "1"}
 	if _, model, ok := strings.Cut(rows.Name, "_"); ok && c.table("django_migrations") != nil {
 		rows.Name = model
 	}

@@ -55,7 +55,7 @@ func refuseLive(ctx context.Context, db machine.DB, c *config.Config) error {
 		return fmt.Errorf("lane %s has sent usage and has no test mode, so nothing was changed: "+
 			"if this is a test database, drop it and create it again", other[0])
 	}
-	if pgerr.Missing(err) { // there is no schema yet
+	if pgerr.Is(err, "42P01") { // there is no schema yet
 		return nil
 	}
 	return err
