@@ -229,6 +229,7 @@ func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Sele
 	for i, l := range report.Lines {
 		report.Lines[i] = l.facts.fresh()
 		report.Lines[i].Start = l.Start
+		report.Lines[i].exactStart = l.exactStart
 	}
 	report.Unreadable = 0
 	return c.judgeLines(ctx, report, items, b)

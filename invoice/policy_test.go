@@ -95,6 +95,14 @@ func TestStandingPolicy(t *testing.T) {
 			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },
 			want:   "carried 107, off 0, policy 0, person 0",
 		},
+		"as much in the new price's first minute as misses its end": {
+			change: upgrade,
+			then: func(r *rig, _ object) {
+				r.send("5", at+20*time.Second, 3*hour)
+				r.send("5", day-hour, day+10*time.Minute)
+			},
+			want: "carried 12, off 0, policy 0, person 0",
+		},
 		"anchor reset":       {change: reset, want: "carried 7, off 0, policy 0, person 0"},
 		"a count":            {meter: "calls", change: reset, want: "carried 1, off 0, policy 0, person 0"},
 		"a level":            {meter: "seats", change: reset, want: "carried 0, off -93, policy 0, person 0"},

@@ -12,22 +12,24 @@ import (
 // earlier usage is on another line or on none.
 
 // pricedFromSQL returns when the prices of some lines began, if that is within their periods. A line keeps the start
-// that it had when something was decided about it.
+// that it had when something was decided about it. It also returns the exact start, or the end of the first minute.
 const pricedFromSQL = `
-SELECT l.n, price.begins
+SELECT l.n, price.begins,
+       (SELECT coalesce(max(p.begins), price.begins + interval '1 minute') FROM weir.periods p
+         WHERE (p.exporter, p.subscription) = ($1, l.subscription)
+           AND date_trunc('minute', p.begins, 'UTC') = price.begins)
   FROM unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::timestamptz[])
        WITH ORDINALITY l (customer, invoice, part, subscription, price, begins, ends, n),
-       LATERAL (SELECT coalesce(
+       LATERAL (SELECT greatest(l.begins, coalesce(
            (SELECT s.period_start FROM weir.invoice_lines s
              WHERE (s.exporter, s.mode, s.customer, s.invoice, s.part) = ($1, $2, l.customer, l.invoice, l.part)
                AND (s.carries > 0 OR s.written_off <> 0 OR s.period_start > l.begins)),
            (SELECT date_trunc('minute', max(p.begins), 'UTC') FROM weir.periods p
              WHERE (p.exporter, p.subscription, p.price) = ($1, l.subscription, l.price) AND p.begins < l.ends
-               AND (p.repriced OR p.begins = p.added) AND ($10::bool[])[l.n])) AS begins
-        OFFSET 0) price
- WHERE price.begins > l.begins`
+               AND (p.repriced OR p.begins = p.added) AND ($10::bool[])[l.n]))) AS begins
+        OFFSET 0) price`
 
-// startAtPrices moves the start of each line to that of its price.
+// startAtPrices moves the start of each line to that of its price, and notes the second of that start.
 func (c *Config) startAtPrices(ctx context.Context, lines []Result) error {
 	may, err := fetch.Value[bool](ctx, c.DB, "read privileges",
 		`SELECT has_table_privilege('weir.periods', 'SELECT') AND has_table_privilege('weir.invoice_lines', 'SELECT')`)
@@ -49,11 +51,15 @@ func (c *Config) startAtPrices(ctx context.Context, lines []Result) error {
 		wanted = append(wanted, c.hasPolicy(l.Meter) && l.Why == "" && !l.Sharp)
 	}
 	var n int
-	var begins time.Time
+	var begins, exact time.Time
 	rows := fetch.Rows(ctx, c.DB, "read when prices began", pricedFromSQL,
 		c.Lane, c.Records.Mode(), customers, invoices, parts, subscriptions, prices, starts, ends, wanted)
-	return rows.Each([]any{&n, &begins}, func() error {
-		lines[n-1].Start = begins.UTC()
+	return rows.Each([]any{&n, &begins, &exact}, func() error {
+		l := &lines[n-1]
+		if begins.After(l.Start) {
+			l.Start = begins.UTC()
+		}
+		l.exactStart = exact
 		return nil
 	})
 }

@@ -89,7 +89,8 @@ type Result struct {
 	carryCount int             // the number of the latest carry among them
 	carryOpen  bool            // one of them isn't accepted
 
-	correctedEarlier bool // it may lack a negative item that is dated before its last hour
+	exactStart       time.Time // no later item can be on the line before it; zero if that is unknown
+	correctedEarlier bool      // it may lack a negative item that is dated before its last hour
 
 	carriedShares shares // the same items, negative
 }

@@ -95,7 +95,7 @@ func (t *tally) add(it *ledger.Entry) {
 		if k.cut.code = AtEnd; k.usage.sure {
 			return
 		}
-	case !t.Sharp && it.At.Before(t.Start.Add(time.Minute)):
+	case !t.Sharp && it.At.Before(t.Start.Add(time.Minute)) && (t.exactStart.IsZero() || !it.At.After(t.exactStart)):
 		k.cut.code = AtStart
 	}
 	if cancel != nil {
