@@ -421,7 +421,7 @@ groups:
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} windows of usage are held'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusageheld
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says why, and docs/usage.md says what to do.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says why, and what to do.'
 
   - name: weir-retention
     rules:

@@ -62,7 +62,7 @@ func (w *Warning) describe(at string, number int64) {
 		w.Fix = "check the producer's clock and unit of time, then correct the usage: see Corrections in docs/usage.md"
 	case "max_series":
 		w.Problem = fmt.Sprintf("%s in %d series of one window, more than max_series, since %s: those windows aren't billed", whose, number, at)
-		w.Fix = "weir usage series --tenant shows them; see max_series in docs/usage.md"
+		w.Fix = "weir usage series --tenant shows them; use fewer dimensions, or raise max_series if the provider takes more"
 	case "negative_level":
 		w.Problem = fmt.Sprintf("%s with a negative level, counted at %s: it lowers the bill for as long as it holds", whose, at)
 		w.Fix = "record each key's new level, not the difference: see Corrections in docs/levels.md; this warning ends after 7 days"

@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,14 +19,12 @@ func TestCatchUp(t *testing.T) {
 	}
 }
 
-func TestEveryDocumentedHoldHasWords(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/usage.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	table := regexp.MustCompile("(?s)\\| `unknown_meter` .*?\n\n").Find(page)
-	for _, row := range strings.Split(strings.TrimSpace(string(table)), "\n") {
-		if code := strings.Split(row, "`")[1]; HeldFor(code+": details").Code != code {
+func TestEveryHoldHasWords(t *testing.T) {
+	const codes = `unknown_meter invalid no_meter no_customer max_series late_edge mixed_dimensions too_many_digits
+		tenant_key_invalid item_locked item_refused window_locked item_exists tenant_shared tenant_moved
+		tenant_unchecked same_name name_unchecked`
+	for code := range strings.FieldsSeq(codes) {
+		if HeldFor(code+": details").Code != code {
 			t.Errorf("heldReasons lacks %s", code)
 		}
 	}

@@ -4,19 +4,19 @@ import "strings"
 
 // heldReasons are the reasons for which usage is held.
 var heldReasons = []Reason{
-	{Code: "unknown_meter", Words: "No meter of that name", Mend: "Correct the producer, or add the meter to `usage.meters`. The rows are kept."},
+	{Code: "unknown_meter", Words: "No meter of that name", Mend: "Correct the producer, or add the meter to `usage.meters` and restart the relays. The rows are kept."},
 	{Code: "invalid", Words: "A value is missing or out of range", Mend: "Insert the rows of the attached table again as they should be. Then run `weir usage write-off --held invalid`."},
 	{Code: "no_meter", Words: "The meter's settings were deleted", Mend: "Restart a relay that has the meter."},
 	{Code: "no_customer", Words: "The tenant has no customer", Mend: "Insert the tenant into `weir.customers`, with the meter's lane as `exporter`."},
-	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Stripe takes 100 for a customer and meter: use fewer dimensions, and run `weir usage write-off`. For other providers, raise `max_series`."},
+	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Stripe takes 100 for a customer and meter: use fewer dimensions, bill the held usage by hand, and run `weir usage write-off`. For other providers, raise `max_series`."},
 	{Code: "late_edge", Words: "A billing period ends within counted usage", Mend: "Correct the tenant's rows in `weir.edges`, or bill the usage by hand and run `weir usage write-off`."},
 	{Code: "mixed_dimensions", Words: "One period was counted with two lists of dimensions", Mend: "Insert the deleted row of `weir.edges` again, or bill the rest of the period by hand and run `weir usage write-off`."},
-	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Use a larger unit."},
+	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Correct it, or use a larger unit."},
 	{Code: "tenant_key_invalid", Words: "The tenant has characters that can't be seen", Mend: "Correct the producer, and record the usage again."},
 	{Code: "item_locked", Words: "An open transaction has written the window's item", Mend: "End it: `weir usage status` names it."},
 	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger: `weir usage status` names it."},
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
-	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "Compare both by hand."},
+	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare both by hand."},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
 	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
 	{Code: "tenant_unchecked", Words: "The tenant is new, and the databases aren't compared yet", Mend: mendUnchecked},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -93,6 +94,13 @@ func printProgress(w kit.Text, p count.Progress) {
 		t.Row(wait.Source, wait.Meter, state, wait.Windows, wait.Since)
 	}
 	t.PrintOr("All windows are emitted.")
+	said := map[string]bool{"": true}
+	for _, wait := range p.Waiting {
+		if reason := admin.HeldFor(wait.Held); !said[reason.Code] {
+			said[reason.Code] = true
+			w.Say("%s: %s.\n  → %s", reason.Code, reason.Words, reason.Mend)
+		}
+	}
 }
 
 func auditCommand() *kit.Command {
