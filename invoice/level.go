@@ -20,11 +20,20 @@ const overlapping = "8"
 
 // levelsSQL returns the level that each tenant's windows give a line: the sum of the series' latest levels, as of the line's
 // latest usage, or as of its start if it has none and the meter repeats its level. A row without the flag has a level
-// from before a new price, which counts only beside another tenant's.
-const levelsSQL = linesSQL + `
+// from before a new price, which counts only beside another tenant's. A tenant who has joined or left the customer
+// within a line is left out. The other rows then name no meter, and add up to the least that is owed.
+const levelsSQL = linesSQL + `, changed AS MATERIALIZED (
+    SELECT n, meter, tenant_key
+      FROM lines l
+     WHERE EXISTS (SELECT FROM weir.payers y
+                    WHERE (y.tenant_key, y.exporter) = (l.tenant_key, $1) AND y.since > l.begins AND y.since < l.ends)
+       AND (((weir.payer(tenant_key, $1, meter, begins + interval '1 minute')).customer = customer) IS TRUE)
+        <> (((weir.payer(tenant_key, $1, meter, ends - interval '1 second')).customer = customer) IS TRUE)
+)
 SELECT l.tenant_key,
        a.address || jsonb_build_object('customer', coalesce(own.customer, next.customer, a.configured ->> 'customer')),
-       a.mapping_version, moment.at, l.n, l.meter, (v.newest).last_at,
+       a.mapping_version, moment.at, l.n,
+       CASE WHEN (l.n, l.meter) IN (SELECT n, meter FROM changed) THEN '' ELSE l.meter END, (v.newest).last_at,
        own.last_at IS NOT NULL OR l.kind IS DISTINCT FROM 'price', v.level
   FROM (SELECT * FROM bounds WHERE opens) l
   JOIN (SELECT * FROM bounds WHERE NOT opens) closes USING (n, tenant_key, meter)
@@ -81,6 +90,10 @@ SELECT l.tenant_key,
        OFFSET 0) billed
  CROSS JOIN LATERAL weir.address(billed.w) a
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
+   AND (l.n, l.meter, l.tenant_key) NOT IN (TABLE changed)
+   AND (own.last_at IS NOT NULL OR NOT EXISTS ( -- A tenant who has left repeats nothing.
+        SELECT FROM weir.payer(l.tenant_key, $1, l.meter, l.at + interval '1 minute') y
+         WHERE y.standing IN ('free', 'unknown')))
    AND NOT l.moved -- its new database has all levels
    AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
             WHEN l.kind = 'price' THEN EXISTS (
@@ -113,6 +126,9 @@ func (c *comparison) addLevels(ctx context.Context) error {
 			}
 		}
 		owed := slices.ContainsFunc(all, func(f finding) bool { return f.flag })
+		if all[0].meter == "" {
+			level = decimal.Max(level, t.usage(nil))
+		}
 		if owed && !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
 			t.addLacking(cause, level)
 		}

@@ -13,14 +13,20 @@ WITH RECURSIVE noted AS (
       FROM tenants t
      WHERE t.tenant_key IS NOT NULL
 ), silent AS MATERIALIZED (
-    SELECT DISTINCT ON (t.tenant_key, p.begins) t.tenant_key, p.since, greatest(p.since, m.valid_from) AS from_at
+    SELECT DISTINCT ON (t.tenant_key, p.begins) t.tenant_key, greatest(p.since, paid.begins) AS since,
+           greatest(p.since, paid.begins, m.valid_from) AS from_at
       FROM tenants t,
            LATERAL (SELECT now() UNION ALL
                     SELECT a.at FROM weir.audits a WHERE a.kind = 'repeat/' || :meter UNION ALL -- its period may have been learnt since
                     SELECT e.at FROM weir.edges e, weir.audits a
                      WHERE a.kind = 'repeat/' || :meter AND e.tenant_key = t.tenant_key AND e.at > a.at AND e.at < now() AND (:meter = ANY (e.meters)) IS NOT FALSE) moments (at),
            weir.period(t.tenant_key, :meter, moments.at) p,
-           (SELECT * FROM weir.meters WHERE meter = :meter AND valid_from <= now() ORDER BY valid_from DESC LIMIT 1) m
+           (SELECT * FROM weir.meters WHERE meter = :meter AND valid_from <= now() ORDER BY valid_from DESC LIMIT 1) m,
+           LATERAL (SELECT coalesce(min(y.since), p.begins) AS begins -- or when the tenant got another customer
+                      FROM weir.payers y
+                     WHERE (y.tenant_key, y.exporter) = (t.tenant_key, m.exporter)
+                       AND y.since > p.begins AND y.since < p.ends
+                       AND y.customer <> (weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer) paid
      WHERE m.aggregate = 'last' AND m.valid_from < p.until
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.edges e
@@ -30,7 +36,7 @@ WITH RECURSIVE noted AS (
                                 WHERE s.customer = e.learnt ->> :meter AND s.begins <= e.at AND s.ends > e.at))
                        OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.windows w
-                        WHERE w.tenant_key = t.tenant_key AND w.meter = :meter AND w.aggregate = 'last' AND w.from_at >= p.begins AND w.from_at < p.ends
+                        WHERE w.tenant_key = t.tenant_key AND w.meter = :meter AND w.aggregate = 'last' AND w.from_at >= paid.begins AND w.from_at < p.ends
                        OFFSET 0)
      ORDER BY t.tenant_key, p.begins, p.since DESC
 )

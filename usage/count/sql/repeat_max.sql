@@ -14,7 +14,7 @@ WITH RECURSIVE tenants (tenant_key) AS (
       FROM tenants t
      WHERE t.tenant_key IS NOT NULL
 ), periods AS MATERIALIZED (
-    SELECT DISTINCT t.tenant_key, p.begins, p.ends, m.dimensions AS names
+    SELECT DISTINCT t.tenant_key, paid.begins, p.ends, m.dimensions AS names
       FROM tenants t, coalesce((SELECT at FROM weir.audits WHERE kind = 'repeat/' || :meter), now()) previous,
            LATERAL (SELECT now() UNION SELECT previous UNION
                     SELECT e.at FROM weir.edges e
@@ -23,7 +23,12 @@ WITH RECURSIVE tenants (tenant_key) AS (
            LATERAL (SELECT * FROM weir.meters
                      WHERE meter = :meter AND valid_from <= p.begins
                      ORDER BY valid_from DESC
-                     LIMIT 1) m
+                     LIMIT 1) m,
+           LATERAL (SELECT coalesce(min(y.since), p.begins) AS begins -- or when the tenant got another customer
+                      FROM weir.payers y
+                     WHERE (y.tenant_key, y.exporter) = (t.tenant_key, m.exporter)
+                       AND y.since > p.begins AND y.since < p.ends
+                       AND y.customer <> (weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer) paid
      WHERE m.aggregate = 'max'
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.edges e
