@@ -95,8 +95,8 @@
 // # The standing policy
 //
 // A meter with a limit for write-offs has a standing policy. It governs a line if all causes arise without a fault: see
-// unreachable. With carry_forward it carries what a person could carry, but usage without a line only once the meter's
-// next line is finalized, and nothing from an unbillable invoice or into one that may not be collected. It writes the
+// unreachable. With carry_forward it carries what a person could carry, but usage without a line only once its period
+// is invoiced, and nothing from an unbillable invoice or into one that may not be collected. It writes the
 // rest off if the line's total stays within the limit. Otherwise it writes nothing off.
 //
 //   - Of a "max" or "unique" that a price change has dropped, only what exceeds the new price's line is written off.

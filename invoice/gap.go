@@ -86,8 +86,19 @@ func (g *gap) judge() bool {
 	return !all.IsZero()
 }
 
-// proves reports whether the meter has a finalized line after a gap, so that no coming invoice will bill the gap.
-func (a account) proves(g *gap) bool {
+// proves reports whether no coming invoice will bill a gap: the meter has a finalized line after it, or the gap's own
+// period is over and invoiced without one, as after a change to a yearly price in classic mode.
+func (a account) proves(g *gap, now time.Time) bool {
+	later := func(it SubscriptionItem) bool {
+		begins := it.Period.Start
+		return it.MeterID == g.MeterID && !begins.Before(g.End) && now.Sub(begins) >= draftLag
+	}
+	for _, s := range a.subscriptions {
+		drops := s.dated() && !s.KeepsRemoved && s.lasts(g.End) && s.Ended.IsZero()
+		if drops && len(a.drafts) == 0 && slices.ContainsFunc(s.Items, later) {
+			return true
+		}
+	}
 	return slices.ContainsFunc(a.lines, func(r *Result) bool {
 		return r.Meter == g.Meter && !r.Interim && !r.covers().End.Before(g.End)
 	})

@@ -11,8 +11,10 @@ import (
 	contracts "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // withPolicy returns a keeper that carries the rig's meter forward, and writes off up to 150.
@@ -102,6 +104,15 @@ func TestStandingPolicy(t *testing.T) {
 				r.send("5", day-hour, day+10*time.Minute)
 			},
 			want: "carried 12, off 0, policy 0, person 0",
+		},
+		"classic, to a yearly price": {
+			form: classicMode,
+			change: func(r *rig, sub object) {
+				yearly := r.post(0, "/v1/prices", "currency=usd&product_data[name]=p&recurring[interval]=year&"+
+					"recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens&"+plain)
+				r.post(at, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+yearly.ID)
+			},
+			want: "carried 107, off 0, policy 0, person 0",
 		},
 		"anchor reset":       {change: reset, want: "carried 7, off 0, policy 0, person 0"},
 		"a count":            {meter: "calls", change: reset, want: "carried 1, off 0, policy 0, person 0"},
@@ -310,4 +321,25 @@ func TestStandingPolicyAtMetronome(t *testing.T) {
 	r.round(k)
 	r.unsettled()
 	r.carried("5")
+}
+
+// The sweep finds usage for which a paid subscription has no price, also in a lane that has never sent anything.
+func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("calls", "unit_amount=0", "")
+	r.subscribe("calls", plain, "trial_period_days=9")
+	r.cancelNow(r.subscribe("calls", plain, ""), 0, "")
+	r.subscribe("calls", plain, "")
+	r.db.Exec(t, `
+		INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('tokens', 'sum', 'test', '0');
+		INSERT INTO weir.customers (tenant_key, customer, mirrored) SELECT n, 'cus_' || n, true FROM generate_series(1, 4) n;
+		UPDATE weir.payers SET subscribed = '{"tokens": "{}"}';
+		INSERT INTO weir.usage (tenant_key, meter, value, at)
+		SELECT tenant_key, 'tokens', 90000, now() - interval '1 day' FROM weir.customers`)
+	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+	r.round(r.keeper("sk_test_weir", 0))
+	got := ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unpriced(t.Context()))
+	if len(got) != 1 || got[0].Customer != r.customer || got[0].Amount.String() != "90000" {
+		t.Errorf("got %+v", got)
+	}
 }

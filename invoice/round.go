@@ -199,9 +199,15 @@ const listingsLeft = 90
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 	search := surveyor{Config: &r.config, progress: &r.progress, now: r.now}
+	var said payers
+	if sweep {
+		if said, err = r.config.payers(ctx); err != nil {
+			return err
+		}
+	}
 	if sweep && r.Unlisted > 0 {
 		r.Unlisted--
-	} else if sweep && !r.ActiveAt.IsZero() {
+	} else if sweep && (!r.ActiveAt.IsZero() || len(said) > 0) {
 		share := &Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
 		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
 		r.budget.Used += share.Used
@@ -209,7 +215,7 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 		if r.Unswept = ""; unread == nil {
 			search.subscriptions = subscriptions
 			r.Watched, err = search.sweep(ctx)
-			return err
+			return cmp.Or(err, r.config.noteUnpriced(ctx, said, subscriptions, r.now))
 		}
 		r.Unswept = "usage without a line isn't looked for: " + words(unread)
 	}

@@ -41,7 +41,7 @@ type facts struct {
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
 	Itemized  bool            `json:",omitempty"` // a Bare line may have billed its usage
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
-	Proven    bool            `json:",omitempty"` // it is usage without a line, and the meter's next line is finalized
+	Proven    bool            `json:",omitempty"` // it is usage without a line, which no coming invoice will bill
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
 	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
 }

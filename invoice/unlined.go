@@ -200,7 +200,7 @@ func (s *survey) add(u *unlinedUsage) {
 }
 
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.
-func (c *Config) keep(ctx context.Context, s *survey) error {
+func (c surveyor) keep(ctx context.Context, s *survey) error {
 	var found []Result
 	for key, g := range s.gaps {
 		if !g.judge() {
@@ -208,7 +208,7 @@ func (c *Config) keep(ctx context.Context, s *survey) error {
 			continue
 		}
 		g.resumes, g.restarted = s.accounts[g.Customer].restarted(g)
-		g.facts.Proven = s.accounts[g.Customer].proves(g)
+		g.facts.Proven = s.accounts[g.Customer].proves(g, c.now)
 		stored := s.accounts[g.Customer].gaps
 		if i := slices.IndexFunc(stored, func(r *Result) bool { return r.Item == g.Item }); i >= 0 {
 			g.forgotten = !stored[i].Start.After(s.forgotten) || s.precedes(stored[i]) && !g.End.After(stored[i].End)

@@ -67,6 +67,8 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		}
 		if it.Price != nil && it.Price.Recurring != nil {
 			item.MeterID = it.Price.Recurring.Meter
+			tiered := it.Price.BillingScheme == sdk.PriceBillingSchemeTiered
+			out.Paid = out.Paid || tiered || it.Price.UnitAmountDecimal > 0
 		}
 		if p := s.PauseCollection; p != nil && item.MeterID != "" {
 			out.Uncollected = out.Uncollected || p.ResumesAt == 0 || p.ResumesAt >= it.CurrentPeriodEnd

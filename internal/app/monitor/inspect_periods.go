@@ -40,6 +40,9 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 		if err := in.addAll(payers.Forgotten(ctx, in.DB, s)); err != nil {
 			return err
 		}
+		if err := in.addAll(payers.Unpriced(ctx, in.DB, s.Lane)); err != nil {
+			return err
+		}
 		for _, why := range s.Behind {
 			in.Add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
 		}

@@ -16,6 +16,8 @@
 //     has turned off paying, or a meter, in the middle of a subscription.
 //   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
 //     a day ahead of a subscription's start, or behind its end.
+//   - Without paying, usage is free while no subscription has its meter. The daily search for usage without a line
+//     reports it if the customer pays for a subscription at Stripe. The report ends with that subscription.
 //   - A window across a subscription's start that can't be divided is billed whole, and the comparison reports that.
 //   - If weir can't read a lane's subscriptions, a row with a customer pays for as long as it holds.
 //   - A view without the column exporter holds for each lane that has meters.

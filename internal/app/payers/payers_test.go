@@ -7,7 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -337,4 +339,52 @@ func TestPendingUsageIsNotForgotten(t *testing.T) {
 	w.bills("")
 	w.learn()
 	w.bills("cus tokens 5")
+}
+
+// The new customer's subscription begins before the application names it. The old one pays for no second period.
+func TestRepeatedLevelFollowsItsTenant(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.subscribe("old", -5*day, 25*day)
+	w.say(-5*day, `INSERT INTO accounts VALUES ('t', 'old')`)
+	w.use("t", "seats", -4*day, 50)
+	w.learn()
+	w.bills("old seats 50")
+	w.subscribe("new", -day, 29*day)
+	w.say(-day+time.Minute, `UPDATE accounts SET customer = 'new'`)
+	w.learn()
+	for range 2 {
+		w.must(count.RepeatLevels(t.Context(), w.pool, "seats"))
+		w.bills("new seats 50, old seats 50")
+	}
+}
+
+// Each fix of a missing price ends its problem at once.
+func TestPaidSubscriptionWithoutThePrice(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-5*day, `INSERT INTO accounts VALUES ('a', 'a'), ('b', 'b'), ('c', 'c'), ('unpaid', 'unpaid')`)
+	for _, tenant := range []string{"a", "b", "c", "unpaid"} {
+		w.use(tenant, "tokens", -4*day, 7)
+		w.use(tenant, "tokens", -day, 90)
+	}
+	w.learn()
+	w.bills("")
+	since := w.zero.Add(-2 * day)
+	paid := map[string]time.Time{"a": since, "b": since, "c": since}
+	w.must(ledger.Part{DB: w.pool, Lane: "stripe"}.NoteUnpriced(t.Context(), paid))
+	first := func(fails bool) {
+		t.Helper()
+		got, err := payers.Unpriced(t.Context(), w.pool, "stripe")
+		if err != nil || len(got) == 0 || got[0].Amount != "90" || got[0].Fails() != fails {
+			t.Errorf("got %+v, %v", got, err)
+		}
+	}
+	first(false) // nobody has a price yet
+	w.subscribe("c", -time.Hour, 29*day)
+	w.reports("payers.no_price:a payers.no_price:b")
+	first(true)
+	w.say(-time.Hour, `UPDATE accounts SET meters = '{seats}' WHERE tenant_key = 'a';
+		UPDATE accounts SET paying = false WHERE tenant_key = 'b'`)
+	w.reports("")
 }

@@ -142,8 +142,10 @@ func (w *world) reports(want string) {
 	w.must(err)
 	meters, err := payers.UnknownMeters(w.t.Context(), w.pool, []string{})
 	w.must(err)
+	unpriced, err := payers.Unpriced(w.t.Context(), w.pool, "stripe")
+	w.must(err)
 	var got []string
-	for _, p := range slices.Concat(forgotten, view, meters) {
+	for _, p := range slices.Concat(forgotten, view, meters, unpriced) {
 		got = append(got, p.Code+":"+cmp.Or(p.Tenant, p.Customer))
 	}
 	if strings.Join(got, " ") != want {

@@ -151,6 +151,7 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 		p.TenantSQL = r.tenantSQL()
 		if len(r.path) > 0 {
 			p.viewSQL = r.viewSQL()
+			p.Note("If a paid plan includes this usage, say so in %s: see docs/guide/4-customers.md.", OwnView)
 		}
 		delete(customers, r.customer)
 		if other := c.route(ctx, from, customers); other.customer != nil {
