@@ -103,6 +103,8 @@
 //   - The write-off of a level is negative if the invoice has an earlier, higher one. So is that of a
 //     time-weighted level that was billed ahead, and fell in the line's last hour. Any other correction that can't be
 //     carried is left to a person, who owes a refund.
+//   - If a price change leaves an invoice item without a quantity, the usage that was accepted by then isn't
+//     compared. The rest is written off, since no line proves that it is missing.
 //   - Usage that weir has abandoned because its customer was deleted is still owed, until it is written off.
 //
 // Such a line fails no check until weir.invoice_lines.policy_until. That is a day after it began to differ, and moves

@@ -18,6 +18,7 @@ const (
 	inTrial      place = "trial"
 	inPause      place = "pause"
 	inDraft      place = "draft"
+	inItem       place = "item"
 	unpriced     place = "unpriced"
 	unsubscribed place = "unsubscribed"
 )
@@ -26,6 +27,7 @@ const (
 var onPurpose = map[place]string{
 	inTrial:      "it is from a trial, and free on purpose",
 	inPause:      "it is from a pause, and free on purpose",
+	inItem:       "an invoice item from the change of its price bills it, without showing a quantity",
 	unpriced:     "the customer had no price for this meter at that time",
 	unsubscribed: "the customer had no subscription at that time",
 }

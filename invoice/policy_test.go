@@ -89,9 +89,9 @@ func TestStandingPolicy(t *testing.T) {
 			readings: sandbox.Readings{WholePeriodLines: true}, change: upgrade,
 			want: "carried 7, off 0, policy 0, person 0",
 		},
-		"an invoice item may have billed it": {
+		"an invoice item without a quantity has billed what came in time": {
 			readings: sandbox.Readings{BareInvoiceItems: true}, change: upgrade,
-			want: "carried 0, off 0, policy 0, person 1",
+			want: "carried 0, off 7, policy 0, person 0",
 		},
 		"without proration": {
 			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },

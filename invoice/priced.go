@@ -84,6 +84,24 @@ func (a account) hasBareItem(s *Subscription, at time.Time) bool {
 	return slices.ContainsFunc(a.lines, func(r *Result) bool { return r.Bare && s.has(&r.Line) && r.Fixed.After(at) })
 }
 
+// placeInItem decides about usage that a Bare line may have billed, if that line is from the minute in which the meter
+// got a new price. It has the usage that was accepted by then. The rest is missing, but nothing proves that.
+func (a account) placeInItem(u *unlinedUsage) {
+	var changed time.Time
+	for _, r := range a.lines {
+		repriced := func(next *Result) bool {
+			return next.Meter == u.Meter && next.Subscription == r.Subscription && next.Start.Equal(r.End)
+		}
+		if r.Bare && r.End.After(u.At) && !r.InvoiceStart.After(u.At) && slices.ContainsFunc(a.lines, repriced) {
+			changed = ledger.Earlier(cmp.Or(changed, r.End), r.End)
+		}
+	}
+	u.itemized = changed.IsZero()
+	if u.Arrived() && u.Accepted.Before(changed) {
+		u.place = inItem
+	}
+}
+
 // pricingByInvoices assumes that a price stays throughout the period that an invoice with its line opens.
 func (a account) pricingByInvoices(s *Subscription, u *unlinedUsage, known time.Time) pricing {
 	period := s.longestPeriod()

@@ -93,11 +93,11 @@ func (p *proof) proven() (items []*ledger.Entry) {
 }
 
 // closed reports whether nothing is left to bill for a line that isn't unsettled: it is right, its difference was
-// carried or written off, or its usage is free.
+// carried or written off, or its usage is free or in an invoice item.
 func (p *proof) closed() bool {
 	if p.Invoice == "" {
 		in := func(free place) bool { return strings.HasPrefix(p.Item, p.Meter+"/"+string(free)+"/") }
-		return p.flawed() || slices.ContainsFunc([]place{inTrial, inPause}, in)
+		return p.flawed() || slices.ContainsFunc([]place{inTrial, inPause, inItem}, in)
 	}
 	return p.ReplacedBy == "" && (p.Status == Equal || p.flawed() || p.facts.Terms != nil && p.facts.Terms.Trial)
 }

@@ -146,6 +146,9 @@ func (c surveyor) survey(ctx context.Context, customers []string, since time.Tim
 				u.after = ledger.Later(u.after, a.endedBefore(it.At))
 			}
 		}
+		if u.itemized && c.hasPolicy(it.Meter) {
+			a.placeInItem(u)
+		}
 		if u.pricing == priceAbsent || u.place == billed && mayVouch && a.lacksPrice(u) {
 			u.place = unpriced
 		}
