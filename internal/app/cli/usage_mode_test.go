@@ -3,6 +3,7 @@ package cli
 import (
 	"testing"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	counted "github.com/weir-relay/weir/internal/app/feature/usage"
 )
 
@@ -33,4 +34,17 @@ func TestModePreviewShowsUncountedRows(t *testing.T) {
 	c.run("operations").wants(exitOK, "usage mode", "all meters to live")
 	c.yes("usage", "mode", "test", "idle", "--actor", "ann", "--reason", "a trial").wants(exitOK)
 	c.run("operations", "--actor", "ann").wants(exitOK, "idle to test", "a trial")
+}
+
+// weir doctor notices a live key for test meters before any relay runs with it.
+func TestDoctorBeforeGoingLive(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "calls"}}})
+	configure(t, c, "usage: {meters: {calls: {}}}\n")
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('calls', 'sum', 'test')`)
+	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir"})
+	c.run("doctor").wants(exitFindings, "weir usage mode live")
+	c.yes("usage", "mode", "live").wants(exitOK)
+	c.run("doctor").wants(exitOK)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -23,6 +24,9 @@ func (d *Doctor) destination(ctx context.Context, name string, e exporter.Export
 		d.add(check, Fail, home.MoveAdvice(name), "a relay with this configuration sends nothing: %s", why)
 		return
 	}
+	if scoped, has := e.(exporter.Scoped); has && scoped.Scope().Mode == "live" {
+		d.testMeters(ctx, name)
+	}
 	relays, err := home.Relays(ctx, d.db)
 	if d.failed(check, err) {
 		return
@@ -36,5 +40,26 @@ func (d *Doctor) destination(ctx context.Context, name string, e exporter.Export
 		if !served {
 			d.add(check, Fail, "start the relay that sends them, "+home.MoveAdvice(name), "live items wait: the lane has sent some, but neither this configuration nor a running relay can")
 		}
+	}
+}
+
+const testMeterSQL = `SELECT coalesce(min(meter), '') FROM weir.meters WHERE meter = ANY ($1) AND mode = 'test'`
+
+// testMeters looks for a meter that is still billed in test mode, although its lane's key is live.
+func (d *Doctor) testMeters(ctx context.Context, lane string) {
+	var names []string
+	for name, m := range d.Config.Usage.Meters {
+		if m.Lane == lane {
+			names = append(names, name)
+		}
+	}
+	if names == nil { // the role need not read meters then
+		return
+	}
+	check := "lane " + lane
+	meter, err := fetch.Value[string](ctx, d.db, "read the meters' modes", testMeterSQL, names)
+	if !d.failed(check, err) && meter != "" {
+		d.add(check, Fail, "run weir usage mode live, or use a test key",
+			"the key is live, but meter %s is billed in test mode, so its usage isn't sent", meter)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/payers"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/usage/count"
@@ -387,4 +388,18 @@ func TestPaidSubscriptionWithoutThePrice(t *testing.T) {
 	w.say(-time.Hour, `UPDATE accounts SET meters = '{seats}' WHERE tenant_key = 'a';
 		UPDATE accounts SET paying = false WHERE tenant_key = 'b'`)
 	w.reports("")
+}
+
+// Held usage that a person gives to a mistyped customer is sent, so that its refusal is reported.
+func TestMistypedCustomerMakesNothingFree(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.say(-5*day, `INSERT INTO accounts VALUES ('free')`)
+	w.use("t", "tokens", -day, 5)
+	w.bills("no_customer t 5")
+	w.must(pgx.BeginFunc(t.Context(), w.pool, func(tx pgx.Tx) error {
+		return unbilled.SetCustomer(t.Context(), tx, "t", "stripe", "typo")
+	}))
+	w.learn()
+	w.bills("typo tokens 5")
 }

@@ -41,8 +41,13 @@ func ReadHeld(ctx context.Context, db machine.DB, tenant string, limit int) ([]H
 	return fetch.Structs[Held](ctx, db, "read held usage", heldSQL, tenant, mostWindows, limit)
 }
 
+// setCustomerSQL says that the usage is owed if no subscription is known for it. Otherwise a mistyped customer would
+// make it free, in a lane that has free tenants.
 const setCustomerSQL = `
-INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`
+INSERT INTO weir.customers (tenant_key, exporter, customer, paying)
+VALUES ($1, $2, $3, nullif(EXISTS (SELECT FROM weir.payers WHERE exporter = $2)
+                           AND NOT EXISTS (SELECT FROM weir.periods WHERE customer = $3 AND exporter = $2), false))
+    ON CONFLICT DO NOTHING`
 
 // SetCustomer gives a tenant its first customer in a lane.
 func SetCustomer(ctx context.Context, tx pgx.Tx, tenant, lane, customer string) error {

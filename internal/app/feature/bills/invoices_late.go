@@ -168,7 +168,8 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	}
 	if !slices.ContainsFunc(result.Changes, func(d invoice.Decision) bool { return d.Refused == "" }) {
 		printDecisions(a.Result(result), result.Changes, s.done)
-		return errors.New("none of this usage can be carried forward: correct the bill by hand, and use weir invoices write-off")
+		return errors.New("none of this usage can be carried forward now: " +
+			"if the reason above lasts, correct the bill by hand, and use weir invoices write-off")
 	}
 	words := action.Selection("unsettled", "invoice lines",
 		"lane", f.Lane, "customer", f.Customer, "invoice", f.Invoice, "meter", f.Meter)
