@@ -40,6 +40,8 @@ SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
                   FROM (SELECT at, jsonb_populate_record(NULL::weir.windows, jsonb_build_object('tenant_key', l.tenant_key, 'meter', l.meter, 'from_at', at, 'revision', 0)) AS w
                           FROM (VALUES (l.begins + interval '1 minute'), (l.ends - interval '1 second')
                                  UNION
+                                SELECT l.opens WHERE l.opens > l.begins
+                                 UNION
                                 SELECT c.at FROM weir.cutovers c WHERE c.meter = l.meter AND c.tenant_key IN ('', l.tenant_key) AND c.at > l.begins AND c.at < l.ends) t (at)
                         OFFSET 0) t, weir.address(t.w) a
                  WHERE a.configured ->> 'shadow' = $1 AND a.configured ->> 'mode' = $2

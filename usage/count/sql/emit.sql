@@ -214,7 +214,13 @@ WITH due AS MATERIALIZED (
            LATERAL (SELECT CASE WHEN d.aggregate IN ('sum', 'count', 'time_weighted') THEN d.total - d.emitted - coalesce(d.written_off, 0)
                                 ELSE coalesce(d.share, d.level) END AS change) g,
            -- A new price has closed the old one's line. A maximum or keys are owed to the period, so the open line takes them.
-           LATERAL (SELECT CASE WHEN d.share > 0 AND d.closes < least(d.period_ends, now()) THEN
+           -- It also takes the correction of such an item.
+           LATERAL (SELECT CASE WHEN d.closes < least(d.period_ends, now()) AND (d.share > 0 OR d.share < 0 AND (
+                            SELECT (o.payload ->> 'timestamp')::timestamptz > d.closes AND (o.payload ->> 'value')::numeric >= -d.share
+                              FROM weir.outbox o
+                             WHERE o.identity = weir.identity(d.tenant_key, 'window', d.ref || '/' || d.revision, d.address ->> 'lane',
+                                                              d.address ->> 'account', d.address ->> 'mode', d.mapping_version)
+                             LIMIT 1)) THEN
                            (SELECT max(e.at) FROM weir.edges e
                              WHERE e.tenant_key = d.tenant_key AND e.learnt ? d.meter
                                AND e.at >= d.closes AND e.at < least(d.period_ends, now())) END AS repriced

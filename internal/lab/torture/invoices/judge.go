@@ -81,6 +81,8 @@ func (p *plan) verdict(o, before outcome) string {
 		return ""
 	case o.blurred && o.meter.name != maximum && o.meter.name != unique:
 		return p.unreported(o)
+	case o.blurred && o.shares() && before.billed.quantity+o.billed.quantity == before.owed+o.owed:
+		return "" // a late gain may be at either price
 	case o.blurred:
 		if o.billed.quantity != o.owed && !o.misleads() && (o.report == nil || o.report.Status == "equal") {
 			return wrongReport + " of a blurred line"
