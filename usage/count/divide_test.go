@@ -139,6 +139,17 @@ func TestLevelsOfFormerPayersStillAddUp(t *testing.T) {
 	d.play(t, "a", "last", "10:00 39, = 120, edge 12:00, = 120|0")
 }
 
+// Nor does a level that was counted just after the end, before that was known.
+func TestLevelAfterTheEndHidesNoTenant(t *testing.T) {
+	d := newDiary(t)
+	d.Exec(t, `INSERT INTO weir.payers (tenant_key, exporter, noted_at, since, listed, customer, subscribed)
+		SELECT tenant, 'stripe', at('0:00'), at('0:00'), true, 'a', '{}' FROM unnest('{a,b}'::text[]) tenant`)
+	d.play(t, "b", "last", "9:00 25, 12:58 20, count, edge 12:55")
+	d.Exec(t, `UPDATE weir.payers
+		SET subscribed = jsonb_build_object('last', tstzmultirange(tstzrange(NULL, at('12:55'))))`)
+	d.play(t, "a", "last", "12:46 1, edge 12:55, = 26|0")
+}
+
 // A single run leaves no gain for the next one that has waited long enough.
 func TestOnceSendsOldGains(t *testing.T) {
 	d := newDiary(t)

@@ -133,6 +133,7 @@ WITH due AS MATERIALIZED (
                       SELECT w FROM weir.windows w
                        WHERE t.tenant_key <> d.tenant_key AND (w.tenant_key, w.meter) = (t.tenant_key, d.meter) AND w.aggregate = 'last'
                          AND w.from_at > d.period_begins - interval '1 hour' AND w.from_at < d.closes AND w.last_at >= d.period_begins
+                         AND (w.first_at < d.closes) IS NOT FALSE
                        ORDER BY w.from_at DESC
                        LIMIT 1) newest
                 WHERE (SELECT address FROM weir.address(newest.w)) = d.address
