@@ -23,7 +23,11 @@
       FROM meters m, LATERAL (
            SELECT w.source, w.tenant_key, w.meter, w.aggregate, w.dimensions, w.destination, w.from_at,
                   -- It may have begun before weir knew an edge. Periods are matched by the minute.
-                  coalesce(w.billed_at, greatest(w.from_at, w.first_at - interval '1 minute')) AS at, coalesce(w.first_at, w.from_at) AS first_at, w.rows,
+                  coalesce(w.billed_at, greatest(w.from_at, w.first_at - interval '1 minute',
+                           CASE WHEN width_bucket(w.from_at, $2::timestamptz[]) < width_bucket(w.first_at, $2) THEN
+                           (SELECT max(e.at) FROM weir.edges e -- it began before this edge was known
+                             WHERE e.tenant_key = w.tenant_key AND e.at <= w.first_at AND (w.meter = ANY (e.meters)) IS NOT FALSE) END)) AS at,
+                  coalesce(w.first_at, w.from_at) AS first_at, w.rows,
                   CASE w.aggregate WHEN 'time_weighted' THEN w.to_at - interval '1 microsecond' ELSE w.last_at END AS last_at, -- of its rows
                   -- After a tenant's move, its new database bills the rest of a time-weighted window, and has a note of what this one did.
                   CASE WHEN w.carried IS NOT NULL AND w.next_at IS NULL THEN w.emitted + coalesce(w.written_off, 0) ELSE w.total END AS total,

@@ -95,7 +95,9 @@ func (p *plan) verdict(o, before outcome) string {
 	if least, most := p.mayCarry(o); o.carried < least || o.carried > most {
 		return wrongCarry
 	}
-	if o.report != nil && !p.near(o.meter, o.listed+o.report.Difference+o.carried) {
+	job, weir := o.reporters()
+	foreign := job && !weir && o.listed == 0 // a line without any item of weir's fails no check
+	if o.report != nil && !foreign && !p.near(o.meter, o.listed+o.report.Difference+o.carried) {
 		return wrongList
 	}
 	switch {

@@ -78,6 +78,7 @@ func (w *world) judgeBill(ctx context.Context, b bill, finalized []billed) error
 	}
 	var wrong, table []string
 	var owed, invoiced, waived, stranded int64
+	var ahead int64 // what earlier lines have billed ahead, and a later one may give back
 	rows := b.rows[b.meter]
 	lines := w.lines(b.account, b.customer, b.meter)
 	for _, l := range lines {
@@ -91,7 +92,8 @@ func (w *world) judgeBill(ctx context.Context, b bill, finalized []billed) error
 			waived += full
 			continue
 		}
-		credit := max(invoiced-owed, 0)
+		credit := max(invoiced-owed, ahead)
+		ahead = max(ahead+min(has-timely, l.advance(rows)), 0)
 		owed += full
 		invoiced += has
 		w.result.Lines += int(min(full, 1))
