@@ -156,6 +156,10 @@ func TestMonth(t *testing.T) {
 		listing := *monthCustomers / 200 // all subscriptions, every second day
 		m.must(reads.Spend(t.Context(), *monthDays*(24*hourly+listing), 0))
 		m.run(at)
+		m.run(at.Add(2 * time.Hour)) // the windows have waited for more late rows
+		if n := m.number(`SELECT count(*) FROM weir.windows WHERE next_at IS NOT NULL`); n > 0 {
+			t.Fatalf("%d windows are unsent", n)
+		}
 	}
 	finalized := start.AddDate(0, 1, 0).Add(time.Hour)
 	m.run(finalized.Add(-15 * time.Minute)) // it finds drafts
