@@ -72,7 +72,9 @@ func (t *table) keepsTotals() bool {
 
 // time returns the column that says when a row's usage happened, or nil.
 func (t *table) time() *column {
-	other := first(t.matching("timestamp", anyName), func(c *column) bool { return !otherTime.MatchString(words(c.Name)) })
+	other := first(t.matching("timestamp", anyName), func(c *column) bool {
+		return !otherTime.MatchString(words(c.Name))
+	})
 	return cmp.Or(t.find("timestamp", endName, eventTime, creationTime), other)
 }
 
