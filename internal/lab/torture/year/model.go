@@ -101,7 +101,14 @@ func (p *plan) sent(r row, l line) time.Time {
 // timely returns the rows that a line must have.
 func (p *plan) timely(l line, rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
-		return l.uninvoiced || !p.sent(r, l).Add(p.lag).Before(l.fixed)
+		sent := p.sent(r, l)
+		beyond := func(later row) bool {
+			return later.tenant == r.tenant && !later.at.Before(l.to) && later.at.Before(nextHour(r.at))
+		}
+		if !l.foreseen && l.meter.adds() && slices.ContainsFunc(rows, beyond) { // its window has to be divided first
+			sent = p.nextRun(sent, l.to.Add(learnsAt))
+		}
+		return l.uninvoiced || !sent.Add(p.lag).Before(l.fixed)
 	})
 }
 
