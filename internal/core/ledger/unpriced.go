@@ -36,6 +36,7 @@ SELECT c.customer, m.meter, min(c.tenant_key), trim_scale(sum(w.amount)), m.mete
        LATERAL (SELECT CASE WHEN min(aggregate) IN ('last', 'max') THEN max(free) ELSE sum(free) END AS amount
                   FROM (SELECT * FROM weir.windows w WHERE w.tenant_key = c.tenant_key AND w.free IS NOT NULL OFFSET 0) w
                  WHERE w.meter = m.meter AND w.last_at >= paid.value::timestamptz
+                   AND (w.rows > 0 OR w.aggregate = 'time_weighted') -- not only a repeated level
                 HAVING greatest(min(w.first_at), paid.value::timestamptz) < now() - interval '1 hour') w
  WHERE w.amount > 0
  GROUP BY 1, 2
