@@ -105,10 +105,10 @@ func TestLinesAreOwedTheirUsage(t *testing.T) {
 		{"no row left", "sum", "14:10 9, 14:50 4, count, delete 14:10, delete 14:50, edge 14:40, = 0|0 late_edge"},
 		{"levels of an hour", "last", "14:10 2, 14:20 5, 14:50 9, = 9, edge 14:40, = 5|9"},
 		{"levels of three hours", "last", "12:10 2, 13:20 5, 14:50 9, = 9, edge 14:40, = 5|9"},
-		{"upgrade", "max", "9:00 4, = 4, sent 9:05, 14:10 10, count, price 14:40, = 4|6, 15:00 10, = 4|6"},
-		{"upgrade learnt late", "max", "9:00 4, = 4, sent 9:05, 14:10 10, = 10, sent 14:45, price 14:40, = 4|6, " +
+		{"upgrade", "max", "9:00 4, = 4, 14:10 10, count, price 14:40, = 4|6, 15:00 10, = 4|6"},
+		{"upgrade learnt late", "max", "9:00 4, = 4, sent 9:05, 14:38 10, = 10, sent 14:45, price 14:40, = 4|6, " +
 			"sent 14:50, price 16:00, = 4|6|0"},
-		{"key in the upgrade's minute", "unique", "9:00 1 a, = 1, sent 9:05, 14:40:19 1 b, = 2, price 14:40:33, = 1|1"},
+		{"key in the upgrade's minute", "unique", "9:00 1 a, = 1, 14:40:19 1 b, = 2, sent 14:44, price 14:40:33, = 1|1"},
 		{"old peak deleted", "max", "9:00 7, count, 14:50 9, = 9, delete 9:00, edge 14:40, = 7|9"},
 		{"old keys deleted", "unique", "9:00 1 a, 9:00 1 b, 14:50 1 b, 14:50 1 c, = 3, delete 9:00, edge 14:40, = 2|2"},
 		{"repeated", "max", "9:00 12, 10:00 10, edge 14:40, repeat, repeat, = 12|10, 15:00 3, = 12|10, " +

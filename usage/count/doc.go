@@ -108,7 +108,8 @@
 // across_bound. Otherwise it is held as late_edge.
 //
 // A new price doesn't divide "max" and "unique". Once it is learnt, their gains are dated after it, since the old
-// price's line is closed. A gain that was sent between the change and then is taken back, and dated anew.
+// price's line is closed. A gain of the last minutes before the change that was sent just after it is taken back, and
+// dated anew. That relies on the database's clock being less than 10 seconds ahead of the provider's.
 //
 // # Cutovers
 //

@@ -24,7 +24,7 @@ WITH given AS MATERIALIZED (
        AND (n.source, n.tenant_key, n.meter, n.from_at, n.dimensions)
          = (w.source, w.tenant_key, w.meter, f.since, w.dimensions)
 ), items AS MATERIALIZED (
-    SELECT r, o.id, o.inserted_at,
+    SELECT r, o.id, min(o.inserted_at) OVER (PARTITION BY o.payload ->> 'timestamp') AS made, -- also for its reversal
            (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
       FROM locked w, weir.address(w.whole) a, generate_series(greatest(w.revision - 9999, 1), w.revision + 1) r,
            LATERAL (SELECT id, inserted_at, payload FROM weir.outbox
@@ -41,10 +41,10 @@ SELECT json_build_object(
                           WHERE w.periodic AND e.tenant_key = w.tenant_key AND e.learnt ? w.meter
                             AND e.at > i.at AND e.at < least(p.ends, now())
                             AND i.at > (SELECT min(until) FROM parts))),
-                        'missed', EXISTS ( -- with a margin for the provider's clock
+                        'missed', i.made < i.at + interval '20 minutes' AND EXISTS ( -- else only the invoice can tell
                          SELECT FROM weir.period(w.tenant_key, w.meter, i.at) p, weir.edges e
                           WHERE w.periodic AND e.tenant_key = w.tenant_key AND e.learnt ? w.meter
-                            AND e.at > i.at AND e.at < i.inserted_at - interval '10 seconds' AND now() < p.ends
+                            AND e.at > i.at AND e.at < i.made - interval '10 seconds' AND now() < p.ends
                             AND i.at > now() - interval '34 days')) ORDER BY r)
                    FROM items i),
        'fixed', w.written_off IS NOT NULL OR w.lowered OR w.corrected <> 0 OR w.carried = w.rows
