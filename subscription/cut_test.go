@@ -37,7 +37,7 @@ func TestEachCommittedRowOnce(t *testing.T) {
 	if s := w.status(); s.Items != 5 || s.Skipped != 1 || s.Held+s.Waiting != 0 || !strings.Contains(s.Problem, "(4 changed)") {
 		t.Errorf("got %+v", s)
 	}
-	w.exec(w.documented("Ending a subscription")[0])
+	w.exec(w.documented("Ending a table subscription")[0])
 	if _, err := Cut(t.Context(), w.relay, "orders"); !errors.Is(err, errUnknown) {
 		t.Errorf("got %v", err)
 	}

@@ -53,7 +53,7 @@ func TestFinalRows(t *testing.T) {
 	if got := w.status().Problem; got != "" {
 		t.Error(got)
 	}
-	w.exec(w.documented("Ending a subscription")[0])
+	w.exec(w.documented("Ending a table subscription")[0])
 	if n := w.text(`SELECT count(*) FROM pg_trigger WHERE tgrelid = 'orders'::regclass`); n != "0" {
 		t.Errorf("%s triggers are left", n)
 	}

@@ -9,9 +9,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -23,6 +25,11 @@ type use struct {
 	then  string // what the command says that its preview prints
 }
 
+func applicationTables(s *scene) map[string]string {
+	s.db.Exec(s.t, textOf(repository+"/examples/saas/schema.sql"))
+	return nil
+}
+
 // uses are those of every command that a document shows.
 var uses = map[string]use{
 	"weir abandon ID":                         {given: an(machine.Rejected), says: "never billed", then: "1 item moved"},
@@ -31,6 +38,9 @@ var uses = map[string]use{
 	"weir config check":                       {says: "The settings are valid"},
 	"weir config reference":                   {says: "| `policy.lease` |"},
 	"weir config show":                        {says: "env WEIR_STRIPE_KEY"},
+	"weir console":                            {},
+	"weir init":                               {given: applicationTables, says: "input_tokens = sum(input_tokens)"},
+	"weir usage correct --help":               {says: "--to"},
 	"weir doctor":                             {says: "schema"},
 	"weir enqueue":                            {given: piped, says: "1 enqueued"},
 	"weir enqueue --errors":                   {given: refused, found: true, says: "1 invalid"},
@@ -179,6 +189,11 @@ func TestDocumentedCommands(t *testing.T) {
 				s.shell.serve("WEIR_HTTP_LISTEN=127.0.0.1:0 exec " + call) // weir status of other tests asks the default port
 				return
 			}
+			if line == "weir console" {
+				said := s.shell.untilTheEnd("WEIR_HTTP_CONSOLE_LISTEN=127.0.0.1:0 exec " + call)
+				pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(said.String(), "http://127.0.0.1:") })
+				return
+			}
 			codes := []int{}
 			if u.found {
 				codes = append(codes, exitFindings)
@@ -204,6 +219,12 @@ func TestDocumentedCommands(t *testing.T) {
 // serve runs a relay until the test ends, and returns when it delivers. Its end must be in order.
 func (s *shell) serve(script string) {
 	s.t.Helper()
+	awaitMessage(s.t, s.untilTheEnd(script), "delivering")
+}
+
+// untilTheEnd runs a program until the test ends, and returns what it prints.
+func (s *shell) untilTheEnd(script string) *output {
+	s.t.Helper()
 	var said output
 	shown, _ := s.command(script)
 	c := exec.Command(shown.Path, shown.Args[1:]...) // it outlives the test's context, to end in order
@@ -217,7 +238,7 @@ func (s *shell) serve(script string) {
 			s.t.Errorf("%s: %v\n%s", script, err, said.String())
 		}
 	})
-	awaitMessage(s.t, &said, "delivering")
+	return &said
 }
 
 // The examples of weir help are understood as they stand there. What they are about may be gone: they share a database.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -43,8 +43,6 @@ func (d *Doctor) destination(ctx context.Context, name string, e exporter.Export
 	}
 }
 
-const testMeterSQL = `SELECT coalesce(min(meter), '') FROM weir.meters WHERE meter = ANY ($1) AND mode = 'test'`
-
 // testMeters looks for a meter that is still billed in test mode, although its lane's key is live.
 func (d *Doctor) testMeters(ctx context.Context, lane string) {
 	var names []string
@@ -57,7 +55,7 @@ func (d *Doctor) testMeters(ctx context.Context, lane string) {
 		return
 	}
 	check := "lane " + lane
-	meter, err := fetch.Value[string](ctx, d.db, "read the meters' modes", testMeterSQL, names)
+	meter, err := monitor.MeterInTestMode(ctx, d.db, names)
 	if !d.failed(check, err) && meter != "" {
 		d.add(check, Fail, "run weir usage mode live, or use a test key",
 			"the key is live, but meter %s is billed in test mode, so its usage isn't sent", meter)

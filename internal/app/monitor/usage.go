@@ -7,6 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -167,3 +168,10 @@ func ReadHour(ctx context.Context, db machine.DB, customer, meter string, hour t
 
 // Hour returns the start of the hour in which the window begins.
 func (w Window) Hour() time.Time { return w.From.Truncate(time.Hour) }
+
+const testMeterSQL = `SELECT coalesce(min(meter), '') FROM weir.meters WHERE meter = ANY ($1) AND mode = 'test'`
+
+// MeterInTestMode returns the first of some meters that is billed in test mode, or "".
+func MeterInTestMode(ctx context.Context, db machine.DB, names []string) (string, error) {
+	return fetch.Value[string](ctx, db, "read the meters' modes", testMeterSQL, names)
+}

@@ -167,7 +167,7 @@ var siblings = []struct {
 	{"examples/saas", nil, "it uses what any application can"},
 	{"internal/app/feature/apptest", []string{"internal/app/kit", "internal/app/rehearsal"}, "a feature knows no host"},
 	{"internal/app/feature/setup", []string{"internal/app/config", "internal/app/kit", "internal/app/lanes", "internal/base/crash", "internal/core/action", "internal/app/propose"}, "a feature knows no host"},
-	{"internal/app/payers", []string{"internal/base/fetch", "internal/base/pgerr", "internal/base/units", "internal/core/health", "machine", "usage/periods"}, "it learns who pays, and knows no provider"},
+	{"internal/app/payers", []string{"internal/base/fetch", "internal/base/pgerr", "internal/base/units", "internal/core/health", "internal/core/ledger", "machine", "usage/periods"}, "it learns who pays, and knows no provider"},
 	{"internal/app/rehearsal", []string{"internal/app/admin", "internal/app/config", "internal/app/daemon", "internal/app/lanes", "internal/base/connect", "internal/base/fetch", "internal/base/pgerr", "internal/base/seed", "internal/core/ledger", "machine", "migrations", "usage/count"}, "it works on test databases, and sends nothing"},
 	{"internal/app/unbilled", []string{"internal/base/fetch", "internal/base/units", "machine"}, "it has statements, and knows no command"},
 	{"internal/lab/torture/year", []string{"exporter/metronome/sandbox", "exporter/stripe/sandbox", "exporter/stripe/sandbox/invoicing", "internal/lab/process", "internal/lab/torture/stage"}, "it plays the application, and shares no code with weir"},
