@@ -160,7 +160,10 @@ func (a account) place(u *ledger.Entry, meterID string, now time.Time) (p place,
 		span := r.covers()
 		// An invoice bills only its period's latest level.
 		replaced := r.facts.Formula == reconcile.Last && !r.Quantity.IsZero() && !r.InvoiceStart.IsZero() && Span{r.InvoiceStart, r.Start}.has(u.At)
-		if span.has(u.At) || replaced {
+		// A line may show a level from the minute in which it ends.
+		shown := r.facts.Formula == reconcile.Last && r.Status == Equal && r.Quantity.Equal(u.Value) &&
+			u.At.Truncate(time.Minute).Equal(span.End)
+		if span.has(u.At) || replaced || shown {
 			return billed, after
 		}
 		if priced = true; !span.End.After(u.At) && span.End.After(after) {
