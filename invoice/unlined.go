@@ -142,7 +142,8 @@ func (c surveyor) survey(ctx context.Context, customers []string, since time.Tim
 		u := &unlinedUsage{Entry: it, meter: m, optedIn: says || c.hasPolicy(it.Meter)}
 		if u.place, u.after = a.place(it, m.ID, c.now); u.place == lost {
 			u.pricing = a.pricing(u, c.From)
-			if m.Formula == reconcile.Last { // each subscription is owed its own level
+			// Each subscription is owed its own level. That renames gaps, which an earlier release may have settled.
+			if m.Formula == reconcile.Last && u.optedIn {
 				u.after = ledger.Later(u.after, a.endedBefore(it.At))
 			}
 		}
