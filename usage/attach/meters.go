@@ -149,7 +149,8 @@ func (t table) sharedFinal(ctx context.Context, other, final string) (string, er
 	}
 	if !slices.Equal(plans[0], plans[1]) {
 		return "", fmt.Errorf("a row of %s is final for all its meters at once, and the source %s says when: "+
-			"leave out --final, or give it that condition, %s", t.name, other, cmp.Or(shared, "true"))
+			"leave out --final, or give it that condition, %s. No meter counts a row that never meets it",
+			t.name, other, cmp.Or(shared, "true"))
 	}
 	return shared, nil
 }
