@@ -68,6 +68,13 @@ func (w *world) play(ctx context.Context) (err error) {
 		return err
 	}
 	defer w.db.Close(ctx)
+	w.sessions = map[string]*stage.Sessions{}
+	for _, command := range []string{"run", "doctor"} {
+		if w.sessions[command], err = stage.KeepSessions(ctx, stage.As(stage.RelayRole, w.server.URL())); err != nil {
+			return err
+		}
+		defer w.sessions[command].Close()
+	}
 	clock := w.server.Clock
 	if w.Metronome {
 		w.provider = newMetronome(w.plan, clock.Now)

@@ -54,7 +54,14 @@ func (w *world) command(ctx context.Context, args ...string) ([]byte, time.Durat
 	c.Dir = w.server.Folder
 	c.Env = []string{"HOME=" + c.Dir, "HTTPS_PROXY=http://127.0.0.1:1", "GOGC=off", "GOMAXPROCS=1"}
 	c.Stderr = &w.journal
+	kept := w.sessions[args[0]]
+	if kept != nil {
+		c.Env = append(c.Env, "WEIR_DATABASE_URL="+kept.URL())
+	}
 	out, err := c.Output()
+	if kept != nil {
+		err = errors.Join(err, kept.Wait())
+	}
 	if c.ProcessState == nil {
 		return nil, 0, err
 	}

@@ -36,6 +36,7 @@ type world struct {
 	server   *stage.Server
 	program  string
 	db       *pgx.Conn // the application's
+	sessions map[string]*stage.Sessions // by weir's command, since each has its own planner settings
 	provider provider
 	journal  bytes.Buffer // what happened, with weir's log
 	recorded time.Time    // the rows until then are in the database
