@@ -109,6 +109,10 @@ func (p *plan) drawWrite(d dice, t *tenant, when moment) *write {
 		w.late = p.failover.loses == sentWindows && addsUp(w.meter) && !d.oneIn(3)
 		dated = min(dated, 1)
 	}
+	if p.failover.loses == sentWindows && when.act > p.failover.act && addsUp(w.meter) {
+		// weir leaves a difference to a person if the loss of a later item of its hour would explain it too.
+		w.late = w.late && dated >= min(p.failover.act, 2)
+	}
 	if w.late {
 		w.at = p.begins(dated).Add(d.below(span))
 	}
