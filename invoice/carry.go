@@ -47,6 +47,8 @@ func (s *Stored) Missed() decimal.Decimal {
 	amount := s.Lacks
 	if s.carriable(NoLine) {
 		amount = amount.Sub(s.facts.Unowed)
+	} else if s.hasCause(NoLine) { // no other line has an earlier period's peak
+		amount = amount.Add(s.facts.CarriedIn)
 	}
 	for _, c := range s.Causes {
 		if !s.carriable(c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {

@@ -38,6 +38,7 @@ func (g *gap) add(it *ledger.Entry, p pricing) {
 		g.accepted[p].items.add(it)
 		if g.cause == NoLine && p < priceUnproven {
 			g.accepted[p].items.shares.add(it, g.facts.Formula, 1)
+			g.noteCarriedIn(it)
 		}
 		g.offer(it)
 	}

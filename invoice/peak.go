@@ -71,26 +71,42 @@ func (c *Config) notePeaks(ctx context.Context, results []Result) error {
 		})
 	})
 	for i := range results {
-		switch r := &results[i]; {
+		r := &results[i]
+		switch covered := decimal.Min(r.restarted, r.Expected.Decimal.Sub(r.facts.CarriedIn)); {
 		case !r.facts.Peak || !r.restarted.IsPositive() || !r.hasCause(NoLine):
-		case !r.restarted.LessThan(r.Expected.Decimal):
+		case covered.Equal(r.Expected.Decimal):
 			r.excuse(fmt.Sprintf("%s of usage is on no line: the period's maximum or unique keys started again "+
 				"at a new price, whose line bills %s", r.Expected.Decimal, r.restarted))
 		case c.hasPolicy(r.Meter): // only the excess is lost
-			r.Expected.Decimal = r.Expected.Decimal.Sub(r.restarted)
+			r.Expected.Decimal = r.Expected.Decimal.Sub(covered)
 			r.Difference.Decimal = r.Expected.Decimal.Neg()
-			r.Causes[0].Quantity = r.Causes[0].Quantity.Add(r.restarted)
+			r.Causes[0].Quantity = r.Causes[0].Quantity.Add(covered)
 		}
 	}
 	return err
 }
 
-// restarted returns the start and the quantity of the line that follows a gap within the period of one invoice, if any.
+// noteCarriedIn keeps an item apart from the period's peak if it is an earlier period's.
+func (r *Result) noteCarriedIn(it *ledger.Entry) {
+	if it.SubjectKind == CarryKind {
+		r.facts.CarriedIn = r.facts.CarriedIn.Add(it.Value)
+	}
+}
+
+// peak returns what a line is owed for its own period. What it lacks of that is its own difference.
+func (r *Result) peak() decimal.Decimal {
+	if r.Expected.Valid {
+		return r.Expected.Decimal.Sub(r.facts.CarriedIn)
+	}
+	return r.Quantity.Sub(r.facts.CarriedIn)
+}
+
+// restarted returns the start and the peak of the line that follows a gap within the period of one invoice, if any.
 func (a account) restarted(g *gap) (time.Time, decimal.Decimal) {
 	for _, r := range a.lines {
 		within := !r.InvoiceStart.IsZero() && Span{r.InvoiceStart, r.Start}.has(g.Start)
 		if r.Meter == g.Meter && within && r.covers() != (Span{}) {
-			return r.Start, r.Quantity
+			return r.Start, r.peak()
 		}
 	}
 	return time.Time{}, decimal.Zero

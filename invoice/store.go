@@ -38,6 +38,7 @@ type facts struct {
 	Ahead     bool            `json:",omitempty"` // it has too much of a time-weighted level, and only in its last hour
 	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
+	CarriedIn decimal.Decimal `json:",omitzero"`  // the part of its usage that was carried from earlier lines
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
 	Itemized  bool            `json:",omitempty"` // a Bare line may have billed its usage
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show

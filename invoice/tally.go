@@ -111,6 +111,7 @@ func (t *tally) add(it *ledger.Entry) {
 	t.fractions = t.fractions || !it.Value.IsInteger()
 	if it.Arrived() && cancel == nil && k.cut.code != AtEnd {
 		t.addOverlap(it, k.usage)
+		t.noteCarriedIn(it)
 		if cause := t.groups[k.usage]; cause != nil {
 			cause.shares.add(it, t.formula, 1)
 		}
