@@ -22,10 +22,17 @@ const overlapping = "8"
 // latest usage, or as of its start if it has none and the meter repeats its level. A row without the flag has a level
 // from before a new price, which counts only beside another tenant's. A tenant who has joined or left the customer
 // within a line is left out. The other rows then name no meter, and add up to the least that is owed.
-const levelsSQL = linesSQL + `, changed AS MATERIALIZED (
+const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
+    SELECT *, max(at) OVER (PARTITION BY n, tenant_key, meter) AS closes
+      FROM bounds b
+     WHERE begins < ends
+       AND EXISTS (SELECT FROM weir.windows w
+                    WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate = 'last' OFFSET 0)
+), changed AS MATERIALIZED (
     SELECT n, meter, tenant_key
       FROM lines l
-     WHERE EXISTS (SELECT FROM weir.payers y
+     WHERE meter = ANY (ARRAY(SELECT DISTINCT meter FROM levelled))
+       AND EXISTS (SELECT FROM weir.payers y
                     WHERE (y.tenant_key, y.exporter) = (l.tenant_key, $1) AND y.since > l.begins AND y.since < l.ends)
        AND (((weir.payer(tenant_key, $1, meter, begins + interval '1 minute')).customer = customer) IS TRUE)
         <> (((weir.payer(tenant_key, $1, meter, ends - interval '1 second')).customer = customer) IS TRUE)
@@ -35,8 +42,7 @@ SELECT l.tenant_key,
        a.mapping_version, moment.at, l.n,
        CASE WHEN (l.n, l.meter) IN (SELECT n, meter FROM changed) THEN '' ELSE l.meter END, (v.newest).last_at,
        own.last_at IS NOT NULL OR l.kind IS DISTINCT FROM 'price', v.level
-  FROM (SELECT * FROM bounds WHERE opens) l
-  JOIN (SELECT * FROM bounds WHERE NOT opens) closes USING (n, tenant_key, meter)
+  FROM (SELECT * FROM levelled WHERE opens) l
  CROSS JOIN LATERAL (
        WITH RECURSIVE series (dimensions) AS (
            SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last'
@@ -51,7 +57,7 @@ SELECT l.tenant_key,
          FROM unnest(series.list) s, LATERAL (
               SELECT * FROM weir.windows w
                WHERE (w.tenant_key, w.meter, w.dimensions) = (l.tenant_key, l.meter, s) AND ` + hasLevelSQL + `
-                 AND w.from_at > l.at - interval '1 hour' AND w.from_at < closes.at AND w.last_at >= l.at AND coalesce(w.first_at, w.from_at) < closes.at
+                 AND w.from_at > l.at - interval '1 hour' AND w.from_at < l.closes AND w.last_at >= l.at AND coalesce(w.first_at, w.from_at) < l.closes
                  AND (w.destination ->> 'customer' = l.customer) IS NOT FALSE
                ORDER BY w.from_at DESC
                LIMIT ` + overlapping + `) w
@@ -95,7 +101,7 @@ SELECT l.tenant_key,
         SELECT FROM weir.payer(l.tenant_key, $1, l.meter, l.at + interval '1 minute') y
          WHERE y.standing IN ('free', 'unknown')))
    AND NOT l.moved -- its new database has all levels
-   AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < closes.at
+   AND CASE WHEN own.last_at IS NOT NULL THEN own.last_at < l.closes
             WHEN l.kind = 'price' THEN EXISTS (
                  SELECT FROM weir.period(l.tenant_key, l.meter, l.at) p, weir.windows w
                   WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate = 'last'

@@ -76,14 +76,22 @@ func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) b
 // linesAtOnce keeps a statement small. A relay's sessions join only by nested loops, so its time grows quadratically.
 const linesAtOnce = 100
 
+// extent is all that a statement knows of a line, under one name of its customer. An invoice's lines usually share one.
+type extent struct {
+	customer   string
+	start, end time.Time
+	whole      bool // it starts with its invoice's period
+	sharp      bool
+}
+
 func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
 	wanted func(*tally) bool) ([]finding, error) {
 	tenants := map[string]map[string]bool{}
-	var lines []*tally // each once for each name of its customer
+	var lines [][]*tally // by the number of their extent
+	numbers := map[extent]int{}
 	var customers []string
 	var starts, ends []time.Time
-	var whole []bool // the line starts with its invoice's period
-	var sharp []bool
+	var whole, sharp []bool
 	for _, t := range some {
 		if wanted != nil && !wanted(t) {
 			continue
@@ -93,11 +101,18 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
 			if c.tenants[name] != nil {
 				tenants[name] = c.tenants[name]
 			}
-			lines = append(lines, t)
+			e := extent{customer: name, start: t.Start, end: t.End, sharp: t.Sharp}
+			e.whole = first.IsZero() || !first.Before(t.Start)
+			if n, known := numbers[e]; known {
+				lines[n] = append(lines[n], t)
+				continue
+			}
+			numbers[e] = len(lines)
+			lines = append(lines, []*tally{t})
 			customers = append(customers, name)
 			starts = append(starts, t.Start)
 			ends = append(ends, t.End)
-			whole = append(whole, first.IsZero() || !first.Before(t.Start))
+			whole = append(whole, e.whole)
 			sharp = append(sharp, t.Sharp)
 		}
 	}
@@ -115,11 +130,12 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
 			Columns: []any{&n, &f.meter, &f.at, &f.flag, &f.amount},
 			Sent:    true,
 		}, func(tenant string, u ledger.Usage) {
-			f.line = lines[n-1]
 			f.tenant = tenant
 			f.database = d.Label
-			if u.Customer == customers[n-1] && u.Meter == f.line.Meter {
-				found[i] = append(found[i], f)
+			for _, f.line = range lines[n-1] {
+				if u.Customer == customers[n-1] && u.Meter == f.line.Meter {
+					found[i] = append(found[i], f)
+				}
 			}
 		})
 	})

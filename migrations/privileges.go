@@ -39,19 +39,17 @@ WITH objects (kind, name, owner, acl) AS (
      UNION ALL
     SELECT 'schema', nspname, nspowner, coalesce(nspacl, acldefault('n', nspowner)) FROM pg_namespace WHERE nspname = 'weir'
 ), held AS (
-    SELECT kind, name, grantee, array_agg(privilege_type ORDER BY privilege_type) AS may
-      FROM objects, aclexplode(acl)
-     WHERE grantee <> owner
+    SELECT kind, name, grantee, array_remove(array_agg(privilege_type ORDER BY privilege_type), NULL) AS may
+      FROM objects LEFT JOIN aclexplode(acl) ON grantee <> owner
      GROUP BY 1, 2, 3
 )
-SELECT concat(o.kind, ' ', o.name) COLLATE "C" AS object, CASE h.grantee WHEN 0 THEN 'PUBLIC' ELSE coalesce(quote_ident(pg_get_userbyid(h.grantee)), '') END COLLATE "C", coalesce(h.may, '{}'),
+SELECT concat(h.kind, ' ', h.name) COLLATE "C" AS object, CASE h.grantee WHEN 0 THEN 'PUBLIC' ELSE coalesce(quote_ident(pg_get_userbyid(h.grantee)), '') END COLLATE "C", h.may,
        coalesce(pg_get_userbyid(h.grantee) = current_user
                 OR h.grantee <> 0 AND has_table_privilege(h.grantee, 'weir.deliveries', 'UPDATE')
                    AND (NOT has_column_privilege(h.grantee, 'weir.outbox', 'order_key', 'INSERT')
                         OR h.grantee IN (SELECT grantee FROM held WHERE name = 'weir.subscriptions.snapshot')), false),
        coalesce(h.grantee IN (SELECT grantee FROM held WHERE name = 'weir.meters.mode'), false)
-  FROM objects o
-  LEFT JOIN held h USING (kind, name)
+  FROM held h
  ORDER BY object, 2`
 
 // Privileges returns who may do what with each object of the schema.

@@ -195,6 +195,9 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 	done.Running, done.Large = work.others, len(large.waiting) > 0
 	c.wrote = true
 	count := func(a aside, from cursor.Snapshot, strays bool) error {
+		if source == Own && work.first == 0 && !work.late && !strays && large.summed == nil {
+			return nil // planning the statement would be most of the cut
+		}
 		var rows int64
 		err := c.unmapped.around(ctx, tx, source, from, to, func(except []uint64) (err error) {
 			rows, err = fold(ctx, tx, a, source, from, to, except, large.summed, strays, locks)
