@@ -19,7 +19,7 @@ const gapsSQL = `coalesce((SELECT CASE WHEN pg_is_in_recovery() THEN gaps WHEN N
 var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending', 'quarantined')
             THEN ` + strings.NewReplacer("$gaps", gapsSQL, "$lost", lostSQL).Replace(unseenAttempt) + ` END AS unseen_attempt_at,
        CASE WHEN d.state = 'rejected'
-            THEN (SELECT bool_or(strpos(p.reason, '; evidence: ') = 0)
+            THEN (SELECT bool_or(` + basisSQL + ` = 'word')
                     FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'rejected') END IS TRUE AS rejected_on_word,
        CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL(lostSQL) + ` ELSE ` + InDoubtSQL + ` END IS TRUE AS in_doubt`

@@ -116,10 +116,10 @@ func (o Operator) Validate() error {
 // the destination lacks its identifier.
 var recoverSQL = `
 WITH named AS MATERIALIZED (
-    SELECT o.id, s.token, s.state, s.reason, s.anew, o.inserted_at,
-           strpos(s.reason, '; evidence: ') = 0 OR s.reason LIKE '%` + RiskAccepted + `' AS unproven,
+    SELECT o.id, s.token, s.state, s.reason, s.anew, s.basis, o.inserted_at,
            (SELECT first_attempt_at < clock_timestamp() - interval '23 hours' FROM weir.deliveries WHERE id = o.id) IS TRUE AS late
-      FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[], $5::text[], $7::boolean[]) AS s (id, token, identity, state, reason, anew)
+      FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[], $5::text[], $7::boolean[], $8::text[])
+        AS s (id, token, identity, state, reason, anew, basis)
       JOIN weir.outbox o ON o.id = s.id AND o.identity = coalesce(s.identity, o.identity)
      ORDER BY o.id
 ), changed AS (
@@ -133,16 +133,16 @@ WITH named AS MATERIALIZED (
            cleared_at = CASE WHEN n.state = 'pending' AND n.anew THEN clock_timestamp() ELSE d.cleared_at END,
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END,
-           provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.unproven) AND ` + exposedSQL(lostSQL) + `
+           provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL(lostSQL) + `
                                THEN '` + perhapsDuplicate + `' END
       FROM named n
      WHERE d.id = n.id
        AND d.lease_token = n.token
        AND d.state = 'uncertain'
-    RETURNING d.id, n.state, n.reason, n.late
+    RETURNING d.id, n.state, n.reason, n.late, n.basis
 )
-INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason, past_horizon)
-SELECT $6, 'recover', id, 'uncertain', state, reason, late AND state = 'pending' FROM changed
+INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason, past_horizon, basis)
+SELECT $6, 'recover', id, 'uncertain', state, reason, late AND state = 'pending', basis FROM changed
 RETURNING item_id`
 
 // Recover settles an uncertain item as a person has decided (T8): RecoverAccept, RecoverRetry or RecoverReject. ref has
@@ -158,7 +158,8 @@ func (s *Store) Recover(ctx context.Context, ref Ref, event Event, by Operator) 
 		return fmt.Errorf("recover: %w", err)
 	}
 	return s.operate(ctx, "recover", by, ref.ID, Uncertain, recoverSQL,
-		[]int64{ref.ID}, []int64{ref.Token}, [][]byte{nil}, []string{string(to)}, []string{by.Reason}, by.Actor, []bool{true})
+		[]int64{ref.ID}, []int64{ref.Token}, [][]byte{nil}, []string{string(to)}, []string{by.Reason}, by.Actor,
+		[]bool{true}, []string{new(Recovery).basis()})
 }
 
 // Recovery is the evidence about an uncertain item, under its latest claim. Identity is needed too, since this copy of
@@ -173,17 +174,32 @@ type Recovery struct {
 // RiskAccepted takes the place of evidence, if a person sends an item again although that may bill it twice.
 const RiskAccepted = "none, and it may be billed twice"
 
+// basis returns the value of weir.operations.basis.
+func (r *Recovery) basis() string {
+	switch r.Why {
+	case "":
+		return "word"
+	case RiskAccepted:
+		return "risk"
+	}
+	return "evidence"
+}
+
+// basisSQL is the basis of the operation p. Releases up to 0.3.0 record it only in the reason.
+const basisSQL = `coalesce(p.basis, CASE WHEN p.reason LIKE '%none, and it may be billed twice' THEN 'risk'
+                                        WHEN p.reason LIKE '%; evidence: %' THEN 'evidence' ELSE 'word' END)`
+
 const riskedSQL = `
 SELECT d.id
   FROM weir.deliveries d
  WHERE d.attention
    AND d.state = 'uncertain'
-   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.reason LIKE '%' || $1::text)`
+   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND ` + basisSQL + ` = 'risk')`
 
 // Risked returns the uncertain items that were recovered with RiskAccepted before. They may have arrived earlier than
 // their first_attempt_at says.
 func Risked(ctx context.Context, db DB) (map[int64]bool, error) {
-	ids, err := fetch.Values[int64](ctx, db, "read earlier recoveries", riskedSQL, RiskAccepted)
+	ids, err := fetch.Values[int64](ctx, db, "read earlier recoveries", riskedSQL)
 	return setOf(ids), err
 }
 
@@ -206,7 +222,7 @@ func (s *Store) RecoverAll(ctx context.Context, settles []Recovery, by Operator)
 			}
 			return by.Reason + "; evidence: " + r.Why
 		}), by.Actor,
-		column(settles, func(r *Recovery) bool { return r.Why != "" }))
+		column(settles, func(r *Recovery) bool { return r.Why != "" }), column(settles, (*Recovery).basis))
 }
 
 // operate runs a person's transition of one item. If it changes nothing, the error has the item's current state.

@@ -44,8 +44,8 @@ WITH noted AS (
      WHERE ` + keySQL + `
        AND resolved_at IS NULL
 )
-INSERT INTO weir.acknowledgements (exporter, mode, meter, customer, hour, actor, reason, expected, found, events, value, last_at, last_value, was_at, was_value)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8::numeric, $9::numeric, $10, $11::numeric, $12, $13::numeric, $14, $15::numeric)
+INSERT INTO weir.acknowledgements (exporter, mode, meter, customer, hour, actor, reason, expected, found, events, value, last_at, last_value, was_at, was_value, item_id)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8::numeric, $9::numeric, $10, $11::numeric, $12, $13::numeric, $14, $15::numeric, $16)
 RETURNING id`
 
 // Acknowledgeable returns why the provider's surplus in the bucket can't be acknowledged, or nil if it can.
@@ -72,14 +72,14 @@ func (r *Reconciler) Acknowledge(ctx context.Context, f *Comparison, by machine.
 		return 0, err
 	}
 	err = pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		id, err = r.own().explained(ctx, tx, f, by)
+		id, err = r.own().explained(ctx, tx, f, by, nil)
 		return err
 	})
 	return id, machine.Wrap("acknowledge", err)
 }
 
 // explained adds the provider's surplus, which may be negative, to this database's part of the bucket.
-func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machine.Operator) (id int64, err error) {
+func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machine.Operator, item *int64) (id int64, err error) {
 	difference := f.Found.Sub(f.Expected)
 	known := f.bucket.parts[r.Label]
 	var events int64
@@ -104,7 +104,7 @@ func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machi
 		return 0, err
 	}
 	err = tx.QueryRow(ctx, acknowledgeSQL, r.args(f.Key, by.Actor, by.Reason,
-		f.Expected, f.Found, events, value, lastAt, lastValue, wasAt, wasValue)...).Scan(&id)
+		f.Expected, f.Found, events, value, lastAt, lastValue, wasAt, wasValue, item)...).Scan(&id)
 	return id, err
 }
 

@@ -60,9 +60,8 @@ func (r *Reconciler) correct(ctx context.Context, f *Comparison) (agrees bool, e
 		if corrected, err = r.config.Correct(ctx, tx, ids, surplus); err != nil || !corrected || f.Formula == Last {
 			return err // the next value replaces the last one
 		}
-		_, err := in.explained(ctx, tx, f, machine.Operator{
-			Actor: "weir", Reason: fmt.Sprint(ledger.CorrectedItem, ids[0], ledger.CorrectedReason),
-		})
+		const reason = "the provider had item %d from a history of the database that is lost, and the difference is billed"
+		_, err := in.explained(ctx, tx, f, machine.Operator{Actor: "weir", Reason: fmt.Sprintf(reason, ids[0])}, &ids[0])
 		return err
 	})
 	if errors.Is(err, errChanged) {
@@ -110,7 +109,7 @@ SELECT exporter, meter, customer, hour, trim_scale(value)::text, count(*) OVER (
   FROM weir.acknowledgements
  WHERE at > now() - $1 * interval '1 second'
    AND value > 0
-   AND reason LIKE '%` + ledger.CorrectedReason + `'
+   AND ` + ledger.CorrectedItemSQL + ` IS NOT NULL
  ORDER BY value DESC, id
  LIMIT $2`
 

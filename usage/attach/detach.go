@@ -20,7 +20,7 @@ SELECT DISTINCT format('%I.%I', n.nspname, c.relname)
  ORDER BY 1`
 
 // problemSQL says which rows a detachment would lose. Missing triggers alone are no reason to keep a table attached.
-const problemSQL = `SELECT CASE WHEN strpos(problem, 'lacks weir''s triggers') = 0 THEN problem ELSE '' END FROM weir.view_problem($1)`
+const problemSQL = `SELECT coalesce(problem, '') FROM weir.view_state($1)`
 
 // Detach returns the steps that end the counting of a source. Between the first and the last one a relay has to count
 // what is left, unless that may be lost.

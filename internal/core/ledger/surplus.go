@@ -10,20 +10,17 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// The reason of an acknowledgement after a failover is these two texts, with an item's id between them.
-const (
-	CorrectedItem   = "the provider had item "
-	CorrectedReason = " from a history of the database that is lost, and the difference is billed"
-)
+// CorrectedItemSQL is the item whose surplus from a lost history a row of weir.acknowledgements has, or NULL. Releases
+// up to 0.3.0 record it only in the reason, and read it there.
+const CorrectedItemSQL = `coalesce(item_id, CASE actor WHEN 'weir' THEN
+       substring(reason FROM '^the provider had item (\d{1,18}) from a history of the database')::bigint END)`
 
 const surplusesSQL = `
 SELECT item, sum(value)
-  FROM weir.acknowledgements,
-       CAST(substring(reason FROM '^` + CorrectedItem + `(\d{1,18})` + CorrectedReason + `$') AS bigint) item
+  FROM weir.acknowledgements, ` + CorrectedItemSQL + ` item
  WHERE exporter = $1
    AND mode = $2
    AND hour > $3::timestamptz - interval '1 hour'
-   AND actor = 'weir'
    AND undone_at IS NULL
    AND item IS NOT NULL
  GROUP BY item`

@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION weir.guard(view text, final text DEFAULT NULL::text)
 AS $function$
 DECLARE
     known   weir.views := (SELECT v FROM weir.views v WHERE v.view = guard.view);
-    problem text := weir.hidden_rows(view, weir.counted(view));
+    problem text := (SELECT h.problem FROM weir.hindrance(view, weir.counted(view)) h WHERE guard_helps IS NOT TRUE);
     t       record;
     holds   text;
     called  name;
@@ -18,7 +18,7 @@ BEGIN
     IF NOT EXISTS (SELECT FROM weir.tables_behind(view, known.mark)) THEN
         RAISE EXCEPTION 'weir.guard: weir.% is not the view of an attached table or a subscription', view
             USING ERRCODE = 'undefined_table', HINT = 'Write source_NAME or subscription_NAME. The view must read the table''s column of type xid8.';
-    ELSIF strpos(problem, 'weir.guard(') = 0 THEN
+    ELSIF problem IS NOT NULL THEN
         RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     final := nullif(coalesce(final, weir.final_of(view)), '');

@@ -20,6 +20,7 @@ CREATE TABLE weir.acknowledgements (
     undone_at   timestamptz,
     undone_by   text,
     undo_reason text,
+    item_id     bigint,                                                      -- whose value from a lost history is the surplus
 
     CONSTRAINT acknowledgements_pkey PRIMARY KEY (id),
     CONSTRAINT acknowledgements_actor_check CHECK (actor <> ''),

@@ -15,6 +15,9 @@ CREATE TABLE weir.operations (
     -- A person had an uncertain item sent again when the provider may have forgotten its identifier.
     past_horizon boolean NOT NULL DEFAULT false,
 
+    -- What a recovery rests on: evidence, the person's word, or an accepted risk. NULL if 0.3.0 or earlier wrote the row.
+    basis        text,
+
     CONSTRAINT operations_pkey PRIMARY KEY (id),
     CONSTRAINT operations_actor_check CHECK (actor <> ''),
     CONSTRAINT operations_reason_check CHECK (reason <> '')
