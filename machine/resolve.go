@@ -186,8 +186,8 @@ func (r *Recovery) basis() string {
 }
 
 // basisSQL is the basis of the operation p. Releases up to 0.3.0 record it only in the reason.
-const basisSQL = `coalesce(p.basis, CASE WHEN p.reason LIKE '%none, and it may be billed twice' THEN 'risk'
-                                        WHEN p.reason LIKE '%; evidence: %' THEN 'evidence' ELSE 'word' END)`
+const basisSQL = `coalesce(p.basis, CASE WHEN p.reason ~ 'none, and it may be billed twice$' THEN 'risk'
+                                        WHEN p.reason ~ '; evidence: ' THEN 'evidence' ELSE 'word' END)`
 
 const riskedSQL = `
 SELECT d.id
