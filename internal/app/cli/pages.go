@@ -29,7 +29,7 @@ http.console.listen and http.console.users: then weir run serves the same pages.
 			if actor == "" && !settings.HTTP.Console.HasUsers() {
 				return action.Inputf("your name is unknown: add --actor")
 			}
-			with := daemon.Config{Settings: settings, Version: readBuild().Version, Logger: a.Logger(settings), Desks: a.Desks}
+			with := daemon.Config{Settings: settings, Version: readBuild().Version, Logger: a.Logger(settings), Features: a.Features}
 			return daemon.Console(ctx, with, actor, func(address string) {
 				a.Result(map[string]string{"address": address}).Say("Open %s", address)
 				if a.Unprinted != nil {

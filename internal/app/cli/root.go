@@ -46,7 +46,7 @@ Exit codes:` + kit.ExitHelp(),
 	}
 	for _, f := range feature.All() {
 		a.Checks = append(a.Checks, f.Checks...)
-		a.Desks = append(a.Desks, f.Desks...)
+		a.Features = append(a.Features, f)
 		for place, commands := range f.Commands {
 			places[place] = append(places[place], commands...)
 		}

@@ -77,7 +77,7 @@ func deliver(ctx context.Context, a *kit.App, once, flush bool) error {
 		Once:     once,
 		Flush:    flush,
 		Checks:   a.Checks,
-		Desks:    a.Desks,
+		Features: a.Features,
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -33,8 +34,8 @@ func basicAuth(name, token string) string {
 func TestStrangersSeeNothing(t *testing.T) {
 	pgtest.Long(t)
 	s := newSite(t)
-	for _, page := range append([]route{{pattern: "/events"}, {pattern: "/nothing"}}, s.console.routes()...) {
-		path := regexp.MustCompile(`{\w+}`).ReplaceAllString(strings.TrimSuffix(page.pattern, "{$}"), "1")
+	for _, page := range append([]web.Route{{Pattern: "/events"}, {Pattern: "/nothing"}}, s.console.routes()...) {
+		path := regexp.MustCompile(`{\w+}`).ReplaceAllString(strings.TrimSuffix(page.Pattern, "{$}"), "1")
 		s.as().get(path).is(403).has("Sign in").lacks(s.db.Name(), "1.0.0")
 	}
 	name, value, _ := strings.Cut(s.session(operatorToken), "=")

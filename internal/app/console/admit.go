@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
@@ -29,17 +31,17 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *Console) admit(r *http.Request) error {
-	if len(c.settings.Proxy.Addresses) > 0 && !c.proxied(r) {
-		return forbidden("The request didn't come through the console's proxy.", "It came from %s. If that is the proxy, list it in http.console.proxy.addresses.", r.RemoteAddr)
+	if len(c.Settings.Proxy.Addresses) > 0 && !c.proxied(r) {
+		return web.Forbidden("The request didn't come through the console's proxy.", "It came from %s. If that is the proxy, list it in http.console.proxy.addresses.", r.RemoteAddr)
 	}
 	// A stranger can point a name of their own at the console (DNS rebinding), but no address.
 	name := strings.ToLower((&url.URL{Host: r.Host}).Hostname())
-	listed := slices.ContainsFunc(c.settings.Hosts, func(host string) bool { return strings.EqualFold(host, name) })
+	listed := slices.ContainsFunc(c.Settings.Hosts, func(host string) bool { return strings.EqualFold(host, name) })
 	if _, err := netip.ParseAddr(name); err != nil && name != "localhost" && !listed {
-		return forbidden("The console isn't known by this name.", "If you reach it as %s, list that name in http.console.hosts.", name)
+		return web.Forbidden("The console isn't known by this name.", "If you reach it as %s, list that name in http.console.hosts.", name)
 	}
 	if new(http.CrossOriginProtection).Check(r) != nil {
-		return forbidden("Not done: the request didn't come from this console.", "Its origin was %q. Open the console itself, and try again there.", r.Header.Get("Origin"))
+		return web.Forbidden("Not done: the request didn't come from this console.", "Its origin was %q. Open the console itself, and try again there.", r.Header.Get("Origin"))
 	}
 	return nil
 }
@@ -52,16 +54,16 @@ func (c *Console) signedIn(next http.Handler) http.Handler {
 			c.askToSignIn(w, r)
 			return nil
 		}
-		if !u.bearer {
+		if !u.Bearer {
 			u.FormToken = c.formToken(w, r, u.Name)
 		}
-		r = r.WithContext(context.WithValue(r.Context(), userKey{}, u))
+		r = r.WithContext(context.WithValue(r.Context(), web.UserKey{}, u))
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			if err := r.ParseForm(); err != nil {
-				return badRequest("The form can't be read: %v.", err)
+				return web.BadRequest("The form can't be read: %v.", err)
 			}
-			if !u.bearer && !sameSecret(r.PostForm.Get("form"), u.FormToken) {
-				return forbidden("Not done: the form isn't one of this session.", "Go back, load the page again, and try once more.")
+			if !u.Bearer && !sameSecret(r.PostForm.Get("form"), u.FormToken) {
+				return web.Forbidden("Not done: the form isn't one of this session.", "Go back, load the page again, and try once more.")
 			}
 		}
 		next.ServeHTTP(w, r)

@@ -164,7 +164,7 @@ func TestOneSwitchTurnsAllTimes(t *testing.T) {
 
 func TestSlowPreviewShowsProgress(t *testing.T) {
 	s := newStripeSite(t)
-	s.console.jobs.brief = 0
+	s.console.Jobs.Brief = 0
 	tab := s.tab()
 	s.stage(1001, "a", "timestamp_invalid")
 	release := s.block(`LOCK weir.previews`)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -116,7 +117,7 @@ func TestLongActIsStoppedAndTakenUp(t *testing.T) {
 	s.stage(n, "a", "meter_inactive")
 	preview := s.post("/previews", "of", "act=requeue")
 	second, third := s.pauseAfter(1000), s.pauseAfter(2000)
-	operation := s.post(preview.Path, "reason", "meter reactivated").has("1,000 of "+number(n)+" items requeued so far.", "It continues if you close the page").Path
+	operation := s.post(preview.Path, "reason", "meter reactivated").has("1,000 of "+web.Number(n)+" items requeued so far.", "It continues if you close the page").Path
 	s.post(preview.Path+"/stop").has("1,000 of", "It was stopped", "Take it up again")
 	second()
 	s.post(preview.Path).is(200)
@@ -128,7 +129,7 @@ func TestLongActIsStoppedAndTakenUp(t *testing.T) {
 	other := siteOn(t, s.db.URL(), "")
 	other.get(operation).has("Take it up again")
 	other.post(preview.Path).is(200)
-	other.awaitText(operation, number(n)+" items requeued.")
+	other.awaitText(operation, web.Number(n)+" items requeued.")
 	s.counts(n, pendingItems)
 	s.counts(n, `weir.operations WHERE reason = 'meter reactivated' AND act_id = `+path.Base(operation))
 }
@@ -141,7 +142,7 @@ func TestChangedHourIsNotAcknowledged(t *testing.T) {
 	s.accept(2)
 	s.arrive("cus_a", "8")
 	ask := func(act, customer, id string) *response {
-		return s.post("/previews", "of", queryOf([]any{"act", act, "lane", "stripe", "customer", customer, "meter", "seat_minutes", "hour", s.hour, "id", id}))
+		return s.post("/previews", "of", web.QueryOf([]any{"act", act, "lane", "stripe", "customer", customer, "meter", "seat_minutes", "hour", s.hour, "id", id}))
 	}
 	preview := ask("acknowledge", "cus_a", "").has("weir has sent 2.5 Stripe has 8")
 	s.arrive("cus_a", "3")

@@ -76,7 +76,7 @@ func TestCustomersPageLeadsFromTheInvoiceToTheRows(t *testing.T) {
 		}
 	}
 	p := s.get("/customer?q=in_1PqX&meter=tokens&day=" + begins.AddDate(0, 0, 1).Format(time.DateOnly))
-	p = s.get("/"+strings.TrimPrefix(p.find(`href="([^"#]*T10[^"#]*)#items"`), s.console.settings.BasePath)).has("The hour from 10:00", "310 Accepted, too late", "90 Quarantined")
+	p = s.get("/"+strings.TrimPrefix(p.find(`href="([^"#]*T10[^"#]*)#items"`), s.console.Settings.BasePath)).has("The hour from 10:00", "310 Accepted, too late", "90 Quarantined")
 	s.get(p.Path+"&rows=true").has("10:13:00.000", "That makes 4 rows, which is all")
 
 	for path, want := range map[string]string{"/search?q=1": "/items/1", "/search?q=nobody": "/items?q=nobody"} {

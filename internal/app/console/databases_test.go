@@ -56,7 +56,7 @@ func TestEachDatabaseHasItsPagesBehindOneSignIn(t *testing.T) {
 	s, _, _ := newSites(t, "")
 	s.comesToShow("/", "2 databases need you.", "Not billed until you act 3")
 	for _, page := range new(Console).routes() {
-		path := "/db/us" + strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(page.pattern)
+		path := "/db/us" + strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(page.Pattern)
 		s.as().get(path).is(http.StatusForbidden).has("Sign in")
 		if p := s.get(path); p.Status >= 500 || strings.Contains(p.HTML, prefixMark) {
 			t.Errorf("%s: status %d: %s", path, p.Status, p.HTML)

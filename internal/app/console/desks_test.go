@@ -7,13 +7,11 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/app/feature/bills"
 	"github.com/weir-relay/weir/invoice"
 )
 
 func TestDecisionNeedsRoleReasonAndToken(t *testing.T) {
 	p := newPlant(t)
-	p.console.desks = bills.Feature().Desks
 	lacking := decimal.NewNullDecimal(decimal.NewFromInt(-7))
 	p.line("in_3", "cus_3", 30, invoice.Result{Status: invoice.Differs, Difference: lacking})
 	of := html.UnescapeString(p.get("/queue").has("cus_3 7 tokens").find(`name="of" value="([^"]*)">Preview: write off`))

@@ -1,7 +1,7 @@
 // Package console serves weir's web pages: what the database knows, and the acts that settle what needs a person.
 //
-// A page is a function from a request to a view, and a template. The database is authoritative for everything that it
-// shows, so a console needs no relay, and several consoles agree. Acts are those of package admin, as in the commands.
+// A page is a function from a request to a view, and a template: see package web. Features declare them. The database
+// is authoritative for everything that a page shows, so a console needs no relay, and several consoles agree.
 //
 //	request → admit (address, host, origin) → identify → look (glance, page) → render
 //	/events → feed (one look for all who watch a page) → the parts that changed

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"path"
 	"time"
+
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 // maxDownload limits how long a download may take.
@@ -17,18 +19,18 @@ const maxDownload = 10 * time.Minute
 func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
 	ctx, cancel := context.WithTimeout(r.Context(), maxDownload)
 	defer cancel()
-	extend(w, maxDownload)
+	web.Extend(w, maxDownload)
 	name := path.Base(r.URL.Path)
 	w.Header().Set("Content-Type", map[string]string{".csv": "text/csv; charset=utf-8", ".ndjson": "application/x-ndjson", ".json": "application/json"}[path.Ext(name)])
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
-	file := &fileWriter{to: w, redact: c.config.RedactData}
+	file := &fileWriter{to: w, redact: c.Config.RedactData}
 	err := f.Write(ctx, file)
 	if err == nil {
 		err = file.send(len(file.held))
 	}
 	switch {
 	case err != nil && file.begun:
-		c.log.Warn("a download of the console has broken off", "file", name, "error", err)
+		c.Log.Warn("a download of the console has broken off", "file", name, "error", err)
 		panic(http.ErrAbortHandler)
 	case err != nil:
 		w.Header().Del("Content-Disposition")

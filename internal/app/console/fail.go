@@ -8,28 +8,30 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/machine"
 )
 
 // fail shows an error as a page.
 func (c *Console) fail(w http.ResponseWriter, r *http.Request, f *frame, err error) {
 	if input, ok := errors.AsType[admin.InputError](err); ok {
-		err = badRequest("%v", input)
+		err = web.BadRequest("%v", input)
 	}
-	if p, ok := errors.AsType[*problem](err); ok {
-		if p.status == http.StatusForbidden {
+	if p, ok := errors.AsType[*web.Problem](err); ok {
+		if p.Status == http.StatusForbidden {
 			c.logRefusal(r, p.Title)
 		}
-		f.view = &view{Template: "problem", Title: http.StatusText(p.status), Status: p.status, Data: p}
+		f.View = &web.View{Template: "problem", Title: http.StatusText(p.Status), Status: p.Status, Data: p}
 		c.render(w, r, f)
 		return
 	}
 	if r.Context().Err() == nil {
-		c.log.Warn("a page of the console has failed", "path", r.URL.Path, "error", pgerr.Text(err))
+		c.Log.Warn("a page of the console has failed", "path", r.URL.Path, "error", pgerr.Text(err))
 	}
 	told, answered := errors.AsType[*pgconn.PgError](err)
-	f.view = &view{Template: "error", Title: "Failed", Status: http.StatusServiceUnavailable, Busy: f.Down && r.Method == http.MethodGet,
+	f.View = &web.View{Template: "error", Title: "Failed", Status: http.StatusServiceUnavailable, Busy: f.Down && r.Method == http.MethodGet,
 		Data: failure{err, f.Down, f.Down && (!answered || strings.HasPrefix(told.Code, "57P")), c.lastSeen.Load()}}
 	c.render(w, r, f)
 }
@@ -44,5 +46,12 @@ func (c *Console) handle(serve func(http.ResponseWriter, *http.Request) error) h
 }
 
 func (c *Console) logRefusal(r *http.Request, why string) {
-	c.log.Warn("the console has refused a request", "why", why, "method", r.Method, "path", sanitize.Detail(r.URL.Path), "user", userOf(r).Name, "from", r.RemoteAddr)
+	c.Log.Warn("the console has refused a request", "why", why, "method", r.Method, "path", sanitize.Detail(r.URL.Path), "user", web.UserOf(r).Name, "from", r.RemoteAddr)
+}
+
+// failure is what the page of any other error shows.
+type failure struct {
+	Err               error
+	Down, Unreachable bool
+	Seen              *machine.Glance
 }

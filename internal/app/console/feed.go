@@ -11,8 +11,6 @@ import (
 
 // feeds has a feed for each page that somebody watches.
 type feeds struct {
-	interval time.Duration // between two reads of a page
-
 	mu      sync.Mutex
 	byPage  map[string]*feed
 	streams int
@@ -26,8 +24,8 @@ type feed struct {
 	streams  int                    // guarded by feeds.mu
 }
 
-// join returns the feed of a page, or nil if there are too many streams.
-func (all *feeds) join(page string) (f *feed, leave func()) {
+// join returns the feed of a page, which is read once in each interval, or nil if there are too many streams.
+func (all *feeds) join(page string, interval time.Duration) (f *feed, leave func()) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.streams >= maxStreams {
@@ -37,7 +35,7 @@ func (all *feeds) join(page string) (f *feed, leave func()) {
 		all.byPage = map[string]*feed{}
 	}
 	if f = all.byPage[page]; f == nil {
-		f = &feed{interval: all.interval, turn: make(chan struct{}, 1)}
+		f = &feed{interval: interval, turn: make(chan struct{}, 1)}
 		all.byPage[page] = f
 	}
 	all.streams++

@@ -9,18 +9,20 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 func TestOneReadServesAllWhoWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := &feeds{interval: 2 * time.Second}
+		all := &feeds{}
 		ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
 		defer cancel()
 		reads := 0
 		read := func() *update { reads++; return &update{} }
 		var watchers sync.WaitGroup
 		for range maxStreams {
-			f, leave := all.join("/")
+			f, leave := all.join("/", 2*time.Second)
 			watchers.Go(func() {
 				defer leave()
 				got := 0
@@ -32,7 +34,7 @@ func TestOneReadServesAllWhoWatch(t *testing.T) {
 				}
 			})
 		}
-		if f, _ := all.join("/queue"); f != nil {
+		if f, _ := all.join("/queue", 2*time.Second); f != nil {
 			t.Error("there is no limit on streams")
 		}
 		watchers.Wait()
@@ -53,33 +55,33 @@ func TestOnlyChangedPartsAreSent(t *testing.T) {
 }
 
 func TestJobsAreLimitedAndEndNoRelay(t *testing.T) {
-	c := &Console{log: slog.New(slog.DiscardHandler)}
-	c.life, c.end = context.WithCancel(t.Context())
-	work := func(ctx context.Context, _ *job) (any, error) { <-ctx.Done(); panic("a bug") }
-	for i := range maxJobs + 1 {
-		if _, err := c.start(strconv.Itoa(i), work); errors.Is(err, errBusy) != (i == maxJobs) {
+	c := &Console{Site: &web.Site{Log: slog.New(slog.DiscardHandler)}}
+	c.Life, c.end = context.WithCancel(t.Context())
+	work := func(ctx context.Context, _ *web.Job) (any, error) { <-ctx.Done(); panic("a bug") }
+	for i := range web.MaxJobs + 1 {
+		if _, err := c.Start(strconv.Itoa(i), work); errors.Is(err, web.ErrBusy) != (i == web.MaxJobs) {
 			t.Errorf("job %d: %v", i, err)
 		}
 	}
-	first := c.jobs.find("0")
-	if again, _ := c.start("0", work); again != first {
+	first := c.Jobs.Find("0")
+	if again, _ := c.Start("0", work); again != first {
 		t.Error("a job runs twice")
 	}
 	c.end()
-	if c.jobs.wait(); first.err == nil {
+	if c.Jobs.Wait(); first.Err == nil {
 		t.Error("a panic is no error")
 	}
 }
 
 func TestPreviewsAreLimited(t *testing.T) {
-	var all jobs
+	var all web.Jobs
 	began := time.Now()
-	for i := range maxPreviews + 1 {
-		if err := all.allowPreview("ada", began.Add(time.Duration(i)*time.Second)); (err != nil) != (i == maxPreviews) {
+	for i := range web.MaxPreviews + 1 {
+		if err := all.AllowPreview("ada", began.Add(time.Duration(i)*time.Second)); (err != nil) != (i == web.MaxPreviews) {
 			t.Errorf("preview %d: %v", i, err)
 		}
 	}
-	if err := errors.Join(all.allowPreview("bob", began), all.allowPreview("ada", began.Add(time.Hour))); err != nil {
+	if err := errors.Join(all.AllowPreview("bob", began), all.AllowPreview("ada", began.Add(time.Hour))); err != nil {
 		t.Error(err)
 	}
 }

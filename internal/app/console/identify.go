@@ -6,38 +6,39 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // identify finds out who has sent a request: by the proxy's word, by a token, or by a session.
-func (c *Console) identify(r *http.Request) (user, bool) {
-	if names := r.Header.Values(c.settings.Proxy.UserHeader); len(names) > 0 && c.proxied(r) {
+func (c *Console) identify(r *http.Request) (web.User, bool) {
+	if names := r.Header.Values(c.Settings.Proxy.UserHeader); len(names) > 0 && c.proxied(r) {
 		// With two, the proxy has added its header to one of the client's.
 		return c.proxyUser(r, names[0]), len(names) == 1 && names[0] != ""
 	}
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		if known, ok := c.byToken(token); ok {
-			return user{Name: known.Name, Role: known.Role, bearer: true}, true
+			return web.User{Name: known.Name, Role: known.Role, Bearer: true}, true
 		}
 	}
 	if name, token, ok := r.BasicAuth(); ok {
 		if known, ok := c.byToken(token); ok && known.Name == name {
-			return user{Name: known.Name, Role: known.Role}, true
+			return web.User{Name: known.Name, Role: known.Role}, true
 		}
 	}
 	known, ok := c.bySession(r)
-	return user{Name: known.Name, Role: known.Role, Session: true}, ok
+	return web.User{Name: known.Name, Role: known.Role, Session: true}, ok
 }
 
-func (c *Console) proxyUser(r *http.Request, name string) user {
-	proxy := c.settings.Proxy
-	u := user{Name: sanitize.Truncate(sanitize.Line(name), 200), Role: roleRead}
+func (c *Console) proxyUser(r *http.Request, name string) web.User {
+	proxy := c.Settings.Proxy
+	u := web.User{Name: sanitize.Truncate(sanitize.Line(name), 200), Role: web.RoleRead}
 	if slices.Contains(proxy.Operators, name) && !strings.HasPrefix(name, "group:") {
-		u.Role = roleOperate
+		u.Role = web.RoleOperate
 	}
 	for group := range strings.SplitSeq(strings.Join(r.Header.Values(proxy.GroupsHeader), ","), ",") {
 		if slices.Contains(proxy.Operators, "group:"+strings.TrimSpace(group)) {
-			u.Role = roleOperate
+			u.Role = web.RoleOperate
 		}
 	}
 	return u
@@ -49,8 +50,8 @@ func (c *Console) byToken(token string) (config.User, bool) {
 
 func (c *Console) usersChanged(found config.Secret, err error) {
 	if err != nil {
-		c.log.Warn("the console's users have changed, but can't be used; the old ones stay in use", "error", err)
+		c.Log.Warn("the console's users have changed, but can't be used; the old ones stay in use", "error", err)
 		return
 	}
-	c.log.Info("the console's users have changed, and are in use", "users", len(found.Users()))
+	c.Log.Info("the console's users have changed, and are in use", "users", len(found.Users()))
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 // invitation signs in whoever has started the console, by codes that work once: an address stays in a browser's history.
@@ -20,8 +21,8 @@ type invitation struct {
 // Call it before the console serves.
 func (c *Console) Invite(name string, show func(path string)) {
 	c.invitation = &invitation{
-		user: config.User{Name: name, Role: roleOperate, Token: config.Secret(rand.Text())},
-		show: func(code string) { show(c.link("/signin", "code", code)) },
+		user: config.User{Name: name, Role: web.RoleOperate, Token: config.Secret(rand.Text())},
+		show: func(code string) { show(c.Link("/signin", "code", code)) },
 		code: rand.Text(),
 	}
 	c.invitation.show(c.invitation.code)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -64,12 +65,13 @@ func TestSearchSaysHowFarItLooked(t *testing.T) {
 	s.hour = s.hour.Add(time.Hour)
 	s.stage(1, "a", "")
 	s.accept(1)
-	s.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), $1)`, searchRange+1-listLength)
-	s.stage(listLength+1, "b", "")
+	const searchRange = 20_000 // as the package's comment promises
+	s.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), $1)`, searchRange+1-web.ListLength)
+	s.stage(web.ListLength+1, "b", "")
 	s.get("/items?q=cus_a").lists(3, 2, 1).has("3 items match.").lacks("further back")
 	tenant := s.get("/items?q=t_a").lists(3).has("At least 1 item matches.", "Looked back as far as item 3")
 	s.linked(tenant, "Look further back").lists(2, 1).lacks("further back")
-	s.linked(s.get("/items?q=t_b"), "Older").lists(searchRange + 2 - listLength)
+	s.linked(s.get("/items?q=t_b"), "Older").lists(searchRange + 2 - web.ListLength)
 	s.get("/items?q=nobody").has("No item matches so far.", "Show all items")
 	s.get("/items?state=accepted&before=4").lists(1)
 	p := s.get("/items?before=4&q=cus_a&meter=seat_minutes&hour=" + s.hour.Format("2006-01-02T15")).lists(3)

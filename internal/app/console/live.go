@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
@@ -18,7 +19,7 @@ func (c *Console) serveEvents(streams http.Handler) http.Handler {
 		// A page without live parts needs only the frame, and the page of keys reads nothing else.
 		page, err := url.ParseRequestURI(cmp.Or(r.URL.Query().Get("page"), "/keys"))
 		if err != nil {
-			return badRequest("The parameter page is not an address: %v.", err)
+			return web.BadRequest("The parameter page is not an address: %v.", err)
 		}
 		r = r.Clone(r.Context())
 		r.URL = page
@@ -28,22 +29,22 @@ func (c *Console) serveEvents(streams http.Handler) http.Handler {
 }
 
 // stream sends the live parts of a page, until the browser goes or its session ends.
-func (c *Console) stream(w http.ResponseWriter, r *http.Request, page route) error {
-	role := userOf(r).Role
-	f, leave := c.feeds.join(role + " " + r.URL.RequestURI())
+func (c *Console) stream(w http.ResponseWriter, r *http.Request, page web.Route) error {
+	role := web.UserOf(r).Role
+	f, leave := c.feeds.join(role+" "+r.URL.RequestURI(), c.Interval)
 	if f == nil {
-		return errBusy
+		return web.ErrBusy
 	}
 	defer leave()
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	defer context.AfterFunc(c.life, cancel)()
+	defer context.AfterFunc(c.Life, cancel)()
 
-	shared := r.WithContext(context.WithValue(c.life, userKey{}, user{Role: role})) // others wait for what it reads
+	shared := r.WithContext(context.WithValue(c.Life, web.UserKey{}, web.User{Role: role})) // others wait for what it reads
 	read := func() *update {
 		u, err := c.updateOf(shared, page)
 		if err != nil {
-			return &update{Error: c.config.Redact(pgerr.Text(err))}
+			return &update{Error: c.Config.Redact(pgerr.Text(err))}
 		}
 		return u
 	}
@@ -52,12 +53,12 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page route) err
 	sent := map[string]string{}
 	last := f.latest.Load() // it may be older than the page, so it isn't sent
 	for {
-		extend(w, time.Minute+c.patience())
+		web.Extend(w, time.Minute+c.Patience())
 		if http.NewResponseController(w).Flush() != nil {
 			return nil
 		}
 		last = f.next(ctx, last, read)
-		if u, ok := c.front.identify(r); last == nil || !ok || u.Role != role {
+		if u, ok := c.door.identify(r); last == nil || !ok || u.Role != role {
 			return nil
 		}
 		event, err := json.Marshal(last.without(sent))
@@ -69,8 +70,8 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page route) err
 }
 
 // updateOf reads a page for those who watch it.
-func (c *Console) updateOf(r *http.Request, page route) (*update, error) {
-	f, err := c.look(r.WithContext(context.WithValue(r.Context(), liveKey{}, true)), page)
+func (c *Console) updateOf(r *http.Request, page web.Route) (*update, error) {
+	f, err := c.look(r.WithContext(context.WithValue(r.Context(), web.LiveKey{}, true)), page)
 	if err != nil {
 		return nil, err
 	}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
@@ -23,7 +23,7 @@ type Config struct {
 	Settings *config.Config // for one database, or for a whole list
 	Version  string         // of this program
 	Logger   *slog.Logger
-	Desks    []kit.Desk // of the features
+	Features Features
 }
 
 // New returns a console. It connects to a database when somebody looks. When ctx ends, so do its streams and acts.
@@ -38,48 +38,56 @@ func New(ctx context.Context, with Config) (*Console, error) {
 		return nil, err
 	}
 	read, err := open(ctx, with.Settings, readConnections, map[string]string{
-		"statement_timeout":             fmt.Sprint(max(1, c.settings.QueryTimeout.Milliseconds())),
+		"statement_timeout":             fmt.Sprint(max(1, c.Settings.QueryTimeout.Milliseconds())),
 		"default_transaction_read_only": "on",
 	}, costTracer{})
 	if err != nil {
 		return nil, err
 	}
-	act, err := open(ctx, with.Settings, maxJobs+1, map[string]string{"lock_timeout": fmt.Sprint(c.patience().Milliseconds())}, nil)
+	act, err := open(ctx, with.Settings, web.MaxJobs+1, map[string]string{"lock_timeout": fmt.Sprint(c.Patience().Milliseconds())}, nil)
 	if err != nil {
 		read.Close()
 		return nil, err
 	}
-	c.life, c.end = context.WithCancel(ctx)
+	c.Life, c.end = context.WithCancel(ctx)
 	c.close = func() { read.Close(); act.Close() }
 	if label := with.Settings.Label(); label != "" || with.Settings.Labels() == nil {
-		c.read, c.act = admin.Of(read, read.Get(label), c.log), admin.Of(act, act.Get(label), c.log)
-		c.handler = c.router(c.mount(eachDatabase))
+		c.Read, c.Act = admin.Of(read, read.Get(label), c.Log), admin.Of(act, act.Get(label), c.Log)
+		c.handler = c.router(c.mount(web.EachDatabase))
 		return c, nil
 	}
-	servers := map[string]*server{}
+	servers := map[string]*web.Server{}
+	c.below = map[string]func() http.Handler{}
 	for i, d := range read {
-		one := newConsole(Config{d.Settings, with.Version, with.Logger.With("database", d.Label), with.Desks})
-		one.front, one.prefix = c, "db/"+d.Label+"/"
-		one.users, one.templates, one.life = c.users, c.templates, c.life
-		one.read, one.act = admin.Of(read, d, one.log), admin.Of(act, act[i], one.log)
+		one := newConsole(Config{d.Settings, with.Version, with.Logger.With("database", d.Label), with.Features})
+		one.Front, one.Prefix = c.Site, "db/"+d.Label+"/"
+		one.door = c
+		one.users, one.templates, one.Life = c.users, c.templates, c.Life
+		one.Read, one.Act = admin.Of(read, d, one.Log), admin.Of(act, act[i], one.Log)
 		address := d.Address()
 		if servers[address] == nil {
-			servers[address] = newServer()
+			servers[address] = web.NewServer()
 		}
-		servers[address].databases++
-		pages := sync.OnceValue(func() http.Handler { return http.StripPrefix("/db/"+d.Label, one.mount(eachDatabase)) })
-		c.databases = append(c.databases, &database{Console: one, pages: pages, server: servers[address]})
+		one.Server = servers[address]
+		one.Server.Databases++
+		c.below[d.Label] = sync.OnceValue(func() http.Handler { return http.StripPrefix("/db/"+d.Label, one.mount(web.EachDatabase)) })
+		c.Databases = append(c.Databases, one.Site)
 	}
-	pages := c.mount(aboveAll)
+	pages := c.mount(web.AboveAll)
 	pages.Handle("/db/{label}/", c.handle(c.serveDatabase))
 	c.handler = c.router(pages)
 	return c, nil
 }
 
 func newConsole(with Config) *Console {
-	c := &Console{config: with.Settings, settings: with.Settings.HTTP.Console, version: with.Version, log: with.Logger, reading: make(chan struct{}, maxPages)}
-	c.desks = with.Desks
-	c.feeds.interval, c.jobs.brief, c.front = 2*time.Second, 4*c.settings.QueryTimeout, c
+	c := &Console{version: with.Version, features: with.Features, reading: make(chan struct{}, maxPages)}
+	c.Site = &web.Site{
+		Config: with.Settings, Settings: with.Settings.HTTP.Console, Log: with.Logger,
+		Interval: 2 * time.Second, Show: c.show,
+	}
+	c.Jobs.Brief = 4 * c.Settings.QueryTimeout
+	c.Front = c.Site
+	c.door = c
 	return c
 }
 
@@ -102,9 +110,9 @@ func open(ctx context.Context, settings *config.Config, size int, more map[strin
 // Close stops the acts that run, and closes the connections. What they have done stays done.
 func (c *Console) Close() {
 	c.end()
-	c.jobs.wait()
-	for _, d := range c.databases {
-		d.jobs.wait()
+	c.Jobs.Wait()
+	for _, d := range c.Databases {
+		d.Jobs.Wait()
 	}
 	c.close()
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -70,9 +71,9 @@ func TestWatchingScansNothing(t *testing.T) {
 			t.Errorf("%s: want at most 10 queries in 50 ms", path)
 		}
 	}
-	p.get("/").has(plural(items/100, "item") + " are quarantined")
+	p.get("/").has(web.Plural(items/100, "item") + " are quarantined")
 
-	tx, err := p.console.read.Begin(ctx)
+	tx, err := p.console.Read.Begin(ctx)
 	p.ok(err)
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // it has only read
 	fetched := func() (rows int) {

@@ -7,6 +7,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 // manyItems returns the size of a large database: WEIR_TEST_ITEMS, for a proof at 10,000,000.
@@ -38,7 +40,7 @@ func TestPagesAmongManyItems(t *testing.T) {
 	n := manyItems(t)
 	s.db.Exec(t, fmt.Sprintf(settledSQL, n))
 	s.db.Exec(t, `VACUUM ANALYZE`)
-	s.get("/queue").has(plural(n/100, "item") + " aren't billed")
+	s.get("/queue").has(web.Plural(n/100, "item") + " aren't billed")
 	for _, path := range []string{"/queue", "/queue?reason=odd3&before=5000", "/queue?tenant=t100", "/items", "/items?q=nobody", "/items?state=pending", "/items/100", "/operations"} {
 		best, ms, queries := math.Inf(1), 0.0, 0
 		for range 4 { // through a pooler, a connection needs more queries for its first

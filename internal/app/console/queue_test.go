@@ -32,7 +32,10 @@ func TestQueueAddsUp(t *testing.T) {
 		f.Limit = 1000
 		found, err := admin.List(t.Context(), s.admin, f)
 		s.must(nil, err)
-		want := (&itemsPage{Rows: itemRows(found.Items)}).IDs()
+		var want []int64
+		for _, item := range found.Items {
+			want = append(want, item.ID)
+		}
 		p := s.get("/queue?" + query)
 		got := p.listed()
 		for strings.Contains(p.HTML, ">Older<") {
@@ -78,7 +81,7 @@ func TestFailedPartLeavesTheRest(t *testing.T) {
 	s := newStripeSite(t)
 	s.stage(3, "a", "meter_inactive")
 	var timeout string
-	if s.must(nil, s.console.read.QueryRow(t.Context(), `SHOW statement_timeout`).Scan(&timeout)); timeout != "2min" {
+	if s.must(nil, s.console.Read.QueryRow(t.Context(), `SHOW statement_timeout`).Scan(&timeout)); timeout != "2min" {
 		t.Errorf("pages have a statement_timeout of %s, want http.console.query_timeout", timeout)
 	}
 	s.db.Exec(t, `ALTER TABLE weir.outbox RENAME TO elsewhere`)

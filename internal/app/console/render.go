@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
@@ -19,16 +20,16 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 		c.renderError(w, f)
 		return
 	}
-	f.console, f.User, f.Version, f.Patience = c, userOf(r), c.version, c.patience()
+	f.console, f.User, f.Version, f.Patience = c, web.UserOf(r), c.version, c.Patience()
 	switch {
 	case f.Live != "":
-		f.Stream = c.link("/events", "page", cmp.Or(f.Watch, r.URL.RequestURI()))
+		f.Stream = c.Link("/events", "page", cmp.Or(f.Watch, r.URL.RequestURI()))
 	case f.Glance != nil || f.Down:
-		f.Stream = c.link("/events")
+		f.Stream = c.Link("/events")
 	}
 	page, err := c.execute(r, f.Template, "layout", f)
 	if err != nil {
-		c.log.Error("a page of the console can't be shown: please report it", "error", err)
+		c.Log.Error("a page of the console can't be shown: please report it", "error", err)
 		http.Error(w, "This page can't be shown. weir's log says why: please report it.", http.StatusInternalServerError)
 		return
 	}
@@ -45,14 +46,14 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 func (c *Console) renderError(w http.ResponseWriter, f *frame) {
 	text := "Sign in: send a user's token as Authorization: Bearer."
 	switch data := f.Data.(type) {
-	case *problem:
+	case *web.Problem:
 		text = data.Text
 	case failure:
-		text = strings.TrimSpace(capital(pgerr.Text(data.Err)) + ". " + remedy(data.Err))
+		text = strings.TrimSpace(web.Capital(pgerr.Text(data.Err)) + ". " + web.Remedy(data.Err))
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(f.Status)
-	json.NewEncoder(w).Encode(map[string]string{"error": c.config.RedactData(text)}) //nolint:errcheck // the client has gone
+	json.NewEncoder(w).Encode(map[string]string{"error": c.Config.RedactData(text)}) //nolint:errcheck // the client has gone
 }
 
 // execute returns the HTML of a template of a page.
@@ -61,18 +62,18 @@ func (c *Console) execute(r *http.Request, page, name string, data any) (string,
 	if err := c.templates[page].ExecuteTemplate(&out, name, data); err != nil {
 		return "", fmt.Errorf("page %s: %w", page, err)
 	}
-	text := c.advised(strings.ReplaceAll(out.String(), prefixMark, c.prefix))
+	text := c.advised(strings.ReplaceAll(out.String(), prefixMark, c.Prefix))
 	return c.withoutSecrets(withRoles(strings.Map(visible, c.maskQuotes(r, text)))), nil
 }
 
 // advised fits the commands and settings that a page names to its database.
 func (c *Console) advised(page string) string {
-	if c.config.Label() == "" {
+	if c.Config.Label() == "" {
 		return page
 	}
 	return betweenTags.ReplaceAllStringFunc(page, func(escaped string) string {
 		text := html.UnescapeString(escaped[1:])
-		if fitted := c.config.Advise(text); fitted != text {
+		if fitted := c.Config.Advise(text); fitted != text {
 			return ">" + html.EscapeString(fitted)
 		}
 		return escaped
@@ -83,7 +84,7 @@ func (c *Console) advised(page string) string {
 func (c *Console) withoutSecrets(page string) string {
 	redact := func(escaped string) string {
 		text := html.UnescapeString(escaped)
-		if clean := c.config.RedactData(text); clean != text {
+		if clean := c.Config.RedactData(text); clean != text {
 			return html.EscapeString(clean)
 		}
 		return escaped

@@ -3,9 +3,11 @@ package console
 import (
 	"fmt"
 	"net/http"
+
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
-func (c *Console) servePage(w http.ResponseWriter, r *http.Request, page route) {
+func (c *Console) servePage(w http.ResponseWriter, r *http.Request, page web.Route) {
 	f, err := c.look(r, page)
 	w.Header().Set("Server-Timing", fmt.Sprintf(`db;dur=%.1f;desc="%d queries"`, f.Cost.Took().Seconds()*1000, f.Cost.Queries()))
 	switch {
@@ -20,7 +22,16 @@ func (c *Console) servePage(w http.ResponseWriter, r *http.Request, page route) 
 	}
 }
 
-// redirect leads to a page. See queryOf for pairs.
-func (c *Console) redirect(w http.ResponseWriter, r *http.Request, path string, pairs ...any) {
-	http.Redirect(w, r, c.link(path, pairs...), http.StatusSeeOther)
+// serveDatabase passes a request on to the pages of the database that its path names.
+func (c *Console) serveDatabase(w http.ResponseWriter, r *http.Request) error {
+	if pages := c.below[r.PathValue("label")]; pages != nil {
+		pages().ServeHTTP(w, r)
+		return nil
+	}
+	return web.NotFound("There is no database %s: %s.", r.PathValue("label"), c.Config.Choices())
+}
+
+// show answers a form with a view.
+func (c *Console) show(w http.ResponseWriter, r *http.Request, v *web.View) {
+	c.servePage(w, r, web.Route{Read: func(*http.Request) (*web.View, error) { return v, nil }})
 }

@@ -52,8 +52,8 @@ func (c *Console) formToken(w http.ResponseWriter, r *http.Request, name string)
 
 // cookie returns the console's cookie. Browsers share cookies among the ports and paths of a host, so its name has both.
 func (c *Console) cookie(r *http.Request, value string) *http.Cookie {
-	name := "weir" + strings.ReplaceAll(c.settings.BasePath, "/", "_") + (&url.URL{Host: r.Host}).Port()
-	cookie := &http.Cookie{Name: name, Value: value, Path: c.settings.BasePath, HttpOnly: true, SameSite: http.SameSiteStrictMode}
+	name := "weir" + strings.ReplaceAll(c.Settings.BasePath, "/", "_") + (&url.URL{Host: r.Host}).Port()
+	cookie := &http.Cookie{Name: name, Value: value, Path: c.Settings.BasePath, HttpOnly: true, SameSite: http.SameSiteStrictMode}
 	if r.TLS != nil || c.proxied(r) && r.Header.Get("X-Forwarded-Proto") == "https" {
 		cookie.Name, cookie.Path, cookie.Secure = "__Host-"+name, "/", true
 	}
@@ -71,7 +71,7 @@ func sameSecret(a, b string) bool { return hmac.Equal([]byte(a), []byte(b)) }
 // proxied reports whether a request comes from the proxy in the settings.
 func (c *Console) proxied(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err == nil && c.settings.Proxy.Contains(from.Addr())
+	return err == nil && c.Settings.Proxy.Contains(from.Addr())
 }
 
 func (c *Console) findUser(is func(config.User) bool) (config.User, bool) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 type signInForm struct {
@@ -17,7 +18,7 @@ type signInForm struct {
 
 func (c *Console) signInView(status int, form signInForm) *frame {
 	form.Invited = c.invitation != nil
-	return &frame{view: &view{Template: "signin", Title: "Sign in", Status: status, Data: form}}
+	return &frame{View: &web.View{Template: "signin", Title: "Sign in", Status: status, Data: form}}
 }
 
 // askToSignIn answers a request of somebody unknown.
@@ -26,7 +27,7 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost {
 		form = signInForm{Title: "Your session has ended. Nothing was done."}
 		if from, err := url.Parse(r.Referer()); err == nil {
-			form.Next = "/" + strings.TrimPrefix(from.RequestURI(), c.settings.BasePath)
+			form.Next = "/" + strings.TrimPrefix(from.RequestURI(), c.Settings.BasePath)
 		}
 	}
 	if r.Method == http.MethodPost || r.Header.Get("Authorization") != "" {
@@ -35,7 +36,7 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request) {
 	f := c.signInView(http.StatusForbidden, form)
 	if r.Header.Get("Sec-Fetch-Site") == "cross-site" {
 		// A browser keeps its cookie back when it follows the link in an alert. It sends it with the next request.
-		f.Forward = c.link("/signin", "next", form.Next)
+		f.Forward = c.Link("/signin", "next", form.Next)
 	}
 	c.render(w, r, f)
 }
@@ -45,7 +46,7 @@ func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) {
 	_, known := c.identify(r)
 	switch {
 	case known:
-		c.redirect(w, r, inside(next))
+		c.Redirect(w, r, inside(next))
 	case code == "":
 		c.render(w, r, c.signInView(http.StatusOK, signInForm{Title: "Sign in to weir.", Next: next}))
 	case c.invitation != nil && c.invitation.redeem(code):
@@ -67,16 +68,16 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.User, next string) {
-	c.log.Info("signed in to the console", "user", u.Name, "role", u.Role, "from", r.RemoteAddr)
+	c.Log.Info("signed in to the console", "user", u.Name, "role", u.Role, "from", r.RemoteAddr)
 	http.SetCookie(w, c.cookie(r, newSession(u, time.Now().Add(sessionLength))))
-	c.redirect(w, r, inside(next))
+	c.Redirect(w, r, inside(next))
 }
 
 func (c *Console) signOut(w http.ResponseWriter, r *http.Request) error {
 	cookie := c.cookie(r, "")
 	cookie.MaxAge = -1
 	http.SetCookie(w, cookie)
-	c.front.redirect(w, r, "/signin")
+	c.Front.Redirect(w, r, "/signin")
 	return nil
 }
 

@@ -18,7 +18,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/feature/bills"
+	"github.com/weir-relay/weir/internal/app/feature/items"
+	"github.com/weir-relay/weir/internal/app/feature/status"
+	"github.com/weir-relay/weir/internal/app/feature/usage"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/lab/browser"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -33,6 +38,11 @@ const (
 	readerToken   = "0123456789abcdef0123456789abcdef-2"
 	testUsers     = "oncall operate " + operatorToken + "\nsupport read " + readerToken
 )
+
+// withPages returns the features that have pages. Package feature can't be imported: the demo runs a console.
+func withPages() Features {
+	return Features{bills.Feature(), items.Feature(), status.Feature(), usage.Feature()}
+}
 
 // site is a console on a real database.
 type site struct {
@@ -79,11 +89,11 @@ func siteOn(t *testing.T, url, yaml string, sets ...string) *site {
 		t.Fatal(err)
 	}
 	s := &site{t: t, log: &logBuffer{}, header: http.Header{"Authorization": {"Bearer " + operatorToken}}}
-	if s.console, err = New(t.Context(), Config{Settings: settings, Version: "1.0.0", Logger: slog.New(slog.NewTextHandler(s.log, nil))}); err != nil {
+	if s.console, err = New(t.Context(), Config{Settings: settings, Version: "1.0.0", Features: withPages(), Logger: slog.New(slog.NewTextHandler(s.log, nil))}); err != nil {
 		t.Fatal(err)
 	}
-	s.console.feeds.interval = 300 * time.Millisecond
-	s.admin, s.server = s.console.act, httptest.NewServer(s.console)
+	s.console.Interval = 300 * time.Millisecond
+	s.admin, s.server = s.console.Act, httptest.NewServer(s.console)
 	s.server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	t.Cleanup(func() {
 		s.server.Close()
@@ -123,7 +133,7 @@ func (b *logBuffer) String() string {
 	return b.text.String()
 }
 
-func (s *site) url(path string) string { return s.server.URL + s.console.link(path) }
+func (s *site) url(path string) string { return s.server.URL + s.console.Link(path) }
 
 // as returns the site for somebody whose requests have only these headers: names, each followed by its value.
 func (s *site) as(header ...string) *site {
@@ -162,7 +172,7 @@ func (s *site) follow(p *response) *response {
 	if p.Status != http.StatusSeeOther {
 		return p
 	}
-	path, inside := strings.CutPrefix(p.Header.Get("Location"), s.console.settings.BasePath)
+	path, inside := strings.CutPrefix(p.Header.Get("Location"), s.console.Settings.BasePath)
 	if !inside {
 		s.t.Fatalf("%s leads to %s, outside the console", p.Path, path)
 	}
@@ -171,7 +181,7 @@ func (s *site) follow(p *response) *response {
 
 func (s *site) open(method, path string, fields ...any) *http.Response {
 	s.t.Helper()
-	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url(path), strings.NewReader(queryOf(fields)))
+	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url(path), strings.NewReader(web.QueryOf(fields)))
 	if err != nil {
 		s.t.Fatal(err)
 	}

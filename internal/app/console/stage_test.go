@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -81,7 +82,7 @@ func (s *stripeSite) age(id int64, assignment string) {
 // arrive has Stripe count usage.
 func (s *stripeSite) arrive(customer, value string) {
 	s.t.Helper()
-	form := queryOf([]any{"event_name", "seat_minutes", "timestamp", s.hour.Unix(), "payload[stripe_customer_id]", customer, "payload[value]", value})
+	form := web.QueryOf([]any{"event_name", "seat_minutes", "timestamp", s.hour.Unix(), "payload[stripe_customer_id]", customer, "payload[value]", value})
 	answer, err := http.Post(strings.Replace(s.stripe, "//", "//sk_test_weir:@", 1)+"/v1/billing/meter_events", "application/x-www-form-urlencoded", strings.NewReader(form))
 	s.must(nil, err)
 	if answer.Body.Close(); answer.StatusCode != http.StatusOK {
@@ -122,7 +123,7 @@ func (s *site) press(p *response, label string, more ...any) *response {
 // linked opens the link of a page that has a text.
 func (s *site) linked(p *response, text string) *response {
 	s.t.Helper()
-	return s.get("/" + strings.TrimPrefix(p.find(`href="([^"]*)">`+text+`<`), s.console.settings.BasePath))
+	return s.get("/" + strings.TrimPrefix(p.find(`href="([^"]*)">`+text+`<`), s.console.Settings.BasePath))
 }
 
 // listed returns the ids in a page's lists.

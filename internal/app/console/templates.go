@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/console/component"
-	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // templateFiles has a file for each page, which is its template "main". All pages share the definitions in the files
@@ -48,44 +48,6 @@ var componentFuncs = template.FuncMap{
 // below the base path.
 var ownAddress = regexp.MustCompile(`((?:href|action)=")/`)
 
-var funcs = template.FuncMap{
-	"below":     below,
-	"bytes":     units.Bytes,
-	"figure":    figure,
-	"prose":     prose,
-	"rounded":   rounded,
-	"perSecond": perSecond,
-	"atLeast":   atLeast,
-	"hasPrefix": strings.HasPrefix,
-	"keys":      keyTags,
-	"some":      some,
-
-	"number":  number,
-	"plural":  plural,
-	"counted": counted,
-	"current": current,
-	"span":    span,
-	"clock":   timeAs("15:04:05"),
-	"minute":  timeAs("15:04"),
-	"day":     timeAs("2 January"),
-	"stamp":   timeAs("2 Jan 15:04"),
-	"moment":  timeAs("2 Jan 15:04:05"),
-	"precise": timeAs("15:04:05.000"),
-	"zone":    func() template.HTML { return zoneTag },
-	"times":   withTimes,
-	"icon":    iconTag,
-	"glyph":   glyphTag,
-	"state":   stateTag,
-	"preview": previewButton,
-	"query":   func(pairs ...any) string { return queryOf(pairs) },
-	"cause":   pgerr.Text,
-	"remedy":  remedy,
-
-	"zonedClock":  zonedAs("15:04:05"),
-	"zonedStamp":  zonedAs("2 Jan 15:04"),
-	"zonedMoment": zonedAs("2 Jan 15:04:05"),
-}
-
 // prefixMark stands in links for Console.prefix until a page is complete, so that all databases share the templates. No item can
 // contain it, since it is random and never leaves the process.
 var prefixMark = rand.Text()
@@ -93,18 +55,18 @@ var prefixMark = rand.Text()
 // settingFuncs returns the functions of templates that depend on the settings.
 func (c *Console) settingFuncs() template.FuncMap {
 	link := func(path string, pairs ...any) string {
-		return c.link(prefixMark+strings.TrimPrefix(path, "/"), pairs...)
+		return c.Link(prefixMark+strings.TrimPrefix(path, "/"), pairs...)
 	}
 	return template.FuncMap{
 		"link":     link,
-		"laneLink": func(name string) string { return link(below("/lanes", name)) },
+		"laneLink": func(name string) string { return link(web.Below("/lanes", name)) },
 		"customerLink": func(name string, pairs ...any) string {
 			return link("/customer", append(pairs, "q", name)...)
 		},
-		"provider": func() string { return c.config.Provider("") },
-		"front":    c.link,
-		"asset":    func(name string) string { return c.link("/assets/" + assets()[name].name) },
-		"advise":   func(label, text string) string { return c.config.For(label).Advise(text) },
+		"provider": func() string { return c.Config.Provider("") },
+		"front":    c.Link,
+		"asset":    func(name string) string { return c.Link("/assets/" + assets()[name].name) },
+		"advise":   func(label, text string) string { return c.Config.For(label).Advise(text) },
 	}
 }
 
@@ -114,18 +76,15 @@ func (c *Console) parse() (map[string]*template.Template, error) {
 	if err != nil {
 		return nil, err
 	}
-	shared := template.New("").Funcs(funcs).Funcs(c.settingFuncs())
+	shared := template.New("").Funcs(web.Funcs).Funcs(c.settingFuncs())
 	all := map[string]*template.Template{}
-	files, err := templateFiles.ReadDir("templates")
-	for _, file := range files { // sorted, so the shared ones come first
-		name := file.Name()
+	for name, source := range sorted.Map(c.sources()) { // so the shared ones come first
 		into := shared
 		if !strings.HasPrefix(name, "_") {
 			into = template.Must(shared.Clone()).New("main") // Clone fails only after Execute
 			all[strings.TrimSuffix(name, ".html")] = into
 		}
-		source, _ := templateFiles.ReadFile("templates/" + name) // it is embedded
-		expanded, err := components.Expand(string(source))
+		expanded, err := components.Expand(source)
 		if err == nil {
 			_, err = into.Parse(ownAddress.ReplaceAllString(expanded, `${1}{{link "/"}}`))
 		}
@@ -133,5 +92,18 @@ func (c *Console) parse() (map[string]*template.Template, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	return all, err
+	return all, nil
+}
+
+// sources returns the templates of the console and its features, by the names of their files.
+func (c *Console) sources() map[string]string {
+	all := map[string]string{}
+	for _, f := range append(Features{{Templates: templateFiles}}, c.features...) {
+		files, _ := f.Templates.ReadDir("templates") // a feature need not have any
+		for _, file := range files {
+			source, _ := f.Templates.ReadFile("templates/" + file.Name()) // it is embedded
+			all[file.Name()] = string(source)
+		}
+	}
+	return all
 }

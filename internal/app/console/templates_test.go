@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/console/component"
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 var (
@@ -43,24 +44,16 @@ func TestNoAttributeOfAComponentIsIgnored(t *testing.T) {
 	if want := []string{`levl="bad"`, "narrow"}; !slices.Equal(got, want) {
 		t.Fatalf("found %q in the example, want %q", got, want)
 	}
-	files, err := templateFiles.ReadDir("templates")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range files {
-		source, err := templateFiles.ReadFile("templates/" + file.Name())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, attribute := range ignoredAttributes(t, string(source)) {
-			t.Errorf("%s: the attribute %s has no effect: is it misspelt?", file.Name(), attribute)
+	for name, source := range (&Console{features: withPages()}).sources() {
+		for _, attribute := range ignoredAttributes(t, source) {
+			t.Errorf("%s: the attribute %s has no effect: is it misspelt?", name, attribute)
 		}
 	}
 }
 
 func TestHelpListsTheKeysOfTheMenu(t *testing.T) {
-	c := &Console{}
-	c.mount(eachDatabase)
+	c := &Console{Site: &web.Site{}, features: withPages()}
+	c.mount(web.EachDatabase)
 	var keys []string
 	for _, entry := range c.menu {
 		keys = append(keys, entry.Key)
@@ -68,5 +61,12 @@ func TestHelpListsTheKeysOfTheMenu(t *testing.T) {
 	layout, err := templateFiles.ReadFile("templates/_layout.html")
 	if want := `{{keys "` + strings.Join(keys, " ") + `"}}`; !strings.Contains(string(layout), want) {
 		t.Errorf("the layout lacks %s (error: %v)", want, err)
+	}
+}
+
+func TestRolesOfTables(t *testing.T) {
+	got := withRoles(`<tr><th scope="row"><time><td role="x">`)
+	if want := `<tr role="row"><th scope="row" role="rowheader"><time><td role="x">`; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

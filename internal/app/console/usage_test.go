@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -97,7 +98,7 @@ INSERT INTO weir.customers (tenant_key, customer) SELECT t, 'cus_' || t FROM unn
 	p.audit()
 	p.relay()
 
-	period := "?" + queryOf([]any{"span", "hour", "from", hour})
+	period := "?" + web.QueryOf([]any{"span", "hour", "from", hour})
 	const counted = "tokens sum 1,279.751 = 1,279.751 −7.001 −0.001 in open windows, −7 held 1,272.75 "
 	p.shows("/usage"+period, "Every committed row is counted")
 	p.get("/usage"+period).has(counted+"+178 −50 on their way, −4 accepted and not compared yet, +232 in hours that differ 1,450.75",

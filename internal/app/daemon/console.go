@@ -59,7 +59,7 @@ func listenForPeople(ctx context.Context, with Config, address string) (*pages, 
 		return nil, err
 	}
 	c, err := console.New(ctx, console.Config{
-		Settings: with.Settings, Version: with.Version, Logger: with.Logger, Desks: with.Desks,
+		Settings: with.Settings, Version: with.Version, Logger: with.Logger, Features: with.Features,
 	})
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ type Config struct {
 	Once     bool                            // send what is due and return, without reconcilers and listeners
 	Flush    bool                            // with Once: all usage is due now
 	Checks   []monitor.Check                 // of the features
-	Desks    console.Desks                   // likewise
+	Features console.Features                // whose pages the console serves
 
 	registry *prometheus.Registry // takes the metrics; only tests set it
 }

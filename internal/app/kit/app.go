@@ -33,10 +33,10 @@ type App struct {
 	Terminal       bool      // standard output is a terminal
 	Screen         io.Writer // standard error itself, for progress and for credentials that weir has generated
 	env            []string
-	args           []string           // the command line
-	Types          []exporter.Type    // that lanes can have
-	Checks         []monitor.Check    // of the features
-	Desks          []Desk             // likewise
+	args           []string        // the command line
+	Types          []exporter.Type // that lanes can have
+	Checks         []monitor.Check // of the features
+	Features       []Feature
 	UseLog         func(*slog.Logger) // gets the logger of the settings once they are loaded; may be nil
 
 	secrets *redact.Secrets

@@ -6,7 +6,10 @@
 package kit
 
 import (
+	"embed"
+
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/web"
 )
 
 // Feature is a part of weir that package feature lists.
@@ -14,6 +17,11 @@ type Feature struct {
 	Commands Commands
 	Checks   []monitor.Check
 	Desks    []Desk
+
+	// Pages returns its routes in a console. It gets the desks of all features.
+	Pages func(*web.Site, []Desk) []web.Route
+	// Templates has a folder templates, with a file for each page. Their names are unique among all features.
+	Templates embed.FS
 }
 
 // Commands holds commands by their place in weir help.

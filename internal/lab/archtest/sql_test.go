@@ -13,7 +13,7 @@ import (
 )
 
 // statementless lists the packages that contain no SQL statement at all: they call those that do.
-var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/app/bulk", "internal/app/kit"}
+var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/app/bulk", "internal/app/kit", "internal/app/web", "internal/app/web/charts"}
 
 // owners lists the packages whose SQL may name weir's tables. All others may only read catalogs.
 var owners = []struct {

@@ -5,9 +5,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// Feature returns its commands.
+// Feature returns its commands and pages.
 func Feature() kit.Feature {
-	return kit.Feature{Desks: []kit.Desk{desk()}, Commands: kit.Commands{
+	return kit.Feature{Pages: pages, Templates: templates, Desks: []kit.Desk{desk()}, Commands: kit.Commands{
 		kit.Inspect: {explainCommand(), invoicesCommand()},
 		kit.Act:     {reconcileCommand()},
 	}}

@@ -5,9 +5,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// Feature returns its commands.
+// Feature returns its commands and pages.
 func Feature() kit.Feature {
-	return kit.Feature{Commands: kit.Commands{
+	return kit.Feature{Pages: pages, Templates: templates, Commands: kit.Commands{
 		kit.Inspect: {queueCommand(), listCommand(), showCommand(), operationsCommand()},
 		kit.Act:     append(actionCommands(), recoverCommand(), replaceCommand(), mendCommand()),
 	}}

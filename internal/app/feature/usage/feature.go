@@ -5,9 +5,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// Feature returns its commands.
+// Feature returns its commands and pages.
 func Feature() kit.Feature {
-	return kit.Feature{Desks: []kit.Desk{heldDesk(), escapedDesk()}, Commands: kit.Commands{
+	return kit.Feature{Pages: pages, Templates: templates, Desks: []kit.Desk{heldDesk(), escapedDesk()}, Commands: kit.Commands{
 		kit.Usage: {
 			statusCommand(), auditCommand(), seriesCommand(), explainCommand(), metersCommand(), modeCommand(),
 			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(),

@@ -1,0 +1,80 @@
+package console
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Menu returns the entries of the menu.
+func (f *frame) Menu() []menuEntry { return f.console.menu }
+
+// Badge returns how much on an entry's page needs a person, or "".
+func (f *frame) Badge(entry menuEntry) string {
+	if entry.badge == nil || f.Glance == nil {
+		return ""
+	}
+	switch n := entry.badge(*f.Glance); {
+	case n > machine.GlanceLimit:
+		return web.Number(machine.GlanceLimit) + "+"
+	case n > 0:
+		return web.Number(n)
+	}
+	return ""
+}
+
+// AboveAll reports whether the page is about several databases.
+func (f *frame) AboveAll() bool { return f.console.Databases != nil }
+
+// Label returns which of several databases the page is about, or "".
+func (f *frame) Label() string {
+	if f.console.Front == f.console.Site {
+		return ""
+	}
+	return f.console.Config.Label()
+}
+
+// switchEntry leads to the same entry of the menu in another database.
+type switchEntry struct {
+	Label, Path string
+	Far         bool // a phone has no room for it
+}
+
+// Switch returns the page's database and its neighbours in the list. The first page has all.
+func (f *frame) Switch() (entries []switchEntry) {
+	path := "/"
+	for _, m := range f.Menu() {
+		if m.Name == f.Nav {
+			path = m.Path
+		}
+	}
+	labels := f.console.Config.Labels()
+	at := slices.Index(labels, f.Label())
+	among := func(i, n int) bool {
+		first := max(0, min(at-n/2, len(labels)-n))
+		return first <= i && i < first+n
+	}
+	for i, label := range labels {
+		if among(i, 12) {
+			entries = append(entries, switchEntry{label, "/db/" + label + path, !among(i, 3)})
+		}
+	}
+	return entries
+}
+
+// frame is a view and what stands around it.
+type frame struct {
+	*web.View
+	console  *Console
+	Glance   *machine.Glance // nil if unknown
+	Place    string          // the name of the deployment, or else of its database
+	Cost     *cost
+	User     web.User
+	Version  string
+	Stream   string // the address of live updates; "" for none
+	Patience time.Duration
+	Down     bool   // the database didn't answer: the page loads itself again when it does
+	Forward  string // the address that the browser goes to by itself
+}

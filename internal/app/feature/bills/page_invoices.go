@@ -1,0 +1,76 @@
+package bills
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks the provider nothing.
+type invoicesPage struct {
+	Lanes admin.InvoiceLanes
+	Total invoice.Summary
+	Query url.Values
+	Lines []invoice.Stored
+	Next  int64
+}
+
+func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
+	p := &invoicesPage{Query: r.URL.Query()}
+	f := invoice.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
+	switch status := invoice.Status(p.Query.Get("status")); status {
+	case "unsettled":
+		f.Unsettled = true
+	case "", invoice.Equal, invoice.Differs, invoice.NotCompared:
+		f.Status = status
+	default:
+		return nil, web.BadRequest("status %q: write unsettled, differs, not_compared or equal.", status)
+	}
+	if f.Before, err = web.IDIn(p.Query, "before"); err != nil {
+		return nil, err
+	}
+	p.Query.Del("before")
+	if p.Lanes, err = invoice.Summarize(r.Context(), c.Read.First()); err != nil {
+		return nil, err
+	}
+	p.Total = p.Lanes.Total()
+	if p.Lines, err = invoice.List(r.Context(), c.Read.First(), f); err != nil {
+		return nil, err
+	}
+	if len(p.Lines) > web.ListLength {
+		p.Lines, p.Next = p.Lines[:web.ListLength], p.Lines[web.ListLength-1].ID
+	}
+	return &web.View{Data: p}, nil
+}
+
+// Headline returns the page's answer.
+func (p *invoicesPage) Headline() string {
+	switch t := p.Total; {
+	case t.Unsettled == 1:
+		return "1 invoice line differs from weir's number."
+	case t.Unsettled > 1:
+		return fmt.Sprintf("%s invoice lines differ from weir's numbers.", web.Number(t.Unsettled))
+	case t.Settled > 0:
+		return "Every difference that weir has found is settled."
+	case t.Equal > 0:
+		return "Every line that was compared equals weir's number."
+	}
+	return "No invoice line was compared yet."
+}
+
+// option is an entry of a select element.
+type option struct{ Value, Label string }
+
+// Results returns the choices for the parameter status.
+func (*invoicesPage) Results() []option {
+	return []option{
+		{Value: "unsettled", Label: "needs a decision"},
+		{Value: "differs", Label: "differs"},
+		{Value: "not_compared", Label: "not compared"},
+		{Value: "equal", Label: "equal"},
+	}
+}

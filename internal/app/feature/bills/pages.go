@@ -1,0 +1,36 @@
+package bills
+
+import (
+	"embed"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/machine"
+)
+
+//go:embed templates
+var templates embed.FS
+
+// site reads the feature's pages.
+type site struct {
+	*web.Site
+}
+
+func pages(s *web.Site, _ []kit.Desk) []web.Route {
+	c := &site{Site: s}
+	return []web.Route{
+		{Pattern: "/customer", Menu: "Customers", Key: "c", Rank: 20, Template: "customer", Read: c.customer,
+			Parameters: customerParameters, Scope: web.Everywhere},
+		{Pattern: "/customer.csv", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
+		{Pattern: "/customer.json", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
+		{Pattern: "/search", Menu: "Customers", Template: "customer", Read: c.search,
+			Parameters: []string{"q"}, Scope: web.Everywhere},
+		{Pattern: "/reconcile", Menu: "Reconcile", Key: "r", Rank: 70, Template: "reconcile", Read: c.reconcile,
+			Parameters: []string{"lane", "customer", "meter", "from", "to", "items"},
+			Badge:      func(g machine.Glance) int64 { return g.Drifts }},
+		{Pattern: "/reconcile.csv", Read: c.driftsFile,
+			Parameters: []string{"lane", "customer", "meter", "from", "to"}},
+		{Pattern: "/invoices", Menu: "Invoices", Key: "v", Rank: 80, Template: "invoices", Read: c.invoices,
+			Parameters: []string{"lane", "customer", "invoice", "meter", "status", "before"}},
+	}
+}

@@ -1,0 +1,127 @@
+package items
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// itemPage is one item's whole story.
+type itemPage struct {
+	itemRow
+	Resent  string
+	Failure string
+	Advice  []string // the lines of weir show
+	Story   []storyPart
+	Life    *lifeLine // nil unless time decides whether sending it again is safe
+	Offers  offers
+	Intent  string
+}
+
+// namedItem returns the id of the item in a request's path.
+func (c *site) namedItem(r *http.Request) (int64, error) {
+	name := r.PathValue("id")
+	id, err := c.FindItem(r.Context(), name)
+	if id == 0 && err == nil {
+		err = web.NotFound("There is no item %s: it was never enqueued here, or retention has removed it.", name)
+	}
+	return id, err
+}
+
+func (c *site) item(r *http.Request) (*web.View, error) {
+	id, err := c.namedItem(r)
+	if err != nil {
+		return nil, err
+	}
+	it, err := c.Read.Item(r.Context(), fmt.Sprint(id))
+	if err != nil {
+		return nil, err
+	}
+	p := &itemPage{
+		itemRow: itemRow{it.Record, admin.UsageOf(it.Record)},
+		Advice:  it.Next,
+		Failure: it.LastFailure(),
+		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
+	}
+	p.Life = newLifeLine(it, c.Read.Settings.Promises(it.Exporter))
+	return &web.View{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil
+}
+
+// Title says whether the item is billed.
+func (p *itemPage) Title() string {
+	says := map[machine.State]string{
+		machine.Pending:     "waits to be sent.",
+		machine.Leased:      "is being sent.",
+		machine.Accepted:    "was accepted by the provider.",
+		machine.Confirmed:   "is billed: the provider's sums confirm it.",
+		machine.Uncertain:   "is uncertain.",
+		machine.Rejected:    "isn't billed.",
+		machine.Quarantined: "is quarantined.",
+	}[p.State]
+	if p.State == machine.Rejected && admin.MayBeBilled(p.Record) {
+		says = "is rejected, but may be billed."
+	}
+	if p.AbandonedAt != nil {
+		says = "is abandoned: weir will never send it."
+	} else if p.LeaseExpired() {
+		says = "waits for a relay to take it over."
+	} else if why := p.Waits(); why != nil {
+		says += " " + why.Words + "."
+	}
+	return fmt.Sprintf("Item %d %s", p.ID, says)
+}
+
+func (p *itemPage) Hour() time.Time { return p.Usage.At.Truncate(time.Hour) }
+
+// itemRowsPage is the raw usage behind an item.
+type itemRowsPage struct {
+	ID                 int64
+	*count.Explanation // nil while they are read
+	Err                error
+}
+
+// usageOfItem shows the rows behind an item. No index leads to them, so a job looks through all that are kept.
+func (c *site) usageOfItem(r *http.Request) (*web.View, error) {
+	id, err := c.namedItem(r)
+	if err != nil {
+		return nil, err
+	}
+	name := fmt.Sprint("rows ", id)
+	j := c.Jobs.Find(name)
+	if j == nil || !web.IsLive(r) && !j.Running() && time.Since(j.Ended) > time.Minute {
+		j, err = c.Start(name, func(ctx context.Context, _ *web.Job) (any, error) {
+			ctx, cancel := context.WithTimeout(ctx, 24*c.Patience())
+			defer cancel()
+			return count.Explain(ctx, c.Act, id, 500)
+		})
+		if err != nil {
+			return nil, err
+		}
+		c.Briefly(r.Context(), j)
+	}
+	p := &itemRowsPage{ID: id}
+	v := &web.View{Title: fmt.Sprint("Rows of item ", id), Data: p, Busy: j.Running()}
+	switch {
+	case v.Busy:
+		v.Live = "main"
+	case web.IsLive(r):
+		v.Redirect = c.Link(r.URL.Path)
+	case j.Err != nil:
+		p.Err = j.Err
+	default:
+		found := j.Result.(count.Explanation)
+		p.Explanation = new(found)
+		p.Rows = nil
+		for _, row := range found.Rows {
+			row.Dimensions = c.payloadFor(r, []byte(row.Dimensions))
+			p.Rows = append(p.Rows, row)
+		}
+	}
+	return v, nil
+}

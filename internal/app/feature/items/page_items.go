@@ -1,0 +1,154 @@
+package items
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/machine"
+)
+
+// itemsPage finds items, and answers why a customer was billed something.
+type itemsPage struct {
+	Query  url.Values // without the position in the list
+	Who    string     // a customer or tenant
+	Hour   time.Time  // zero for any
+	Words  string
+	States []machine.State
+	Bill   *hourBill // if the query names a customer, a meter and an hour
+
+	Rows      []itemRow
+	Next      int64 // where the list goes on; 0 at its end
+	Partial   bool  // only the items from Next on were looked through
+	MayExport bool
+	Err       error
+}
+
+// searchRange is how many ids one page looks through where no index helps.
+const searchRange = 20_000
+
+func parseHour(text string) (time.Time, error) {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15"} {
+		if at, err := time.Parse(layout, text); err == nil {
+			return at.UTC().Truncate(time.Hour), nil
+		}
+	}
+	return time.Time{}, web.BadRequest("hour %q: write it like 2026-11-29T19, in UTC.", text)
+}
+
+func (c *site) items(r *http.Request) (*web.View, error) {
+	ctx, query := r.Context(), r.URL.Query()
+	p := &itemsPage{Query: r.URL.Query(), Who: strings.TrimSpace(query.Get("q")), States: machine.States[:], MayExport: !c.Masks(r)}
+	p.Query.Del("before")
+	query.Del("q")
+	query.Del("hour")
+	f, err := c.filter(r, query)
+	if hour := p.Query.Get("hour"); err == nil && hour != "" {
+		p.Hour, err = parseHour(hour)
+	}
+	if err != nil {
+		return nil, err
+	}
+	f.Abandoned, p.Words = true, admin.FilterWords(unpaged(f))
+	if p.Who != "" && p.Words == "" && p.Hour.IsZero() && f.Before == 0 {
+		if id, err := c.FindItem(ctx, p.Who); id != 0 || err != nil {
+			return &web.View{Redirect: c.Link(fmt.Sprint("/items/", id))}, err
+		}
+	}
+	if p.Who != "" && len(f.Meters) == 1 && !p.Hour.IsZero() {
+		if p.Bill, err = c.readHourBill(ctx, p.Who, f.Meters[0], p.Hour); err != nil {
+			return nil, err
+		}
+	}
+	if p.Bill != nil && len(p.Bill.Windows) > 0 {
+		f.IDs, f.Meters = p.Bill.ids(), nil
+		p.Err = p.list(ctx, c.Read, web.ListLength, f)
+	} else {
+		p.Err = p.search(ctx, c.Read, f)
+	}
+	return &web.View{Data: p}, nil
+}
+
+// search finds the items of a query that no window answers.
+func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter) error {
+	open := len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s machine.State) bool { return !s.Open() })
+	if indexed := open && p.Who == "" || f.Act != 0 || f.Preview != "" || p.Who+p.Words == ""; !indexed {
+		newest, err := machine.Records(ctx, db, machine.Filter{Abandoned: true, Before: f.Before, Limit: 1, Brief: true})
+		if len(newest) == 0 {
+			return err
+		}
+		if f.After = max(0, newest[0].ID-searchRange); f.After > 0 {
+			p.Next, p.Partial = f.After+1, true
+		}
+	}
+	filters := []machine.Filter{f}
+	if p.Who != "" {
+		filters = append(filters, f)
+		filters[0].Tenants, filters[1].Customers = []string{p.Who}, []string{p.Who}
+	}
+	most := web.ListLength
+	if !p.Hour.IsZero() { // a payload may write its time in several ways, which only weir reads
+		most *= 20
+	}
+	err := p.list(ctx, db, most, filters...)
+	if err == nil && p.Partial && p.Who != "" {
+		err = p.older(ctx, db, most, filters[1])
+	}
+	if p.Hour.IsZero() {
+		return err
+	}
+	p.Rows = slices.DeleteFunc(p.Rows, func(row itemRow) bool { return !row.Usage.At.Truncate(time.Hour).Equal(p.Hour) })
+	p.Partial = p.Next != 0
+	p.cut(web.ListLength)
+	return err
+}
+
+// older adds a customer's items from before the range that f has searched, by index. If the name is only a tenant's, the
+// search stays partial.
+func (p *itemsPage) older(ctx context.Context, db machine.DB, most int, f machine.Filter) error {
+	known, err := machine.CountItems(ctx, db, machine.Filter{Customers: f.Customers, Abandoned: true, Limit: 1})
+	if known == 0 {
+		return err
+	}
+	f.After, f.Before, p.Next, p.Partial = 0, f.After+1, 0, false
+	return p.list(ctx, db, most, f)
+}
+
+// list reads the newest items that fit any of the filters.
+func (p *itemsPage) list(ctx context.Context, db machine.DB, most int, filters ...machine.Filter) error {
+	for _, f := range filters {
+		f.Limit = most + 1
+		found, err := machine.Records(ctx, db, f)
+		if err != nil {
+			return err
+		}
+		p.Rows = append(p.Rows, itemRows(found)...)
+	}
+	slices.SortFunc(p.Rows, func(a, b itemRow) int { return cmp.Compare(b.ID, a.ID) })
+	p.Rows = slices.CompactFunc(p.Rows, func(a, b itemRow) bool { return a.ID == b.ID })
+	p.cut(most)
+	return nil
+}
+
+func (p *itemsPage) cut(most int) {
+	if len(p.Rows) > most {
+		p.Rows, p.Next, p.Partial = p.Rows[:most], p.Rows[most-1].ID, false
+	}
+}
+
+// Filtered reports whether the query selects anything.
+func (p *itemsPage) Filtered() bool { return p.Who+p.Words != "" || !p.Hour.IsZero() }
+
+func (p *itemsPage) IDs() (ids []int64) {
+	for _, row := range p.Rows {
+		ids = append(ids, row.ID)
+	}
+	return ids
+}

@@ -1,0 +1,64 @@
+package items
+
+import (
+	"slices"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/machine"
+)
+
+// offer is an act that can work on some items.
+type offer struct{ Act, As string }
+
+func (o offer) Label() string {
+	return "Preview: " + map[string]string{"": o.Act, "pending": "send again", "accepted": "take as arrived", "rejected": "take as refused"}[o.As]
+}
+
+// offers are the acts that can work on any of some items.
+type offers struct {
+	Acts   []offer // first those that are advised
+	ByWord []offer // they go by a person's word instead of evidence
+}
+
+func offersFor(items ...*machine.Record) (all offers) {
+	var advised, others []offer
+	for _, item := range items {
+		for i, action := range admin.Offered(item) {
+			if i == 0 && action != admin.Abandon {
+				advised = append(advised, offer{Act: action.Name})
+			} else {
+				others = append(others, offer{Act: action.Name})
+			}
+			if action == admin.Recover {
+				all.ByWord = []offer{{action.Name, "accepted"}, {action.Name, "rejected"}, {action.Name, "pending"}}
+			}
+		}
+	}
+	for _, o := range slices.Concat(advised, others) {
+		if !slices.Contains(all.Acts, o) {
+			all.Acts = append(all.Acts, o)
+		}
+	}
+	return all
+}
+
+// itemRow is an item in a list.
+type itemRow struct {
+	*machine.Record
+	Usage admin.Usage
+}
+
+func itemRows(items []*machine.Record) (rows []itemRow) {
+	for _, item := range items {
+		rows = append(rows, itemRow{item, admin.UsageOf(item)})
+	}
+	return rows
+}
+
+// Waits returns why the item needs a person, or nil.
+func (r itemRow) Waits() *admin.Reason {
+	if r.AbandonedAt != nil || !slices.Contains([]machine.State{machine.Uncertain, machine.Rejected, machine.Quarantined}, r.State) {
+		return nil
+	}
+	return new(admin.ReasonFor(r.State, r.Code()))
+}

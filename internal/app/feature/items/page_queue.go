@@ -1,0 +1,181 @@
+package items
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+)
+
+// queuePage shows the items that need a person.
+type queuePage struct {
+	*admin.Waiting
+	Now     time.Time
+	LastAct *machine.Act // if nothing waits
+
+	Usage    []health.Problem // what isn't billed, and is no item
+	UsageErr error
+	Differ   int64 // hours, from the provider's sums
+	Desks    []deskPart
+
+	Filter  url.Values // without the position in the list
+	Words   string     // the same for people
+	Fields  []filterField
+	Matched int64
+	Exact   bool
+	Fresh   int64 // how many more match than when the page was opened; negative for fewer
+
+	Rows      []itemRow
+	Page      *admin.Page
+	Size      string // of a page, if the address names one
+	Offers    offers
+	MayExport bool
+	FormToken string
+	ListErr   error
+}
+
+func (c *site) queue(r *http.Request) (*web.View, error) {
+	ctx, query := r.Context(), r.URL.Query()
+	seen, _ := strconv.ParseInt(query.Get("seen"), 10, 64) // only in the address of live updates
+	query.Del("seen")
+	f, err := c.filter(r, query)
+	if err != nil {
+		return nil, err
+	}
+	f.Attention = true
+	all := unpaged(f)
+	p := &queuePage{Now: web.Now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.Masks(r)}
+	v := &web.View{Data: p}
+	if n := web.GlanceOf(r).Attention; len(p.Filter) == 0 {
+		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
+	} else {
+		p.Matched, p.Exact, p.ListErr = admin.Count(ctx, c.Read, f)
+	}
+	if p.ListErr == nil {
+		v.Live, v.Watch = "fresh", "/queue?"+web.QueryOf([]any{p.Filter, "seen", p.Matched})
+	}
+	if web.IsLive(r) {
+		p.Fresh = p.Matched - seen
+		return v, nil
+	}
+	if err := p.read(ctx, c.Read); err != nil {
+		return nil, err
+	}
+	p.Differ = web.GlanceOf(r).Drifts
+	p.FormToken = web.UserOf(r).FormToken
+	if len(p.Filter) == 0 {
+		p.Desks = c.readDesks(ctx)
+	}
+	if p.Items == 0 {
+		last, err := machine.Acts(ctx, c.Read, machine.ActFilter{Limit: 1})
+		if len(last) > 0 {
+			p.LastAct = last[0]
+		}
+		return v, err
+	}
+	p.Fields = p.fields()
+	if p.ListErr == nil {
+		p.Page, p.ListErr = admin.List(ctx, c.Read, f)
+	}
+	if p.ListErr == nil {
+		p.Rows, p.Offers = itemRows(p.Page.Items), offersFor(p.Page.Items...)
+	}
+	return v, nil
+}
+
+// read reads what waits. The items can be settled even if the rest of the overview can't be read.
+func (p *queuePage) read(ctx context.Context, db *admin.Database) error {
+	o, err := db.Overview(ctx)
+	if err != nil {
+		p.UsageErr = err
+		p.Waiting, err = admin.Queue(ctx, db)
+		return err
+	}
+	p.Waiting = o.Queue
+	p.Usage = o.UnbilledUsage()
+	p.UsageErr = o.Err()
+	return o.QueueErr
+}
+
+func (p *queuePage) Gone() int64 { return -p.Fresh }
+
+// Chosen reports whether the filter names a group's reason.
+func (p *queuePage) Chosen(g admin.Group) bool { return slices.Contains(p.Filter["reason"], g.Code) }
+
+// queueFile exports all items of the queue that match.
+func (c *site) queueFile(r *http.Request) (*web.View, error) { return c.export(r, true) }
+
+// itemsFile exports the items that a list has shown.
+func (c *site) itemsFile(r *http.Request) (*web.View, error) {
+	if r.URL.Query().Get("id") == "" {
+		return nil, web.BadRequest("Name the items by id. weir list --format csv exports any others.")
+	}
+	return c.export(r, false)
+}
+
+func (c *site) export(r *http.Request, attention bool) (*web.View, error) {
+	if c.Masks(r) {
+		return nil, errMasked
+	}
+	f, err := c.filter(r, r.URL.Query())
+	f.Attention = attention
+	return &web.View{Write: func(ctx context.Context, w io.Writer) error {
+		return admin.Export(ctx, c.Act, w, path.Ext(r.URL.Path)[1:], f)
+	}}, err
+}
+
+// unpaged returns the filter of all pages of a list.
+func unpaged(f machine.Filter) machine.Filter {
+	f.Before, f.Limit = 0, 0
+	return f
+}
+
+// filterField is a field of the queue's form.
+type filterField struct {
+	Name, Label, Example string
+	Wide                 bool
+	Options              []string // nil for free text
+	Value                string
+}
+
+// fields returns the form's fields: the usual ones, and one for each further value in the address, so that none gets lost.
+func (p *queuePage) fields() []filterField {
+	var lanes, reasons []string
+	for _, g := range p.Groups {
+		lanes, reasons = append(lanes, g.Lanes...), append(reasons, g.Code)
+	}
+	options := func(name string, known ...string) []string {
+		return slices.Compact(slices.Sorted(slices.Values(append(known, p.Filter[name]...))))
+	}
+	fields := []filterField{
+		{Name: "state", Label: "State", Options: options("state", "quarantined", "rejected", "uncertain")},
+		{Name: "lane", Label: "Lane", Options: options("lane", lanes...)},
+		{Name: "reason", Label: "Reason", Wide: true, Options: options("reason", reasons...)},
+		{Name: "tenant", Label: "Tenant"},
+		{Name: "age", Label: "Waits at least", Example: "2h"},
+		{Name: "subject", Label: "Subject contains", Wide: true},
+		{Name: "source", Label: "Source"},
+		{Name: "key", Label: "Order key"},
+		{Name: "payload", Label: "Payload", Example: "key=value"},
+	}
+	for name, values := range sorted.Map(p.Filter) {
+		for _, value := range values {
+			if i := slices.IndexFunc(fields, func(f filterField) bool { return f.Name == name && f.Value == "" }); i >= 0 {
+				fields[i].Value = value
+			} else {
+				fields = append(fields, filterField{Name: name, Label: web.Capital(name), Value: value})
+			}
+		}
+	}
+	return fields
+}

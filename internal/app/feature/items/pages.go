@@ -1,0 +1,50 @@
+package items
+
+import (
+	"embed"
+
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/machine"
+)
+
+//go:embed templates
+var templates embed.FS
+
+// site reads the feature's pages.
+type site struct {
+	*web.Site
+	desks []kit.Desk
+}
+
+func pages(s *web.Site, desks []kit.Desk) []web.Route {
+	c := &site{Site: s, desks: desks}
+	anyFilter := []string{"*"} // admin.ParseFilter checks them: it knows those of weir list
+	actParameters := []string{"actor", "item", "before"}
+	return []web.Route{
+		{Pattern: "/queue", Menu: "Queue", Key: "q", Rank: 30, Template: "queue", Read: c.queue, Parameters: anyFilter,
+			Badge: func(g machine.Glance) int64 { return g.Attention }},
+		{Pattern: "/queue.csv", Read: c.queueFile, Parameters: anyFilter},
+		{Pattern: "/queue.ndjson", Read: c.queueFile, Parameters: anyFilter},
+		{Pattern: "/decisions", Post: c.decide},
+		{Pattern: "/previews", Post: c.askForPreview},
+		{Pattern: "/previewing/{name}", Menu: "Queue", Template: "previewing", Read: c.previewing},
+		{Pattern: "/previews/{token}", Read: c.preview, Post: c.confirm, Role: web.RoleOperate},
+		{Pattern: "/previews/{token}/stop", Post: c.stopAct, Role: web.RoleOperate},
+		{Pattern: "/previews/{token}/customers.csv", Read: c.previewFile},
+		{Pattern: "/items", Menu: "Find", Key: "i", Rank: 50, Template: "find", Read: c.findEverywhere,
+			Parameters: []string{"q"}, Scope: web.AboveAll},
+		{Pattern: "/items", Menu: "Items", Key: "i", Rank: 50, Template: "items", Read: c.items,
+			Parameters: []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before"}},
+		{Pattern: "/items.csv", Read: c.itemsFile, Parameters: []string{"id"}},
+		{Pattern: "/items.ndjson", Read: c.itemsFile, Parameters: []string{"id"}},
+		{Pattern: "/items/{id}", Menu: "Items", Template: "item", Read: c.item},
+		{Pattern: "/items/{id}/rows", Menu: "Items", Template: "rows", Read: c.usageOfItem},
+		{Pattern: "/operations", Menu: "Record", Key: "w", Rank: 90, Template: "operations", Read: c.operations,
+			Parameters: actParameters},
+		{Pattern: "/operations.csv", Read: c.operationsFile, Parameters: actParameters},
+		{Pattern: "/operations.ndjson", Read: c.operationsFile, Parameters: actParameters},
+		{Pattern: "/operations/{n}", Menu: "Record", Template: "operation", Read: c.operation,
+			Parameters: []string{"again"}},
+	}
+}

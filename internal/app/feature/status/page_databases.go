@@ -1,0 +1,113 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// databasesPage answers which of several databases needs a person.
+type databasesPage struct {
+	Rows  []*summary // the worst first
+	Every time.Duration
+
+	Failed, Unread, Needy int    // databases
+	Lost, Twice, Unbilled *int64 // nil unless all databases know theirs
+	Sent                  *float64
+}
+
+// firstLook is how long the page waits for databases that haven't answered. Later answers come as live updates.
+const firstLook = 300 * time.Millisecond
+
+func (c *site) allDatabases(r *http.Request) (*web.View, error) {
+	// However many there are, about five are read in a second.
+	p := &databasesPage{Every: c.Interval * time.Duration(max(1, len(c.watched)/10))}
+	var answers []<-chan struct{}
+	for _, d := range c.watched {
+		answers = append(answers, d.refresh(p.Every-c.Interval/2))
+	}
+	waiting, cancel := context.WithTimeout(r.Context(), firstLook)
+	defer cancel()
+	for i, d := range c.watched {
+		select {
+		case <-answers[i]:
+		case <-waiting.Done():
+		}
+		s := d.summary.Load()
+		if s == nil || time.Since(s.at) > 2*p.Every+c.Patience() { // from when somebody last looked
+			s = &summary{Label: d.Config.Label()}
+		}
+		p.Rows = append(p.Rows, s)
+	}
+	p.add()
+	return &web.View{Data: p, Live: "main", Busy: p.Unread > 0}, nil
+}
+
+func (p *databasesPage) add() {
+	p.Lost, p.Twice, p.Unbilled, p.Sent = new(int64), new(int64), new(int64), new(float64)
+	for _, s := range p.Rows {
+		switch {
+		case s.Err != nil:
+			p.Failed++
+		case s.Overview == nil:
+			p.Unread++
+		case s.Level() != health.Info:
+			p.Needy++
+		}
+		o := cmp.Or(s.Overview, &admin.Overview{Flow: &admin.Flow{}})
+		p.Lost, p.Twice, p.Unbilled, p.Sent = plus(p.Lost, o.Lost), plus(p.Twice, o.Twice), plus(p.Unbilled, o.Unbilled), plus(p.Sent, o.Sent)
+	}
+	order := []health.Level{health.Bad, health.Warn, health.Info}
+	slices.SortStableFunc(p.Rows, func(a, b *summary) int { return slices.Index(order, a.Level()) - slices.Index(order, b.Level()) })
+}
+
+// plus adds two numbers, if both are known.
+func plus[T int64 | float64](a, b *T) *T {
+	if a == nil || b == nil {
+		return nil
+	}
+	return new(*a + *b)
+}
+
+// mostSummaries limits the databases that the page shows in full. The others are links.
+const mostSummaries = 50
+
+func (p *databasesPage) First() []*summary { return p.Rows[:min(mostSummaries, len(p.Rows))] }
+func (p *databasesPage) Rest() []*summary  { return p.Rows[min(mostSummaries, len(p.Rows)):] }
+
+// database is one of several.
+type database struct {
+	*web.Site
+	summary     atomic.Pointer[summary] // set by whoever has set summarizing
+	summarizing atomic.Bool
+}
+
+// refresh begins to read the database's summary, unless it is fresh. The channel is closed when there is nothing to wait for:
+// only the request that has begun a read waits for it, so a database that hangs doesn't slow every page.
+func (d *database) refresh(fresh time.Duration) <-chan struct{} {
+	done := make(chan struct{})
+	if s := d.summary.Load(); s != nil && time.Since(s.at) < fresh || !d.summarizing.CompareAndSwap(false, true) {
+		close(done)
+		return done
+	}
+	crash.Go(func() {
+		defer close(done)
+		defer d.summarizing.Store(false)
+		s := &summary{Label: d.Config.Label()}
+		s.Err = d.InTurn(d.Life, d.Server.Summaries, func(ctx context.Context) (err error) {
+			s.Overview, err = d.Read.Overview(ctx)
+			return err
+		})
+		s.at = time.Now()
+		d.summary.Store(s)
+	})
+	return done
+}

@@ -1,0 +1,135 @@
+package status
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/app/web/charts"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+)
+
+// overviewPage answers what to do, whether the money is safe, and whether it flows.
+type overviewPage struct {
+	*admin.Overview
+	Settings  *config.Config
+	Timeline  *charts.Timeline
+	Events    []monitor.Event
+	EventsErr error
+	States    []machine.State
+
+	Latency                           relay.Histogram // since LatencySince
+	LatencySince                      time.Time
+	Throughput, Heat, Ages, Lag, Kept *charts.Chart
+}
+
+func (c *site) overview(r *http.Request) (*web.View, error) {
+	t, err := charts.ReadTimeline(c.Site, r, r.URL.Query().Get("span"))
+	if err != nil {
+		return nil, err
+	}
+	p := &overviewPage{Settings: c.Read.Settings, Timeline: t, States: machine.States[:]}
+	if p.Overview, err = c.Read.Overview(r.Context()); err != nil {
+		return nil, err
+	}
+	p.Events, p.EventsErr = monitor.ReadEvents(r.Context(), c.Read, 8)
+	p.Latency = t.Over(t.All, t.Steps-2, 2).Latency
+	p.LatencySince = t.At(t.Steps - 2)
+	p.Throughput, p.Heat, p.Ages = t.Chart(t.All, charts.SentCurve, charts.CommittedCurve), t.Heat(), t.Chart(t.All, charts.OldestCurve)
+	p.Lag, p.Kept = t.Chart(t.Of(""), charts.LagCurve), t.Chart(t.Of(""), charts.KeptCurve)
+	p.Throughput.Tall = true
+	return &web.View{Data: p, Live: "main"}, nil
+}
+
+// Closes returns when the next invoice closes for which something waits, or nil.
+func (p *overviewPage) Closes() (first *time.Time) {
+	for _, n := range p.Needs {
+		if n.By != nil && !n.Resend && n.By.After(p.Now) && (first == nil || n.By.Before(*first)) {
+			first = n.By
+		}
+	}
+	return first
+}
+
+// Confirmed returns the share of the items that Stripe took which its sums have confirmed, rounded down, or "".
+func (p *overviewPage) Confirmed() string {
+	var confirmed, taken int64
+	for _, l := range p.Lanes {
+		if p.Safety != nil && slices.Contains(p.Safety.Compared, l.Lane) || l.States[machine.Confirmed] > 0 {
+			confirmed += l.States[machine.Confirmed]
+			taken += l.States[machine.Confirmed] + l.States[machine.Accepted]
+		}
+	}
+	if taken == 0 || !p.Counts() {
+		return ""
+	}
+	return web.Number(float64(1000*confirmed/taken)/10) + " %"
+}
+
+// Oldest returns up to three lanes that have open items, first that with the oldest.
+func (p *overviewPage) Oldest() []*admin.Lane {
+	open := slices.DeleteFunc(slices.Clone(p.Lanes), func(l *admin.Lane) bool { return l.Since == nil })
+	slices.SortFunc(open, func(a, b *admin.Lane) int { return a.Since.Compare(*b.Since) })
+	return open[:min(3, len(open))]
+}
+
+// Capped reports whether a lane without a relay has more items than were counted.
+func (p *overviewPage) Capped() bool {
+	return slices.ContainsFunc(p.Lanes, func(l *admin.Lane) bool { return !l.Runs() && l.Waiting == nil })
+}
+
+// gate is what a lane's breaker has let through.
+type gate struct {
+	Lane, Words string
+	Boxes       []charts.Box
+}
+
+// Gates returns a gate for each lane.
+func (p *overviewPage) Gates() (all []gate) {
+	t := p.Timeline
+	for _, l := range p.Lanes {
+		steps := t.Of(l.Lane)
+		var open, shut, probes []charts.Box
+		for i, u := range steps {
+			switch {
+			case !u.At.IsZero():
+				open = charts.Joined(open, t.Box("open", i, 1))
+			case !l.Runs() && l.Since != nil && l.Since.Before(t.At(i+1)):
+				open = charts.Joined(open, t.Box("none", i, 1))
+			}
+			if u.PausedSeconds > 0 {
+				shut = charts.Joined(shut, t.Box("shut", i, 1))
+			}
+			if u.Probes > 0 {
+				probes = append(probes, t.Box("probe", i, .15))
+			}
+		}
+		sum := t.Over(steps, 0, t.Steps)
+		g := gate{l.Lane, "sent " + web.Plural(sum.Sent, "item"), slices.Concat(open, shut, probes)}
+		if sum.PausedSeconds > 0 {
+			g.Words += "; paused about " + web.Span(time.Duration(max(1, sum.PausedSeconds))*time.Second)
+		}
+		if sum.Probes > 0 {
+			g.Words += ", tried " + web.Plural(sum.Probes, "time")
+		}
+		if !l.Runs() {
+			g.Words += "; no relay runs it"
+		}
+		all = append(all, g)
+	}
+	return all
+}
+
+// Limit returns how much log the slot may keep before the relay or the server gives it up, or 0.
+func (p *overviewPage) Limit() int64 {
+	limit := p.Settings.Replication.MaxRetainedWAL
+	if safe := p.Slot.SafeBytes; safe != nil && (limit == 0 || p.Slot.RetainedBytes+*safe < limit) {
+		return p.Slot.RetainedBytes + *safe
+	}
+	return limit
+}

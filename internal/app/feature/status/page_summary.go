@@ -1,0 +1,54 @@
+package status
+
+import (
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// summary is what the first page knows of one of several databases. It has neither Overview nor Err before the first answer.
+type summary struct {
+	Label    string
+	Overview *admin.Overview
+	Err      error
+	at       time.Time
+}
+
+// Level returns how urgently the database needs a person.
+func (s *summary) Level() health.Level {
+	switch {
+	case s.Err != nil:
+		return health.Bad
+	case s.Overview == nil:
+		return health.Info
+	case s.Need() != nil:
+		return s.Need().Level
+	case s.Overview.Err() != nil:
+		return health.Warn
+	}
+	return health.Info
+}
+
+// Need returns the first of the worst problems that need a person, or nil.
+func (s *summary) Need() (worst *health.Problem) {
+	for _, n := range s.Overview.Needs {
+		if n.Level == health.Bad {
+			return &n
+		}
+		if n.Level == health.Warn && worst == nil {
+			worst = &n
+		}
+	}
+	return worst
+}
+
+// Oldest returns how long the oldest open item has waited, or 0.
+func (s *summary) Oldest() (age time.Duration) {
+	for _, l := range s.Overview.Lanes {
+		if l.Since != nil {
+			age = max(age, s.Overview.Age(*l.Since))
+		}
+	}
+	return age
+}

@@ -1,0 +1,64 @@
+package usage
+
+import (
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+)
+
+// balance is a meter's line A = B = C = D.
+type balance struct {
+	monitor.Meter
+	AB, BC, CD  gap
+	Adds        bool // last values don't
+	Unexplained bool
+}
+
+// gap is the difference between two places.
+//
+// Invariant: Amount is the sum of the reasons' amounts.
+type gap struct {
+	Amount  decimal.Decimal
+	Reasons []gapReason
+	Warn    bool
+}
+
+// gapReason is a part of a gap. It has a link if it waits for somebody.
+type gapReason struct {
+	Amount      decimal.Decimal
+	Words, Link string
+}
+
+func newGap(from, to decimal.Decimal, reasons ...gapReason) gap {
+	g := gap{Amount: to.Sub(from)}
+	for _, r := range reasons {
+		if !r.Amount.IsZero() {
+			g.Reasons, g.Warn = append(g.Reasons, r), g.Warn || r.Link != ""
+		}
+	}
+	return g
+}
+
+func (c *site) balance(m monitor.Meter) balance {
+	b := m.Balance
+	unexplained := b.B.Add(b.Strays).Sub(b.A)
+	return balance{
+		Meter: m, Adds: m.Aggregate != "last", Unexplained: !unexplained.IsZero(),
+		AB: newGap(b.A, b.B,
+			gapReason{b.Strays.Neg(), "held without a window", "#held"},
+			gapReason{unexplained, "unexplained", "#main"}),
+		BC: newGap(b.B, b.C,
+			gapReason{b.Open.Neg(), "in open windows", ""},
+			gapReason{b.Held.Neg(), "held", "#held"},
+			gapReason{b.Unbilled.Neg(), "free, in shadow mode, too small to bill, or billed with another window", ""},
+			gapReason{b.Corrected, "corrected after a failover", ""}),
+		CD: newGap(b.C, b.D,
+			gapReason{b.Sending.Neg(), "on their way", ""},
+			gapReason{b.Uncompared.Neg(), "accepted and not compared yet", ""},
+			gapReason{b.Waiting.Neg(), "need a person", c.Link("/queue")},
+			gapReason{b.Abandoned.Neg(), "abandoned", ""},
+			gapReason{b.Removed().Neg(), "in items that were removed or written anew", ""},
+			gapReason{b.Differs, "in hours that differ", c.Link("/reconcile")},
+			gapReason{b.Acknowledged, "acknowledged", ""}),
+	}
+}

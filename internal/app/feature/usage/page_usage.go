@@ -1,0 +1,162 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/app/web/charts"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// usagePage answers whether all raw usage is counted and billed, and where the rest is.
+type usagePage struct {
+	monitor.Counting
+	count.Filter
+	Now        time.Time
+	Span, Path string
+	Provider   string
+	Query      url.Values
+	Earlier    time.Time // the start of the period before
+
+	Balances    []balance
+	BalancesErr error
+	Shown       *balance // the meter of the address, or the first
+	Rows        *charts.Chart
+	Counter     *count.Status // of a relay that counts, first of one that fails
+	Windows     []monitor.Window
+	WindowsErr  error
+}
+
+// mostWindows limits the list of a tenant's windows.
+const mostWindows = 200
+
+func (c *site) usage(r *http.Request) (*web.View, error) {
+	ctx := r.Context()
+	p, err := newUsagePage(r)
+	if err != nil {
+		return nil, err
+	}
+	p.Provider = c.Config.Provider("")
+	if p.Counting, err = monitor.ReadCounting(ctx, c.Read, c.Read.Settings.Billing("")); err != nil {
+		return nil, err
+	}
+	fleet, err := monitor.ReadFleet(ctx, c.Read)
+	if err != nil {
+		return nil, err
+	}
+	for _, member := range fleet.Relays {
+		if s := cmp.Or(member.Report, &monitor.Report{}).Usage; s != nil && (p.Counter == nil || s.Drift || s.Error != "") {
+			p.Counter = s
+		}
+	}
+	var meters []monitor.Meter
+	if p.Audit != nil {
+		meters, p.BalancesErr = monitor.ReadBalances(ctx, c.Read, p.From, p.To)
+	}
+	for _, m := range meters {
+		b := c.balance(m)
+		if p.Balances = append(p.Balances, b); p.Shown == nil && (p.Meter == "" && m.Aggregate != "" && b.Adds || p.Meter != "" && p.Meter == m.Name) {
+			p.Shown = &b
+		}
+	}
+	if p.Meter != "" && p.Shown == nil && !slices.Contains(p.Meters, p.Meter) && !slices.ContainsFunc(p.Held, func(h monitor.Held) bool { return h.Meter == p.Meter }) {
+		return nil, web.NotFound("There is no meter %q: it isn't configured, and has no usage in this period.", p.Meter)
+	}
+	if p.TenantKey != "" {
+		p.Windows, p.WindowsErr = monitor.ReadWindows(ctx, c.Read, p.Filter, mostWindows)
+	}
+	t, err := charts.ReadTimeline(c.Site, r, "1h")
+	if err != nil {
+		return nil, err
+	}
+	p.Rows = t.Chart(t.Of(""), charts.RowsCurve)
+	return &web.View{Data: p, Live: "counted"}, nil
+}
+
+// newUsagePage reads the address.
+func newUsagePage(r *http.Request) (*usagePage, error) {
+	q := r.URL.Query()
+	p := &usagePage{Now: web.Now(r), Query: q, Span: cmp.Or(q.Get("span"), "month")}
+	p.Filter = count.Filter{Meter: r.PathValue("meter"), TenantKey: q.Get("tenant"), Dimensions: map[string]string{}}
+	p.Path = web.Below("/usage", p.Meter)
+	for key := range q {
+		if name, ok := strings.CutPrefix(key, "dim."); ok {
+			if p.Dimensions[name] = q.Get(key); p.TenantKey == "" {
+				return nil, web.BadRequest("%s selects windows of one tenant: add the parameter tenant.", key)
+			}
+		}
+	}
+	at, err := web.TimeParameter(q, "from")
+	if err != nil {
+		return nil, err
+	}
+	switch at = cmp.Or(at, p.Now).UTC(); p.Span {
+	case "hour":
+		p.From = at.Truncate(time.Hour)
+		p.Earlier, p.To = p.From.Add(-time.Hour), p.From.Add(time.Hour)
+	case "day":
+		p.From = at.Truncate(24 * time.Hour)
+		p.Earlier, p.To = p.From.AddDate(0, 0, -1), p.From.AddDate(0, 0, 1)
+	case "month":
+		p.From = time.Date(at.Year(), at.Month(), 1, 0, 0, 0, 0, time.UTC)
+		p.Earlier, p.To = p.From.AddDate(0, -1, 0), p.From.AddDate(0, 1, 0)
+	default:
+		return nil, web.BadRequest("There is no span %q: use hour, day or month.", p.Span)
+	}
+	return p, nil
+}
+
+// Headline returns the page's answer.
+func (p *usagePage) Headline() string {
+	switch {
+	case p.Counter != nil && p.Counter.Drift, p.Audit != nil && p.Audit.Rows != p.Audit.Placed,
+		slices.ContainsFunc(p.Balances, func(b balance) bool { return b.Unexplained }):
+		return "The rows differ from what the windows have. Run `weir usage audit`."
+	case p.Counter != nil && p.Counter.Error != "":
+		return "Usage isn't being counted. The rows are kept."
+	case len(p.Meters) == 0 && p.Uncounted == nil:
+		return "No raw usage is counted: no meter is configured."
+	case p.Counter == nil:
+		return "No relay is heard that counts usage. The rows are kept."
+	case p.Uncounted != nil && p.Now.Sub(*p.Uncounted) > time.Minute && p.Now.Sub(p.CutAt) > time.Minute:
+		return "Rows have waited for " + web.Span(p.Now.Sub(*p.Uncounted)) + " to be counted."
+	case p.Audit == nil || p.BalancesErr != nil:
+		return "Usage is being counted. Its sums aren't known yet."
+	}
+	return "Every committed row is counted. What isn't at " + p.Provider + " yet has a reason."
+}
+
+// Why explains a reason for which usage is held.
+func (*usagePage) Why(reason string) admin.Reason { return admin.HeldFor(reason) }
+
+// Top returns the series that have gained most, of the page's meter if it has one.
+func (p *usagePage) Top() []monitor.Gain {
+	top := slices.DeleteFunc(slices.Clone(p.Audit.Top), func(g monitor.Gain) bool { return p.Meter != "" && g.Meter != p.Meter })
+	return top[:min(10, len(top))]
+}
+
+// More reports whether the tenant may have more windows than are listed.
+func (p *usagePage) More() bool { return len(p.Windows) == mostWindows }
+
+// Pairs writes a window's dimensions, a JSON object of strings, as name=value.
+func (*usagePage) Pairs(dimensions string) string {
+	return strings.NewReplacer(`{}`, "none", `{"`, "", `": "`, "=", `", "`, ", ", `"}`, "").Replace(dimensions)
+}
+
+func (c *site) usageFile(r *http.Request) (*web.View, error) {
+	p, err := newUsagePage(r)
+	if err != nil {
+		return nil, err
+	}
+	meters, err := monitor.ReadBalances(r.Context(), c.Read, p.From, p.To)
+	return &web.View{Write: func(_ context.Context, w io.Writer) error { return admin.ExportBalances(w, p.From, p.To, meters) }}, err
+}

@@ -1,0 +1,35 @@
+package web
+
+import (
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+func TestFormats(t *testing.T) {
+	for _, c := range [][2]string{
+		{Number(999), "999"},
+		{Number(-123456), "-123,456"},
+		{Number(1e21), "1,000,000,000,000,000,000,000"},
+		{Number(decimal.RequireFromString("9007199254740993.000000000001")), "9,007,199,254,740,993.000000000001"},
+		{Number((*int)(nil)), "—"},
+		{Number(new(0)), "0"},
+		{Plural(1, "item"), "1 item"},
+		{Plural(int64(1200), "item"), "1,200 items"},
+		{Span(1140 * time.Microsecond), "1.1 ms"},
+		{Span(59999 * time.Millisecond), "59 s"},
+		{Span(time.Hour + 59*time.Second), "1 h"},
+		{Span(22*time.Hour + 46*time.Minute), "22 h 46 min"},
+		{Span(51 * time.Hour), "2 d 3 h"},
+		{string(timeAs("15:04")((*time.Time)(nil))), "—"},
+		{string(withTimes("<b> at 2027-01-01T01:00:00Z")),
+			`&lt;b&gt; at <time datetime="2027-01-01T01:00:00Z">1 Jan 01:00:00</time> <span class="tz">UTC</span>`},
+		{QueryOf([]any{"id", []int64{1, 2}, url.Values{"a": {"&"}}, "none", ""}), "a=%26&id=1&id=2"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("got %q, want %q", c[0], c[1])
+		}
+	}
+}

@@ -1,0 +1,56 @@
+package web
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// View is what a page has read.
+type View struct {
+	Template string // defaults to the route's
+	Nav      string // defaults to the route's entry of the menu
+	Title    string // defaults to Nav
+	Data     any    // what its templates get
+	Status   int    // 0: 200
+
+	// Live names a template that is sent again when it changes, and fills the element that has its name as id. All who
+	// have the same role share it, so it holds nothing of one person's.
+	Live string
+	// Watch is the address that is read for it, without the base path. Defaults to the page's own.
+	Watch string
+	// Busy says that the page shows progress: without JavaScript, it loads itself again.
+	Busy bool
+
+	Redirect string // instead of a page: the address to go to
+	// Write writes, instead of a page, the download that the end of the path names.
+	Write func(context.Context, io.Writer) error
+}
+
+// The keys of a request's context.
+type (
+	GlanceKey struct{}
+	LiveKey   struct{}
+)
+
+// Now returns the time of a look by the database's clock.
+func Now(r *http.Request) time.Time { return GlanceOf(r).Now }
+
+// GlanceOf returns what the console has read for every page.
+func GlanceOf(r *http.Request) machine.Glance {
+	glance, _ := r.Context().Value(GlanceKey{}).(machine.Glance)
+	return glance
+}
+
+// IsLive reports whether a page is read for its live parts only.
+func IsLive(r *http.Request) bool { return r.Context().Value(LiveKey{}) != nil }
+
+// Extend gives a response more time than the server's deadlines do.
+func Extend(w http.ResponseWriter, by time.Duration) {
+	connection := http.NewResponseController(w)
+	connection.SetReadDeadline(time.Time{})         //nolint:errcheck // without it, the request ends earlier
+	connection.SetWriteDeadline(time.Now().Add(by)) //nolint:errcheck // likewise
+}
