@@ -39,7 +39,8 @@ SLOW      ?= 5s
 SKIPS     ?= show
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
-CORE      ?= ./migrations ./outbox ./machine ./home ./checkpoint ./replication ./relay ./usage/count ./internal/base/connect ./internal/app/doctor
+CORE      ?= ./usage/count ./replication ./machine ./outbox ./home ./internal/app/doctor \
+             $(if $(WEIR_TEST_FULL),./migrations ./checkpoint ./relay ./internal/base/connect)
 # Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
 TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)
 # A folder on a real disk, for the second run of make peers.

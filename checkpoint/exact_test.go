@@ -4,11 +4,13 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/effort"
 )
 
 // seeds are the runs of the random tests.
 func seeds(t *testing.T) []uint64 {
-	return []uint64{1, 2, uint64(time.Now().UnixNano())}
+	return effort.Pick([]uint64{1}, []uint64{1, 2, uint64(time.Now().UnixNano())})
 }
 
 // The counts are those at the row's position, whatever was committed, rolled back or truncated before it,

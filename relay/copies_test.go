@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/machine"
@@ -77,7 +78,7 @@ type copied struct {
 func TestCopies(t *testing.T) {
 	pgtest.Long(t)
 	installed := pgtest.Majors(t, postgres.MinMajor)
-	for _, bin := range installed {
+	for _, bin := range effort.Pick(installed[len(installed)-1:], installed) {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) { testCopies(t, bin, installed) })
 	}
 }

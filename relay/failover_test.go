@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/proxy"
@@ -91,11 +92,12 @@ func (p pair) failOver(t *testing.T) {
 // Behind a pooler in transaction mode, the relay's own connections live through it all.
 func TestFailoverWithCallsInFlight(t *testing.T) {
 	pgtest.Long(t)
-	for _, bin := range pgtest.Majors(t, postgres.MinMajor) {
+	majors := pgtest.Majors(t, postgres.MinMajor)
+	for _, bin := range effort.Pick(majors[len(majors)-1:], majors) {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) { failOverWithCallsInFlight(t, bin, func(p pair) string { return p.url }) })
 	}
 	t.Run("pooler", func(t *testing.T) {
-		failOverWithCallsInFlight(t, pgtest.Majors(t, postgres.MinMajor)[0], func(p pair) string { return pgtest.Pooler(t, p.front, "transaction") })
+		failOverWithCallsInFlight(t, majors[0], func(p pair) string { return pgtest.Pooler(t, p.front, "transaction") })
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/null"
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -102,7 +103,7 @@ func TestRollbacksAndSavepoints(t *testing.T) {
 // Whatever the size of a transaction, the lane holds what its bounds say.
 func TestGreatTransaction(t *testing.T) {
 	pgtest.Long(t)
-	const n = 200_000
+	n := effort.Pick(4*schedule.QueueBound, 200_000)
 	db := pgtest.Migrated(t)
 	r := start(t, db.URL(), null.Exporter{}, nil)
 	r.streams(t)
@@ -115,7 +116,7 @@ func TestGreatTransaction(t *testing.T) {
 	pgtest.Eventually(t, 20*patience, func() error { // it takes over a minute with the race detector
 		l := r.Status().Lanes[0]
 		most = max(most, l.Ready, l.Later, l.Unsettled)
-		if c := r.Status().Checkpoint.Counts; c.Get("stripe", machine.Accepted) != n {
+		if c := r.Status().Checkpoint.Counts; c.Get("stripe", machine.Accepted) != int64(n) {
 			return fmt.Errorf("%v, lane %+v", c.Nested(), l)
 		}
 		return nil

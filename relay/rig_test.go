@@ -204,7 +204,7 @@ SELECT 't', $1::text || g, 'test', '1', '{}' FROM generate_series(1, $2::int) g`
 // private makes a server that the test may break, with weir's schema in its database postgres.
 func private(t *testing.T, settings map[string]string) (*postgres.Cluster, *pgxpool.Pool) {
 	t.Helper()
-	c := pgtest.Cluster(t, postgres.Options{Settings: settings})
+	c := pgtest.Installed(t, settings)
 	url := c.URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {
 		t.Fatal(err)

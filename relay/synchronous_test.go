@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -13,7 +12,7 @@ import (
 // The setting comes to match the stream, and no standby is there. weir releases no commit, even if
 // its own role doesn't wait for standbys and it has yet to look at the setting.
 func TestStreamAcknowledgesNoCommit(t *testing.T) {
-	server := pgtest.Cluster(t, postgres.Options{NoFsync: true})
+	server := pgtest.Installed(t, nil)
 	url := server.URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {
 		t.Fatal(err)

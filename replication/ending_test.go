@@ -11,13 +11,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // Log files were removed by hand. The server says that the slot is reserved, and fails over it for ever.
 func TestSlotIsUnreadable(t *testing.T) {
-	r, cluster := setUpCluster(t, postgres.Options{})
+	r, cluster := setUpCluster(t, nil)
 	r.start().streaming()
 	r.stop()
 	for i := range 3 {
@@ -60,7 +58,7 @@ func TestSlotIsUnreadable(t *testing.T) {
 
 // An error that repeats is a state with a name, whatever it is, and ends with its cause.
 func TestSameEndingOverAndOver(t *testing.T) {
-	r, cluster := setUpCluster(t, postgres.Options{})
+	r, cluster := setUpCluster(t, nil)
 	r.start().streaming()
 	if err := cluster.Kill(); err != nil {
 		t.Fatal(err)

@@ -8,17 +8,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/migrations"
 )
 
 // The standby that is promoted has no slot. Weir finds the new primary among its hosts, makes a
 // slot there and counts again; what only the old primary had is not counted.
 func TestFailover(t *testing.T) {
-	primary := pgtest.Cluster(t, postgres.Options{})
-	if err := migrations.Up(t.Context(), primary.URL("postgres")); err != nil {
-		t.Fatal(err)
-	}
+	primary := pgtest.Installed(t, nil)
 	standby, err := primary.Standby(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -8,14 +8,12 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // Processes that stand by take none of the server's places for replication: where these are few, the ones who wait
 // would keep out backups, standbys, and the process that is to lead.
 func TestStandbyHoldsNoWalsender(t *testing.T) {
-	leader, _ := setUpCluster(t, postgres.Options{Settings: map[string]string{"max_wal_senders": "1"}})
+	leader, _ := setUpCluster(t, map[string]string{"max_wal_senders": "1"})
 	leader.start().streaming()
 	var waiting []*rig
 	for range 5 {

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // A terminated walsender (57P01) is followed by a new connection, in process.
@@ -107,7 +105,7 @@ func TestSlotIsRecreated(t *testing.T) {
 
 // A slot whose WAL is gone still exists; only wal_status shows it.
 func TestSlotIsLost(t *testing.T) {
-	r, _ := setUpCluster(t, postgres.Options{Settings: map[string]string{"max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB"}})
+	r, _ := setUpCluster(t, map[string]string{"max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB"})
 	r.start().streaming()
 	r.stop()
 	r.eventually(func() error {
@@ -135,7 +133,7 @@ func TestSlotIsLost(t *testing.T) {
 // A fast shutdown waits until logical walsenders have everything confirmed, which a position store in the same
 // database can no longer do: weir lets go.
 func TestServerRestarts(t *testing.T) {
-	r, cluster := setUpCluster(t, postgres.Options{})
+	r, cluster := setUpCluster(t, nil)
 	r.positions.manual = true
 	r.start().streaming()
 	r.insert("stripe", "a", 2)
@@ -161,7 +159,7 @@ func TestServerRestarts(t *testing.T) {
 }
 
 func TestServerCrashes(t *testing.T) {
-	r, cluster := setUpCluster(t, postgres.Options{})
+	r, cluster := setUpCluster(t, nil)
 	r.config.BackoffMax = patience // after ten quick tries it would be Failing
 	r.start().streaming()
 	if err := cluster.Kill(); err != nil {

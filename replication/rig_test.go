@@ -42,9 +42,13 @@ func setUp(t *testing.T) *rig {
 }
 
 // setUpCluster makes a rig that has not started, on a server of its own.
-func setUpCluster(t *testing.T, options postgres.Options) (*rig, *postgres.Cluster) {
+func setUpCluster(t *testing.T, settings map[string]string) (*rig, *postgres.Cluster) {
 	t.Helper()
-	c := pgtest.Cluster(t, options)
+	return setUpOn(t, pgtest.Installed(t, settings))
+}
+
+func setUpOn(t *testing.T, c *postgres.Cluster) (*rig, *postgres.Cluster) {
+	t.Helper()
 	url := c.URL("postgres")
 	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 func TestNamesStandby(t *testing.T) {
@@ -37,7 +35,7 @@ func TestNamesStandby(t *testing.T) {
 
 // While the setting matches the stream, it polls without a slot, and says why.
 func TestPollsWhileNamedAsStandby(t *testing.T) {
-	r, server := setUpCluster(t, postgres.Options{NoFsync: true})
+	r, server := setUpCluster(t, nil)
 	r.config.DB = r.pool
 	long := strings.Repeat("n", 63) // the server cuts off the rest
 	r.config.URL += "&application_name=" + long + "more"
@@ -68,7 +66,7 @@ func TestPollsWhileNamedAsStandby(t *testing.T) {
 
 // Even a stream that hasn't noticed the setting is no standby, and commits pass by the real one.
 func TestNoCommitWaitsForTheStream(t *testing.T) {
-	r, server := setUpCluster(t, postgres.Options{NoFsync: true})
+	r, server := setUpCluster(t, nil)
 	r.start().streaming()  // without Config.DB it never looks
 	r.positions.keep(true) // and it confirms nothing more
 	standby, err := server.Standby(t.Context(), nil)

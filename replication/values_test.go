@@ -13,7 +13,7 @@ import (
 func TestChangeIsTheRow(t *testing.T) {
 	for _, bin := range pgtest.Majors(t, postgres.MinMajor) {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) {
-			r, _ := setUpCluster(t, postgres.Options{Binaries: bin})
+			r, _ := setUpOn(t, pgtest.Cluster(t, postgres.Options{Binaries: bin}))
 			r.exec(`ALTER TABLE weir.outbox DISABLE TRIGGER vet`) // or the payload would hold the item back
 			r.start().streaming()
 			r.insert("stripe", "a", 1)

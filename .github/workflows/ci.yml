@@ -2,6 +2,7 @@ name: ci
 on:
   push: {branches: [main]}
   pull_request:
+  schedule: [{cron: "17 3 * * *"}]
   workflow_call:
 
 permissions:
@@ -19,6 +20,8 @@ jobs:
         with: {fetch-depth: 0, persist-credentials: false}
       - run: chown -R root . # git and weir refuse files of other users
       - run: .ci/run
+        env:
+          WEIR_TEST_FULL: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '1' || '' }}
 
   torture:
     runs-on: ubuntu-24.04
@@ -43,7 +46,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
         with: {go-version-file: go.mod, cache: false}
-      - run: chown -R root . && make test-newest
+      - run: chown -R root . && WEIR_TEST_FULL=1 make test-newest
 
   compose:
     runs-on: ubuntu-24.04

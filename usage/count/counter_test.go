@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // asked counts the transactions of a DB.
@@ -26,7 +25,7 @@ func (a *asked) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, err
 // While the log stands still the database is asked nothing, unless a window is due or a transaction is still running.
 func TestCounterAsksNothingInVain(t *testing.T) {
 	// Any other transaction on the server, also one of autovacuum, is a reason to look again.
-	server := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"autovacuum": "off"}})
+	server := pgtest.Installed(t, map[string]string{"autovacuum": "off"})
 	if err := pgtest.Migrate(t.Context(), server.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}

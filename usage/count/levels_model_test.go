@@ -12,6 +12,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -68,7 +69,7 @@ SELECT (payload #>> '{dimensions,region}') || ' ' || (SELECT extract(epoch FROM 
 // items add up to level × time, to the last digit.
 func TestLevelsAgainstModel(t *testing.T) {
 	pgtest.Long(t)
-	for seed := range uint64(6) {
+	for seed := range effort.Pick[uint64](2, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { weighSeed(t, seed) })
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,7 +27,7 @@ type paced struct {
 
 func newPaced(t *testing.T, relays int) *paced {
 	t.Helper()
-	url := pgtest.Cluster(t, postgres.Options{NoFsync: true, Settings: map[string]string{"autovacuum": "off"}}).URL("postgres")
+	url := pgtest.Installed(t, map[string]string{"autovacuum": "off"}).URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}

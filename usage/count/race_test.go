@@ -40,7 +40,7 @@ func newStage(t *testing.T) *stage {
 
 func newCluster(t *testing.T) *postgres.Cluster {
 	t.Helper()
-	return pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"max_prepared_transactions": "20"}})
+	return pgtest.Installed(t, map[string]string{"max_prepared_transactions": "20"})
 }
 
 func stageOn(t *testing.T, cluster *postgres.Cluster, database string) *stage {
@@ -246,13 +246,6 @@ func TestKilledAtEachStep(t *testing.T) {
 // Each mutant of the cut loses usage or counts it twice, and the audit notices.
 func TestMutants(t *testing.T) {
 	pgtest.Long(t)
-	cluster := newCluster(t)
-	admin, err := pgx.Connect(t.Context(), cluster.URL("postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer admin.Close(context.WithoutCancel(t.Context()))
-	databases := 0
 	for name, m := range map[string]struct {
 		old, new string
 		options  func(pgx.TxOptions) pgx.TxOptions
@@ -268,12 +261,7 @@ func TestMutants(t *testing.T) {
 		"overwrites a window":       {old: "ELSE w.total + excluded.total END", new: "ELSE excluded.total END"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			databases++
-			database := fmt.Sprint("mutant", databases)
-			if _, err := admin.Exec(t.Context(), `CREATE DATABASE `+database); err != nil {
-				t.Fatal(err)
-			}
-			s := stageOn(t, cluster, database)
+			s := newStage(t)
 			var found atomic.Int64
 			mutate := func(c *Cutter) *Cutter {
 				db := &broken{DB: c.DB, options: m.options}

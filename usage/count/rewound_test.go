@@ -5,13 +5,12 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // A restart stops nothing, unless the server has since given out ids that the cursor has passed. Moving the cursor ahead
 // leaves the same state as pg_resetwal -x does.
 func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
-	server := pgtest.Cluster(t, postgres.Options{})
+	server := pgtest.Installed(t, nil)
 	url := server.URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {
 		t.Fatal(err)

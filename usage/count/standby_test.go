@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // Neither retention nor new partitions cancel a reader on a standby, until the wait reaches its limit.
@@ -20,7 +19,7 @@ func TestLocksWaitForReadersOnAStandby(t *testing.T) {
 }
 
 func waitForStandby(t *testing.T, slot string) {
-	server := pgtest.Cluster(t, postgres.Options{NoFsync: true, Settings: map[string]string{"autovacuum": "off"}})
+	server := pgtest.Installed(t, map[string]string{"autovacuum": "off"})
 	url := server.URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {
 		t.Fatal(err)

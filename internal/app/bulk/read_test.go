@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -139,7 +140,7 @@ func (e endless) ReadAt(p []byte, at int64) (int, error) {
 
 func TestLongLinesTakeNoMemory(t *testing.T) {
 	pgtest.Long(t)
-	const size = 1 << 29
+	size := effort.Pick[int64](1<<27, 1<<29)
 	for format, text := range map[string]endless{"ndjson": {`{"x":"`, "\n{}\n", size}, "csv": {"subject_ref,payload.a\na,\"", "\"\nb,2\n", size}} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

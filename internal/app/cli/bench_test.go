@@ -3,11 +3,13 @@ package cli
 import (
 	"encoding/json"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/bench"
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -49,9 +51,8 @@ func TestBench(t *testing.T) {
 			"catch_up commit_to_window copy counted delivery drifts goal ingest inserted memory_max_bytes met parts rounds series so_far"},
 	} {
 		t.Run(test.args, func(t *testing.T) {
-			c := newCLI(t)
 			var found map[string]json.RawMessage
-			c.run(append(strings.Fields("bench --json "), strings.Fields(test.args)...)...).wants(exitOK).json(&found)
+			measure(t, test.args).json(&found)
 			if got := strings.Join(slices.Sorted(maps.Keys(found)), " "); got != test.fields {
 				t.Errorf("fields: got\n%s\nwant\n%s", got, test.fields)
 			}
@@ -65,7 +66,7 @@ func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	var found bench.Years
-	newCLI(t).run("bench", "years", "--json", "--quick", "--unconfirmed", "--items", "20000").wants(exitOK).json(&found)
+	measure(t, "years --quick --unconfirmed --items "+effort.Pick("8000", "20000")).json(&found)
 	if found.Worst > 2 {
 		t.Errorf("with ten times the history, a run reads %.2f times the pages:\n%+v", found.Worst, found.Sizes)
 	}
@@ -82,4 +83,18 @@ func TestBenchRefuses(t *testing.T) {
 	if r.code != exitFailed || !strings.Contains(r.stderr, "--force") && !strings.Contains(r.stderr, "track_commit_timestamp") {
 		t.Errorf("exit code %d, want %d and a hint:\n%s", r.code, exitFailed, r.stderr)
 	}
+}
+
+// measure runs weir bench, which must succeed.
+func measure(t *testing.T, line string) *result {
+	t.Helper()
+	args := strings.Fields("bench --json " + line)
+	command := exec.CommandContext(t.Context(), plain(t), args...)
+	var stderr strings.Builder
+	command.Stderr = &stderr
+	out, err := command.Output()
+	if err != nil {
+		t.Fatalf("weir bench %s: %v\n%s", line, err, &stderr)
+	}
+	return &result{t: t, args: args, stdout: string(out)}
 }

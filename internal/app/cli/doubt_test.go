@@ -23,7 +23,7 @@ import (
 func TestFailoverLeavesItemsInDoubt(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	primary := pgtest.Cluster(t, postgres.Options{})
+	primary := pgtest.Installed(t, nil)
 	if err := pgtest.Migrate(t.Context(), primary.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
@@ -179,7 +180,7 @@ func TestLongListsTakeLittleMemory(t *testing.T) {
 	pgtest.Long(t)
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)
-		SELECT 't', g::text, 'test', '1', jsonb_build_object('text', repeat('x', 1048000)), 'large' FROM generate_series(1, 100) g`)
+		SELECT 't', g::text, 'test', '1', jsonb_build_object('text', repeat('x', 1048000)), 'large' FROM generate_series(1, $1::int) g`, effort.Pick(40, 100))
 	for _, args := range [][]string{{"list", "--limit", "1000"}, {"list", "--limit", "1000", "--json"}, {"requeue", "--tenant", "t"}} {
 		used := &heap{}
 		used.Write(nil) //nolint:errcheck // it never fails

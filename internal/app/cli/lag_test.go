@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	relays "github.com/weir-relay/weir/internal/lab/process"
 )
 
@@ -137,7 +136,7 @@ func (l *lagging) current(all ...*relays.Relay) {
 func TestLagGaugesAgreeWithTheServer(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	url := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"autovacuum": "off"}}).URL("postgres")
+	url := pgtest.Installed(t, map[string]string{"autovacuum": "off"}).URL("postgres")
 	must(pgtest.Migrate(t.Context(), url))
 	pool, err := pgxpool.New(t.Context(), url)
 	must(err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"io"
 	"os"
@@ -44,7 +45,9 @@ func TestMain(m *testing.M) {
 	empty, err := os.MkdirTemp("", "weir")
 	must(err)
 	must(os.Chdir(empty))
-	pgtest.Main(m, func() { os.RemoveAll(empty) }) //nolint:errcheck // it is a temporary one
+	programs, err = os.MkdirTemp("", "weir")
+	must(err)
+	pgtest.Main(m, func() { must(errors.Join(os.RemoveAll(empty), os.RemoveAll(programs))) })
 }
 
 func must(err error) {

@@ -139,8 +139,7 @@ func TestRemovalAsDocumented(t *testing.T) {
 	h.run("migrate", "remove").wants(exitFailed, "weir.usage that", "weir.source_calls that", "weir.subscription_orders that", "--lose-unsent")
 
 	bin := t.TempDir()
-	self, err := os.Executable()
-	must(err)
+	self := plain(t)
 	must(os.Symlink(self, filepath.Join(bin, "weir")))
 	var token string
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
@@ -223,7 +222,7 @@ CREATE FUNCTION bill() RETURNS void LANGUAGE sql AS $$ INSERT INTO weir.usage (t
 func TestPollingBesideSynchronousStandbys(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	server := pgtest.Cluster(t, postgres.Options{NoFsync: true})
+	server := pgtest.Installed(t, nil)
 	must(pgtest.Migrate(t.Context(), server.URL("postgres")))
 	standby, err := server.Standby(t.Context(), nil)
 	must(err)

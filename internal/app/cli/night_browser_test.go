@@ -56,8 +56,7 @@ func TestNightInABrowser(t *testing.T) {
 		t.Skip("a long test: make test-all runs it")
 	}
 	t.Parallel()
-	self, err := os.Executable()
-	must(err)
+	self := plain(t)
 	sections, err := runbook.Sections(repository)
 	must(err)
 	address, token := "127.0.0.1:"+freePort(t), strings.Repeat("night", 7)

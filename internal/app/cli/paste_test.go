@@ -24,15 +24,11 @@ type shell struct {
 
 func newShell(t *testing.T, env ...string) *shell {
 	t.Helper()
-	self, err := os.Executable() // TestMain makes it weir
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(self, filepath.Join(dir, "bin", "weir")); err != nil {
+	if err := os.Symlink(plain(t), filepath.Join(dir, "bin", "weir")); err != nil {
 		t.Fatal(err)
 	}
 	env = append(env, "WEIR_TEST_MAIN=1", "HOME="+dir, "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))

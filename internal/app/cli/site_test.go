@@ -18,8 +18,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/migrations"
 )
 
 // site is a database with a relay of its own, whose role has what docs/roles.md grants.
@@ -119,10 +117,7 @@ func documentedGrants(t *testing.T, page string) []string {
 // standby makes a server and a standby of it, and answers the way to that.
 func standby(t *testing.T) string {
 	t.Helper()
-	primary := pgtest.Cluster(t, postgres.Options{})
-	if err := migrations.Up(t.Context(), primary.URL("postgres")); err != nil {
-		t.Fatal(err)
-	}
+	primary := pgtest.Installed(t, nil)
 	copied, err := primary.Standby(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)

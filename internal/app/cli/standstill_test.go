@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // standstill is something that keeps items waiting, or weir from its best, and what each of its outputs says of it. "" is:
@@ -92,7 +91,7 @@ func TestNothingStandsStillInSilence(t *testing.T) {
 			sites[i].env = override(sites[i].env, way(t, standby(t)))
 		}
 		if tt.harm[0] == "UNACKNOWLEDGED" { // the setting is the server's
-			sites[i].own = pgtest.Cluster(t, postgres.Options{}).URL("postgres")
+			sites[i].own = pgtest.Installed(t, nil).URL("postgres")
 			if err := pgtest.Migrate(t.Context(), sites[i].own); err != nil {
 				t.Fatal(err)
 			}

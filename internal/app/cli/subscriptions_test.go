@@ -12,7 +12,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	lab "github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -22,10 +21,7 @@ func TestSubscriptionSteps(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	page := repository + "/docs/subscriptions.md"
-	server := pgtest.Cluster(t, postgres.Options{})
-	if err := migrations.Up(t.Context(), server.URL("postgres")); err != nil {
-		t.Fatal(err)
-	}
+	server := pgtest.Installed(t, nil)
 	owner, err := url.Parse(server.URL("postgres"))
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
 // billed returns what each customer is billed, whatever the meter.
@@ -36,7 +35,7 @@ func billed(s *sandbox.Sandbox) map[string]string {
 func TestFailoverAfterItemsWereSent(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	primary := pgtest.Cluster(t, postgres.Options{})
+	primary := pgtest.Installed(t, nil)
 	if err := pgtest.Migrate(t.Context(), primary.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}

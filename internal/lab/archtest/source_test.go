@@ -15,6 +15,7 @@ var environment = map[string]string{
 	"internal/app/cli":      "Main hands it to what reads the settings",
 	"internal/lab/postgres": "WEIR_POSTGRES_BIN, and what the server's programs inherit",
 	"internal/lab/pgtest":   "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
+	"internal/lab/effort":   "WEIR_TEST_FULL: likewise",
 	"internal/lab/rabbit":   "WEIR_TEST_RABBITMQ: likewise",
 	"examples/saas":         "it is an application",
 	"internal/lab/loopback": "it leaves alone the hosts that such variables name",

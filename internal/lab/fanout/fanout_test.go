@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
 // items is how many go to each destination. Their values are 1 to items.
-const items = 10_000
+var items = effort.Pick(2_000, 10_000)
 
 func TestEveryDestinationAppliesEachItemOnce(t *testing.T) {
 	pgtest.Long(t)

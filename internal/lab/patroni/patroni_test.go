@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
@@ -26,8 +27,12 @@ func TestPatroni(t *testing.T) {
 	}
 	etcd := startEtcd(t)
 	var clusters sync.WaitGroup // they mostly wait, and t.Parallel would run only as many as there are cores
-	for _, bin := range majors {
-		for name, copied := range map[string]bool{"slot_lost": false, "slot_copied": true} {
+	for name, copied := range map[string]bool{"slot_lost": false, "slot_copied": true} {
+		one := majors[:1]
+		if copied {
+			one = majors[len(majors)-1:]
+		}
+		for _, bin := range effort.Pick(one, majors) {
 			clusters.Go(func() {
 				t.Run(fmt.Sprintf("%d_%s", bin.Major, name), func(t *testing.T) {
 					newScene(startCluster(t, etcd, bin), program, copied).play()

@@ -17,12 +17,17 @@ import (
 // or if WEIR_TEST_POSTGRES selects Docker or a URL.
 func Cluster(t testing.TB, opts postgres.Options) *postgres.Cluster {
 	t.Helper()
+	opts.NoFsync = true
+	return own(t, func(ctx context.Context) (*postgres.Cluster, error) { return postgres.Start(ctx, opts) })
+}
+
+func own(t testing.TB, start func(context.Context) (*postgres.Cluster, error)) *postgres.Cluster {
+	t.Helper()
 	m := mode()
 	if m != "auto" && m != "local" {
 		t.Skipf("needs a server that it can crash: unset WEIR_TEST_POSTGRES=%s", m)
 	}
-	opts.NoFsync = true
-	c, err := postgres.Start(t.Context(), opts)
+	c, err := start(t.Context())
 	if m == "auto" && errors.Is(err, postgres.ErrNotInstalled) {
 		sharedServer(t) // fails the test where docker is missing too
 		t.Skipf("needs a server that it can crash, and only docker is here: %v", err)

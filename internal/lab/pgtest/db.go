@@ -171,7 +171,11 @@ func withDatabase(server, database string) string {
 	return u.String()
 }
 
-const eventuallyInterval = 5 * time.Millisecond
+// The pause between two polls grows with the wait, so that a long one leaves the processor to other tests.
+const (
+	shortestPause = 5 * time.Millisecond
+	longestPause  = 50 * time.Millisecond
+)
 
 // Eventually polls until the condition is true, or returns no error. If that takes longer than timeout, it fails the
 // test with the last error. It calls the condition at least once, and always in the calling goroutine.
@@ -180,8 +184,7 @@ func Eventually[F func() bool | func() error](t testing.TB, timeout time.Duratio
 	ask := asError(condition)
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
-	tick := time.NewTicker(eventuallyInterval)
-	defer tick.Stop()
+	began := time.Now()
 	for {
 		err := ask()
 		if err == nil {
@@ -190,7 +193,7 @@ func Eventually[F func() bool | func() error](t testing.TB, timeout time.Duratio
 		select {
 		case <-deadline.C:
 			t.Fatalf("not within %v: %v", timeout, err)
-		case <-tick.C:
+		case <-time.After(min(max(time.Since(began)/20, shortestPause), longestPause)):
 		}
 	}
 }

@@ -51,11 +51,13 @@ func Main(m *testing.M, after ...func()) {
 		f()
 	}
 	stopPoolers()
+	err := removeImage()
 	if shared.server != nil {
-		if err := shared.close(); err != nil {
-			fmt.Fprintf(os.Stderr, "pgtest: stop server: %v\n", err)
-			code = max(code, 1)
-		}
+		err = errors.Join(err, shared.close())
+	}
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "pgtest: stop server: %v\n", err)
+		code = max(code, 1)
 	}
 	os.Exit(code)
 }

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-relay/weir/internal/lab/effort"
 )
 
 func main() {
@@ -73,6 +75,9 @@ func finishTests(r *report, file string, parallel int, args []string) error {
 }
 
 func goTest(r *report, args []string) error {
+	if i := slices.Index(args, "-race"); i >= 0 {
+		args = slices.Concat(args[:i], effort.Race(), args[i+1:])
+	}
 	command := exec.Command("go", append([]string{"test", "-json", "-vet=off"}, args...)...)
 	command.Dir, command.Stderr = r.module, os.Stderr
 	if slices.Contains(args, "-race") {

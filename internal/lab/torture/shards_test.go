@@ -6,16 +6,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/torture/shards"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// Two seeds with several databases; make shards runs more.
+// A seed or two with several databases; make shards runs more.
 func TestShardSeeds(t *testing.T) {
 	pgtest.Long(t)
 	arena := shard(t, shards.Options{Program: build(t)})
-	for seed := uint64(1); seed <= 2; seed++ {
+	for seed := uint64(1); seed <= effort.Pick[uint64](1, 2); seed++ {
 		result, err := arena.Run(t.Context(), seed)
 		if t.Logf("seed %d: %v", seed, result); err != nil {
 			t.Error(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -66,7 +67,7 @@ func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and runs weir")
 	}
-	arena := open(t, Options{Program: build(t, "-race"), Dir: t.TempDir()})
+	arena := open(t, Options{Program: build(t, effort.Race()...), Dir: t.TempDir()})
 	for seed := uint64(1); seed <= 2; seed++ {
 		if err := arena.Run(t.Context(), seed); err != nil {
 			t.Error(err)

@@ -24,6 +24,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/torture"
 	"github.com/weir-relay/weir/internal/lab/torture/invoices"
 	"github.com/weir-relay/weir/internal/lab/torture/shards"
@@ -99,7 +100,7 @@ type kind struct {
 
 var (
 	// With two seeds on two cores, some strikes miss their moments.
-	faults = kind{build: []string{"-race"}, atOnce: 1, open: func(ctx context.Context, o torture.Options) (arena, error) {
+	faults = kind{build: effort.Race(), atOnce: 1, open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := torture.Open(ctx, o)
 		return arena{func(ctx context.Context, seed uint64) (string, error) { return "ok", a.Run(ctx, seed) }, a.Close}, err
 	}}
