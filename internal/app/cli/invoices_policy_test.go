@@ -91,3 +91,25 @@ func TestPolicyCarriesAPeakThatGoesOn(t *testing.T) {
 	d.invoiceProblem("")
 	d.has("4 0 weir", `SELECT string_agg(concat_ws(' ', carried, written_off, actor), ', ') FROM weir.settlements`)
 }
+
+// The new price's line makes up for the period's own 15 seats, but not for the 56 that were carried into the period.
+func TestPolicyCarriesADroppedCarryOfAPeak(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 0}}}")
+	sub := d.subscribe(0, "c", "classic", "seats")
+	d.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+VALUES ('cus_c', $1, 'earlier', 'test', '1',
+        jsonb_build_object('customer', 'cus_c', 'meter', 'seats', 'value', 56, 'timestamp', $2::timestamptz))`,
+		invoice.CarryKind, d.zero.Add(time.Hour))
+	d.use(time.Hour, "c", "seats", 15)
+	d.sendAt(2 * time.Hour)
+	d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID,
+		"items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("seats"))
+	d.upgradeEdge("period")
+	d.use(4*time.Hour, "c", "seats", 100)
+	d.sendAt(5 * time.Hour)
+	d.compareNow()
+	d.invoiceProblem("")
+	d.has("56 0 weir", `SELECT string_agg(concat_ws(' ', carried, written_off, actor), ', ') FROM weir.settlements`)
+}

@@ -166,7 +166,7 @@ func startNATS(t *testing.T, db *pgtest.DB, d *destination) {
 		check(t, err)
 		stream, err := js.Stream(t.Context(), "USAGE")
 		check(t, err)
-		if stored := stream.CachedInfo().State.Msgs; stored != items {
+		if stored := stream.CachedInfo().State.Msgs; stored != uint64(items) {
 			t.Errorf("the stream has %d messages, want each item once", stored)
 		}
 		return applied()

@@ -11,12 +11,6 @@ import (
 //go:embed templates
 var templates embed.FS
 
-// site reads the feature's pages.
-type site struct {
-	*web.Site
-	desks []kit.Desk
-}
-
 func pages(s *web.Site, desks []kit.Desk) []web.Route {
 	c := &site{Site: s, desks: desks}
 	anyFilter := []string{"*"} // admin.ParseFilter checks them: it knows those of weir list

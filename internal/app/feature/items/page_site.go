@@ -1,0 +1,12 @@
+package items
+
+import (
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/web"
+)
+
+// site reads the feature's pages.
+type site struct {
+	*web.Site
+	desks []kit.Desk
+}
