@@ -35,7 +35,7 @@ type world struct {
 	*plan
 	server   *stage.Server
 	program  string
-	db       *pgx.Conn // the application's
+	db       *pgx.Conn                  // the application's
 	sessions map[string]*stage.Sessions // by weir's command, since each has its own planner settings
 	provider provider
 	journal  bytes.Buffer // what happened, with weir's log
