@@ -34,7 +34,7 @@ func statements() []planned {
 		{"quarantine", quarantineSQL, `bigint[], bigint[], text[], boolean[], text[], text`, `'{1}', '{1}', '{c}', '{t}', '{r}', ''`, false},
 		{"confirm", confirmSQL, `bigint[], bigint[]`, `'{1,2}', '{1,1}'`, false},
 		{"report", reportSQL, `bytea[], text[], text, text, text`, `'{"\\x01"}', '{c}', 'stripe', '', 'test'`, true},
-		{"recover", recoverSQL, `bigint[], bigint[], bytea[], text[], text[], text, boolean[]`, `'{1}', '{1}', '{null}', '{pending}', '{r}', 'a', '{t}'`, true},
+		{"recover", recoverSQL, `bigint[], bigint[], bytea[], text[], text[], text, boolean[], text[]`, `'{1}', '{1}', '{null}', '{pending}', '{r}', 'a', '{t}', '{word}'`, true},
 		{"requeue", requeueSQL, `bigint[], bigint[], bytea[], text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null`, true},
 		{"abandon", abandonSQL, `bigint[], bigint[], bytea[], text, text, text, text[]`, `'{1}', '{1}', '{null}', 'a', 'r', null, '{rejected}'`, true},
 		{"hold", holdSQL, `bigint[], bigint[], bytea[], text, text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null, 'held: r'`, true},
