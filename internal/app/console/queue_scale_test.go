@@ -31,6 +31,17 @@ SELECT id, 'stripe', CASE WHEN waits THEN 'quarantined' ELSE 'accepted' END, CAS
   FROM generate_series(1, %[1]d) id, LATERAL (SELECT id %% 100 = 0 AS waits) w;
 SELECT weir.refresh_attention()`
 
+// mostQueries returns the limit that the package comment states. Only the unfiltered queue reads the desks.
+func mostQueries(path string) int {
+	most := 10
+	if path == "/queue" {
+		for _, f := range withPages() {
+			most += len(f.Desks)
+		}
+	}
+	return most
+}
+
 // With WEIR_TEST_ITEMS, it also holds each page to 50 ms.
 func TestPagesAmongManyItems(t *testing.T) {
 	if testing.Short() {
@@ -51,8 +62,8 @@ func TestPagesAmongManyItems(t *testing.T) {
 			best = min(best, ms)
 		}
 		t.Logf("%s: %d queries in %.1f ms", path, queries, best)
-		if queries < 2 || queries > 10 || best >= 50 && os.Getenv("WEIR_TEST_ITEMS") != "" {
-			t.Errorf("%s: want 2 to 10 queries in 50 ms", path)
+		if most := mostQueries(path); queries < 2 || queries > most || best >= 50 && os.Getenv("WEIR_TEST_ITEMS") != "" {
+			t.Errorf("%s: want 2 to %d queries in 50 ms", path, most)
 		}
 	}
 }
