@@ -22,6 +22,9 @@ var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending',
             THEN (SELECT bool_or(` + basisSQL + ` = 'word')
                     FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'rejected') END IS TRUE AS rejected_on_word,
+       CASE WHEN d.abandoned_at IS NOT NULL
+            THEN (SELECT true FROM weir.operations p
+                   WHERE p.item_id = d.id AND p.action = 'replace' AND p.to_state = 'quarantined' LIMIT 1) END IS TRUE AS replaced,
        CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL(lostSQL) + ` ELSE ` + InDoubtSQL + ` END IS TRUE AS in_doubt`
 
 const unrecordedSQL = `

@@ -55,6 +55,8 @@ type Record struct {
 	RejectedOnWord bool `json:"-"`
 	// InDoubt reports that the item is in doubt after a failover, or is uncertain and will be in doubt once it is accepted.
 	InDoubt bool `json:"-"`
+	// Replaced reports that the item was abandoned for a corrected copy.
+	Replaced bool `json:"-"`
 }
 
 // LeaseExpired reports whether the item is leased, and any relay may take it over.

@@ -101,9 +101,10 @@ WITH usage AS (
     SELECT substring(substr(subject_ref, length($1) + 2) FROM '^(.*?)/\d{4}-\d\d-\d\dT') AS meter, count(*) AS n, sum((payload ->> 'value')::numeric) AS value,
            count(*) FILTER (WHERE state IN ('accepted', 'confirmed')) AS accepted,
            sum((payload ->> 'value')::numeric) FILTER (WHERE state IN ('accepted', 'confirmed')) AS accepted_value
-      FROM weir.items
+      FROM weir.items i
      WHERE subject_kind = 'window' AND starts_with(subject_ref, $1 || '/')
-       AND starts_with(abandon_reason, 'replaced: ') IS NOT TRUE -- its replacement stands for it
+       AND (abandoned_at IS NULL OR NOT EXISTS ( -- else its replacement stands for it
+            SELECT FROM weir.operations p WHERE p.item_id = i.id AND p.action = 'replace' AND p.to_state = 'quarantined'))
      GROUP BY 1
 )
 SELECT $1, meter,

@@ -3,7 +3,6 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -61,16 +60,13 @@ func Advice(r *machine.Record) []string {
 
 const beforeFailover = "the destination may have its identifier from before a failover, with other content."
 
-// replacedPrefix begins the reason for which Replace abandons an item.
-const replacedPrefix = "replaced: "
-
 // afterAbandon returns whether the usage of an abandoned item can be enqueued again.
 func afterAbandon(r *machine.Record) string {
 	d := doubtOf(r)
-	switch replaced := strings.HasPrefix(deref(r.AbandonReason), replacedPrefix); {
-	case replaced && d != nil:
+	switch {
+	case r.Replaced && d != nil:
 		return "WARNING: another item has replaced it, but it may be billed already. If the provider's records have both, correct the bill."
-	case replaced:
+	case r.Replaced:
 		return "Another item has replaced it: don't enqueue it again."
 	case d != nil:
 		return d.warning()

@@ -191,7 +191,7 @@ func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Oper
 			return err
 		}
 	}
-	gone, err := machine.NewStore(tx, machine.DefaultPolicy()).AbandonAll(ctx, saw, machine.Operator{Actor: by.Actor, Reason: replacedPrefix + by.Reason})
+	gone, err := machine.NewStore(tx, machine.DefaultPolicy()).AbandonAll(ctx, saw, machine.Operator{Actor: by.Actor, Reason: "replaced: " + by.Reason})
 	if err != nil {
 		return err
 	}

@@ -109,3 +109,18 @@ func TestOperatorReplacesAWindowsItem(t *testing.T) {
 		t.Errorf("got %+v", audits)
 	}
 }
+
+func TestReasonMakesNoReplacement(t *testing.T) {
+	t.Parallel()
+	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}}, "calls: {grace: 1ms}")
+	m.rows("calls", 100)
+	m.start()
+	m.settled("1 quarantined meter_unknown")
+	m.confirm("replaced: the plan is flat now", "abandon", "1").wants(exitOK)
+	m.run("show", "1").wants(exitOK, "To bill it after all")
+	var audits []count.Audit
+	m.run("usage", "audit", "--json").json(&audits)
+	if len(audits) != 1 || audits[0].Items != 1 || audits[0].ItemsValue != "100" {
+		t.Errorf("got %+v", audits)
+	}
+}
