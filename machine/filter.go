@@ -198,12 +198,23 @@ type Queued struct {
 	Lanes  []string
 	Items  int64
 	Oldest time.Time // when the first of them was enqueued
+
+	// These are the first item's. Meter and Value are "" if its payload has no usable ones.
+	Tenant, Meter, Value string
 }
 
 const queueSQL = `
-SELECT state, reason, array_agg(lane ORDER BY lane), sum(items)::bigint, min(oldest)
-  FROM (SELECT state, reason, lane, count(*) AS items, min(since) AS oldest FROM weir.attention GROUP BY 1, 2, 3) a
- GROUP BY 1, 2
+SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.meter, 255), ''),
+       coalesce((SELECT substring(o.payload ->> 'value' FROM '^-?[0-9.]{1,40}$')
+                   FROM weir.outbox o
+                  WHERE o.id = g.first AND a.meter IS NOT NULL), '')
+  FROM (SELECT state, reason, array_agg(lane ORDER BY lane) AS lanes, sum(items)::bigint AS items,
+               min(oldest) AS oldest, min(first) AS first
+          FROM (SELECT state, reason, lane, count(*) AS items, min(since) AS oldest, min(id) AS first
+                  FROM weir.attention
+                 GROUP BY 1, 2, 3) l
+         GROUP BY 1, 2) g,
+       LATERAL (SELECT tenant, meter FROM weir.attention WHERE id = g.first LIMIT 1) a
  ORDER BY 4 DESC, 1, 2`
 
 // Queue counts the items that wait for a person, the most frequent reason first. It reads no other items.

@@ -22,18 +22,20 @@ SELECT ARRAY(
            OR drift IS NOT NULL
         ORDER BY name)`
 
+// readDrift returns Progress.Drift, and sets Missed in the sources.
 func readDrift(ctx context.Context, db Queryer, sources []SourceProgress) (drift []string, err error) {
 	if err := db.QueryRow(ctx, driftSQL).Scan(&drift); err != nil {
 		return nil, err
 	}
-	for _, s := range sources {
+	for i, s := range sources {
 		if s.Source != Own {
 			var problem string
 			if err := db.QueryRow(ctx, `SELECT problem FROM weir.view_problem($1)`, "source_"+s.Source).Scan(&problem); err != nil {
 				return nil, err
 			}
 			if problem != "" {
-				drift = append(drift, s.Relation()+": "+problem)
+				sources[i].Missed = s.Relation() + ": " + problem
+				drift = append(drift, sources[i].Missed)
 			}
 		}
 		if s.Problem != "" {

@@ -35,6 +35,8 @@ type SourceProgress struct {
 	Uncounted bool `json:"uncounted"`
 	// Problem says why new rows can't be counted, or not quickly, and after a colon what to do. "" if they can.
 	Problem string `json:"problem,omitempty"`
+	// Missed is the entry of Progress.Drift about the writes to an attached table that weir has missed, or "".
+	Missed string `json:"-"`
 }
 
 // Relation returns the table or view that has the rows.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -171,6 +172,9 @@ type Group struct {
 	Lanes  []string      `json:"lanes"`
 	Items  int64         `json:"items"`
 	Oldest time.Time     `json:"oldest"`
+
+	first health.Subject // of its first item
+	value string         // likewise
 }
 
 // Filter selects the group's items.
@@ -187,7 +191,10 @@ func Queue(ctx context.Context, db machine.DB) (*Waiting, error) {
 	w := &Waiting{Groups: []Group{}}
 	for _, q := range found {
 		w.Items += q.Items
-		w.Groups = append(w.Groups, Group{ReasonFor(q.State, q.Code), q.State, q.Lanes, q.Items, q.Oldest})
+		w.Groups = append(w.Groups, Group{
+			Reason: ReasonFor(q.State, q.Code), State: q.State, Lanes: q.Lanes, Items: q.Items, Oldest: q.Oldest,
+			first: health.Subject{Tenant: q.Tenant, Meter: q.Meter}, value: q.Value,
+		})
 	}
 	return w, nil
 }

@@ -101,7 +101,8 @@ func losses(f *Flow, s *monitor.Safety) (all []health.Problem) {
 		all = append(all, health.Problem{Code: "counts.drift", Level: health.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",
 			Fix: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this notice disappears after the next audit."})
 	}
-	if s.Unplaced != 0 || usageDrift(f) {
+	located := slices.ContainsFunc(s.Problems, func(p health.Problem) bool { return p.Code == "usage.drift" })
+	if s.Unplaced != 0 || usageDrift(f) && !located {
 		lost("lost.usage", "The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
 		all[len(all)-1].Broken = s.Unplaced > 0 // no window will bill those rows
 	}

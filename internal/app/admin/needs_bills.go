@@ -24,8 +24,9 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 		all = append(all, n)
 	}
 	g, rest := queue.Groups[0], queue.Groups[1:]
-	add(health.Problem{Code: "reason.items", Unbilled: f.unbilled(g), Since: &g.Oldest, Fix: g.Mend + ".",
-		Text: fmt.Sprintf("%s %s: %s (`%s`).", agreeing(g.Items, "item is", "items are"), g.State, g.Words, g.Code)}, g.State == machine.Uncertain)
+	largest := health.Problem{Code: "reason.items", Unbilled: f.unbilled(g), Since: &g.Oldest, Fix: g.Mend + ".",
+		Text: fmt.Sprintf("%s %s: %s (`%s`).", agreeing(g.Items, "item is", "items are"), g.State, g.Words, g.Code)}
+	add(g.exemplify(largest, g.Items), g.State == machine.Uncertain)
 	if len(rest) == 0 {
 		return all
 	}
@@ -41,8 +42,21 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	if uncertain > 0 {
 		n.Fix = agreeing(uncertain, "is", "are") + " uncertain. A resend is safe only within the provider's 24 h."
 	}
-	add(n, uncertain > 0)
+	example := rest[max(0, slices.IndexFunc(rest, f.unbilled))]
+	add(example.exemplify(n, queue.Items-g.Items), uncertain > 0)
 	return all
+}
+
+// exemplify names the group's first item in a problem of so many items. Only a single item's value is the amount.
+func (g Group) exemplify(p health.Problem, items int64) health.Problem {
+	p.Subject = g.first
+	if items > 1 {
+		p.Text += " One is " + p.Whose() + "."
+		return p
+	}
+	p.Amount = g.value
+	p.Text += " It is " + p.Whose() + "."
+	return p
 }
 
 // differences returns the hours that differ, and the usage that is held.
@@ -78,6 +92,13 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		n.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}
 		n.Amount = h.Amount
+		switch {
+		case h.Tenant == "":
+		case h.Tenants > 1:
+			n.Text += fmt.Sprintf(" That is %s and %d more.", n.Whose(), h.Tenants-1)
+		default:
+			n.Text += " That is " + n.Whose() + "."
+		}
 		if !slices.Contains(heldWithOwnRemedy, why.Code) {
 			n.Fix += " To give the usage up, run `weir usage write-off`."
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // Whoever works through the list from the top meets the earliest deadline first.
@@ -71,5 +72,15 @@ func TestSlotAtRisk(t *testing.T) {
 	}
 	if got := slotAtRisk(&Flow{Slot: &Slot{RetainedBytes: mostRetained}}); got != nil {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestDriftIsOneProblem(t *testing.T) {
+	f := &Flow{Fleet: monitor.Fleet{Relays: []monitor.Relay{{Report: &monitor.Report{Usage: &count.Status{Drift: true}}}}}}
+	if got := losses(f, &monitor.Safety{}); len(got) != 1 {
+		t.Errorf("before an inspection: got %v", got)
+	}
+	if got := losses(f, &monitor.Safety{Problems: []health.Problem{{Code: "usage.drift"}}}); got != nil {
+		t.Errorf("beside the inspection's problem: got %v", got)
 	}
 }

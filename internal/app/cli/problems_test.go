@@ -129,6 +129,19 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 	}
 }
 
+func TestProblemsNameTenantAndAmount(t *testing.T) {
+	t.Parallel()
+	s := troubled(t)
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload)
+		VALUES ('odd', 'r', 'test', '1', 'review',
+		        jsonb_build_object('customer', 'cus_odd', 'meter', 'tokens', 'value', 77, 'timestamp', now()))`)
+	s.run("doctor", "--offline").wants(exitFindings,
+		"That is 1250 of tokens for tenant <b>new.",
+		"That is 9 of tokns for tenant known.",
+		"It is 77 of tokens for tenant odd.",
+		"One difference is 20 of tokens for tenant known")
+}
+
 // No output leaves out a code. The problems are planted in a relay's report: other tests show that the checks find them.
 func TestEveryCodeShowsEverywhere(t *testing.T) {
 	pgtest.Long(t)

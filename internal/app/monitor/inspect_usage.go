@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/payers"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -58,10 +59,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	if err != nil {
 		return err
 	}
-	for _, drift := range p.Drift {
-		found := in.Add("usage.drift", health.Bad, count.MendDrift, "%s", drift)
-		found.Unbilled = true
-	}
+	in.addDrift(ctx, p)
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
@@ -76,6 +74,35 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return in.addAll(payers.Problems(ctx, in.DB, view))
 	}
 	return nil
+}
+
+// addDrift adds the rows that differ from what was counted, with a tenant and an amount if weir has notes of them.
+func (in *Inspection) addDrift(ctx context.Context, p count.Progress) {
+	sources := map[string]string{} // by their drift
+	readable := true
+	for _, s := range p.Sources {
+		sources[s.Missed] = s.Source
+		readable = readable && s.Problem == ""
+	}
+	var escapes []unbilled.Escapes
+	if len(p.Drift) > 0 && readable {
+		escapes, _ = unbilled.ReadEscapes(ctx, in.DB) // the problem stands without them, and the queue shows the error
+	}
+	for _, drift := range p.Drift {
+		found := in.Add("usage.drift", health.Bad, count.MendDrift, "%s", drift)
+		found.Unbilled = true
+		i := slices.IndexFunc(escapes, func(e unbilled.Escapes) bool {
+			return e.Source == sources[drift] && len(e.Shares) > 0 && e.Shares[0].Tenant != ""
+		})
+		if i < 0 {
+			continue
+		}
+		largest := escapes[i].Shares[0]
+		found.Subject = health.Subject{Tenant: largest.Tenant, Meter: largest.Meter}
+		found.Amount = largest.Amount
+		found.Text += ". One difference is " + found.Whose()
+		found.Fix = "settle the rows in the console's queue, or " + found.Fix
+	}
 }
 
 // addAll adds the results of another package's check.

@@ -84,6 +84,15 @@ func (p Problem) In(lane string) Problem {
 	return p
 }
 
+// Whose returns the amount and the tenant, to end a sentence such as "That is".
+func (p Problem) Whose() string {
+	words := "for tenant `" + p.Tenant + "`"
+	if p.Amount != "" && p.Meter != "" {
+		words = p.Amount + " of `" + p.Meter + "` " + words
+	}
+	return sanitize.Line(words)
+}
+
 // Kind returns the first part of the code.
 func (p Problem) Kind() string {
 	kind, _, _ := strings.Cut(p.Code, ".")
