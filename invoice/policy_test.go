@@ -343,3 +343,13 @@ func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// If the last line shows a level from the minute of the cancellation, that level is billed, and not written off too.
+func TestLevelInTheMinuteOfACancellation(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{CutAtSecond: true, LastInvoiceHasGrace: true}, present)
+	sub := r.subscribe("seats", plain, "")
+	r.send("7", hour, hour)
+	r.send("7", 2*hour-10*time.Second, 2*hour-5*time.Second)
+	r.cancelNow(sub, 2*hour, "invoice_now=true")
+	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 0")
+}

@@ -174,3 +174,19 @@ func TestTenantsThatShareACustomerAddTheirLevels(t *testing.T) {
 	s.invoiced("c[{503}]")
 	s.run("invoices").wants(exitOK, "1 equal, 0 differ")
 }
+
+// A tenant whose level never changes still owes it to its next customer.
+func TestLevelFollowsATenantToAnotherCustomer(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.subscribe(0, "a", "classic", "disk")
+	s.subscribe(time.Hour, "b", "classic", "disk")
+	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('cus_t', 'cus_a', true)`)
+	s.use(2*time.Hour, "t", "disk", 50)
+	s.work()
+	s.db.Exec(t, `UPDATE weir.payers SET noted_at = $1`, s.zero)
+	s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_b'`)
+	s.db.Exec(t, `UPDATE weir.payers SET noted_at = $1, since = $1 WHERE customer = 'cus_b'`, s.zero.Add(5*time.Hour))
+	s.work()
+	s.invoiced("a[{50}] b[{50}]")
+	s.run("invoices").wants(exitOK, "2 equal, 0 differ")
+}
