@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -204,10 +205,7 @@ type Queued struct {
 }
 
 const queueSQL = `
-SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.meter, 255), ''),
-       coalesce((SELECT substring(o.payload ->> 'value' FROM '^-?[0-9.]{1,40}$')
-                   FROM weir.outbox o
-                  WHERE o.id = g.first AND a.meter IS NOT NULL), '')
+SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.meter, 255), ''), coalesce(%s, '')
   FROM (SELECT state, reason, array_agg(lane ORDER BY lane) AS lanes, sum(items)::bigint AS items,
                min(oldest) AS oldest, min(first) AS first
           FROM (SELECT state, reason, lane, count(*) AS items, min(since) AS oldest, min(id) AS first
@@ -217,7 +215,21 @@ SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.
        LATERAL (SELECT tenant, meter FROM weir.attention WHERE id = g.first LIMIT 1) a
  ORDER BY 4 DESC, 1, 2`
 
-// Queue counts the items that wait for a person, the most frequent reason first. It reads no other items.
+const firstValueSQL = `(
+SELECT substring(o.payload ->> 'value' FROM '^-?[0-9.]{1,40}$')
+  FROM weir.outbox o
+ WHERE o.id = g.first AND a.meter IS NOT NULL)`
+
+// Queue counts the items that wait for a person, the most frequent reason first. It reads no other items. If the outbox
+// can't be read, the counts come without values.
 func Queue(ctx context.Context, db DB) ([]Queued, error) {
-	return fetch.Structs[Queued](ctx, db, "count the queue", queueSQL)
+	const step = "count the queue"
+	found, err := fetch.Structs[Queued](ctx, db, step, fmt.Sprintf(queueSQL, firstValueSQL))
+	if err == nil {
+		return found, nil
+	}
+	if found, again := fetch.Structs[Queued](ctx, db, step, fmt.Sprintf(queueSQL, "NULL")); again == nil {
+		return found, nil
+	}
+	return nil, err
 }
