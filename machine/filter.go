@@ -200,7 +200,8 @@ type Queued struct {
 	Items  int64
 	Oldest time.Time // when the first of them was enqueued
 
-	// These are the first item's. Meter and Value are "" if its payload has no usable ones.
+	// These are the first item's. Meter and Value are "" if its payload has no usable ones, and Value also if there are
+	// more items.
 	Tenant, Meter, Value string
 }
 
@@ -218,7 +219,7 @@ SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.
 const firstValueSQL = `(
 SELECT substring(o.payload ->> 'value' FROM '^-?[0-9.]{1,40}$')
   FROM weir.outbox o
- WHERE o.id = g.first AND a.meter IS NOT NULL)`
+ WHERE o.id = g.first AND g.items = 1 AND a.meter IS NOT NULL)`
 
 // Queue counts the items that wait for a person, the most frequent reason first. It reads no other items. If the outbox
 // can't be read, the counts come without values.
