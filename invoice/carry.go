@@ -350,6 +350,8 @@ func (c *Config) unattended(s *Stored) decimal.Decimal {
 	switch {
 	case s.undecided(), !s.overWrittenOff().IsZero():
 		return decimal.Zero
+	case s.reopened && s.Invoice == "": // what it lacks again may be what was waived
+		return decimal.Zero
 	case s.facts.Rounded && amount.IsPositive():
 		return decimal.Max(amount.Sub(decimal.NewFromInt(1)), decimal.Zero)
 	}

@@ -3,12 +3,16 @@ package invoice
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
+
+// handover is how long a subscription may outlast the start of the one that replaces it. Each is owed its own level.
+const handover = time.Hour
 
 // pair notes that the periods of two lines overlap.
 func pair(a, b *tally) {
@@ -21,6 +25,9 @@ func pair(a, b *tally) {
 	}
 	if cmp.Or(a.End.Compare(b.End), a.Start.Compare(b.Start), cmp.Compare(a.key(), b.key())) < 0 {
 		a, b = b, a
+	}
+	if a.formula == reconcile.Last && b.Start.Before(a.Start) && b.End.Sub(a.Start) <= handover {
+		return
 	}
 	a.overlaps = append(a.overlaps, overlap{earlier: b, cells: map[[2]group]ledger.Total{}})
 	slices.SortFunc(a.overlaps, func(x, y overlap) int { return cmp.Compare(x.earlier.key(), y.earlier.key()) })

@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
@@ -66,8 +67,11 @@ func newAccounts(stored []Result, subscriptions []Subscription, drafts map[strin
 		a.prices = prices
 		accounts[s.Customer] = a
 	}
-	for _, d := range drafts {
+	for id, d := range drafts {
 		a := accounts[d.Customer]
+		if slices.ContainsFunc(a.lines, func(r *Result) bool { return r.Invoice == id }) { // finalized since
+			continue
+		}
 		a.drafts = append(a.drafts, d)
 		accounts[d.Customer] = a
 	}
@@ -147,6 +151,14 @@ func (a account) endedBefore(at time.Time) (latest time.Time) {
 	return latest
 }
 
+// foundLost reports whether an earlier survey has found that usage of this time has no line. A later period's invoice
+// won't have it either. To wait for that one would shrink the gap for a while, and undo what was decided about it.
+func (a account) foundLost(u *ledger.Entry) bool {
+	return slices.ContainsFunc(a.gaps, func(r *Result) bool {
+		return r.Meter == u.Meter && r.hasCause(NoLine) && Span{Start: r.Start, End: r.End}.has(u.At)
+	})
+}
+
 // place returns the place of usage, and the end of the latest line before it.
 func (a account) place(u *ledger.Entry, meterID string, now time.Time) (p place, after time.Time) {
 	priced, last := false, time.Time{} // last is the end of the meter's latest line
@@ -204,6 +216,7 @@ func (a account) place(u *ledger.Entry, meterID string, now time.Time) (p place,
 			p = unpriced
 		}
 	}
+	waits = waits && !a.foundLost(u)
 	for _, d := range a.drafts {
 		switch age := now.Sub(d.Created); {
 		case p != lost || !(Span{Start: d.Start, End: d.Created}).has(u.At):

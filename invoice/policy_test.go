@@ -353,3 +353,50 @@ func TestLevelInTheMinuteOfACancellation(t *testing.T) {
 	r.cancelNow(sub, 2*hour, "invoice_now=true")
 	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 0")
 }
+
+// While the invoice of a later period is awaited, usage that was written off or carried stays so.
+func TestComingInvoiceUndoesNoDecision(t *testing.T) {
+	r := newKept(t)
+	first := r.subscribe("tokens", plain, classicMode)
+	r.send("100", hour, hour)
+	r.cancelNow(first, 2*hour, "")
+	second := r.subscribeAgain(3*hour, classicMode)
+	r.send("30", 4*hour, 4*hour)
+	r.upgrade(second, 5*hour, "")
+	k := r.withPolicy()
+	k.CarryForward = nil
+	r.policyDoes(k, "carried 0, off 130, policy 0, person 0")
+	r.cancelNow(second, present, "")
+	r.policyDoes(k, "carried 0, off 130, policy 0, person 0")
+}
+
+// Usage that was waived isn't billed because a correction has come and gone.
+func TestReopenedWriteOffIsNotCarried(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", plain, classicMode)
+	r.send("100", hour, hour)
+	r.upgrade(sub, 2*hour, "")
+	k := r.withPolicy()
+	k.CarryForward = nil
+	r.policyDoes(k, "carried 0, off 100, policy 0, person 0")
+	k = r.withPolicy()
+	r.send("-30", hour, present)
+	r.policyDoes(k, "carried 0, off 70, policy 0, person 0")
+	r.send("30", hour, present)
+	r.policyDoes(k, "carried 0, off 100, policy 0, person 0")
+}
+
+// An application may start the new subscription first, and cancel the old one a moment later.
+func TestLevelOfOverlappingSubscriptions(t *testing.T) {
+	for overlap, people := range map[time.Duration]int{10 * time.Minute: 0, 2 * hour: 1} {
+		t.Run(overlap.String(), func(t *testing.T) {
+			r := newKept(t)
+			old := r.subscribe("seats", plain, "")
+			r.send("40", hour, hour)
+			r.subscribeAgain(2*hour, "")
+			r.send("40", 2*hour+time.Minute, 2*hour+time.Minute)
+			r.cancelNow(old, 2*hour+overlap, "invoice_now=true")
+			r.policyDoes(r.withPolicy(), fmt.Sprintf("carried 0, off 0, policy 0, person %d", people))
+		})
+	}
+}

@@ -81,8 +81,9 @@ type Stored struct {
 	// Uncompared reports that Summary.NotCompared counts the line. It leaves out one that bills no usage, or is replaced.
 	Uncompared bool `json:"-"`
 
-	mode    string
-	carries int
+	mode     string
+	carries  int
+	reopened bool // a part of a write-off was taken back
 }
 
 // Open returns the part of Lacks about which nobody has decided.
@@ -104,7 +105,7 @@ type Filter struct {
 
 const listSQL = `
 SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, unsettled, compared_at,
-       ` + uncomparedSQL + `, ` + settlingSQL + `
+       ` + uncomparedSQL + `, ` + settlingSQL + `, (decisions @? '$[*] ? (@.written_off < 0)') IS TRUE
   FROM weir.invoice_lines
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
    AND (unsettled OR NOT $6)
@@ -122,7 +123,7 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 		sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
-			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling)
+			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.reopened)
 		s.Item = s.facts.Line.Item
 		s.Settled = s.flawed() && !s.Unsettled
 		return s, err
