@@ -5,13 +5,26 @@
 -- A subscription goes on until it is known to have ended, so usage never waits for news of a renewal. A meter that
 -- can't be followed any more counts as subscribed from then on. weir.periods forgets, so what lies more than 35 days
 -- back stays as it is. An edge that a person has announced a few seconds off stands for the bound, as in edges.sql.
+--
+-- A tenant that joins the other tenants of a customer is no late news of a subscription. It pays from the start of the
+-- period in which it joins.
 WITH meters AS MATERIALIZED (
     SELECT * FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text)
 ), terms AS MATERIALIZED (
     SELECT y.*, coalesce($3::timestamptz, (
            SELECT max(p.seen_at) FROM weir.periods p
-            WHERE (p.exporter, p.subscription, p.item) = ($1, y.customer, '') AND p.ends > p.seen_at)) AS read_at
-      FROM (SELECT *, lead(noted_at) OVER (PARTITION BY tenant_key ORDER BY noted_at) AS replaced_at
+            WHERE (p.exporter, p.subscription, p.item) = ($1, y.customer, '') AND p.ends > p.seen_at)) AS read_at,
+           CASE WHEN isfinite(y.named) THEN (
+           SELECT y.named FROM weir.payers o
+            WHERE hashtext(o.customer) = hashtext(y.customer) AND (o.customer, o.exporter) = (y.customer, $1)
+              AND o.tenant_key <> y.tenant_key AND o.paying IS NOT FALSE AND o.noted_at < y.named - interval '1 day'
+              AND (SELECT n.customer FROM weir.payers n -- unless the wrong tenant had the customer
+                    WHERE (n.tenant_key, n.exporter) = (o.tenant_key, $1) AND n.noted_at < y.named + interval '1 hour'
+                    ORDER BY n.noted_at DESC
+                    LIMIT 1) = y.customer
+            LIMIT 1) END AS joined
+      FROM (SELECT *, lead(noted_at) OVER (PARTITION BY tenant_key ORDER BY noted_at) AS replaced_at,
+                   min(since) FILTER (WHERE paying IS NOT FALSE) OVER (PARTITION BY tenant_key, customer) AS named
               FROM weir.payers
              WHERE exporter = $1) y
      WHERE customer IS NOT NULL AND paying IS NOT FALSE
@@ -21,7 +34,10 @@ WITH meters AS MATERIALIZED (
       FROM terms t, tstzmultirange(tstzrange(now() - interval '35 days', NULL)) recent, LATERAL (
            WITH items AS MATERIALIZED (
                SELECT meter, min(least(begins, CASE WHEN place = 1 THEN added END)) AS begins,
-                      CASE WHEN max(ends) <= greatest(t.read_at, max(seen_at)) THEN max(ends) END AS ends
+                      CASE WHEN max(ends) <= greatest(t.read_at, max(seen_at)) THEN max(ends) END AS ends,
+                      CASE WHEN max(ends) > t.joined
+                           THEN coalesce(max(begins) FILTER (WHERE begins <= t.joined AND NOT repriced), min(begins))
+                           ELSE t.joined END AS pays_from
                  FROM (SELECT *, row_number() OVER (PARTITION BY subscription, item ORDER BY begins) AS place
                          FROM (SELECT * FROM weir.periods p WHERE p.customer = t.customer OFFSET 0) p
                         WHERE exporter = $1) p
@@ -39,7 +55,7 @@ WITH meters AS MATERIALIZED (
                                            AND e.at BETWEEN bound - interval '1 minute' AND bound + interval '1 minute'
                                          ORDER BY greatest(e.at - bound, bound - e.at)
                                          LIMIT 1), bound) ORDER BY n) AS at
-                                   FROM unnest(ARRAY[begins, ends]) WITH ORDINALITY u (bound, n)) b
+                                   FROM unnest(ARRAY[greatest(begins, pays_from), ends]) WITH ORDINALITY u (bound, n)) b
                            WHERE meter = m.id) i
                     UNION ALL
                    SELECT key, value::tstzmultirange + tstzmultirange(tstzrange(t.read_at, NULL))

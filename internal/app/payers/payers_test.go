@@ -403,3 +403,32 @@ func TestMistypedCustomerMakesNothingFree(t *testing.T) {
 	w.learn()
 	w.bills("typo tokens 5")
 }
+
+// The subscription is in its second period when a free tenant gets its customer.
+func TestJoiningTenantKeepsItsFreePast(t *testing.T) {
+	const join = `UPDATE accounts SET customer = 'cus_a' WHERE tenant_key = 'free';`
+	for name, tt := range map[string]struct{ change, want string }{
+		"it joins the other":   {change: join, want: "cus_a tokens 43"},
+		"and is vouched for":   {change: join + `UPDATE accounts SET paying = true`, want: "cus_a tokens 43"},
+		"the other was a slip": {change: `UPDATE accounts SET customer = NULL;` + join, want: "cus_a tokens 943"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.say(-20*day, `INSERT INTO accounts VALUES ('other', 'cus_a'), ('free', NULL)`)
+			w.subscribe("cus_a", -20*day, -5*day)
+			w.learn()
+			for i := range w.all[0].Items {
+				w.all[0].Items[i].Begins = w.zero.Add(-5 * day)
+				w.all[0].Items[i].Ends = w.zero.Add(10 * day)
+			}
+			w.use("free", "tokens", -10*day, 900)
+			w.use("free", "tokens", -4*day, 40)
+			w.learn()
+			w.bills("")
+			w.say(-2*day, tt.change)
+			w.use("free", "tokens", -day, 3)
+			w.reports("")
+			w.bills(tt.want)
+		})
+	}
+}
