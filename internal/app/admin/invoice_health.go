@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/invoice"
@@ -48,7 +49,7 @@ func linesDiffer(n int) string {
 	return agreeing(int64(n), "invoice line differs from weir's number.", "invoice lines differ from weir's numbers.")
 }
 
-// lineFault describes lines by their cause.
+// lineFault describes lines by their cause. fix is a format, whose argument is the flags that select the lines.
 type lineFault struct{ what, fix string }
 
 const otherDifference = "differs"
@@ -56,15 +57,16 @@ const otherDifference = "differs"
 var lineFaults = map[invoice.Code]lineFault{
 	otherDifference: {
 		what: "isn't billed",
-		fix:  "`weir invoices late` shows the causes. Settle it with `weir invoices carry` or `weir invoices write-off`.",
+		fix: "`weir invoices late` shows the causes. If a later invoice can take it, run `weir invoices carry %[1]s`. " +
+			"Otherwise correct the bill by hand or waive the amount, and run `weir invoices write-off %[1]s`.",
 	},
 	"billed_twice": {
 		what: "is billed by two lines",
-		fix:  "Cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off`.",
+		fix:  "Cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off %[1]s`.",
 	},
 	"draft": {
 		what: "is on an invoice that remains a draft",
-		fix:  "Finalize the draft and run `weir invoices`, or waive the usage with `weir invoices write-off`.",
+		fix:  "Finalize the draft and run `weir invoices`, or waive the usage with `weir invoices write-off %[1]s`.",
 	},
 	"no_price": {
 		what: "isn't billed, since the subscription has no price for it",
@@ -76,7 +78,7 @@ var lineFaults = map[invoice.Code]lineFault{
 	},
 }
 
-const billByHand = "Bill the amount by hand if it is owed, and run `weir invoices write-off`."
+const billByHand = "Bill the amount by hand if it is owed, and run `weir invoices write-off %[1]s`."
 
 // wrongBill is the unsettled lines of one customer and meter that have the same fault.
 type wrongBill struct {
@@ -91,7 +93,8 @@ func (b wrongBill) problem() health.Problem {
 	if b.fault == otherDifference && b.lacks.IsNegative() {
 		fault.what = "is billed too much"
 	}
-	p := health.New("invoice."+string(b.fault), health.Bad, fault.fix, "%s For customer `%s`, %s of `%s` %s.",
+	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(b.Customer)+" --meter "+sanitize.Argument(b.Meter))
+	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For customer `%s`, %s of `%s` %s.",
 		linesDiffer(b.lines), b.Customer, b.lacks.Abs(), b.Meter, fault.what)
 	p.Subject = b.Subject
 	p.Amount = b.lacks.Abs().String()
