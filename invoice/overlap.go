@@ -12,6 +12,7 @@ import (
 )
 
 // handover is how long a subscription may outlast the start of the one that replaces it. Each is owed its own level.
+// One that is no older than that was a double sign-up.
 const handover = time.Hour
 
 // pair notes that the periods of two lines overlap.
@@ -26,7 +27,7 @@ func pair(a, b *tally) {
 	if cmp.Or(a.End.Compare(b.End), a.Start.Compare(b.Start), cmp.Compare(a.key(), b.key())) < 0 {
 		a, b = b, a
 	}
-	if a.formula == reconcile.Last && b.Start.Before(a.Start) && b.End.Sub(a.Start) <= handover {
+	if a.formula == reconcile.Last && a.Start.Sub(b.Start) > handover && b.End.Sub(a.Start) <= handover {
 		return
 	}
 	a.overlaps = append(a.overlaps, overlap{earlier: b, cells: map[[2]group]ledger.Total{}})

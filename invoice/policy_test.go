@@ -400,3 +400,14 @@ func TestLevelOfOverlappingSubscriptions(t *testing.T) {
 		})
 	}
 }
+
+// A second sign-up minutes after the first replaces nothing: the customer pays for one level twice.
+func TestLevelOfADoubleSignUp(t *testing.T) {
+	r := newKept(t)
+	first := r.subscribe("seats", plain, "")
+	r.subscribeAgain(2*time.Minute, "")
+	r.send("40", 5*time.Minute, 5*time.Minute)
+	r.cancelNow(first, 30*time.Minute, "invoice_now=true")
+	r.round(r.withPolicy())
+	r.unsettled("-40 billed_twice")
+}
