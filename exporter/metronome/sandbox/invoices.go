@@ -19,6 +19,7 @@ func (s *Sandbox) handleBilling() {
 	s.Handle(ListProducts, s.listProducts)
 	s.Handle(ListInvoices, s.listInvoices)
 	s.Handle(GetInvoice, s.getInvoice)
+	s.Handle("POST /v1/contracts/getContractRateSchedule", s.listRates)
 	s.Handle("POST /v1/contract-pricing/products/create", s.createProduct)
 	s.Handle("POST /v1/contract-pricing/rate-cards/create", s.createRateCard)
 	s.Handle("POST /v1/contract-pricing/rate-cards/addRate", s.createRate)

@@ -132,6 +132,62 @@ func (s *Sandbox) createRate(r *http.Request) (any, error) {
 	return map[string]any{"data": in}, nil
 }
 
+// listRates returns the entitled rates that a contract has at a time.
+func (s *Sandbox) listRates(r *http.Request) (any, error) {
+	type selector struct {
+		Product string `json:"product_id"`
+	}
+	var in struct {
+		Customer  string     `json:"customer_id"`
+		Contract  string     `json:"contract_id"`
+		At        time.Time  `json:"at"`
+		Selectors []selector `json:"selectors"`
+	}
+	in.At = s.Now()
+	if err := Decode(r, &in); err != nil {
+		return nil, err
+	}
+	b := s.book()
+	defer b.Unlock()
+	card := ""
+	for i, c := range b.contracts {
+		if UUID("contract", i) == in.Contract && c.Customer == in.Customer {
+			card = c.Card
+		}
+	}
+	if card == "" {
+		return nil, Errorf(http.StatusNotFound, "there is no such contract")
+	}
+	var all []map[string]any
+	for i, rate := range b.rates {
+		selected := in.Selectors == nil || slices.Contains(in.Selectors, selector{Product: rate.Product})
+		if rate.Card != card || !rate.Entitled || rate.From.After(in.At) || !selected {
+			continue
+		}
+		shown := rate.show()
+		later := b.rates[i+1:]
+		next := slices.IndexFunc(later, func(o Rate) bool { return o.Card == card && o.Product == rate.Product })
+		if next >= 0 {
+			shown["ending_before"] = later[next].From
+		}
+		if next < 0 || later[next].From.After(in.At) {
+			all = append(all, shown)
+		}
+	}
+	return Page(s, r, all)
+}
+
+func (r Rate) show() map[string]any {
+	list := map[string]any{"rate_type": "FLAT", "price": r.Price}
+	if r.Tiers != nil {
+		list = map[string]any{"rate_type": "TIERED", "tiers": r.Tiers}
+	}
+	list["credit_type"] = map[string]string{"id": UUID("usd"), "name": "USD (cents)"}
+	return map[string]any{
+		"rate_card_id": r.Card, "product_id": r.Product, "starting_at": r.From, "entitled": true, "list_rate": list,
+	}
+}
+
 func onTheHour(t time.Time) bool { return !t.IsZero() && t.Equal(t.Truncate(time.Hour)) }
 
 func created(id string) any { return map[string]any{"data": map[string]string{"id": id}} }

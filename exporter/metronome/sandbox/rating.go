@@ -21,6 +21,7 @@ type LineItem struct {
 	From              time.Time         `json:"starting_at"`
 	To                time.Time         `json:"ending_before"`
 	Commit            string            `json:"commit_id,omitempty"`
+	Segment           string            `json:"commit_segment_id,omitempty"` // the commit's balance for one period
 	PricingGroup      map[string]string `json:"pricing_group_values,omitempty"`
 	PresentationGroup map[string]string `json:"presentation_group_values,omitempty"`
 	Origin            map[string]string `json:"origin,omitempty"` // on a consolidated invoice
@@ -50,7 +51,7 @@ func (s *Sandbox) rate(c *Contract, from, to, asOf time.Time) []LineItem {
 			}
 		}
 	}
-	return prepay(items, c.Prepaid)
+	return prepay(items, c.Prepaid, UUID("segment", c.Customer, from.Unix()))
 }
 
 // groups returns the line items of one rate. events are those of the whole period so far: a rate bills what the metric has gained
@@ -105,7 +106,7 @@ func (it LineItem) with(quantity, price float64) LineItem {
 }
 
 // prepay lets a commit cover line items in their order, and adds a negative item for each.
-func prepay(items []LineItem, cents float64) []LineItem {
+func prepay(items []LineItem, cents float64, segment string) []LineItem {
 	out := []LineItem{}
 	for _, it := range items {
 		covered := min(cents, it.Total)
@@ -119,6 +120,7 @@ func prepay(items []LineItem, cents float64) []LineItem {
 			out = append(out, it.with(*it.Quantity-*paid.Quantity, it.Price))
 		}
 		paid.Commit = UUID("commit")
+		paid.Segment = segment
 		applied := paid
 		applied.Type, applied.Quantity, applied.Total = "applied_commit_or_credit", nil, -covered
 		out, cents = append(out, paid, applied), cents-covered

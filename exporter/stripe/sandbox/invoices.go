@@ -19,6 +19,7 @@ func invoicingEndpoints() map[string]endpoint {
 	endpoints := map[string]endpoint{}
 	for pattern, handle := range map[string]func(*wire.Call) *wire.Response{
 		"POST /v1/products":   v1.CreateProduct,
+		"POST /v1/coupons":    v1.CreateCoupon,
 		"POST /v1/prices":     v1.CreatePrice,
 		"GET /v1/prices":      v1.ListPrices,
 		"GET /v1/prices/{id}": v1.GetPrice,
@@ -26,12 +27,14 @@ func invoicingEndpoints() map[string]endpoint {
 		"DELETE /v1/plans/{id}":     v1.DeletePlan,
 		"DELETE /v1/customers/{id}": v1.DeleteCustomer,
 		"POST /v1/invoiceitems":     v1.CreateInvoiceItem,
+		"GET /v1/invoiceitems":      v1.ListInvoiceItems,
 
 		"POST /v1/subscriptions":             v1.CreateSubscription,
 		"GET /v1/subscriptions":              v1.ListSubscriptions,
 		"GET /v1/subscriptions/{id}":         v1.GetSubscription,
 		"POST /v1/subscriptions/{id}":        v1.UpdateSubscription,
 		"DELETE /v1/subscriptions/{id}":      v1.CancelSubscription,
+		"POST /v1/subscriptions/{id}/pause":  v1.PauseSubscription,
 		"POST /v1/subscriptions/{id}/resume": v1.ResumeSubscription,
 
 		"POST /v1/subscription_items":        v1.CreateItem,
@@ -68,7 +71,7 @@ func permission(r *http.Request) string {
 	resource, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v1/"), "/")
 	name := map[string]string{
 		"products": "product", "prices": "plan", "subscriptions": "subscription", "subscription_items": "subscription",
-		"invoices": "invoice", "events": "event",
+		"invoices": "invoice", "invoiceitems": "invoice", "coupons": "coupon", "events": "event",
 	}[resource]
 	switch {
 	case name == "":

@@ -33,6 +33,9 @@ func (k Key) validate() error {
 }
 
 func (k Key) allows(path string) bool {
+	if path == "/v1/invoiceitems" && k.allows("/v1/invoices") { // they share a permission
+		return true
+	}
 	return !strings.HasPrefix(k.Secret, "rk_") || slices.ContainsFunc(k.Allow, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 }
 

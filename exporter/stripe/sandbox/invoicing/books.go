@@ -21,6 +21,7 @@ type Books struct {
 	now      time.Time // in whole seconds
 	exact    time.Time // the same, as the ledger records acceptances
 	products map[string]bool
+	coupons  []*Coupon
 	steps    []*step // by time
 	byID     map[string]*Subscription
 	pending  map[string][]charge // by customer: amounts for the next invoice

@@ -19,6 +19,10 @@ type Change struct {
 	Pause             *Pause
 	PaymentMethod     *string
 	Metadata          map[string]string // an empty value removes its key
+	Coupons           []*Coupon         // they replace the discounts
+	// IfPaid is the payment behavior pending_if_incomplete, with a payment that succeeds. Earlier invoice items stay
+	// pending.
+	IfPaid bool
 }
 
 // ItemChange changes the item with an ID, or adds one.
@@ -134,6 +138,9 @@ func (b *Books) settings(s *Subscription, c Change) {
 	}
 	if c.Pause != nil {
 		s.Pause = *c.Pause
+	}
+	if c.Coupons != nil {
+		s.Discounts = b.redeem(c.Coupons)
 	}
 	if c.ThresholdResets != nil {
 		s.ThresholdResets = *c.ThresholdResets

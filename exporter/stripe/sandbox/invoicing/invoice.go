@@ -17,6 +17,7 @@ func (b *Books) invoice(s *Subscription, reason string, charges []charge) *Invoi
 		SendInvoice: s.SendInvoice, Created: b.now, Start: s.Start, End: b.now,
 		charges: slices.Concat(b.pending[s.Customer], s.pending, charges),
 	}
+	in.Discounts = b.useDiscounts(s)
 	s.pending = nil
 	delete(b.pending, s.Customer)
 	return in
@@ -179,4 +180,10 @@ func (b *Books) declines(s *Subscription, in *Invoice) bool {
 		total += l.Amount
 	}
 	return total > 0 && !s.SendInvoice && (s.PaymentMethod == Declined || s.AwaitsPayment && in.Reason == reasonCreate)
+}
+
+// Pending returns the invoice items that wait for a subscription's next invoice.
+func (b *Books) Pending(s *Subscription) []Line {
+	lines := b.lines(&Invoice{ID: "in_", charges: s.pending})
+	return slices.CompactFunc(lines, func(a, b Line) bool { return a.InvoiceItem == b.InvoiceItem })
 }

@@ -47,6 +47,7 @@ type Subscription struct {
 	Items                []Item
 	Pause                Pause
 	LatestInvoice        string
+	Discounts            []Discount
 
 	Created, Anchor, Start, End time.Time
 	TrialEnd                    time.Time
@@ -88,6 +89,7 @@ type Invoice struct {
 	Reason                               string
 	SendInvoice                          bool
 	Lines                                []Line
+	Discounts                            []Discount
 
 	Created, Start, End                            time.Time
 	Finalizes                                      time.Time // by itself; zero if it doesn't

@@ -75,12 +75,18 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 		return Unsupported("", "this change of a paused subscription: resume it first")
 	case s.Status == Trialing && c.ResetAnchor && !c.EndTrial:
 		return refuse("billing_cycle_anchor", "The anchor can't be reset during a trial: set trial_end to now.")
+	case c.IfPaid && s.PaymentMethod == Declined:
+		return Unsupported("payment_behavior", "a pending update whose payment fails")
 	case otherInterval && s.Flexible:
 		return Unsupported("items", "a change of the interval in flexible billing mode")
 	}
 	reset := c.ResetAnchor || s.Status == Trialing && c.EndTrial ||
 		s.running() && !s.Flexible && (otherInterval || free(s.Items) && !free(items))
 	previous := *s
+	if c.IfPaid {
+		s.pending = nil
+		defer func() { s.pending = slices.Concat(previous.pending, s.pending) }()
+	}
 	b.replaceItems(s, items, c.Proration != "none")
 	b.settings(s, c)
 	switch {
@@ -155,6 +161,18 @@ func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *ledger.Proble
 	}
 	s.CancelAt, s.CancelAtPeriodEnd, s.CanceledAt = time.Time{}, false, b.now
 	b.end(s)
+	return nil
+}
+
+// Suspend pauses an active subscription. That ends its period, and invoices the usage so far.
+func (b *Books) Suspend(s *Subscription) *ledger.Problem {
+	if s.Status != Active {
+		return refuse("", "The subscription %s is %s: only an active one can be paused.", s.ID, s.Status)
+	}
+	b.issue(b.invoice(s, reasonUpdate, b.usage(s, false)))
+	s.Status = Paused
+	s.End = b.now
+	b.tellSubscription("paused", s)
 	return nil
 }
 

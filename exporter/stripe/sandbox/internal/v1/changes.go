@@ -3,6 +3,7 @@ package v1
 import (
 	"cmp"
 	"path"
+	"reflect"
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
@@ -55,9 +56,15 @@ func showChange(c *wire.Call, e invoicing.Event) object {
 	if e.Previous != nil {
 		previous := showSubscription(c, e.Previous)
 		if c.Books.OldEvents {
-			downgrade(c, e, previous)
+			downgrade(c, invoicing.Event{Subscription: e.Previous}, previous)
 		}
-		data["previous_attributes"] = object{"items": previous["items"]}
+		changed := object{"items": previous["items"]}
+		for _, name := range []string{"discounts", "current_period_start", "current_period_end"} {
+			if !reflect.DeepEqual(previous[name], o[name]) {
+				changed[name] = previous[name]
+			}
+		}
+		data["previous_attributes"] = changed
 	}
 	return object{
 		"id": e.ID, "object": "event", "type": e.Type, "created": e.Created.Unix(), "livemode": c.World.Live, "pending_webhooks": 0,

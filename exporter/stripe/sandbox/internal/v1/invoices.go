@@ -12,7 +12,8 @@ import (
 func Invoice(status string) func(*wire.Call) *wire.Response {
 	return func(c *wire.Call) *wire.Response {
 		in, p := c.Books.Invoice(c.Request.PathValue("id"))
-		if refusal := cmp.Or(wire.Problem(p), readFields(c).done()); refusal != nil {
+		f := readFields(c).expandable("discounts.coupon.applies_to", "total_discount_amounts.discount")
+		if refusal := cmp.Or(wire.Problem(p), f.done()); refusal != nil {
 			return refusal
 		}
 		if status != "" {
@@ -58,4 +59,29 @@ func CreateInvoiceItem(c *wire.Call) *wire.Response {
 	id, p := c.Books.AddInvoiceItem(customer, currency, amount)
 	made := object{"id": id, "object": "invoiceitem", "customer": customer, "amount": amount, "currency": currency}
 	return cmp.Or(wire.Problem(p), wire.Object(made))
+}
+
+// ListInvoiceItems serves GET /v1/invoiceitems, for those that changes of subscriptions have left pending.
+func ListInvoiceItems(c *wire.Call) *wire.Response {
+	f := readFields(c)
+	customer := customerFilter(c, f)
+	f.required("pending", "true")
+	var all []object
+	for _, s := range slices.Backward(c.Books.Subscriptions) {
+		if !is(customer, s.Customer) {
+			continue
+		}
+		for _, l := range slices.Backward(c.Books.Pending(s)) {
+			o := object{
+				"id": l.InvoiceItem, "object": "invoiceitem", "customer": s.Customer, "invoice": nil, "pricing": nil,
+				"proration": l.Proration, "period": object{"start": l.Start.Unix(), "end": l.End.Unix()},
+				"parent": object{"type": "subscription_details", "subscription_details": object{"subscription": s.ID}},
+			}
+			if l.Price != nil {
+				o["pricing"] = object{"type": "price_details", "price_details": object{"price": l.Price.ID}}
+			}
+			all = append(all, o)
+		}
+	}
+	return listOf(f, "/v1/invoiceitems", all)
 }

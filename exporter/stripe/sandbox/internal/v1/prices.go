@@ -74,10 +74,21 @@ func readTiers(f *fields) (tiers []invoicing.Tier) {
 // GetPrice serves GET /v1/prices/{id}.
 func GetPrice(c *wire.Call) *wire.Response {
 	p, missing := c.Books.Price(c.Request.PathValue("id"))
-	if refusal := cmp.Or(wire.Problem(missing), readFields(c).done()); refusal != nil {
+	if refusal := cmp.Or(wire.Problem(missing), readFields(c).expandable("tiers").done()); refusal != nil {
 		return refusal
 	}
-	return wire.Object(showPrice(c, p))
+	o := showPrice(c, p)
+	if p.Tiers != nil && expands(c, "tiers") {
+		var tiers []object
+		for _, t := range p.Tiers {
+			tiers = append(tiers, object{
+				"up_to": orNull(t.UpTo), "unit_amount": whole(t.Unit), "unit_amount_decimal": t.Unit.String(),
+				"flat_amount": whole(t.Flat), "flat_amount_decimal": t.Flat.String(),
+			})
+		}
+		o["tiers"] = tiers
+	}
+	return wire.Object(o)
 }
 
 // ListPrices serves GET /v1/prices, newest first.

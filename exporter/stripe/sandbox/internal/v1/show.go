@@ -124,6 +124,7 @@ func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
 		"billing_thresholds": nil, "pause_collection": nil, "schedule": nil, "test_clock": nil,
 		"items": listObject[object]{"list", showItems(c, s), false, "/v1/subscription_items?subscription=" + s.ID},
 	}
+	o["discounts"] = showDiscounts(c, "discounts", s.ID, s.Discounts)
 	if !s.TrialEnd.IsZero() {
 		o["trial_start"] = s.Created.Unix()
 	}
@@ -138,7 +139,8 @@ func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
 
 func showLines(c *wire.Call, in *invoicing.Invoice) []object {
 	lines := []object{}
-	for _, l := range in.Lines {
+	discounted := in.Discounted()
+	for i, l := range in.Lines {
 		details := object{"invoice_item": orNull(l.InvoiceItem), "proration": l.Proration, "subscription": in.Subscription}
 		kind := choose(l.Item != "", "subscription_item_details", "invoice_item_details")
 		if l.Item != "" {
@@ -156,6 +158,8 @@ func showLines(c *wire.Call, in *invoicing.Invoice) []object {
 		if l.Price != nil {
 			o["pricing"] = object{"type": "price_details", "price_details": object{"price": l.Price.ID, "product": l.Price.Product}}
 		}
+		o["discountable"] = !l.Proration
+		o["discount_amounts"] = showDiscounted(c, "lines.data.discount_amounts", in, discounted[i])
 		var exact *string
 		if l.Quantity.Valid {
 			o["quantity"], exact = l.Quantity.Decimal.BigInt(), new(l.Quantity.Decimal.Round(12).String())
@@ -173,6 +177,14 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 	for _, l := range in.Lines {
 		total += l.Amount
 	}
+	subtotal := total
+	discounted := make([]int64, len(in.Discounts))
+	for _, line := range in.Discounted() {
+		for i, cents := range line {
+			discounted[i] += cents
+			total -= cents
+		}
+	}
 	var paid int64
 	if in.Status == invoicing.Paid {
 		paid = max(total, 0)
@@ -180,7 +192,10 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 	return object{
 		"id": in.ID, "object": "invoice", "customer": in.Customer, "status": in.Status, "billing_reason": in.Reason, "livemode": c.World.Live,
 		"created": in.Created.Unix(), "period_start": in.Start.Unix(), "period_end": in.End.Unix(), "currency": in.Currency,
-		"subtotal": total, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
+		"discounts":              showDiscounts(c, "discounts", in.Subscription, in.Discounts),
+		"total_discount_amounts": showDiscounted(c, "total_discount_amounts", in, discounted),
+
+		"subtotal": subtotal, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
 		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": nil,
 		"auto_advance": !in.Finalizes.IsZero() || in.Status == invoicing.Open, "amount_paid": paid,
 		"parent": object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},

@@ -10,8 +10,8 @@ import (
 )
 
 // readChange reads what creating and updating a subscription have in common.
-func readChange(f *fields) invoicing.Change {
-	change := invoicing.Change{Proration: readProration(f), Metadata: f.metadata()}
+func readChange(c *wire.Call, f *fields) invoicing.Change {
+	change := invoicing.Change{Proration: readProration(f), Metadata: f.metadata(), Coupons: readCoupons(c, f)}
 	for i := 0; f.has(indexed("items", i)); i++ {
 		at := indexed("items", i)
 		item := readItem(f, func(name string) string { return at + "[" + name + "]" })
@@ -51,7 +51,7 @@ func CreateSubscription(c *wire.Call) *wire.Response {
 	} else if days > 0 {
 		s.TrialEnd = c.Books.Now().AddDate(0, 0, int(days))
 	}
-	change := readChange(f)
+	change := readChange(c, f)
 	if refusal := f.done(); refusal != nil {
 		return refusal
 	}
@@ -75,14 +75,16 @@ func onSubscription(c *wire.Call, f *fields, do func(*invoicing.Subscription) *l
 
 // GetSubscription serves GET /v1/subscriptions/{id}.
 func GetSubscription(c *wire.Call) *wire.Response {
-	return onSubscription(c, readFields(c), func(*invoicing.Subscription) *ledger.Problem { return nil })
+	f := readFields(c).expandable("discounts.coupon.applies_to", "items.data.discounts")
+	return onSubscription(c, f, func(*invoicing.Subscription) *ledger.Problem { return nil })
 }
 
 // UpdateSubscription serves POST /v1/subscriptions/{id}.
 func UpdateSubscription(c *wire.Call) *wire.Response {
 	f := readFields(c)
-	change := readChange(f)
+	change := readChange(c, f)
 	change.ResetAnchor, change.EndTrial = f.text("billing_cycle_anchor", "now", "unchanged") == "now", f.text("trial_end", "now") == "now"
+	change.IfPaid = f.text("payment_behavior", "allow_incomplete", "pending_if_incomplete") == "pending_if_incomplete"
 	if _, cleared := f.unread["pause_collection"]; cleared {
 		change.Pause = &invoicing.Pause{}
 		f.text("pause_collection", "")
@@ -99,6 +101,13 @@ func CancelSubscription(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	invoiceNow, prorate := f.flag("invoice_now"), f.flag("prorate")
 	return onSubscription(c, f, func(s *invoicing.Subscription) *ledger.Problem { return c.Books.Cancel(s, invoiceNow, prorate) })
+}
+
+// PauseSubscription serves POST /v1/subscriptions/{id}/pause.
+func PauseSubscription(c *wire.Call) *wire.Response {
+	f := readFields(c)
+	f.text("type", "subscription")
+	return onSubscription(c, f, c.Books.Suspend)
 }
 
 // ResumeSubscription serves POST /v1/subscriptions/{id}/resume.
