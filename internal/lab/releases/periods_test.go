@@ -21,12 +21,7 @@ func creditsWhatWasSent(t *testing.T, old, now build) {
 		s.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
 		s.weir("run", "--once")
 	}
-	var price struct{ ID string }
-	s.stripe.SetTime(s.hour)
-	s.ask(&price, http.MethodPost, "/v1/prices",
-		"currency=usd&unit_amount=1&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens")
-	s.ask(&struct{}{}, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+price.ID)
-	s.stripe.SetTime(time.Now())
+	s.subscribe("cus_c")
 
 	s.weir("migrate", "up")
 	s.db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_c', $1)`, s.hour.Add(-2*time.Hour)) // so that no month ends in between
@@ -38,7 +33,22 @@ func creditsWhatWasSent(t *testing.T, old, now build) {
 	s.build = now
 	s.weir("migrate", "up")
 	use(s.hour.Add(2*time.Hour), 25)
+	s.invoiced(26)
+}
 
+// subscribe gives a customer a daily subscription to the meter, from s.hour on.
+func (s *site) subscribe(customer string) {
+	var price struct{ ID string }
+	s.stripe.SetTime(s.hour)
+	s.ask(&price, http.MethodPost, "/v1/prices",
+		"currency=usd&unit_amount=1&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens")
+	s.ask(&struct{}{}, http.MethodPost, "/v1/subscriptions", "customer="+customer+"&items[0][price]="+price.ID)
+	s.stripe.SetTime(time.Now())
+}
+
+// invoiced ends the subscription's period, and checks the quantity of its invoice's only line.
+func (s *site) invoiced(want int) {
+	s.Helper()
 	var invoices struct {
 		Data []struct {
 			Lines struct{ Data []struct{ Quantity int } }
@@ -46,8 +56,8 @@ func creditsWhatWasSent(t *testing.T, old, now build) {
 	}
 	s.stripe.Advance(26 * time.Hour)
 	s.ask(&invoices, http.MethodGet, "/v1/invoices?limit=1", "")
-	if got := fmt.Sprint(invoices.Data); got != "[{{[{26}]}}]" {
-		t.Errorf("want a line of 26, got %s", got)
+	if got := fmt.Sprint(invoices.Data); got != fmt.Sprintf("[{{[{%d}]}}]", want) {
+		s.Errorf("want a line of %d, got %s", want, got)
 	}
 }
 

@@ -25,7 +25,10 @@ const first = "77ac999"
 // second is the first release that counts usage. It learns no billing periods, and gives its database no name.
 const second = "df61312"
 
-var commits = []string{first, second, "1404872d"}
+// fourth is the first release that has weir init.
+const fourth = "b39aa29a"
+
+var commits = []string{first, second, "1404872d", fourth}
 
 // build is the source of a release or of the working tree, and its program.
 type build struct{ commit, source, program string }
@@ -39,7 +42,7 @@ func TestReleases(t *testing.T) {
 	must(t, err)
 	now := compile(t, build{source: source})
 	api := exportAPI(t, apidiff, now)
-	for _, commit := range commits {
+	for i, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			old := build{commit: commit, source: t.TempDir()}
 			archive := filepath.Join(t.TempDir(), "source.tar")
@@ -58,6 +61,9 @@ func TestReleases(t *testing.T) {
 			}
 			if commit != first {
 				t.Run("names", func(t *testing.T) { countsBesideNames(t, old, now) })
+			}
+			if i >= slices.Index(commits, fourth) {
+				t.Run("init", func(t *testing.T) { keepsWhatInitSetUp(t, old, now) })
 			}
 			check("output", func(t *testing.T) []string {
 				filled, fresh := newSite(t, old, commit), newSite(t, now, commit)

@@ -1,0 +1,46 @@
+package releases
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// keepsWhatInitSetUp upgrades the tables, view and settings of a release's weir init. Both programs go on billing the
+// payer's rows once, and send nothing for the free account.
+func keepsWhatInitSetUp(t *testing.T, old, now build) {
+	s := newSite(t, old, old.commit)
+	settings, _, _ := strings.Cut(read(t, s.config), "reconcile:")
+	s.config = write(t, "weir.yaml", settings)
+	s.db.Exec(t, read(t, filepath.Join(old.source, "examples/saas/schema.sql")))
+	s.subscribe("cus_Q1")
+	s.weir("init", "--old-job=no", "--meter=tokens=input_tokens", "--apply")
+	use := func(b build, value int) {
+		s.build = b
+		s.db.Exec(t, `INSERT INTO requests (account_id, input_tokens, output_tokens) SELECT id, $1, 0 FROM accounts`, value)
+		s.weir("run", "--once", "--flush")
+	}
+	sent := func(want int) {
+		t.Helper()
+		const sql = `SELECT coalesce(sum((payload ->> 'value')::numeric), 0)::bigint FROM weir.outbox`
+		if n := s.count(sql); n != want {
+			t.Fatalf("the outbox has %d, want %d", n, want)
+		}
+	}
+	use(old, 1)
+	sent(1)
+
+	s.build = now
+	s.weir("migrate", "up")
+	use(old, 2)
+	sent(3)
+	use(now, 4)
+	sent(7)
+	if n := s.count(`SELECT count(*) FROM public.weir_customers`); n != 2 {
+		t.Errorf("the view has %d of 2 accounts", n)
+	}
+	if r := s.weir("doctor"); r.code != 0 {
+		t.Errorf("doctor: %+v", r)
+	}
+	s.invoiced(7)
+}
