@@ -64,7 +64,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices year shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices year shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -80,7 +80,8 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 
 # make lint runs go vet. Without GORACE, each program that has the race detector would sleep for a second before it ends.
 SUITE = mkdir -p bin && $(GO) build -buildvcs=false -o bin/suite ./internal/lab/suite && \
-	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" GORACE="atexit_sleep_ms=0 $$GORACE" bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt -allow .ci/skips
+	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" GORACE="atexit_sleep_ms=0 $$GORACE" bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt $(ALLOW)
+ALLOW = -allow .ci/skips
 
 test: need-tests ## Run the tests that need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
 	@$(SUITE) -leave bin/left-out.txt -- -short -race -timeout 20m $(TESTFLAGS) $(PKG)
@@ -95,6 +96,12 @@ test-all: test need-tools ## Run make test, then what it leaves out: brokers, br
 test-newest: need-go ## Run the short tests of CORE on Postgres NEWEST, from the system or from conda-forge
 	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN; \
 	$(SUITE) -leave /dev/null -- -short -timeout 20m $(TESTFLAGS) $(CORE)
+
+# No skip is allowed here, and each listed test must run.
+test-copies: ALLOW =
+test-copies: need-go ## Run the tests of pg_upgrade and other copies that need Postgres 17 or newer, on NEWEST
+	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) && test -n "$$WEIR_POSTGRES_BIN" || exit; export WEIR_POSTGRES_BIN; \
+	$(SUITE) -skips fail -finish .ci/copies -- -timeout 20m $(TESTFLAGS)
 
 poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once in each of MODES
 	@for mode in $(MODES); do echo "PgBouncer in $$mode mode:"; export WEIR_TEST_POOLER=$$mode; \

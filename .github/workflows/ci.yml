@@ -46,7 +46,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
         with: {go-version-file: go.mod, cache: false}
-      - run: chown -R root . && WEIR_TEST_FULL=1 make test-newest
+      - run: chown -R root . && WEIR_TEST_FULL=1 make test-newest test-copies
 
   compose:
     runs-on: ubuntu-24.04
