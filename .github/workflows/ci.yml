@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 90
     container: # Debian, as root: the scripts install what they need
       image: golang:1.26-bookworm
-      options: --init --shm-size 1g
+      options: --init --shm-size 1g --cap-add SYS_PTRACE # a test reads the environment of its Postgres
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: {fetch-depth: 0, persist-credentials: false}
