@@ -2,6 +2,7 @@
 -- that table's distribution column.
 SET LOCAL citus.enable_ddl_propagation = on;
 
+SELECT set_config('weir.new_schema', (to_regnamespace('weir_citus') IS NULL)::text, true);
 CREATE SCHEMA IF NOT EXISTS weir_citus;
 
 -- The events that were recorded with an id, as in weir.usage_events. That table stays behind when a shard moves.
@@ -129,3 +130,15 @@ SELECT weir_citus.enqueue_here(weir_citus.required(tenant_key), subject_ref, mod
 $$;
 
 REVOKE ALL ON ALL FUNCTIONS IN SCHEMA weir_citus FROM PUBLIC;
+
+-- Revokes what default privileges have granted. A repeated run keeps the grants that people have made since.
+DO $$
+BEGIN
+    EXECUTE (SELECT concat(string_agg(format('REVOKE ALL ON %s FROM %s;', objects,
+                                             CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END), ''))
+               FROM pg_default_acl, aclexplode(defaclacl),
+                    unnest('{SCHEMA weir_citus,weir_citus.events,ALL FUNCTIONS IN SCHEMA weir_citus}'::text[]) objects
+              WHERE current_setting('weir.new_schema')::boolean
+                AND defaclnamespace = 0 AND pg_get_userbyid(grantee) <> current_user);
+END
+$$;
