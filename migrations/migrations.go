@@ -70,6 +70,7 @@ func UpWith(ctx context.Context, url string, o Options) error {
 			if err := s.QueryRow(ctx, objectsSQL).Scan(&known); err != nil {
 				return err
 			}
+			changed = known == "{}" // this process creates the schema, even if another applies the migrations
 		}
 		if err := createVersions(ctx, s); err != nil {
 			return err

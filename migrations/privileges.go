@@ -99,25 +99,31 @@ const objectsSQL = `
 SELECT coalesce(array_agg(oid), '{}')::text
   FROM (SELECT oid FROM pg_class WHERE relnamespace = to_regnamespace('weir')
          UNION ALL
-        SELECT oid FROM pg_proc WHERE pronamespace = to_regnamespace('weir')) o`
+        SELECT oid FROM pg_proc WHERE pronamespace = to_regnamespace('weir')
+         UNION ALL
+        SELECT oid FROM pg_namespace WHERE nspname = 'weir') o`
 
 // undefaultSQL returns the statements that take back what default privileges gave on objects that aren't in $1.
+// Migrations derive grants from those on older tables, so in a new installation such roles lose everything.
 const undefaultSQL = `
-SELECT format('REVOKE %s ON %s %s FROM %s', string_agg(DISTINCT a.privilege_type, ', '), o.kind, o.name,
-              CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
+SELECT format('REVOKE %s ON %s %s FROM %s',
+              CASE WHEN installing THEN 'ALL' ELSE string_agg(DISTINCT a.privilege_type, ', ') END,
+              o.kind, o.name, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
   FROM (SELECT oid, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END AS kind, CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END AS type,
-               oid::regclass::text AS name, relacl AS acl, relowner AS owner
+               oid::regclass::text AS name, relowner AS owner
           FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'p', 'v', 'S')
          UNION ALL
-        SELECT oid, 'ROUTINE', 'f', oid::regprocedure::text, proacl, proowner
-          FROM pg_proc WHERE pronamespace = 'weir'::regnamespace) o
- CROSS JOIN LATERAL aclexplode(o.acl) a
-  JOIN pg_default_acl d ON d.defaclrole = o.owner AND d.defaclnamespace IN (0, 'weir'::regnamespace) AND d.defaclobjtype = o.type::"char"
- CROSS JOIN LATERAL aclexplode(d.defaclacl) g
+        SELECT oid, 'ROUTINE', 'f', oid::regprocedure::text, proowner
+          FROM pg_proc WHERE pronamespace = 'weir'::regnamespace
+         UNION ALL
+        SELECT oid, 'SCHEMA', 'n', 'weir', nspowner FROM pg_namespace WHERE nspname = 'weir') o
+ CROSS JOIN (SELECT to_regclass('weir.outbox')::oid <> ALL ($1::text::oid[])) i (installing)
+  JOIN pg_default_acl d ON d.defaclrole = o.owner AND d.defaclnamespace IN (0, 'weir'::regnamespace)
+ CROSS JOIN LATERAL aclexplode(d.defaclacl) a
  WHERE o.oid <> ALL ($1::text::oid[])
    AND a.grantee <> o.owner
-   AND (g.grantee, g.privilege_type) = (a.grantee, a.privilege_type)
- GROUP BY o.kind, o.name, a.grantee`
+   AND (installing OR d.defaclobjtype = o.type::"char")
+ GROUP BY o.kind, o.name, a.grantee, installing`
 
 // undefault takes back what ALTER DEFAULT PRIVILEGES gave to others on new objects. It is meant for the application's
 // own tables; on weir's it would let producers change what is billed.

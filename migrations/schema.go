@@ -100,9 +100,13 @@ func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
 		return nil, fmt.Errorf("read schema.json: %w", err)
 	}
 	for _, p := range made {
-		if !there[p.Name] {
-			lacks = append(lacks, p)
+		if there[p.Name] {
+			continue
 		}
+		if strings.HasPrefix(p.Name, "function ") || strings.HasPrefix(p.Name, "view ") {
+			p.Statement = block(execute(p.Statement)) // revokes what Postgres grants on a new object
+		}
+		lacks = append(lacks, p)
 	}
 	return lacks, nil
 }

@@ -1,7 +1,10 @@
-CREATE VIEW public.weir_customers AS
+CREATE VIEW public.weir_customers WITH (security_barrier) AS
+SELECT * FROM (
 SELECT t.id AS tenant_key,
        nullif(t.stripe_customer_id, '') AS customer
-  FROM public.accounts t;
+  FROM public.accounts t
+) payers -- keep the outer query: it makes the view read-only, and hides its rows from other roles
+ WHERE has_table_privilege('weir.customers', 'SELECT');
 
 BEGIN;
 SET LOCAL lock_timeout = '2s';
@@ -27,5 +30,6 @@ SELECT "account_id"::text AS tenant_key,
                 SELECT 'output_tokens'::text, "output_tokens"::numeric) weir_meters (weir_meter, weir_value)
  WHERE weir_value IS NOT NULL;
 SELECT weir.attach_usage('requests');
+SELECT weir.close_view('source_requests');
 SELECT weir.guard('source_requests');
 COMMIT;

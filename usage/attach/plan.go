@@ -160,6 +160,8 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	if !was.cursor {
 		last = append(last, "SELECT weir.attach_usage("+quoted(source)+");")
 	}
+	// weir.attach_usage closes only a view that belongs to the schema's owner.
+	last = append(last, "SELECT weir.close_view("+quoted("source_"+source)+");")
 	guard := "guard(" + quoted("source_"+source)
 	switch {
 	case o.NoTriggers && cmp.Or(o.Final, was.final) != "":

@@ -2,6 +2,7 @@ package propose
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
@@ -45,12 +46,22 @@ func (in Installation) Bills(ctx context.Context, db fetch.DB, name string) (boo
 	return fetch.Value[bool](ctx, db, "look at the meters", `SELECT weir.bills('', $1, now())`, name)
 }
 
+// createViewSQL makes a view that is harmless whatever is granted on it: Postgres can't write through a subquery, and
+// only the readers of weir's copy get rows. A relay can't mistake the view for empty, since the statement that copies
+// it also reads weir.customers. weir.exposure recognizes the condition.
+const createViewSQL = `CREATE VIEW %s WITH (security_barrier) AS
+SELECT * FROM (
+%s
+) payers -- keep the outer query: it makes the view read-only, and hides its rows from other roles
+ WHERE has_table_privilege('weir.customers', 'SELECT');
+`
+
 // CreateViewSQL returns the statements that create OwnView, or "".
 func (in Installation) CreateViewSQL(p *Proposal) string {
 	if in.HasView || p.viewSQL == "" {
 		return ""
 	}
-	sql := "CREATE VIEW " + OwnView + " AS\n" + p.viewSQL + ";\n"
+	sql := fmt.Sprintf(createViewSQL, OwnView, p.viewSQL)
 	if in.readers != "" {
 		sql += "GRANT SELECT ON " + OwnView + " TO " + in.readers + ";\n"
 	}

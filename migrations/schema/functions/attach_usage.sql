@@ -22,6 +22,7 @@ BEGIN
         RAISE EXCEPTION 'weir.source_%: another table that was attached as % has been counted', source, source
             USING ERRCODE = 'duplicate_object', HINT = 'Attach this one under another name, so that their usage stays apart.';
     END IF;
+    PERFORM weir.close_view('source_' || source);
     INSERT INTO weir.cursors (source, history, snapshot, since)
     SELECT attach_usage.source, s.system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' || d.oid,
            pg_current_snapshot(), pg_current_snapshot()

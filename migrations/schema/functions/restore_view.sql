@@ -11,6 +11,7 @@ BEGIN
         RAISE EXCEPTION 'weir.restore_view: weir.drop_view hasn''t dropped weir.%', view USING ERRCODE = 'undefined_object';
     END IF;
     EXECUTE statements;
+    PERFORM weir.close_view(view);
     UPDATE weir.views v SET saved = NULL WHERE v.view = restore_view.view;
 EXCEPTION WHEN undefined_column OR undefined_table THEN
     RAISE EXCEPTION 'weir.restore_view: %', SQLERRM USING ERRCODE = SQLSTATE,

@@ -19,6 +19,9 @@ BEGIN
             RAISE WARNING 'weir.subscribe: %', SQLERRM;
         END;
     END IF;
+    IF has_function_privilege('weir.close_view(text)', 'EXECUTE') THEN
+        PERFORM weir.close_view('subscription_' || name);
+    END IF;
     -- A snapshot doesn't list its own transaction as running.
     INSERT INTO weir.subscriptions (name, snapshot)
     SELECT subscribe.name, format('%s:%s:%s', pg_snapshot_xmin(ended), pg_snapshot_xmax(ended), string_agg(id::text, ',' ORDER BY id))::pg_snapshot
