@@ -16,6 +16,7 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).privileges,
 	(*Doctor).verifyingRole,
 	(*Doctor).producers,
+	(*Doctor).views,
 	(*Doctor).rehearse,
 	(*Doctor).commit,
 	(*Doctor).health,

@@ -45,6 +45,31 @@ func (d *Doctor) privileges(ctx context.Context) {
 	}
 }
 
+// exposedSQL finds the view $1 without to_regclass, which fails for a role that may not use the view's schema.
+const exposedSQL = `
+SELECT c.oid::regclass::text, relowner::regrole::text, roles, fix
+  FROM pg_class c
+  JOIN pg_namespace n ON n.oid = relnamespace, weir.exposure(c.oid)
+ WHERE (nspname = 'weir' AND relname ~ '^(source|subscription)_'
+        OR ARRAY[nspname, relname]::text[] IN ('{public,weir_customers}', parse_ident(nullif($1, '')))
+        OR ARRAY[relname::text] = parse_ident(nullif($1, '')) AND pg_table_is_visible(c.oid))
+   AND relkind IN ('v', 'm') AND roles IS NOT NULL
+ ORDER BY 1`
+
+// views looks for roles that reach the application's tables through a view that weir reads.
+func (d *Doctor) views(ctx context.Context) {
+	const check = "views"
+	type view struct{ Name, Owner, Roles, Fix string }
+	exposed, err := fetch.Structs[view](ctx, d.db, "read grants", exposedSQL, d.Config.Usage.CustomersFrom)
+	if d.failed(check, err) {
+		return
+	}
+	for _, v := range exposed {
+		d.add(check, Fail, v.Fix, "%s lets %s read or change your tables with its owner's rights: run the fix as %s",
+			v.Name, v.Roles, v.Owner)
+	}
+}
+
 // producers looks for roles that may set columns of weir.outbox and weir.usage that producers must not set.
 func (d *Doctor) producers(ctx context.Context) {
 	const check = "producers"
@@ -77,7 +102,8 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 		}
 	}
 	for role := range sorted.Map(beyond) {
-		d.add(check, Warn, fmt.Sprintf("REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
+		d.add(check, Warn, fmt.Sprintf("REVOKE CREATE ON SCHEMA weir FROM %[1]s; "+
+			"REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
 			"then grant what docs/roles.md lists for it", role), "%s may do more than docs/roles.md grants: %s", role, strings.Join(beyond[role], "; "))
 	}
 	if len(d.findings) == before {
