@@ -103,7 +103,8 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 	}
 	for role := range sorted.Map(beyond) {
 		d.add(check, Warn, fmt.Sprintf("REVOKE CREATE ON SCHEMA weir FROM %[1]s; "+
-			"REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
+			"REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; "+
+			"REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
 			"then grant what docs/roles.md lists for it", role), "%s may do more than docs/roles.md grants: %s", role, strings.Join(beyond[role], "; "))
 	}
 	if len(d.findings) == before {

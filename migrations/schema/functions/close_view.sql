@@ -11,7 +11,8 @@ DECLARE
 BEGIN
     FOR id IN SELECT oid FROM pg_class
                WHERE (relname = view::name AND relnamespace = 'weir'::regnamespace
-                      OR starts_with(view, 'source_') AND relname = 'weir_customers' AND relnamespace = to_regnamespace('public'))
+                      OR starts_with(view, 'source_')
+                         AND relname = 'weir_customers' AND relnamespace = to_regnamespace('public'))
                  AND relkind = 'v' AND pg_has_role(relowner, 'USAGE') LOOP
         EXECUTE concat((weir.exposure(id, defaults => true)).fix);
         -- Unlike a REVOKE, a trigger outlasts a later GRANT and a restore.

@@ -1,8 +1,8 @@
--- Names the roles that can read or write rows through a view that its tables would deny them, and returns the statements
+-- Names the roles that can read or write rows through a view that its tables would deny them, and returns the SQL
 -- with which the view's owner ends that. Both are NULL if there is no such role. With defaults, it looks instead for
 -- what default privileges have granted on a view or partition, harmful or not.
 --
--- Roles that may read weir's own tables may read the view too. They keep that right if they had it through another role.
+-- Roles that may read weir's own tables may read the view too. They keep that right if it came from another role.
 CREATE OR REPLACE FUNCTION weir.exposure(relation regclass, defaults boolean DEFAULT false, OUT roles text, OUT fix text)
  RETURNS record
  LANGUAGE sql
@@ -46,7 +46,8 @@ WITH RECURSIVE reads (id, number) AS (
              OR privilege IN ('INSERT', 'UPDATE', 'DELETE') AND pg_relation_is_updatable(relation, true) > 0
                 AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = relation AND tgname = 'weir_read_only')
            THEN has_schema_privilege(r.id, v.relnamespace, 'USAGE') AND EXISTS (
-               SELECT FROM reads JOIN pg_class t ON t.oid = reads.id AND t.oid <> relation AND t.relkind IN ('r', 'p', 'f')
+               SELECT FROM reads
+                 JOIN pg_class t ON t.oid = reads.id AND t.oid <> relation AND t.relkind IN ('r', 'p', 'f')
                 WHERE NOT has_schema_privilege(r.id, t.relnamespace, 'USAGE')
                    OR NOT CASE WHEN number = 0 OR privilege = 'DELETE' THEN has_table_privilege(r.id, t.oid, privilege)
                                ELSE has_column_privilege(r.id, t.oid, number::smallint, privilege) END
