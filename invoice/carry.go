@@ -81,11 +81,77 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	if !ok {
 		return nil, errors.New("invoice: the provider is no Feed")
 	}
-	return c.planCarry(ctx, feed, s, false, b)
+	p := &planner{Config: &c, feed: feed, budget: b, progress: &progress{}}
+	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, p.progress); err != nil {
+		return nil, machine.Wrap("read how far invoices are compared", err)
+	}
+	p.follow = func(ctx context.Context) error { return p.progress.Prices.follow(ctx, feed, p.now, b) }
+	plan, err := p.planCarry(ctx, s, false)
+	if err != nil || plan.Refused != "" {
+		return plan, err
+	}
+	plan.Refused, err = p.pending(ctx, plan.line)
+	if err == nil && plan.Refused == "" && plan.line.ReplacedBy == "" {
+		err = p.quote(ctx, plan)
+	}
+	if err != nil || plan.Refused != "" {
+		return plan, err
+	}
+	return plan, c.draw(ctx, plan, p.now)
 }
 
-// planCarry is PlanCarry. If no person attends, it refuses what a person would be warned of.
-func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, unattended bool, b *Budget) (*Settlement, error) {
+// planner plans what becomes of one line's usage.
+type planner struct {
+	*Config
+	feed     Feed
+	budget   *Budget
+	progress *progress
+	follow   func(context.Context) error // brings progress.Prices up to date
+
+	// readSubscriptions sets these.
+	subscriptions []Subscription
+	now           time.Time
+	open          opening
+}
+
+// readSubscriptions reads those of a line's customer, once.
+func (p *planner) readSubscriptions(ctx context.Context, s *Stored) (err error) {
+	if !p.now.IsZero() {
+		return nil
+	}
+	p.subscriptions, err = p.feed.Subscriptions(ctx, s.Customer, p.budget)
+	if err != nil {
+		return err
+	}
+	p.now, err = Ago(ctx, p.DB, 0)
+	p.open = openLines(p.subscriptions, s.facts.Line.MeterID, p.now)
+	return err
+}
+
+// pending says that an invoice item may still bill some usage without a line, or returns "".
+func (p *planner) pending(ctx context.Context, s *Stored) (string, error) {
+	feed, lists := p.feed.(updateFeed)
+	for _, d := range s.debts(s.Open()) {
+		if !lists || d.Origin != unprorated {
+			continue
+		}
+		if err := p.readSubscriptions(ctx, s); err != nil {
+			return "", err
+		}
+		goesOn := func(sub Subscription) bool { return sub.ID == d.Subscription && sub.Ended.IsZero() }
+		if !slices.ContainsFunc(p.subscriptions, goesOn) {
+			continue
+		}
+		if waits, err := feed.Pending(ctx, s.Customer, d.Term, p.budget); waits || err != nil {
+			return "the change of its price has left an invoice item, which waits for the next invoice", err
+		}
+	}
+	return "", nil
+}
+
+// planCarry returns a plan without costs or items. If no person attends, it refuses what a person would be warned of.
+func (p *planner) planCarry(ctx context.Context, s *Stored, unattended bool) (*Settlement, error) {
+	c := p.Config
 	plan := PlanWriteOff(s)
 	leave := func(then next, why string) (*Settlement, error) {
 		plan.Refused = why
@@ -102,19 +168,15 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, unattended
 	if err := c.Check(ctx); err != nil {
 		return nil, err
 	}
-	subscriptions, err := feed.Subscriptions(ctx, s.Customer, b)
+	err := p.readSubscriptions(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	now, err := Ago(ctx, c.DB, 0)
-	if err != nil {
-		return nil, err
-	}
-	open := openLines(subscriptions, s.facts.Line.MeterID, now)
+	open := p.open
 	if unattended && s.Invoice == "" && !s.facts.Proven && open.count > 0 {
 		return leave(toNextSweep, "no finalized line proves yet that the usage is missing")
 	}
-	if s, err = c.refresh(ctx, s, subscriptions, b); err != nil {
+	if s, err = p.refresh(ctx, s); err != nil {
 		return nil, err
 	} else if s == nil {
 		return leave(toNextRound, "the usage has got its line")
@@ -150,20 +212,24 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, unattended
 		return refuse(unowed[s.facts.Pricing])
 	case amount.IsZero() && !s.facts.Unowed.IsZero() && s.Invoice == "":
 		return refuse("the usage that had a price is settled: weir invoices late says what to do about the rest")
-	case s.facts.Pricing >= priceUnproven, amount.IsZero() && !s.facts.Unowed.IsZero(), !unattended && s.pricedLater(subscriptions):
+	case s.facts.Pricing >= priceUnproven, amount.IsZero() && !s.facts.Unowed.IsZero(), !unattended && s.pricedLater(p.subscriptions):
 		return refuse(unshownPrice + byHand)
 	case amount.IsZero():
 		return refuse("the difference isn't accepted usage that missed the invoice")
 	case s.facts.Formula == reconcile.Count && (!amount.IsInteger() || amount.IsNegative() || amount.IntPart() > maxCounted):
 		return refuse(fmt.Sprintf("the meter counts events, and only 1 to %d of them can be carried forward", maxCounted))
+	case open.count == 0 && open.subscribed:
+		return leave(toLaterLine, "the subscription is paused or in a trial, so it would bill nothing now")
 	case open.count == 0:
 		return refuse("the customer has no subscription that would bill the usage in its current period")
-	case open.nearBound, now.Before(s.End.Add(time.Minute)):
+	case open.nearBound, p.now.Before(s.End.Add(time.Minute)):
 		return leave(toNextRound, "the customer's billing period begins or ends within minutes: try again later")
 	}
 	caution := open.caution(s)
-	if unattended && caution != "" {
+	if unattended && s.facts.Line.Unbillable {
 		return refuse(caution)
+	} else if unattended && caution != "" {
+		return leave(toLaterLine, caution)
 	}
 	if plan.Amount = amount; copied {
 		plan.Warning = "a restore or failover may have lost the record of an earlier carry: check with weir reconcile that the provider has no more than weir sent"
@@ -172,104 +238,58 @@ func (c *Config) planCarry(ctx context.Context, feed Feed, s *Stored, unattended
 	} else if s.facts.Crossed {
 		plan.Warning = "weir didn't know a bound of this line in time, so some of the usage may belong to another period or to none"
 	}
-	if caution != "" {
-		plan.warn(caution)
-	}
+	plan.warn(caution)
 	if s.facts.Guessed {
 		plan.warn(guessedMeter)
 	}
 	if s.facts.Pricing == priceLikely {
 		plan.warn(unshownPrice + ": check that the customer owes it")
 	}
-	return plan, c.draw(ctx, plan, now)
+	return plan, nil
 }
 
-// warn adds a reason why carrying may bill too much.
+// warn adds a reason why carrying may bill too much, unless it is "" or known.
 func (d *Decision) warn(why string) {
-	d.Warning = strings.TrimPrefix(d.Warning+"; "+why, "; ")
+	if !strings.Contains(d.Warning, why) {
+		d.Warning = strings.TrimPrefix(d.Warning+"; "+why, "; ")
+	}
 }
 
 // refresh compares a line again with what the provider says now. It returns nil if the line is gone.
-func (c *Config) refresh(ctx context.Context, s *Stored, subscriptions []Subscription, b *Budget) (*Stored, error) {
-	report, err := Compare(ctx, *c, Query{Invoice: s.Invoice, Customer: s.Customer, Since: s.Start, MaxRequests: b.Max - b.Used})
+func (p *planner) refresh(ctx context.Context, s *Stored) (*Stored, error) {
+	b := p.budget
+	query := Query{Invoice: s.Invoice, Customer: s.Customer, Since: s.Start, MaxRequests: b.Max - b.Used}
+	report, err := Compare(ctx, *p.Config, query)
 	if err != nil {
 		return nil, err
 	}
 	if b.Used += report.Requests; report.Incomplete != "" {
 		return nil, errors.New(report.Incomplete)
 	}
-	var p progress
-	var now time.Time
-	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&now, &p); err != nil {
-		return nil, machine.Wrap("read how far invoices are compared", err)
-	}
 	if s.Invoice == "" || s.lacksTimely() {
-		if err := p.Prices.follow(ctx, c.Provider, now, b); err != nil {
+		if err := p.follow(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := c.store(ctx, report.Lines, &p.Prices); err != nil {
+	if err := p.store(ctx, report.Lines, &p.progress.Prices); err != nil {
 		return nil, err
 	}
 	if s.Invoice == "" {
-		search := surveyor{Config: c, progress: &p, now: now, subscriptions: subscriptions}
+		search := surveyor{Config: p.Config, progress: p.progress, now: p.now, subscriptions: p.subscriptions}
 		if _, err := search.unlined(ctx, []string{s.Customer}); err != nil {
 			return nil, err
 		}
 	}
-	found, err := List(ctx, c.DB, Filter{Customer: s.Customer, Before: s.ID + 1, Limit: 1})
-	if err != nil || len(found) == 0 || found[0].ID != s.ID {
+	found, err := s.reload(ctx, p.DB)
+	if found == nil {
 		return nil, err
 	}
 	for i := range report.Lines { // a result isn't stored again once retention has removed its items
 		if report.Lines[i].Invoice == s.Invoice {
-			found[0].facts.Line.Credited = report.Lines[i].Credited
+			found.facts.Line.Credited = report.Lines[i].Credited
 		}
 	}
-	return &found[0], nil
-}
-
-// opening describes the coming lines that would bill usage of a meter at some time.
-type opening struct {
-	count       int
-	nearBound   bool // the usage might miss one of them
-	uncollected bool
-}
-
-func openLines(subscriptions []Subscription, meterID string, at time.Time) (o opening) {
-	inside := false
-	for _, s := range subscriptions {
-		if !s.prices(meterID) || !s.Ended.IsZero() || s.Trial.has(at) || s.Pause.has(at) {
-			continue
-		}
-		o.uncollected = o.uncollected || s.Uncollected
-		for _, it := range s.Items {
-			safe := Span{Start: it.Period.Start.Add(time.Minute), End: it.Period.End.Add(-time.Minute - lag)}
-			switch {
-			case it.MeterID != meterID:
-			case !inside:
-				o.count = 1
-				inside = safe.has(at)
-			case it.Period.has(at):
-				o.count++
-			}
-		}
-	}
-	o.nearBound = !inside
-	return o
-}
-
-// caution returns why only a person may carry a line's usage there, or "".
-func (o opening) caution(from *Stored) string {
-	switch {
-	case from.facts.Line.Unbillable:
-		return "the invoice is unbillable, so another system may have billed the usage"
-	case o.uncollected:
-		return "the subscription is unpaid or its collection is paused, so its next invoice may never be collected"
-	case o.count > 1:
-		return "several subscription items bill this meter now, and each may bill the usage"
-	}
-	return ""
+	return found, nil
 }
 
 const modelSQL = `
@@ -350,7 +370,7 @@ func (c *Config) unattended(s *Stored) decimal.Decimal {
 	switch {
 	case s.undecided(), !s.overWrittenOff().IsZero():
 		return decimal.Zero
-	case s.reopened && s.Invoice == "": // what it lacks again may be what was waived
+	case s.reopened() && s.Invoice == "": // what it lacks again may be what was waived
 		return decimal.Zero
 	case s.facts.Rounded && amount.IsPositive():
 		return decimal.Max(amount.Sub(decimal.NewFromInt(1)), decimal.Zero)

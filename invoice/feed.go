@@ -1,9 +1,12 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Feed is a Provider that can be followed.
@@ -65,6 +68,12 @@ type Price struct {
 type Span struct{ Start, End time.Time }
 
 func (s Span) has(t time.Time) bool { return !t.Before(s.Start) && t.Before(s.End) }
+
+// including returns the span that also has the minute of a time. The zero Span is empty.
+func (s Span) including(t time.Time) Span {
+	minute := t.UTC().Truncate(time.Minute)
+	return Span{Start: ledger.Earlier(cmp.Or(s.Start, minute), minute), End: ledger.Later(s.End, minute.Add(time.Minute))}
+}
 
 // Subscription says which usage a customer can expect on invoices.
 type Subscription struct {

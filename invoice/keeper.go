@@ -63,6 +63,7 @@ type progress struct {
 	Unlisted int                 `json:"unlisted,omitempty"` // how many sweeps save the listing of subscriptions
 	Watched  []string            `json:"watched,omitempty"`  // customers who may have usage without a line
 	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
+	Waits    map[int64]wait      `json:"waits,omitempty"`    // by line
 }
 
 // outcomeSQL is written at the end of a turn. It keeps the progress only if $4 isn't empty.
@@ -79,6 +80,8 @@ type Outcome struct {
 	Problem string // why it couldn't read all that it needed from the provider, or ""
 	// WrittenOff is what the standing policy has written off.
 	WrittenOff []Decision
+	// Free is what it has recorded as free.
+	Free []Decision
 }
 
 // RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
@@ -121,6 +124,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	out := Outcome{Ran: true, Carried: r.carried, Problem: cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)}
 	allotment := r.Position.allotment(r.feed, r.now)
 	out.WrittenOff = r.writtenOff
+	out.Free = r.free
 	var saved []byte
 	if err == nil {
 		saved, err = json.Marshal(&r.progress)

@@ -27,15 +27,33 @@ func (c *Config) governs(r *Result) bool {
 	return c.hasPolicy(r.Meter) && !slices.ContainsFunc(r.Causes, fault) && !billedElsewhere
 }
 
-// next is what becomes of usage that isn't carried.
+// next is what becomes of usage that isn't carried. Of several, the last one here holds.
 type next int
 
 const (
-	toWriteOff next = iota // within the policy's limit
+	toWriteOff  next = iota // within the policy's limit
+	toLastDay               // of the open line, which may reach a cheaper tier; then toWriteOff
+	toLaterLine             // the customer has a subscription, whose next invoice can't take it
 	toPerson
 	toNextRound
 	toNextSweep
 )
+
+// verdict is what becomes of usage that isn't carried, and why.
+type verdict struct {
+	then next
+	why  string
+}
+
+func (v verdict) or(then next, why string) verdict {
+	if then > v.then || then == v.then && v.why == "" {
+		return verdict{then: then, why: why}
+	}
+	return v
+}
+
+// waived returns what was written off although it had a cost.
+func (s *Stored) waived() decimal.Decimal { return s.WrittenOff.Sub(s.Free) }
 
 // undecided reports whether some of the line's usage is still under way, or the line may yet turn out to be a trial.
 func (s *Stored) undecided() bool {
@@ -44,10 +62,10 @@ func (s *Stored) undecided() bool {
 
 // overWrittenOff returns what takes back the part of a write-off that a later correction has made unnecessary.
 func (s *Stored) overWrittenOff() decimal.Decimal {
-	if !s.Open().IsNegative() || !s.WrittenOff.IsPositive() {
+	if !s.Open().IsNegative() || !s.waived().IsPositive() {
 		return decimal.Zero
 	}
-	return decimal.Max(s.Open(), s.WrittenOff.Neg())
+	return decimal.Max(s.Open(), s.waived().Neg())
 }
 
 // refundable reports whether a line that has too much bills something that the customer hasn't used. An earlier level

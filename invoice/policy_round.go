@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"maps"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,74 +27,95 @@ func (r *round) settle(ctx context.Context) error {
 	if r.Declined == nil {
 		r.Declined = map[int64]string{}
 	}
+	if r.Waits == nil {
+		r.Waits = map[int64]wait{}
+	}
+	unsettled := map[int64]bool{}
 	for i := range open {
+		unsettled[open[i].ID] = true
 		if err := r.settleLine(ctx, &open[i]); !errors.Is(err, ErrChanged) {
 			r.unread = cmp.Or(r.unread, err)
 		}
 	}
+	maps.DeleteFunc(r.Waits, func(id int64, _ wait) bool { return !unsettled[id] })
 	return nil
 }
 
-// deadlineSQL gives the policy time until after the next sweep, or leaves the line to a person.
+const day = 24 * time.Hour
+
+// wait is the time in which an open line may become cheap enough for a line's usage.
+type wait struct {
+	LastDay time.Time `json:"last_day"` // when that of the first such line begins
+	Next    time.Time `json:"next"`     // until then, prices are only read again if the line's State changes
+	State   string    `json:"state"`
+}
+
+// deadlineSQL gives the policy time until after its next attempt, or leaves the line to a person.
 const deadlineSQL = `
 UPDATE weir.invoice_lines
-   SET policy_until = CASE WHEN $2 THEN now() + interval '1 day' + $3::interval END
+   SET policy_until = CASE WHEN $2 THEN greatest(now(), $4) + interval '1 day' + $3::interval END,
+       policy_note = nullif($5, '')
  WHERE id = $1`
 
 func (r *round) settleLine(ctx context.Context, s *Stored) error {
-	state := fmt.Sprint(s.Open(), r.config.unattended(s), s.facts.Proven, s.undecided(), r.WriteOffUpTo[s.Meter])
-	if s.mode != r.Mode || s.facts.Dividing || r.Declined[s.ID] == state {
+	w, waited := r.Waits[s.ID]
+	state := fmt.Sprint(s.Open(), r.config.unattended(s), s.facts.Proven, s.undecided(), r.WriteOffUpTo[s.Meter],
+		waited && !r.now.Before(w.LastDay))
+	resting := w.State == state && r.now.Before(w.Next) && s.Settling
+	if s.mode != r.Mode || s.facts.Dividing || r.Declined[s.ID] == state || resting {
 		return nil
 	}
-	s, then, err := r.carry(ctx, s)
-	if err == nil && then == toWriteOff {
-		then, err = r.writeOff(ctx, s)
+	p := &planner{Config: &r.config, feed: r.feed, budget: r.budget, progress: &r.progress}
+	p.follow = func(ctx context.Context) error {
+		r.followPrices(ctx)
+		return r.unfollowed
 	}
-	if err != nil || then == toNextRound {
+	s, rest, err := r.carry(ctx, p, s)
+	if err != nil || s == nil || !s.Unsettled {
+		return err
+	}
+	switch rest.then {
+	case toLastDay:
+		lastDay := p.open.term.PeriodEnd.Add(-day)
+		w = wait{LastDay: ledger.Earlier(cmp.Or(w.LastDay, lastDay), lastDay), State: state}
+		w.Next = r.now.Add((w.LastDay.Sub(r.now) / 4).Truncate(day))
+		r.Waits[s.ID] = w
+		rest.then = toWriteOff
+		if r.now.Before(w.LastDay) && (r.config.governs(&s.Result) || s.certain().Equal(s.Open())) {
+			rest.then = toNextSweep
+		}
+	case toLaterLine:
+		rest.then = toPerson
+		small := s.Open().IsPositive() && s.Open().LessThanOrEqual(r.WriteOffUpTo[s.Meter])
+		if r.config.governs(&s.Result) && (small || r.now.Sub(s.End) < 2*lookBack) {
+			rest.then = toNextSweep
+		}
+	}
+	if rest.then == toWriteOff {
+		rest.then, err = r.writeOff(ctx, s, rest.why)
+	}
+	if err != nil || rest.then == toNextRound {
 		return err
 	}
 	r.Declined[s.ID] = state
-	if waits := then == toNextSweep; waits || s.Settling {
-		_, err = r.DB.Exec(ctx, deadlineSQL, s.ID, waits, roundsPerSweep*r.Interval)
+	if waits := rest.then == toNextSweep; waits || s.Settling || rest.why != s.PolicyNote {
+		_, err = r.DB.Exec(ctx, deadlineSQL, s.ID, waits, roundsPerSweep*r.Interval, w.Next, rest.why)
 	}
 	return machine.Wrap("note who settles an invoice line", err)
 }
 
-// carry carries forward what needs no person. It returns the line as it is then, and what becomes of the rest.
-func (r *round) carry(ctx context.Context, s *Stored) (*Stored, next, error) {
-	if !slices.Contains(r.CarryForward, s.Meter) || r.config.unattended(s).IsZero() {
-		return s, toWriteOff, nil
-	}
-	plan, err := r.config.planCarry(ctx, r.feed, s, true, r.budget)
-	if err != nil {
-		return s, toNextRound, err
-	}
-	if plan.Refused != "" {
-		return plan.line, plan.then, nil
-	}
-	why := s.shortfall()
-	if plan.line.ReplacedBy != "" {
-		why = "invoice " + plan.line.ReplacedBy + " bills the usage that was carried from " + s.Invoice
-	}
-	if err := r.decide(ctx, plan, "carry_forward is set, and "+why); err != nil {
-		return s, toNextRound, err
-	}
-	r.carried = append(r.carried, plan.Decision)
-	rest := *plan.line
-	rest.Carried = rest.Carried.Add(plan.Amount)
-	rest.carries++
-	return &rest, toWriteOff, nil
-}
-
 // writeOff writes off what is open of a line, if the policy allows all of it.
-func (r *round) writeOff(ctx context.Context, s *Stored) (next, error) {
+func (r *round) writeOff(ctx context.Context, s *Stored, uncarried string) (next, error) {
 	plan := PlanWriteOff(s)
 	limit := r.WriteOffUpTo[s.Meter]
-	total := s.WrittenOff.Add(plan.Amount)
+	total := s.waived().Add(plan.Amount)
 	if s.facts.Divided {
 		total = total.Mul(decimal.NewFromInt(max(s.facts.Line.DivideBy, 1)))
 	}
 	why := fmt.Sprintf("write_off_up_to is %s, and %s", limit, s.shortfall())
+	if uncarried != "" {
+		why += ": " + uncarried
+	}
 	switch back := s.overWrittenOff(); {
 	case plan.Amount.IsZero():
 		return toNextRound, nil
@@ -106,15 +129,26 @@ func (r *round) writeOff(ctx context.Context, s *Stored) (next, error) {
 	case total.Abs().GreaterThan(limit), total.IsNegative() && s.refundable():
 		return toPerson, nil
 	}
-	if err := r.decide(ctx, plan, why); err != nil {
-		return toNextRound, err
-	}
-	r.writtenOff = append(r.writtenOff, plan.Decision)
-	return toNextRound, nil
+	return toNextRound, r.decide(ctx, plan, why)
 }
 
+// decide applies a plan, and adds it to the round's outcome.
 func (r *round) decide(ctx context.Context, plan *Settlement, why string) error {
-	return pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
+	err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
 		return plan.Apply(ctx, tx, machine.Operator{Actor: "weir", Reason: why})
 	})
+	switch {
+	case err != nil:
+		return err
+	case plan.items != nil:
+		r.carried = append(r.carried, plan.Decision)
+	case !plan.Amount.IsZero():
+		r.writtenOff = append(r.writtenOff, plan.Decision)
+	}
+	if !plan.free.IsZero() {
+		free := PlanWriteOff(plan.line).Decision
+		free.Amount = plan.free
+		r.free = append(r.free, free)
+	}
+	return nil
 }

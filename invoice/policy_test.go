@@ -47,15 +47,17 @@ func (r *rig) policyDoes(k *invoice.Keeper, want string) {
 	}
 }
 
-func (r *rig) upgrade(sub object, at time.Duration, form string) {
-	price := r.price(r.meter, plain)
+func (r *rig) upgrade(sub object, at time.Duration, form string) { r.reprice(sub, at, plain, form) }
+
+func (r *rig) reprice(sub object, at time.Duration, amounts, form string) {
+	price := r.price(r.meter, amounts)
 	item := "items[0][id]=" + sub.Items.Data[0].ID + "&items[0][price]=" + price
 	r.post(at, "/v1/subscriptions/"+sub.ID, item+"&"+form)
 	r.db.Exec(r, `
 		INSERT INTO weir.periods
 		       (exporter, subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at)
 		VALUES ('stripe', $1, '', $2, $3, $4, '', $5, $2, true, true, $2)`,
-		sub.ID, r.zero.Add(at), r.zero.Add(day), r.customer, price)
+		sub.ID, r.zero.Add(at), r.zero.Add(at.Truncate(day)+day), r.customer, price)
 }
 
 func (r *rig) cancelNow(sub object, at time.Duration, query string) {
@@ -95,7 +97,7 @@ func TestStandingPolicy(t *testing.T) {
 		},
 		"without proration": {
 			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },
-			want:   "carried 107, off 0, policy 0, person 0",
+			want:   "carried 0, off 107, policy 0, person 0",
 		},
 		"as much in the new price's first minute as misses its end": {
 			change: upgrade,
@@ -127,7 +129,7 @@ func TestStandingPolicy(t *testing.T) {
 		},
 		"back and invoiced": {
 			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(day, "") },
-			want: "carried 107, off 0, policy 0, person 0",
+			want: "carried 0, off 107, policy 0, person 0",
 		},
 		"a level, and gone twice": {
 			meter: "seats", change: leave,

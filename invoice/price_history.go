@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 // Invoices and subscriptions look the same whether a price was swapped, or removed and added again later. Only the
@@ -21,10 +22,10 @@ const (
 
 // updateFeed is a Feed that lists the updates of subscriptions.
 type updateFeed interface {
-	// Updates reads a page of the updates since a time, and returns the next page, or "". It calls note for each, with the
-	// ids of the meters that got a price (true) or lost their last one (false). The id "" means that any meter may have.
-	Updates(ctx context.Context, since time.Time, page string, b *Budget,
-		note func(event, subscription string, at time.Time, priced map[string]bool)) (next string, err error)
+	// Updates calls note for a page of the updates since a time, and returns the next page, or "".
+	Updates(ctx context.Context, since time.Time, page string, b *Budget, note func(settle.Update)) (string, error)
+	// Pending reports whether an invoice item that may bill a term's usage still waits for an invoice.
+	Pending(ctx context.Context, customer string, t settle.Term, b *Budget) (bool, error)
 }
 
 // priceChange says that a subscription got a price for a meter, or lost its last one. A swap is none.
@@ -43,6 +44,10 @@ type priceHistory struct {
 	Newest  time.Time                `json:"newest"`            // of all updates
 	Began   time.Time                `json:"began"`             // when the latest listing did
 	Page    string                   `json:"page,omitempty"`    // where it continues, unless it is finished
+
+	// An older relay drops these, so they have a start of their own within Known.
+	TermsFrom time.Time               `json:"terms_from,omitzero"`
+	Terms     map[string][]termChange `json:"terms,omitempty"` // by subscription, oldest first
 }
 
 // follow reads the new updates, if the provider lists them and the key may read them.
@@ -52,6 +57,11 @@ func (h *priceHistory) follow(ctx context.Context, p Provider, now time.Time, b 
 		return nil
 	}
 	h.forget(now)
+	begins := h.TermsFrom.IsZero()
+	if begins {
+		h.Since = now.Add(-eventsStay)
+		h.Page = ""
+	}
 	if h.Page == "" {
 		h.Began = now
 	}
@@ -63,6 +73,9 @@ func (h *priceHistory) follow(ctx context.Context, p Provider, now time.Time, b 
 			return err
 		}
 		h.Page = next
+		if begins {
+			h.TermsFrom = h.Since
+		}
 	}
 	h.Known.End = ledger.Later(h.Began, h.Newest).Add(-lag)
 	// Both clocks must agree that no earlier update can appear.
@@ -83,22 +96,29 @@ func (h *priceHistory) forget(now time.Time) {
 			delete(h.Changes, id)
 		}
 	}
+	for id, changes := range h.Terms {
+		h.Terms[id] = slices.DeleteFunc(changes, func(c termChange) bool { return c.At.Before(oldest) })
+		if len(h.Terms[id]) == 0 {
+			delete(h.Terms, id)
+		}
+	}
 }
 
-func (h *priceHistory) note(event, subscription string, at time.Time, priced map[string]bool) {
-	h.Newest = ledger.Later(h.Newest, at)
-	changes := h.Changes[subscription]
-	if len(priced) == 0 || slices.ContainsFunc(changes, func(c priceChange) bool { return c.Event == event }) {
+func (h *priceHistory) note(u settle.Update) {
+	h.Newest = ledger.Later(h.Newest, u.At)
+	h.noteTerms(u)
+	changes := h.Changes[u.Subscription]
+	if len(u.Priced) == 0 || slices.ContainsFunc(changes, func(c priceChange) bool { return c.Event == u.Event }) {
 		return
 	}
-	for id, has := range priced {
-		changes = append(changes, priceChange{Event: event, At: at, MeterID: id, Priced: has})
+	for id, has := range u.Priced {
+		changes = append(changes, priceChange{Event: u.Event, At: u.At, MeterID: id, Priced: has})
 	}
 	slices.SortFunc(changes, func(a, b priceChange) int { return a.At.Compare(b.At) })
 	if h.Changes == nil {
 		h.Changes = map[string][]priceChange{}
 	}
-	h.Changes[subscription] = changes
+	h.Changes[u.Subscription] = changes
 }
 
 // of returns the changes of a subscription's meter. Opposite ones in the same second have no order, and cancel out.

@@ -40,6 +40,7 @@ type unlinedUsage struct {
 	place    place
 	after    time.Time // the end of the latest line before it
 	pricing  pricing
+	debt     debt // if its place is lost
 	optedIn  bool // its meter has a standing policy, or the application says whether its tenant pays
 	vouched  bool
 	itemized bool // see facts.Itemized

@@ -1,6 +1,7 @@
 package invoice_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,6 +41,9 @@ type rig struct {
 	customer string // of the latest subscription
 	meter    string // likewise
 	serial   int
+	interval string // of new prices; "" for a day
+	// rewrite changes what weir reads, for what the sandbox doesn't imitate. It returns the status.
+	rewrite atomic.Pointer[func(asked *http.Request, reply map[string]any) int]
 }
 
 func newRig(t *testing.T, readings sandbox.Readings) *rig { return newRigAt(t, readings, 3*day) }
@@ -57,12 +62,26 @@ func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 			{Secret: "rk_test_subscriptions", Allow: []string{"/v1/billing", "/v1/invoices", "/v1/prices", "/v1/subscriptions"}},
 		},
 	})
-	server := httptest.NewServer(r.sandbox.Handler())
+	server := httptest.NewServer(r)
 	t.Cleanup(server.Close)
 	r.url, r.store = server.URL, machine.NewStore(r.db.Pool(), machine.DefaultPolicy())
 	r.exporter = ok(stripe.New(stripe.Config{Key: "sk_test_weir", URL: r.url, Originals: r.store}))
 	r.db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`) // so that send can set the times
 	return r
+}
+
+func (r *rig) ServeHTTP(w http.ResponseWriter, asked *http.Request) {
+	rewrite := r.rewrite.Load()
+	if rewrite == nil || asked.Method != http.MethodGet {
+		r.sandbox.Handler().ServeHTTP(w, asked)
+		return
+	}
+	recorded := httptest.NewRecorder()
+	r.sandbox.Handler().ServeHTTP(recorded, asked)
+	var reply map[string]any
+	ok(0, json.Unmarshal(recorded.Body.Bytes(), &reply))
+	w.WriteHeader(cmp.Or((*rewrite)(asked, reply), recorded.Code))
+	ok(0, json.NewEncoder(w).Encode(reply))
 }
 
 func ok[T any](v T, err error) T {
@@ -101,7 +120,8 @@ func (r *rig) request(method string, at time.Duration, path, form string) (o obj
 
 func (r *rig) price(meter, form string) string {
 	r.Helper()
-	return r.post(0, "/v1/prices", "currency=usd&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&recurring[meter]=mtr_test_"+meter+"&"+form).ID
+	return r.post(0, "/v1/prices", "currency=usd&product_data[name]=p&recurring[interval]="+cmp.Or(r.interval, "day")+
+		"&recurring[usage_type]=metered&recurring[meter]=mtr_test_"+meter+"&"+form).ID
 }
 
 // subscribe gives a new customer a subscription in flexible mode, unless form says otherwise.

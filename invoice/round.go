@@ -22,10 +22,11 @@ type round struct {
 	now    time.Time // the database's
 	unread error     // the first thing that the provider didn't tell
 
-	carried, writtenOff []Decision
+	carried, writtenOff, free []Decision
 
-	unchecked bool // a database was missing from the start
-	followed  bool // it has asked for the changes of prices
+	unchecked  bool  // a database was missing from the start
+	followed   bool  // it has asked for the changes of prices
+	unfollowed error // why it hasn't got them all
 }
 
 func (r *round) run(ctx context.Context) error {
@@ -189,7 +190,8 @@ func (r *round) followPrices(ctx context.Context) {
 	}
 	r.followed = true
 	share := r.share()
-	r.unread = cmp.Or(r.unread, r.Prices.follow(ctx, r.feed, r.now, share))
+	r.unfollowed = r.Prices.follow(ctx, r.feed, r.now, share)
+	r.unread = cmp.Or(r.unread, r.unfollowed)
 	r.budget.Used += share.Used
 }
 

@@ -29,10 +29,7 @@ type shares map[series]share
 func (all *shares) add(it *ledger.Entry, f reconcile.Formula, sign int64) {
 	var fields struct{ Feature, Dimensions json.RawMessage }
 	_ = json.Unmarshal(it.Payload, &fields) // the lane has read it
-	amount := decimal.NewFromInt(sign)
-	if f != reconcile.Count {
-		amount = amount.Mul(it.Value)
-	}
+	amount := unitsOf(it, f).Mul(decimal.NewFromInt(sign))
 	of := series{tenant: it.TenantKey, feature: string(fields.Feature), dimensions: string(fields.Dimensions)}
 	all.plus(shares{of: {Amount: amount, Model: it.ID, ModelIn: it.Database, rank: it.Rank()}})
 }

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -28,14 +29,19 @@ type Decision struct {
 	Amount   decimal.Decimal `json:"amount"`
 	Refused  string          `json:"refused,omitempty"` // why the usage can't be carried forward
 	Warning  string          `json:"warning,omitempty"` // why carrying it may bill too much
+	// OwnCost is what carried usage would have cost in its own period, and NewCost the most that it costs now.
+	OwnCost Cost `json:"own_cost,omitzero"`
+	NewCost Cost `json:"new_cost,omitzero"`
 }
 
 // Settlement is a Decision that isn't applied yet.
 type Settlement struct {
 	Decision
-	line  *Stored        // as it was when this was planned
-	items *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
-	then  next           // if it is refused
+	line  *Stored                     // as it was when this was planned
+	items *[]carriedItem              // nil for a write-off; a pointer keeps Settlement comparable
+	then  next                        // if it is refused
+	free  decimal.Decimal             // is written off besides Amount
+	debts *map[string]decimal.Decimal // see decided; nil for those of Amount
 }
 
 // carriedItem is enqueued once, or once for each event that a meter counts.
@@ -58,10 +64,13 @@ UPDATE weir.invoice_lines
    SET carried = carried + $2::numeric,
        carries = carries + ($2::numeric <> 0)::integer,
        written_off = written_off + $3::numeric,
+       free = free + $10::numeric,
+       policy_note = NULL,
        decisions = coalesce(decisions, '[]') || jsonb_build_object(
-           'at', now(), 'carried', $2::numeric, 'written_off', $3::numeric, 'actor', $8::text, 'reason', $9::text)
+           'at', now(), 'carried', $2::numeric, 'written_off', $3::numeric, 'actor', $8::text, 'reason', $9::text,
+           'free', $10::numeric, 'debts', $11::text::jsonb)
  WHERE id = $1
-   AND unsettled
+   AND ` + openSQL + `
    AND (lacks, carries, written_off, carried) = ($4::numeric, $5, $6::numeric, $7::numeric)`
 
 // carrySQL enqueues the $4 items that follow the first $11, and records them.
@@ -92,8 +101,12 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		}
 		return machine.Wrap("settle an invoice line", err)
 	}
-	err := change(1, settleSQL,
-		l.ID, carried, writtenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried, by.Actor, by.Reason)
+	debts, err := json.Marshal(s.byDebt())
+	if err != nil {
+		return err
+	}
+	err = change(1, settleSQL, l.ID, carried, writtenOff.Add(s.free), l.Lacks, l.carries, l.WrittenOff, l.Carried,
+		by.Actor, by.Reason, s.free, string(debts))
 	if err != nil || s.items == nil {
 		return err
 	}
@@ -109,6 +122,17 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 	return nil
 }
 
+func (s *Settlement) byDebt() map[string]decimal.Decimal {
+	if s.debts != nil {
+		return *s.debts
+	}
+	amounts := map[string]decimal.Decimal{}
+	for _, d := range s.line.debts(s.Amount) {
+		amounts[d.key()] = d.Amount
+	}
+	return amounts
+}
+
 // Month adds up the decisions about a meter that were made in one month of UTC.
 type Month struct {
 	Month      string          `json:"month"` // as in 2026-04
@@ -119,11 +143,12 @@ type Month struct {
 	WrittenOff decimal.Decimal `json:"written_off"`
 	Decisions  int             `json:"decisions"`
 	ByPolicy   int             `json:"by_policy"` // of those, how many needed no person
+	Free       decimal.Decimal `json:"free"`      // the part of WrittenOff that would have cost nothing
 }
 
 const monthsSQL = `
 SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM'), exporter, mode, meter, sum(carried), sum(written_off),
-       count(*), count(*) FILTER (WHERE actor = 'weir')
+       count(*), count(*) FILTER (WHERE actor = 'weir'), coalesce(sum(free), 0)
   FROM weir.settlements
  WHERE $1 IN ('', exporter) AND $3 IN ('', invoice) AND $4 IN ('', meter)
    AND ($2 IN ('', customer) OR customer IN (SELECT customer FROM weir.invoice_lines WHERE result -> 'aliases' ? $2))

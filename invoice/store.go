@@ -44,6 +44,8 @@ type facts struct {
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
 	Proven    bool            `json:",omitempty"` // it is usage without a line, which no coming invoice will bill
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
+	Debts     []debt          `json:",omitempty"` // of usage without a line
+	Missed    Span            `json:",omitzero"`  // when the usage was that a line may have missed
 	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
 }
 
@@ -153,6 +155,9 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 	}
 	for _, r := range lines {
 		r.facts.Shares = r.uncarried()
+		if r.Status != Differs || r.lacksTimely() {
+			r.facts.Missed = Span{}
+		}
 		if r.foreign && r.Status == Differs {
 			r.excuse("this lane has no usage for the line: another sender has reported it")
 		}

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +29,11 @@ type Summary struct {
 }
 
 // settlingSQL holds for a line that the standing policy is about to settle.
-const settlingSQL = `(unsettled AND policy_until > now()) IS TRUE`
+const settlingSQL = `(` + openSQL + ` AND policy_until > now()) IS TRUE`
+
+// openSQL holds for a line that waits for a decision. The column unsettled assumes that a correction cancels what was
+// written off before what was carried. Free usage comes first in its period, so there it is the other way round.
+const openSQL = `(unsettled OR lacks = carried AND carried > 0 AND free > 0 AND written_off > 0)`
 
 // aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
 const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`
@@ -40,10 +45,10 @@ const summarySQL = `
 SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.settled, 0), coalesce(l.not_compared, 0),
        r.invoices_at, coalesce(r.invoices_problem, ''), coalesce(l.settling, 0)
   FROM (SELECT exporter,
-               count(*) FILTER (WHERE status = 'equal' AND NOT unsettled) AS equal,
-               count(*) FILTER (WHERE unsettled AND NOT ` + settlingSQL + `) AS unsettled,
+               count(*) FILTER (WHERE status = 'equal' AND NOT ` + openSQL + `) AS equal,
+               count(*) FILTER (WHERE ` + openSQL + ` AND NOT ` + settlingSQL + `) AS unsettled,
                count(*) FILTER (WHERE ` + settlingSQL + `) AS settling,
-               count(*) FILTER (WHERE (status = 'differs' OR lacks <> 0) AND NOT unsettled) AS settled,
+               count(*) FILTER (WHERE (status = 'differs' OR lacks <> 0) AND NOT ` + openSQL + `) AS settled,
                count(*) FILTER (WHERE ` + uncomparedSQL + `) AS not_compared
           FROM weir.invoice_lines
          GROUP BY exporter) l
@@ -58,7 +63,7 @@ func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
 const versionSQL = `
 SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
        (SELECT count(*) || ' ' || sum(id) || ' ' || count(*) FILTER (WHERE ` + settlingSQL + `)
-          FROM weir.invoice_lines WHERE unsettled),
+          FROM weir.invoice_lines WHERE ` + openSQL + `),
        (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
 
 // Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep. Unlike
@@ -80,10 +85,35 @@ type Stored struct {
 	ComparedAt time.Time       `json:"compared_at"` // when the result last changed
 	// Uncompared reports that Summary.NotCompared counts the line. It leaves out one that bills no usage, or is replaced.
 	Uncompared bool `json:"-"`
+	// Free is the part of WrittenOff that would have cost nothing in its own period.
+	Free decimal.Decimal `json:"free,omitzero"`
+	// PolicyNote says why the standing policy hasn't carried the rest, or is "".
+	PolicyNote string `json:"policy_note,omitempty"`
 
-	mode     string
-	carries  int
-	reopened bool // a part of a write-off was taken back
+	mode      string
+	carries   int
+	decisions []decided
+}
+
+// decided is an element of the column decisions.
+type decided struct {
+	WrittenOff decimal.Decimal            `json:"written_off"`
+	Free       decimal.Decimal            `json:"free"`
+	Debts      map[string]decimal.Decimal `json:"debts"` // how much of each it has settled, by key
+}
+
+// reopened reports whether a part of a waiver was taken back.
+func (s *Stored) reopened() bool {
+	return slices.ContainsFunc(s.decisions, func(d decided) bool { return d.WrittenOff.LessThan(d.Free) })
+}
+
+// reload returns the line as it is stored now, or nil if it is gone.
+func (s *Stored) reload(ctx context.Context, db machine.DB) (*Stored, error) {
+	found, err := List(ctx, db, Filter{Customer: s.Customer, Before: s.ID + 1, Limit: 1})
+	if err != nil || len(found) == 0 || found[0].ID != s.ID {
+		return nil, err
+	}
+	return &found[0], nil
 }
 
 // Open returns the part of Lacks about which nobody has decided.
@@ -104,11 +134,11 @@ type Filter struct {
 }
 
 const listSQL = `
-SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, unsettled, compared_at,
-       ` + uncomparedSQL + `, ` + settlingSQL + `, (decisions @? '$[*] ? (@.written_off < 0)') IS TRUE
+SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, ` + openSQL + `, compared_at,
+       ` + uncomparedSQL + `, ` + settlingSQL + `, decisions, free, coalesce(policy_note, '')
   FROM weir.invoice_lines
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
-   AND (unsettled OR NOT $6)
+   AND (` + openSQL + ` OR NOT $6)
    AND (id < $7::bigint OR $7 = 0)
  ORDER BY id DESC
  LIMIT nullif($8::bigint, 0)`
@@ -117,13 +147,13 @@ SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, 
 func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	sql := listSQL
 	if f.Unsettled { // a prepared plan must be able to use their index
-		sql = strings.Replace(sql, "unsettled OR NOT $6", "unsettled AND $6", 1)
+		sql = strings.Replace(sql, "OR NOT $6", "AND $6", 1)
 	}
 	rows := fetch.Rows(ctx, db, "list invoice lines",
 		sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
-			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.reopened)
+			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote)
 		s.Item = s.facts.Line.Item
 		s.Settled = s.flawed() && !s.Unsettled
 		return s, err

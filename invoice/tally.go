@@ -114,6 +114,7 @@ func (t *tally) add(it *ledger.Entry) {
 		t.noteCarriedIn(it)
 		if cause := t.groups[k.usage]; cause != nil {
 			cause.shares.add(it, t.formula, 1)
+			t.facts.Missed = t.facts.Missed.including(it.At)
 		}
 	}
 	if k.usage.code != "" && it.Value.IsNegative() && it.At.Before(t.End.Add(-time.Hour-lag)) || cancel != nil {

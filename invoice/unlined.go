@@ -142,12 +142,13 @@ func (c surveyor) survey(ctx context.Context, customers []string, since time.Tim
 		u := &unlinedUsage{Entry: it, meter: m, optedIn: says || c.hasPolicy(it.Meter)}
 		if u.place, u.after = a.place(it, m.ID, c.now); u.place == lost {
 			u.pricing = a.pricing(u, c.From)
+			u.debt = a.debtOf(u)
 			// Each subscription is owed its own level. That renames gaps, which an earlier release may have settled.
 			if m.Formula == reconcile.Last && u.optedIn {
 				u.after = ledger.Later(u.after, a.endedBefore(it.At))
 			}
 		}
-		if u.itemized && c.hasPolicy(it.Meter) {
+		if u.itemized && u.pricing == priceUnproven && c.hasPolicy(it.Meter) {
 			a.placeInItem(u)
 		}
 		if u.pricing == priceAbsent || u.place == billed && mayVouch && a.lacksPrice(u) {
@@ -201,6 +202,9 @@ func (s *survey) add(u *unlinedUsage) {
 	g := s.gaps[key]
 	g.facts.Itemized = g.facts.Itemized || u.itemized
 	g.add(u.Entry, u.pricing)
+	if u.place == lost && u.Arrived() {
+		g.owe(u.Entry, u.debt)
+	}
 }
 
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.

@@ -60,6 +60,9 @@ type itemJSON struct {
 	Type         string             `json:"type"`
 	Product      string             `json:"product_id"`
 	Quantity     *api.Number        `json:"quantity"`
+	Price        api.Number         `json:"unit_price"`
+	Commit       string             `json:"commit_id"`
+	Segment      string             `json:"commit_segment_id"`
 	Start        time.Time          `json:"starting_at"`
 	End          time.Time          `json:"ending_before"`
 	PricingGroup map[string]*string `json:"pricing_group_values"`
@@ -172,7 +175,7 @@ func (r *reader) contracts(ctx context.Context, customer string) ([]contractJSON
 // denied wraps the error of a request that the token may not make in another.
 func denied(err, as error) error {
 	if api.Denied(err) {
-		return fmt.Errorf("%w to read customers, contracts, products and invoices: %w", as, err)
+		return fmt.Errorf("%w to read customers, contracts, rates, products and invoices: %w", as, err)
 	}
 	return err
 }

@@ -40,13 +40,17 @@ type invoiceJSON struct {
 	CreditedBefore int64              `json:"pre_payment_credit_notes_amount"`
 	CreditedAfter  int64              `json:"post_payment_credit_notes_amount"`
 	Lines          listJSON[lineJSON] `json:"lines"`
+	Currency       string             `json:"currency"`
+	Discounts      []*sdk.Discount    `json:"discounts"`
+	Discounted     []deductionJSON    `json:"total_discount_amounts"`
+	Credits        []deductionJSON    `json:"total_pretax_credit_amounts"`
 }
 
 const thresholdInvoice = string(sdk.InvoiceBillingReasonSubscriptionThreshold)
 
 type lineJSON struct {
 	ID       string      `json:"id"`
-	Amount   int64       `json:"amount"` // only its sign is used
+	Amount   int64       `json:"amount"`
 	Quantity json.Number `json:"quantity"`
 	Decimal  json.Number `json:"quantity_decimal"`
 	Period   struct {
@@ -62,6 +66,10 @@ type lineJSON struct {
 		Item        parentJSON `json:"subscription_item_details"`
 		InvoiceItem parentJSON `json:"invoice_item_details"`
 	} `json:"parent"`
+	Discountable *bool           `json:"discountable"`
+	Discounts    []*sdk.Discount `json:"discounts"`
+	Discounted   []deductionJSON `json:"discount_amounts"`
+	Credits      []deductionJSON `json:"pretax_credit_amounts"` // with the discounts
 }
 
 type parentJSON struct {

@@ -37,6 +37,9 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 				s.Items.Data, s.Items.HasMore = append(s.Items.Data, items.Data...), items.HasMore
 			}
 			all = append(all, expectations(s))
+			if customer != "" {
+				r.subscriptions[s.ID] = s
+			}
 		}
 		if !page.HasMore || len(page.Data) == 0 {
 			return all, nil

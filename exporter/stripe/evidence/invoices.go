@@ -20,7 +20,10 @@ func (r *Records) Invoices() invoice.Provider { return r.InvoiceFeed() }
 
 // InvoiceFeed is like Invoices, for those who follow the account's invoices.
 func (r *Records) InvoiceFeed() invoice.Feed {
-	return &invoices{Records: r, prices: map[string]invoice.Price{}, subscriptions: map[string]*sdk.Subscription{}, denied: map[string]error{}}
+	return &invoices{
+		Records: r, prices: map[string]invoice.Price{}, subscriptions: map[string]*sdk.Subscription{},
+		denied: map[string]error{}, rates: map[string]rated{}, inheriting: map[string]bool{},
+	}
 }
 
 type invoices struct {
@@ -28,6 +31,9 @@ type invoices struct {
 	prices        map[string]invoice.Price
 	subscriptions map[string]*sdk.Subscription
 	denied        map[string]error // by permission; such a request isn't made again
+	rates         map[string]rated // by price and currency
+	inheriting    map[string]bool  // the customers whose invoices had discounts, which may be their own
+	latest        *invoiceJSON     // that was read by its id
 }
 
 // get makes a request that needs a permission.
@@ -110,6 +116,9 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 		if err := r.complete(ctx, b, in); err != nil {
 			return err
 		}
+		if len(in.Discounts) > 0 {
+			r.inheriting[in.Customer] = true
+		}
 		metered, err := r.metered(ctx, b, in)
 		lines, unpriced = append(lines, metered...), cmp.Or(unpriced, err)
 		return nil
@@ -131,8 +140,21 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 		err = errors.New("the invoice belongs to another customer")
 	default:
 		err = add(&in)
+		r.latest = &in
 	}
 	return lines, cmp.Or(err, unpriced)
+}
+
+// invoice returns a complete invoice.
+func (r *invoices) invoice(ctx context.Context, b *invoice.Budget, id string) (*invoiceJSON, error) {
+	if r.latest == nil || r.latest.ID != id {
+		in := &invoiceJSON{}
+		if err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", id), nil, in); err != nil {
+			return nil, err
+		}
+		r.latest = in
+	}
+	return r.latest, r.complete(ctx, b, r.latest)
 }
 
 // metered returns the metered lines of a complete invoice, and as skipped those whose price can't be read.

@@ -126,7 +126,9 @@ type subscriptionJSON struct {
 	Mode     *struct {
 		Type string `json:"type"`
 	} `json:"billing_mode"`
-	Items listJSON[itemJSON] `json:"items"`
+	Items     listJSON[itemJSON] `json:"items"`
+	Discounts []*sdk.Discount    `json:"discounts"`
+	Discount  *sdk.Discount      `json:"discount"` // before 2025-03-31
 }
 
 type periodJSON struct {
@@ -144,6 +146,7 @@ type itemJSON struct {
 			Meter string `json:"meter"`
 		} `json:"recurring"`
 	} `json:"price"`
+	Discounts []*sdk.Discount `json:"discounts"`
 }
 
 // unstarted reports whether a subscription's first payment is missing. It bills no usage unless it becomes active, and

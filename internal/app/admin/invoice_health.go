@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -86,6 +87,7 @@ type wrongBill struct {
 	fault invoice.Code
 	lines int
 	lacks decimal.Decimal
+	note  string // why the policy hasn't carried the latest
 }
 
 func (b wrongBill) problem() health.Problem {
@@ -96,6 +98,9 @@ func (b wrongBill) problem() health.Problem {
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(b.Customer)+" --meter "+sanitize.Argument(b.Meter))
 	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For customer `%s`, %s of `%s` %s.",
 		linesDiffer(b.lines), b.Customer, b.lacks.Abs(), b.Meter, fault.what)
+	if b.note != "" {
+		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
+	}
 	p.Subject = b.Subject
 	p.Amount = b.lacks.Abs().String()
 	p.Unbilled = true
@@ -149,6 +154,7 @@ func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
 			bills = append(bills, of)
 		}
 		bills[i].lines++
+		bills[i].note = cmp.Or(bills[i].note, l.PolicyNote)
 		bills[i].lacks = bills[i].lacks.Add(l.Open())
 	}
 	return bills

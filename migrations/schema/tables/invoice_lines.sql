@@ -22,6 +22,8 @@ CREATE TABLE weir.invoice_lines (
     decisions    jsonb,                                                      -- an array: see weir.settlements
     policy_until timestamptz,                                                -- until then the policy is to settle it
     prove_at     timestamptz DEFAULT now(),                                  -- when to confirm its items; NULL: never
+    free         numeric NOT NULL DEFAULT 0,                                 -- of written_off, what would have cost nothing
+    policy_note  text,                                                       -- why the policy hasn't carried the rest
 
     CONSTRAINT invoice_lines_pkey PRIMARY KEY (id),
     CONSTRAINT invoice_lines_key UNIQUE (exporter, mode, customer, invoice, part),
@@ -31,6 +33,9 @@ CREATE TABLE weir.invoice_lines (
 CREATE INDEX invoice_lines_emptied_idx ON weir.invoice_lines (id) WHERE invoice = '' AND status = 'equal';
 
 CREATE INDEX invoice_lines_invoice_idx ON weir.invoice_lines (invoice);
+
+CREATE INDEX invoice_lines_overcarried_idx ON weir.invoice_lines (id) WHERE lacks = carried AND carried > 0::numeric
+        AND free > 0::numeric;
 
 CREATE INDEX invoice_lines_prove_idx ON weir.invoice_lines (prove_at) WHERE prove_at IS NOT NULL AND NOT unsettled;
 

@@ -32,6 +32,9 @@ func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, er
 		for _, c := range l.Causes {
 			causes = append(causes, causeText(c))
 		}
+		if l.PolicyNote != "" {
+			causes = append(causes, "not carried: "+l.PolicyNote)
+		}
 		c := kit.Case{
 			Subject: health.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter},
 			Amount:  l.Amount.String(),

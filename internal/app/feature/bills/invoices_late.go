@@ -84,8 +84,14 @@ func printLate(w kit.Text, lines []LateLine) {
 		if !l.Carried.IsZero() {
 			why = append(why, l.Carried.String()+" carried forward")
 		}
-		if !l.WrittenOff.IsZero() {
-			why = append(why, l.WrittenOff.String()+" written off")
+		if !l.Free.IsZero() {
+			why = append(why, l.Free.String()+" free")
+		}
+		if waived := l.WrittenOff.Sub(l.Free); !waived.IsZero() {
+			why = append(why, waived.String()+" written off")
+		}
+		if l.PolicyNote != "" {
+			why = append(why, "not carried: "+l.PolicyNote)
 		}
 		if l.Settling {
 			why = append(why, "left to the standing policy")
@@ -104,8 +110,8 @@ func invoicesCarryCommand() *kit.Command {
 price. This can't be undone. First check that nobody has billed it by hand. If an invoice was
 regenerated after usage was carried from it, this takes that usage back.
 
-It reads each line's invoice again, shows what it would do, and prints a token:
---yes --token --reason does it.`
+It reads each line's invoice and prices again, shows what the usage would have cost and what it
+can cost now, and prints a token: --yes --token --reason does it.`
 	c.PositiveVar(&s.budget.Max, "max-requests", 1000, "maximum number of requests to the provider")
 	return c
 }
@@ -198,7 +204,11 @@ func printDecisions(w kit.Text, decisions []invoice.Decision, done string) {
 		result := done
 		if d.Refused != "" {
 			result = "left out: " + d.Refused
-		} else if d.Warning != "" {
+		}
+		if d.Refused == "" && d.OwnCost.Currency+d.NewCost.Currency != "" {
+			result += fmt.Sprintf("; cost in its own period: %s; now at most: %s", d.OwnCost, d.NewCost)
+		}
+		if d.Refused == "" && d.Warning != "" {
 			result += "; MAY BILL TOO MUCH: " + d.Warning
 		}
 		t.Row(d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount, result)

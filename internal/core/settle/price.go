@@ -1,0 +1,72 @@
+package settle
+
+import "github.com/shopspring/decimal"
+
+// Price says what a line's quantity costs.
+type Price struct {
+	Currency string
+	Tiers    []Tier // in order; a price for each unit has one
+	Volume   bool   // the tier of the last unit prices all units
+	// Pack is how many units are priced as one, after rounding. 0: each is. It excludes several tiers.
+	Pack    decimal.Decimal
+	RoundUp bool
+}
+
+// Tier is a step of a price.
+type Tier struct {
+	UpTo decimal.Decimal // inclusive; ignored in the last tier
+	Unit decimal.Decimal
+	Flat decimal.Decimal // is charged once the tier is reached
+}
+
+// Cost returns what a quantity costs before discounts. A negative one has the rate of the first tier.
+func (p Price) Cost(quantity decimal.Decimal) decimal.Decimal {
+	if p.Pack.IsPositive() {
+		packs, rest := quantity.QuoRem(p.Pack, 0)
+		if p.RoundUp && rest.IsPositive() {
+			packs = packs.Add(one)
+		}
+		quantity = packs
+	}
+	var cost, below decimal.Decimal
+	for i, t := range p.Tiers {
+		if i == len(p.Tiers)-1 || quantity.LessThanOrEqual(t.UpTo) {
+			return cost.Add(t.cost(quantity.Sub(below)))
+		}
+		if !p.Volume {
+			cost = cost.Add(t.cost(t.UpTo.Sub(below)))
+			below = t.UpTo
+		}
+	}
+	return cost
+}
+
+func (t Tier) cost(units decimal.Decimal) decimal.Decimal { return units.Mul(t.Unit).Add(t.Flat) }
+
+// reach returns the least and the most that some units can add to any quantity from floor on. It doesn't round packs.
+func (p Price) reach(floor, units decimal.Decimal) (least, most decimal.Decimal) {
+	last := len(p.Tiers) - 1
+	cheapest := p.Tiers[last].Unit
+	dearest := cheapest
+	for i, t := range p.Tiers[:last] {
+		if t.UpTo.GreaterThan(floor) {
+			cheapest = decimal.Min(cheapest, t.Unit)
+			dearest = decimal.Max(dearest, t.Unit)
+		}
+		step := p.Tiers[i+1].Flat
+		if p.Volume {
+			step = p.Tiers[i+1].cost(t.UpTo).Sub(t.cost(t.UpTo))
+		}
+		if t.UpTo.GreaterThanOrEqual(floor) {
+			least = least.Add(decimal.Min(step, decimal.Zero))
+			most = most.Add(decimal.Max(step, decimal.Zero))
+		}
+	}
+	if p.Pack.IsPositive() {
+		units = units.Div(p.Pack)
+	}
+	return least.Add(units.Mul(cheapest)), most.Add(units.Mul(dearest))
+}
+
+// pack returns the cost of one pack, or 0 if the price has none.
+func (p Price) pack() decimal.Decimal { return p.Cost(p.Pack).Sub(p.Cost(decimal.Zero)) }
