@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -487,5 +488,35 @@ func TestBillAtMetronome(t *testing.T) {
 			}
 			r.hasBooks(tt.books)
 		})
+	}
+}
+
+func TestPreviewShowsBothCosts(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", twoTiers(500, 0, 1), "")
+	r.reprice(sub, 2*day+hour, twoCents, "")
+	r.late("700")
+	r.round(r.keeper("sk_test_weir", 0))
+	plan := r.planCarry(&r.unsettled("700 late")[0])
+	if plan.OwnCost.String() != "200 USD (cents)" || plan.NewCost.String() != "1400 USD (cents)" || plan.Warning == "" {
+		t.Errorf("%+v", plan.Decision)
+	}
+}
+
+// The upgrade notes list the carries of relays that read no prices, and no others.
+func TestQueryForEarlierCarries(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", oneCent, "")
+	r.late("700")
+	r.settle("sk_test_weir")
+	r.db.Exec(t, `UPDATE weir.invoice_lines SET decisions = decisions #- '{0,free}' #- '{0,debts}'`)
+	r.late("50")
+	r.settle("sk_test_weir")
+	r.pays(750)
+	_, query, _ := strings.Cut(string(ok(os.ReadFile("../docs/upgrading.md"))), "```sql\n")
+	query, _, _ = strings.Cut(query, ";")
+	got := ok(fetch.Values[int](t.Context(), r.db.Pool(), "review", "SELECT carried FROM ("+query+") listed"))
+	if len(got) != 1 || got[0] != 700 {
+		t.Errorf("it lists %v", got)
 	}
 }

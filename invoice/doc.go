@@ -1,5 +1,5 @@
 // Package invoice compares the metered lines of finalized invoices with a lane's items, keeps the results, and settles
-// the differences. It compares quantities, never prices.
+// the differences. It compares quantities, and reads prices only so that a carry never overcharges.
 //
 // A line is the usage of one customer on one meter in one period. The provider is authoritative for the line, and the
 // database for weir's own number: what the lane's items and held windows in that period add up to by the meter's
@@ -95,9 +95,11 @@
 // # The standing policy
 //
 // A meter with a limit for write-offs has a standing policy. It governs a line if all causes arise without a fault: see
-// unreachable. With carry_forward it carries what a person could carry, but usage without a line only once its period
-// is invoiced, and nothing from an unbillable invoice or into one that may not be collected. It writes the
-// rest off if the line's total stays within the limit. Otherwise it writes nothing off.
+// unreachable. It divides the difference into debts, each of one price and origin, and settle.Bound decides about each.
+// What would have cost nothing is written off as free, outside the limit. With carry_forward it carries what fits the
+// open line, but only of the origin overlooked, and usage without a line only once its period is invoiced. It waits
+// while the open line may become cheaper, may not be collected, or an invoice item is pending. It writes the rest off
+// if the line's total stays within the limit. Otherwise it writes nothing off.
 //
 //   - Of a "max" or "unique" that a price change has dropped, only what exceeds the new price's line is written off.
 //   - The write-off of a level is negative if the invoice has an earlier, higher one. So is that of a
@@ -108,7 +110,7 @@
 //   - Usage that weir has abandoned because its customer was deleted is still owed, until it is written off.
 //
 // Such a line fails no check until weir.invoice_lines.policy_until. That is a day after it began to differ, and moves
-// on only while a round waits for the next invoice. So a policy that has stopped working hides nothing for long.
+// on only while a round has a reason to wait. So a policy that has stopped working hides nothing for long.
 //
 // # Exactly one line
 //
@@ -204,7 +206,7 @@
 //   - New invoices take one request a round for every 100, or one a day if the lane has had no item for 40 days.
 //   - A draft takes one when it is due. If it stays a draft, it takes ever fewer, down to one a week.
 //   - A price is read once. An invoice with more than ten lines takes one more request for every 100.
-//   - A line that differs takes two, once. Carrying it takes about five, for the preview and again for the
+//   - A line that differs takes two, once. Carrying it takes five to eight, for the preview and again for the
 //     confirmation.
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
 //     updates. With few requests left, the subscriptions are listed less often.

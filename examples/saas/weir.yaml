@@ -6,8 +6,8 @@ usage:
     # weir init --table public.requests --tenant account_id --customer public.accounts.stripe_customer_id --at created_at --meter input_tokens --meter output_tokens --old-job no --apply
     input_tokens:
       every: 5m # send this often, so that a cancellation misses little
-      carry_forward: true # bill usage that missed its invoice on the next one
-      write_off_up_to: 100 # if there is no next one, waive up to this quantity; more needs you
+      carry_forward: true # bill usage that missed its invoice on the next one, at no higher cost
+      write_off_up_to: 100 # otherwise waive up to this quantity; more needs you
     output_tokens:
       every: 5m
       carry_forward: true

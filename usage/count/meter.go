@@ -57,8 +57,9 @@ type Meter struct {
 	// Whether a meter with the aggregate last or max begins each billing period with its latest level, until that is 0
 	// or the subscription ends. Otherwise a period without a new row bills nothing.
 	Repeat bool `yaml:"repeat"`
-	// Whether relays bill usage that has missed its invoice in the current period. Without write_off_up_to, that is
-	// only usage of a sum, count or time_weighted that came after the invoice was finalized.
+	// Whether relays bill usage that has missed its invoice in the current period, if it costs no more there.
+	// Without write_off_up_to, that is only usage of a sum, count or time_weighted that came after the invoice was
+	// finalized.
 	CarryForward bool `yaml:"carry_forward"`
 	// The largest quantity that relays write off for one invoice line, if usage couldn't reach the line and isn't
 	// carried forward. Empty: a person decides, with weir invoices late.

@@ -87,8 +87,13 @@ func boundCredit(credit decimal.Decimal, own Line, open *Line) Split {
 	corrected := own
 	corrected.Decided = own.Decided.Add(credit)
 	free := corrected.included(credit.Neg()).Neg()
+	owed := own.Adds(credit)
+	if own.Pack.IsPositive() && own.Pack.Equal(open.Pack) { // rounding keeps back one pack at most
+		_, unrounded := own.reach(decimal.Zero, credit)
+		owed = unrounded.Mul(one.Sub(own.Off))
+	}
 	for _, s := range []Split{{Free: free, Fits: credit.Sub(free)}, {Fits: credit}} {
-		if open.AddsAtMost(s.Fits).LessThanOrEqual(own.Adds(credit).Add(decimal.Min(own.pack(), open.pack()))) {
+		if open.AddsAtMost(s.Fits).LessThanOrEqual(owed) {
 			return s
 		}
 	}

@@ -67,6 +67,3 @@ func (p Price) reach(floor, units decimal.Decimal) (least, most decimal.Decimal)
 	}
 	return least.Add(units.Mul(cheapest)), most.Add(units.Mul(dearest))
 }
-
-// pack returns the cost of one pack, or 0 if the price has none.
-func (p Price) pack() decimal.Decimal { return p.Cost(p.Pack).Sub(p.Cost(decimal.Zero)) }
