@@ -217,6 +217,24 @@ func TestBillInCents(t *testing.T) {
 				r.late("700")
 			},
 		},
+		"dropped after a threshold invoice": {
+			price: twoTiers(1000, 2, 1), form: classicMode + "&items[0][billing_thresholds][usage_gte]=1000",
+			cents: 2000, books: books{Asked: 400},
+			story: func(r *rig, sub object) {
+				r.use("1000", hour)
+				r.use("400", 2*hour)
+				r.reprice(sub, 3*hour, twoCents, "")
+			},
+		},
+		"dropped while another subscription is paused": {
+			form: classicMode, cents: 9000,
+			story: func(r *rig, sub object) {
+				other := r.post(0, "/v1/subscriptions", "customer="+r.customer+"&items[0][price]="+r.price("calls", oneCent))
+				r.post(time.Minute, "/v1/subscriptions/"+other.ID+"/pause", "")
+				droppedBy(oneCent, "")(r, sub)
+				r.post(day, "/v1/subscriptions/"+other.ID+"/resume", "")
+			},
+		},
 		"cancelled within the included units": {
 			price: twoTiers(50_000, 0, 1), form: classicMode, books: books{Free: 40_000},
 			story: func(r *rig, sub object) {

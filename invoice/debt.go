@@ -97,7 +97,10 @@ func (a account) debtTo(s *Subscription, u *unlinedUsage) debt {
 	case u.pricing != priceShown:
 		return debt{Term: term, Origin: priceless}
 	}
-	u.itemized = u.itemized || a.hasBareItem(s, u.At)
+	threshold := slices.ContainsFunc(a.lines, func(r *Result) bool { // has billed the term's first tiers
+		return r.Interim && r.Price == term.Price && Span{Start: term.Start, End: term.End}.has(r.End)
+	})
+	u.itemized = u.itemized || threshold || a.hasBareItem(s, u.At)
 	return debt{Term: term, Origin: overlooked}
 }
 

@@ -190,7 +190,7 @@ func (a account) place(u *ledger.Entry, meterID string, now time.Time) (p place,
 		if !s.lasts(u.At) {
 			continue
 		}
-		if s.Pause.has(u.At) && s.prices(meterID) || a.prices.paused(&s, u.At) {
+		if (s.Pause.has(u.At) || a.prices.paused(&s, u.At)) && s.prices(meterID) {
 			return inPause, after
 		}
 		paused = paused || live && s.CollectionPaused

@@ -40,7 +40,7 @@ type facts struct {
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
 	CarriedIn decimal.Decimal `json:",omitzero"`  // the part of its usage that was carried from earlier lines
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
-	Itemized  bool            `json:",omitempty"` // a Bare line may have billed its usage
+	Itemized  bool            `json:",omitempty"` // a Bare or Interim line may have billed some of its usage
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
 	Proven    bool            `json:",omitempty"` // it is usage without a line, which no coming invoice will bill
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
