@@ -217,6 +217,31 @@ func TestBillInCents(t *testing.T) {
 				r.late("700")
 			},
 		},
+		"dropped, and the period has paid for its dear tier": {
+			price: twoTiers(1000, 5, 1), form: classicMode, cents: 6000, books: books{Waived: 1000},
+			story: func(r *rig, sub object) {
+				r.use("1000", hour)
+				r.reprice(sub, 2*hour, twoTiers(1000, 5, 1), "")
+				r.use("2000", 3*hour)
+			},
+		},
+		"a credit that an amount off would swallow": {
+			cents: 1000, books: books{Asked: -300},
+			story: func(r *rig, sub object) {
+				r.use("1000", hour)
+				r.update(sub, today+hour, r.coupon("amount_off=5000&currency=usd"))
+				r.use("900", today+hour)
+				r.late("-300")
+			},
+		},
+		"a credit beyond an amount off": {
+			coupon: "amount_off=100&currency=usd&duration=forever", cents: 600 + 800,
+			story: func(r *rig, _ object) {
+				r.use("1000", hour)
+				r.use("900", today)
+				r.late("-300")
+			},
+		},
 		"dropped after a threshold invoice": {
 			price: twoTiers(1000, 2, 1), form: classicMode + "&items[0][billing_thresholds][usage_gte]=1000",
 			cents: 2000, books: books{Asked: 400},
@@ -516,7 +541,7 @@ func TestPreviewShowsBothCosts(t *testing.T) {
 	r.late("700")
 	r.round(r.keeper("sk_test_weir", 0))
 	plan := r.planCarry(&r.unsettled("700 late")[0])
-	if plan.OwnCost.String() != "200 USD (cents)" || plan.NewCost.String() != "1400 USD (cents)" || plan.Warning == "" {
+	if plan.OwnCost.String() != "200 cents (USD)" || plan.NewCost.String() != "1400 cents (USD)" || plan.Warning == "" {
 		t.Errorf("%+v", plan.Decision)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // Cost is money before tax, in the currency's smallest unit.
 type Cost struct {
 	Amount   decimal.Decimal `json:"amount"`
-	Currency string          `json:"currency"` // with its unit, as in "USD (cents)"; "" if the cost is unknown
+	Currency string          `json:"currency"` // with its unit, as in "cents (USD)"; "" if the cost is unknown
 }
 
 func (c Cost) String() string {
@@ -63,6 +63,12 @@ func (p *planner) ownLine(ctx context.Context, s *Stored, d debt) (own settle.Li
 	}
 	own, err = reader.OwnLine(ctx, (*Line)(&s.facts.Line), d.Term, p.budget)
 	own.Decided = d.decided
+	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
+	onTop := own
+	onTop.Quantity = own.Quantity.Add(d.Beside)
+	if len(own.Tiers) > 1 && d.Amount.IsPositive() && onTop.Adds(d.Amount).LessThan(own.Adds(d.Amount)) {
+		return onTop, err
+	}
 	return own, err
 }
 
@@ -74,7 +80,7 @@ func (p *planner) openLine(ctx context.Context, s *Stored) (open settle.Line, er
 	}
 	term := p.open.term
 	open, err = reader.OpenLine(ctx, s.Customer, &term, p.budget)
-	if err != nil || len(open.Tiers) == 1 || term.Price == "" {
+	if err != nil || len(open.Tiers) == 1 && open.Allowance.IsZero() || term.Price == "" {
 		return open, err
 	}
 	if err := p.follow(ctx); err != nil {

@@ -30,7 +30,7 @@ var unproven = map[origin]string{
 	unprorated: "its price was removed or changed without proration, which is how a seller waives usage",
 	uninvoiced: "its subscription ended without invoicing it, which is how a seller waives usage",
 	unexplained: "no event shows why it is on no line " +
-		"(a relay must read Stripe's events within 30 days, with the permission event_read)",
+		"(a relay must read Stripe's events within 30 days of the usage, with the permission event_read)",
 	priceless: unshownPrice,
 }
 
@@ -39,6 +39,8 @@ type debt struct {
 	settle.Term
 	Origin origin
 	Amount decimal.Decimal
+	// Beside is the usage of its period at other prices: what is invoiced, and in Stored.debts the earlier debts too.
+	Beside decimal.Decimal `json:",omitzero"`
 
 	decided decimal.Decimal // comes before Amount on its own line; only Stored.debts sets it
 }
@@ -101,7 +103,13 @@ func (a account) debtTo(s *Subscription, u *unlinedUsage) debt {
 		return r.Interim && r.Price == term.Price && Span{Start: term.Start, End: term.End}.has(r.End)
 	})
 	u.itemized = u.itemized || threshold || a.hasBareItem(s, u.At)
-	return debt{Term: term, Origin: overlooked}
+	dropped := debt{Term: term, Origin: overlooked}
+	for _, r := range a.lines {
+		if r.Meter == u.Meter && s.has(&r.Line) && !r.Interim && (Span{r.InvoiceStart, r.covers().End}).has(u.At) {
+			dropped.Beside = dropped.Beside.Add(r.Quantity)
+		}
+	}
+	return dropped
 }
 
 // owe adds an accepted item to its debt. Of levels, only the latest is owed.
@@ -146,7 +154,12 @@ func (s *Stored) debts(amount decimal.Decimal) (open []debt) {
 		}
 		unnamed = unnamed.Sub(named[d.key()])
 	}
+	earlier := map[int64]decimal.Decimal{} // by period
 	for _, d := range s.facts.Debts {
+		if period := d.PeriodEnd.Unix(); d.Origin == overlooked && d.Price != "" {
+			d.Beside = d.Beside.Add(earlier[period])
+			earlier[period] = earlier[period].Add(d.Amount)
+		}
 		part := d.Amount.Sub(named[d.key()]).Sub(unnamed)
 		if part.Sign()*amount.Sign() <= 0 {
 			continue

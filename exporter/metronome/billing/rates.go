@@ -137,7 +137,9 @@ func (a *accounts) rate(ctx context.Context, customer string, t settle.Term, at 
 	}
 	rates, err := api.List[scheduledJSON](ctx, a.client, api.Request{
 		Path: "/v1/contracts/getContractRateSchedule",
-		Body: map[string]any{"customer_id": customer, "contract_id": t.Subscription, "at": at.UTC(), "selectors": selectors},
+		Body: map[string]any{
+			"customer_id": customer, "contract_id": t.Subscription, "at": at.UTC(), "selectors": selectors,
+		},
 	})
 	switch {
 	case err != nil:
@@ -151,7 +153,10 @@ func (a *accounts) rate(ctx context.Context, customer string, t settle.Term, at 
 // price returns the rate for the meter's unit, or no tiers if it has another type. It joins tiers with one price.
 func (s *scheduledJSON) price(u unit) settle.Price {
 	r := cmp.Or(s.Override, s.List)
-	p := settle.Price{Currency: cmp.Or(r.Currency.Name, s.List.Currency.Name, "USD (cents)")}
+	p := settle.Price{Currency: cmp.Or(r.Currency.Name, s.List.Currency.Name)}
+	if p.Currency == "" || p.Currency == "USD (cents)" { // after a number, that reads like dollars
+		p.Currency = "cents (USD)"
+	}
 	if strings.EqualFold(r.Type, "FLAT") && r.Price != nil {
 		p.Tiers = []settle.Tier{{Unit: u.rate(*r.Price)}}
 	}

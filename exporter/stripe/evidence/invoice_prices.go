@@ -149,6 +149,7 @@ func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term
 			continue
 		}
 		open.MostOff = compound(open.MostOff, d.Coupon)
+		open.Allowance = open.Allowance.Add(decimal.NewFromInt(d.Coupon.AmountOff))
 		// Another invoice may use up a coupon that applies once.
 		if d.Coupon.Duration == sdk.CouponDurationForever || second(d.End).After(t.PeriodEnd.Add(invoiceLag)) {
 			open.Off = compound(open.Off, d.Coupon)
@@ -239,7 +240,7 @@ func priceOf(p *sdk.Price, currency string) settle.Price {
 // unitOf names the unit in which Stripe gives a currency's amounts.
 func unitOf(currency string) string {
 	if currency == "usd" || currency == "eur" {
-		return strings.ToUpper(currency) + " (cents)"
+		return "cents (" + strings.ToUpper(currency) + ")"
 	}
-	return strings.ToUpper(currency) + " (smallest unit)"
+	return "minor units (" + strings.ToUpper(currency) + ")"
 }

@@ -18,7 +18,8 @@ const (
 	resumed = "customer.subscription.resumed"
 )
 
-// updateJSON is an event that updates, pauses or resumes a subscription. If an item has changed, it has all previous items.
+// updateJSON is an event that updates, pauses or resumes a subscription. If an item has changed, it has all
+// previous items.
 type updateJSON struct {
 	ID      string `json:"id"`
 	Type    string `json:"type"`

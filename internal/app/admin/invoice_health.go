@@ -95,6 +95,10 @@ func (b wrongBill) problem() health.Problem {
 	if b.fault == otherDifference && b.lacks.IsNegative() {
 		fault.what = "is billed too much"
 	}
+	if b.fault == otherDifference && b.note != "" && b.lacks.IsPositive() {
+		fault.fix = "To waive the amount, run `weir invoices write-off %[1]s`. " +
+			"If the customer owes it, `weir invoices carry %[1]s` shows what it would cost now; or bill it by hand first."
+	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(b.Customer)+" --meter "+sanitize.Argument(b.Meter))
 	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For customer `%s`, %s of `%s` %s.",
 		linesDiffer(b.lines), b.Customer, b.lacks.Abs(), b.Meter, fault.what)

@@ -98,7 +98,7 @@ func TestLateUsage(t *testing.T) {
 	b.run("invoices", "late").wants(exitFindings, "cus_1", "-7 accepted after the invoice was fixed")
 	b.run("doctor").wants(exitFindings, "1 invoice line differs")
 
-	b.run("invoices", "carry").wants(exitOK, "cost in its own period: 7 USD (cents); now at most: 7 USD (cents)")
+	b.run("invoices", "carry").wants(exitOK, "cost in its own period: 7 cents (USD); now at most: 7 cents (USD)")
 	stale := settle("carry")
 	enqueue(4)
 	b.run("run", "--once").wants(exitOK, "accepted=1")

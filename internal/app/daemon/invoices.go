@@ -94,8 +94,8 @@ func (k *invoiceKeepers) round(ctx context.Context) (failed error) {
 				"lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 		}
 		for _, d := range out.Free {
-			k.log.Info("recorded usage as free: it would have cost nothing on the line that it missed",
-				"lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
+			k.log.Info("recorded usage as free: it would have cost nothing on the line that it missed", "lane", d.Lane,
+				"invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 		}
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("lane %s: %w", keeper.Lane, err))

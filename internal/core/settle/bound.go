@@ -44,7 +44,11 @@ func (l Line) net(quantity decimal.Decimal) decimal.Decimal {
 func (l Line) AddsAtMost(debt decimal.Decimal) decimal.Decimal {
 	if debt.IsNegative() {
 		least, _ := l.reach(l.Quantity.Add(debt), debt.Neg())
-		return decimal.Min(least.Mul(one.Sub(l.MostOff)), least).Neg()
+		paid := one.Sub(l.MostOff)
+		if l.Allowance.IsPositive() && l.Cost(l.Quantity.Add(debt)).Mul(paid).LessThan(l.Allowance) {
+			paid = decimal.Zero
+		}
+		return decimal.Min(least.Mul(paid), least).Neg()
 	}
 	_, most := l.reach(l.Quantity, debt)
 	return most.Mul(one.Sub(l.Off))

@@ -29,7 +29,8 @@ the month of the decision in UTC. The view weir.settlements has each decision.`,
 				w.Say("Nothing was carried forward or written off.")
 				return nil
 			}
-			t := w.Table("MONTH", "LANE", "MODE", "METER", "CARRIED", "WRITTEN OFF", "OF THAT FREE", "DECISIONS", "BY POLICY")
+			t := w.Table("MONTH", "LANE", "MODE", "METER", "CARRIED", "WRITTEN OFF", "OF THAT FREE",
+				"DECISIONS", "BY POLICY")
 			for _, m := range months {
 				t.Row(m.Month, m.Lane, m.Mode, m.Meter, m.Carried, m.WrittenOff, m.Free, m.Decisions, m.ByPolicy)
 			}
