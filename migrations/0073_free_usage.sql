@@ -61,6 +61,7 @@ SELECT d.at, l.exporter, l.mode, l.customer, l.meter, l.invoice, l.period_start,
                   FROM made) d
  WHERE (l.carries > 0 OR l.written_off <> 0 OR l.decisions IS NOT NULL)
    AND (d.carried <> 0 OR d.written_off <> 0);
+    EXECUTE concat((weir.exposure('weir.settlements', defaults => true)).fix);
     EXECUTE coalesce(grants, '');
 END
 $view$;
