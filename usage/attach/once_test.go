@@ -70,7 +70,8 @@ func TestSinceAfterAMove(t *testing.T) {
 
 // A view that reads the whole row reads every column, but not the mark of another view.
 func TestWholeRow(t *testing.T) {
-	const price = `; ALTER TABLE calls DROP done, ADD weir_s xid8; CREATE FUNCTION price(calls) RETURNS int IMMUTABLE RETURN $1.value`
+	const price = `; ALTER TABLE calls DROP done, ADD weir_s xid8; CREATE FUNCTION price(calls) RETURNS int IMMUTABLE
+		LANGUAGE sql AS 'SELECT $1.value'`
 	for value, table := range map[string]string{"public.price(calls)": plain, "(to_jsonb(calls) ->> 'value')::int": partitioned} {
 		a := attached(t, table+price, Options{Mapping: map[string]string{"value": value}})
 		a.exec(`INSERT INTO calls (value) VALUES (0)`)
