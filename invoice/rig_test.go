@@ -42,9 +42,11 @@ type rig struct {
 	meter    string // likewise
 	serial   int
 	interval string // of new prices; "" for a day
-	// rewrite changes what weir reads, for what the sandbox doesn't imitate. It returns the status.
-	rewrite atomic.Pointer[func(asked *http.Request, reply map[string]any) int]
+	rewrite  *atomic.Pointer[rewriter]
 }
+
+// rewriter changes what weir reads, for what the sandbox doesn't imitate. It returns another status, or 0.
+type rewriter = func(asked *http.Request, reply map[string]any) int
 
 func newRig(t *testing.T, readings sandbox.Readings) *rig { return newRigAt(t, readings, 3*day) }
 
@@ -62,6 +64,7 @@ func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 			{Secret: "rk_test_subscriptions", Allow: []string{"/v1/billing", "/v1/invoices", "/v1/prices", "/v1/subscriptions"}},
 		},
 	})
+	r.rewrite = new(atomic.Pointer[rewriter])
 	server := httptest.NewServer(r)
 	t.Cleanup(server.Close)
 	r.url, r.store = server.URL, machine.NewStore(r.db.Pool(), machine.DefaultPolicy())
