@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -61,6 +62,10 @@ func (d *Doctor) views(ctx context.Context) {
 	const check = "views"
 	type view struct{ Name, Owner, Roles, Fix string }
 	exposed, err := fetch.Structs[view](ctx, d.db, "read grants", exposedSQL, d.Config.Usage.CustomersFrom)
+	if pgerr.Missing(err) { // a role that was granted less by hand can still relay
+		d.add(check, Warn, "run weir migrate roles, or run weir doctor as the schema's owner", "can't be checked: %v", err)
+		return
+	}
 	if d.failed(check, err) {
 		return
 	}
