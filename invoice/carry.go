@@ -74,32 +74,6 @@ func (s *Stored) certain() decimal.Decimal {
 	return decimal.Max(decimal.Min(s.within(s.facts.Late), s.Missed()), decimal.Zero)
 }
 
-// PlanCarry reads a line's invoice and the customer's subscriptions again, stores the result, and returns the decision
-// to carry the usage that missed it into the current period. c.Provider must be a Feed.
-func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement, error) {
-	feed, ok := c.Provider.(Feed)
-	if !ok {
-		return nil, errors.New("invoice: the provider is no Feed")
-	}
-	p := &planner{Config: &c, feed: feed, budget: b, progress: &progress{}}
-	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, p.progress); err != nil {
-		return nil, machine.Wrap("read how far invoices are compared", err)
-	}
-	p.follow = func(ctx context.Context) error { return p.progress.Prices.follow(ctx, feed, p.now, b) }
-	plan, err := p.planCarry(ctx, s, false)
-	if err != nil || plan.Refused != "" {
-		return plan, err
-	}
-	plan.Refused, err = p.pending(ctx, plan.line)
-	if err == nil && plan.Refused == "" && plan.line.ReplacedBy == "" {
-		err = p.quote(ctx, plan)
-	}
-	if err != nil || plan.Refused != "" {
-		return plan, err
-	}
-	return plan, c.draw(ctx, plan, p.now)
-}
-
 // planner plans what becomes of one line's usage.
 type planner struct {
 	*Config

@@ -13,19 +13,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 )
 
-// Cost is money before tax, in the currency's smallest unit.
-type Cost struct {
-	Amount   decimal.Decimal `json:"amount"`
-	Currency string          `json:"currency"` // with its unit, as in "cents (USD)"; "" if the cost is unknown
-}
-
-func (c Cost) String() string {
-	if c.Currency == "" {
-		return "unknown"
-	}
-	return c.Amount.Round(4).String() + " " + c.Currency
-}
-
 // priceReader is a Feed that tells what usage costs. Without one, only a person carries usage.
 type priceReader interface {
 	// OwnLine returns the line that has billed a term, or would have.
@@ -94,38 +81,6 @@ func (p *planner) openLine(ctx context.Context, s *Stored) (open settle.Line, er
 		}
 	})
 	return open, err
-}
-
-// quote gives a person's plan both costs, and warns of all that would stop the policy.
-func (p *planner) quote(ctx context.Context, plan *Settlement) error {
-	s := plan.line
-	open, failed := p.openLine(ctx, s)
-	if failed == nil {
-		plan.NewCost = Cost{Amount: open.AddsAtMost(plan.Amount), Currency: open.Currency}
-	}
-	rest := plan.Amount
-	for _, d := range s.debts(plan.Amount) {
-		own, err := p.ownLine(ctx, s, d)
-		failed = cmp.Or(failed, err)
-		plan.warn(unproven[d.Origin])
-		if err == nil && cmp.Or(plan.OwnCost.Currency, own.Currency) == own.Currency {
-			plan.OwnCost = Cost{Amount: plan.OwnCost.Amount.Add(own.Adds(d.Amount)), Currency: own.Currency}
-			plan.warn(covered(own, open))
-			rest = rest.Sub(d.Amount)
-		}
-	}
-	if !rest.IsZero() {
-		plan.OwnCost = Cost{}
-	}
-	switch {
-	case unreadable(failed):
-		plan.warn(failed.Error())
-	case failed != nil:
-		return failed
-	case plan.NewCost.Currency != plan.OwnCost.Currency, plan.NewCost.Amount.GreaterThan(plan.OwnCost.Amount):
-		plan.warn("it may cost more now than in its own period")
-	}
-	return nil
 }
 
 // covered says that the customer might not have paid for more usage on its own line, or is "".

@@ -2,7 +2,6 @@ package invoice
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -13,18 +12,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// origin is why usage is on no line. That a line is missing tells nothing about it.
-type origin int
-
-// The origins, from the surest debt to the least sure. They are stored as numbers.
-const (
-	overlooked  origin = iota // it came late, or an event shows that a classic change of price has dropped it
-	unprorated                // its price has gone without leaving a line, which may be meant as a waiver
-	uninvoiced                // its subscription has, likewise
-	unexplained               // weir doesn't know
-	priceless                 // it may have had no price
-)
-
 // unproven says why only a person may carry usage.
 var unproven = map[origin]string{
 	unprorated: "its price was removed or changed without proration, which is how a seller waives usage",
@@ -32,25 +19,6 @@ var unproven = map[origin]string{
 	unexplained: "no event shows why it is on no line " +
 		"(a relay must read Stripe's events within 30 days of the usage, with the permission event_read)",
 	priceless: unshownPrice,
-}
-
-// debt is accepted usage of one term that no line bills, for one reason.
-type debt struct {
-	settle.Term
-	Origin origin
-	Amount decimal.Decimal
-	// Beside is the usage of its period at other prices: what is invoiced, and in Stored.debts the earlier debts too.
-	Beside decimal.Decimal `json:",omitzero"`
-
-	decided decimal.Decimal // comes before Amount on its own line; only Stored.debts sets it
-}
-
-// key stays the same while the debt grows.
-func (d debt) key() string {
-	if d.Price == "" {
-		return fmt.Sprintf("%d/%s", d.Origin, d.Subscription)
-	}
-	return fmt.Sprintf("%s/%d", d.Subscription, d.End.Unix())
 }
 
 // debtOf returns the debt to which usage without a line belongs, without an amount.

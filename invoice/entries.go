@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/shopspring/decimal"
-
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -27,12 +25,4 @@ func eventOf(e *ledger.Entry, f reconcile.Formula) ledger.Event {
 		return ledger.Event{Value: e.Value}
 	}
 	return ledger.Event{Value: e.Value, At: e.At, Rank: e.Rank()}
-}
-
-// unitsOf returns what an entry adds to a line.
-func unitsOf(e *ledger.Entry, f reconcile.Formula) decimal.Decimal {
-	if f == reconcile.Count {
-		return decimal.NewFromInt(1)
-	}
-	return e.Value
 }

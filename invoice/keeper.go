@@ -46,26 +46,6 @@ const (
 	roundsIfDenied = 6
 )
 
-// progress is weir.reconcilers.invoices_progress.
-type progress struct {
-	Mode     string       `json:"mode"`
-	From     time.Time    `json:"from"` // all invoices that were created since then are read
-	Position Position     `json:"position"`
-	Prices   priceHistory `json:"price_history,omitzero"`
-	// Seen has the highest item id at the last two rounds. Each item is looked at twice, since ids commit in any order.
-	// The sweep finds what commits later still.
-	Seen     [2]int64            `json:"seen"`
-	SeenIn   map[string][2]int64 `json:"seen_in,omitempty"` // the same by label, for several databases
-	ActiveAt time.Time           `json:"active_at"`         // when a round last saw a new item
-	ReadAt   time.Time           `json:"read_at"`           // when one last read all new invoices
-	SweptAt  time.Time           `json:"swept_at"`
-	Unswept  string              `json:"unswept,omitempty"`  // why that sweep was incomplete
-	Unlisted int                 `json:"unlisted,omitempty"` // how many sweeps save the listing of subscriptions
-	Watched  []string            `json:"watched,omitempty"`  // customers who may have usage without a line
-	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
-	Waits    map[int64]wait      `json:"waits,omitempty"`    // by line
-}
-
 // outcomeSQL is written at the end of a turn. It keeps the progress only if $4 isn't empty.
 const outcomeSQL = `,
        invoices_progress = coalesce(nullif($4, '')::jsonb, invoices_progress),

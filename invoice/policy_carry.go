@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -109,4 +111,25 @@ func (s *Settlement) reason() string {
 		return why
 	}
 	return why + "; " + free
+}
+
+// decide applies a plan, and adds it to the round's outcome.
+func (r *round) decide(ctx context.Context, plan *Settlement, why string) error {
+	err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
+		return plan.Apply(ctx, tx, machine.Operator{Actor: "weir", Reason: why})
+	})
+	switch {
+	case err != nil:
+		return err
+	case plan.items != nil:
+		r.carried = append(r.carried, plan.Decision)
+	case !plan.Amount.IsZero():
+		r.writtenOff = append(r.writtenOff, plan.Decision)
+	}
+	if !plan.free.IsZero() {
+		free := PlanWriteOff(plan.line).Decision
+		free.Amount = plan.free
+		r.free = append(r.free, free)
+	}
+	return nil
 }

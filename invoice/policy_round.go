@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
@@ -39,15 +37,6 @@ func (r *round) settle(ctx context.Context) error {
 	}
 	maps.DeleteFunc(r.Waits, func(id int64, _ wait) bool { return !unsettled[id] })
 	return nil
-}
-
-const day = 24 * time.Hour
-
-// wait is the time in which an open line may become cheap enough for a line's usage.
-type wait struct {
-	LastDay time.Time `json:"last_day"` // when that of the first such line begins
-	Next    time.Time `json:"next"`     // until then, prices are only read again if the line's State changes
-	State   string    `json:"state"`
 }
 
 // deadlineSQL gives the policy time until after its next attempt, or leaves the line to a person.
@@ -130,25 +119,4 @@ func (r *round) writeOff(ctx context.Context, s *Stored, uncarried string) (next
 		return toPerson, nil
 	}
 	return toNextRound, r.decide(ctx, plan, why)
-}
-
-// decide applies a plan, and adds it to the round's outcome.
-func (r *round) decide(ctx context.Context, plan *Settlement, why string) error {
-	err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
-		return plan.Apply(ctx, tx, machine.Operator{Actor: "weir", Reason: why})
-	})
-	switch {
-	case err != nil:
-		return err
-	case plan.items != nil:
-		r.carried = append(r.carried, plan.Decision)
-	case !plan.Amount.IsZero():
-		r.writtenOff = append(r.writtenOff, plan.Decision)
-	}
-	if !plan.free.IsZero() {
-		free := PlanWriteOff(plan.line).Decision
-		free.Amount = plan.free
-		r.free = append(r.free, free)
-	}
-	return nil
 }

@@ -168,3 +168,26 @@ func (h *priceHistory) at(s *Subscription, meterID string, t time.Time) priceSta
 func (h *priceHistory) knows(subscription string, t time.Time) bool {
 	return h.Known.has(t) && h.Page == "" && h.of(subscription, "") == nil
 }
+
+// termChange is an event that has ended prices, or has paused or resumed a subscription.
+type termChange struct {
+	Event  string        `json:"event"`
+	At     time.Time     `json:"at"`
+	Ended  []settle.Term `json:"ended,omitempty"`
+	Paused *bool         `json:"paused,omitempty"`
+}
+
+func (h *priceHistory) noteTerms(u settle.Update) {
+	changes := h.Terms[u.Subscription]
+	known := slices.ContainsFunc(changes, func(c termChange) bool { return c.Event == u.Event })
+	if known || u.Ended == nil && u.Paused == nil {
+		return
+	}
+	if h.Terms == nil {
+		h.Terms = map[string][]termChange{}
+	}
+	// Events are listed newest first, also within a second.
+	i, _ := slices.BinarySearchFunc(changes, u.At, func(c termChange, at time.Time) int { return c.At.Compare(at) })
+	change := termChange{Event: u.Event, At: u.At, Ended: u.Ended, Paused: u.Paused}
+	h.Terms[u.Subscription] = slices.Insert(changes, i, change)
+}

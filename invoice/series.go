@@ -52,3 +52,14 @@ func (all *shares) plus(others shares) {
 func latestFirst(a, b share) int {
 	return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(b.Model, a.Model), cmp.Compare(b.ModelIn, a.ModelIn))
 }
+
+// CarryKind is the subject_kind of the items that carry usage forward.
+const CarryKind = ledger.Carry
+
+// unitsOf returns what an entry adds to a line.
+func unitsOf(e *ledger.Entry, f reconcile.Formula) decimal.Decimal {
+	if f == reconcile.Count {
+		return decimal.NewFromInt(1)
+	}
+	return e.Value
+}

@@ -11,12 +11,8 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
-
-// CarryKind is the subject_kind of the items that carry usage forward.
-const CarryKind = ledger.Carry
 
 // Decision says how much of a line's difference is carried forward or written off.
 type Decision struct {
@@ -158,4 +154,17 @@ SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM'), exporter, mode, meter, sum(car
 // Months adds up the decisions about the lines of a filter's lane, customer, invoice and meter, oldest first.
 func Months(ctx context.Context, db machine.DB, f Filter) ([]Month, error) {
 	return fetch.Structs[Month](ctx, db, "add up settlements", monthsSQL, f.Lane, f.Customer, f.Invoice, f.Meter)
+}
+
+// Cost is money before tax, in the currency's smallest unit.
+type Cost struct {
+	Amount   decimal.Decimal `json:"amount"`
+	Currency string          `json:"currency"` // with its unit, as in "cents (USD)"; "" if the cost is unknown
+}
+
+func (c Cost) String() string {
+	if c.Currency == "" {
+		return "unknown"
+	}
+	return c.Amount.Round(4).String() + " " + c.Currency
 }

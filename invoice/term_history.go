@@ -1,35 +1,11 @@
 package invoice
 
 import (
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 )
-
-// termChange is an event that has ended prices, or has paused or resumed a subscription.
-type termChange struct {
-	Event  string        `json:"event"`
-	At     time.Time     `json:"at"`
-	Ended  []settle.Term `json:"ended,omitempty"`
-	Paused *bool         `json:"paused,omitempty"`
-}
-
-func (h *priceHistory) noteTerms(u settle.Update) {
-	changes := h.Terms[u.Subscription]
-	known := slices.ContainsFunc(changes, func(c termChange) bool { return c.Event == u.Event })
-	if known || u.Ended == nil && u.Paused == nil {
-		return
-	}
-	if h.Terms == nil {
-		h.Terms = map[string][]termChange{}
-	}
-	// Events are listed newest first, also within a second.
-	i, _ := slices.BinarySearchFunc(changes, u.At, func(c termChange, at time.Time) int { return c.At.Compare(at) })
-	change := termChange{Event: u.Event, At: u.At, Ended: u.Ended, Paused: u.Paused}
-	h.Terms[u.Subscription] = slices.Insert(changes, i, change)
-}
 
 // knowsTerms is knows for the changes of terms.
 func (h *priceHistory) knowsTerms(subscription string, t time.Time) bool {
