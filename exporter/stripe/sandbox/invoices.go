@@ -51,6 +51,8 @@ func invoicingEndpoints() map[string]endpoint {
 		"POST /v1/invoices/{id}/void":               v1.Invoice(invoicing.Void),
 		"POST /v1/invoices/{id}/mark_uncollectible": v1.Invoice(invoicing.Uncollectible),
 
+		"POST /v1/credit_notes": v1.CreateCreditNote,
+
 		"GET /v1/events":      v1.ListChanges,
 		"GET /v1/events/{id}": v1.GetChange,
 	} {
@@ -72,6 +74,7 @@ func permission(r *http.Request) string {
 	name := map[string]string{
 		"products": "product", "prices": "plan", "subscriptions": "subscription", "subscription_items": "subscription",
 		"invoices": "invoice", "invoiceitems": "invoice", "coupons": "coupon", "events": "event",
+		"credit_notes": "credit_note",
 	}[resource]
 	switch {
 	case name == "":

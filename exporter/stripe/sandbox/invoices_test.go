@@ -347,7 +347,7 @@ func TestInvoicingRefuses(t *testing.T) {
 	} {
 		wantRefusal(t, post(t, s.url+"/v1/subscriptions/"+sub.ID, "billing_cycle_anchor=now&"+form, nil), http.StatusBadRequest, param)
 	}
-	for _, path := range []string{"subscription_schedules", "test_helpers/test_clocks", "invoices/create_preview", "credit_notes"} {
+	for _, path := range []string{"subscription_schedules", "test_helpers/test_clocks", "invoices/create_preview"} {
 		wantRefusal(t, post(t, s.url+"/v1/"+path, "", nil), http.StatusNotFound, "")
 	}
 	s.wants(day, "")

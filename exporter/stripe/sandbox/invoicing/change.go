@@ -20,8 +20,8 @@ type Change struct {
 	PaymentMethod     *string
 	Metadata          map[string]string // an empty value removes its key
 	Coupons           []*Coupon         // they replace the discounts
-	// IfPaid is the payment behavior pending_if_incomplete, with a payment that succeeds. Earlier invoice items stay
-	// pending.
+	// IfPaid is the payment behavior pending_if_incomplete: a declined payment makes the change a PendingUpdate.
+	// Earlier invoice items stay pending.
 	IfPaid bool
 }
 

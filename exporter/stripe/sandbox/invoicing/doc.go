@@ -12,7 +12,7 @@
 //
 // # What it refuses
 //
-// Schedules, test clocks, backdating, metered items with different intervals, thresholds by amount, previews, credit
-// notes, invoice items with a price, and edits of drafts. It has no taxes or discounts. Every payment succeeds, unless
+// Schedules, test clocks, backdating, metered items with different intervals, thresholds by amount, previews,
+// invoice items with a price, and edits of drafts. It has no taxes or discounts. Every payment succeeds, unless
 // the subscription's payment method is Declined.
 package invoicing

@@ -23,13 +23,17 @@ func (b *Books) invoice(s *Subscription, reason string, charges []charge) *Invoi
 	return in
 }
 
-func (b *Books) draft(in *Invoice) {
-	s, _ := b.Subscription(in.Subscription) // none is ever removed
+func (b *Books) countCharges(in *Invoice) {
 	for i, c := range in.charges {
 		if c.counts {
 			in.charges[i].quantity = b.count(in.Customer, c)
 		}
 	}
+}
+
+func (b *Books) draft(in *Invoice) {
+	s, _ := b.Subscription(in.Subscription) // none is ever removed
+	b.countCharges(in)
 	in.Status, in.Lines, s.LatestInvoice = Draft, b.lines(in), in.ID
 	if b.Grace > 0 && !s.keepsDrafts() {
 		in.Finalizes = b.now.Add(b.Grace.Truncate(time.Second))
@@ -100,6 +104,9 @@ func (b *Books) Move(in *Invoice, to string) *ledger.Problem {
 	}
 	in.Status = to
 	b.tellInvoice(event, in)
+	if to == Paid || to == Void {
+		b.endPendingUpdate(in)
+	}
 	if to == Paid {
 		b.notePayment(b.byID[in.Subscription])
 	}

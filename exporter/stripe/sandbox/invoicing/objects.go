@@ -46,6 +46,7 @@ type Subscription struct {
 	Metadata             map[string]string
 	Items                []Item
 	Pause                Pause
+	PendingUpdate        *PendingUpdate
 	LatestInvoice        string
 	Discounts            []Discount
 
@@ -89,6 +90,7 @@ type Invoice struct {
 	Reason                               string
 	SendInvoice                          bool
 	Lines                                []Line
+	CreditedBefore, CreditedAfter        int64 // cents of credit notes: before the payment, and after it
 	Discounts                            []Discount
 
 	Created, Start, End                            time.Time
@@ -124,13 +126,14 @@ type charge struct {
 	counts, recounts  bool                // the quantity is read from the ledger for the draft; for finalizing
 }
 
-// Event is a change of a subscription or an invoice, with a copy of one of them, or a customer's deletion.
+// Event is a change of a subscription or an invoice, with a copy of one of them, a credit note, or a customer's deletion.
 type Event struct {
 	ID, Type     string
 	Created      time.Time
 	Subscription *Subscription
 	Previous     *Subscription // before an update of its items; otherwise nil
 	Invoice      *Invoice
+	CreditNote   *CreditNote
 	Customer     string
 
 	listed time.Time

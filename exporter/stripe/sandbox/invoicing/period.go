@@ -147,7 +147,7 @@ func (b *Books) checkThresholds(s *Subscription) {
 		return
 	}
 	if s.ThresholdResets {
-		b.reset(s, reasonThreshold, true)
+		b.issue(b.reset(s, reasonThreshold, true))
 		b.tellSubscription("updated", s)
 		return
 	}
@@ -159,8 +159,8 @@ func (b *Books) checkThresholds(s *Subscription) {
 	}
 }
 
-// reset ends the period now, invoices it at once, and begins the next one.
-func (b *Books) reset(s *Subscription, reason string, prorate bool) {
+// reset ends the period now, begins the next one, and returns the invoice to issue.
+func (b *Books) reset(s *Subscription, reason string, prorate bool) *Invoice {
 	for _, it := range s.Items {
 		if prorate {
 			b.prorate(s, it, -1)
@@ -173,5 +173,5 @@ func (b *Books) reset(s *Subscription, reason string, prorate bool) {
 	}
 	s.Anchor = b.now
 	in.charges = append(in.charges, b.begin(s)...)
-	b.issue(in)
+	return in
 }

@@ -75,13 +75,14 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 		return Unsupported("", "this change of a paused subscription: resume it first")
 	case s.Status == Trialing && c.ResetAnchor && !c.EndTrial:
 		return refuse("billing_cycle_anchor", "The anchor can't be reset during a trial: set trial_end to now.")
-	case c.IfPaid && s.PaymentMethod == Declined:
-		return Unsupported("payment_behavior", "a pending update whose payment fails")
 	case otherInterval && s.Flexible:
 		return Unsupported("items", "a change of the interval in flexible billing mode")
 	}
 	reset := c.ResetAnchor || s.Status == Trialing && c.EndTrial ||
 		s.running() && !s.Flexible && (otherInterval || free(s.Items) && !free(items))
+	if s.PendingUpdate != nil && (reset || c.Items != nil) {
+		b.Move(s.PendingUpdate.invoice, Void)
+	}
 	previous := *s
 	if c.IfPaid {
 		s.pending = nil
@@ -89,11 +90,20 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 	}
 	b.replaceItems(s, items, c.Proration != "none")
 	b.settings(s, c)
+	var in *Invoice
 	switch {
 	case reset:
-		b.reset(s, reasonUpdate, c.Proration != "none")
+		in = b.reset(s, reasonUpdate, c.Proration != "none")
 	case c.Proration == "always_invoice" && len(s.pending) > 0:
-		b.issue(b.invoice(s, reasonUpdate, nil))
+		in = b.invoice(s, reasonUpdate, nil)
+	}
+	if in != nil {
+		b.countCharges(in)
+		if c.IfPaid && b.declines(s, in) {
+			b.postpone(s, previous, in)
+			return nil
+		}
+		b.issue(in)
 	}
 	s.plan()
 	b.tellSubscription("updated", s)

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
 
-// ListChanges serves GET /v1/events, newest first. It has the events of subscriptions, invoices and deletions.
+// ListChanges serves GET /v1/events, newest first. It tells of subscriptions, invoices, credit notes and deletions.
 func ListChanges(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	pattern, types, created := f.text("type"), f.list("types"), f.within("created")
@@ -46,10 +46,12 @@ func showChange(c *wire.Call, e invoicing.Event) object {
 		o = showSubscription(c, e.Subscription)
 	case e.Invoice != nil:
 		o = showInvoice(c, e.Invoice)
+	case e.CreditNote != nil:
+		o = showCreditNote(c, e.CreditNote)
 	default:
 		o = object{"id": e.Customer, "object": "customer", "livemode": c.World.Live}
 	}
-	if c.Books.OldEvents && e.Customer == "" {
+	if c.Books.OldEvents && (e.Subscription != nil || e.Invoice != nil) {
 		downgrade(c, e, o)
 	}
 	data := object{"object": o}

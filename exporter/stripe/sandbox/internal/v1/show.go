@@ -128,6 +128,9 @@ func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
 	if !s.TrialEnd.IsZero() {
 		o["trial_start"] = s.Created.Unix()
 	}
+	if u := s.PendingUpdate; u != nil {
+		o["pending_update"] = object{"expires_at": u.Expires.Unix(), "subscription_items": showItems(c, &u.After)}
+	}
 	if s.ThresholdResets {
 		o["billing_thresholds"] = object{"amount_gte": nil, "reset_billing_cycle_anchor": true}
 	}
@@ -187,7 +190,7 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 	}
 	var paid int64
 	if in.Status == invoicing.Paid {
-		paid = max(total, 0)
+		paid = max(total-in.CreditedBefore, 0)
 	}
 	return object{
 		"id": in.ID, "object": "invoice", "customer": in.Customer, "status": in.Status, "billing_reason": in.Reason, "livemode": c.World.Live,
@@ -198,6 +201,7 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 		"subtotal": subtotal, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
 		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": nil,
 		"auto_advance": !in.Finalizes.IsZero() || in.Status == invoicing.Open, "amount_paid": paid,
+		"pre_payment_credit_notes_amount": in.CreditedBefore, "post_payment_credit_notes_amount": in.CreditedAfter,
 		"parent": object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},
 		"status_transitions": object{
 			"finalized_at": unix(in.FinalizedAt), "paid_at": unix(in.PaidAt), "voided_at": unix(in.VoidedAt), "marked_uncollectible_at": unix(in.UncollectibleAt),
