@@ -134,9 +134,12 @@
 // to be acknowledged.
 //
 // The old job acts on weir.bills(), so edges never change its answer for a time that is over. A period that weir learns
-// of after it has begun stays with whoever was reporting then. That concerns an anchor reset, and a new customer in the
-// cutover's calendar month. So keep the job until it has found nothing to report for a whole period after that month.
-// Don't let it ask about times that are still to come.
+// of after it has begun stays with whoever was reporting then. That concerns an anchor reset. Don't let the job ask
+// about times that are still to come.
+//
+// A tenant without a subscription at the cutover is weir's at once, if relays can tell. They must read subscriptions,
+// and at Metronome or in any database but the first, weir.customers must name the meter's customers. Otherwise a first
+// period that begins in the cutover's calendar month is the job's.
 //
 // If the edge at which the reporter changed is later moved or deleted, one period has two reporters. weir doctor then
 // fails until three days after the period's end. Put the edge back, or correct that invoice at the provider.

@@ -10,5 +10,9 @@ SELECT tenant, c.meter, c.at, least(s.since, n.moment), s.since <= n.moment
   LEFT JOIN weir.handovers h ON (h.tenant_key, h.meter, h.at) = (tenant, c.meter, c.at),
        LATERAL (SELECT coalesce(h.since, c.at) AS earliest) e,
        LATERAL (SELECT CASE WHEN h.begun THEN h.since
-                            ELSE (SELECT CASE WHEN begins = earliest THEN begins ELSE ends END FROM weir.period(tenant, c.meter, earliest)) END AS since) s
+                            ELSE (SELECT CASE WHEN begins = earliest THEN begins
+                                              -- The tenant had no period to wait for, so none is parted.
+                                              WHEN (weir.cutover(tenant, c.meter, c.at)).at = c.at THEN '-infinity'
+                                              ELSE ends END
+                                    FROM weir.period(tenant, c.meter, earliest)) END AS since) s
 $function$;
