@@ -6,27 +6,36 @@
 -- can't be followed any more counts as subscribed from then on. weir.periods forgets, so what lies more than 35 days
 -- back stays as it is. An edge that a person has announced a few seconds off stands for the bound, as in edges.sql.
 --
--- A tenant that joins the other tenants of a customer is no late news of a subscription. It pays from the start of the
--- period in which it joins.
+-- A tenant joins a customer if another tenant paid through that customer while this one didn't, apart from a minute at
+-- either end. That is no late news of a subscription, so it pays only from then on, or from when it was first found to.
+-- The other tenant doesn't count if it had the customer by mistake: it has lost the customer, and has sent it nothing.
 WITH meters AS MATERIALIZED (
     SELECT * FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text)
 ), terms AS MATERIALIZED (
     SELECT y.*, coalesce($3::timestamptz, (
            SELECT max(p.seen_at) FROM weir.periods p
             WHERE (p.exporter, p.subscription, p.item) = ($1, y.customer, '') AND p.ends > p.seen_at)) AS read_at,
-           CASE WHEN isfinite(y.named) THEN (
-           SELECT y.named FROM weir.payers o
+           CASE WHEN isfinite(y.named) AND EXISTS (
+           SELECT FROM weir.payers o, LATERAL (
+                  SELECT min(since) AS until, bool_or(customer IS DISTINCT FROM y.customer) AS lost FROM weir.payers
+                   WHERE (tenant_key, exporter) = (o.tenant_key, $1)
+                     AND noted_at > o.noted_at AND noted_at < y.named + interval '1 hour') n
             WHERE hashtext(o.customer) = hashtext(y.customer) AND (o.customer, o.exporter) = (y.customer, $1)
-              AND o.tenant_key <> y.tenant_key AND o.paying IS NOT FALSE AND o.noted_at < y.named - interval '1 day'
-              AND (SELECT n.customer FROM weir.payers n -- unless the wrong tenant had the customer
-                    WHERE (n.tenant_key, n.exporter) = (o.tenant_key, $1) AND n.noted_at < y.named + interval '1 hour'
-                    ORDER BY n.noted_at DESC
-                    LIMIT 1) = y.customer
-            LIMIT 1) END AS joined
-      FROM (SELECT *, lead(noted_at) OVER (PARTITION BY tenant_key ORDER BY noted_at) AS replaced_at,
-                   min(since) FILTER (WHERE paying IS NOT FALSE) OVER (PARTITION BY tenant_key, customer) AS named
-              FROM weir.payers
-             WHERE exporter = $1) y
+              AND o.tenant_key <> y.tenant_key AND o.paying IS NOT FALSE AND o.noted_at < y.named
+              AND o.since < y.named - interval '1 minute' AND (n.until > y.away + interval '1 minute') IS NOT FALSE
+              AND (n.lost IS NOT TRUE OR EXISTS (
+                   SELECT FROM weir.windows
+                    WHERE source = ANY (ARRAY(SELECT source FROM weir.cursors)) AND tenant_key = o.tenant_key
+                      AND destination ->> 'customer' = y.customer
+                   OFFSET 0))) THEN y.named ELSE '-infinity' END AS joined
+      FROM (SELECT *, lead(noted_at) OVER w AS replaced_at,
+                   max(since) FILTER (WHERE arrives) OVER w AS named, max(before) FILTER (WHERE arrives) OVER w AS away
+              FROM (SELECT *, lag(since) OVER w AS before,
+                           lag(customer) OVER w IS DISTINCT FROM customer OR NOT lag(paying) OVER w AS arrives
+                      FROM weir.payers
+                     WHERE exporter = $1
+                    WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
+            WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
      WHERE customer IS NOT NULL AND paying IS NOT FALSE
        AND (subscribed IS NULL OR replaced_at > now() - interval '35 days') IS NOT FALSE
 ), judged AS MATERIALIZED (
@@ -34,10 +43,7 @@ WITH meters AS MATERIALIZED (
       FROM terms t, tstzmultirange(tstzrange(now() - interval '35 days', NULL)) recent, LATERAL (
            WITH items AS MATERIALIZED (
                SELECT meter, min(least(begins, CASE WHEN place = 1 THEN added END)) AS begins,
-                      CASE WHEN max(ends) <= greatest(t.read_at, max(seen_at)) THEN max(ends) END AS ends,
-                      CASE WHEN max(ends) > t.joined
-                           THEN coalesce(max(begins) FILTER (WHERE begins <= t.joined AND NOT repriced), min(begins))
-                           ELSE t.joined END AS pays_from
+                      CASE WHEN max(ends) <= greatest(t.read_at, max(seen_at)) THEN max(ends) END AS ends
                  FROM (SELECT *, row_number() OVER (PARTITION BY subscription, item ORDER BY begins) AS place
                          FROM (SELECT * FROM weir.periods p WHERE p.customer = t.customer OFFSET 0) p
                         WHERE exporter = $1) p
@@ -46,7 +52,8 @@ WITH meters AS MATERIALIZED (
            SELECT coalesce(jsonb_object_agg(name, spans), '{}') AS subscribed,
                   bool_or(spans IS DISTINCT FROM (t.subscribed ->> name)::tstzmultirange) AS changed
              FROM (SELECT m.name, coalesce((t.subscribed ->> m.name)::tstzmultirange - recent + spans * recent, spans)
-                     FROM meters m, LATERAL (
+                     FROM meters m,
+                          least(t.joined, lower((t.subscribed ->> m.name)::tstzmultirange)) pays_from, LATERAL (
                           SELECT coalesce(range_agg(tstzrange(least(b.at[1], b.at[2]), b.at[2])), '{}') AS spans
                             FROM items, LATERAL (
                                  SELECT array_agg(coalesce((

@@ -14,7 +14,7 @@
 //   - A change holds from the second in which it reaches weir.customers. A payer's earlier usage stays owed.
 //   - A payer's row reaches back to the start of the subscription. The exception is a time for which the application
 //     has turned off paying, or a meter, in the middle of a subscription.
-//   - If another tenant has had the customer for more than a day, it reaches back only to the start of the period.
+//   - A free tenant that joins another tenant's customer pays only from then on, if both are in one database.
 //   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
 //     a day ahead of a subscription's start, or behind its end.
 //   - Without paying, usage is free while no subscription has its meter. The daily search for usage without a line

@@ -408,8 +408,8 @@ func TestMistypedCustomerMakesNothingFree(t *testing.T) {
 func TestJoiningTenantKeepsItsFreePast(t *testing.T) {
 	const join = `UPDATE accounts SET customer = 'cus_a' WHERE tenant_key = 'free';`
 	for name, tt := range map[string]struct{ change, want string }{
-		"it joins the other":   {change: join, want: "cus_a tokens 43"},
-		"and is vouched for":   {change: join + `UPDATE accounts SET paying = true`, want: "cus_a tokens 43"},
+		"it joins the other":   {change: join, want: "cus_a tokens 3"},
+		"and is vouched for":   {change: join + `UPDATE accounts SET paying = true`, want: "cus_a tokens 3"},
 		"the other was a slip": {change: `UPDATE accounts SET customer = NULL;` + join, want: "cus_a tokens 943"},
 	} {
 		t.Run(name, func(t *testing.T) {
