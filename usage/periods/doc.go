@@ -17,8 +17,10 @@
 //
 // Relays ask Stripe for new events once every reconcile.interval. They also list all subscriptions once a day, or less
 // often if there are more than 300. Each request counts towards reconcile.read_allowance. Without events, weir notices
-// a new price only at the next listing. Subscriptions on a test clock aren't listed, and the phases of a schedule are
-// learnt as they begin.
+// a new price only at the next listing. The phases of a schedule are learnt as they begin.
+//
+// Stripe's list leaves out subscriptions on a test clock. So in test mode, relays also ask about a customer without a
+// known subscription when it is named, and once a day. A round spends at most 1 in 200 of the remaining requests so.
 //
 // Metronome's edges come from each contract's start, end and schedule of usage statements. Metronome reports no
 // changes, and lists contracts only by customer. So relays ask, with two requests each:

@@ -47,6 +47,7 @@ func (r *round) spend(ctx context.Context) error {
 // read brings weir.periods up to date. Changes come first, since only they say when a price has changed.
 func (r *round) read(ctx context.Context) error {
 	s := r.state
+	previous := s.Followed
 	if s.Followed.IsZero() || r.now.Sub(s.Followed) > remembered {
 		s.Listed, s.Missed = time.Time{}, cmp.Or(s.Missed, s.Followed)
 	}
@@ -64,10 +65,13 @@ func (r *round) read(ctx context.Context) error {
 		due = due || r.now.Sub(s.Followed) >= time.Hour &&
 			r.now.Sub(s.Listed) >= max(time.Hour, time.Duration(s.Pages)*r.Interval)
 	}
-	if !due {
+	if due {
+		unread = cmp.Or(unread, r.list(ctx))
+	}
+	if unread != nil {
 		return unread
 	}
-	return cmp.Or(unread, r.list(ctx))
+	return r.findUnlisted(ctx, previous)
 }
 
 // listingDue paces listings, so that they take about as many requests as following changes would, or a thirtieth of that

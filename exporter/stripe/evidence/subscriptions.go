@@ -16,9 +16,26 @@ import (
 )
 
 // Subscriptions returns a reader of the account's subscriptions.
-func (r *Records) Subscriptions() periods.Provider { return subscriptions{r} }
+func (r *Records) Subscriptions() periods.Provider {
+	if r.Mode() == "test" {
+		return clocked{subscriptions{r}}
+	}
+	return subscriptions{r}
+}
 
 type subscriptions struct{ *Records }
+
+// clocked reads an account that can have test clocks. Stripe lists their subscriptions only by customer or by clock.
+type clocked struct{ subscriptions }
+
+// OfCustomer tells package periods a customer's subscriptions. Those of a test clock fit on one page.
+func (r clocked) OfCustomer(ctx context.Context, customer string) ([]periods.Subscription, error) {
+	found, _, err := r.list(ctx, url.Values{"customer": {customer}}, "")
+	if api.Unknown(err) {
+		return nil, nil
+	}
+	return found, err
+}
 
 // permitted marks an error as periods.ErrDenied if the key is valid, but lacks a permission.
 func permitted(err error, permission string) error {
@@ -47,7 +64,12 @@ func page[T any](ctx context.Context, r *Records, path string, query url.Values,
 
 // List implements periods.Provider.
 func (r subscriptions) List(ctx context.Context, after string) (found []periods.Subscription, next string, err error) {
-	list, err := page[subscriptionJSON](ctx, r.Records, "/v1/subscriptions", url.Values{}, after)
+	return r.list(ctx, url.Values{}, after)
+}
+
+func (r subscriptions) list(ctx context.Context, query url.Values, after string,
+) (found []periods.Subscription, next string, err error) {
+	list, err := page[subscriptionJSON](ctx, r.Records, "/v1/subscriptions", query, after)
 	for i := 0; i < len(list.Data) && err == nil; i++ {
 		err = r.complete(ctx, &list.Data[i])
 		found = append(found, list.Data[i].state())

@@ -125,6 +125,8 @@ type Customer struct {
 	Mode    Mode   `json:"mode,omitempty"`    // Empty: in both modes.
 
 	Deleted bool `json:"deleted,omitempty"` // Its events are refused like those of an unknown customer.
+	// TestClock keeps its subscriptions and invoices out of lists that don't ask for them. Its time is the sandbox's.
+	TestClock string `json:"test_clock,omitempty"`
 
 	Created time.Time `json:"-"` // set by the sandbox, by its clock
 }

@@ -30,6 +30,9 @@ func ListInvoices(c *wire.Call) *wire.Response {
 	status := f.text("status", invoicing.Draft, invoicing.Open, invoicing.Paid, invoicing.Uncollectible, invoicing.Void)
 	var all []listed
 	for _, in := range slices.Backward(c.Books.Invoices) {
+		if customer+subscription == "" && clockOf(c, in.Customer) != nil {
+			continue
+		}
 		if is(customer, in.Customer) && is(subscription, in.Subscription) && is(status, in.Status) && created(in.Created) {
 			all = append(all, listed{id: in.ID, show: func() object { return showInvoice(c, in) }})
 		}

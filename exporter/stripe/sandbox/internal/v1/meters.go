@@ -155,11 +155,11 @@ func showCustomer(c ledger.Customer, live bool) customerObject {
 
 // CreateCustomer serves POST /v1/customers.
 func CreateCustomer(c *wire.Call) *wire.Response {
-	p, refusal := readForm(c, nil, "name", "email", "description", "metadata[*]")
+	p, refusal := readForm(c, nil, "name", "email", "description", "test_clock", "metadata[*]")
 	if refusal != nil {
 		return refusal
 	}
-	made := ledger.Customer{ID: "cus_" + rand.Text()[:14], Name: p["name"], Email: p["email"]}
+	made := ledger.Customer{ID: "cus_" + rand.Text()[:14], Name: p["name"], Email: p["email"], TestClock: p["test_clock"]}
 	return wire.Object(showCustomer(c.World.AddCustomer(made, c.Now()), c.World.Live))
 }
 
@@ -185,4 +185,12 @@ type accountObject struct {
 // GetAccount serves GET /v1/account: the account of the key, or of Stripe-Account.
 func GetAccount(c *wire.Call) *wire.Response {
 	return wire.Object(accountObject{ID: c.World.Account, Object: "account", Type: "standard"})
+}
+
+// clockOf returns the id of a customer's test clock, or nil.
+func clockOf(c *wire.Call, customer string) *string {
+	if found, _ := c.World.Customer(customer); found.TestClock != "" {
+		return &found.TestClock
+	}
+	return nil
 }

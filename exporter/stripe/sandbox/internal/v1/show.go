@@ -121,7 +121,7 @@ func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
 		"cancel_at": unix(s.CancelAt), "cancel_at_period_end": s.CancelAtPeriodEnd, "canceled_at": unix(s.CanceledAt), "ended_at": unix(s.Ended),
 		"trial_start": nil, "trial_end": unix(s.TrialEnd), "trial_settings": object{"end_behavior": object{"missing_payment_method": s.WithoutPayment}},
 		"default_payment_method": orNull(s.PaymentMethod), "latest_invoice": orNull(s.LatestInvoice),
-		"billing_thresholds": nil, "pause_collection": nil, "schedule": nil, "test_clock": nil,
+		"billing_thresholds": nil, "pause_collection": nil, "schedule": nil, "test_clock": clockOf(c, s.Customer),
 		"items": listObject[object]{"list", showItems(c, s), false, "/v1/subscription_items?subscription=" + s.ID},
 	}
 	o["discounts"] = showDiscounts(c, "discounts", s.ID, s.Discounts)
@@ -199,7 +199,7 @@ func showInvoice(c *wire.Call, in *invoicing.Invoice) object {
 		"total_discount_amounts": showDiscounted(c, "total_discount_amounts", in, discounted),
 
 		"subtotal": subtotal, "total": total, "collection_method": collection(in.SendInvoice), "metadata": object{},
-		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": nil,
+		"automatically_finalizes_at": unix(in.Finalizes), "from_invoice": nil, "test_clock": clockOf(c, in.Customer),
 		"auto_advance": !in.Finalizes.IsZero() || in.Status == invoicing.Open, "amount_paid": paid,
 		"pre_payment_credit_notes_amount": in.CreditedBefore, "post_payment_credit_notes_amount": in.CreditedAfter,
 		"parent": object{"type": "subscription_details", "quote_details": nil, "subscription_details": object{"subscription": in.Subscription}},

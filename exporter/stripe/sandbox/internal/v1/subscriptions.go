@@ -125,6 +125,9 @@ func ListSubscriptions(c *wire.Call) *wire.Response {
 	created, start, end := f.within("created"), f.within("current_period_start"), f.within("current_period_end")
 	var all []listed
 	for _, s := range slices.Backward(c.Books.Subscriptions) {
+		if customer == "" && clockOf(c, s.Customer) != nil {
+			continue
+		}
 		shown := status == "all" || status == s.Status ||
 			status == "ended" && !s.Ended.IsZero() || status == "" && s.Status != invoicing.Canceled
 		priced := slices.ContainsFunc(s.Items, func(it invoicing.Item) bool { return is(price, it.Price.ID) })
