@@ -104,23 +104,3 @@ func (a account) lacksPrice(u *unlinedUsage) bool {
 	}
 	return !slices.ContainsFunc(a.lines, func(r *Result) bool { return r.Meter == u.Meter && r.covers().has(u.At) })
 }
-
-// noteUnpriced has the databases that say who pays look for usage for which a paid subscription has no price.
-func (c *Config) noteUnpriced(ctx context.Context, said payers, subscriptions []Subscription, now time.Time) error {
-	paid := map[string]time.Time{}
-	for _, s := range subscriptions {
-		if s.Paid && s.lasts(now) && !s.Pause.has(now) && !s.CollectionPaused {
-			paid[s.Customer] = ledger.Later(paid[s.Customer], s.Started, s.Trial.End, s.Pause.End)
-		}
-	}
-	says := map[string]bool{}
-	for key := range said {
-		says[key[0]] = true
-	}
-	return c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
-		if !says[d.Label] {
-			return nil
-		}
-		return d.NoteUnpriced(ctx, paid)
-	})
-}

@@ -49,6 +49,9 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	if err != nil {
 		return err
 	}
+	if db == r.DB {
+		r.state.Meters = text
+	}
 	several, level := len(r.Databases) > 1, pgx.ReadCommitted
 	if several { // the edges of a tenant who is moved here meanwhile must not be judged without its periods
 		level = pgx.RepeatableRead

@@ -43,6 +43,8 @@ type State struct {
 	// Error is why rounds fail, and Failing since when.
 	Error   string    `json:"error,omitempty"`
 	Failing time.Time `json:"failing,omitzero"`
+	// Meters lists the name of each meter with the provider's id.
+	Meters json.RawMessage `json:"meters,omitempty"`
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
 	// Unnamed are the first 20, as of Searched. SearchAt is when a Directory is next listed for them.

@@ -27,3 +27,18 @@ func TestSubscriptionOnATestClock(t *testing.T) {
 		s.has(want, sentTotalSQL)
 	}
 }
+
+func TestDoctorReportsASubscriberWhoStaysFree(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	const start = -30 * time.Hour
+	price := s.ask(start, http.MethodPost, "/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&"+
+		"recurring[interval]=month&recurring[usage_type]=metered&recurring[meter]=mtr_test_seats")
+	s.ask(start, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+price.ID)
+	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('cus_t', 'cus_c', false)`)
+	s.use(start+time.Hour, "t", "seats", 4321)
+	s.work()
+	s.run("doctor", "--json").wants(exitFindings, "payers.not_paying", "cus_c", "4321")
+	s.db.Exec(t, `UPDATE weir.customers SET paying = true`)
+	s.work()
+	s.has("4321", sentTotalSQL)
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/usage/periods"
 )
 
@@ -43,6 +44,9 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 		if err := in.addAll(payers.Unpriced(ctx, in.DB, s.Lane)); err != nil {
 			return err
 		}
+		if err := checkUnclaimed(ctx, in, s.Lane); err != nil {
+			return err
+		}
 		for _, why := range s.Behind {
 			in.Add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
 		}
@@ -55,6 +59,23 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 				c.Meter, c.Tenant, c.Subscription, c.Edge.UTC().Format(time.RFC3339))
 			found.Subject = health.Subject{Meter: c.Meter, Tenant: c.Tenant}
 		}
+	}
+	return err
+}
+
+// checkUnclaimed looks for subscribers whose tenants are all free, although their usage would cost money.
+func checkUnclaimed(ctx context.Context, in *Inspection, lane string) error {
+	found, err := ledger.Part{DB: in.DB, Lane: lane}.Unclaimed(ctx)
+	for _, u := range found {
+		p := in.Add("payers.not_paying", health.Bad,
+			"set paying to true, and weir sends the usage since the subscription began; if paying was turned off "+
+				"during the subscription, bill the amount by hand; if the usage is meant to be free, cancel the "+
+				"subscription, or set paying to NULL and leave the meter out of the column meters",
+			"customer %s has a subscription that charges for %s, but paying is false for all of its tenants, "+
+				"so %s of it isn't billed", u.Customer, u.Meter, u.Amount)
+		p.Subject = health.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
+		p.Amount = u.Amount.String()
+		p.Unbilled = true
 	}
 	return err
 }

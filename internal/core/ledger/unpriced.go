@@ -8,7 +8,6 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
 )
 
 // A tenant's row may name a customer, and leave the rest to the subscriptions. If that customer pays for one that has
@@ -66,13 +65,13 @@ func (p Part) NoteUnpriced(ctx context.Context, paid map[string]time.Time) error
 	for _, u := range found {
 		noted[u.Customer] = paid[u.Customer]
 	}
-	return machine.NewStore(p.DB, machine.DefaultPolicy()).Remember(ctx, unpricedKind+p.Lane, noted)
+	return p.notes().Remember(ctx, unpricedKind+p.Lane, noted)
 }
 
 // Unpriced returns what the noted customers still have no price for.
 func (p Part) Unpriced(ctx context.Context) ([]Unpriced, error) {
 	var noted map[string]time.Time
-	if err := machine.NewStore(p.DB, machine.DefaultPolicy()).Recall(ctx, unpricedKind+p.Lane, &noted); err != nil {
+	if err := p.notes().Recall(ctx, unpricedKind+p.Lane, &noted); err != nil {
 		return nil, err
 	}
 	return p.unpricedOf(ctx, noted)

@@ -1,0 +1,71 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
+)
+
+// noteUnpriced has the databases that say who pays look for usage for which a paid subscription has no price, and
+// for subscribers who pass for free.
+func (c *Config) noteUnpriced(ctx context.Context, said payers, subscriptions []Subscription, now time.Time) error {
+	paid := map[string]time.Time{}
+	listed := map[string][]Subscription{}
+	for _, s := range subscriptions {
+		listed[s.Customer] = append(listed[s.Customer], s)
+		if s.Paid && s.charges(now) {
+			paid[s.Customer] = ledger.Later(paid[s.Customer], s.Started, s.Trial.End, s.Pause.End)
+		}
+	}
+	says := map[string]bool{}
+	for key := range said {
+		says[key[0]] = true
+	}
+	parts := slices.DeleteFunc(c.ledger(), func(d ledger.Part) bool { return !says[d.Label] })
+	err := parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error { return d.NoteUnpriced(ctx, paid) })
+	feed, _ := c.Provider.(Feed) // a round's always is one
+	p := planner{feed: feed, budget: &Budget{Max: unclaimedReads}}
+	return cmp.Or(err, parts.NoteUnclaimed(ctx, p.wouldCost(ctx, listed, now)))
+}
+
+// unclaimedReads is how many requests a sweep may make for the prices of free subscribers.
+const unclaimedReads = 50
+
+// wouldCost returns a test of whether usage is known to cost money if it were sent. listed has subscriptions by
+// customer. A plan that costs nothing is read once, however many customers have it.
+func (p *planner) wouldCost(ctx context.Context, listed map[string][]Subscription, now time.Time,
+) func(ledger.Unclaimed) bool {
+	reader, unreadable := p.prices()
+	plans := map[string]settle.Line{}
+	return func(u ledger.Unclaimed) bool {
+		costs := func(l settle.Line) bool {
+			l.Quantity = u.Sent
+			return l.Adds(u.Amount).IsPositive()
+		}
+		if plan := plans[u.Price]; unreadable != nil || u.Price != "" && plan.Tiers != nil && !costs(plan) {
+			return false
+		}
+		if listed[u.Customer] == nil { // the next sweep tries again
+			listed[u.Customer], _ = p.feed.Subscriptions(ctx, u.Customer, p.budget)
+		}
+		return slices.ContainsFunc(listed[u.Customer], func(s Subscription) bool {
+			if !s.charges(u.Since) || !s.charges(now) {
+				return false
+			}
+			term := settle.Term{Subscription: s.ID, Meter: u.MeterID, End: now}
+			open, err := reader.OpenLine(ctx, s.Customer, &term, p.budget)
+			plans[term.Price] = settle.Line{Price: open.Price}
+			open.Off = open.MostOff
+			return err == nil && costs(open)
+		})
+	}
+}
+
+// charges reports whether the subscription's prices are meant to be paid at a time.
+func (s *Subscription) charges(at time.Time) bool {
+	return s.lasts(at) && !s.Trial.has(at) && !s.Pause.has(at) && !s.CollectionPaused
+}

@@ -1,0 +1,70 @@
+package invoice_test
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// A subscriber whose tenants are all free is reported only if their usage would cost money, and has for a day.
+func TestSweepFindsFreeSubscribers(t *testing.T) {
+	r := newKept(t)
+	r.interval = "month"
+	const includes = "billing_scheme=tiered&tiers_mode=graduated&tiers[0][unit_amount]=0" +
+		"&tiers[1][up_to]=inf&tiers[1][unit_amount]=1&tiers[0][up_to]="
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'sum', 'test', '0')`)
+	free := func(tenant, price, form string) object {
+		sub := r.subscribe("tokens", price, form)
+		r.db.Exec(t, `INSERT INTO weir.customers VALUES ($1, 'stripe', $2, false)`, tenant, r.customer)
+		return sub
+	}
+	free("stuck", plain, "")
+	free("above", includes+"99999", "")
+	free("within", includes+"100000", "")
+	free("gratis", "unit_amount=0", "")
+	free("trial", plain, "trial_period_days=9")
+	free("tried", plain, "trial_period_days=2")
+	free("idle", plain, "")
+	free("recent", plain, "")
+	free("coupon", plain, "discounts[0][coupon]="+r.post(0, "/v1/coupons", "percent_off=100&duration=forever").ID)
+	r.post(0, "/v1/subscriptions/"+free("paused", plain, "").ID, "pause_collection[behavior]=void")
+	r.cancelNow(free("gone", plain, ""), 0, "")
+	free("guest", plain, "")
+	r.db.Exec(t, `INSERT INTO weir.customers VALUES ('host', 'stripe', $1, true)`, r.customer)
+	r.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at)
+		SELECT tenant_key, 'used', 100000, now() - CASE tenant_key WHEN 'recent' THEN 3 ELSE 48 END * interval '1 hour'
+		  FROM weir.customers WHERE tenant_key NOT IN ('idle', 'host')`)
+	k := r.keeper("sk_test_weir", 0)
+	learner := periods.Learner{
+		DB: r.db.Pool(), Lane: "stripe", Meters: []periods.Meter{{Name: "used", Event: "tokens"}}, Interval: hour,
+		Provider: r.exporter.Records().Subscriptions(), Allowance: k.Reads, Logger: slog.New(slog.DiscardHandler),
+	}
+	reports := func(want string) {
+		t.Helper()
+		r.db.Exec(t, `UPDATE weir.audits SET next_at = now(), result = result::jsonb - 'listed' WHERE kind ~ '^periods'`)
+		ok(learner.RunIfDue(t.Context()))
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+		r.round(k)
+		got := ""
+		for _, u := range ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unclaimed(t.Context())) {
+			got += fmt.Sprintf("%s %s;", u.Tenant, u.Amount)
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	reports("stuck 100000;above 100000;")
+
+	r.db.Exec(t, `UPDATE weir.customers SET paying = true WHERE tenant_key = 'stuck'`)
+	reports("above 100000;")
+	var sent string
+	ok(0, r.db.Pool().QueryRow(t.Context(),
+		`SELECT string_agg(tenant_key || ' ' || (payload ->> 'value'), ';') FROM weir.outbox`).Scan(&sent))
+	if sent != "stuck 100000" {
+		t.Errorf("the outbox has %q", sent)
+	}
+}
