@@ -53,11 +53,14 @@ func (r *rig) unsentCarries() []int64 {
 }
 
 // settle runs the policy with a limit of 10,000 until it has nothing more to do, and sends what it carries.
-func (r *rig) settle(key stripe.Key) {
+func (r *rig) settle(key stripe.Key, others ...invoice.Database) {
 	r.Helper()
 	k := r.keeper(key, 0, r.meter)
 	k.WriteOffUpTo = map[string]decimal.Decimal{r.meter: decimal.NewFromInt(10_000)}
-	for range 3 {
+	k.Unprorated = r.choice
+	k.Uninvoiced = r.choice
+	k.Databases = others
+	for range 2 {
 		if out, _ := r.round(k); out.Problem != "" {
 			r.Error(out.Problem)
 		}
@@ -110,7 +113,6 @@ func (r *rig) pays(cents int64) {
 }
 
 func TestBillInCents(t *testing.T) {
-	const today = 3*day + hour
 	droppedBy := func(price, form string) func(*rig, object) {
 		return func(r *rig, sub object) {
 			r.use("9000", hour)
@@ -377,24 +379,6 @@ func TestBillOnceTheOpenLineIsCheaper(t *testing.T) {
 			r.hasBooks(books{Waived: 700})
 		})
 	}
-}
-
-// An older relay keeps following events, and drops what it doesn't know of them.
-func TestBillBesideAnOlderRelay(t *testing.T) {
-	r := newKept(t)
-	sub := r.subscribe("tokens", "unit_amount=0", classicMode)
-	r.use("9000", hour)
-	r.reprice(sub, 2*hour, oneCent, "")
-	r.use("400", 3*hour)
-	r.reprice(sub, 4*hour, oneCent, "")
-	r.round(r.keeper("sk_test_weir", 0))
-	r.db.Exec(t, `
-		UPDATE weir.reconcilers
-		   SET invoices_progress = invoices_progress #- '{price_history,terms}' #- '{price_history,terms_from}';
-		UPDATE weir.invoice_lines SET facts = facts - 'Debts'`)
-	r.settle("sk_test_weir")
-	r.pays(400)
-	r.hasBooks(books{Free: 9000})
 }
 
 // patch merges JSON into each object of a kind, anywhere in a reply.

@@ -80,7 +80,7 @@ func (c *Config) judgeLines(ctx context.Context, report *Report, items ledger.Se
 		case !t.Start.After(forgotten):
 			t.Why = "retention may have removed items of this period"
 			t.forgotten = true
-		case t.ReplacedBy != "":
+		case t.revoked():
 			t.judgeReplaced()
 		default:
 			judgeShared(t, func(*Line) (Terms, error) { return all.terms(t) })
@@ -123,12 +123,12 @@ func tallies(results []Result) (all []*tally) {
 	open := map[string][]*tally{} // by customer
 	for i := range results {
 		r := &results[i]
-		if r.Why != "" {
+		if r.Why != "" && !r.Void {
 			continue
 		}
 		t := &tally{Result: r, formula: r.facts.Formula, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
 		for _, other := range open[r.Customer] {
-			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) && other.ReplacedBy+t.ReplacedBy == "" {
+			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) && !other.revoked() && !t.revoked() {
 				pair(t, other)
 			}
 		}
@@ -139,6 +139,7 @@ func tallies(results []Result) (all []*tally) {
 		for _, other := range open[t.Customer] { // what another line bills isn't before this one's
 			if other.Meter == t.Meter && other.Start.Before(t.Start) && other.End.After(t.InvoiceStart) && !t.InvoiceStart.IsZero() {
 				t.InvoiceStart = other.End
+				t.credited = other.Quantity.IsPositive()
 			}
 		}
 	}

@@ -39,3 +39,12 @@ type Database struct {
 	// Check returns why the database can't be relied on now, as a copy that isn't adopted can't.
 	Check func(context.Context) error
 }
+
+// hasPolicy reports whether a meter has a standing policy.
+func (c *Config) hasPolicy(meter string) bool {
+	_, has := c.WriteOffUpTo[meter]
+	return has
+}
+
+// policyActor makes the decisions that need no person.
+const policyActor = "weir"

@@ -1,13 +1,9 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
-
-	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
@@ -21,6 +17,13 @@ type priceReader interface {
 	OpenLine(ctx context.Context, customer string, t *settle.Term, b *Budget) (settle.Line, error)
 }
 
+// planner asks the provider about one account before anything is decided.
+type planner struct {
+	surveyor
+	feed   Feed
+	budget *Budget
+}
+
 func (p *planner) prices() (priceReader, error) {
 	var provider Provider = p.feed
 	if v, visits := p.feed.(*visitor); visits {
@@ -32,112 +35,56 @@ func (p *planner) prices() (priceReader, error) {
 	return nil, fmt.Errorf("%w: it doesn't read this provider's prices", settle.ErrUnclear)
 }
 
-// unreadable reports whether asking for a price again would fail again.
-func unreadable(err error) bool {
-	return errors.Is(err, settle.ErrUnclear) || errors.Is(err, ErrPermission)
+// quote reads a line. An error that would recur becomes an obstacle. A permission can be granted, so that needs a person.
+func (p *planner) quote(read func(priceReader) (settle.Line, error)) (q settle.Quote, err error) {
+	reader, err := p.prices()
+	if err == nil {
+		q.Line, err = read(reader)
+	}
+	switch {
+	case errors.Is(err, ErrPermission):
+		return settle.Quote{Unread: settle.Doubts.Warn(err.Error())}, nil
+	case errors.Is(err, settle.ErrUnclear):
+		return settle.Quote{Unread: settle.Bars.Warn(err.Error())}, nil
+	}
+	return q, err
 }
 
-// ownLine returns the line on top of which a debt would have been billed.
-func (p *planner) ownLine(ctx context.Context, s *Stored, d debt) (own settle.Line, err error) {
-	earlier, ended := p.progress.Prices.termAt(d.Subscription, d.Meter, d.Start.Add(time.Minute))
-	repriced := s.Invoice != "" && ended && earlier.End.Before(s.End) && earlier.Price != s.Price
-	if repriced || d.Subscription == "" || d.Origin >= unexplained || s.facts.Divided {
-		return own, fmt.Errorf("%w: the provider doesn't show its price", settle.ErrUnclear)
-	}
-	reader, err := p.prices()
-	if err != nil {
-		return own, err
-	}
-	own, err = reader.OwnLine(ctx, (*Line)(&s.facts.Line), d.Term, p.budget)
-	own.Decided = d.decided
-	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
-	onTop := own
-	onTop.Quantity = own.Quantity.Add(d.Beside)
-	if len(own.Tiers) > 1 && d.Amount.IsPositive() && onTop.Adds(d.Amount).LessThan(own.Adds(d.Amount)) {
-		return onTop, err
-	}
-	return own, err
+// ownLine returns the line that would have billed a debt.
+func (p *planner) ownLine(ctx context.Context, s *Stored, d *settle.Debt) (settle.Quote, error) {
+	return p.quote(func(reader priceReader) (settle.Line, error) {
+		if !d.Cause.Rule().Priced || d.Subscription == "" || s.facts.Divided || s.facts.Repriced {
+			return settle.Line{}, fmt.Errorf("%w: the provider doesn't show its price", settle.ErrUnclear)
+		}
+		return reader.OwnLine(ctx, (*Line)(&s.facts.Line), d.Term, p.budget)
+	})
 }
 
 // openLine returns the line that would bill a line's usage now.
-func (p *planner) openLine(ctx context.Context, s *Stored) (open settle.Line, err error) {
-	reader, err := p.prices()
+func (p *planner) openLine(ctx context.Context, s *Stored) (*settle.Opening, error) {
+	known, err := p.read(ctx, []string{s.Customer}, p.now.Add(-recent))
 	if err != nil {
-		return open, err
+		return nil, err
 	}
-	term := p.open.term
-	open, err = reader.OpenLine(ctx, s.Customer, &term, p.budget)
-	if err != nil || len(open.Tiers) == 1 && open.Allowance.IsZero() || term.Price == "" {
-		return open, err
+	open := known.survey(account{Customer: s.Customer, Meter: s.Meter}).Opening(p.now)
+	if open.Obstacle.Refuses {
+		return &open, nil
 	}
-	if err := p.follow(ctx); err != nil {
-		return open, err
+	term := open.Term
+	term.Price = ""
+	open.Quote, err = p.quote(func(reader priceReader) (settle.Line, error) {
+		return reader.OpenLine(ctx, s.Customer, &term, p.budget)
+	})
+	line := &open.Quote.Line
+	// Since when a price holds is unknown if no event has told of it.
+	if err != nil || len(line.Tiers) < 2 && line.Allowance.IsZero() || term.Price == "" || term.Price != open.Price {
+		return &open, err
 	}
-	since := p.progress.Prices.pricedSince(term, s.Price)
-	_, err = p.eachEntry(ctx, since, ledger.OfCustomers(s.names()), func(it *ledger.Entry) {
-		within := it.Kind == ledger.Used && it.Meter == s.Meter && Span{Start: since, End: term.PeriodEnd}.has(it.At)
+	_, err = p.eachEntry(ctx, open.Start, ledger.OfCustomers(s.names()), func(it *ledger.Entry) {
+		within := it.Customer == s.Customer && it.Meter == s.Meter && Span{Start: open.Start, End: open.Closes}.has(it.At)
 		if within && (it.Arrived() && it.Cancel == nil || it.Value.IsNegative()) {
-			open.Quantity = open.Quantity.Add(unitsOf(it, s.facts.Formula))
+			line.Quantity = line.Quantity.Add(unitsOf(it, s.facts.Formula))
 		}
 	})
-	return open, err
-}
-
-// covered says that the customer might not have paid for more usage on its own line, or is "".
-func covered(own, open settle.Line) string {
-	if own.Balance == "" || own.Balance == open.Balance {
-		return ""
-	}
-	return "in its own period it might have been covered by " + own.Balance
-}
-
-// bound reduces the policy's plan to what is free, and to what fits an open line, if it isn't nil. It says what becomes
-// of the rest.
-func (p *planner) bound(ctx context.Context, plan *Settlement, open *settle.Line) (rest verdict, err error) {
-	debts := plan.line.debts(plan.Amount)
-	plan.Amount = decimal.Zero
-	plan.debts = &map[string]decimal.Decimal{}
-	for _, d := range debts {
-		target := open
-		if d.Origin != overlooked && d.Amount.IsPositive() {
-			target = nil
-		}
-		own, err := p.ownLine(ctx, plan.line, d)
-		if err != nil && !unreadable(err) {
-			return rest, err
-		}
-		var split settle.Split
-		if err == nil {
-			split = settle.Bound(d.Amount, own, target)
-		}
-		plan.free = plan.free.Add(split.Free)
-		(*plan.debts)[d.key()] = split.Free.Add(split.Fits)
-		if !split.Fits.IsZero() {
-			plan.Amount = plan.Amount.Add(split.Fits)
-			plan.OwnCost = Cost{Amount: plan.OwnCost.Amount.Add(own.Adds((*plan.debts)[d.key()])), Currency: own.Currency}
-			plan.NewCost = Cost{Amount: open.AddsAtMost(plan.Amount), Currency: open.Currency}
-			open.Quantity = open.Quantity.Add(decimal.Min(split.Fits, decimal.Zero))
-		}
-		switch {
-		case split.Free.Add(split.Fits).Equal(d.Amount):
-		case target == nil:
-			rest = rest.or(toWriteOff, unproven[d.Origin])
-		case err != nil:
-			rest = rest.or(unpricedGoes(err), err.Error())
-		default:
-			dearer := fmt.Sprintf("it would have cost %s in its own period, and may cost %s now",
-				Cost{Amount: own.Adds(d.Amount), Currency: own.Currency},
-				Cost{Amount: open.AddsAtMost(d.Amount.Sub(split.Free)), Currency: open.Currency})
-			rest = rest.or(toLastDay, cmp.Or(covered(own, *open), dearer))
-		}
-	}
-	return rest, nil
-}
-
-// unpricedGoes returns what becomes of usage whose price is unreadable. A permission can be granted.
-func unpricedGoes(err error) next {
-	if errors.Is(err, ErrPermission) {
-		return toPerson
-	}
-	return toWriteOff
+	return &open, err
 }

@@ -3,142 +3,110 @@ package invoice
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// unproven says why only a person may carry usage.
-var unproven = map[origin]string{
-	unprorated: "its price was removed or changed without proration, which is how a seller waives usage",
-	uninvoiced: "its subscription ended without invoicing it, which is how a seller waives usage",
-	unexplained: "no event shows why it is on no line " +
-		"(a relay must read Stripe's events within 30 days of the usage, with the permission event_read)",
-	priceless: unshownPrice,
+var (
+	// faultless has the causes that arise because a line closes or is dropped while usage is under way.
+	faultless = []Code{
+		Late, JustBefore, DuringGrace, NoLine, MissedLevel, AtStart, AtEnd, Unsent, Regenerated,
+		customerGone, tooOld, onDraft, onVoid,
+	}
+	// stuck has the causes of items that wait for a person. They say nothing against the line's other usage.
+	stuck = []Code{Quarantined, Rejected, Uncertain, Abandoned, Held}
+)
+
+// hasFault reports whether a part of the difference needs a person, whatever the policy is.
+func (r *Result) hasFault() bool {
+	return slices.ContainsFunc(r.Causes, func(c Cause) bool { return !slices.Contains(faultless, c.Code) })
 }
 
-// debtOf returns the debt to which usage without a line belongs, without an amount.
-func (a account) debtOf(u *unlinedUsage) debt {
-	found := debt{Origin: unexplained}
-	for i := range a.subscriptions {
-		s := &a.subscriptions[i]
-		if !s.lasts(u.At) {
-			continue
-		}
-		if d := a.debtTo(s, u); d.Origin != unexplained {
-			if found.Origin != unexplained { // it is no one subscription's
-				return debt{Origin: max(found.Origin, d.Origin, unprorated)}
-			}
-			found = d
-			found.Subscription = s.ID
-			found.Meter = u.meter.ID
-		}
+// Missed returns the part of Open that can be carried forward. It is negative if a correction has missed the invoice.
+func (s *Stored) Missed() decimal.Decimal {
+	if !s.Unsettled || s.facts.Pricing >= unproven {
+		return decimal.Zero
 	}
-	return found
+	d := s.debt()
+	return d.Carriable()
 }
 
-func (a account) debtTo(s *Subscription, u *unlinedUsage) debt {
-	switch {
-	case !s.dated() && u.pricing == priceLikely: // it came after an invoice that leaves out empty lines
-		return debt{Origin: overlooked}
-	case !s.dated(), u.pricing == priceRemoved:
-		return debt{Origin: priceless}
-	case !a.prices.knowsTerms(s.ID, u.At):
-		return debt{Origin: unexplained}
+// debt returns what is stored, for package settle.
+func (s *Stored) debt() settle.Debt {
+	f := &s.facts
+	d := settle.Debt{
+		Gap: s.gap(), Lined: s.Invoice != "", Amount: s.Lacks, Missed: s.Lacks.Sub(f.Unowed), Late: f.Late,
+		Withdrawn: f.Withdrawn, Void: (*Line)(&f.Line).revoked(), Credited: f.Line.Credited, Decisions: s.made(),
 	}
-	term, ended := a.prices.termAt(s.ID, u.meter.ID, u.At)
-	lastPeriod := slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool {
-		return it.MeterID == u.meter.ID && !s.Ended.IsZero() && !u.At.Before(it.Period.Start.Truncate(time.Minute))
-	})
-	invoiced := slices.ContainsFunc(a.lines, func(r *Result) bool { return s.has(&r.Line) && r.covers().End.After(u.At) })
-	switch {
-	case !ended && lastPeriod:
-		return debt{Origin: uninvoiced}
-	case !ended, u.At.Before(term.Start):
-		return debt{Origin: unexplained}
-	case s.KeepsRemoved, term.Next == "":
-		return debt{Term: term, Origin: unprorated}
-	case lastPeriod && !invoiced:
-		return debt{Term: term, Origin: uninvoiced}
-	case u.pricing != priceShown:
-		return debt{Term: term, Origin: priceless}
+	if d.Lined {
+		term := settle.Term{Subscription: s.Subscription, Meter: f.Line.MeterID, Price: s.Price}
+		d.Place = settle.Place{Term: term, Cause: settle.Late, Period: f.Line.period(), Closes: s.End}
+		d.Used = cmp.Or(settle.Span(f.Missed), d.Used)
 	}
-	threshold := slices.ContainsFunc(a.lines, func(r *Result) bool { // has billed the term's first tiers
-		return r.Interim && r.Price == term.Price && Span{Start: term.Start, End: term.End}.has(r.End)
-	})
-	u.itemized = u.itemized || threshold || a.hasBareItem(s, u.At)
-	dropped := debt{Term: term, Origin: overlooked}
-	for _, r := range a.lines {
-		if r.Meter == u.Meter && s.has(&r.Line) && !r.Interim && (Span{r.InvoiceStart, r.covers().End}).has(u.At) {
-			dropped.Beside = dropped.Beside.Add(r.Quantity)
+	d.Start = cmp.Or(d.Start, d.Used.Start)
+	d.End = cmp.Or(d.End, d.Used.End)
+	if f.Divided {
+		d.Unit = f.Line.DivideBy
+	}
+	unexplained := false
+	for _, c := range s.Causes {
+		if !slices.Contains(missed, c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
+			d.Missed = d.Missed.Add(c.Quantity)
+		}
+		switch {
+		case c.Code == AtEnd:
+			d.Shifted = c.Quantity.Neg()
+		case slices.Contains(stuck, c.Code) && !c.Possible:
+			d.Stuck = d.Stuck.Sub(c.Quantity)
+		case !slices.Contains(faultless, c.Code):
+			unexplained = true
 		}
 	}
-	return dropped
+	if d.Missed.Sign() != s.Lacks.Sign() {
+		d.Missed = decimal.Zero
+	}
+	d.Obstacles = append(s.obstacles(d.Void), settle.Doubts.Warn("").If(unexplained))
+	return d
 }
 
-// owe adds an accepted item to its debt. Of levels, only the latest is owed.
-func (g *gap) owe(it *ledger.Entry, d debt) {
-	all := &g.facts.Debts
-	if g.facts.Formula == reconcile.Last {
-		if it.At.Before(g.End.Add(-time.Minute)) {
-			return
+// made returns the line's decisions. The first has what an earlier release or another database has left in the totals.
+func (s *Stored) made() []settle.Decision {
+	all := []settle.Decision{{Carried: s.Carried, WrittenOff: s.WrittenOff}}
+	for _, made := range s.decisions {
+		if made.Actor == policyActor {
+			made.Intent = settle.Waived
 		}
-		*all = nil
+		all[0].Carried = all[0].Carried.Sub(made.Carried)
+		all[0].WrittenOff = all[0].WrittenOff.Sub(made.WrittenOff)
+		all = append(all, made.Decision)
 	}
-	i, known := slices.BinarySearchFunc(*all, d, func(a, b debt) int {
-		return cmp.Or(cmp.Compare(a.Origin, b.Origin), cmp.Compare(a.key(), b.key()))
-	})
-	if !known {
-		*all = slices.Insert(*all, i, d)
-	}
-	owed := &(*all)[i]
-	if owed.Price == "" {
-		span := Span{Start: owed.Start, End: owed.End}.including(it.At)
-		owed.Start = span.Start
-		owed.End = span.End
-	}
-	owed.Amount = owed.Amount.Add(unitsOf(it, g.facts.Formula))
+	return all
 }
 
-// debts returns the undecided debts that make up a part of Open, the surest first. They may add up to less: a decision
-// that names no debt, as those of other databases don't, counts against each.
-func (s *Stored) debts(amount decimal.Decimal) (open []debt) {
-	unnamed := s.Carried.Add(s.WrittenOff)
-	if s.Invoice != "" {
-		span := cmp.Or(s.facts.Missed, Span{Start: s.Start, End: s.End})
-		term := settle.Term{
-			Subscription: s.Subscription, Meter: s.facts.Line.MeterID, Price: s.Price, Start: span.Start, End: span.End,
-		}
-		return []debt{{Term: term, Amount: amount, decided: unnamed}}
+// obstacles is the table of all that a comparison may have found against a carry.
+func (s *Stored) obstacles(void bool) []settle.Obstacle {
+	f := &s.facts
+	return []settle.Obstacle{
+		settle.Bars.Refuse("a level is never carried forward: it would replace the current one").
+			If(f.Formula == reconcile.Last),
+		settle.Allows.Refuse("the invoice has credit notes").If(f.Line.Credited),
+		settle.Bars.Refuse(f.Line.NoCarry).If(f.Line.NoCarry != "" && !void),
+		settle.Bars.Refuse("the price divides or rounds the usage, so the line doesn't tell how much it lacks").If(f.Divided),
+		settle.Bars.Refuse(settle.UnshownPrice).If(f.Pricing >= unproven),
+		settle.Bars.Warn("the invoice is unbillable, so another system may have billed the usage").If(f.Line.Unbillable),
+		settle.Bars.Warn("weir didn't know a bound of this line in time, " +
+			"so some of the usage may belong to another period or to none").If(f.Crossed),
+		settle.Bars.Warn("its price has changed within the line, " +
+			"which may already bill the same maximum or unique keys").If(f.Repriced),
+		settle.Doubts.Warn("weir has no record of the meter that some of this usage was sent to: " +
+			"if its feature was ever mapped to another meter, check that no invoice has billed it there").If(f.Guessed),
+		settle.Delays.Warn("an item that carries this usage isn't accepted, so taking it back may bill too little instead").
+			If(f.CarryOpen),
+		settle.Delays.Warn("").If(f.Dividing),
+		// The line may yet turn out to be a trial.
+		settle.Delays.Warn("").If(s.Invoice != "" && s.Status == Differs && f.Terms == nil && !void),
 	}
-	named := map[string]decimal.Decimal{}
-	for _, d := range s.facts.Debts {
-		for _, made := range s.decisions {
-			named[d.key()] = named[d.key()].Add(made.Debts[d.key()])
-		}
-		unnamed = unnamed.Sub(named[d.key()])
-	}
-	earlier := map[int64]decimal.Decimal{} // by period
-	for _, d := range s.facts.Debts {
-		if period := d.PeriodEnd.Unix(); d.Origin == overlooked && d.Price != "" {
-			d.Beside = d.Beside.Add(earlier[period])
-			earlier[period] = earlier[period].Add(d.Amount)
-		}
-		part := d.Amount.Sub(named[d.key()]).Sub(unnamed)
-		if part.Sign()*amount.Sign() <= 0 {
-			continue
-		}
-		if part.Abs().GreaterThan(amount.Abs()) {
-			part = amount
-		}
-		d.decided = d.Amount.Sub(part)
-		d.Amount = part
-		open = append(open, d)
-		amount = amount.Sub(part)
-	}
-	return open
 }

@@ -26,3 +26,17 @@ func eventOf(e *ledger.Entry, f reconcile.Formula) ledger.Event {
 	}
 	return ledger.Event{Value: e.Value, At: e.At, Rank: e.Rank()}
 }
+
+// The reasons for which the policy abandons an item. They are stored, and tell the two cases apart.
+const (
+	expiredLater  = "it is too old to send, and is settled with its billing period"
+	expiredInTime = "it is too old to send, and is carried within its billing period"
+)
+
+func expired(it *ledger.Entry) bool { return it.GivenUp == expiredLater || standsAlone(it) }
+
+// standsAlone reports whether an item is a debt of its own. Its line was still open, and gets the carry in its place.
+func standsAlone(it *ledger.Entry) bool { return it.GivenUp == expiredInTime }
+
+// standsAloneSQL holds for the gap of such items.
+const standsAloneSQL = `facts @> '{"Gap": {"cause": "expired"}}'`

@@ -3,7 +3,6 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
@@ -101,16 +100,7 @@ type SubscriptionItem struct {
 	Added time.Time `json:",omitzero"`
 }
 
-func (s *Subscription) prices(meterID string) bool {
-	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return it.MeterID == meterID })
-}
-
 // lasts reports whether the subscription has begun at a time, and hasn't ended.
 func (s *Subscription) lasts(at time.Time) bool {
 	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
-}
-
-// dated reports whether the provider tells when items were added.
-func (s *Subscription) dated() bool {
-	return slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return !it.Added.IsZero() })
 }

@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -64,20 +65,28 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		}
 	}
 	r.annotate(expected)
-	if sum := t.total(nil).Sum; equal && t.credited && sum.IsNegative() && !t.Quantity.IsNegative() {
+	switch sum := t.total(nil).Sum; {
+	case !equal, !sum.IsNegative(), !t.Quantity.IsZero():
+	case t.credited:
 		t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
+	default:
+		t.facts.Swallowed = sum.Neg()
 	}
 }
 
-// judgeReplaced sets the status of a line whose usage another invoice has counted again, late usage included. The line
+// judgeReplaced sets the status of a line that is void, or whose usage another invoice has counted again. The line
 // bills only what was carried forward from it, and should bill nothing.
 func (t *tally) judgeReplaced() {
 	if t.carried.IsZero() {
-		t.Why = "the invoice is void, and " + t.ReplacedBy + " replaces it"
+		t.Why = cmp.Or(t.Why, "the invoice is void, and "+t.ReplacedBy+" replaces it")
 		return
 	}
 	t.Status, t.Quantity, t.Expected, t.Difference = Differs, t.carried, decimal.NewNullDecimal(decimal.Zero), decimal.NewNullDecimal(t.carried)
 	t.Causes, t.facts.CarryOpen = []Cause{{Code: Regenerated, Quantity: t.carried, Why: meanings[Regenerated]}}, t.carryOpen
+	if t.Void {
+		t.Why = ""
+		t.Causes[0] = Cause{Code: onVoid, Quantity: t.carried, Why: "carried forward from an invoice that was then voided"}
+	}
 }
 
 // annotate notes what a reader must know about a line that was compared.

@@ -16,7 +16,7 @@ import (
 )
 
 // Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but Databases,
-// Reconciler, CarryForward and WriteOffUpTo are required.
+// Reconciler and those from CarryForward on are required.
 type Keeper struct {
 	DB DB
 	// Databases are as in Config.
@@ -35,6 +35,9 @@ type Keeper struct {
 	CarryForward []string
 	// WriteOffUpTo is as in Config.
 	WriteOffUpTo map[string]decimal.Decimal
+	// Unprorated and Uninvoiced say what the standing policy does with usage that a change without proration, or a
+	// cancellation without an invoice, has left unbilled: "waive", "carry" or "ask". "": it writes off within its limit.
+	Unprorated, Uninvoiced string
 }
 
 const (
@@ -69,6 +72,9 @@ type Outcome struct {
 func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	r := &round{Keeper: k, budget: &Budget{}}
 	task := turn.Task{DB: k.DB, Column: turn.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
+	if len(k.WriteOffUpTo) > 0 {
+		_, _ = k.DB.Exec(ctx, hurrySQL, k.Lane, lease, k.Records.Mode()) // taking the turn says if the database fails
+	}
 	taken, err := task.Take(ctx, &r.progress)
 	if err != nil || !taken.Mine {
 		return Outcome{}, machine.Wrap("compare invoices", err)
@@ -83,6 +89,9 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if mode := k.Records.Mode(); r.Mode != mode {
 		from := r.now.Add(-lookBack)
 		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
+	}
+	if r.SettledAt.IsZero() {
+		r.Upgraded = r.ReadAt
 	}
 	working, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()

@@ -210,9 +210,10 @@ func TestRegeneratedInvoiceBillsOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.dayPasses()
-			r.round(k)
-			r.unsettled()
-			r.carried("5") // a void invoice bills nothing twice
+			if !byRelay { // a relay would take the carry back at once
+				r.round(k)
+				r.unsettled("-5 void")
+			}
 
 			ok(r.m.Regenerate(first))
 			r.dayPasses()

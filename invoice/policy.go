@@ -1,82 +1,240 @@
 package invoice
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// unreachable has the causes that arise without a fault, because a line closes or is dropped while usage is under way.
-var unreachable = []Code{Late, JustBefore, DuringGrace, NoLine, MissedLevel, AtStart, AtEnd, Unsent, customerGone}
-
-// hasPolicy reports whether a meter has a standing policy.
-func (c *Config) hasPolicy(meter string) bool {
-	_, has := c.WriteOffUpTo[meter]
-	return has
+// policy returns the settings of a meter.
+func (k *Keeper) policy(meter string) settle.Policy {
+	p := settle.Policy{Carry: slices.Contains(k.CarryForward, meter), Choices: map[settle.Cause]settle.Choice{
+		settle.Unprorated: settle.Choice(k.Unprorated),
+		settle.Uninvoiced: settle.Choice(k.Uninvoiced),
+	}}
+	p.Limit.Decimal, p.Limit.Valid = k.WriteOffUpTo[meter]
+	return p
 }
 
-// governs reports whether the standing policy is responsible for a line's whole difference.
-func (c *Config) governs(r *Result) bool {
-	if r.Invoice == "" && r.Status == Equal { // a person checks where usage that was carried has gone
-		return false
+// dueAccountsSQL returns the accounts with an undecided debt, or with a decision whose grounds may have changed: its
+// line since $3, or a subscription of one of the customers $4.
+const dueAccountsSQL = `
+SELECT DISTINCT customer, meter
+  FROM weir.invoice_lines
+ WHERE exporter = $1 AND mode = $2
+   AND (` + openSQL + ` OR review_until > now() AND (compared_at >= $3 OR customer = ANY ($4)))
+ ORDER BY 1, 2`
+
+// debtsSQL also selects the write-offs that may count towards a period's limit.
+const debtsSQL = `
+ WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4)
+   AND (` + openSQL + ` OR review_until > now() OR written_off <> 0 AND period_end > now() - interval '15 months')
+ ORDER BY period_start, id`
+
+// settle reads, decides and writes, one account at a time.
+func (r *round) settle(ctx context.Context) error {
+	due, err := fetch.Structs[account](ctx, r.DB, "read invoice lines", dueAccountsSQL,
+		r.Lane, r.Mode, r.SettledAt, r.Updated)
+	if err != nil {
+		return err
 	}
-	fault := func(cause Cause) bool { return !slices.Contains(unreachable, cause.Code) }
-	billedElsewhere := r.facts.Line.Credited || r.facts.Guessed || r.facts.Itemized // perhaps
-	return c.hasPolicy(r.Meter) && !slices.ContainsFunc(r.Causes, fault) && !billedElsewhere
-}
-
-// next is what becomes of usage that isn't carried. Of several, the last one here holds.
-type next int
-
-const (
-	toWriteOff  next = iota // within the policy's limit
-	toLastDay               // of the open line, which may reach a cheaper tier; then toWriteOff
-	toLaterLine             // the customer has a subscription, whose next invoice can't take it
-	toPerson
-	toNextRound
-	toNextSweep
-)
-
-// verdict is what becomes of usage that isn't carried, and why.
-type verdict struct {
-	then next
-	why  string
-}
-
-func (v verdict) or(then next, why string) verdict {
-	if then > v.then || then == v.then && v.why == "" {
-		return verdict{then: then, why: why}
+	waits := map[int64]wait{}
+	var failed []string
+	for _, a := range due {
+		if err := r.settleAccount(ctx, a, waits); err != nil {
+			failed = append(failed, a.Customer)
+			if !errors.Is(err, ErrChanged) {
+				r.unread = cmp.Or(r.unread, err)
+			}
+		}
 	}
-	return v
+	r.Waits = waits
+	r.Updated = failed
+	r.SettledAt = r.now
+	return nil
 }
 
-// waived returns what was written off although it had a cost.
-func (s *Stored) waived() decimal.Decimal { return s.WrittenOff.Sub(s.Free) }
-
-// undecided reports whether some of the line's usage is still under way, or the line may yet turn out to be a trial.
-func (s *Stored) undecided() bool {
-	return s.hasCause(Unsent) || s.Invoice != "" && s.Status == Differs && s.facts.Terms == nil
-}
-
-// overWrittenOff returns what takes back the part of a write-off that a later correction has made unnecessary.
-func (s *Stored) overWrittenOff() decimal.Decimal {
-	if !s.Open().IsNegative() || !s.waived().IsPositive() {
-		return decimal.Zero
+// load returns an account, and the stored line of each debt.
+func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored, error) {
+	lines, err := list(ctx, r.DB, debtsSQL, r.Lane, r.Mode, of.Customer, of.Meter)
+	a := settle.Account{Known: r.Events.known().End}
+	for i := range lines {
+		s := &lines[i]
+		d := s.debt()
+		d.LastDay = r.Waits[s.ID].LastDay
+		if s.facts.Rounded && d.Missed.IsPositive() {
+			d.Missed = decimal.Max(d.Missed.Sub(decimal.NewFromInt(1)), decimal.Zero)
+		}
+		coming := r.Events.Page != "" || r.now.Sub(a.Known) < 2*day && a.Known.Before(s.End.Add(settle.EventLag))
+		d.Obstacles = append(d.Obstacles,
+			settle.Suspends.Warn("").If(!s.Unsettled && !s.provisional),
+			settle.Suspends.Warn("the events of its time aren't read yet").If(d.Cause == settle.Unknown && coming),
+			settle.Delays.Warn("").If(s.hasCause(Unsent) && r.config.hasPolicy(s.Meter)),
+			settle.Bars.Warn("its period was invoiced before weir was upgraded, so somebody may have settled it by hand").
+				If((!d.Lined || s.facts.Line.Void) && r.predates(cmp.Or(d.Closes, r.now))))
+		a.Counts = s.facts.Formula == reconcile.Count
+		a.Debts = append(a.Debts, d)
 	}
-	return decimal.Max(s.Open(), s.waived().Neg())
+	return a, lines, err
 }
 
-// refundable reports whether a line that has too much bills something that the customer hasn't used. An earlier level
-// was used, and so was the next period's first minute. A time-weighted level's last minutes are billed ahead by design.
-func (s *Stored) refundable() bool {
-	return s.facts.Formula != reconcile.Last && !s.hasCause(AtEnd) && !s.facts.Ahead
+// state changes whenever a line's verdict may, apart from prices and time.
+func (s *Stored) state(p settle.Policy) string {
+	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), s.facts.Gap.Cause, s.facts.Gap.Due, s.hasFault(), p)
 }
 
-func (s *Stored) shortfall() string {
-	if s.Invoice == "" {
-		return "no invoice has a line for the usage"
+func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]wait) error {
+	policy := r.policy(of.Meter)
+	a, lines, err := r.load(ctx, of)
+	if err != nil {
+		return err
 	}
-	return "invoice " + s.Invoice + " lacks the usage"
+	p := r.planner()
+	verdicts, made := settle.Decide(a, policy, p.now)
+	var unread []*Stored
+	for i := range lines {
+		s := &lines[i]
+		w, waited := r.Waits[s.ID]
+		if waited {
+			waits[s.ID] = w
+		}
+		rests := w.State == s.state(policy) && w.Quiet == s.Settling && r.now.Before(w.Next)
+		revised := s.facts.Line.Credited || slices.Contains(r.Updated, s.Customer)
+		if verdicts[i].State == settle.Unread && !rests || s.provisional && policy.Carry && !s.Carried.IsZero() && revised {
+			unread = append(unread, s)
+		}
+	}
+	if unread != nil {
+		if a, lines, err = r.loadAnew(ctx, p, of, unread); err != nil {
+			return err
+		}
+		verdicts, made = settle.Decide(a, policy, p.now)
+	}
+	for i, v := range verdicts {
+		s := &lines[i]
+		if !made[i].Empty() {
+			err = r.apply(ctx, p, s, &v, made[i], cmp.Or(a.Open, &settle.Opening{}))
+		}
+		if err == nil && v.State >= settle.Waiting && s.Unsettled {
+			waits[s.ID], err = r.leave(ctx, s, v)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadAnew is load after the provider was asked about some lines. Those get their prices.
+func (r *round) loadAnew(ctx context.Context, p *planner, of account, some []*Stored) (settle.Account, []Stored, error) {
+	r.followEvents(ctx)
+	if r.unfollowed != nil {
+		return settle.Account{}, nil, r.unfollowed
+	}
+	credited, unread := p.refresh(ctx, some)
+	a, lines, err := r.load(ctx, of)
+	if err := cmp.Or(unread, err); err != nil {
+		return a, nil, err
+	}
+	a.Open, err = p.openLine(ctx, some[0])
+	for i := range lines {
+		s := &lines[i]
+		if err == nil && slices.ContainsFunc(some, func(asked *Stored) bool { return asked.ID == s.ID }) {
+			a.Debts[i].Credited = credited[s.Invoice]
+			err = p.examine(ctx, s, &a.Debts[i])
+		}
+	}
+	return a, lines, err
+}
+
+// apply records a decision, and updates the line. If its items can't be enqueued, it changes the verdict instead.
+func (r *round) apply(ctx context.Context, p *planner, s *Stored, v *settle.Verdict, made settle.Decision,
+	open *settle.Opening,
+) error {
+	plan := PlanWriteOff(s)
+	plan.Amount = made.Carried
+	if !made.Carried.IsZero() {
+		plan.until = open.Closes
+		plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
+		plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
+		if undrawn, err := p.draw(ctx, plan, p.now); err != nil || undrawn.Refuses {
+			*v = settle.Verdict{State: undrawn.Effect.Halts(), Why: undrawn.Why, LastDay: v.LastDay}
+			return err
+		}
+	}
+	by := machine.Operator{Actor: policyActor, Reason: reason(plan, v, made, r.policy(s.Meter))}
+	err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return plan.record(ctx, tx, made, by) })
+	if err != nil {
+		return err
+	}
+	note := func(to *[]Decision, amount decimal.Decimal) {
+		plan.Amount = amount
+		if !amount.IsZero() {
+			*to = append(*to, plan.Decision)
+		}
+	}
+	note(&r.carried, made.Carried)
+	note(&r.free, made.Free)
+	note(&r.writtenOff, made.WrittenOff.Sub(made.Free))
+	found, err := list(ctx, r.DB, `WHERE id = $1`, s.ID)
+	if len(found) > 0 {
+		*s = found[0]
+	}
+	return err
+}
+
+// reason says why the policy has made a decision.
+func reason(plan *Settlement, v *settle.Verdict, made settle.Decision, p settle.Policy) string {
+	shortfall := "invoice " + plan.Invoice + " lacks the usage"
+	if plan.Invoice == "" {
+		shortfall = "no invoice has a line for the usage"
+	}
+	setting := "write_off_up_to is " + p.Limit.Decimal.String()
+	if cause := plan.line.facts.Gap.Cause; p.Choices[cause] == settle.Waive {
+		setting = "usage.unbilled." + string(cause) + " is waive"
+	}
+	var parts []string
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			parts = append(parts, strings.TrimSuffix(fmt.Sprintf(format, args...), ": "))
+		}
+	}
+	add(v.Reversed != "", "%s", v.Reversed)
+	add(v.Reversed == "" && !made.Carried.IsZero(), "carry_forward is set, and %s", shortfall)
+	add(!v.OwnCost.IsZero(), "it would have cost %s, and now costs at most %s", plan.OwnCost, plan.NewCost)
+	add(!made.Free.IsZero(), "%s is free: it would have cost nothing in its own period", made.Free)
+	add(v.Reversed == "" && !made.WrittenOff.Equal(made.Free), "%s, and %s: %s", setting, shortfall, v.Why)
+	return strings.Join(parts, "; ")
+}
+
+// deadlineSQL gives the policy time until after its next attempt, or leaves the line to a person.
+const deadlineSQL = `
+UPDATE weir.invoice_lines
+   SET policy_until = CASE WHEN $2 THEN $3::timestamptz + interval '1 day' END,
+       policy_note = nullif($4, '')
+ WHERE id = $1
+   AND ($2 OR policy_until IS NOT NULL OR policy_note IS DISTINCT FROM nullif($4, ''))`
+
+// leave leaves a line to the policy or to a person, and returns when to ask the provider about it again.
+func (r *round) leave(ctx context.Context, s *Stored, v settle.Verdict) (wait, error) {
+	w := wait{LastDay: v.LastDay, State: s.state(r.policy(s.Meter)), Quiet: v.State == settle.Waiting}
+	w.Next = cmp.Or(v.Until, r.now.Add((roundsPerSweep-1)*r.Interval))
+	if r.now.Before(v.LastDay) && v.LastDay.Before(w.Next) {
+		w.Next = v.LastDay
+	}
+	deadline := w.Next.Add(roundsPerSweep * r.Interval).Truncate(time.Second)
+	_, err := r.DB.Exec(ctx, deadlineSQL, s.ID, w.Quiet, deadline, v.Why)
+	return w, machine.Wrap("note who settles an invoice line", err)
 }

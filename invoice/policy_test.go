@@ -118,14 +118,14 @@ func TestStandingPolicy(t *testing.T) {
 		},
 		"anchor reset":       {change: reset, want: "carried 7, off 0, policy 0, person 0"},
 		"a count":            {meter: "calls", change: reset, want: "carried 1, off 0, policy 0, person 0"},
-		"a level":            {meter: "seats", change: reset, want: "carried 0, off -93, policy 0, person 0"},
+		"a level":            {meter: "seats", change: reset, want: "carried 0, off 0, policy 0, person 1"},
 		"cancellation":       {change: cancel, want: "carried 0, off 7, policy 0, person 0"},
 		"above the limit":    {change: cancel, last: "151", want: "carried 0, off 0, policy 0, person 1"},
 		"a refund is due":    {change: cancel, last: "-7", want: "carried 0, off 0, policy 0, person 1"},
 		"without an invoice": {change: leave, want: "carried 0, off 107, policy 0, person 0"},
 		"back, not yet invoiced": {
 			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(3*day, "") },
-			want: "carried 0, off 0, policy 1, person 0",
+			want: "carried 0, off 107, policy 0, person 0",
 		},
 		"back and invoiced": {
 			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(day, "") },
@@ -189,45 +189,12 @@ func TestPolicyLimitAddsUp(t *testing.T) {
 	r.policyDoes(k, "carried 0, off 100, policy 0, person 0")
 	r.send("-10", hour, present)
 	r.policyDoes(k, "carried 0, off 90, policy 0, person 0")
-	r.send("61", hour, present)
-	r.policyDoes(k, "carried 0, off 90, policy 0, person 1")
+	r.send("61", hour, present) // 10 of it restore what was waived
+	r.policyDoes(k, "carried 0, off 100, policy 0, person 1")
 	r.enqueue("1", day+hour)
-	r.policyDoes(k, "carried 0, off 90, policy 1, person 1")
+	r.policyDoes(k, "carried 0, off 100, policy 1, person 1")
 	r.db.Exec(t, `UPDATE weir.invoice_lines SET policy_until = policy_until - interval '1 day'`)
-	r.policyDoes(k, "carried 0, off 90, policy 0, person 2")
-}
-
-// Nobody is called for a level that was billed ahead, and fell just before the subscription ended.
-func TestPolicySettlesWhatWasBilledAhead(t *testing.T) {
-	for _, tt := range []struct {
-		aggregate string
-		corrected time.Duration
-		want      string
-	}{
-		{aggregate: "time_weighted", corrected: 3 * hour, want: "carried 0, off -41, policy 0, person 0"},
-		{aggregate: "time_weighted", corrected: hour, want: "carried 0, off 0, policy 0, person 1"},
-		{aggregate: "sum", corrected: 3 * hour, want: "carried 0, off 0, policy 0, person 1"},
-	} {
-		t.Run(fmt.Sprint(tt.aggregate, tt.corrected), func(t *testing.T) {
-			r := newKept(t)
-			sub := r.subscribe("tokens", plain, "")
-			r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, unit)
-			VALUES ('tokens', $1, 'test', CASE $1 WHEN 'time_weighted' THEN interval '1 hour' END)`, tt.aggregate)
-			send := func(value string, at time.Duration) {
-				const form = `{"customer": %q, "meter": "tokens", "value": %q, "timestamp": %d}`
-				item := r.claim(ok(fetch.Value[int64](t.Context(), r.db.Pool(), "enqueue", `
-				INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
-				VALUES ('t', 'window', 'usage/tokens/2026/' || $1, 'test', '1', $2::jsonb) RETURNING id`,
-					value, fmt.Sprintf(form, r.customer, value, r.zero.Add(tt.corrected).Unix()))), at)
-				r.deliver(item, at)
-				r.accept(item, at)
-			}
-			send("100", 3*hour)
-			r.cancelNow(sub, 3*hour+30*time.Minute, "invoice_now=true")
-			send("-41", 9*hour)
-			r.policyDoes(r.withPolicy(), tt.want)
-		})
-	}
+	r.policyDoes(k, "carried 0, off 100, policy 0, person 2")
 }
 
 func TestCarriedUsageKeepsItsTenantAndDimensions(t *testing.T) {

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -15,53 +18,81 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	if !ok {
 		return nil, errors.New("invoice: the provider is no Feed")
 	}
-	p := &planner{Config: &c, feed: feed, budget: b, progress: &progress{}}
-	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, p.progress); err != nil {
-		return nil, machine.Wrap("read how far invoices are compared", err)
+	if s.mode != c.Records.Mode() {
+		return refused(s, "the line is from mode "+s.mode+", and the lane's key isn't"), nil
 	}
-	p.follow = func(ctx context.Context) error { return p.progress.Prices.follow(ctx, feed, p.now, b) }
-	plan, err := p.planCarry(ctx, s, false)
-	if err != nil || plan.Refused != "" {
-		return plan, err
+	p := &planner{surveyor: surveyor{Config: &c, progress: &progress{}}, feed: feed, budget: b}
+	err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress)
+	if err := cmp.Or(machine.Wrap("read how far invoices are compared", err), c.Check(ctx)); err != nil {
+		return nil, err
 	}
-	plan.Refused, err = p.pending(ctx, plan.line)
-	if err == nil && plan.Refused == "" && plan.line.ReplacedBy == "" {
-		err = p.quote(ctx, plan)
+	if _, err := c.followEvents(ctx, &p.Events, p.now, b); err != nil {
+		return nil, err
 	}
-	if err != nil || plan.Refused != "" {
-		return plan, err
+	credited, unread := p.refresh(ctx, []*Stored{s})
+	found, err := list(ctx, c.DB, `WHERE id = $1`, s.ID)
+	switch err := cmp.Or(unread, err); {
+	case err != nil:
+		return nil, err
+	case len(found) == 0:
+		return refused(s, "the usage has got its line"), nil
+	case !found[0].Unsettled:
+		return refused(&found[0], cmp.Or(found[0].Why, "the line is settled")), nil
 	}
-	return plan, c.draw(ctx, plan, p.now)
+	found[0].facts.Line.Credited = credited[s.Invoice]
+	return p.preview(ctx, &found[0])
 }
 
-// quote gives a person's plan both costs, and warns of all that would stop the policy.
-func (p *planner) quote(ctx context.Context, plan *Settlement) error {
-	s := plan.line
-	open, failed := p.openLine(ctx, s)
-	if failed == nil {
-		plan.NewCost = Cost{Amount: open.AddsAtMost(plan.Amount), Currency: open.Currency}
+func refused(s *Stored, why string) *Settlement {
+	plan := PlanWriteOff(s)
+	plan.Refused = why
+	return plan
+}
+
+// preview gives a person's plan both costs, and warns of all that would stop the policy.
+func (p *planner) preview(ctx context.Context, s *Stored) (*Settlement, error) {
+	d := s.debt()
+	open, err := p.openLine(ctx, s)
+	if err := cmp.Or(err, p.examine(ctx, s, &d)); err != nil {
+		return nil, err
 	}
-	rest := plan.Amount
-	for _, d := range s.debts(plan.Amount) {
-		own, err := p.ownLine(ctx, s, d)
-		failed = cmp.Or(failed, err)
-		plan.warn(unproven[d.Origin])
-		if err == nil && cmp.Or(plan.OwnCost.Currency, own.Currency) == own.Currency {
-			plan.OwnCost = Cost{Amount: plan.OwnCost.Amount.Add(own.Adds(d.Amount)), Currency: own.Currency}
-			plan.warn(covered(own, open))
-			rest = rest.Sub(d.Amount)
+	plan := PlanWriteOff(s)
+	plan.Amount = d.Carriable()
+	plan.until = open.Closes
+	obstacles := slices.Concat([]settle.Obstacle{d.Cause.Rule().Obstacle}, d.Obstacles, []settle.Obstacle{
+		settle.Bars.Refuse(settle.UnshownPrice).If(plan.Amount.IsZero() && !s.facts.Unowed.IsZero()),
+		settle.Bars.Refuse("the difference isn't accepted usage that missed the invoice").If(plan.Amount.IsZero()),
+		open.Obstacle,
+	})
+	if !d.Void {
+		obstacles = append(obstacles, plan.quote(&d, open.Quote)...)
+	}
+	var warnings []string
+	for _, o := range obstacles {
+		if o.Refuses {
+			return refused(s, o.Why), nil
+		}
+		if o.Why != "" && !slices.Contains(warnings, o.Why) {
+			warnings = append(warnings, o.Why)
 		}
 	}
-	if !rest.IsZero() {
-		plan.OwnCost = Cost{}
+	plan.Warning = strings.Join(warnings, "; ")
+	undrawn, err := p.draw(ctx, plan, p.now)
+	plan.Refused = undrawn.Why
+	return plan, err
+}
+
+// quote sets the costs that are known, and returns why the new one may be higher.
+func (s *Settlement) quote(d *settle.Debt, open settle.Quote) []settle.Obstacle {
+	if d.Own.Tiers != nil {
+		s.OwnCost = Cost{Amount: d.OwnCost(s.Amount), Currency: d.Own.Currency}
 	}
-	switch {
-	case unreadable(failed):
-		plan.warn(failed.Error())
-	case failed != nil:
-		return failed
-	case plan.NewCost.Currency != plan.OwnCost.Currency, plan.NewCost.Amount.GreaterThan(plan.OwnCost.Amount):
-		plan.warn("it may cost more now than in its own period")
+	if open.Tiers != nil {
+		s.NewCost = Cost{Amount: open.AddsAtMost(s.Amount), Currency: open.Currency}
 	}
-	return nil
+	dearer := s.NewCost.Currency != s.OwnCost.Currency || s.NewCost.Amount.GreaterThan(s.OwnCost.Amount)
+	return []settle.Obstacle{
+		{Why: d.Own.CoveredUnlike(open.Line)},
+		settle.Worst(d.Own.Unread, open.Unread, settle.Bars.Warn("it may cost more now than in its own period").If(dearer)),
+	}
 }

@@ -28,7 +28,7 @@ func TestUsageBeforeItsPriceIsNotCarried(t *testing.T) {
 		"added in the same period":       {then: add(2 * hour)},
 		"added in a later period":        {then: add(day + 3*hour)},
 		"added in the current period":    {then: add(3*day + 3*hour)},
-		"an item gets the meter's price": {then: swap, want: []string{"500 no_line"}},
+		"an item gets the meter's price": {then: swap},
 		"the line shows the whole period": {
 			readings: sandbox.Readings{WholePeriodLines: true}, then: add(2 * hour), want: []string{"500 less_at_provider"},
 		},
@@ -107,16 +107,22 @@ func (i interruption) play(r *rig) {
 
 const classicMode = "billing_mode[type]=classic"
 
-// carriesOnly checks what is advised for the one unsettled line, and what two carries enqueue.
+// both lists an interruption's usage with a price, and without one.
+const both = "100 no_line, 200 no_line"
+
+// carriesOnly checks what is advised for the unsettled lines, and what two carries of each enqueue.
 func (r *rig) carriesOnly(listed, carried string) {
 	r.Helper()
-	line := &r.unsettled(listed)[0]
-	if missed := line.Missed().String(); missed != cmp.Or(carried, "0") {
-		r.Errorf("%s is advised, want %q", missed, carried)
-	}
-	for range 2 {
-		if err := r.apply(r.planCarry(line)); err != nil {
-			r.Fatal(err)
+	advised := carried
+	for _, line := range r.unsettled(strings.Split(listed, ", ")...) {
+		if missed := line.Missed().String(); missed != cmp.Or(advised, "0") {
+			r.Errorf("%s is advised, want %q", missed, advised)
+		}
+		advised = ""
+		for range 2 {
+			if err := r.apply(r.planCarry(&line)); err != nil {
+				r.Fatal(err)
+			}
 		}
 	}
 	r.carried(carried)
@@ -124,7 +130,6 @@ func (r *rig) carriesOnly(listed, carried string) {
 
 // All usage that a removed price leaves unbilled is listed, and only what had a price is carried.
 func TestRemovedAndRestoredPrice(t *testing.T) {
-	const both = "300 no_line no_line"
 	early := interruption{form: classicMode, removed: 2 * hour, restored: 4 * hour}
 	sameItem := early
 	sameItem.sameItem = true
@@ -149,8 +154,9 @@ func TestRemovedAndRestoredPrice(t *testing.T) {
 		"flexible, in the current period": {
 			story: interruption{removed: 2*day + 3*hour, restored: 3*day + 4*hour}, listed: "200 no_line",
 		},
-		"flexible, and no invoice has shown the price": {
+		"flexible, without proration": {
 			story: interruption{removal: "proration_behavior=none", removed: 2 * hour, restored: day + 4*hour}, listed: both,
+			carried: "100",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,7 +175,7 @@ func TestRestoredPriceJustAfterARenewal(t *testing.T) {
 	r := newRigAt(t, sandbox.Readings{}, day+110*time.Minute)
 	interruption{form: classicMode, removed: 2 * hour, restored: day + 10*time.Minute}.play(r)
 	r.round(r.keeper("sk_test_weir", 0))
-	r.carriesOnly("300 no_line no_line", "100")
+	r.carriesOnly(both, "100")
 }
 
 func TestNothingIsGuessedWithoutEvents(t *testing.T) {
@@ -210,10 +216,10 @@ func TestExpiredEvents(t *testing.T) {
 			ok(k.RunIfDue(t.Context())) // the sandbox is still in its first day
 			r.db.Exec(t, `
 				UPDATE weir.reconcilers
-				   SET invoices_progress = jsonb_set(invoices_progress, '{price_history,known,Start}', to_jsonb($1::timestamptz))`, r.zero)
+				   SET invoices_progress = jsonb_set(invoices_progress, '{events,known,Start}', to_jsonb($1::timestamptz))`, r.zero)
 			ok(k.RunIfDue(t.Context()))
 			r.round(k)
-			r.carriesOnly("300 no_line no_line", "100")
+			r.carriesOnly(both, "100")
 		})
 	}
 }
@@ -232,7 +238,7 @@ func TestEventsAreReadOverSeveralRounds(t *testing.T) {
 		t.Errorf("%s is advised: %+v", missed, out)
 	}
 	r.round(k)
-	r.carriesOnly("300 no_line no_line", "100")
+	r.carriesOnly(both, "100")
 }
 
 // Usage is no difference while its line is still to come, whatever has happened to the price before or afterwards.

@@ -4,31 +4,45 @@ import (
 	"time"
 )
 
-// progress is weir.reconcilers.invoices_progress.
+// progress is weir.reconcilers.invoices_progress. A relay of an earlier release drops the fields that it doesn't know.
 type progress struct {
-	Mode     string       `json:"mode"`
-	From     time.Time    `json:"from"` // all invoices that were created since then are read
-	Position Position     `json:"position"`
-	Prices   priceHistory `json:"price_history,omitzero"`
+	Mode     string    `json:"mode"`
+	From     time.Time `json:"from"` // all invoices that were created since then are read
+	Position Position  `json:"position"`
+	Events   events    `json:"events,omitzero"`
 	// Seen has the highest item id at the last two rounds. Each item is looked at twice, since ids commit in any order.
 	// The sweep finds what commits later still.
-	Seen     [2]int64            `json:"seen"`
-	SeenIn   map[string][2]int64 `json:"seen_in,omitempty"` // the same by label, for several databases
-	ActiveAt time.Time           `json:"active_at"`         // when a round last saw a new item
-	ReadAt   time.Time           `json:"read_at"`           // when one last read all new invoices
-	SweptAt  time.Time           `json:"swept_at"`
-	Unswept  string              `json:"unswept,omitempty"`  // why that sweep was incomplete
-	Unlisted int                 `json:"unlisted,omitempty"` // how many sweeps save the listing of subscriptions
-	Watched  []string            `json:"watched,omitempty"`  // customers who may have usage without a line
-	Declined map[int64]string    `json:"declined,omitempty"` // by line, the amounts that couldn't be carried since the sweep
-	Waits    map[int64]wait      `json:"waits,omitempty"`    // by line
+	Seen      [2]int64            `json:"seen"`
+	SeenIn    map[string][2]int64 `json:"seen_in,omitempty"` // the same by label, for several databases
+	ActiveAt  time.Time           `json:"active_at"`         // when a round last saw a new item
+	ReadAt    time.Time           `json:"read_at"`           // when one last read all new invoices
+	SweptAt   time.Time           `json:"swept_at"`
+	SettledAt time.Time           `json:"settled_at"`
+	Upgraded  time.Time           `json:"upgraded,omitzero"`  // ReadAt, as an earlier release has left it
+	Unswept   string              `json:"unswept,omitempty"`  // why that sweep was incomplete
+	Unlisted  int                 `json:"unlisted,omitempty"` // how many sweeps save the listing of subscriptions
+	Watched   []string            `json:"watched,omitempty"`  // customers who may have usage without a line
+	Updated   []string            `json:"updated,omitempty"`  // customers whose carries are to be checked again
+	Revised   []string            `json:"revised,omitempty"`  // invoices that are to be read again
+	Expired   []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
+	Waits     map[int64]wait      `json:"waits,omitempty"`    // by line
 }
 
-const day = 24 * time.Hour
+// predates reports whether a period that has ended at some time was invoiced under an earlier release.
+func (p *progress) predates(end time.Time) bool { return end.Add(time.Hour).Before(p.Upgraded) }
 
-// wait is the time in which an open line may become cheap enough for a line's usage.
+const (
+	day = 24 * time.Hour
+	// recent is for how long after its end a settled line is compared again.
+	recent = 2 * lookBack
+	// customersAtOnce is how many customers' lines and gaps a round holds in memory.
+	customersAtOnce = 100
+)
+
+// wait is the latest verdict about a line that is unsettled.
 type wait struct {
-	LastDay time.Time `json:"last_day"` // when that of the first such line begins
-	Next    time.Time `json:"next"`     // until then, prices are only read again if the line's State changes
+	LastDay time.Time `json:"last_day,omitzero"` // see settle.Verdict
+	Next    time.Time `json:"next"`              // until then, the provider is only asked again if State changes
 	State   string    `json:"state"`
+	Quiet   bool      `json:"quiet,omitempty"` // it needs no person
 }

@@ -2,12 +2,12 @@ package invoice
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -96,8 +96,9 @@ func (p *proof) proven() (items []*ledger.Entry) {
 // carried or written off, or its usage is free or in an invoice item.
 func (p *proof) closed() bool {
 	if p.Invoice == "" {
-		in := func(free place) bool { return strings.HasPrefix(p.Item, p.Meter+"/"+string(free)+"/") }
-		return p.flawed() || slices.ContainsFunc([]place{inTrial, inPause, inItem}, in)
+		g := p.gap()
+		free := slices.Contains([]settle.Cause{settle.Trial, settle.Pause, settle.InItem}, g.Cause)
+		return p.flawed() || free || !g.Covered.IsZero()
 	}
 	return p.ReplacedBy == "" && (p.Status == Equal || p.flawed() || p.facts.Terms != nil && p.facts.Terms.Trial)
 }

@@ -80,6 +80,8 @@ type Line struct {
 	// Bare means that it is an invoice item of the subscription that doesn't show its meter or period. It is skipped,
 	// but may bill the usage of a removed price.
 	Bare bool `json:"-"`
+	// Void means that the invoice was meant to be paid, and was voided without a replacement. Set Skip too.
+	Void bool `json:"-"`
 }
 
 // names returns all names by which items may mean the line's customer.

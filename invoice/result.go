@@ -78,19 +78,16 @@ type Result struct {
 	before    int  // items of the invoice's period that are earlier than the line's
 	forgotten bool // retention may have removed its items
 	foreign   bool // the lane has no usage for it
+	decided   bool // something about it; only Config.load sets it
 
 	model      *ledger.Entry   // see facts.Model
-	window     *ledger.Entry   // any item of a window
-	restarted  decimal.Decimal // see account.restarted
-	resumes    time.Time       // likewise
 	source     string          // the label of a database that has usage for it
 	spread     bool            // others have some too
 	carried    decimal.Decimal // by the items of all databases
 	carryCount int             // the number of the latest carry among them
 	carryOpen  bool            // one of them isn't accepted
 
-	exactStart       time.Time // no later item can be on the line before it; zero if that is unknown
-	correctedEarlier bool      // it may lack a negative item that is dated before its last hour
+	exactStart time.Time // no later item can be on the line before it; zero if that is unknown
 
 	carriedShares shares // the same items, negative
 }
@@ -98,6 +95,12 @@ type Result struct {
 func (r *Result) hasCause(code Code) bool {
 	return slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.Code == code })
 }
+
+// revoked reports whether the line's invoice no longer bills anything.
+func (l *Line) revoked() bool { return l.Void || l.ReplacedBy != "" }
+
+// lacksTimely reports whether the line lacks usage that the provider had accepted in time.
+func (r *Result) lacksTimely() bool { return r.hasCause(LessAtProvider) }
 
 // flawed reports whether the line differs, or is in doubt.
 func (r *Result) flawed() bool { return r.Status == Differs || len(r.Causes) > 0 }
@@ -180,6 +183,8 @@ const (
 	customerGone   Code = "customer_deleted"
 	billedTwice    Code = "billed_twice"
 	onDraft        Code = "draft"
+	onVoid         Code = "void"
+	tooOld         Code = "expired"
 	noPrice        Code = "no_price"
 	noSubscription Code = "no_subscription"
 )
@@ -199,11 +204,13 @@ var meanings = map[Code]string{
 	MoreAtProvider: "the invoice has more than this lane sent: another sender, a repeat or an edit",
 	LessAtProvider: "accepted in time, but not on the line: dropped, cancelled, edited, or used before a price change",
 	AcrossBound:    "counted across the bound of a period, so the line may be too low or too high",
-	Swallowed:      "of a carried correction exceeds the period's usage, and the provider bills no less than 0",
+	Swallowed:      "of a correction exceeds the line's usage, and the provider bills no less than 0",
 	Regenerated:    "carried forward from an invoice that was then regenerated, so it is billed twice",
 	correctedMax:   "of a maximum that was lowered, but stays billed at the price before a change: correct the invoice by hand",
 	customerGone:   "refused, since the customer was deleted",
 	onDraft:        "on an invoice that remains a draft",
+	onVoid:         "of an invoice that is void",
+	tooOld:         "too old for the provider to take it with its own time",
 	noPrice:        "on no line: the application says that the customer pays, but the subscription had no price for it",
 	noSubscription: "on no line: the application says that the customer pays, but there was no subscription",
 	Held:           "in windows that are held, and have no item yet",
@@ -242,7 +249,7 @@ func (r *Result) key() string { return r.Invoice + "/" + r.part() }
 
 // lacks returns how much usage a line lacks. Causes are exact where the line has lost its fraction.
 func (r *Result) lacks() (sum decimal.Decimal) {
-	if r.ReplacedBy != "" { // so whatever was carried is too much
+	if r.revoked() { // so whatever was carried is too much
 		return decimal.Zero
 	}
 	for _, c := range r.Causes {
@@ -259,7 +266,7 @@ func (r *Result) lacks() (sum decimal.Decimal) {
 
 // missed has the causes whose usage the provider has accepted, and bills nowhere. Usage of any other cause may still be
 // sent with another time, or is on a neighbouring invoice.
-var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine}
+var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine, tooOld, onVoid}
 
 // group is a reason for which items may be on a line although weir doesn't count them, or the reverse. The zero value
 // is no such reason.

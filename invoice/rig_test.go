@@ -42,6 +42,7 @@ type rig struct {
 	meter    string // likewise
 	serial   int
 	interval string // of new prices; "" for a day
+	choice   string // the seller's, for both causes
 	rewrite  *atomic.Pointer[rewriter]
 }
 

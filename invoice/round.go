@@ -5,10 +5,12 @@ import (
 	"context"
 	"math/bits"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,7 +27,7 @@ type round struct {
 	carried, writtenOff, free []Decision
 
 	unchecked  bool  // a database was missing from the start
-	followed   bool  // it has asked for the changes of prices
+	followed   bool  // it has asked for events
 	unfollowed error // why it hasn't got them all
 }
 
@@ -52,27 +54,77 @@ func (r *round) run(ctx context.Context) error {
 		news = r.news(ctx)
 	}
 	current := r.ReadAt.Equal(r.now)
-	if sweep && current && !r.ActiveAt.IsZero() {
-		r.followPrices(ctx)
+	if current && (sweep && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0) {
+		r.followEvents(ctx)
 	}
 	if sweep || all {
-		touched = nil
+		touched, err = r.config.customers(ctx, r.now.Add(-recent))
 	}
-	if err := r.compare(ctx, news, touched); err != nil {
+	if err := cmp.Or(err, r.compare(ctx, news, touched)); err != nil {
 		return err
 	}
-	if sweep && current {
-		r.SweptAt, r.Declined = r.now, nil
-	}
 	if current {
-		if err := r.findUnlined(ctx, sweep); err != nil {
+		if err := r.findDebts(ctx, sweep); err != nil {
 			return err
-		}
-		if _, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane); err != nil {
-			return machine.Wrap("remove usage that has got its line", err)
 		}
 	}
 	return r.settle(ctx)
+}
+
+// findDebts finds what the comparison of new lines and items doesn't. It needs all new invoices.
+func (r *round) findDebts(ctx context.Context, sweep bool) error {
+	if sweep {
+		r.SweptAt = r.now
+	}
+	owing, err := r.takeExpired(ctx, sweep)
+	r.Watched = append(r.Watched, owing...)
+	if err := cmp.Or(err, r.compare(ctx, nil, owing), r.reread(ctx, sweep)); err != nil {
+		return err
+	}
+	if err := r.findUnlined(ctx, sweep); err != nil {
+		return err
+	}
+	_, err = r.DB.Exec(ctx, dropGapsSQL, r.Lane)
+	return machine.Wrap("remove usage that has got its line", err)
+}
+
+func (r *round) planner() *planner {
+	return &planner{surveyor: surveyor{Config: &r.config, progress: &r.progress, now: r.now}, feed: r.feed, budget: r.budget}
+}
+
+// revisedSQL returns those of the invoices $3 that have lines. In case their events can't be read, it adds up to $4
+// whose carries aren't invoiced yet: those with credits first, and then those that have the least time left.
+const revisedSQL = `
+SELECT invoice, customer FROM weir.invoice_lines WHERE invoice = ANY ($3) AND exporter = $1 AND mode = $2
+ UNION
+(SELECT invoice, customer
+   FROM weir.invoice_lines
+  WHERE review_until > now() AND carried <> 0 AND invoice <> '' AND exporter = $1 AND mode = $2
+  ORDER BY carried > 0, review_until
+  LIMIT $4)`
+
+// rereadShare is for how many requests that are left a sweep reads one invoice again without a reason.
+const rereadShare = 500
+
+// reread compares the invoices again that may have been voided or credited. A Feed of ByCustomer does so by itself.
+func (r *round) reread(ctx context.Context, sweep bool) error {
+	unasked := 0
+	if _, visits := r.feed.(*visitor); sweep && !visits {
+		unasked = r.budget.Max / rereadShare
+	}
+	rows := fetch.Rows(ctx, r.DB, "read invoice lines", revisedSQL, r.Lane, r.Mode, r.Revised, unasked)
+	due, err := fetch.Fields(rows, func(q *Query) []any { return []any{&q.Invoice, &q.Customer} })
+	r.Revised = nil
+	for _, q := range due {
+		lines, unread := r.planner().compareAgain(ctx, q)
+		r.unread = cmp.Or(r.unread, unread)
+		if unread != nil {
+			r.Revised = append(r.Revised, q.Invoice)
+		} else if slices.ContainsFunc(lines, func(l Result) bool { return l.Void }) {
+			r.Watched = append(r.Watched, q.Customer)
+		}
+	}
+	return err
 }
 
 // news returns the lines of the invoices that were finalized since the last round.
@@ -110,21 +162,28 @@ func (r *round) prepareVisits(ctx context.Context) error {
 	v.interval, v.watched = r.Interval, map[string]time.Time{}
 	var customer string
 	var since time.Time
-	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-2*lookBack))
+	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-recent))
 	return rows.Each([]any{&customer, &since}, func() error {
 		v.watched[customer] = since
 		return nil
 	})
 }
 
-// compare compares new lines, and again the recent ones of their customers and of others, or of all for nil.
+// compare compares new lines, and again the recent ones of their customers and of others.
 func (r *round) compare(ctx context.Context, news []Result, others []string) error {
-	if others != nil {
-		if others = append(others, customersOf(news)...); len(others) == 0 {
-			return nil
+	slices.SortStableFunc(news, func(a, b Result) int { return cmp.Compare(a.Customer, b.Customer) })
+	for some := range slices.Chunk(ledger.Names(others, customersOf(news)), customersAtOnce) {
+		n := sort.Search(len(news), func(i int) bool { return news[i].Customer > some[len(some)-1] })
+		if err := r.compareAmong(ctx, news[:n], some); err != nil {
+			return err
 		}
+		news = news[n:]
 	}
-	stored, err := r.config.load(ctx, others, r.now.Add(-2*lookBack))
+	return nil
+}
+
+func (r *round) compareAmong(ctx context.Context, news []Result, customers []string) error {
+	stored, err := r.config.load(ctx, customers, r.now.Add(-recent))
 	if err != nil {
 		return err
 	}
@@ -149,13 +208,13 @@ func (r *round) compare(ctx context.Context, news []Result, others []string) err
 		for i := range lines {
 			l := &lines[i]
 			if l.lacksTimely() && isNew[l.key()] {
-				r.followPrices(ctx)
+				r.followEvents(ctx)
 			}
-			if isNew[l.key()] && (l.before > 0 || hasGap[l.Customer]) && !slices.Contains(r.Watched, l.Customer) {
+			if isNew[l.key()] && (l.before > 0 || l.Void || hasGap[l.Customer]) {
 				r.Watched = append(r.Watched, l.Customer)
 			}
 		}
-		if err := r.config.store(ctx, lines, &r.Prices); err != nil {
+		if err := r.config.store(ctx, lines, &r.Events); err != nil {
 			return err
 		}
 	}
@@ -183,16 +242,25 @@ func (r *round) share() *Budget {
 	return &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
 }
 
-// followPrices brings the history of prices up to date, once a round.
-func (r *round) followPrices(ctx context.Context) {
+// followEvents reads the provider's events, once a round, and notes what they make due.
+func (r *round) followEvents(ctx context.Context) {
 	if r.followed {
 		return
 	}
 	r.followed = true
 	share := r.share()
-	r.unfollowed = r.Prices.follow(ctx, r.feed, r.now, share)
-	r.unread = cmp.Or(r.unread, r.unfollowed)
+	news, err := r.config.followEvents(ctx, &r.Events, r.now, share)
+	r.unfollowed = err
+	r.unread = cmp.Or(r.unread, err)
 	r.budget.Used += share.Used
+	for _, u := range news {
+		r.Updated = append(r.Updated, u.Customer)
+		if u.Invoice != "" {
+			r.Revised = append(r.Revised, u.Invoice)
+		} else if u.Ended != nil && len(r.WriteOffUpTo) > 0 {
+			r.Watched = append(r.Watched, u.Customer)
+		}
+	}
 }
 
 // listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
@@ -200,7 +268,8 @@ const listingsLeft = 90
 
 // findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
-	search := surveyor{Config: &r.config, progress: &r.progress, now: r.now}
+	search := r.planner()
+	search.subscriptions = map[string][]Subscription{}
 	var said payers
 	if sweep {
 		if said, err = r.config.payers(ctx); err != nil {
@@ -215,29 +284,34 @@ func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 		r.budget.Used += share.Used
 		r.Unlisted = (share.Used - 1) * listingsLeft / max(r.budget.Max, 1)
 		if r.Unswept = ""; unread == nil {
-			search.subscriptions = subscriptions
+			for _, s := range subscriptions {
+				search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
+			}
 			r.Watched, err = search.sweep(ctx)
-			return cmp.Or(err, r.config.noteUnpriced(ctx, said, subscriptions, r.now))
+			search.budget = r.share()
+			err = cmp.Or(err, search.noteUnpriced(ctx, subscriptions))
+			r.budget.Used += search.budget.Used
+			return err
 		}
 		r.Unswept = "usage without a line isn't looked for: " + words(unread)
 	}
 	drafted := map[string]bool{}
 	for _, d := range r.Position.Drafts {
-		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*draftLag
+		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*settle.DraftLag
 	}
 	var asked, later []string
-	for _, customer := range r.Watched {
+	for _, customer := range ledger.Names(r.Watched) {
 		if drafted[customer] || r.unread != nil {
 			later = append(later, customer)
 		} else if found, unread := r.feed.Subscriptions(ctx, customer, r.budget); unread != nil {
 			later, r.unread = append(later, customer), unread
 		} else {
 			asked = append(asked, customer)
-			search.subscriptions = append(search.subscriptions, found...)
+			search.subscriptions[customer] = found
 		}
 	}
 	if asked != nil {
-		r.followPrices(ctx)
+		r.followEvents(ctx)
 		asked, err = search.unlined(ctx, asked)
 	}
 	r.Watched = append(later, asked...)

@@ -11,6 +11,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,16 +29,16 @@ type Decision struct {
 	// OwnCost is what carried usage would have cost in its own period, and NewCost the most that it costs now.
 	OwnCost Cost `json:"own_cost,omitzero"`
 	NewCost Cost `json:"new_cost,omitzero"`
+	// Intent says what a write-off means: "waived" or "billed_by_hand". Without one, a later correction needs a person.
+	Intent string `json:"intent,omitempty"`
 }
 
 // Settlement is a Decision that isn't applied yet.
 type Settlement struct {
 	Decision
-	line  *Stored                     // as it was when this was planned
-	items *[]carriedItem              // nil for a write-off; a pointer keeps Settlement comparable
-	then  next                        // if it is refused
-	free  decimal.Decimal             // is written off besides Amount
-	debts *map[string]decimal.Decimal // see decided; nil for those of Amount
+	line  *Stored        // as it was when this was planned
+	items *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
+	until time.Time      // when the line ends that gets the items
 }
 
 // carriedItem is enqueued once, or once for each event that a meter counts.
@@ -55,18 +56,22 @@ func PlanWriteOff(s *Stored) *Settlement {
 	return &Settlement{Decision: d, line: s}
 }
 
+// settleSQL gives each decided gap a number of carries. A relay of an earlier release may give the gap another name, and
+// then refuses to carry its usage.
 const settleSQL = `
 UPDATE weir.invoice_lines
    SET carried = carried + $2::numeric,
-       carries = carries + ($2::numeric <> 0)::integer,
+       carries = greatest(carries + ($2::numeric <> 0)::integer, (invoice = '')::integer),
        written_off = written_off + $3::numeric,
        free = free + $10::numeric,
+       by_hand = by_hand OR $12,
+       review_until = greatest(review_until, nullif($13::timestamptz, '0001-01-01Z')),
        policy_note = NULL,
-       decisions = coalesce(decisions, '[]') || jsonb_build_object(
-           'at', now(), 'carried', $2::numeric, 'written_off', $3::numeric, 'actor', $8::text, 'reason', $9::text,
-           'free', $10::numeric, 'debts', $11::text::jsonb)
+       decisions = coalesce(decisions, '[]') || ($11::text::jsonb || jsonb_build_object(
+           'at', now(), 'carried', $2::numeric, 'written_off', $3::numeric, 'free', $10::numeric,
+           'actor', $8::text, 'reason', $9::text))
  WHERE id = $1
-   AND ` + openSQL + `
+   AND (` + openSQL + ` OR review_until > now())
    AND (lacks, carries, written_off, carried) = ($4::numeric, $5, $6::numeric, $7::numeric)`
 
 // carrySQL enqueues the $4 items that follow the first $11, and records them.
@@ -86,10 +91,21 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 	if s.Refused != "" {
 		return nil
 	}
-	l, carried, writtenOff := s.line, s.Amount, decimal.Zero
-	if s.items == nil {
-		carried, writtenOff = writtenOff, carried
+	if s.items != nil {
+		return s.record(ctx, tx, settle.Decision{Carried: s.Amount}, by)
 	}
+	d := s.line.debt()
+	made := d.WriteOff(settle.Intent(s.Intent))
+	made.WrittenOff = s.Amount
+	if !made.Stuck.IsZero() {
+		s.until = s.End.Add(recent)
+	}
+	return s.record(ctx, tx, made, by)
+}
+
+// record adds a decision to the line, and enqueues the plan's items.
+func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, by machine.Operator) error {
+	l := s.line
 	change := func(rows int64, sql string, args ...any) error {
 		tag, err := tx.Exec(ctx, sql, args...)
 		if err == nil && tag.RowsAffected() != rows {
@@ -97,12 +113,10 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		}
 		return machine.Wrap("settle an invoice line", err)
 	}
-	debts, err := json.Marshal(s.byDebt())
-	if err != nil {
-		return err
-	}
-	err = change(1, settleSQL, l.ID, carried, writtenOff.Add(s.free), l.Lacks, l.carries, l.WrittenOff, l.Carried,
-		by.Actor, by.Reason, s.free, string(debts))
+	text, _ := json.Marshal(d) // texts, a time and numbers: it can't fail
+	byHand := d.Intent == settle.BilledByHand || d.Intent == "" && s.items == nil && l.Missed().IsPositive()
+	err := change(1, settleSQL, l.ID, d.Carried, d.WrittenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried,
+		by.Actor, by.Reason, d.Free, string(text), byHand, s.until)
 	if err != nil || s.items == nil {
 		return err
 	}
@@ -116,17 +130,6 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		made += it.copies
 	}
 	return nil
-}
-
-func (s *Settlement) byDebt() map[string]decimal.Decimal {
-	if s.debts != nil {
-		return *s.debts
-	}
-	amounts := map[string]decimal.Decimal{}
-	for _, d := range s.line.debts(s.Amount) {
-		amounts[d.key()] = d.Amount
-	}
-	return amounts
 }
 
 // Month adds up the decisions about a meter that were made in one month of UTC.

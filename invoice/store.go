@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -34,20 +36,21 @@ type facts struct {
 	CarryOpen bool            `json:",omitempty"` // the line is replaced, and what was carried from it may not be billed
 	Divided   bool            `json:",omitempty"` // the amounts are in the price's unit, or rounded
 	Guessed   bool            `json:",omitempty"` // an item of the line may have been sent to another meter
-	Peak      bool            `json:",omitempty"` // it differs, and has items of a maximum or of unique keys
-	Ahead     bool            `json:",omitempty"` // it has too much of a time-weighted level, and only in its last hour
-	Pricing   pricing         `json:",omitempty"` // of the usage that can be carried, or why none can
+	Repriced  bool            `json:",omitempty"` // a price has ended within it
+	Pricing   int             `json:",omitempty"` // unproven, or less if its usage may be carried
 	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
-	CarriedIn decimal.Decimal `json:",omitzero"`  // the part of its usage that was carried from earlier lines
+	Withdrawn decimal.Decimal `json:",omitzero"`  // see settle.Debt
+	Swallowed decimal.Decimal `json:",omitzero"`  // see settle.Invoiced
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
-	Itemized  bool            `json:",omitempty"` // a Bare or Interim line may have billed some of its usage
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
-	Proven    bool            `json:",omitempty"` // it is usage without a line, which no coming invoice will bill
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
-	Debts     []debt          `json:",omitempty"` // of usage without a line
+	Gap       settle.Gap      `json:",omitzero"`  // of usage without a line
 	Missed    Span            `json:",omitzero"`  // when the usage was that a line may have missed
 	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
 }
+
+// unproven is the least facts.Pricing at which nobody carries usage, also with an earlier release.
+const unproven = 2
 
 // lineFacts is a Line whose JSON has all fields.
 type lineFacts struct {
@@ -71,22 +74,53 @@ type lineFacts struct {
 	Skip, Doubt                            string
 	Credited                               bool
 	NoCarry                                string `json:",omitempty"`
-	Unbillable, Interim, Bare              bool   `json:",omitempty"`
+	Unbillable, Interim, Bare, Void        bool   `json:",omitempty"`
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.
 func (r *Result) offer(it *ledger.Entry) {
 	r.facts.Guessed = r.facts.Guessed || it.Guessed
-	if r.window == nil && it.SubjectKind == ledger.Window {
-		r.window = it
-	}
 	if it.Lacking == "" {
 		r.source = cmp.Or(r.source, it.Database)
 		r.spread = r.spread || it.Copied || r.source != it.Database
 	}
-	if !it.Accepted.IsZero() && !it.Abandoned && (r.model == nil || it.Rank() < r.model.Rank()) {
+	if (!it.Accepted.IsZero() || expired(it)) && !it.Abandoned && (r.model == nil || it.Rank() < r.model.Rank()) {
 		r.model, r.facts.Model, r.facts.ModelIn = it, it.ID, it.Database
 	}
+}
+
+// noteWithdrawn adds up the items that a person has abandoned, less those that have replaced them.
+func (r *Result) noteWithdrawn(it *ledger.Entry) {
+	if it.Abandoned {
+		r.facts.Withdrawn = r.facts.Withdrawn.Add(unitsOf(it, r.facts.Formula))
+	}
+	if strings.Contains(it.SubjectRef, "~") {
+		r.facts.Withdrawn = r.facts.Withdrawn.Sub(unitsOf(it, r.facts.Formula))
+	}
+}
+
+// notePricing notes whether a line that differs shows some time in which its meter had another price, or none.
+// Where events are missing, timely usage may lack for that reason.
+func (c *Config) notePricing(ctx context.Context, r *Result, known settle.Span) error {
+	if _, lists := c.Provider.(updateFeed); !lists || r.Status != Differs || r.Invoice == "" {
+		return nil
+	}
+	terms, err := c.endedTerms(ctx, r.Subscription)
+	for _, t := range terms[r.Subscription] {
+		switch {
+		case t.Meter != r.MeterID, !(Span{r.Start.Add(time.Minute), r.End}).has(t.End), t.Price == r.Price:
+		case t.Price == "":
+			r.facts.Pricing = unproven
+		default:
+			r.facts.Repriced = true
+		}
+	}
+	for _, cause := range r.Causes {
+		if cause.Code == LessAtProvider && !(known.Has(r.Start) && known.Has(r.End.Add(-lag))) {
+			r.facts.Unowed = cause.Quantity.Neg()
+		}
+	}
+	return err
 }
 
 // fresh returns the line without a result.
@@ -127,9 +161,9 @@ func Store(ctx context.Context, c Config, report *Report) error {
 	}
 	var p progress
 	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, &p); err != nil {
-		return machine.Wrap("read the history of prices", err)
+		return machine.Wrap("read how far invoices are compared", err)
 	}
-	if err := c.store(ctx, report.Lines, &p.Prices); err != nil {
+	if err := c.store(ctx, report.Lines, &p.Events); err != nil {
 		return err
 	}
 	_, err := c.DB.Exec(ctx, coveredGapsSQL, c.Lane)
@@ -138,11 +172,8 @@ func Store(ctx context.Context, c Config, report *Report) error {
 
 const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.reconcilers WHERE exporter = $1), '{}')`
 
-// store keeps results. prices may be nil if all of them are gaps.
-func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory) (err error) {
-	if err := c.notePeaks(ctx, lines); err != nil {
-		return err
-	}
+// store keeps results.
+func (c *Config) store(ctx context.Context, lines []Result, read *events) (err error) {
 	var waivers []map[[3]string]waiver
 	if c.several() {
 		if waivers, err = c.waivers(ctx, customersOf(lines)); err != nil {
@@ -161,8 +192,8 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 		if r.foreign && r.Status == Differs {
 			r.excuse("this lane has no usage for the line: another sender has reported it")
 		}
-		if _, lists := c.Provider.(updateFeed); lists && r.Status == Differs && r.Invoice != "" {
-			r.notePricing(prices)
+		if err := c.notePricing(ctx, &r, read.known()); err != nil {
+			return err
 		}
 		var own *string
 		var more decimal.Decimal
@@ -180,7 +211,7 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
 			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
-			c.governs(&r) || r.facts.Dividing && r.hasCause(AcrossBound), keys[r.Customer])
+			c.hasPolicy(r.Meter) && !r.hasFault() || r.facts.Dividing && r.hasCause(AcrossBound), keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}
@@ -188,23 +219,29 @@ func (c *Config) store(ctx context.Context, lines []Result, prices *priceHistory
 	return nil
 }
 
-const loadSQL = `
-SELECT result, facts
+const recentSQL = `
   FROM weir.invoice_lines
  WHERE exporter = $1 AND mode = $2
    AND (period_end >= $3 OR unsettled)`
 
-// load returns the customers' stored results, or everybody's for nil: those that end at since or later, or are unsettled.
+// customers returns those with a line that ends at since or later, or is unsettled.
+func (c *Config) customers(ctx context.Context, since time.Time) ([]string, error) {
+	// The expression keeps the planner from walking the table's key.
+	return fetch.Values[string](ctx, c.DB, "read invoice lines", `SELECT DISTINCT customer || ''`+recentSQL,
+		c.Lane, c.Records.Mode(), since)
+}
+
+// loadSQL has an expression that keeps the planner from walking the primary key.
+const loadSQL = `SELECT result, facts, carries > 0 OR written_off <> 0` + recentSQL + `
+   AND customer = ANY ($4)
+ ORDER BY id + 0`
+
+// load returns the customers' stored results: those that end at since or later, or are unsettled.
 func (c *Config) load(ctx context.Context, customers []string, since time.Time) ([]Result, error) {
-	sql, args := loadSQL, []any{c.Lane, c.Records.Mode(), since}
-	if customers != nil {
-		sql, args = sql+` AND customer = ANY ($4)`, append(args, customers)
-	}
-	// The expression keeps the planner from walking the primary key.
-	rows := fetch.Rows(ctx, c.DB, "read invoice lines", sql+` ORDER BY id + 0`, args...)
+	rows := fetch.Rows(ctx, c.DB, "read invoice lines", loadSQL, c.Lane, c.Records.Mode(), since, customers)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (Result, error) {
 		var r Result
-		err := row.Scan(&r, &r.facts)
+		err := row.Scan(&r, &r.facts, &r.decided)
 		start := r.Start // see startAtPrices
 		r.Line = Line(r.facts.Line)
 		r.Start = start
@@ -219,7 +256,7 @@ UPDATE weir.invoice_lines g
 
 // coveredGapsSQL empties the unsettled gaps that one line covers, as when a draft was finalized.
 const coveredGapsSQL = emptySQL + `
- WHERE unsettled AND exporter = $1 AND invoice = '' AND status <> 'equal'
+ WHERE unsettled AND exporter = $1 AND invoice = '' AND status <> 'equal' AND NOT ` + standsAloneSQL + `
    AND EXISTS (SELECT FROM weir.invoice_lines l
                 WHERE (l.exporter, l.mode, l.customer, l.meter) = (g.exporter, g.mode, g.customer, g.meter)
                   AND l.invoice <> '' AND l.status <> 'not_compared' AND NOT l.result ? 'replaced_by'

@@ -2,7 +2,6 @@ package invoice
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,8 +32,10 @@ type Summary struct {
 const settlingSQL = `(` + openSQL + ` AND policy_until > now()) IS TRUE`
 
 // openSQL holds for a line that waits for a decision. The column unsettled assumes that a correction cancels what was
-// written off before what was carried. Free usage comes first in its period, so there it is the other way round.
-const openSQL = `(unsettled OR lacks = carried AND carried > 0 AND free > 0 AND written_off > 0)`
+// written off before what was carried. Free usage comes first in its period, so there it is the other way round. What
+// was billed by hand must be given back.
+const openSQL = `(unsettled OR lacks = carried AND carried > 0 AND free > 0 AND written_off > 0
+                  OR by_hand AND lacks = carried AND written_off > 0 AND status <> 'not_compared')`
 
 // aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
 const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`
@@ -89,31 +91,19 @@ type Stored struct {
 	Free decimal.Decimal `json:"free,omitzero"`
 	// PolicyNote says why the standing policy hasn't carried the rest, or is "".
 	PolicyNote string `json:"policy_note,omitempty"`
+	// Origin says why usage has no line, as in "unprorated" or "uninvoiced". It is "" for a line.
+	Origin string `json:"origin,omitempty"`
 
-	mode      string
-	carries   int
-	decisions []decided
+	mode        string
+	carries     int
+	decisions   []decided
+	provisional bool // a decision about it may still be taken back
 }
 
 // decided is an element of the column decisions.
 type decided struct {
-	WrittenOff decimal.Decimal            `json:"written_off"`
-	Free       decimal.Decimal            `json:"free"`
-	Debts      map[string]decimal.Decimal `json:"debts"` // how much of each it has settled, by key
-}
-
-// reopened reports whether a part of a waiver was taken back.
-func (s *Stored) reopened() bool {
-	return slices.ContainsFunc(s.decisions, func(d decided) bool { return d.WrittenOff.LessThan(d.Free) })
-}
-
-// reload returns the line as it is stored now, or nil if it is gone.
-func (s *Stored) reload(ctx context.Context, db machine.DB) (*Stored, error) {
-	found, err := List(ctx, db, Filter{Customer: s.Customer, Before: s.ID + 1, Limit: 1})
-	if err != nil || len(found) == 0 || found[0].ID != s.ID {
-		return nil, err
-	}
-	return &found[0], nil
+	settle.Decision
+	Actor string `json:"actor"`
 }
 
 // Open returns the part of Lacks about which nobody has decided.
@@ -135,8 +125,11 @@ type Filter struct {
 
 const listSQL = `
 SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, ` + openSQL + `, compared_at,
-       ` + uncomparedSQL + `, ` + settlingSQL + `, decisions, free, coalesce(policy_note, '')
-  FROM weir.invoice_lines
+       ` + uncomparedSQL + `, ` + settlingSQL + `, decisions, free, coalesce(policy_note, ''),
+       (review_until > now() AND status <> 'not_compared') IS TRUE
+  FROM weir.invoice_lines `
+
+const filterSQL = `
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
    AND (` + openSQL + ` OR NOT $6)
    AND (id < $7::bigint OR $7 = 0)
@@ -145,16 +138,20 @@ SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, 
 
 // List returns stored lines, the latest first.
 func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
-	sql := listSQL
+	sql := filterSQL
 	if f.Unsettled { // a prepared plan must be able to use their index
 		sql = strings.Replace(sql, "OR NOT $6", "AND $6", 1)
 	}
-	rows := fetch.Rows(ctx, db, "list invoice lines",
-		sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+	return list(ctx, db, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+}
+
+func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stored, error) {
+	rows := fetch.Rows(ctx, db, "list invoice lines", listSQL+where, args...)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
-			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote)
+			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote, &s.provisional)
 		s.Item = s.facts.Line.Item
+		s.Origin = string(s.facts.Gap.Cause)
 		s.Settled = s.flawed() && !s.Unsettled
 		return s, err
 	})

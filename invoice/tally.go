@@ -17,7 +17,9 @@ func fate(it *ledger.Entry, l *Line) group {
 	switch {
 	case it.Lacking != "":
 		return group{code: Code(it.Lacking), sure: true}
-	case it.GivenUp:
+	case expired(it):
+		return group{code: tooOld, sure: true}
+	case it.GivenUp != "":
 		return group{code: customerGone, sure: true}
 	case it.Abandoned:
 		return group{code: Abandoned}
@@ -64,7 +66,7 @@ type tally struct {
 	cells      map[class]ledger.Total
 	groups     map[group]*Cause // with their items
 	unreadable string           // an item that may belong to the line, or ""
-	credited   bool             // a correction was carried into it
+	credited   bool             // a correction was carried into it, or its period has an earlier line
 	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	reported   *reported        // another job's part of the line, or nil
 	shared     bool             // another line bills the same meter for a part of the period
@@ -83,7 +85,12 @@ func (t *tally) add(it *ledger.Entry) {
 	if it.Lacking == "" && (it.SubjectKind != ledger.Window || it.Abandoned || cancel != nil) && (Span{t.Start, t.End}).has(it.At) {
 		t.byHand = true
 	}
+	if (Span{t.Start, t.End}).has(it.At) {
+		t.noteWithdrawn(it)
+	}
 	switch {
+	case standsAlone(it):
+		return
 	case it.At.Before(t.Start):
 		if !t.InvoiceStart.IsZero() && !it.At.Before(t.InvoiceStart) && !it.Abandoned && cancel == nil {
 			t.before++
@@ -109,16 +116,12 @@ func (t *tally) add(it *ledger.Entry) {
 	t.cells[k] = c
 	t.size = t.size.Add(it.Value.Abs())
 	t.fractions = t.fractions || !it.Value.IsInteger()
-	if it.Arrived() && cancel == nil && k.cut.code != AtEnd {
+	if (it.Arrived() || expired(it)) && cancel == nil && k.cut.code != AtEnd {
 		t.addOverlap(it, k.usage)
-		t.noteCarriedIn(it)
 		if cause := t.groups[k.usage]; cause != nil {
 			cause.shares.add(it, t.formula, 1)
 			t.facts.Missed = t.facts.Missed.including(it.At)
 		}
-	}
-	if k.usage.code != "" && it.Value.IsNegative() && it.At.Before(t.End.Add(-time.Hour-lag)) || cancel != nil {
-		t.correctedEarlier = true
 	}
 	t.offer(it)
 	t.credited = t.credited || it.SubjectKind == CarryKind && it.Value.IsNegative()

@@ -12,28 +12,21 @@ import (
 
 // noteUnpriced has the databases that say who pays look for usage for which a paid subscription has no price, and
 // for subscribers who pass for free.
-func (c *Config) noteUnpriced(ctx context.Context, said payers, subscriptions []Subscription, now time.Time) error {
+func (p *planner) noteUnpriced(ctx context.Context, subscriptions []Subscription) error {
 	paid := map[string]time.Time{}
-	listed := map[string][]Subscription{}
 	for _, s := range subscriptions {
-		listed[s.Customer] = append(listed[s.Customer], s)
-		if s.Paid && s.charges(now) {
+		if s.Paid && s.charges(p.now) {
 			paid[s.Customer] = ledger.Later(paid[s.Customer], s.Started, s.Trial.End, s.Pause.End)
 		}
 	}
 	says := map[string]bool{}
-	for key := range said {
+	for key := range p.said {
 		says[key[0]] = true
 	}
-	parts := slices.DeleteFunc(c.ledger(), func(d ledger.Part) bool { return !says[d.Label] })
+	parts := slices.DeleteFunc(p.ledger(), func(d ledger.Part) bool { return !says[d.Label] })
 	err := parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error { return d.NoteUnpriced(ctx, paid) })
-	feed, _ := c.Provider.(Feed) // a round's always is one
-	p := planner{feed: feed, budget: &Budget{Max: unclaimedReads}}
-	return cmp.Or(err, parts.NoteUnclaimed(ctx, p.wouldCost(ctx, listed, now)))
+	return cmp.Or(err, parts.NoteUnclaimed(ctx, p.wouldCost(ctx, p.subscriptions, p.now)))
 }
-
-// unclaimedReads is how many requests a sweep may make for the prices of free subscribers.
-const unclaimedReads = 50
 
 // wouldCost returns a test of whether usage is known to cost money if it were sent. listed has subscriptions by
 // customer. A plan that costs nothing is read once, however many customers have it.

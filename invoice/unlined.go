@@ -3,13 +3,13 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -19,252 +19,263 @@ const emptyGapsSQL = emptySQL + `
   FROM unnest($4::text[], $5::text[]) gone (name, which)
  WHERE (exporter, mode, customer, invoice, part) = ($1, $2, gone.name, '', gone.which) AND status <> 'equal' AND period_start > $3`
 
-// dropGapsSQL removes the empty gaps about which nothing was decided.
+// dropGapsSQL removes the empty gaps about which nothing was decided. One that its period covers outlasts the proof.
 const dropGapsSQL = `
 DELETE FROM weir.invoice_lines
- WHERE exporter = $1 AND invoice = '' AND status = 'equal' AND carries = 0 AND written_off = 0`
+ WHERE exporter = $1 AND invoice = '' AND status = 'equal' AND carries = 0 AND written_off = 0
+   AND facts #> '{Gap,covered}' IS NULL`
 
-// survey is the usage from some time on that no line covers and no invoice will.
+// survey is the usage of a few customers, from some time on, that no line covers and no invoice will.
 type survey struct {
+	*records
 	since     time.Time
-	accounts  map[string]account
-	gaps      map[[2]string]*gap // by customer and part
-	early     []string           // the customers for whom it is too early to tell
+	accounts  map[account]*surveyed
+	early     map[string]bool // the customers for whom it is too early to tell
+	others    map[string]bool // those whose items came along, since their names have the same hash
 	forgotten time.Time
-	aliases   map[string][]string // by customer
 }
 
-// surveyor looks for usage without a line.
-type surveyor struct {
-	*Config
-	*progress
-	now           time.Time
-	subscriptions []Subscription // of the customers that it is asked about
+// surveyed is an account's gaps, and their items.
+type surveyed struct {
+	*settle.Survey
+	results map[*settle.Gap]*Result
+	tenants map[string]bool // with windows in a gap
+	carries []*ledger.Entry // from gaps
+}
+
+// depth says how much of a customer's past is read, and which gaps call for more.
+type depth struct {
+	lines, usage time.Time
+	needsMore    func(*settle.Gap) bool
 }
 
 // unlined stores the usage without a line of some customers. It returns those for whom it is too early to tell.
-func (c surveyor) unlined(ctx context.Context, customers []string) (early []string, err error) {
-	s, err := c.survey(ctx, customers, c.From)
-	if err != nil {
+func (c *surveyor) unlined(ctx context.Context, customers []string, first ...depth) (early []string, err error) {
+	if c.said, err = c.payers(ctx); err != nil {
 		return nil, err
 	}
-	return s.early, c.keep(ctx, s)
+	for _, d := range append(first, depth{usage: c.From, needsMore: func(*settle.Gap) bool { return false }}) {
+		var rest []string
+		for some := range slices.Chunk(customers, customersAtOnce) {
+			s, err := c.survey(ctx, some, d)
+			if err != nil {
+				return nil, err
+			}
+			rest = append(rest, s.without(d.needsMore)...)
+			rest = slices.AppendSeq(rest, maps.Keys(s.others))
+			if err := c.keep(ctx, s); err != nil {
+				return nil, err
+			}
+			early = slices.AppendSeq(early, maps.Keys(s.early))
+		}
+		customers = ledger.Names(rest)
+	}
+	return ledger.Names(early), nil
 }
 
-// sweep is unlined for all customers. It reads older usage only of those who have recent usage that waits for a person.
-func (c surveyor) sweep(ctx context.Context) (early []string, err error) {
-	since := c.now.Add(-2 * lookBack)
-	if !since.After(c.From) {
-		return c.unlined(ctx, nil)
-	}
-	s, err := c.survey(ctx, nil, since)
-	if err == nil { // with all their lines, which tell whether they ever had a price
-		s, err = c.survey(ctx, s.customers(func(*Result) bool { return true }), since)
-	}
-	if err != nil {
+// sweep is unlined for all customers. It reads old lines only of those with a gap, and old usage only for a debt.
+func (c *surveyor) sweep(ctx context.Context) (early []string, err error) {
+	since := ledger.Later(c.now.Add(-recent), c.From)
+	names, err := c.ledger().Customers(ctx, since)
+	stored, unread := c.customers(ctx, since)
+	if err := cmp.Or(err, unread); err != nil {
 		return nil, err
 	}
-	whole := s.customers(func(r *Result) bool { return r.Why == "" && (r.Status != Equal || r.End.After(since)) })
-	for _, customer := range whole {
-		delete(s.accounts, customer)
+	ids := c.Position.ids()
+	for _, name := range names {
+		stored = append(stored, cmp.Or(ids[name], name))
 	}
-	maps.DeleteFunc(s.gaps, func(key [2]string, _ *gap) bool { _, known := slices.BinarySearch(whole, key[0]); return known })
-	if err := c.keep(ctx, s); err != nil {
-		return nil, err
-	}
-	_, err = c.unlined(ctx, whole)
-	return s.early, err
+	owed := func(g *settle.Gap) bool { return g.Cause.Rule().Owed }
+	return c.unlined(ctx, ledger.Names(stored),
+		depth{lines: since, usage: since, needsMore: func(*settle.Gap) bool { return true }},
+		depth{usage: since, needsMore: owed})
 }
 
-// customers returns those for whom it is too early to tell, or who have a new or stored gap that fits.
-func (s *survey) customers(fits func(*Result) bool) []string {
-	var found []string
-	for key, g := range s.gaps {
-		if fits(&g.Result) {
-			found = append(found, key[0])
+// without takes the customers out of a survey who have a new or recorded gap that meets a condition, and returns them.
+func (s *survey) without(meets func(*settle.Gap) bool) (customers []string) {
+	for a, found := range s.accounts {
+		if slices.ContainsFunc(found.Gaps, meets) {
+			customers = append(customers, a.Customer)
 		}
 	}
-	for customer, a := range s.accounts {
-		if slices.ContainsFunc(a.gaps, fits) {
-			found = append(found, customer)
+	for customer, stored := range s.stored {
+		recorded := func(r *Result) bool { return r.Invoice == "" && meets(new(r.gap())) }
+		if slices.ContainsFunc(stored, recorded) || slices.Contains(customers, customer) {
+			customers = append(customers, customer)
+			delete(s.stored, customer)
 		}
 	}
-	return ledger.Names(s.early, found)
+	maps.DeleteFunc(s.accounts, func(a account, _ *surveyed) bool { return slices.Contains(customers, a.Customer) })
+	return customers
 }
 
-// survey reads the usage of some customers and all their lines, or for nil everybody's usage and recent lines.
-func (c surveyor) survey(ctx context.Context, customers []string, since time.Time) (*survey, error) {
-	meters, err := c.Records.MetersByEvent(ctx)
+func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*survey, error) {
+	known, err := c.read(ctx, customers, d.lines)
 	if err != nil {
 		return nil, err
 	}
-	var linesSince time.Time
-	if customers == nil && since.After(c.From) {
-		linesSince = since
-	}
-	stored, err := c.load(ctx, customers, linesSince)
-	if err != nil {
-		return nil, err
-	}
-	known, aliases := directory(stored, c.subscriptions)
-	items := ledger.OfAnyCustomer
-	if customers != nil {
-		names := slices.Clone(customers)
-		for _, customer := range customers {
-			names = append(names, aliases[customer]...)
-		}
-		items = ledger.OfCustomers(names)
-	}
-	asked := ledger.Names(customers)
-	s := &survey{since: since, accounts: newAccounts(stored, c.subscriptions, c.Position.Drafts, &c.Prices), gaps: map[[2]string]*gap{}}
-	s.aliases = aliases
-	payers, err := c.payers(ctx)
-	if err != nil {
-		return nil, err
+	s := &survey{
+		records: known, since: d.usage,
+		accounts: map[account]*surveyed{}, early: map[string]bool{}, others: map[string]bool{},
 	}
 	var claims []*unlinedUsage
-	carries := map[string][]*ledger.Entry{} // by customer
-	s.forgotten, err = c.eachEntry(ctx, since, items, func(it *ledger.Entry) {
-		if it.Kind != ledger.Used {
+	items := ledger.OfCustomers(slices.AppendSeq(slices.Clone(customers), maps.Keys(s.ids)))
+	s.forgotten, err = c.eachEntry(ctx, s.since, items, func(it *ledger.Entry) {
+		it.Customer = cmp.Or(s.ids[it.Customer], it.Customer)
+		if s.meters[it.Meter].Formula == "" {
+			return
+		} else if !slices.Contains(customers, it.Customer) {
+			s.others[it.Customer] = true
 			return
 		}
-		it.Customer = cmp.Or(known[it.Customer], it.Customer)
+		a := s.of(it)
 		if it.SubjectKind == CarryKind && strings.HasPrefix(it.SubjectRef, it.Customer+"//") {
-			carries[it.Customer] = append(carries[it.Customer], it)
+			a.carries = append(a.carries, it)
 		}
-		m := meters[it.Meter]
-		if _, wanted := slices.BinarySearch(asked, it.Customer); customers != nil && !wanted ||
-			m.Formula == "" || it.At.Before(since) || it.Abandoned || it.Cancel != nil && !it.Cancel.Abandoned {
+		if it.At.Before(s.since) && !standsAlone(it) || it.Abandoned && a.Level || it.Cancel != nil && !it.Cancel.Abandoned {
 			return
 		}
-		says, mayVouch := payers.of(it)
-		a := s.accounts[it.Customer]
-		u := &unlinedUsage{Entry: it, meter: m, optedIn: says || c.hasPolicy(it.Meter)}
-		if u.place, u.after = a.place(it, m.ID, c.now); u.place == lost {
-			u.pricing = a.pricing(u, c.From)
-			u.debt = a.debtOf(u)
-			// Each subscription is owed its own level. That renames gaps, which an earlier release may have settled.
-			if m.Formula == reconcile.Last && u.optedIn {
-				u.after = ledger.Later(u.after, a.endedBefore(it.At))
-			}
-		}
-		if u.itemized && u.pricing == priceUnproven && c.hasPolicy(it.Meter) {
-			a.placeInItem(u)
-		}
-		if u.pricing == priceAbsent || u.place == billed && mayVouch && a.lacksPrice(u) {
-			u.place = unpriced
-		}
-		switch {
-		case u.place == billed:
-		case u.place == tooEarly:
-			s.watch(it.Customer)
-		case mayVouch && graces[u.place] > 0 && !a.exempts(it.At):
+		says, mayVouch := c.said.of(it)
+		u := &unlinedUsage{Entry: it, Place: c.excuse(it, a.Place(s.usage(it)), says)}
+		if mayVouch && graces[u.Cause].lasts > 0 && !u.Due && !a.Exempts(it.At) {
 			claims = append(claims, u)
-		default:
+		} else {
 			s.add(u)
 		}
 	})
-	if err == nil {
-		err = c.addClaims(ctx, s, claims)
+	if err != nil {
+		return nil, err
 	}
-	for _, g := range s.gaps {
-		for _, it := range carries[g.Customer] {
-			g.noteCarry(it)
+	return s, c.addClaims(ctx, s, claims)
+}
+
+// excuse adjusts a place to the installation. says means that the application says whether the item's tenant pays.
+// Without a standing policy, each debt calls a person, so weir leaves void invoices alone, and waits for the period's.
+func (c *surveyor) excuse(it *ledger.Entry, p settle.Place, says bool) settle.Place {
+	switch policy := c.hasPolicy(it.Meter); {
+	case standsAlone(it):
+		return settle.Place{Cause: settle.Expired}
+	case p.Cause == settle.Removed && (policy || says):
+		p.Cause = settle.Unpriced
+	case policy:
+	case p.Cause == settle.Voided, p.Next != "" && p.Closes.After(c.now):
+		p.Due = true
+	}
+	return p
+}
+
+func (s *survey) of(it *ledger.Entry) *surveyed {
+	a := account{Customer: it.Customer, Meter: it.Meter}
+	if s.accounts[a] == nil {
+		s.accounts[a] = &surveyed{Survey: s.survey(a), results: map[*settle.Gap]*Result{}, tenants: map[string]bool{}}
+	}
+	return s.accounts[a]
+}
+
+func (s *survey) usage(it *ledger.Entry) settle.Usage {
+	u := settle.Usage{At: it.At, Accepted: it.Accepted, Carried: it.SubjectKind == CarryKind}
+	if !it.Abandoned {
+		u.Amount = unitsOf(it, s.meters[it.Meter].Formula)
+	}
+	return u
+}
+
+// add adds usage to its gap, if it has one.
+func (s *survey) add(u *unlinedUsage) {
+	it := u.Entry
+	a := s.of(it)
+	if u.Due && u.Last {
+		s.early[it.Customer] = true
+	}
+	g := a.Add(s.usage(it), u.Place)
+	if g == nil {
+		return
+	}
+	if a.results[g] == nil {
+		a.results[g] = &Result{
+			Line:   Line{Customer: it.Customer, Aliases: s.aliases[it.Customer], Item: it.Meter + "/" + g.Name, MeterID: a.Meter},
+			Meter:  it.Meter,
+			Causes: []Cause{{}},
+			facts:  facts{Meter: it.Meter, Formula: s.meters[it.Meter].Formula},
 		}
 	}
-	return s, err
-}
-
-// watch notes that it is too early to tell about a customer.
-func (s *survey) watch(customer string) {
-	if !slices.Contains(s.early, customer) {
-		s.early = append(s.early, customer)
-	}
-}
-
-// add adds usage to its gap.
-func (s *survey) add(u *unlinedUsage) {
-	name := string(u.place)
-	why := onPurpose[u.place]
-	if u.vouched {
-		name = string(faults[u.place])
-		why = ""
-	}
-	key := [2]string{u.Customer, fmt.Sprintf("%s/%s/%d", u.Meter, name, max(u.after.Unix(), 0))}
-	if s.gaps[key] == nil {
-		s.gaps[key] = &gap{cause: faults[u.place], Result: Result{
-			Line:  Line{Customer: u.Customer, Aliases: s.aliases[u.Customer], Item: key[1], MeterID: u.meter.ID},
-			Meter: u.Meter,
-			Why:   why,
-			facts: facts{Meter: u.Meter, Formula: u.meter.Formula},
-		}}
-	}
-	g := s.gaps[key]
-	g.facts.Itemized = g.facts.Itemized || u.itemized
-	g.add(u.Entry, u.pricing)
-	if u.place == lost && u.Arrived() {
-		g.owe(u.Entry, u.debt)
+	a.results[g].addUnlined(it)
+	if it.SubjectKind == ledger.Window && s.meters[it.Meter].Formula == reconcile.Sum {
+		a.tenants[it.TenantKey] = true
 	}
 }
 
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.
-func (c surveyor) keep(ctx context.Context, s *survey) error {
-	var found []Result
-	for key, g := range s.gaps {
-		if !g.judge() {
-			delete(s.gaps, key)
-			continue
+func (c *surveyor) keep(ctx context.Context, s *survey) error {
+	found := map[[2]string]*Result{} // by customer and part
+	for of, a := range s.accounts {
+		names := append([]string{of.Customer}, s.aliases[of.Customer]...)
+		counts, err := c.counts(ctx, names, of.Meter, slices.Collect(maps.Keys(a.tenants)), a.Gaps)
+		if err != nil {
+			return err
 		}
-		g.resumes, g.restarted = s.accounts[g.Customer].restarted(g)
-		g.facts.Proven = s.accounts[g.Customer].proves(g, c.now)
-		stored := s.accounts[g.Customer].gaps
-		if i := slices.IndexFunc(stored, func(r *Result) bool { return r.Item == g.Item }); i >= 0 {
-			g.forgotten = !stored[i].Start.After(s.forgotten) || s.precedes(stored[i]) && !g.End.After(stored[i].End)
-		}
-		found = append(found, g.Result)
-	}
-	if err := c.store(ctx, found, nil); err != nil {
-		return err
-	}
-	var names, parts []string
-	for customer, a := range s.accounts {
-		for _, r := range a.gaps {
-			if s.gaps[[2]string{customer, r.Item}] == nil && !s.precedes(r) {
-				names, parts = append(names, customer), append(parts, r.Item)
+		a.Balance(counts)
+		for g, r := range a.results {
+			r.judgeUnlined(g)
+			for _, it := range a.carries {
+				r.noteCarry(it)
+			}
+			if g.Peak && g.Owed().IsPositive() && (Span{Start: g.Closes.Add(-2 * day), End: g.Closes}).has(s.now) {
+				s.early[r.Customer] = true // its carry must shrink with each seat or key that returns
+			}
+			if !g.Total.IsZero() {
+				found[[2]string{r.Customer, r.Item}] = r
 			}
 		}
+	}
+	var names, parts []string
+	for _, before := range slices.Concat(slices.Collect(maps.Values(s.stored))...) {
+		precedes := before.Start.Before(s.since.Truncate(time.Minute))
+		switch r := found[[2]string{before.Customer, before.Item}]; {
+		case before.Invoice != "":
+		case r != nil:
+			r.forgotten = !before.Start.After(s.forgotten) ||
+				precedes && r.Start.After(before.Start) && !r.End.After(before.End)
+		case !precedes:
+			names = append(names, before.Customer)
+			parts = append(parts, before.Item)
+		}
+	}
+	var results []Result
+	for _, r := range found {
+		results = append(results, *r)
+	}
+	slices.SortFunc(results, func(a, b Result) int { return a.Start.Compare(b.Start) })
+	if err := c.store(ctx, results, &c.Events); err != nil {
+		return err
 	}
 	_, err := c.DB.Exec(ctx, emptyGapsSQL, c.Lane, c.Records.Mode(), s.forgotten, names, parts)
 	return machine.Wrap("note usage that has got its line", err)
 }
 
-func (s *survey) precedes(r *Result) bool { return r.Start.Before(s.since.Truncate(time.Minute)) }
-
 // addClaims adds usage that may be vouched for to a survey. It watches a customer whose usage is too recent to tell.
-func (c surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
+func (c *surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
 	if err := c.noteVouched(ctx, claims); err != nil {
 		return err
 	}
-	failed := map[string]bool{} // has the customers who are vouched for
+	early := map[string]bool{}
+	failed := map[string]bool{}
 	for _, u := range claims {
-		seen := c.now
-		if v := c.Position.Visits[u.Customer]; v != nil {
-			seen = v.Read
-		}
-		due := u.At.Add(graces[u.place])
-		if u.vouched {
-			failed[u.Customer] = failed[u.Customer] || !due.After(seen)
-		}
-		if !u.vouched || !due.After(seen) {
+		seen := cmp.Or(c.Position.Visits[u.Customer], &Visit{Read: c.now})
+		grace := graces[u.Cause]
+		switch due := u.At.Add(grace.lasts); {
+		case !u.vouched:
 			s.add(u)
-		} else if v := c.Position.Visits[u.Customer]; v != nil && (v.Due.IsZero() || due.Before(v.Due)) {
-			v.Due = due
+		case due.After(seen.Read):
+			early[u.Customer] = true
+			seen.Due = ledger.Earlier(cmp.Or(seen.Due, due), due)
+		default:
+			failed[u.Customer] = true
+			u.Place = settle.Place{Cause: grace.then}
+			s.add(u)
 		}
 	}
-	for customer, has := range failed {
-		if !has {
-			s.watch(customer)
-		}
-	}
+	maps.DeleteFunc(early, func(customer string, _ bool) bool { return failed[customer] })
+	maps.Copy(s.early, early)
 	return nil
 }

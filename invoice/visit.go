@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 // Accounts is a Provider that lists invoices only by customer.
@@ -57,17 +58,23 @@ type visitor struct {
 	watched  map[string]time.Time // the customers who are visited daily, and from when on
 }
 
-// follow notes that items name customers so, and returns their ids as far as they are known.
-func (p *Position) follow(names []string, now time.Time) (ids []string) {
-	if p.Visits == nil {
-		p.Visits = map[string]*Visit{}
-	}
+// ids returns the customer that each alias means.
+func (p *Position) ids() map[string]string {
 	known := map[string]string{}
 	for id, v := range p.Visits {
 		for _, alias := range v.Aliases {
 			known[alias] = id
 		}
 	}
+	return known
+}
+
+// follow notes that items name customers so, and returns their ids as far as they are known.
+func (p *Position) follow(names []string, now time.Time) (ids []string) {
+	if p.Visits == nil {
+		p.Visits = map[string]*Visit{}
+	}
+	known := p.ids()
 	for _, name := range names {
 		id := cmp.Or(known[name], name)
 		v := cmp.Or(p.Visits[id], &Visit{Due: now})
@@ -142,7 +149,9 @@ func (p *Position) note(name string, a Account, now time.Time) []Line {
 	_ = json.NewEncoder(digest).Encode(a.Lines) // texts, times and numbers: it can't fail
 	c := &Visit{Active: ledger.Later(active, before.Active), Read: now, Aliases: a.Aliases, Invoices: digest.Sum64()}
 	for _, s := range a.Subscriptions {
-		s.Items = slices.DeleteFunc(s.Items, func(it SubscriptionItem) bool { return !it.Period.End.IsZero() && now.Sub(it.Period.End) > longDraft })
+		s.Items = slices.DeleteFunc(s.Items, func(it SubscriptionItem) bool {
+			return !it.Period.End.IsZero() && now.Sub(it.Period.End) > settle.LongDraft
+		})
 		c.Subscriptions = append(c.Subscriptions, s)
 	}
 	if p.Visits[id] = c; p.Drafts == nil {

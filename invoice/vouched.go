@@ -8,12 +8,26 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 // Usage without a subscription or a price is owed only if the application vouches for it, with paying = true.
 
 // graces say how long the application and the provider may disagree, as around a sign-up or a cancellation.
-var graces = map[place]time.Duration{unpriced: eventLag, unsubscribed: 24 * time.Hour}
+var graces = map[settle.Cause]struct {
+	lasts time.Duration
+	then  settle.Cause
+}{
+	settle.Unpriced:     {lasts: settle.EventLag, then: settle.NoPrice},
+	settle.Unsubscribed: {lasts: day, then: settle.NoSubscription},
+}
+
+// unlinedUsage is an item, and its place.
+type unlinedUsage struct {
+	*ledger.Entry
+	settle.Place
+	vouched bool
+}
 
 const payersSQL = `
 SELECT tenant_key, min(noted_at) FILTER (WHERE paying)
@@ -53,54 +67,43 @@ func (all payers) of(it *ledger.Entry) (says, mayVouch bool) {
 }
 
 // vouchedSQL returns the numbers of the items that are vouched for. The subject_ref of a window begins with its source,
-// meter and start. Other items have only the provider's meter.
+// meter and start. Other items have only the provider's meter. $6 names a customer of whom no subscription is listed: if
+// weir.periods has one, it is on a test clock, and its invoices aren't listed either.
 const vouchedSQL = `
 SELECT i.n
-  FROM unnest($2::text[], $3::text[], $4::text[], $5::timestamptz[]) WITH ORDINALITY i (tenant, ref, event, at, n),
+  FROM unnest($2::text[], $3::text[], $4::text[], $5::timestamptz[], $6::text[])
+       WITH ORDINALITY i (tenant, ref, event, at, unlisted, n),
        LATERAL (SELECT coalesce(max(meter), i.event) AS meter
                   FROM weir.meters
                  WHERE starts_with(substr(i.ref, strpos(i.ref, '/') + 1), meter || '/2')) m,
        weir.payer(i.tenant, $1, m.meter, i.at) p
- WHERE p.standing = 'vouched'`
+ WHERE p.standing = 'vouched'
+   AND NOT EXISTS (SELECT FROM weir.periods s WHERE s.customer = i.unlisted AND s.exporter = $1 AND s.item <> '' OFFSET 0)`
 
 // noteVouched sets the field vouched of each usage.
-func (c *Config) noteVouched(ctx context.Context, all []*unlinedUsage) error {
+func (c *surveyor) noteVouched(ctx context.Context, all []*unlinedUsage) error {
 	return c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		own := slices.DeleteFunc(slices.Clone(all), func(u *unlinedUsage) bool { return u.Database != d.Label })
 		if len(own) == 0 {
 			return nil
 		}
 		var tenants, refs, events []string
+		unlisted := make([]string, len(own))
 		var times []time.Time
-		for _, u := range own {
+		for i, u := range own {
+			if c.subscriptions[u.Customer] == nil {
+				unlisted[i] = u.Customer
+			}
 			tenants = append(tenants, u.TenantKey)
 			refs = append(refs, u.SubjectRef)
-			events = append(events, u.Meter)
+			events = append(events, u.Entry.Meter)
 			times = append(times, u.At)
 		}
-		found, err := fetch.Values[int](ctx, d.DB, "read who pays", vouchedSQL, c.Lane, tenants, refs, events, times)
+		found, err := fetch.Values[int](ctx, d.DB, "read who pays", vouchedSQL,
+			c.Lane, tenants, refs, events, times, unlisted)
 		for _, n := range found {
 			own[n-1].vouched = true
 		}
 		return err
 	})
-}
-
-// exempts reports whether usage is from a trial or a pause of any subscription.
-func (a account) exempts(at time.Time) bool {
-	return slices.ContainsFunc(a.subscriptions, func(s Subscription) bool {
-		return s.lasts(at) && (s.Trial.has(at) || s.Pause.has(at))
-	})
-}
-
-// lacksPrice reports whether the provider's events show that no subscription has a price for usage, so that there is
-// no need to wait for an invoice.
-func (a account) lacksPrice(u *unlinedUsage) bool {
-	for i := range a.subscriptions {
-		s := &a.subscriptions[i]
-		if state := a.prices.at(s, u.meter.ID, u.At); s.lasts(u.At) && (!state.known || state.priced) {
-			return false
-		}
-	}
-	return !slices.ContainsFunc(a.lines, func(r *Result) bool { return r.Meter == u.Meter && r.covers().has(u.At) })
 }

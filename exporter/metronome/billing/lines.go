@@ -140,6 +140,7 @@ func (s *sum) line(in *invoiceJSON) invoice.Line {
 	switch {
 	case in.Status == void:
 		l.Skip = "the invoice is void, so it bills nothing"
+		l.Void = true
 	case in.Status != finalized:
 		l.Skip = fmt.Sprintf("the invoice has the unknown status %q", in.Status)
 	case in.Correction != nil:
@@ -174,7 +175,11 @@ func (r *reader) lines(c *api.Customer, invoices []*invoiceJSON, contracts filte
 		for _, other := range valid {
 			if status[l.Invoice] == void && overlap(l, &other) && !contracts.divide(l, &other) {
 				l.ReplacedBy, l.Skip = other.Invoice, ""
+				l.Void = false
 			}
+		}
+		if l.Void {
+			l.Notes = append(l.Notes, "no invoice replaces it")
 		}
 	}
 	contracts.join(all, invoices)

@@ -61,7 +61,7 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 		if _, done := p.Done[in.ID]; done {
 			return nil
 		}
-		if in.Status == string(sdk.InvoiceStatusDraft) {
+		if in.Status == string(sdk.InvoiceStatusDraft) || in.mayExpire(now) {
 			p.Drafts[in.ID] = in.draft(now)
 			return nil
 		}
@@ -148,6 +148,12 @@ func (r *invoices) list(ctx context.Context, p *invoice.Position, now time.Time,
 
 func dueDrafts(p *invoice.Position, now time.Time) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Drafts)), func(id string) bool { return p.Drafts[id].Due.After(now) })
+}
+
+// mayExpire reports whether it may be the unpaid invoice of a pending update, which Stripe voids after 23 hours.
+func (in *invoiceJSON) mayExpire(now time.Time) bool {
+	return in.Status == string(sdk.InvoiceStatusOpen) && in.Reason == string(sdk.InvoiceBillingReasonSubscriptionUpdate) &&
+		in.Collection != string(sdk.InvoiceCollectionMethodSendInvoice) && now.Sub(second(in.Created)) < 24*time.Hour
 }
 
 // draft says when to look at a draft again: when it finalizes by itself, or the later the older it is, since anybody

@@ -27,6 +27,7 @@ type invoiceJSON struct {
 	Customer    string `json:"customer"`
 	Status      string `json:"status"`
 	Reason      string `json:"billing_reason"`
+	Collection  string `json:"collection_method"`
 	Live        bool   `json:"livemode"`
 	Created     int64  `json:"created"`
 	PeriodStart int64  `json:"period_start"`
@@ -35,6 +36,7 @@ type invoiceJSON struct {
 	Paid        int64  `json:"amount_paid"`
 	Transitions struct {
 		Finalized int64 `json:"finalized_at"`
+		Voided    int64 `json:"voided_at"`
 	} `json:"status_transitions"`
 	From           *struct{}          `json:"from_invoice"`
 	CreditedBefore int64              `json:"pre_payment_credit_notes_amount"`
@@ -163,6 +165,8 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 	switch {
 	case in.Status == string(sdk.InvoiceStatusVoid):
 		l.Skip = "the invoice is void, so it bills nothing"
+		// A subscription whose collection is paused voids its invoices at once, and on purpose.
+		l.Void = in.Transitions.Voided > in.Transitions.Finalized+60 || in.Transitions.Voided == 0
 	case raw.Parent.Item.Proration && !removed:
 		l.Skip = "it is a proration"
 	case !l.Start.Before(l.End):

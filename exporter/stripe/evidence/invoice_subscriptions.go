@@ -78,12 +78,8 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		}
 		out.Items, latest = append(out.Items, item), max(latest, it.CurrentPeriodStart)
 	}
-	// Stripe doesn't say when a past pause was. One that followed a trial has ended at the anchor.
-	switch t := s.TrialSettings; {
-	case s.Status == sdk.SubscriptionStatusPaused:
+	if s.Status == sdk.SubscriptionStatusPaused { // only events say since when, and tell of earlier pauses
 		out.Pause = invoice.Span{Start: time.Unix(latest, 0), End: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
-	case s.TrialEnd > 0 && t != nil && t.EndBehavior != nil && t.EndBehavior.MissingPaymentMethod == "pause":
-		out.Pause = invoice.Span{Start: out.Trial.End, End: time.Unix(s.BillingCycleAnchor, 0)}
 	}
 	return out
 }

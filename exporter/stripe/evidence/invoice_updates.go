@@ -7,105 +7,111 @@ import (
 	"slices"
 	"time"
 
+	sdk "github.com/stripe/stripe-go/v82"
+
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/invoice"
 )
 
 const (
-	updated = "customer.subscription.updated"
-	paused  = "customer.subscription.paused"
-	resumed = "customer.subscription.resumed"
+	updated  = "customer.subscription.updated"
+	paused   = "customer.subscription.paused"
+	resumed  = "customer.subscription.resumed"
+	voided   = "invoice.voided"
+	credited = "credit_note.created"
 )
 
-// updateJSON is an event that updates, pauses or resumes a subscription. If an item has changed, it has all
-// previous items.
+// updateJSON is an event of one of those types. If an item has changed, it has all previous items.
 type updateJSON struct {
 	ID      string `json:"id"`
 	Type    string `json:"type"`
 	Created int64  `json:"created"`
 	Data    struct {
-		Object   subscriptionJSON `json:"object"`
+		Object struct {
+			subscriptionJSON
+			Invoice string `json:"invoice"` // of a credit note
+		} `json:"object"`
 		Previous subscriptionJSON `json:"previous_attributes"`
 	} `json:"data"`
 }
 
-// Updates tells package invoice when prices and pauses began and ended, a page at a time.
+// Updates tells package invoice which terms have ended and which invoices have changed, a page at a time.
 func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b *invoice.Budget,
-	note func(settle.Update),
-) (next string, err error) {
-	query := pageAfter(page, url.Values{"types[]": {updated, paused, resumed}, "created[gte]": {unix(since)}})
+) (all []settle.Update, next string, err error) {
+	query := url.Values{"types[]": {updated, paused, resumed, voided, credited}, "created[gte]": {unix(since)}}
 	var list listJSON[updateJSON]
-	err = r.get(ctx, b, "event_read", "/v1/events", query, &list)
+	err = r.get(ctx, b, "event_read", "/v1/events", pageAfter(page, query), &list)
 	if page != "" && api.Unknown(err) {
-		return r.Updates(ctx, since, "", b, note) // the page's event has expired
-	}
-	if err != nil {
-		return "", err
+		return r.Updates(ctx, since, "", b) // the page's event has expired
 	}
 	for _, e := range list.Data {
-		u := settle.Update{Event: e.ID, Subscription: e.Data.Object.ID, At: second(e.Created)}
-		if e.Type == paused || e.Type == resumed {
-			u.Paused = new(e.Type == paused)
-		} else {
-			u.Priced = e.priced()
+		u := settle.Update{Event: e.ID, Customer: e.Data.Object.Customer, At: second(e.Created)}
+		switch e.Type {
+		case voided, credited:
+			u.Invoice = cmp.Or(e.Data.Object.Invoice, e.Data.Object.ID)
+		case paused:
+			u.Ended = []settle.Term{e.term(settle.ActiveTerm, "")}
+		case resumed:
+			u.Ended = []settle.Term{e.term(settle.PausedTerm, "")}
+		default:
 			u.Ended = e.ended()
 		}
-		note(u)
+		all = append(all, u)
 		if list.HasMore {
 			next = e.ID
 		}
 	}
-	return next, nil
+	return all, next, err
 }
 
-// priced returns the meters that got a price or lost their last one, or the meter "" if the event lacks some prices.
-func (e *updateJSON) priced() map[string]bool {
-	before := e.Data.Previous.Items
-	after := e.Data.Object.Items
-	if before.Data == nil {
-		return nil
-	}
-	changed := map[string]bool{}
-	for _, it := range slices.Concat(before.Data, after.Data) {
-		if it.Price.ID == "" || before.HasMore || after.HasMore {
-			return map[string]bool{"": false}
-		}
-		meter := it.Price.Recurring.Meter
-		same := func(other itemJSON) bool { return other.Price.Recurring.Meter == meter }
-		if has := slices.ContainsFunc(after.Data, same); meter != "" && has != slices.ContainsFunc(before.Data, same) {
-			changed[meter] = has
+// term returns a term that ends with the event.
+func (e *updateJSON) term(kind settle.Kind, meter string) settle.Term {
+	t := settle.Term{Subscription: e.Data.Object.ID, Meter: meter, Kind: kind, End: second(e.Created)}
+	for _, it := range e.Data.Object.Items.Data {
+		if it.Price.Recurring.Meter == meter && meter != "" {
+			t.Next = it.Price.ID
 		}
 	}
-	return changed
+	return t
 }
 
-// ended returns the terms of the metered prices that the update has replaced or removed.
+// ended returns the terms of the meters whose prices the update has replaced, removed or added.
 func (e *updateJSON) ended() (terms []settle.Term) {
 	before := e.Data.Previous
 	after := e.Data.Object
-	if before.Discounts == nil {
+	unpriced := func(it itemJSON) bool { return it.Price.ID == "" }
+	switch {
+	case before.Items.Data == nil:
+		return nil
+	case before.Items.HasMore, after.Items.HasMore,
+		slices.ContainsFunc(slices.Concat(before.Items.Data, after.Items.Data), unpriced):
+		return []settle.Term{e.term(settle.UnknownTerm, "")}
+	case before.Discounts == nil:
 		before.Discounts = after.Discounts
 	}
+	kind := settle.PricedTerm
+	if cmp.Or(before.Status, after.Status) == sdk.SubscriptionStatusTrialing {
+		kind = settle.TrialTerm
+	}
+	priced := map[string]bool{"": true}
 	for _, old := range before.Items.Data {
+		priced[old.Price.Recurring.Meter] = true
 		kept := func(it itemJSON) bool { return it.ID == old.ID && it.Price.ID == old.Price.ID }
 		if old.Price.Recurring.Meter == "" || slices.ContainsFunc(after.Items.Data, kept) {
 			continue
 		}
-		t := settle.Term{
-			Meter:     old.Price.Recurring.Meter,
-			Price:     old.Price.ID,
-			Start:     minute(cmp.Or(old.Start, before.Start, after.Start)),
-			End:       second(e.Created),
-			PeriodEnd: second(cmp.Or(old.End, before.End, after.End)),
-			Discounts: idsOf(append(slices.Concat(before.Discounts, old.Discounts), before.Discount)),
-		}
-		for _, it := range after.Items.Data {
-			if it.Price.Recurring.Meter == t.Meter {
-				t.Next = it.Price.ID
-			}
-		}
+		t := e.term(kind, old.Price.Recurring.Meter)
+		t.Price = old.Price.ID
+		t.Start = minute(cmp.Or(old.Start, before.Start, after.Start))
+		t.PeriodEnd = second(cmp.Or(old.End, before.End, after.End))
+		t.Discounts = idsOf(append(slices.Concat(before.Discounts, old.Discounts), before.Discount))
 		terms = append(terms, t)
+	}
+	for _, it := range after.Items.Data {
+		if !priced[it.Price.Recurring.Meter] {
+			terms = append(terms, e.term(settle.UnpricedTerm, it.Price.Recurring.Meter))
+		}
 	}
 	return terms
 }

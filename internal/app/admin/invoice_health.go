@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -12,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -69,6 +71,10 @@ var lineFaults = map[invoice.Code]lineFault{
 		what: "is on an invoice that remains a draft",
 		fix:  "Finalize the draft and run `weir invoices`, or waive the usage with `weir invoices write-off %[1]s`.",
 	},
+	"void": {
+		what: "isn't billed, since its invoice is void, as after an upgrade whose payment was declined",
+		fix:  "If the customer owes it, run `weir invoices carry %[1]s`. Otherwise run `weir invoices write-off --waived %[1]s`.",
+	},
 	"no_price": {
 		what: "isn't billed, since the subscription has no price for it",
 		fix:  "Add the price, or take the meter off the tenant's `meters`. " + billByHand,
@@ -81,17 +87,48 @@ var lineFaults = map[invoice.Code]lineFault{
 
 const billByHand = "Bill the amount by hand if it is owed, and run `weir invoices write-off %[1]s`."
 
-// wrongBill is the unsettled lines of one customer and meter that have the same fault.
+// sharedFaults have one problem for all customers of a meter, since one step settles them.
+var sharedFaults = map[invoice.Code]lineFault{
+	"unprorated": {
+		what: "isn't billed, since a price was changed or removed without proration",
+		fix: "To have Stripe bill such usage, pass `proration_behavior=create_prorations`, in flexible billing mode. " +
+			"Set `usage.unbilled.unprorated`" + orByCustomer,
+	},
+	"uninvoiced": {
+		what: "isn't billed, since a subscription was cancelled without a last invoice",
+		fix:  "To have Stripe bill such usage, cancel with `invoice_now=true`. Set `usage.unbilled.uninvoiced`" + orByCustomer,
+	},
+	refund: {
+		what: "is billed too much, and no open line can give it back",
+		fix:  "`weir invoices late` lists the amounts. Refund each, and run `weir invoices write-off --billed-by-hand %[1]s`.",
+	},
+}
+
+const (
+	refund       = "refund"
+	orByCustomer = " to waive or carry, or settle each customer that `weir invoices late` lists, " +
+		"as in `weir invoices write-off --waived %[1]s`."
+)
+
+// wrongBill is the unsettled lines of one meter that have the same fault, and unless that is shared, one customer.
 type wrongBill struct {
 	health.Subject
-	fault invoice.Code
-	lines int
-	lacks decimal.Decimal
-	note  string // why the policy hasn't carried the latest
+	fault     invoice.Code
+	customers []string
+	lines     int
+	lacks     decimal.Decimal
+	note      string // why the policy hasn't carried the latest
 }
 
 func (b wrongBill) problem() health.Problem {
-	fault := lineFaults[b.fault]
+	fault := cmp.Or(lineFaults[b.fault], sharedFaults[b.fault])
+	first := b.customers[0]
+	whom := "customer `" + first + "`"
+	if n := len(b.customers); n > 1 {
+		whom = fmt.Sprintf("%d customers, such as `%s`", n, strings.Join(b.customers[:min(n, billsNamed)], "`, `"))
+	} else {
+		b.Customer = first
+	}
 	if b.fault == otherDifference && b.lacks.IsNegative() {
 		fault.what = "is billed too much"
 	}
@@ -99,10 +136,10 @@ func (b wrongBill) problem() health.Problem {
 		fault.fix = "To waive the amount, run `weir invoices write-off %[1]s`. " +
 			"If the customer owes it, `weir invoices carry %[1]s` shows what it would cost now; or bill it by hand first."
 	}
-	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(b.Customer)+" --meter "+sanitize.Argument(b.Meter))
-	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For customer `%s`, %s of `%s` %s.",
-		linesDiffer(b.lines), b.Customer, b.lacks.Abs(), b.Meter, fault.what)
-	if b.note != "" {
+	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
+	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For %s, %s of `%s` %s.",
+		linesDiffer(b.lines), whom, b.lacks.Abs(), b.Meter, fault.what)
+	if b.note != "" && b.fault == otherDifference {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
 	}
 	p.Subject = b.Subject
@@ -152,10 +189,21 @@ func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
 				of.fault = c.Code
 			}
 		}
+		if strings.HasPrefix(l.PolicyNote, settle.RefundDue) {
+			of.fault = refund
+		} else if _, shared := sharedFaults[invoice.Code(l.Origin)]; shared && l.Open().IsPositive() {
+			of.fault = invoice.Code(l.Origin)
+		}
+		if _, shared := sharedFaults[of.fault]; shared {
+			of.Customer = ""
+		}
 		i := slices.IndexFunc(bills, func(b wrongBill) bool { return b.Subject == of.Subject && b.fault == of.fault })
 		if i < 0 {
 			i = len(bills)
 			bills = append(bills, of)
+		}
+		if !slices.Contains(bills[i].customers, l.Customer) {
+			bills[i].customers = append(bills[i].customers, l.Customer)
 		}
 		bills[i].lines++
 		bills[i].note = cmp.Or(bills[i].note, l.PolicyNote)

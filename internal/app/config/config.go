@@ -123,6 +123,16 @@ type Usage struct {
 	// takes about 200 bytes.
 	DedupeWindow time.Duration `yaml:"dedupe_window"`
 	Ingest       Ingest        `yaml:"ingest"`
+	Unbilled     Unbilled      `yaml:"unbilled"`
+}
+
+// Unbilled says what the standing policy does with usage that the application may have told Stripe to drop.
+type Unbilled struct {
+	// What relays do with the usage of a price that was changed or removed without proration: waive it, carry it if it
+	// costs no more, or ask you. Unset, they waive up to write_off_up_to, and ask about more.
+	Unprorated string `yaml:"unprorated"`
+	// The same for the usage of a subscription that was cancelled without a last invoice.
+	Uninvoiced string `yaml:"uninvoiced"`
 }
 
 // Reconcile says how weir confirms accepted items by Stripe's own sums.

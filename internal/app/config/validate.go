@@ -103,6 +103,11 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 	wrong.Add("usage", count.ValidateMeters(c.Usage.Meters))
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
 		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, and late usage needs its window", c.Usage.KeepWindows)
+	choices := []string{"", "waive", "carry", "ask"}
+	unbilled := c.Usage.Unbilled
+	const noChoice = "%s: need waive, carry or ask"
+	wrong.Check(slices.Contains(choices, unbilled.Unprorated), "usage.unbilled.unprorated", noChoice, unbilled.Unprorated)
+	wrong.Check(slices.Contains(choices, unbilled.Uninvoiced), "usage.unbilled.uninvoiced", noChoice, unbilled.Uninvoiced)
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		at := setting.Path("usage.meters." + name)
 		_, ok := c.Lanes[m.Lane]

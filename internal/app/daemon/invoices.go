@@ -55,6 +55,8 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 			Interval:     invoiceRounds * c.Reconcile.Interval,
 			CarryForward: lanes.CarriedForward(c, l.name),
 			WriteOffUpTo: lanes.WriteOffLimits(c, l.name),
+			Unprorated:   c.Usage.Unbilled.Unprorated,
+			Uninvoiced:   c.Usage.Unbilled.Uninvoiced,
 		})
 	}
 	return k

@@ -54,11 +54,11 @@ type Entry struct {
 	Accepted  time.Time // zero if it wasn't
 	Since     time.Time // by when it became uncertain, here or in a lost history; only Uncertain sets it
 	Abandoned bool
-	GivenUp   bool // weir has abandoned it, since its customer was deleted. It is still owed: Ledger.Read clears Abandoned
-	Refused   bool // rejected by the response to its only attempt: the provider can't have counted it
-	Duplicate bool // the provider has said that it had it already
-	Guessed   bool // see machine.GuessedMeterSQL
-	Resent    bool // perhaps after the provider had forgotten its identifier; only ByID sets it
+	GivenUp   string // why weir itself has abandoned it, or "". It is still owed: Ledger.Read clears Abandoned
+	Refused   bool   // rejected by the response to its only attempt: the provider can't have counted it
+	Duplicate bool   // the provider has said that it had it already
+	Guessed   bool   // see machine.GuessedMeterSQL
+	Resent    bool   // perhaps after the provider had forgotten its identifier; only ByID sets it
 
 	Void   bool   // what it cancels is rejected, or was cancelled before; only Ledger.Changes sets it
 	Cancel *Entry // the entry that cancels it, or nil; only Ledger.Read sets it

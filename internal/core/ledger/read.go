@@ -57,7 +57,7 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 		for _, e := range distinct(copies, q.Remembers) {
 			if e.Kind != Cancellation {
 				e.Value = e.Value.Add(e.surplus)
-				e.Abandoned = e.Abandoned && !e.GivenUp
+				e.Abandoned = e.Abandoned && e.GivenUp == ""
 				e.Cancel = cancels[e.Identity]
 				do(e)
 			} else if other := cancels[*e.Cancels]; other == nil || e.prevails(other) {

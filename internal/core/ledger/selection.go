@@ -1,12 +1,14 @@
 package ledger
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -24,7 +26,7 @@ type Selection struct {
 // can make an item count twice.
 const entriesSQL = `
 SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleared_at, d.abandoned_at IS NOT NULL,
-       (d.abandoned_by = 'weir') IS TRUE,
+       CASE d.abandoned_by WHEN 'weir' THEN d.abandon_reason ELSE '' END,
        CASE WHEN %t THEN greatest(d.next_attempt_at, (SELECT h.since FROM weir.home h WHERE h.one)) END,
        (d.state = 'rejected' AND d.from_state = 'leased' AND d.attempts <= 1) IS TRUE,
        ` + machine.RepeatedSQL + ` IS TRUE,
@@ -140,18 +142,49 @@ func OfCustomers(customers []string) Selection {
 
 var cancellations = OfCustomers([]string{""})
 
-// OfAnyCustomer selects the usage of all customers. It steps through the index from one to the next, and needs Since.
+// hashesSQL steps through outbox_customer_idx from one customer to the next.
+const hashesSQL = `
+WITH RECURSIVE customers (hash) AS (
+    (SELECT ` + CustomerSQL + ` FROM weir.outbox o WHERE ` + IndexedSQL + ` ORDER BY 1 LIMIT 1)
+     UNION ALL
+    SELECT (SELECT ` + CustomerSQL + ` FROM weir.outbox o
+             WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` > c.hash ORDER BY 1 LIMIT 1)
+      FROM customers c
+     WHERE c.hash IS NOT NULL)
+SELECT hash FROM customers`
+
+// OfAnyCustomer selects the usage of all customers. It needs Since.
 var OfAnyCustomer = Selection{name: "items", from: byCustomerSQL + `
    AND o.subject_kind <> 'adjustment'
-   AND ` + CustomerSQL + ` = ANY (ARRAY(
-       WITH RECURSIVE customers (hash) AS (
-           (SELECT ` + CustomerSQL + ` FROM weir.outbox o WHERE ` + IndexedSQL + ` ORDER BY 1 LIMIT 1)
-            UNION ALL
-           SELECT (SELECT ` + CustomerSQL + ` FROM weir.outbox o
-                    WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` > c.hash ORDER BY 1 LIMIT 1)
-             FROM customers c
-            WHERE c.hash IS NOT NULL)
-       SELECT hash FROM customers))`}
+   AND ` + CustomerSQL + ` = ANY (ARRAY(` + hashesSQL + `))`}
+
+const customersSQL = `
+SELECT latest.name
+  FROM (` + hashesSQL + `) c, LATERAL (
+       SELECT o.payload ->> 'customer' AS name
+         FROM weir.outbox o
+        WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` = c.hash AND o.exporter = @lane` + earlySQL + `
+        ORDER BY o.inserted_at DESC
+        LIMIT 1) latest
+ WHERE latest.name <> ''`
+
+// Customers returns the names of those who may have usage from a time on. Of several with one hash it has only one,
+// but OfCustomers then selects them all.
+func (l Ledger) Customers(ctx context.Context, since time.Time) ([]string, error) {
+	found := make([][]string, len(l))
+	err := l.AtOnce(ctx, func(ctx context.Context, i int, p Part) (err error) {
+		args := pgx.NamedArgs{"lane": p.Lane, "since": since}
+		found[i], err = fetch.Values[string](ctx, p.DB, "read the items' customers", customersSQL, args)
+		return err
+	})
+	return Names(found...), err
+}
+
+// ExpiredSQL holds for a delivery d that was never sent, since the provider wouldn't take its time.
+const ExpiredSQL = `d.attention AND d.quarantine_reason = 'timestamp_window' AND d.first_attempt_at IS NULL`
+
+// Expired selects those items.
+var Expired = Selection{name: "expired items", from: laneSQL + ` AND o.mode = @mode AND ` + ExpiredSQL}
 
 // OfAll also selects the usage that names no customer. It needs Since, and reads all items, so no timer may use it.
 var OfAll = Selection{name: "items", from: laneSQL + earlySQL + ` AND o.subject_kind <> 'adjustment'`}

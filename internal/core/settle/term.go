@@ -5,28 +5,62 @@ import (
 	"time"
 )
 
-// Term is a time in which a subscription has one price for a meter. All names are the provider's ids.
+// Span is a time from Start up to End, which it excludes.
+type Span struct{ Start, End time.Time }
+
+// Has reports whether a time is in the span.
+func (s Span) Has(t time.Time) bool { return !t.Before(s.Start) && t.Before(s.End) }
+
+func minute(t time.Time) time.Time { return t.UTC().Truncate(time.Minute) }
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// Kind is the state of a subscription during a term.
+type Kind string
+
+// The first three kinds concern one meter, and the others all.
+const (
+	PricedTerm   Kind = "priced"
+	TrialTerm    Kind = "trial"
+	UnpricedTerm Kind = "unpriced"
+	ActiveTerm   Kind = "active" // it ends with a pause
+	PausedTerm   Kind = "paused"
+	UnknownTerm  Kind = "unknown" // its event doesn't show all prices
+)
+
+// Term is a time in which a subscription has one state, and one price for a meter. All names are the provider's ids.
 type Term struct {
 	Subscription string    `json:"subscription,omitempty"`
 	Meter        string    `json:"meter"`
-	Price        string    `json:"price,omitempty"` // "": the subscription's latest
-	Start        time.Time `json:"start,omitzero"`
+	Price        string    `json:"price,omitempty"` // "": none, or for a reader of prices the subscription's latest
+	Start        time.Time `json:"start,omitzero"`  // an event only tells that of the term's last period
 	End          time.Time `json:"end,omitzero"`
 
 	// These are only known from an event.
+	Kind      Kind      `json:"kind,omitempty"`
 	PeriodEnd time.Time `json:"period_end,omitzero"` // when its period was to be invoiced
 	Next      string    `json:"next,omitempty"`      // the price that has replaced it; "" if none has
 	Discounts []string  `json:"discounts,omitempty"` // at its end
 }
 
-// Update is what an event says about a subscription.
+// Update is what an event says about a customer's subscription or invoice.
 type Update struct {
-	Event, Subscription string
-	At                  time.Time
-	// Priced has the meters that got a price (true) or lost their last one (false). "" means that any meter may have.
-	Priced map[string]bool
-	Ended  []Term // each begins with its period, even if its price came later
-	Paused *bool  // nil unless it pauses or resumes the subscription
+	Event, Customer string
+	At              time.Time
+	Ended           []Term
+	Invoice         string // that was voided or got a credit note, or ""
 }
 
 // ErrUnclear is returned, wrapped, by a reader that can't make a Line of what the provider shows.

@@ -24,11 +24,15 @@ CREATE TABLE weir.invoice_lines (
     prove_at     timestamptz DEFAULT now(),                                  -- when to confirm its items; NULL: never
     free         numeric NOT NULL DEFAULT 0,                                 -- of written_off, what would have cost nothing
     policy_note  text,                                                       -- why the policy hasn't carried the rest
+    by_hand      boolean NOT NULL DEFAULT false,                             -- some of written_off may be billed by hand
+    review_until timestamptz,                                                -- until then a decision may be taken back
 
     CONSTRAINT invoice_lines_pkey PRIMARY KEY (id),
     CONSTRAINT invoice_lines_key UNIQUE (exporter, mode, customer, invoice, part),
     CONSTRAINT invoice_lines_status_check CHECK (status = ANY (ARRAY['equal', 'differs', 'not_compared']))
 );
+
+CREATE INDEX invoice_lines_by_hand_idx ON weir.invoice_lines (id) WHERE by_hand AND lacks = carried;
 
 CREATE INDEX invoice_lines_emptied_idx ON weir.invoice_lines (id) WHERE invoice = '' AND status = 'equal';
 
@@ -40,5 +44,7 @@ CREATE INDEX invoice_lines_overcarried_idx ON weir.invoice_lines (id) WHERE lack
 CREATE INDEX invoice_lines_prove_idx ON weir.invoice_lines (prove_at) WHERE prove_at IS NOT NULL AND NOT unsettled;
 
 CREATE INDEX invoice_lines_recent_idx ON weir.invoice_lines (period_end);
+
+CREATE INDEX invoice_lines_review_idx ON weir.invoice_lines (review_until) WHERE review_until IS NOT NULL;
 
 CREATE INDEX invoice_lines_unsettled_idx ON weir.invoice_lines (id) WHERE unsettled;

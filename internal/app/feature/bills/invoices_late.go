@@ -121,9 +121,12 @@ func invoicesWriteOffCommand() *kit.Command {
 	c := s.command("write-off")
 	c.Short = "Accept that an invoice differs from the usage"
 	c.Long = `Accept a difference that you waive, or have corrected by hand. Nothing is sent. This can't be
-undone. Usage that arrives later is listed again.
+undone. Usage that arrives later is listed again. Say which it is, or a later correction of the
+usage needs you too.
 
 It shows what it would do, and prints a token: --yes --token --reason does it.`
+	c.BoolVar(&s.waived, "waived", false, "the customer doesn't pay for it, so a later correction refunds nothing")
+	c.BoolVar(&s.byHand, "billed-by-hand", false, "you have billed or refunded it, so a later correction is credited")
 	return c
 }
 
@@ -131,6 +134,8 @@ It shows what it would do, and prints a token: --yes --token --reason does it.`
 type settlement struct {
 	filter invoice.Filter
 	carry  bool
+	waived bool
+	byHand bool
 	done   string // says what becomes of the usage
 	budget invoice.Budget
 	lanes  map[string]invoice.Config // those that are open
@@ -152,6 +157,9 @@ func (s *settlement) command(verb string) *kit.Command {
 func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	f := s.filter
 	act := &a.Action
+	if s.waived && s.byHand {
+		return action.Inputf("give only one of --waived and --billed-by-hand")
+	}
 	lines, err := lateUsage(ctx, a.DB, f)
 	if err != nil {
 		return err
@@ -201,7 +209,7 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 func printDecisions(w kit.Text, decisions []invoice.Decision, done string) {
 	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "AMOUNT", "RESULT")
 	for _, d := range decisions {
-		result := done
+		result := strings.TrimSuffix(done+": "+strings.ReplaceAll(d.Intent, "_", " "), ": ")
 		if d.Refused != "" {
 			result = "left out: " + d.Refused
 		}
@@ -290,7 +298,13 @@ func (s *settlement) plan(
 	ctx context.Context, db *admin.Database, line *invoice.Stored,
 ) (plan *invoice.Settlement, err error) {
 	if !s.carry {
-		return invoice.PlanWriteOff(line), nil
+		plan = invoice.PlanWriteOff(line)
+		if s.waived {
+			plan.Intent = "waived"
+		} else if s.byHand {
+			plan.Intent = "billed_by_hand"
+		}
+		return plan, nil
 	}
 	l, known := s.lanes[line.Lane]
 	if !known {

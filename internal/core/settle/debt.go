@@ -1,0 +1,155 @@
+package settle
+
+import (
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+// Debt is usage that no invoice will bill: what a finalized line lacks, or a gap. It is negative if the customer is
+// owed something.
+type Debt struct {
+	Gap         // of a line, only the place, with the cause Late
+	Lined  bool // it is a line's
+	Amount decimal.Decimal
+
+	// These are parts of Amount.
+	Missed  decimal.Decimal // the provider can bill it on another line
+	Late    decimal.Decimal // of Missed, what has provably come after the invoice
+	Stuck   decimal.Decimal // it waits for a person, as a rejected item does
+	Shifted decimal.Decimal // the line has billed it in place of the next one
+
+	Withdrawn decimal.Decimal // what people have abandoned, and so isn't in Amount
+	Unit      int64           // how much usage a unit of Amount stands for, if more than 1
+	Void      bool            // its invoice is, so nothing that was carried from it is owed
+	Credited  bool            // its invoice has credit notes
+	Obstacles []Obstacle
+	Decisions []Decision
+	LastDay   time.Time // of the latest verdict
+	Own       *Quote    // nil until the debt was read anew
+}
+
+// Intent says what a write-off means. A person need not say.
+type Intent string
+
+// The intents.
+const (
+	Waived       Intent = "waived"
+	BilledByHand Intent = "billed_by_hand"
+)
+
+// Decision settles a part of a debt. Decisions are only added: one with the other sign reverses a part.
+type Decision struct {
+	At         time.Time       `json:"at"`
+	Carried    decimal.Decimal `json:"carried"`
+	WrittenOff decimal.Decimal `json:"written_off"`
+	Free       decimal.Decimal `json:"free"`               // the part of WrittenOff that would have cost nothing
+	Stuck      decimal.Decimal `json:"stuck,omitzero"`     // the part of it that was Debt.Stuck
+	Withdrawn  decimal.Decimal `json:"withdrawn,omitzero"` // the debt's at that time, unless Stuck is 0
+	Intent     Intent          `json:"intent,omitempty"`
+	// Discounts are those of the open line on which the policy has relied; "" if it hasn't carried anything.
+	Discounts string `json:"discounts,omitempty"`
+}
+
+// Empty reports whether the decision changes no amount.
+func (d *Decision) Empty() bool {
+	return d.Carried.IsZero() && d.WrittenOff.IsZero() && d.Free.IsZero()
+}
+
+// common returns the amount that is nearer to 0, or 0 if their signs differ.
+func common(a, b decimal.Decimal) decimal.Decimal {
+	switch {
+	case a.Sign() != b.Sign():
+		return decimal.Zero
+	case a.Abs().LessThan(b.Abs()):
+		return a
+	}
+	return b
+}
+
+// balance adds up the decisions about a debt.
+//
+// Invariant: Debt.Amount = carried + written off + owed + stuck.
+type balance struct {
+	owed, stuck decimal.Decimal // what is undecided: the policy's part, and a person's
+	waived      decimal.Decimal
+	corrected   decimal.Decimal // how much more was waived before a correction
+	unclear     decimal.Decimal // written off, and perhaps billed by hand
+	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
+}
+
+func (d *Debt) balance() (b balance) {
+	var stuck, withdrawn, most decimal.Decimal
+	b.owed = d.Amount
+	for i := range d.Decisions {
+		made := &d.Decisions[i]
+		b.owed = b.owed.Sub(made.Carried).Sub(made.WrittenOff)
+		if !made.Stuck.IsZero() {
+			stuck = stuck.Add(made.Stuck)
+			withdrawn = made.Withdrawn
+		}
+		switch rest := made.WrittenOff.Sub(made.Free).Sub(made.Stuck); made.Intent {
+		case Waived:
+			b.waived = b.waived.Add(rest)
+			most = decimal.Max(most, b.waived)
+		case "":
+			b.unclear = b.unclear.Add(rest)
+		}
+	}
+	unstuck := stuck.Sub(common(stuck, d.stuck()))
+	b.lapsed = common(unstuck, d.Withdrawn.Sub(withdrawn))
+	b.unclear = b.unclear.Add(unstuck).Sub(b.lapsed)
+	b.stuck = d.stuck().Sub(stuck).Add(unstuck)
+	b.owed = b.owed.Add(b.lapsed).Sub(b.stuck)
+	b.corrected = most.Sub(b.waived)
+	return b
+}
+
+// stuck adds to Stuck a credit that was carried to a line which is waived. The customer is still owed that.
+func (d *Debt) stuck() decimal.Decimal {
+	if d.CarriedIn.IsNegative() && (d.Cause.Rule().Chosen || d.Cause == Voided) {
+		return d.Stuck.Add(d.CarriedIn)
+	}
+	return d.Stuck
+}
+
+// settled returns how much is decided of the part that isn't stuck.
+func (d *Debt) settled(b balance) decimal.Decimal { return d.Amount.Sub(d.stuck()).Sub(b.owed) }
+
+// within returns what is undecided of a part of the debt. Decisions count against that part first.
+func (d *Debt) within(part decimal.Decimal, b balance) decimal.Decimal {
+	part = part.Add(d.Stuck).Sub(d.stuck())
+	return common(common(part.Sub(d.settled(b)), b.owed), b.owed.Add(b.stuck))
+}
+
+// Carriable returns what a person may carry, unless an obstacle refuses it.
+func (d *Debt) Carriable() decimal.Decimal { return d.within(d.Missed, d.balance()) }
+
+// WriteOff returns a person's decision about all that is undecided.
+func (d *Debt) WriteOff(intent Intent) Decision {
+	b := d.balance()
+	stuck := b.stuck.Sub(b.lapsed)
+	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent}
+}
+
+// OwnCost returns what some more of the debt would have cost in its own period. It needs Own.
+func (d *Debt) OwnCost(amount decimal.Decimal) decimal.Decimal {
+	return d.ownLine(amount, d.balance()).Adds(amount)
+}
+
+// ownLine returns the line on top of which some more of the debt would have been billed.
+func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
+	own := d.Own.Line
+	own.Decided = d.settled(b)
+	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
+		_, dearest := own.reach(decimal.Zero, one)
+		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: dearest}}}, Off: own.Off}
+	}
+	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
+	onTop := own
+	onTop.Quantity = own.Quantity.Add(d.Beside)
+	if len(own.Tiers) > 1 && amount.IsPositive() && onTop.Adds(amount).LessThan(own.Adds(amount)) {
+		return onTop
+	}
+	return own
+}

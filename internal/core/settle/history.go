@@ -1,0 +1,316 @@
+package settle
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+// How long a provider may take.
+const (
+	EventLag  = time.Hour     // to list an event
+	DraftLag  = 2 * time.Hour // to create a draft after its period
+	LongDraft = 4 * day       // to finalize a draft by itself
+)
+
+const day = 24 * time.Hour
+
+// History is what the provider has shown of one customer's meter.
+type History struct {
+	Meter         string // the provider's id
+	Level         bool   // a line bills its latest usage, and not the sum
+	Subscriptions []Subscription
+	Lines         []Invoiced
+	Drafts        []Draft
+	Known         Span // no term that has ended in this time is missing
+}
+
+// Subscription is the present state of a subscription, and the terms that have ended before.
+type Subscription struct {
+	ID             string
+	Started, Ended time.Time // Ended is zero while it goes on
+	Trial, Pause   Span
+	Renewed        time.Time // when the period began whose invoice is the next or the last one
+	Length         time.Duration
+	Periods        []Span    // the current one of each item with a price for the meter
+	Added          time.Time // the oldest such item
+	Terms          []Term    // of the meter and of all meters, by their end
+
+	Flexible         bool // a change of price may bill the earlier usage
+	Eventless        bool // the provider tells of no changes, and may leave out a line without usage
+	Uncollected      bool // its coming invoice may be voided or stay a draft
+	CollectionPaused bool // on purpose
+}
+
+// Invoiced is a line of a finalized invoice.
+type Invoiced struct {
+	Subscription, Price string
+	Span                          // that it accounts for; empty if it only announces a period
+	Period              time.Time // when its billing period began
+	Fixed               time.Time
+	Quantity            decimal.Decimal
+	Swallowed           decimal.Decimal // by how much its usage is below 0
+	Void                bool
+	Interim             bool // its period went on
+	Bare                bool // an invoice item that shows no meter or quantity
+}
+
+// Draft is an invoice that isn't finalized.
+type Draft struct {
+	Span         // from the start of its period to its creation
+	Stalled bool // the provider won't finalize it by itself
+}
+
+// Usage is an item.
+type Usage struct {
+	At, Accepted time.Time // Accepted is zero if it wasn't
+	Amount       decimal.Decimal
+	Carried      bool // from another line
+}
+
+// Place is where usage stands among a customer's invoices.
+type Place struct {
+	Term
+	Cause  Cause     `json:"cause"`
+	Period time.Time `json:"period,omitzero"` // when its billing period began; zero if that is unknown
+	Closes time.Time `json:"closes,omitzero"` // when that ends, at the latest
+	// Due means that the period's invoice is still to come. If it is Last, it may have no line of the meter.
+	Due  bool `json:"due,omitempty"`
+	Last bool `json:"-"`
+
+	flexible bool
+}
+
+func (p *Place) inPeriodOf(other *Place) bool {
+	return p.Subscription == other.Subscription && p.Period.Equal(other.Period) && !p.Period.IsZero()
+}
+
+func (s *Subscription) lasts(at time.Time) bool {
+	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
+}
+
+// hasLine reports whether a line that may be the subscription's meets a condition.
+func (h *History) hasLine(s *Subscription, meets func(*Invoiced) bool) bool {
+	for i := range h.Lines {
+		if l := &h.Lines[i]; cmp.Or(l.Subscription, s.ID) == cmp.Or(s.ID, l.Subscription) && meets(l) {
+			return true
+		}
+	}
+	return false
+}
+
+// Place returns the place of some usage. That a line is missing says nothing about its cause.
+func (h *History) Place(u Usage, now time.Time) Place {
+	var void Place
+	for i := range h.Lines {
+		l := &h.Lines[i]
+		if !l.Has(u.At) || l.Interim && u.Accepted.After(l.Fixed) {
+			continue
+		}
+		term := Term{Subscription: l.Subscription, Meter: h.Meter, Price: l.Price, Start: l.Start, End: l.End}
+		p := Place{Term: term, Cause: Billed, Period: l.Period, Closes: l.End}
+		if !l.Void {
+			return p
+		}
+		void = p
+		void.Cause = Voided
+	}
+	found := Place{Cause: Unsubscribed}
+	for i := range h.Subscriptions {
+		s := &h.Subscriptions[i]
+		if !s.lasts(u.At) {
+			continue
+		}
+		switch p := h.placeIn(s, u, now); {
+		case p.Cause == Billed:
+			return p
+		case p.Cause.Rule().rank > found.Cause.Rule().rank:
+			found = p
+		case p.Cause.Rule().Owed && found.Cause.Rule().Owed: // it is no one subscription's
+			found.Cause = found.Cause.and(p.Cause)
+			found.Due = found.Due || p.Due
+		}
+	}
+	if void.Cause != "" && found.Cause != Trial {
+		return void
+	}
+	return found
+}
+
+// around returns the terms of a meter, or for "" of all meters, that have ended last before a time and first after it.
+// Providers cut their lines by the minute.
+func (s *Subscription) around(meter string, at time.Time) (before, own Term) {
+	for _, t := range s.Terms {
+		switch {
+		case t.Meter != meter:
+		case minute(t.End).After(at):
+			return before, t
+		default:
+			before = t
+		}
+	}
+	return before, own
+}
+
+// pricing is what a subscription's terms say about some time.
+type pricing struct {
+	Term         // the first that has ended since, if any
+	priced  bool // as far as weir knows
+	known   bool // no event is missing
+	removed bool // an earlier term had a price
+	cut     bool // the term has ended within that time's period
+	paused  bool
+	stops   time.Time // when the next pause began
+}
+
+func (h *History) pricing(s *Subscription, at time.Time) pricing {
+	before, own := s.around(h.Meter, at)
+	p := pricing{Term: own, priced: len(s.Periods) > 0, removed: before.Price != ""}
+	fits := (before.Next != "") == p.priced
+	if own.Kind != "" {
+		p.priced = own.Price != ""
+		p.cut = p.priced && !at.Before(own.Start)
+		fits = before.Next == own.Price
+	}
+	unclear := slices.ContainsFunc(s.Terms, func(t Term) bool { return t.Kind == UnknownTerm })
+	p.known = h.Known.Has(at) && !unclear && (fits || !h.Known.Has(before.End))
+
+	switch before, own = s.around("", at); own.Kind {
+	case ActiveTerm:
+		p.stops = own.End
+	case PausedTerm:
+		p.paused = p.known || before.Kind == ActiveTerm
+	default:
+		p.paused = s.Pause.Has(at) || before.Kind == ActiveTerm && !s.Renewed.After(before.End)
+	}
+	return p
+}
+
+// placeIn returns the place of usage that no line covers, by one subscription.
+func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
+	price := h.pricing(s, u.At)
+	latest := !u.At.Before(minute(s.Renewed))
+	p := Place{Closes: s.Renewed, flexible: s.Flexible}
+	if latest {
+		p.Period = minute(s.Renewed)
+		p.Closes = cmp.Or(price.stops, s.Ended)
+	}
+	open := p.Closes.IsZero()
+	for _, l := range h.Lines {
+		if l.Subscription == s.ID && !l.Bare && (Span{Start: l.Period, End: l.Start}).Has(u.At) {
+			p.Period = l.Period
+		}
+	}
+	invoiced := h.hasLine(s, func(l *Invoiced) bool { return !l.End.Before(minute(p.Closes)) && !l.Bare })
+	p.Due = open || now.Sub(p.Closes) < DraftLag && !invoiced
+	p.Last = !open && (latest || len(s.Periods) == 0)
+	if price.cut {
+		p.Term = price.Term
+		p.Period = price.Start
+		p.Closes = earlier(cmp.Or(p.Closes, price.PeriodEnd), price.PeriodEnd)
+	}
+	p.Subscription = s.ID
+	p.Meter = h.Meter
+
+	switch {
+	case price.known && !price.priced:
+		p.Due = false
+		p.Cause = Unpriced
+		if price.removed || h.hasLine(s, func(l *Invoiced) bool { return !l.Bare && !l.Start.After(u.At) }) {
+			p.Cause = Removed
+		}
+	case !price.known && price.Price == "" && !price.removed && h.neverPriced(s, u.At):
+		p.Cause = Unpriced
+		p.Due = open && s.Flexible
+	case price.paused:
+		p.Cause = Pause
+		p.Due = false
+	case open && price.priced && !price.cut:
+		p.Cause = Current
+	case s.Trial.Has(u.At), price.cut && price.Kind == TrialTerm:
+		p.Cause = Trial
+		h.awaitDrafts(s, u.At, &p, now)
+	default:
+		p.Cause = h.cause(s, u, price, latest && !s.Ended.IsZero())
+		stalled := h.awaitDrafts(s, u.At, &p, now)
+		switch dropped := price.cut && !s.Flexible; {
+		case dropped && price.Next == "", dropped && open: // no invoice will bring it
+			p.Due = false
+		case stalled == nil, p.Cause == Dropped:
+		case s.CollectionPaused && s.Ended.IsZero():
+			p = Place{Cause: Pause}
+		default:
+			p = Place{Term: Term{Subscription: s.ID}, Cause: Drafted, Period: stalled.Start, Closes: stalled.End}
+		}
+	}
+	return p
+}
+
+// neverPriced reports whether neither an item nor a line suggests that the subscription had a price at a time.
+func (h *History) neverPriced(s *Subscription, at time.Time) bool {
+	return (len(s.Periods) == 0 || s.Added.After(at)) &&
+		!h.hasLine(s, func(l *Invoiced) bool { return !l.Bare && (s.Eventless || !l.Start.After(at)) })
+}
+
+// awaitDrafts makes a place due while a draft may have its usage. It returns one that has stalled, or nil.
+func (h *History) awaitDrafts(s *Subscription, at time.Time, p *Place, now time.Time) *Draft {
+	for i, d := range h.Drafts {
+		switch age := now.Sub(d.End); {
+		case !d.Has(at):
+		case age > LongDraft, d.Stalled && !s.Ended.IsZero() && age > DraftLag:
+			return &h.Drafts[i]
+		default:
+			p.Due = true
+		}
+	}
+	return nil
+}
+
+// cause returns why usage that may have had a price has no line. final means that its period ended the subscription.
+func (h *History) cause(s *Subscription, u Usage, price pricing, final bool) Cause {
+	has := func(meets func(*Invoiced) bool) bool { return h.hasLine(s, meets) }
+	adjoins := func(l *Invoiced) bool { return l.End.Equal(minute(u.At)) && l.End.Equal(minute(s.Ended)) }
+	itemized := s.Flexible && has(func(l *Invoiced) bool { return l.Bare && l.End.Equal(minute(price.End)) })
+	switch {
+	case h.Level && has(func(l *Invoiced) bool { return adjoins(l) && l.Quantity.Equal(u.Amount) }):
+		return Billed
+	case has(adjoins):
+		return Unshown
+	case s.Eventless:
+		return h.omitted(s, u)
+	case !price.known, !price.cut && !final:
+		return Unknown
+	case itemized && Span{Start: s.Started, End: minute(price.End)}.Has(u.Accepted):
+		return InItem
+	case itemized:
+		return Unshown
+	case price.cut && s.Flexible && has(func(l *Invoiced) bool { return l.Bare && l.Fixed.After(u.At) }):
+		return Itemized
+	case final && !has(func(l *Invoiced) bool { return l.End.After(u.At) && !l.Interim }):
+		return Uninvoiced
+	case s.Flexible, price.Next == "":
+		return Unprorated
+	case has(func(l *Invoiced) bool { return l.Interim && Span{Start: price.Start, End: price.End}.Has(l.End) }):
+		return Interim
+	}
+	return Dropped
+}
+
+// omitted is cause for a provider that may leave out a line without usage. A price that was removed looks the same.
+func (h *History) omitted(s *Subscription, u Usage) Cause {
+	earlierLine := h.hasLine(s, func(l *Invoiced) bool { return !l.Start.After(u.At) })
+	closed := u.Accepted.Sub(u.At) > s.Length || h.hasLine(s, func(l *Invoiced) bool { return u.Accepted.After(l.Start) })
+	if closed && !earlierLine {
+		return Late
+	}
+	return Unrated
+}
+
+// Exempts reports whether a time is in a trial or a pause of any subscription, with or without a price.
+func (h *History) Exempts(at time.Time) bool {
+	return slices.ContainsFunc(h.Subscriptions, func(s Subscription) bool {
+		return s.lasts(at) && (s.Trial.Has(at) || h.pricing(&s, at).paused)
+	})
+}

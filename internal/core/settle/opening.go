@@ -1,0 +1,69 @@
+package settle
+
+import "time"
+
+// Quote is what the provider has said about a line's price.
+type Quote struct {
+	Line
+	Unread Obstacle // if it hasn't
+}
+
+// Opening is the line that would bill usage now.
+type Opening struct {
+	Place               // its term ends now, and has the latest price that weir has heard of
+	Obstacle   Obstacle // if there is no such line, or it may not be paid exactly once
+	Subscribed bool     // a subscription has a price for the meter, and hasn't ended
+	Quote      Quote
+}
+
+// Opening returns the open line, without its quote.
+func (h *History) Opening(now time.Time) (o Opening) {
+	var lines int
+	var inside, uncollected bool
+	for i := range h.Subscriptions {
+		s := &h.Subscriptions[i]
+		for _, period := range s.Periods {
+			o.Subscribed = o.Subscribed || s.Ended.IsZero()
+			switch {
+			case !s.Ended.IsZero(), s.Trial.Has(now), s.Pause.Has(now):
+				continue
+			case !inside:
+				lines = 1
+				o.Place = h.current(s, period, now)
+				inside = Span{Start: o.Start.Add(time.Minute), End: period.End.Add(-3 * time.Minute)}.Has(now)
+			case period.Has(now):
+				lines++
+			}
+			uncollected = uncollected || s.Uncollected
+		}
+	}
+	switch {
+	case !o.Subscribed:
+		o.Obstacle = Bars.Refuse("the customer has no subscription that would bill the usage in its current period")
+	case lines == 0:
+		o.Obstacle = Defers.Refuse("the subscription is paused or in a trial, so it would bill nothing now")
+	case !inside:
+		o.Obstacle = Delays.Refuse("the customer's billing period begins or ends within minutes: try again later")
+	case uncollected:
+		o.Obstacle = Defers.Warn(
+			"the subscription is unpaid or its collection is paused, so its next invoice may never be collected")
+	case lines > 1:
+		o.Obstacle = Defers.Warn("several subscription items bill this meter now, and each may bill the usage")
+	}
+	return o
+}
+
+func (h *History) current(s *Subscription, period Span, now time.Time) Place {
+	before, _ := s.around(h.Meter, now)
+	since := before.End
+	price := before.Next
+	for _, l := range h.Lines {
+		if l.Subscription == s.ID && l.End.After(since) && !l.Bare && !l.Interim {
+			since = l.End
+			price = l.Price
+		}
+	}
+	start := later(later(period.Start, s.Added), since)
+	term := Term{Subscription: s.ID, Meter: h.Meter, Price: price, Start: start, End: now, PeriodEnd: period.End}
+	return Place{Term: term, Cause: Current, Period: minute(period.Start), Closes: period.End}
+}

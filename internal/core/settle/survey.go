@@ -1,0 +1,227 @@
+package settle
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+// Gap is the usage of one term that no line covers.
+type Gap struct {
+	Place
+	Name    string          `json:"-"`
+	Used    Span            `json:"-"` // in full minutes
+	Decided bool            `json:"-"` // something about it
+	Total   decimal.Decimal `json:"-"`
+	// CarriedIn is the part of Total that has come from other lines.
+	CarriedIn decimal.Decimal `json:"carried_in,omitzero"`
+	// Covered is the part of Total that isn't owed, since the rest of its period bills or corrects it.
+	Covered decimal.Decimal `json:"covered,omitzero"`
+	// Beside is what the period's lines bill, and its earlier gaps owe.
+	Beside decimal.Decimal `json:"beside,omitzero"`
+	// Peak means that it has a maximum or unique keys, so that later usage may cover it.
+	Peak bool `json:"peak,omitempty"`
+
+	latest time.Time
+}
+
+// Owed returns what the gap adds to its period's aggregate.
+func (g *Gap) Owed() decimal.Decimal { return g.Total.Sub(g.Covered) }
+
+// Survey adds up an account's usage by gap. It keeps no item.
+type Survey struct {
+	History
+	Now      time.Time
+	Recorded []Gap // by earlier surveys
+	Gaps     []*Gap
+
+	levels map[period]Usage // the latest
+}
+
+type period struct {
+	subscription string
+	start        int64
+}
+
+func (p *Place) period() period { return period{subscription: p.Subscription, start: p.Period.Unix()} }
+
+// recorded returns the innermost recorded gap that has a time and meets a condition, or the zero Gap.
+func (s *Survey) recorded(at time.Time, meets func(*Gap) bool) (found Gap) {
+	for i := range s.Recorded {
+		if g := &s.Recorded[i]; g.Used.Has(at) && g.Used.Start.After(found.Used.Start) && g.Cause != Expired && meets(g) {
+			found = *g
+		}
+	}
+	return found
+}
+
+// Place is that of the History. Where the provider no longer shows a term, what was recorded about it stands.
+func (s *Survey) Place(u Usage) Place {
+	p := s.History.Place(u, s.Now)
+	if p.Cause != Unknown || s.Known.Has(u.At) {
+		return p
+	}
+	if g := s.recorded(u.At, func(*Gap) bool { return true }); g.Cause != "" {
+		p.Cause = g.Cause
+		if g.Price != "" {
+			p.Term = g.Term
+			p.Period = g.Period
+			p.Closes = g.Closes
+		}
+	}
+	return p
+}
+
+// Add adds usage to its gap, and returns that. It returns nil if a line covers the usage, or may yet.
+//
+// USAGE STAYS IN THE GAP IN WHICH SOMETHING WAS DECIDED ABOUT IT, until it has a line or turns out to be free.
+func (s *Survey) Add(u Usage, p Place) *Gap {
+	if s.Level && !u.At.Before(s.levels[p.period()].At) {
+		if s.levels == nil {
+			s.levels = map[period]Usage{}
+		}
+		s.levels[p.period()] = u
+	}
+	rule := p.Cause.Rule()
+	listed := func(g *Gap) bool { return g.Cause.Rule().Owed && rule.Owed }
+	if rule.Gap == "" || p.Due && s.recorded(u.At, listed).Name == "" {
+		return nil
+	}
+	name := s.recorded(u.At, func(g *Gap) bool { return g.Decided && rule.Owed && p.Cause != Expired }).Name
+	name = cmp.Or(name, fmt.Sprintf("%s/%d", rule.Gap, max(s.boundBefore(u.At, p.Cause).Unix(), 0)))
+	i := slices.IndexFunc(s.Gaps, func(g *Gap) bool { return g.Name == name })
+	if i < 0 {
+		i = len(s.Gaps)
+		s.Gaps = append(s.Gaps, &Gap{Name: name, Place: p, Used: Span{Start: minute(u.At)}})
+	}
+	g := s.Gaps[i]
+	if rule.Owed && (g.Cause != p.Cause || !g.End.Equal(p.End)) {
+		g.Cause = g.Cause.and(p.Cause)
+	}
+	g.Used = Span{Start: earlier(g.Used.Start, minute(u.At)), End: later(g.Used.End, minute(u.At).Add(time.Minute))}
+	if u.Carried {
+		g.CarriedIn = g.CarriedIn.Add(u.Amount)
+	}
+	if !s.Level {
+		g.Total = g.Total.Add(u.Amount)
+	} else if !u.At.Before(g.latest) {
+		g.Total = u.Amount
+		g.latest = u.At
+	}
+	return g
+}
+
+// boundBefore returns the time after which a new gap is named: the end of the latest line, or for a debt of any term.
+func (s *Survey) boundBefore(at time.Time, c Cause) (bound time.Time) {
+	if c == Expired {
+		return at.Truncate(day)
+	}
+	offer := func(end time.Time) {
+		if !end.After(at) {
+			bound = later(bound, minute(end))
+		}
+	}
+	for _, l := range s.Lines {
+		if l.Start.Before(l.End) {
+			offer(l.End)
+		}
+	}
+	if !c.Rule().Owed {
+		return bound
+	}
+	for _, d := range s.Drafts {
+		offer(d.End)
+	}
+	for i := range s.Subscriptions {
+		before, _ := s.Subscriptions[i].around(s.Meter, at)
+		offer(minute(before.End))
+		offer(s.Subscriptions[i].Ended)
+	}
+	return bound
+}
+
+// Count is a summand of how much too often some windows have counted a maximum or unique keys. It applies if any of
+// its windows is among them. What a window has sent is positive, and the seats or keys of some windows are negative.
+type Count struct {
+	Windows []time.Time
+	Amount  decimal.Decimal
+}
+
+// windowsStay is how long after a period its windows and items are surely kept.
+const windowsStay = 35 * day
+
+// Balance makes each billing period owe the aggregate of its usage once, however many terms divide it. It sorts the
+// gaps, and sets Covered, Beside and Peak.
+func (s *Survey) Balance(counts []Count) {
+	slices.SortFunc(s.Gaps, func(a, b *Gap) int { return a.Used.Start.Compare(b.Used.Start) })
+	periods := map[period][]*Gap{}
+	for _, g := range s.Gaps {
+		if g.Cause.Rule().Owed && !g.Period.IsZero() {
+			periods[g.period()] = append(periods[g.period()], g)
+		}
+	}
+	for of, gaps := range periods {
+		var invoiced, swallowed decimal.Decimal
+		for _, l := range s.Lines {
+			if of == (period{subscription: l.Subscription, start: l.Period.Unix()}) && !l.Interim && !l.Void {
+				invoiced = invoiced.Add(l.Quantity)
+				swallowed = swallowed.Add(l.Swallowed)
+			}
+		}
+		for i, g := range gaps {
+			own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
+			g.Covered = common(own, s.surplus(counts, g, gaps[:i]).Sub(s.surplus(counts, g, gaps[:i+1])))
+			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
+			if s.replaced(g) {
+				g.Covered = g.Total
+			}
+		}
+		for _, g := range slices.Backward(gaps) {
+			swallowed = swallowed.Sub(g.offset(swallowed))
+			for _, other := range gaps {
+				correction := other.Owed().Sub(decimal.Min(other.CarriedIn, decimal.Zero))
+				other.Covered = other.Covered.Sub(g.offset(correction.Neg()))
+			}
+		}
+		for _, g := range gaps {
+			if s.Now.Sub(g.Closes) > windowsStay {
+				before := s.recorded(g.Used.Start, func(r *Gap) bool { return r.Peak || s.Level })
+				g.Peak = g.Peak || before.Peak
+				g.offset(common(before.Covered, before.Covered.Sub(g.Covered)))
+			}
+			g.Beside = invoiced
+			invoiced = invoiced.Add(g.Owed())
+		}
+	}
+}
+
+// offset covers up to an amount of what a gap owes, and returns how much.
+func (g *Gap) offset(amount decimal.Decimal) decimal.Decimal {
+	amount = common(decimal.Max(amount, decimal.Zero), g.Owed())
+	g.Covered = g.Covered.Add(amount)
+	return amount
+}
+
+// surplus returns how much more than their aggregate the windows of a gap's period have sent, without some gaps.
+func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.Decimal) {
+	among := func(at time.Time) bool {
+		p := s.Place(Usage{At: at})
+		return p.inPeriodOf(&of.Place) && !slices.ContainsFunc(without, func(g *Gap) bool { return g.Used.Has(at) })
+	}
+	for _, c := range counts {
+		if slices.ContainsFunc(c.Windows, among) {
+			sum = sum.Add(c.Amount)
+		}
+	}
+	return sum
+}
+
+// replaced reports whether a later level of the period stands in for a gap's. One that follows a flexible change may
+// only be the gain.
+func (s *Survey) replaced(g *Gap) bool {
+	next := s.levels[g.period()]
+	return next.At.After(g.latest) && (!g.flexible || g.Cause == Unprorated && !next.Amount.IsZero())
+}

@@ -1,0 +1,85 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/machine"
+)
+
+// An item can be too old for the provider, but a debt has no timestamp. So the policy abandons such an item, which
+// stays owed, and settles it like other usage that has missed its line.
+
+// hurrySQL makes a round due if the expired items aren't those that the last one has left, unless one is under way.
+const hurrySQL = `
+UPDATE weir.reconcilers
+   SET invoices_next_at = now()
+ WHERE exporter = $1 AND invoices_next_at > now() + $2::interval AND invoices_problem IS NULL
+   AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o USING (id)
+         WHERE d.exporter = $1 AND o.mode = $3 AND ` + ledger.ExpiredSQL + `)
+       <> coalesce(invoices_progress #>> '{expired,0}', '0')::numeric`
+
+// takeExpired abandons the expired items that the policy can settle, and returns their customers. Others are only
+// looked at again in a sweep.
+func (r *round) takeExpired(ctx context.Context, sweep bool) (customers []string, err error) {
+	p := r.planner()
+	ids := r.Position.ids()
+	before := append(r.Expired, make([]int64, len(p.ledger()))...)
+	r.Expired = make([]int64, len(p.ledger()))
+	for i, part := range p.ledger() {
+		due := map[account][]*ledger.Entry{}
+		err := part.Each(ctx, ledger.Expired, func(it *ledger.Entry) {
+			r.Expired[i] += it.ID
+			if policy := r.policy(it.Meter); policy.Carry && policy.Limit.Valid && it.At.Before(r.now.Add(-eventsStay)) {
+				of := account{Customer: cmp.Or(ids[it.Customer], it.Customer), Meter: it.Meter}
+				due[of] = append(due[of], it)
+			}
+		})
+		if err != nil {
+			return nil, err
+		} else if !sweep && r.Expired[i] == before[i] {
+			continue
+		}
+		for of, items := range due {
+			if err := p.takeExpired(ctx, part, of, items); err != nil {
+				r.unread = cmp.Or(r.unread, fmt.Errorf("settle items that are too old to send: %w", err))
+				r.Expired[i] = 0
+			}
+			customers = append(customers, of.Customer)
+		}
+	}
+	return customers, nil
+}
+
+func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, items []*ledger.Entry) error {
+	subscriptions, unread := p.feed.Subscriptions(ctx, of.Customer, p.budget)
+	p.subscriptions = map[string][]Subscription{of.Customer: subscriptions}
+	known, err := p.read(ctx, []string{of.Customer}, time.Time{})
+	forgotten, failed := p.eachEntry(ctx, p.now, ledger.OfCustomers(nil), func(*ledger.Entry) {})
+	if err := cmp.Or(unread, err, failed); err != nil {
+		return err
+	}
+	history := known.survey(of)
+	store := machine.NewStore(in.DB, machine.DefaultPolicy())
+	for _, it := range items {
+		by := machine.Operator{Actor: policyActor, Reason: expiredLater}
+		switch place := history.Place(settle.Usage{At: it.At, Accepted: p.now}); {
+		case history.Level:
+			continue
+		case place.Cause == settle.Current:
+			by.Reason = expiredInTime
+		case place.Cause != settle.Billed && it.At.Before(p.From), !place.Period.After(forgotten):
+			continue // no comparison would find it
+		case p.predates(place.Closes), p.now.Sub(place.Closes) >= recent:
+			continue
+		}
+		if err := store.Abandon(ctx, it.ID, machine.Quarantined, by); err != nil {
+			return err
+		}
+	}
+	return nil
+}

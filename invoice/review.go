@@ -1,0 +1,98 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
+)
+
+// refresh compares some lines of an account again with what the provider says now, and stores the results. It returns
+// the invoices with credit notes, since a result isn't stored again once retention has removed its items.
+func (p *planner) refresh(ctx context.Context, lines []*Stored) (credited map[string]bool, err error) {
+	customer := lines[0].Customer
+	subscriptions, err := p.feed.Subscriptions(ctx, customer, p.budget)
+	if err != nil {
+		return nil, err
+	}
+	p.subscriptions = map[string][]Subscription{customer: subscriptions}
+	q := Query{Invoice: lines[0].Invoice, Customer: customer, Since: lines[0].Start}
+	if len(lines) > 1 {
+		q.Invoice = ""
+	}
+	compared, err := p.compareAgain(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	credited = map[string]bool{}
+	for _, l := range compared {
+		credited[l.Invoice] = l.Credited
+	}
+	p.now, err = Ago(ctx, p.DB, 0)
+	if err == nil && q.Invoice == "" {
+		_, err = p.unlined(ctx, []string{customer})
+	}
+	return credited, err
+}
+
+// compareAgain compares and stores the lines that a query selects.
+func (p *planner) compareAgain(ctx context.Context, q Query) ([]Result, error) {
+	q.MaxRequests = p.budget.Max - p.budget.Used
+	report, err := Compare(ctx, *p.Config, q)
+	if err != nil {
+		return nil, err
+	}
+	p.budget.Used += report.Requests
+	if report.Incomplete != "" {
+		return nil, errors.New(report.Incomplete)
+	}
+	return report.Lines, p.store(ctx, report.Lines, &p.Events)
+}
+
+// rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced; in another database than the
+// first ($8), also one that was written off, or this line with a carry that no item shows. It also tells whether another copy
+// of the database may have been at work since the line's period.
+const rivalSQL = `
+SELECT EXISTS (
+       SELECT FROM weir.invoice_lines o
+        WHERE (o.exporter, o.mode, o.customer, o.meter) = ($1, $2, $3, $4) AND (o.invoice, o.part) <> ($5, $6) AND tstzrange(o.period_start, o.period_end) && tstzrange($7, $9)
+          AND NOT o.result ? 'replaced_by' AND NOT ` + standsAloneSQL + `
+          AND (o.carried <> 0 OR CASE WHEN $8 THEN o.written_off > 0 ELSE o.invoice <> '' AND NOT o.facts ? 'Why' END))
+       OR $8 AND EXISTS (SELECT FROM weir.invoice_lines
+                          WHERE (exporter, mode, customer, invoice, part) = ($1, $2, $3, $5, $6)
+                            AND carries > $10 AND carried <> 0),
+       EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($9, NULL))`
+
+// examine gives a debt its own line, and the obstacles that only the provider and the other lines show.
+func (p *planner) examine(ctx context.Context, s *Stored, d *settle.Debt) error {
+	rivals := make([]bool, len(p.ledger()))
+	copies := make([]bool, len(p.ledger()))
+	failed := p.ledger().AtOnce(ctx, func(ctx context.Context, i int, part ledger.Part) error {
+		return fetch.Rows(ctx, part.DB, "read invoice lines", rivalSQL,
+			s.Lane, s.mode, s.Customer, s.Meter, s.Invoice, s.part(), s.Start, i > 0, s.End, s.carries).
+			One(&rivals[i], &copies[i])
+	})
+	var pending bool
+	var unread error
+	goesOn := func(sub Subscription) bool { return sub.ID == d.Subscription && sub.Ended.IsZero() }
+	feed, lists := p.feed.(updateFeed)
+	if lists && d.Cause == settle.Unprorated && slices.ContainsFunc(p.subscriptions[s.Customer], goesOn) {
+		pending, unread = feed.Pending(ctx, s.Customer, d.Term, p.budget)
+	}
+	d.Obstacles = append(d.Obstacles,
+		settle.Doubts.Refuse("the line can no longer be compared with the total of all databases").
+			If(p.several() && s.facts.Shared == nil),
+		settle.Doubts.Warn("a restore or failover may have lost the record of an earlier carry: "+
+			"check with weir reconcile that the provider has no more than weir sent").
+			If(slices.Contains(copies, true) && settle.Worst(d.Obstacles...).Effect != settle.Bars),
+		settle.Bars.Refuse("another line bills the same meter in this period").If(slices.Contains(rivals, true) && !d.Void),
+		settle.Suspends.Refuse("the change of its price has left an invoice item, which waits for the next invoice").
+			If(pending))
+	own, err := p.ownLine(ctx, s, d)
+	d.Own = &own
+	return cmp.Or(failed, unread, err)
+}
