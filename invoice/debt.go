@@ -68,7 +68,8 @@ func (s *Stored) debt() settle.Debt {
 	if d.Missed.Sign() != s.Lacks.Sign() {
 		d.Missed = decimal.Zero
 	}
-	d.Obstacles = append(s.obstacles(d.Void), settle.Doubts.Warn("").If(unexplained))
+	d.Obstacles = append(s.obstacles(d.Void),
+		settle.Doubts.Warn(settle.RefundDue).If(s.hasCause(Swallowed)), settle.Doubts.Warn("").If(unexplained))
 	return d
 }
 

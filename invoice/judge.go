@@ -66,11 +66,13 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	}
 	r.annotate(expected)
 	switch sum := t.total(nil).Sum; {
-	case !equal, !sum.IsNegative(), !t.Quantity.IsZero():
-	case t.credited:
+	case !sum.IsNegative(), t.Quantity.IsNegative():
+	case !t.credited:
+		t.facts.Swallowed = sum.Neg()
+	case equal:
 		t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
 	default:
-		t.facts.Swallowed = sum.Neg()
+		t.Causes = append(t.Causes, Cause{Code: Swallowed, Quantity: sum.Neg(), Why: meanings[Swallowed]})
 	}
 }
 

@@ -53,15 +53,17 @@ func (p *planner) compareAgain(ctx context.Context, q Query) ([]Result, error) {
 	return report.Lines, p.store(ctx, report.Lines, &p.Events)
 }
 
-// rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced; in another database than the
-// first ($8), also one that was written off, or this line with a carry that no item shows. It also tells whether another copy
-// of the database may have been at work since the line's period.
+// rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced, or a gap
+// that a person has written off. In another database than the first ($8), any write-off counts, and so does this line
+// with a carry that no item shows. It also tells whether another copy of the database may have been at work since.
 const rivalSQL = `
 SELECT EXISTS (
        SELECT FROM weir.invoice_lines o
         WHERE (o.exporter, o.mode, o.customer, o.meter) = ($1, $2, $3, $4) AND (o.invoice, o.part) <> ($5, $6) AND tstzrange(o.period_start, o.period_end) && tstzrange($7, $9)
           AND NOT o.result ? 'replaced_by' AND NOT ` + standsAloneSQL + `
-          AND (o.carried <> 0 OR CASE WHEN $8 THEN o.written_off > 0 ELSE o.invoice <> '' AND NOT o.facts ? 'Why' END))
+          AND (o.carried <> 0 OR CASE WHEN $8 THEN o.written_off > 0
+                                      WHEN o.invoice <> '' THEN NOT o.facts ? 'Why'
+                                      ELSE o.written_off > 0 AND (o.decisions @> '[{"actor": "weir"}]') IS NOT TRUE END))
        OR $8 AND EXISTS (SELECT FROM weir.invoice_lines
                           WHERE (exporter, mode, customer, invoice, part) = ($1, $2, $3, $5, $6)
                             AND carries > $10 AND carried <> 0),

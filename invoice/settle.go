@@ -52,7 +52,10 @@ var ErrChanged = errors.New("the line has changed in the meantime, so nothing wa
 
 // PlanWriteOff returns the decision to leave a line's open difference as it is.
 func PlanWriteOff(s *Stored) *Settlement {
-	d := Decision{Lane: s.Lane, Invoice: s.Invoice, Customer: s.Customer, Meter: s.Meter, Start: s.Start, End: s.End, Amount: s.Open()}
+	d := Decision{Lane: s.Lane, Invoice: s.Invoice, Customer: s.Customer, Meter: s.Meter, Start: s.Start, End: s.End}
+	if s.Unsettled {
+		d.Amount = new(s.debt()).WriteOff("").WrittenOff
+	}
 	return &Settlement{Decision: d, line: s}
 }
 

@@ -125,10 +125,14 @@ func (d *Debt) within(part decimal.Decimal, b balance) decimal.Decimal {
 // Carriable returns what a person may carry, unless an obstacle refuses it.
 func (d *Debt) Carriable() decimal.Decimal { return d.within(d.Missed, d.balance()) }
 
-// WriteOff returns a person's decision about all that is undecided.
+// WriteOff returns a person's decision about all that is undecided. A credit within it takes a second one, so that it
+// isn't waived unseen.
 func (d *Debt) WriteOff(intent Intent) Decision {
 	b := d.balance()
 	stuck := b.stuck.Sub(b.lapsed)
+	if b.owed.IsPositive() {
+		stuck = stuck.Sub(common(b.stuck, d.stuck().Sub(d.Stuck)))
+	}
 	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent}
 }
 

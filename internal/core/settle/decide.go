@@ -346,7 +346,7 @@ func (h *hearing) waivable() bool {
 	for i := range h.account.Debts {
 		other := &h.account.Debts[i]
 		if other != h.debt && other.inPeriodOf(&h.debt.Place) && h.policy.Choices[other.Cause] != Waive {
-			total = total.Add(other.balance().waived)
+			total = total.Add(common(other.balance().waived, other.Amount))
 		}
 	}
 	return total.LessThanOrEqual(h.policy.Limit.Decimal)

@@ -198,13 +198,15 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 		p.Closes = cmp.Or(price.stops, s.Ended)
 	}
 	open := p.Closes.IsZero()
+	invoiced := false
 	for _, l := range h.Lines {
 		if l.Subscription == s.ID && !l.Bare && (Span{Start: l.Period, End: l.Start}).Has(u.At) {
 			p.Period = l.Period
+			invoiced = invoiced || !l.End.Before(minute(p.Closes))
 		}
 	}
-	invoiced := h.hasLine(s, func(l *Invoiced) bool { return !l.End.Before(minute(p.Closes)) && !l.Bare })
-	p.Due = open || now.Sub(p.Closes) < DraftLag && !invoiced
+	eventIsLate := price.known && !price.cut
+	p.Due = open || now.Sub(p.Closes) < DraftLag && (!invoiced || eventIsLate)
 	p.Last = !open && (latest || len(s.Periods) == 0)
 	if price.cut {
 		p.Term = price.Term
@@ -216,8 +218,7 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 
 	switch {
 	case price.known && !price.priced:
-		p.Due = false
-		p.Cause = Unpriced
+		p = Place{Cause: Unpriced, Closes: p.Closes}
 		if price.removed || h.hasLine(s, func(l *Invoiced) bool { return !l.Bare && !l.Start.After(u.At) }) {
 			p.Cause = Removed
 		}
@@ -225,8 +226,7 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 		p.Cause = Unpriced
 		p.Due = open && s.Flexible
 	case price.paused:
-		p.Cause = Pause
-		p.Due = false
+		p = Place{Cause: Pause}
 	case open && price.priced && !price.cut:
 		p.Cause = Current
 	case s.Trial.Has(u.At), price.cut && price.Kind == TrialTerm:
@@ -238,11 +238,11 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 		switch dropped := price.cut && !s.Flexible; {
 		case dropped && price.Next == "", dropped && open: // no invoice will bring it
 			p.Due = false
-		case stalled == nil, p.Cause == Dropped:
+		case !stalled.Stalled, p.Cause == Dropped:
 		case s.CollectionPaused && s.Ended.IsZero():
 			p = Place{Cause: Pause}
 		default:
-			p = Place{Term: Term{Subscription: s.ID}, Cause: Drafted, Period: stalled.Start, Closes: stalled.End}
+			p = Place{Term: p.Term, Cause: Drafted, Period: stalled.Start, Closes: stalled.End, flexible: s.Flexible}
 		}
 	}
 	return p
@@ -254,18 +254,20 @@ func (h *History) neverPriced(s *Subscription, at time.Time) bool {
 		!h.hasLine(s, func(l *Invoiced) bool { return !l.Bare && (s.Eventless || !l.Start.After(at)) })
 }
 
-// awaitDrafts makes a place due while a draft may have its usage. It returns one that has stalled, or nil.
-func (h *History) awaitDrafts(s *Subscription, at time.Time, p *Place, now time.Time) *Draft {
-	for i, d := range h.Drafts {
+// awaitDrafts makes a place due while a draft may have its usage. It returns one that has stalled, if any.
+func (h *History) awaitDrafts(s *Subscription, at time.Time, p *Place, now time.Time) (stalled Draft) {
+	began := later(p.Period, minute(s.Started))
+	for _, d := range h.Drafts {
 		switch age := now.Sub(d.End); {
-		case !d.Has(at):
+		case !d.Has(at), d.Start.Before(stalled.Start):
+		case d.Start.Before(began) && d.End.Sub(began) <= DraftLag: // it is the previous period's
 		case age > LongDraft, d.Stalled && !s.Ended.IsZero() && age > DraftLag:
-			return &h.Drafts[i]
+			stalled = Draft{Span: d.Span, Stalled: true}
 		default:
 			p.Due = true
 		}
 	}
-	return nil
+	return stalled
 }
 
 // cause returns why usage that may have had a price has no line. final means that its period ended the subscription.

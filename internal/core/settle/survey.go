@@ -79,7 +79,7 @@ func (s *Survey) Place(u Usage) Place {
 //
 // USAGE STAYS IN THE GAP IN WHICH SOMETHING WAS DECIDED ABOUT IT, until it has a line or turns out to be free.
 func (s *Survey) Add(u Usage, p Place) *Gap {
-	if s.Level && !u.At.Before(s.levels[p.period()].At) {
+	if s.Level && p.Cause != Voided && !u.At.Before(s.levels[p.period()].At) {
 		if s.levels == nil {
 			s.levels = map[period]Usage{}
 		}
@@ -133,12 +133,15 @@ func (s *Survey) boundBefore(at time.Time, c Cause) (bound time.Time) {
 		return bound
 	}
 	for _, d := range s.Drafts {
-		offer(d.End)
+		offer(d.Start)
 	}
-	for i := range s.Subscriptions {
-		before, _ := s.Subscriptions[i].around(s.Meter, at)
+	for _, sub := range s.Subscriptions {
+		before, _ := sub.around(s.Meter, at)
 		offer(minute(before.End))
-		offer(s.Subscriptions[i].Ended)
+		offer(sub.Ended)
+		if sub.Renewed.After(sub.Started) {
+			offer(minute(sub.Renewed))
+		}
 	}
 	return bound
 }
@@ -216,7 +219,7 @@ func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.D
 			sum = sum.Add(c.Amount)
 		}
 	}
-	return sum
+	return decimal.Max(sum, decimal.Zero) // windows after a flexible change send only their gain
 }
 
 // replaced reports whether a later level of the period stands in for a gap's. One that follows a flexible change may
