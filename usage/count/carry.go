@@ -61,8 +61,8 @@ SELECT tenant_key, meter, dimensions, key, at, level, names FROM jsonb_populate_
 INSERT INTO weir.edges AS e SELECT * FROM jsonb_populate_recordset(NULL::weir.edges, $1::text::jsonb)
     ON CONFLICT (tenant_key, at) DO UPDATE SET recounted = excluded.recounted WHERE e.recounted IS NULL AND excluded.recounted IS NOT NULL`
 	edgesBackSQL = `
-INSERT INTO weir.edges (tenant_key, at, kind, meters, learnt)
-SELECT tenant_key, at, kind, meters, learnt FROM jsonb_populate_recordset(NULL::weir.edges, $1::text::jsonb)
+INSERT INTO weir.edges (tenant_key, at, kind, meters, learnt, kinds)
+SELECT tenant_key, at, kind, meters, learnt, kinds FROM jsonb_populate_recordset(NULL::weir.edges, $1::text::jsonb)
     ON CONFLICT DO NOTHING`
 
 	customersOutSQL = `SELECT to_jsonb(c)::text FROM weir.customers c WHERE tenant_key = $1`

@@ -80,6 +80,7 @@ const firstSpan = 1 << 12
 // These statements act on the requests that changed edges, customers and meters leave in weir.flushes.
 var (
 	moveWindowsSQL = statement("move", nil)
+	leaveSQL       = statement("leave", nil)
 	reopenSQL      = statement("reopen", variables{"locked": "$1"})
 )
 
@@ -230,6 +231,9 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 			return err
 		}
 		if work.flush {
+			if _, err := tx.Exec(ctx, a.in(leaveSQL)); err != nil {
+				return fmt.Errorf("move the levels of tenants that have left a customer: %w", err)
+			}
 			var locked []string
 			if err := tx.QueryRow(ctx, a.in(tearSQL)).Scan(&locked); err != nil {
 				return fmt.Errorf("find torn windows: %w", err)

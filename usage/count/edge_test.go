@@ -67,7 +67,7 @@ func TestItemsAvoidTheMinuteOfAnEdge(t *testing.T) {
 		SELECT tenant, meter, value, value, at FROM weir.meters, unnest('{t,u}'::text[]) tenant,
 		       (VALUES (2, timestamptz '2026-03-10T12:00:29Z'), (7, '2026-03-10T12:00:30.5Z')) v (value, at)`)
 	emitted(t, db, cutter(t, db.URL()), "")
-	const want = "t count 1|1, t last 2|7, t max 2|7, t sum 2|7, t unique 1|1, u count 1|1, u last 2|7, u max 2|5, u sum 2|7, u unique 1|1"
+	const want = "t count 1|1, t last 2|7, t max 2|7, t sum 2|7, t unique 1|1, u count 1|1, u last 2|5, u max 2|5, u sum 2|7, u unique 1|1"
 	for _, before := range []string{"< '2026-03-10T12:00:00Z'", "<= '2026-03-10T12:00:00Z'", "< '2026-03-10T12:00:30Z'", "<= '2026-03-10T12:00:30Z'"} {
 		if got := text(t, db.Pool(), `
 SELECT string_agg(line, ', ' ORDER BY line)

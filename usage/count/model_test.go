@@ -1,7 +1,6 @@
 package count
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -77,7 +76,7 @@ func (m model) totals(rows []row) map[string]string {
 // levels returns the last level of each tenant's meter after each edge, or in each month before the first: the sum of the
 // latest value of each series.
 func (m model) levels(rows []row) map[string]string {
-	rows = slices.SortedFunc(slices.Values(rows), func(a, b row) int { return cmp.Or(a.at.Compare(b.at), a.value.Cmp(b.value)) })
+	rows = byTime(rows)
 	series := map[string]map[string]decimal.Decimal{}
 	levels := map[string]string{}
 	for _, r := range rows {
@@ -101,6 +100,11 @@ func (m model) levels(rows []row) map[string]string {
 	return levels
 }
 
+// byTime keeps rows with the same time in the order in which they were recorded.
+func byTime(rows []row) []row {
+	return slices.SortedStableFunc(slices.Values(rows), func(a, b row) int { return a.at.Compare(b.at) })
+}
+
 func total(aggregate string, rows []row) (sum decimal.Decimal) {
 	switch aggregate {
 	case "sum":
@@ -118,12 +122,7 @@ func total(aggregate string, rows []row) (sum decimal.Decimal) {
 	case "max":
 		return slices.MaxFunc(rows, func(a, b row) int { return a.value.Cmp(b.value) }).value
 	case "last":
-		return slices.MaxFunc(rows, func(a, b row) int {
-			if c := a.at.Compare(b.at); c != 0 {
-				return c
-			}
-			return a.value.Cmp(b.value)
-		}).value
+		return byTime(rows)[len(rows)-1].value
 	case "unique":
 		keys := map[string]bool{}
 		for _, r := range rows {

@@ -66,6 +66,7 @@ type producer struct {
 	now     time.Time
 	journal *journal
 	cuts    *pulse
+	offset  time.Duration // of its levels
 }
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
@@ -80,6 +81,9 @@ func (p *producer) row() row {
 	}
 	if p.rand.IntN(4) == 0 {
 		r.at = r.at.Add(time.Duration(p.rand.IntN(1e6)) * time.Microsecond)
+	}
+	if r.meter == "last" { // Of concurrent transactions, neither is the later one. So only a producer's own levels tie.
+		r.at = r.at.Add(p.offset)
 	}
 	switch {
 	case r.meter != "max" && p.rand.IntN(10) == 0:

@@ -133,7 +133,8 @@ func (s *stage) run(t *testing.T, seed uint64, producers, transactions int, cutt
 		})
 	}
 	for i := range producers {
-		p := &producer{fmt.Sprint("p", i), s.connect(t), rand.New(rand.NewPCG(seed, uint64(i))), s.now, &s.written, &cuts}
+		p := &producer{fmt.Sprint("p", i), s.connect(t), rand.New(rand.NewPCG(seed, uint64(i))), s.now, &s.written, &cuts,
+			time.Duration(i) * time.Microsecond}
 		producing.Go(func() {
 			for n := range transactions {
 				if err := p.transact(ctx, n); err != nil {

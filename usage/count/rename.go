@@ -279,7 +279,8 @@ func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
 	for _, source := range sources {
 		values := g.variables()
 		values["source"] = "$1::text"
-		values["rows"] = `SELECT NULL::oid AS part, tenant_key, meter, value, at, dimensions, key FROM (` + rowsSQL(source, countedSQL+" AND "+r.own(source)) + `) r`
+		values["rows"] = `SELECT NULL::oid AS part, tenant_key, meter, value, at, dimensions, key, recorded FROM (` +
+			rowsSQL(source, countedSQL+" AND "+r.own(source)) + `) r`
 		if _, err := tx.Exec(ctx, statement("fold", values), source); err != nil {
 			return fmt.Errorf("count the clone's own rows of %s: %w", relation(source), err)
 		}

@@ -17,11 +17,11 @@ SELECT string_agg(meter || ' ' || u.total, ', ' ORDER BY meter)
 
 // fromRowsSQL is what soFarSQL should return between two times, by the rows alone.
 const fromRowsSQL = `
-WITH r AS (SELECT *, dimensions ->> 'r' AS series FROM weir.usage WHERE tenant_key = 't' AND at < $2::text::timestamptz),
+WITH r AS (SELECT *, ctid AS place, dimensions ->> 'r' AS series FROM weir.usage WHERE tenant_key = 't' AND at < $2::text::timestamptz),
      p AS (SELECT * FROM r WHERE at >= $1::text::timestamptz)
 SELECT format('count %s, last %s, max %s, sum %s, unique %s',
        (SELECT coalesce(sum(CASE WHEN value < 0 THEN -1 ELSE 1 END), 0) FROM p WHERE meter = 'count'),
-       (SELECT coalesce(sum(value), 0) FROM (SELECT DISTINCT ON (series) value FROM r WHERE meter = 'last' ORDER BY series, at DESC, value DESC) s),
+       (SELECT coalesce(sum(value), 0) FROM (SELECT DISTINCT ON (series) value FROM r WHERE meter = 'last' ORDER BY series, at DESC, xact DESC, place DESC) s),
        (SELECT coalesce(sum(max), 0) FROM (SELECT max(value) FROM p WHERE meter = 'max' GROUP BY series) s),
        (SELECT coalesce(sum(value), 0) FROM p WHERE meter = 'sum'),
        (SELECT count(*) FROM (SELECT DISTINCT series, key FROM p WHERE meter = 'unique' AND key <> '') s))`

@@ -71,8 +71,10 @@ const attachedSQL = `
            CASE WHEN sound THEN round(value, least(scale(value), 20)) ELSE 0 END AS value,
            CASE WHEN sound THEN at ELSE now() END AS at,
            CASE WHEN sound THEN dimensions ELSE '{}' END AS dimensions,
-           CASE WHEN sound THEN key END COLLATE "C" AS key
+           CASE WHEN sound THEN key END COLLATE "C" AS key,
+           xact::text::numeric * 1e25 + n AS recorded
       FROM (SELECT tenant_key, meter, value, at, coalesce(dimensions, '{}') AS dimensions, key,
+                   xact, row_number() OVER () AS n,
                    (octet_length(tenant_key) BETWEEN 1 AND 255
                     AND octet_length(meter) BETWEEN 1 AND 100
                     AND abs(value) < 1e30
@@ -86,9 +88,12 @@ const attachedSQL = `
 // ownSQL is the rows of weir.usage that meet the condition after it. A published row is stored unrounded.
 const ownSQL = `
     SELECT tableoid AS part, tenant_key, meter, CASE WHEN scale(value) > 20 THEN round(value, 20) ELSE value END AS value,
+           xact::text::numeric * 1e25 + cmin::text::numeric * 1e15
+           + ('x' || encode(tidsend(ctid), 'hex'))::bit(48)::bigint AS recorded,
            at, dimensions, key FROM weir.usage WHERE `
 
-// rowsSQL returns a query of a source's rows that meet a condition on xact.
+// rowsSQL returns a query of a source's rows that meet a condition on xact. The column recorded orders them by
+// transaction, statement and place in the table. A view shows no statements, so there the order of the scan decides.
 func rowsSQL(source, condition string) string {
 	if source == Own {
 		return ownSQL + condition

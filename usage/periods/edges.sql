@@ -5,9 +5,12 @@
 -- Removing an edge joins two periods, and takes back what the second has billed. So one that has passed stays, unless
 -- a subscription disproves it, or its customer had left the tenant by then.
 WITH meters AS MATERIALIZED (
-    SELECT * FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text, periodic bool, needs_customer bool)
+    SELECT *, name IN (SELECT meter FROM weir.meters WHERE aggregate IN ('last', 'max', 'unique')) AS level
+      FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text, periodic bool, needs_customer bool)
 ), spans AS MATERIALIZED (
-    SELECT t.tenant_key, m.name AS meter, m.periodic, p.customer, p.item, p.added, p.begins, p.ends, p.repriced AND p.flexible AS continues
+    SELECT t.tenant_key, m.name AS meter, m.periodic, m.level, p.customer, p.subscription, p.item, p.added, p.begins, p.ends,
+           p.repriced, p.flexible, p.fate, p.ends < max(p.ends) OVER period AS replaced,
+           max(p.ends) OVER (period ORDER BY p.begins ROWS UNBOUNDED PRECEDING EXCLUDE CURRENT ROW) AS reached
       FROM weir.periods p
       JOIN meters m ON m.id = p.meter
      CROSS JOIN LATERAL (
@@ -25,8 +28,9 @@ WITH meters AS MATERIALIZED (
             UNION
            SELECT p.customer WHERE NOT m.needs_customer AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = p.customer AND c.exporter = $1)) t
      WHERE p.exporter = $1 AND p.ends > now() - interval '35 days' AND ($3::text[] IS NULL OR p.customer IN (SELECT unnest($3::text[]) COLLATE "C"))
+    WINDOW period AS (PARTITION BY t.tenant_key, m.name, p.subscription, coalesce(p.renews, p.ends))
 ), known AS MATERIALIZED (
-    SELECT e.tenant_key, l.key AS meter, e.at, e.kind, l.value AS customer
+    SELECT e.tenant_key, l.key AS meter, e.at, e.kind, coalesce(e.kinds ->> l.key, e.kind) AS effect, l.value AS customer
       FROM (SELECT * FROM weir.edges WHERE learnt IS NOT NULL AND at > now() - interval '35 days'
              UNION ALL
             SELECT e.*
@@ -34,15 +38,23 @@ WITH meters AS MATERIALIZED (
                    LATERAL (SELECT * FROM weir.edges e WHERE (e.tenant_key, e.at) = (s.tenant_key, s.begins) LIMIT 1) e) e,
            jsonb_each_text(e.learnt) l
 ), bounds AS MATERIALIZED (
-    SELECT s.tenant_key, s.meter, b.at, s.customer, s.periodic, CASE WHEN bool_or(b.continues) THEN 'price' ELSE 'period' END AS kind
+    SELECT s.tenant_key, s.meter, b.at, s.customer, s.periodic, bool_or(s.level) AS level, bool_or(b.drops) AS drops,
+           CASE WHEN bool_or(b.continues AND s.flexible) THEN 'price' ELSE 'period' END AS kind
       FROM spans s
-     CROSS JOIN LATERAL (VALUES (s.begins, s.continues), (s.ends, false)) b (at, continues)
+     CROSS JOIN LATERAL ( -- No line bills the time between a removed item and its successor.
+           VALUES (s.begins, s.repriced OR s.reached <= s.begins, s.reached < s.begins),
+                  (s.ends, s.replaced, s.replaced AND s.fate = 'dropped')) b (at, continues, drops)
      WHERE NOT EXISTS (SELECT FROM spans o -- A period has one maximum, so the oldest of several items decides.
-                        WHERE s.periodic AND (o.tenant_key, o.meter) = (s.tenant_key, s.meter) AND (o.added, o.item) < (s.added, s.item)
+                        WHERE (s.periodic OR s.level AND o.subscription = s.subscription)
+                          AND (o.tenant_key, o.meter) = (s.tenant_key, s.meter) AND (o.added, o.item) < (s.added, s.item)
                           AND o.begins < b.at AND b.at < o.ends)
      GROUP BY 1, 2, 3, 4, 5
 ), wanted AS MATERIALIZED (
-    SELECT b.tenant_key, b.meter, b.at, b.kind, b.customer, b.periodic
+    SELECT b.tenant_key, b.meter, b.at, b.kind,
+           CASE WHEN NOT b.level THEN NULL
+                WHEN b.drops THEN 'dropped'
+                ELSE coalesce(nullif(k.effect, 'period'), b.kind) END AS effect, -- weir.periods forgets the earlier price
+           b.customer, b.periodic
       FROM bounds b
       LEFT JOIN known k USING (tenant_key, meter, at)
      WHERE k.at IS NOT NULL
@@ -79,13 +91,12 @@ WITH meters AS MATERIALIZED (
                               AND w.from_at > k.at - interval '1 hour' AND w.last_at >= k.at AND a.address ->> 'customer' = k.customer
                            OFFSET 0)))
 
--- A tenant has one edge for a second. Its kind matters only to meters that are billed by the period, and if one of
--- those begins a period there, the others do without their change of price.
+-- A tenant has one edge for a second. A level or peak for which it has another effect than its kind is listed in kinds.
 ), edges AS MATERIALIZED (
-    SELECT tenant_key, at, chosen AS kind, array_agg(meter ORDER BY meter) AS meters, jsonb_object_agg(meter, customer) AS learnt
+    SELECT tenant_key, at, chosen AS kind, array_agg(meter ORDER BY meter) AS meters, jsonb_object_agg(meter, customer) AS learnt,
+           jsonb_object_agg(meter, effect) FILTER (WHERE effect <> chosen) AS kinds
       FROM (SELECT *, first_value(kind) OVER (PARTITION BY tenant_key, at ORDER BY periodic DESC, kind) AS chosen
               FROM (SELECT * FROM wanted UNION ALL SELECT * FROM kept) e) e
-     WHERE kind = chosen OR NOT periodic
      GROUP BY 1, 2, 3
 ), removed AS (
     DELETE FROM weir.edges e
@@ -94,10 +105,10 @@ WITH meters AS MATERIALIZED (
 ), forgotten AS (
     DELETE FROM weir.periods WHERE exporter = $1 AND ends < now() - interval '40 days'
 )
-INSERT INTO weir.edges AS e (tenant_key, at, kind, meters, learnt)
+INSERT INTO weir.edges AS e (tenant_key, at, kind, meters, learnt, kinds)
 SELECT n.*
   FROM edges n
   LEFT JOIN LATERAL (SELECT * FROM weir.edges o WHERE (o.tenant_key, o.at) = (n.tenant_key, n.at) LIMIT 1) o ON true -- by index
- WHERE o.at IS NULL OR o.learnt IS NOT NULL AND (o.kind, o.meters, o.learnt) IS DISTINCT FROM (n.kind, n.meters, n.learnt)
-    ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = excluded.learnt
+ WHERE o.at IS NULL OR o.learnt IS NOT NULL AND (o.kind, o.meters, o.learnt, o.kinds) IS DISTINCT FROM (n.kind, n.meters, n.learnt, n.kinds)
+    ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = excluded.learnt, kinds = excluded.kinds
  WHERE e.learnt IS NOT NULL

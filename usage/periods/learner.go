@@ -145,6 +145,9 @@ func (r *round) run(ctx context.Context) (err error) {
 		return err
 	}
 	unread := read(ctx)
+	if unread == nil {
+		unread = r.findDropped(ctx)
+	}
 	r.denied = errors.Is(unread, ErrDenied)
 	if err = r.derive(ctx, r.DB, false); err == nil {
 		r.state.Conflicts, err = r.conflicts(ctx, r.DB)

@@ -43,7 +43,7 @@ SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt 
                 OFFSET 0) p ON p.exporter = $1 AND p.ends > now()
  CROSS JOIN LATERAL (
        SELECT * FROM weir.edges e
-        WHERE e.tenant_key = k.tenant_key AND e.kind = 'period' AND (k.meter = ANY (e.meters)) IS NOT FALSE
+        WHERE e.tenant_key = k.tenant_key AND coalesce(e.kinds ->> k.meter, e.kind) = 'period' AND (k.meter = ANY (e.meters)) IS NOT FALSE
           AND e.at > p.begins + interval '1 minute' AND e.at < p.ends - interval '1 minute'
        OFFSET 0) e
  WHERE (e.learnt IS NULL OR e.learnt ->> k.meter = k.customer)
@@ -56,10 +56,15 @@ SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt 
 
 // conflicts returns the first 20 conflicts.
 func (r *round) conflicts(ctx context.Context, db DB) ([]Conflict, error) {
+	return fetch.Structs[Conflict](ctx, db, "compare edges with subscriptions", conflictsSQL, r.Lane, r.meterIDs())
+}
+
+// meterIDs returns the provider's ids by the meters' names, as JSON.
+func (r *round) meterIDs() string {
 	byName := map[string]string{}
 	for _, m := range r.Meters {
 		byName[m.Name] = r.meters[m.Event]
 	}
 	text, _ := json.Marshal(byName) // a map of texts: it can't fail
-	return fetch.Structs[Conflict](ctx, db, "compare edges with subscriptions", conflictsSQL, r.Lane, string(text))
+	return string(text)
 }

@@ -17,6 +17,19 @@ type span struct {
 	Added    time.Time `json:"added"`
 	Repriced bool      `json:"repriced"`
 	Flexible bool      `json:"flexible"`
+	Renews   time.Time `json:"renews,omitzero"` // the end of its billing period
+	Fate     string    `json:"fate,omitempty"`  // of its usage; "": taken as billed
+}
+
+// unasked is the fate of a span that a change has ended, until the provider is asked about it.
+const unasked = "unasked"
+
+// cut ends the span early.
+func (s *span) cut(at time.Time, fate string) {
+	if at.Before(s.Ends) {
+		s.Ends = at
+		s.Fate = fate
+	}
 }
 
 // history is what is known of one subscription.
@@ -26,17 +39,18 @@ type history struct {
 }
 
 // after returns the spans as they are once the subscription has a state. An item doesn't say when its price changed or
-// when it was removed, so the time of the first state that shows it stands for that.
-func (h history) after(s Subscription) []span {
+// when it was removed, so the time of the first state that shows it stands for that. The spans that end then get fate.
+func (h history) after(s Subscription, fate string) []span {
 	spans := slices.Clone(h.spans)
 	for i := range spans {
 		old := &spans[i]
 		if !slices.ContainsFunc(s.Items, func(it Item) bool { return it.ID == old.Item }) {
-			old.Ends = earlier(old.Ends, s.At)
+			old.cut(s.At, fate)
 		}
 	}
 	for _, it := range s.Items {
 		next := span{Item: it.ID, Begins: it.Begins, Ends: it.Ends, Customer: s.Customer, Meter: it.Meter, Price: it.Price, Added: it.Added}
+		next.Renews = it.Ends
 		if s.Flexible != nil {
 			next.Flexible = *s.Flexible
 		} else if len(h.spans) > 0 {
@@ -50,13 +64,17 @@ func (h history) after(s Subscription) []span {
 		}
 		switch {
 		case last == nil:
+			next.succeed(spans, s.At)
 		case it.Begins.After(last.Begins):
 			last.Ends = earlier(last.Ends, it.Begins)
 		case it.Price == last.Price:
+			moveRenewal(spans, *last, it.Ends)
 			last.Ends = it.Ends
 			continue
 		default:
-			last.Ends = earlier(s.At, it.Ends)
+			moveRenewal(spans, *last, it.Ends)
+			last.Ends = it.Ends
+			last.cut(s.At, fate)
 			next.Begins, next.Repriced = s.At, it.Meter == last.Meter
 			if !last.Begins.Before(s.At) { // the earlier price never held
 				next.Begins, next.Repriced = last.Begins, last.Repriced && next.Repriced
@@ -69,6 +87,29 @@ func (h history) after(s Subscription) []span {
 	return spans
 }
 
+// succeed lets a new item take the place of one that was removed at a time, within the same period.
+func (s *span) succeed(spans []span, removed time.Time) {
+	for i, old := range spans {
+		if old.samePeriod(*s) && old.Ends.Equal(removed) && old.Begins.Before(s.Begins) {
+			spans[i].Ends = s.Begins
+			s.Repriced = true
+		}
+	}
+}
+
+func (s *span) samePeriod(other span) bool {
+	return s.Meter == other.Meter && s.Renews.Equal(other.Renews)
+}
+
+// moveRenewal gives the period of a span another end, as a cancellation does.
+func moveRenewal(spans []span, of span, to time.Time) {
+	for i := range spans {
+		if spans[i].samePeriod(of) {
+			spans[i].Renews = to
+		}
+	}
+}
+
 // follow applies the states of a subscription in their order. It reports whether they leave its present state in doubt.
 func (h *history) follow(states []Subscription) (changed, doubt bool) {
 	slices.SortStableFunc(states, func(a, b Subscription) int { return a.At.Compare(b.At) })
@@ -77,7 +118,7 @@ func (h *history) follow(states []Subscription) (changed, doubt bool) {
 			doubt = true
 			continue
 		}
-		spans := h.after(s)
+		spans := h.after(s, unasked)
 		if slices.Equal(spans, h.spans) {
 			continue
 		}
@@ -99,10 +140,12 @@ func (h *history) confirm(s Subscription, changes []Subscription, now time.Time)
 		s.At = h.seenAt
 	}
 	seenAt := s.At
+	fate := "" // without the time of a change, nobody knows which usage it has dropped
 	if n := len(changes); n > 0 && slices.Equal(changes[n-1].Items, s.Items) {
 		s.At = changes[n-1].At
+		fate = unasked
 	}
-	spans := h.after(s)
+	spans := h.after(s, fate)
 	for i := range spans {
 		if s.Flexible != nil && spans[i].Ends.After(s.At) {
 			spans[i].Flexible = *s.Flexible

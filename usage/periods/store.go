@@ -31,25 +31,27 @@ func locked(ctx context.Context, db DB, level pgx.TxIsoLevel, do func(pgx.Tx) er
 }
 
 const historiesSQL = `
-SELECT subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at
+SELECT subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at,
+       coalesce(renews, ends), coalesce(fate, '')
   FROM weir.periods
  WHERE exporter = $1 AND subscription = ANY ($2::text[])
  ORDER BY begins, item`
 
 const saveSQL = `
-INSERT INTO weir.periods (exporter, subscription, seen_at, item, begins, ends, customer, meter, price, added, repriced, flexible)
-SELECT $1, $2, $3, s.*
-  FROM jsonb_to_recordset($4::text::jsonb)
-    AS s (item text, begins timestamptz, ends timestamptz, customer text, meter text, price text, added timestamptz, repriced bool, flexible bool)`
+INSERT INTO weir.periods
+SELECT $1, $2, item, begins, ends, customer, meter, price, added, repriced, flexible, $3, renews, fate
+  FROM jsonb_populate_recordset(NULL::weir.periods, $4::text::jsonb)`
 
 func (l *Learner) histories(ctx context.Context, db machine.DB, ids []string) (map[string]history, error) {
 	known := map[string]history{}
 	var id string
 	var s span
 	var seenAt time.Time
-	columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt}
+	columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt,
+		&s.Renews, &s.Fate}
 	return known, fetch.Rows(ctx, db, "read", historiesSQL, l.Lane, ids).Each(columns, func() error {
 		s.Begins, s.Ends, s.Added = s.Begins.UTC(), s.Ends.UTC(), s.Added.UTC()
+		s.Renews = s.Renews.UTC()
 		known[id] = history{append(known[id].spans, s), seenAt}
 		return nil
 	})

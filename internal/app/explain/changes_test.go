@@ -103,9 +103,9 @@ func TestAWindowWithItemsInTwoPeriods(t *testing.T) {
 
 // Each line is explained although its edge came after the usage was sent.
 func TestLateEdgesAreExplained(t *testing.T) {
-	for kind, seats := range map[string][2]string{
-		"period": {"seats 10 = 10", "seats 10 = 10"},
-		"price":  {"seats 4 = 4", "seats 10 earlier_price-4 = 6"},
+	for kind, levels := range map[string][3]string{
+		"period": {"seats 10 = 10", "seats 10 = 10", "stored 13 = 13"},
+		"price":  {"seats 4 = 4", "seats 10 earlier_price-4 = 6", "stored 13 earlier_price-10 = 3"},
 	} {
 		w := newWorld(t)
 		edge := 2*day + 30*time.Minute
@@ -122,7 +122,7 @@ func TestLateEdgesAreExplained(t *testing.T) {
 		w.must(count.Recount(t.Context(), w.pool, 0))
 		w.sendInTime()
 		var lines []invoice.Line
-		want := []string{seats[0], seats[1], "stored 10 = 10", "stored 13 = 13", "tokens 10 = 10", "tokens 10 = 10"}
+		want := []string{levels[0], levels[1], "stored 10 = 10", levels[2], "tokens 10 = 10", "tokens 10 = 10"}
 		for i, ledger := range want {
 			words := strings.Fields(ledger)
 			line := lineOf(words[0], decimal.RequireFromString(words[len(words)-1]).IntPart())

@@ -87,7 +87,7 @@ type window struct {
 	freed                                 bool // it has left the rest unsent, since nobody pays
 
 	names    string    // of the meter's dimensions
-	repriced bool      // it is after a change of price within its period
+	repriced bool      // its period has an earlier line, of another price
 	begins   time.Time // that period
 	lowered  bool      // a person has corrected its maximum
 	part     bool      // it has only the items that a window has sent before a bound, and no total

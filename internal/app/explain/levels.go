@@ -3,8 +3,11 @@ package explain
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // levels adds up a book of the aggregate last. The total is the sum of each series' latest level, and the provider has the value
@@ -40,6 +43,8 @@ func (b *book) levels() *tally {
 		t.Steps.add(latest.fate, lacks)
 	case cause != nil && (cause.due || cause.counted()):
 		b.pending(t, cause, lacks)
+	case lacks.IsNegative() && slices.ContainsFunc(b.windows, func(w *window) bool { return w.repriced }):
+		t.Steps.add(EarlierPrice, lacks)
 	case len(t.tenants) > 1:
 		t.Steps.add(SharedLevel, lacks)
 	case cause != nil:
@@ -59,8 +64,10 @@ func (b *book) followLevels(t *tally) (cause *window) {
 	type meter struct{ tenant, meter string }
 	series, names := map[meter]map[string]*window{}, map[meter]string{}
 	own, final := map[*window]bool{}, map[meter]int{} // the provider bills no level that isn't sent in the period
+	var latest time.Time
 	for _, w := range b.windows {
 		own[w] = true
+		latest = ledger.Later(latest, w.last)
 	}
 	for i, w := range windows {
 		if own[w] {
@@ -70,14 +77,21 @@ func (b *book) followLevels(t *tally) (cause *window) {
 	var level decimal.Decimal
 	for i, w := range windows {
 		m := meter{w.tenant, w.meter}
-		if i >= final[m] {
+		left := i >= final[m] // the tenant takes its level along
+		if left && w.last.After(latest) {
 			continue
 		}
-		if series[m] == nil || w.names != "" && names[m] != "" && w.names != names[m] { // another list of dimensions ends all series
+		if left || series[m] == nil || w.names != "" && names[m] != "" && w.names != names[m] { // another list of dimensions ends all series
 			for _, ended := range series[m] {
 				level = level.Sub(ended.total)
 			}
 			series[m] = map[string]*window{}
+		}
+		if left {
+			if final[m] > 0 {
+				t.hours[b.hourOf(w.last)] = level
+			}
+			continue
 		}
 		if before := series[m][*w.dimensions]; before != nil {
 			level = level.Sub(before.total)

@@ -1,6 +1,7 @@
 -- The billing period of a tenant's meter at a moment. This is its only definition. Without a meter, all edges hold.
 --
---   - Between two edges of the kind period, it runs from one to the other.
+--   - Between two edges of the kind period, it runs from one to the other. A change that drops the meter's earlier
+--     usage counts as one.
 --   - Before the first, it is the calendar month in UTC.
 --   - After the last, periods repeat: by as many whole months as lie between the last two edges, or else by one month.
 CREATE OR REPLACE FUNCTION weir.period(tenant text, meter_name text, moment timestamp with time zone)
@@ -19,9 +20,9 @@ SELECT begins, ends, assumed, anchor, edge, greatest(begins, edge), until,
                anchor IS NOT NULL AND closing IS NULL AS assumed, anchor, edge, next_edge
           FROM (SELECT edge, next_edge,
                        CASE WHEN edge IS NOT NULL THEN
-                       (SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = tenant AND e.at <= moment AND e.kind = 'period' AND (meter_name = ANY (e.meters)) IS NOT FALSE) END AS anchor,
+                       (SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = tenant AND e.at <= moment AND coalesce(e.kinds ->> meter_name, e.kind) <> 'price' AND (meter_name = ANY (e.meters)) IS NOT FALSE) END AS anchor,
                        CASE WHEN next_edge IS NOT NULL THEN
-                       (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = tenant AND e.at > moment AND e.kind = 'period' AND (meter_name = ANY (e.meters)) IS NOT FALSE) END AS closing
+                       (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = tenant AND e.at > moment AND coalesce(e.kinds ->> meter_name, e.kind) <> 'price' AND (meter_name = ANY (e.meters)) IS NOT FALSE) END AS closing
                   FROM (SELECT (SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = tenant AND e.at <= moment AND (meter_name = ANY (e.meters)) IS NOT FALSE) AS edge,
                                (SELECT min(e.at) FROM weir.edges e WHERE e.tenant_key = tenant AND e.at > moment AND (meter_name = ANY (e.meters)) IS NOT FALSE) AS next_edge
                         OFFSET 0) any_kind
@@ -31,7 +32,7 @@ SELECT begins, ends, assumed, anchor, edge, greatest(begins, edge), until,
                       (origin + make_interval(months => passed / step * step + step)) AT TIME ZONE 'UTC' AS ends
                  FROM (SELECT anchor AT TIME ZONE 'UTC' AS latest, moment AT TIME ZONE 'UTC' AS utc,
                               (SELECT max(e.at) FROM weir.edges e
-                                WHERE e.tenant_key = tenant AND e.at < anchor AND e.kind = 'period' AND (meter_name = ANY (e.meters)) IS NOT FALSE) AT TIME ZONE 'UTC' AS previous
+                                WHERE e.tenant_key = tenant AND e.at < anchor AND coalesce(e.kinds ->> meter_name, e.kind) <> 'price' AND (meter_name = ANY (e.meters)) IS NOT FALSE) AT TIME ZONE 'UTC' AS previous
                         WHERE anchor IS NOT NULL AND closing IS NULL
                        OFFSET 0) edges,
                       LATERAL (SELECT (12 * (date_part('year', latest) - date_part('year', previous)) + date_part('month', latest) - date_part('month', previous))::int AS apart) a,

@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION weir.period_total(tenant text, meter_name text, begins timestamp with time zone, ends timestamp with time zone, uncounted boolean, OUT total numeric, OUT latest timestamp with time zone, OUT additive boolean)
  RETURNS record
  LANGUAGE plpgsql
- STABLE
+ STABLE SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET enable_sort TO 'on'
@@ -101,33 +101,21 @@ BEGIN
                    greatest((SELECT max(last_at) FROM own), (SELECT max(last_at) FROM pieces))
               INTO part, newest;
         ELSIF kind = 'last' THEN -- a series keeps its level from earlier periods
-            WITH RECURSIVE series (dimensions) AS (
-                SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (tenant, meter_name) AND w.aggregate = 'last'
-                 UNION ALL
-                SELECT (SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (tenant, meter_name) AND w.aggregate = 'last' AND w.dimensions > s.dimensions)
-                  FROM series s
-                 WHERE s.dimensions IS NOT NULL
-            ), levels AS MATERIALIZED (
+            WITH levels AS MATERIALIZED (
                 SELECT DISTINCT ON (dimensions) *
-                  FROM (SELECT w.*
-                          FROM series s, LATERAL (
-                               SELECT from_at FROM weir.windows w
-                                WHERE (w.tenant_key, w.meter, w.dimensions) = (tenant, meter_name, s.dimensions) AND w.aggregate = 'last' AND w.from_at < ends AND w.last_at < ends
-                                ORDER BY w.from_at DESC
-                                LIMIT 1) n, LATERAL (
-                               SELECT dimensions, total, last_at, names, carried IS DISTINCT FROM rows AS here FROM weir.windows w
-                                WHERE (w.tenant_key, w.meter, w.dimensions) = (tenant, meter_name, s.dimensions) AND w.aggregate = 'last'
-                                  AND w.from_at BETWEEN date_trunc('hour', n.from_at, 'UTC') AND n.from_at AND w.last_at < ends
-                               OFFSET 0) w
+                  FROM (SELECT dimensions, total, last_at, names, carried IS DISTINCT FROM rows AS here, -1 AS recorded
+                          FROM (SELECT (l.latest).* FROM weir.last_levels(tenant, meter_name, ends, ends) l) w
+                         WHERE total IS NOT NULL
                          UNION ALL
-                        SELECT s.dimensions, l.last, l.last_at, m.dimensions, true
-                          FROM jsonb_to_recordset(loose) AS l (at timestamptz, last_at timestamptz, dimensions jsonb, last numeric),
+                        SELECT s.dimensions, l.last, l.last_at, m.dimensions, true, coalesce(l.recorded, 0)
+                          FROM jsonb_to_recordset(loose)
+                            AS l (at timestamptz, last_at timestamptz, dimensions jsonb, last numeric, recorded numeric),
                                LATERAL ((SELECT dimensions FROM weir.meters WHERE meter = meter_name AND valid_from <= l.at ORDER BY valid_from DESC LIMIT 1)
                                          UNION ALL
                                         SELECT planned.dimensions WHERE planned.aggregate IS NOT NULL) m,
                                weir.series(l.dimensions, m.dimensions) s
                          WHERE l.at <@ spans) u
-                 ORDER BY dimensions, last_at DESC, total DESC
+                 ORDER BY dimensions, last_at DESC, recorded DESC
             )
             SELECT sum(total), max(last_at) INTO part, newest
               FROM levels -- another list of dimensions ends all series

@@ -51,6 +51,7 @@ BEGIN
         SELECT tenant_key, meter, value, coalesce(at, now()), dimensions, key
           FROM judged
          WHERE fresh
+         ORDER BY n -- of two last values with one time, the later holds
     )
     SELECT array_agg(n) AS n, array_agg(source) AS source, array_agg(event_id) AS event_id, array_agg(content) AS content, array_agg(at) AS at,
            array_agg(place) FILTER (WHERE place IS NOT NULL) AS too_old

@@ -40,6 +40,12 @@ BEGIN
                       OR total = 0 AND NOT EXISTS (SELECT FROM weir.windows o
                                   WHERE (o.tenant_key, o.meter, o.dimensions) = (w.tenant_key, w.meter, w.dimensions) AND o.aggregate = 'last' AND o.last_at < w.last_at)
                     ELSE true END
+           -- After a change of price, a period needs to know what its earlier lines bill.
+           AND (aggregate IN ('last', 'max', 'unique') AND last_at > before - interval '1 year' AND (
+                SELECT max(at) FILTER (WHERE effect = 'period' AND at <= before)
+                       <= least(last_at, coalesce(max(at) FILTER (WHERE effect <> 'period'), '-infinity'))
+                  FROM weir.edges e, coalesce(kinds ->> meter, kind) effect
+                 WHERE e.tenant_key = w.tenant_key AND (meter = ANY (meters)) IS NOT FALSE)) IS NOT TRUE
          ORDER BY to_at
          LIMIT 10000
            FOR UPDATE SKIP LOCKED

@@ -13,10 +13,12 @@ DECLARE
     query    text := $q$
         SELECT coalesce(jsonb_agg(g), '[]')
           FROM (SELECT min(at) AS at, max(at) AS last_at, dimensions, key, sum(value) AS value, sum(CASE WHEN value < 0 THEN -1 ELSE 1 END) AS count,
-                       max(value) AS max, CASE $4 WHEN 'last' THEN (max(ARRAY[extract(epoch FROM at), value]))[2] ELSE min(value) END AS last
+                       max(value) AS max, (max(place))[2] AS recorded, CASE $4 WHEN 'last' THEN (max(place || value))[3] ELSE min(value) END AS last
                   FROM (SELECT at, round(value, least(scale(value), 20)) AS value, CASE WHEN $4 NOT IN ('sum', 'count') THEN dimensions END AS dimensions,
-                               CASE WHEN $4 IN ('unique', 'time_weighted') THEN key END COLLATE "C" AS key
-                          FROM (SELECT value, at, dimensions, key FROM weir.%I WHERE (%s) AND tenant_key = $1 COLLATE "C" AND meter = $2 COLLATE "C" OFFSET 0) r
+                               CASE WHEN $4 IN ('unique', 'time_weighted') THEN key END COLLATE "C" AS key, place
+                          FROM (SELECT value, at, dimensions, key, CASE $4 WHEN 'last' THEN -- as a pass orders them
+                                       ARRAY[extract(epoch FROM at), xact::text::numeric * 1e25 + row_number() OVER (%s)] END AS place
+                                  FROM weir.%I WHERE (%s) AND tenant_key = $1 COLLATE "C" AND meter = $2 COLLATE "C" OFFSET 0) r
                          WHERE at <@ $3 AND abs(value) < 1e30 AND (key IS NULL OR octet_length(key) <= 255)
                            AND (dimensions IS NULL OR jsonb_typeof(dimensions) = 'object' AND octet_length(dimensions::text) <= 800)) r
                  GROUP BY CASE $4 WHEN 'time_weighted' THEN at ELSE date_bin('1 hour', at, '2000-01-01Z') END, dimensions, key) g$q$;
@@ -27,7 +29,9 @@ DECLARE
     part     jsonb;
     groups   jsonb := '[]';
 BEGIN
-    FOR source IN SELECT CASE c.source WHEN 'usage' THEN 'usage' ELSE 'source_' || c.source END AS relation, c.snapshot, c.copied FROM weir.cursors c LOOP
+    FOR source IN SELECT CASE c.source WHEN 'usage' THEN 'usage' ELSE 'source_' || c.source END AS relation, c.snapshot, c.copied,
+                         CASE c.source WHEN 'usage' THEN 'ORDER BY cmin::text::bigint, ctid' END AS sorted
+                    FROM weir.cursors c LOOP
         IF source.copied OR pg_snapshot_xmax(source.snapshot) > pg_snapshot_xmax(present) THEN
             RAISE EXCEPTION 'weir can''t tell which rows of weir.% are counted, since their transaction ids aren''t this server''s', source.relation
                 USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run weir doctor.';
@@ -47,7 +51,7 @@ BEGIN
           INTO recent;
         CONTINUE WHEN recent = 'false';
         BEGIN
-            EXECUTE format(query, source.relation, recent) INTO part USING tenant, meter_name, during, aggregate;
+            EXECUTE format(query, source.sorted, source.relation, recent) INTO part USING tenant, meter_name, during, aggregate;
             groups := groups || part;
         EXCEPTION WHEN data_exception THEN -- an attached table's view fails for a row, whose transaction waits
             BEGIN
@@ -58,7 +62,7 @@ BEGIN
             END;
             FOREACH id IN ARRAY ids LOOP
                 BEGIN
-                    EXECUTE format(query, source.relation, format('xact = %L', id)) INTO part USING tenant, meter_name, during, aggregate;
+                    EXECUTE format(query, source.sorted, source.relation, format('xact = %L', id)) INTO part USING tenant, meter_name, during, aggregate;
                     groups := groups || part;
                 EXCEPTION WHEN data_exception THEN
                     NULL;

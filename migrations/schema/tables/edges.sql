@@ -8,6 +8,10 @@ CREATE TABLE weir.edges (
     recounted  boolean,                                                      -- whether the windows across it could be read again; NULL: there are none
     added_at   timestamptz DEFAULT now(),                                    -- tells a move which edges are from before the tenant left; NULL: an old one
 
+    -- The kinds of those meters of last, max and unique for which a learnt edge has another one. dropped: a price changes,
+    -- and the provider bills nothing for the old one. Counting starts again, less what weir.earlier_lines() bill.
+    kinds      jsonb,
+
     CONSTRAINT edges_pkey PRIMARY KEY (tenant_key, at),
     CONSTRAINT edges_at_is_a_full_second CHECK (at >= '2000-01-01 00:00:00+00'::timestamptz
         AND at < '2200-01-01 00:00:00+00'::timestamptz AND (EXTRACT(epoch FROM at) % 1::numeric) = 0::numeric),

@@ -42,6 +42,7 @@ CREATE TABLE weir.windows (
     marks       jsonb,                                                       -- of max and unique: xact, last_at, total and last as its latest hours began
     torn_at     timestamptz,                                                 -- since when it waits to be divided at an edge that came late
     undivided   boolean,                                                     -- true: that has failed, as when its rows are gone
+    abandoned   numeric,                                                     -- of corrected, what a lowered maximum had in abandoned items
 
     CONSTRAINT windows_pkey PRIMARY KEY (source, tenant_key, meter, from_at, dimensions),
     CONSTRAINT windows_held_check CHECK (held IS NULL OR next_at IS NOT NULL),
@@ -60,6 +61,10 @@ CREATE INDEX windows_hour_idx ON weir.windows (date_bin('01:00:00'::interval, fr
         '2000-01-01 00:00:00+00'::timestamptz));
 
 CREATE INDEX windows_late_idx ON weir.windows (late_at) WHERE late_at IS NOT NULL;
+
+-- The levels that went to a destination. The expressions keep the planner from confusing it with windows_series_idx.
+CREATE INDEX windows_level_idx ON weir.windows (hashtext(meter || destination::text), billed_at)
+        WHERE (aggregate || '') = 'last';
 
 CREATE INDEX windows_moved_idx ON weir.windows (tenant_key, meter, moved_at) WHERE moved_at IS NOT NULL;
 

@@ -69,7 +69,8 @@ WITH given AS MATERIALIZED (
  RETURNING 1
 ), later AS (
     INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total,
-                                   names, first_at, last_at, last, since, destination, moved_at, shadowed, xact, next_at)
+                                   names, first_at, last_at, last, since, destination, moved_at, shadowed, xact, next_at,
+                                   billed_at)
     SELECT o.source, o.tenant_key, o.meter, p.since, o.dimensions,
            least(b.until, CASE WHEN o.moved_at > p.since THEN o.moved_at END,
                  (SELECT min(m.valid_from) FROM weir.meters m WHERE m.meter = o.meter AND m.valid_from > p.since),
@@ -84,7 +85,9 @@ WITH given AS MATERIALIZED (
            o.moved_at, p.shadowed,
            greatest(o.xact, (SELECT max(m.xact) FROM jsonb_to_recordset(o.marks) AS m (xact xid8, last_at timestamptz)
                               WHERE m.last_at < p.since)),
-           now()
+           now(),
+           CASE WHEN o.aggregate = 'last' AND o.billed_at >= p.since AND o.billed_at < b.until
+                THEN o.billed_at END -- its level must be dated after the one that is on its line
       FROM old o, pieces p, weir.period(o.tenant_key, o.meter, p.since) b
      WHERE p.n > 1
         ON CONFLICT (source, tenant_key, meter, from_at, dimensions) DO UPDATE
@@ -92,13 +95,14 @@ WITH given AS MATERIALIZED (
            value = w.value + excluded.value,
            total = CASE WHEN w.aggregate = 'max' THEN greatest(w.total, excluded.total)
                         WHEN w.aggregate <> 'last' THEN w.total + excluded.total
-                        WHEN (excluded.last_at, excluded.total) > (w.last_at, w.total) THEN excluded.total
+                        WHEN excluded.last_at > w.last_at THEN excluded.total
                         ELSE w.total END,
            first_at = least(coalesce(w.first_at, w.from_at), excluded.first_at),
            last_at = greatest(w.last_at, excluded.last_at),
            last = greatest(w.last, excluded.last),
            destination = coalesce(w.destination, excluded.destination),
            xact = least(coalesce(w.xact, '0'), coalesce(excluded.xact, '0')),
+           billed_at = coalesce(w.billed_at, excluded.billed_at),
            marks = NULL,
            next_at = now()
  RETURNING 1

@@ -19,6 +19,7 @@ WITH due AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ), addressed AS MATERIALIZED (
     SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
+           d.rows, d.names,
            coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, d.to_at, d.next_at AS due_at,
            a.address ? 'shadow' OR a.configured ? 'free' AS shadow, (a.configured ? 'free') IS TRUE AS free,
            -- Of several databases, one bills a tenant's maxima, keys and levels: see check.go and move.go.
@@ -37,14 +38,23 @@ WITH due AS MATERIALIZED (
     SELECT tenant_key, meter FROM addressed WHERE tears
      UNION
     SELECT tenant_key, meter FROM weir.windows WHERE torn_at > now() - interval '10 minutes'
+
+-- A last value depends on what is sent to its period's earlier lines, and by tenants that have left. If those are due
+-- too, it waits for the next pass.
+), queued AS MATERIALIZED (
+    SELECT *, CASE WHEN (tenant_key, meter) IN (TABLE dividing) THEN interval '10 seconds'
+                   WHEN aggregate = 'last' AND address ? 'lane' AND rank() OVER turns > 1 THEN '0' END AS wait
+      FROM addressed
+    WINDOW turns AS (PARTITION BY meter, CASE aggregate WHEN 'last' THEN address END
+                         ORDER BY nullif(opens, period_begins) NULLS FIRST, address = configured)
 ), postponed AS (
     UPDATE weir.windows w
-       SET torn_at = CASE WHEN d.tears THEN now() ELSE w.torn_at END, next_at = now() + interval '10 seconds'
-      FROM (SELECT * FROM addressed WHERE ((tenant_key, meter) IN (TABLE dividing)) IS TRUE OFFSET 0) d
+       SET torn_at = CASE WHEN d.tears THEN now() ELSE w.torn_at END, next_at = now() + d.wait
+      FROM (SELECT * FROM queued WHERE wait IS NOT NULL OFFSET 0) d
      WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (d.source, d.tenant_key, d.meter, d.from_at, d.dimensions)
  RETURNING 1
 ), placed AS (
-    SELECT * FROM addressed WHERE (tenant_key, meter) NOT IN (TABLE dividing)
+    SELECT * FROM queued WHERE wait IS NULL
 
 -- A maximum, or a number of unique keys, is billed once for each period, series and destination. Those have several
 -- windows after a change of price or meter, or if usage comes from several tables. Their totals don't add up. A window
@@ -57,41 +67,55 @@ WITH due AS MATERIALIZED (
       FROM placed d
       LEFT JOIN LATERAL (
            SELECT p.begins, p.ends, o.* FROM weir.period(d.tenant_key, d.meter, d.earliest) p, LATERAL (
-           WITH met AS MATERIALIZED (
-               SELECT w.*, w AS whole, coalesce(w.first_at, w.from_at) >= p.begins AS own,
+           WITH learnt AS MATERIALIZED (
+               SELECT * FROM weir.edges e WHERE e.tenant_key = d.tenant_key AND e.at IN (p.anchor, p.ends) AND e.learnt ? d.meter
+           ), before_drop AS MATERIALIZED ( -- the period's lines, if counting has started again after a dropped part
+               SELECT range_agg(during) AS lines
+                 FROM learnt, weir.earlier_lines(ARRAY[d.tenant_key], d.meter, d.address ->> 'customer', at)
+                WHERE at = p.begins AND kinds ? d.meter
+           ), met AS MATERIALIZED ( -- the series' windows in the period
+               SELECT w.*, w AS whole, lines, begun >= p.begins AS own, begun <@ lines AS earlier,
                       w.from_at > d.from_at AND w.revision = 0 AND w.next_at IS NOT NULL AND w.written_off IS NULL AS follows -- bills its own gain
-                 FROM weir.windows w
+                 FROM before_drop, weir.windows w, LATERAL (SELECT coalesce(w.first_at, w.from_at)) b (begun)
                 WHERE (w.tenant_key, w.meter, w.dimensions, w.aggregate) = (d.tenant_key, d.meter, d.dimensions, d.aggregate)
-                  AND w.aggregate IN ('max', 'unique') AND w.last_at >= p.begins AND coalesce(w.first_at, w.from_at) < p.ends
+                  AND w.aggregate IN ('max', 'unique') AND (w.last_at >= p.begins OR begun <@ lines) AND begun < p.ends
                   AND (SELECT address FROM weir.address(w)) IS NOT DISTINCT FROM d.address
-           ), learnt AS MATERIALIZED (
-               SELECT e.at, e.recounted FROM weir.edges e WHERE e.tenant_key = d.tenant_key AND e.at IN (p.anchor, p.ends) AND e.learnt ? d.meter
-           ), credit AS MATERIALIZED ( -- what windows of earlier periods have sent in this one, or are about to
-               SELECT sum(coalesce(sent.value, 0)
-                          + CASE WHEN m.next_at IS NOT NULL AND m.last_at < p.ends THEN greatest(m.total - m.emitted - coalesce(m.written_off, 0), 0) ELSE 0 END)
-                 FROM met m, LATERAL (
-                      SELECT sum((o.payload ->> 'value')::numeric) AS value
-                        FROM (SELECT o.payload
-                                FROM weir.address(m.whole) a, weir.outbox o
-                               WHERE o.identity = ANY (ARRAY(
-                                     SELECT weir.identity(m.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
-                                       FROM generate_series(1, m.revision) n))
+           ), billed AS MATERIALIZED ( -- by earlier windows: on those lines, and since counting has started
+               SELECT sum(emitted + coalesce(written_off, 0) - coalesce(elsewhere, 0)) FILTER (WHERE earlier) AS on_lines,
+                      sum(coalesce(here, 0) + CASE WHEN next_at IS NOT NULL AND last_at < p.ends -- it is about to
+                                                   THEN greatest(total - emitted - coalesce(written_off, 0), 0) ELSE 0 END)
+                      FILTER (WHERE last_at >= p.begins) AS credit
+                 FROM met, LATERAL (
+                      SELECT sum(value) FILTER (WHERE at >= p.begins AND at < p.ends) AS here,
+                             sum(value) FILTER (WHERE NOT at <@ lines) AS elsewhere
+                        FROM (SELECT at, value FROM weir.window_items(whole)
                                UNION ALL
-                              SELECT jsonb_path_query(m.brought, '$.*.items[*]')) o
-                       WHERE (o.payload ->> 'timestamp')::timestamptz <@ tstzrange(p.begins, p.ends)) sent
-                WHERE NOT m.own AND p.anchor IN (SELECT at FROM learnt)
+                              SELECT * FROM jsonb_to_recordset(jsonb_path_query_array(brought, '$.*.items[*]'))
+                                         AS (timestamp timestamptz, value numeric)) i) sent
+                WHERE NOT own AND p.anchor IN (SELECT at FROM learnt)
+           ), reached AS ( -- the peak of the parts that are billed or open
+               SELECT CASE WHEN d.aggregate = 'max' OR count(*) = 1 THEN max(total) FILTER (WHERE own OR last_at <@ lines)
+                           ELSE (SELECT count(DISTINCT k.key)
+                                   FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions)
+                                  WHERE own AND NOT follows OR coalesce(k.at, last_at) <@ lines) END AS peak
+                 FROM met
+                WHERE own AND NOT follows OR earlier
+           ), standing AS (
+               SELECT bool_or(CASE WHEN revision = 0 AND written_off IS NULL AND (NOT own OR last_at >= p.ends)
+                                    AND (SELECT t.moves > 0 FROM weir.tenants t WHERE t.tenant_key = d.tenant_key) THEN true
+                                   WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
+                                   ELSE (billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL)
+                                        AND NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor) END) AS torn,
+                      bool_or(from_at > d.from_at AND revision > 0) AS overtaken,
+                      sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS settled
+                 FROM met
+                WHERE last_at >= p.begins
            )
-           SELECT bool_or(CASE WHEN revision = 0 AND written_off IS NULL AND (NOT own OR last_at >= p.ends)
-                                AND (SELECT t.moves > 0 FROM weir.tenants t WHERE t.tenant_key = d.tenant_key) THEN true
-                               WHEN own THEN last_at >= p.ends AND NOT EXISTS (SELECT FROM learnt WHERE at = p.ends)
-                               ELSE (billed_at >= p.begins OR p.assumed AND to_at = 'infinity' AND written_off IS NULL)
-                                    AND NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor) END) AS torn,
-                  bool_or(from_at > d.from_at AND revision > 0) AS overtaken,
-                  greatest(CASE WHEN d.aggregate = 'max' OR count(*) FILTER (WHERE own AND NOT follows) = 1 THEN max(total) FILTER (WHERE own AND NOT follows)
-                                ELSE (SELECT count(DISTINCT k.key) FROM met JOIN weir.seen k USING (source, tenant_key, meter, from_at, dimensions) WHERE own AND NOT follows)
-                           END, (SELECT c.* FROM credit c WHERE NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor AND recounted))) -- else all usage is known
-                  - coalesce((SELECT * FROM credit), 0) - sum(emitted + coalesce(written_off, 0)) FILTER (WHERE own) AS owed
-             FROM met) o
+           SELECT torn, overtaken,
+                  greatest(greatest(peak, on_lines) - coalesce(on_lines, 0),
+                           CASE WHEN NOT EXISTS (SELECT FROM learnt WHERE at = p.anchor AND recounted) THEN credit END) -- else all usage is known
+                  - coalesce(credit, 0) - settled AS owed
+             FROM standing, reached, billed) o
             WHERE d.aggregate IN ('max', 'unique') AND d.shadow IS NOT TRUE
            OFFSET 0) o ON true
 ), mixed AS MATERIALIZED ( -- periods whose series were told apart by different dimensions: their usage may overlap
@@ -110,90 +134,72 @@ WITH due AS MATERIALIZED (
               FROM periods) p
 
 -- The provider keeps one level for a customer and meter. So one window sends it for all that are due between two edges:
--- the sum of each series' latest level, as of the latest window that is due or has sent one. The series of the
--- customer's other tenants count too, if those have a window in the period.
+-- the sum of the tenants' levels, as of the latest window that is due or has sent one, less what the period's earlier
+-- lines bill.
+), senders AS (
+    SELECT *, row_number() OVER (PARTITION BY meter, aggregate, opens, closes, address,
+                                              CASE WHEN (address = configured AND away IS NULL) IS NOT TRUE THEN tenant_key END
+                                     ORDER BY last_at DESC, tenant_key, dimensions, source) = 1 AS sends
+      FROM shares
 ), levels AS MATERIALIZED (
     SELECT d.*, l.*
-      FROM (SELECT *, row_number() OVER (PARTITION BY meter, aggregate, opens, closes, address,
-                                                      CASE WHEN (address = configured AND away IS NULL) IS NOT TRUE THEN tenant_key END
-                                             ORDER BY last_at DESC, tenant_key, dimensions, source) = 1 AS sends
-              FROM shares) d
+      FROM senders d
       LEFT JOIN LATERAL (
-           WITH RECURSIVE tenants (tenant_key) AS (
-               SELECT d.tenant_key
-                UNION ALL
-               SELECT t.tenant_key
-                 FROM (SELECT c.tenant_key FROM weir.customers c
-                        WHERE hashtext(c.customer) = hashtext(d.address ->> 'customer') AND c.exporter = d.address ->> 'lane'
-                        UNION
-                       SELECT y.tenant_key FROM weir.payers y
-                        WHERE hashtext(y.customer) = hashtext(d.address ->> 'customer') AND y.exporter = d.address ->> 'lane'
-                        UNION
-                       SELECT d.address ->> 'customer') t, LATERAL (
-                      SELECT w FROM weir.windows w
-                       WHERE t.tenant_key <> d.tenant_key AND (w.tenant_key, w.meter) = (t.tenant_key, d.meter) AND w.aggregate = 'last'
-                         AND w.from_at > d.period_begins - interval '1 hour' AND w.from_at < d.closes AND w.last_at >= d.period_begins
-                         AND (w.first_at < d.closes) IS NOT FALSE
-                       ORDER BY w.from_at DESC
-                       LIMIT 1) newest
-                WHERE (SELECT address FROM weir.address(newest.w)) = d.address
-                  AND NOT EXISTS (SELECT FROM weir.payer(t.tenant_key, d.address ->> 'lane', d.meter, greatest(d.last_at, (newest.w).last_at))
-                                   WHERE standing = 'free' OR customer <> d.address ->> 'customer')
-                  AND NOT EXISTS (SELECT FROM weir.tenants m WHERE m.tenant_key = t.tenant_key AND m.state = 'moved' OFFSET 0)
-           ), series (tenant_key, dimensions) AS (
-               SELECT t.tenant_key,
-                      (SELECT min(w.dimensions) FROM weir.windows w WHERE (w.tenant_key, w.meter) = (t.tenant_key, d.meter) AND w.aggregate = 'last')
-                 FROM tenants t
-                UNION ALL
-               SELECT s.tenant_key,
-                      (SELECT min(w.dimensions) FROM weir.windows w
-                        WHERE (w.tenant_key, w.meter) = (s.tenant_key, d.meter) AND w.aggregate = 'last' AND w.dimensions > s.dimensions)
-                 FROM series s
-                WHERE s.dimensions IS NOT NULL
-           ), sent AS MATERIALIZED (
-               SELECT max(w.from_at) AS from_at, max(w.last_at) AS last_at, max(w.stamp) AS stamp, (max(ARRAY[extract(epoch FROM w.stamp), w.emitted]))[2] AS level
-                 FROM series s, LATERAL (
-                      SELECT from_at, last_at, date_trunc('second', coalesce(billed_at, last_at)) AS stamp, emitted
-                        FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
-                         AND w.from_at >= least(date_trunc('hour', d.opens, 'UTC'), d.from_at) AND w.from_at < d.closes
-                         AND (w.from_at >= least(d.opens, d.from_at) OR w.first_at >= d.opens)
-                         AND w.revision > 0 AND (w.destination = d.address) IS NOT FALSE AND (w.billed_at < d.closes) IS NOT FALSE
-                      OFFSET 0) w
-           ), latest AS MATERIALIZED (
-               SELECT w.*, first_value(w.names) OVER (PARTITION BY s.tenant_key ORDER BY w.last_at DESC) AS newest_names
-                 FROM series s, sent, LATERAL (
-                      SELECT from_at
-                        FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
-                         AND w.from_at <= greatest(d.last_at, sent.last_at) AND w.last_at < d.closes
-                       ORDER BY w.from_at DESC
-                       LIMIT 1) newest, LATERAL (
-                      -- One that was counted without an edge begins earlier in the hour, but may have the later level.
-                      SELECT total, last_at, names
-                        FROM weir.windows w
-                       WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last'
-                         AND w.from_at BETWEEN date_trunc('hour', newest.from_at, 'UTC') AND newest.from_at AND w.last_at < d.closes
-                       ORDER BY w.last_at DESC, w.from_at DESC
-                       LIMIT 1) w
+           WITH sent AS MATERIALIZED ( -- to the line so far. An item in the minute before its edge may be there too.
+               SELECT max(from_at) AS from_at, max(billed_at) AS stamp,
+                      greatest(d.last_at, max(last_at) FILTER (WHERE last_at < d.closes)) AS moment,
+                      (max(ARRAY[extract(epoch FROM billed_at),
+                                 CASE WHEN revision > 0 AND billed_at >= d.opens THEN emitted END]))[2] AS level
+                 FROM weir.windows
+                WHERE hashtext(meter || destination::text) = hashtext(d.meter || d.address::text) AND destination = d.address
+                  AND aggregate || '' = 'last'
+                  AND billed_at >= date_trunc('minute', d.opens) AND billed_at < d.closes
+           ), reached AS (
+               SELECT sum(t.level) AS level, max((latest).last_at) AS at,
+                      weir.billed_level(array_agg((latest).tenant_key), d.meter, d.address, max(moment)) AS billed
+                 FROM sent, weir.tenant_levels(d.tenant_key, d.meter, d.address, moment, d.closes) t
+           ), owed AS MATERIALIZED (
+               SELECT at, level - least(billed, greatest(level, 0)) AS level FROM reached
            )
-           SELECT CASE WHEN (d.from_at > sent.from_at OR l.level <> sent.level) IS NOT FALSE AND l.level IS DISTINCT FROM d.written_off THEN l.level END AS level,
-                  l.at, sent.stamp AS previous,
-                  (SELECT w.ctid -- the first window after the next edge: the levels there may include this one
-                     FROM series s, LATERAL (
-                          SELECT ctid, from_at FROM weir.windows w
-                           WHERE (w.tenant_key, w.meter, w.dimensions) = (s.tenant_key, d.meter, s.dimensions) AND w.aggregate = 'last' AND w.from_at >= d.closes
-                           ORDER BY w.from_at
-                           LIMIT 1) w
-                    WHERE d.closes <= now()
-                    ORDER BY w.from_at
-                    LIMIT 1) AS successor
-             FROM sent, (SELECT sum(total) AS level, max(last_at) AS at
-                           FROM latest -- another list of dimensions ends all series
-                          WHERE (names = newest_names) IS NOT FALSE) l
+           SELECT CASE WHEN owed.level = d.written_off THEN NULL
+                       WHEN owed.level = sent.level AND d.from_at <= sent.from_at THEN NULL
+                       WHEN owed.level = 0 AND d.rows = 0 AND sent.stamp IS NULL THEN NULL -- an empty line bills 0
+                       ELSE owed.level END AS level,
+                  owed.at, sent.stamp AS previous
+             FROM sent, owed
             WHERE d.aggregate = 'last' AND d.sends AND d.shadow IS NOT TRUE
            OFFSET 0) l ON true
 
+-- The levels after an edge may include one from before it. So the first window there is judged again: the tenant's own,
+-- and the first that has sent to the customer.
+), ended AS MATERIALIZED (
+    SELECT DISTINCT ON (tenant_key, meter, closes) tenant_key, meter, closes, address, names, away
+      FROM levels
+     WHERE aggregate = 'last' AND closes <= now() AND shadow IS NOT TRUE
+     ORDER BY tenant_key, meter, closes, last_at DESC
+), successors AS (
+    SELECT w.ctid AS place
+      FROM ended d, LATERAL (
+           (SELECT ctid FROM weir.windows
+             WHERE tenant_key = d.tenant_key AND meter = d.meter AND aggregate = 'last' AND from_at >= d.closes
+             ORDER BY from_at
+             LIMIT 1)
+            UNION ALL
+           (SELECT ctid FROM weir.windows
+             WHERE hashtext(meter || destination::text) = hashtext(d.meter || d.address::text) AND destination = d.address
+               AND aggregate || '' = 'last' AND billed_at >= d.closes AND last_at >= d.closes
+             ORDER BY billed_at
+             LIMIT 1)) w
+), continued AS ( -- A level holds across a change of price. A window without rows sends it there, as in repeat.sql.
+    INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names,
+                              first_at, last_at, next_at)
+    SELECT 'usage', tenant_key, meter, closes, '{"": ""}', closes + interval '1 second', 'last', 0, 0, 0, names,
+           closes, closes, now()
+      FROM ended d
+     WHERE away IS NULL
+       AND (SELECT learnt ->> meter = address ->> 'customer' AND coalesce(kinds ->> meter, kind) <> 'period'
+              FROM weir.edges WHERE tenant_key = d.tenant_key AND at = closes)
+        ON CONFLICT DO NOTHING
 ), crowded AS MATERIALIZED ( -- tenants with too many series in one window
     SELECT source, tenant_key, meter, from_at
       FROM (SELECT DISTINCT source, tenant_key, meter, from_at FROM due WHERE dimensions <> '{}') d,
@@ -317,7 +323,7 @@ WITH due AS MATERIALIZED (
        SET next_at = now()
      WHERE ctid = ANY (ARRAY(
            SELECT ctid FROM weir.windows
-            WHERE ctid = ANY (ARRAY(SELECT successor FROM judged WHERE successor IS NOT NULL)) AND next_at IS NULL
+            WHERE ctid = ANY (ARRAY(TABLE successors)) AND next_at IS NULL
               FOR UPDATE SKIP LOCKED))
 )
 SELECT count(*) FILTER (WHERE verdict IS NULL), count(*) FILTER (WHERE verdict <> 'nothing'), EXISTS (SELECT FROM due),

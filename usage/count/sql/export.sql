@@ -13,11 +13,8 @@ SELECT w.source, w.meter, w.aggregate, w.from_at, w.dimensions, w.rows, c.source
                    d.name || '/' || w.source, jsonb_build_object(
                    'revision', w.revision,
                    'billed', w.emitted + coalesce(w.written_off, 0) - (SELECT coalesce(sum((value ->> 'billed')::numeric), 0) FROM jsonb_each(w.brought)),
-                   'items', (SELECT coalesce(jsonb_agg(jsonb_build_object('value', o.payload -> 'value', 'timestamp', o.payload -> 'timestamp')), '[]')
-                               FROM weir.outbox o
-                              WHERE o.identity = ANY (ARRAY(
-                                    SELECT weir.identity(w.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
-                                      FROM generate_series(1, w.revision) n))))) END))::text
+                   'items', (SELECT coalesce(jsonb_agg(jsonb_build_object('value', value::text, 'timestamp', at)), '[]')
+                               FROM weir.window_items(w)))) END))::text
   FROM weir.windows w, weir.address(w) a,
        (SELECT coalesce(database_name, '') AS name FROM weir.cursors WHERE source = 'usage') d,
        LATERAL (SELECT CASE WHEN w.brought IS NOT NULL THEN w.source

@@ -1,12 +1,13 @@
 -- Adds rows of usage to their windows. It returns how many it has counted, how many of them the partitions have taken
 -- down, and whether a trigger has skipped a window or stray. Only a pass that also moves the cursor may commit it.
+-- Of two levels with the same time, that of the later pass holds, and within a pass the one that was recorded later.
 --
 -- The variables from width to grouped_by follow from the meters (group.go). strays is whether to place the strays whose
 -- meter is configured. With locks, usage of a window that somebody else has locked becomes a stray, and nothing waits.
 -- So does all usage for which aside holds (aside.go). With any_summed, the setting weir.summed has the groups of further
 -- rows, summed_rows: sum.go has made them with this statement's beginning, up to again.
 \set source '''usage'''
-\set rows 'SELECT tableoid AS part, * FROM weir.usage'
+\set rows 'SELECT tableoid AS part, *, 0 AS recorded FROM weir.usage'
 \set width '''1 hour'''
 \set dimensions r.dimensions
 \set keys r.key
@@ -40,7 +41,7 @@ WITH rows AS NOT MATERIALIZED (
            sum(r.value) AS value,
            CASE WHEN :any_counts THEN sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE :counts) END AS count,
            CASE WHEN :any_maxima THEN max(r.value) FILTER (WHERE :maxima) END AS max,
-           CASE WHEN :any_lasts THEN max(ARRAY[extract(epoch FROM r.at), r.value]) FILTER (WHERE :lasts) END AS last,
+           CASE WHEN :any_lasts THEN max(ARRAY[extract(epoch FROM r.at), r.recorded, r.value]) FILTER (WHERE :lasts) END AS last,
            min(r.at) AS first_at,
            max(r.at) AS last_at
       FROM rows r
@@ -77,7 +78,7 @@ WITH rows AS NOT MATERIALIZED (
     SELECT tenant_key, meter, from_at, NULL, dimensions, key, rows, value, count, max, last, first_at, last_at
       FROM (SELECT r.tenant_key, r.meter, t.from_at, r.dimensions, r.key, count(*) AS rows, sum(r.value) AS value,
                    sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) AS count, max(r.value) AS max,
-                   max(ARRAY[extract(epoch FROM r.at), r.value]) AS last, min(r.at) AS first_at, max(r.at) AS last_at
+                   max(ARRAY[extract(epoch FROM r.at), r.recorded, r.value]) AS last, min(r.at) AS first_at, max(r.at) AS last_at
               FROM (TABLE rows
                      UNION ALL
                     SELECT * FROM (:summed_rows) r
@@ -87,7 +88,7 @@ WITH rows AS NOT MATERIALIZED (
              GROUP BY 1, 2, 3, 4, 5, CASE WHEN t.torn THEN r.at END, CASE WHEN t.torn THEN r.value END) apart
      UNION ALL
     SELECT tenant_key, meter, from_at, to_at, dimensions::jsonb, key, rows, value, count, max,
-           ARRAY[extract(epoch FROM last_at), last], from_at, last_at
+           ARRAY[extract(epoch FROM last_at), 0, last], from_at, last_at
       FROM known
 ), placed AS MATERIALIZED ( -- by the meter's settings, and between the tenant's edges and changes of destination
     SELECT p.tenant_key, p.meter, p.from_at, coalesce(p.to_at, p.from_at + coalesce(s.width, '1 hour')) AS to_at,
@@ -114,7 +115,7 @@ WITH rows AS NOT MATERIALIZED (
      WHERE p.aggregate IS NOT NULL
 ), levels AS ( -- accrue.sql gives their windows a total
     INSERT INTO weir.levels AS l (tenant_key, meter, dimensions, key, at, level, names)
-    SELECT tenant_key, meter, dimensions, key, last_at, min(coalesce(last[2], value)), min(names)
+    SELECT tenant_key, meter, dimensions, key, last_at, min(coalesce(last[3], value)), min(names)
       FROM located
      WHERE aggregate = 'time_weighted'
      GROUP BY 1, 2, 3, 4, 5
@@ -167,7 +168,7 @@ WITH rows AS NOT MATERIALIZED (
            WHEN 'sum' THEN sum(value)
            WHEN 'count' THEN sum(count)
            WHEN 'max' THEN max(max)
-           WHEN 'last' THEN (max(last))[2]
+           WHEN 'last' THEN (max(last))[3]
            WHEN 'time_weighted' THEN 0
            WHEN 'unique' THEN coalesce(min(k.fresh), 0) END,
            min(names), CASE aggregate WHEN 'time_weighted' THEN from_at ELSE min(first_at) END,
@@ -183,7 +184,7 @@ WITH rows AS NOT MATERIALIZED (
                  now() + every, greatest(max(to_at), now()) + grace, min(send_by)),
            (SELECT database_name FROM weir.cursors WHERE source = 'usage'), -- saves the trigger's work
            CASE WHEN NOT :strays THEN (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = :source) END,
-           CASE aggregate WHEN 'max' THEN max(last) END
+           CASE aggregate WHEN 'max' THEN (max(last))[1:1] || (max(last))[3] END
       FROM free
       LEFT JOIN (SELECT tenant_key, meter, from_at, dimensions, count(*) AS fresh FROM keys GROUP BY 1, 2, 3, 4) k
      USING (tenant_key, meter, from_at, dimensions)
@@ -193,11 +194,11 @@ WITH rows AS NOT MATERIALIZED (
            value = w.value + excluded.value,
            total = CASE w.aggregate
                    WHEN 'max' THEN greatest(w.total, excluded.total)
-                   WHEN 'last' THEN CASE WHEN (excluded.last_at, excluded.total) > (w.last_at, w.total) THEN excluded.total ELSE w.total END
+                   WHEN 'last' THEN CASE WHEN excluded.last_at >= w.last_at THEN excluded.total ELSE w.total END
                    ELSE w.total + excluded.total END,
            first_at = least(coalesce(w.first_at, w.from_at), excluded.first_at),
            last_at = greatest(w.last_at, excluded.last_at),
-           last = greatest(w.last, excluded.last),
+           last = CASE WHEN excluded.last[1] < w.last[1] THEN w.last ELSE excluded.last END,
            -- These tell torn.sql which rows it need not read. Those of a stray may be of any age.
            xact = CASE WHEN NOT :strays THEN w.xact END,
            marks = CASE WHEN :strays THEN NULL
@@ -218,7 +219,7 @@ WITH rows AS NOT MATERIALIZED (
 ), strays AS (
     INSERT INTO weir.strays AS w (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
     SELECT :source, tenant_key, meter, from_at, dimensions::text || (SELECT blanks FROM beside), key, min(to_at),
-           sum(rows), sum(value), coalesce(sum(count), 0), coalesce(max(max), 0), coalesce((max(last))[2], 0), max(last_at)
+           sum(rows), sum(value), coalesce(sum(count), 0), coalesce(max(max), 0), coalesce((max(last))[3], 0), max(last_at)
       FROM astray
      GROUP BY tenant_key, meter, from_at, dimensions::text, key
         ON CONFLICT (source, meter, tenant_key, from_at, dimensions, key) DO UPDATE
@@ -226,7 +227,7 @@ WITH rows AS NOT MATERIALIZED (
            value = w.value + excluded.value,
            count = w.count + excluded.count,
            max = greatest(w.max, excluded.max),
-           last = CASE WHEN (excluded.last_at, excluded.last) > (w.last_at, w.last) THEN excluded.last ELSE w.last END,
+           last = CASE WHEN excluded.last_at >= w.last_at THEN excluded.last ELSE w.last END,
            last_at = greatest(w.last_at, excluded.last_at)
  RETURNING 1
 ), partitions AS (

@@ -25,7 +25,7 @@ SELECT g.source, g.tenant_key, g.meter, g.from_at, g.dimensions, g.to_at, g.aggr
     ON CONFLICT (source, tenant_key, meter, from_at, dimensions) DO UPDATE
    SET total = CASE WHEN w.aggregate = 'time_weighted' THEN excluded.total
                     WHEN w.aggregate <> 'last' THEN greatest(w.total, excluded.total)
-                    WHEN (excluded.last_at, excluded.total) > (w.last_at, w.total) THEN excluded.total ELSE w.total END,
+                    WHEN excluded.last_at >= w.last_at THEN excluded.total ELSE w.total END,
        (emitted, corrected) = (
            SELECT CASE WHEN w.aggregate <> 'last' THEN w.emitted + more
                        WHEN excluded.billed_at > coalesce(w.billed_at, '-infinity') THEN excluded.emitted ELSE w.emitted END,

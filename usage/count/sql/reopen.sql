@@ -28,6 +28,15 @@ WITH changed AS MATERIALIZED (
                        AND w.next_at IS NULL AND w.last_at >= least(p.begins, p.anchor)
                     OFFSET 0) w
      UNION ALL
+    -- The level after a deleted edge may have been sent less an earlier line.
+    SELECT w.ctid, c.tenant_key, NULL, now() + interval '1 minute'
+      FROM changed c, LATERAL (
+           SELECT DISTINCT ON (meter) ctid, next_at FROM weir.windows
+            WHERE tenant_key = c.tenant_key AND aggregate = 'last' AND from_at >= c.edge AND c.edge < now()
+              AND NOT EXISTS (SELECT FROM weir.edges WHERE tenant_key = c.tenant_key AND at = c.edge)
+            ORDER BY meter, from_at) w
+     WHERE w.next_at IS NULL
+     UNION ALL
     -- Usage that seemed free may be owed after all.
     SELECT f.place, c.tenant_key, NULL, now()
       FROM (SELECT DISTINCT tenant_key FROM changed WHERE edge = 'infinity') c, weir.owed_again(c.tenant_key) f (place)

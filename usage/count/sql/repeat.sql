@@ -25,8 +25,8 @@ WITH RECURSIVE noted AS (
            LATERAL (SELECT coalesce(min(y.since), p.begins) AS begins -- or when the tenant got another customer
                       FROM weir.payers y
                      WHERE (y.tenant_key, y.exporter) = (t.tenant_key, m.exporter)
-                       AND y.since > p.begins AND y.since < p.ends
-                       AND y.customer <> (weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer) paid
+                       AND y.since > p.begins AND y.since < p.ends AND y.paying IS NOT FALSE
+                       AND y.customer <> coalesce((weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer, '')) paid
      WHERE m.aggregate = 'last' AND m.valid_from < p.until
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.edges e
@@ -43,11 +43,7 @@ WITH RECURSIVE noted AS (
 INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names, first_at, last_at, since, next_at)
 SELECT 'usage', s.tenant_key, :meter, s.from_at, '{"": ""}', s.from_at + interval '1 second', 'last', 0, 0, 0, l.names, s.from_at, s.from_at, s.since, now()
   FROM silent s, LATERAL (
-       SELECT (array_agg(total) FILTER (WHERE total <> 0))[1] AS level, min(names) FILTER (WHERE newest) AS names
-         FROM (SELECT *, last_at = max(last_at) OVER () AS newest
-                 FROM (SELECT DISTINCT ON (dimensions) total, names, last_at
-                         FROM weir.windows w
-                        WHERE w.tenant_key = s.tenant_key AND w.meter = :meter AND w.aggregate = 'last' AND w.from_at < s.since
-                        ORDER BY dimensions, from_at DESC, last_at DESC) latest) series) l
- WHERE l.level IS NOT NULL
+       SELECT min((latest).names) FILTER (WHERE newest) AS names
+         FROM weir.last_levels(s.tenant_key, :meter, s.since, 'infinity')
+       HAVING bool_or(level <> 0)) l
     ON CONFLICT DO NOTHING

@@ -27,8 +27,8 @@ WITH RECURSIVE tenants (tenant_key) AS (
            LATERAL (SELECT coalesce(min(y.since), p.begins) AS begins -- or when the tenant got another customer
                       FROM weir.payers y
                      WHERE (y.tenant_key, y.exporter) = (t.tenant_key, m.exporter)
-                       AND y.since > p.begins AND y.since < p.ends
-                       AND y.customer <> (weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer) paid
+                       AND y.since > p.begins AND y.since < p.ends AND y.paying IS NOT FALSE
+                       AND y.customer <> coalesce((weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer, '')) paid
      WHERE m.aggregate = 'max'
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.edges e

@@ -5,7 +5,8 @@
 -- The statement returns the tenants for which it must be repeated, since somebody has locked such a window.
 \set edges 'SELECT * FROM weir.edges'
 WITH edges AS MATERIALIZED (
-    SELECT e.tenant_key, e.at, e.kind, e.learnt, m.meter, m.aggregate, date_trunc('minute', e.at, 'UTC') AS minute,
+    SELECT e.tenant_key, e.at, coalesce(e.kinds ->> m.meter, e.kind) AS kind, e.learnt, m.meter, m.aggregate,
+           date_trunc('minute', e.at, 'UTC') AS minute,
            CASE WHEN e.learnt IS NULL THEN '-infinity' ELSE now() - interval '34 days' END AS horizon
       FROM (:edges) e
       JOIN (SELECT DISTINCT meter, aggregate FROM weir.meters) m ON (m.meter = ANY (e.meters)) IS NOT FALSE
@@ -17,7 +18,7 @@ WITH edges AS MATERIALIZED (
             WHERE (w.source, w.tenant_key, w.meter, w.aggregate) = (s.source, e.tenant_key, e.meter, e.aggregate)
               AND w.from_at <= e.at
               AND w.from_at > CASE WHEN e.aggregate NOT IN ('max', 'unique') THEN e.at - interval '1 hour'
-                                   WHEN e.kind = 'period' THEN '-infinity' END
+                                   WHEN e.kind <> 'price' THEN '-infinity' END
            OFFSET 0) w
      WHERE w.earliest < e.at AND w.last_at >= e.at
         OR w.aggregate <> 'last' AND w.billed_at >= e.minute AND (w.earliest < e.at OR w.billed_at <= e.at)
@@ -41,7 +42,8 @@ WITH edges AS MATERIALIZED (
               AND w.from_at > p.since - interval '1 hour' AND w.from_at < e.at AND w.last_at < e.at
             ORDER BY w.last_at DESC
             LIMIT 1) w
-     WHERE e.aggregate = 'last' AND e.at <= now() AND w.last_at >= greatest(p.since, e.horizon) AND w.next_at IS NULL
+     WHERE e.aggregate = 'last' AND e.at <= now() AND w.next_at IS NULL
+       AND w.last_at >= p.since AND (w.last_at >= e.horizon OR e.kind = 'dropped')
        AND (SELECT a.address = a.configured FROM weir.address(w.whole) a) -- else its fellow tenants aren't known
 ), tried AS MATERIALIZED (
     SELECT f.*, EXISTS (SELECT FROM weir.windows WHERE ctid = f.place FOR UPDATE SKIP LOCKED OFFSET 0) AS free

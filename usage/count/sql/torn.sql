@@ -6,7 +6,7 @@
 -- Of two torn windows that overlap, the earlier one waits for the next call.
 \set source '''usage'''
 \set tenant ''''''
-\set rows 'SELECT * FROM weir.usage'
+\set rows 'SELECT *, 0 AS recorded FROM weir.usage'
 WITH RECURSIVE flagged AS MATERIALIZED (
     SELECT row_number() OVER () AS id, w.*, coalesce(w.first_at, w.from_at) AS earliest,
            w.aggregate IN ('max', 'unique') AS periodic
@@ -60,7 +60,7 @@ WITH RECURSIVE flagged AS MATERIALIZED (
      WHERE edge <= last_at
      GROUP BY 1, 2, 3
 ), usage AS MATERIALIZED (
-    SELECT r.tenant_key, r.meter, r.at, r.value, r.key, w.names,
+    SELECT r.tenant_key, r.meter, r.at, r.value, r.key, r.recorded, w.names,
            CASE WHEN w.names = '{}' THEN '{}'
                 ELSE (SELECT dimensions FROM weir.series(r.dimensions, w.names)) END COLLATE "C" AS dimensions
       FROM (:rows) r
@@ -70,7 +70,7 @@ WITH RECURSIVE flagged AS MATERIALIZED (
     SELECT s.id, s.n, CASE s.aggregate WHEN 'unique' THEN u.key END AS key, count(*) AS rows, sum(u.value) AS value,
            sum(CASE WHEN s.aggregate <> 'count' THEN u.value WHEN u.value < 0 THEN -1 ELSE 1 END) AS total,
            max(u.value) FILTER (WHERE u.at <@ s.used) AS max,
-           max(ARRAY[extract(epoch FROM u.at), u.value]) FILTER (WHERE u.at <@ s.used) AS last,
+           max(ARRAY[extract(epoch FROM u.at), u.recorded, u.value]) FILTER (WHERE u.at <@ s.used) AS last,
            min(u.at) FILTER (WHERE u.at <@ s.used) AS first_at,
            max(u.at) FILTER (WHERE u.at <@ s.used) AS last_at
       FROM usage u
@@ -100,7 +100,7 @@ WITH RECURSIVE flagged AS MATERIALIZED (
            coalesce(f.total, 0) - coalesce(o.total, 0) AS total
       FROM sides s
       LEFT JOIN (SELECT id, n, sum(rows) AS rows, sum(value) AS value, sum(total) AS total, max(max) AS max,
-                        (max(last))[2] AS level, min(first_at) AS first_at, max(last_at) AS last_at
+                        (max(last))[3] AS level, min(first_at) AS first_at, max(last_at) AS last_at
                    FROM found GROUP BY 1, 2) f USING (id, n)
       LEFT JOIN (SELECT id, n, sum(rows) AS rows, sum(value) AS value, sum(total) AS total
                    FROM neighbours o JOIN sides s USING (id)

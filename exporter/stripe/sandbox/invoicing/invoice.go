@@ -18,6 +18,7 @@ func (b *Books) invoice(s *Subscription, reason string, charges []charge) *Invoi
 		charges: slices.Concat(b.pending[s.Customer], s.pending, charges),
 	}
 	in.Discounts = b.useDiscounts(s)
+	s.invoiced = b.InvoiceItems(s)
 	s.pending = nil
 	delete(b.pending, s.Customer)
 	return in
@@ -129,6 +130,10 @@ func (b *Books) count(customer string, c charge) decimal.Decimal {
 func (b *Books) lines(in *Invoice) (lines []Line) {
 	for i, c := range in.charges {
 		l := Line{Item: c.item, InvoiceItem: c.invoiceItem, Price: c.price, Proration: c.prorated.Valid, Start: c.start, End: c.end}
+		l.Date = c.end
+		if c.prorated.Valid {
+			l.Date = c.start
+		}
 		if c.removed != "" && b.RemovedUnderItem {
 			l.Item = c.removed
 		}
@@ -194,3 +199,6 @@ func (b *Books) Pending(s *Subscription) []Line {
 	lines := b.lines(&Invoice{ID: "in_", charges: s.pending})
 	return slices.CompactFunc(lines, func(a, b Line) bool { return a.InvoiceItem == b.InvoiceItem })
 }
+
+// InvoiceItems returns all that the changes of a subscription have created.
+func (b *Books) InvoiceItems(s *Subscription) []Line { return slices.Concat(s.invoiced, b.Pending(s)) }

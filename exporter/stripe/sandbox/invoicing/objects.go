@@ -60,8 +60,9 @@ type Subscription struct {
 	checked  time.Time // when thresholds were last checked
 	declined time.Time // when it became past due
 	invoices []*Invoice
-	order    int // in Books.Subscriptions
-	version  int // of its scheduled step
+	invoiced []Line // the invoice items that are no longer pending
+	order    int    // in Books.Subscriptions
+	version  int    // of its scheduled step
 }
 
 // Pause is pause_collection.
@@ -110,6 +111,7 @@ type Line struct {
 	Amount      int64
 	Proration   bool
 	Start, End  time.Time
+	Date        time.Time // when its invoice item was created
 }
 
 // charge is what an invoice bills for one item. It becomes one line, or several.

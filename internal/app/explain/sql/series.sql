@@ -32,7 +32,10 @@ SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir
                        IS NOT DISTINCT FROM (SELECT a.address -> 'free' FROM weir.address(w) a)
                 HAVING count(*) > 1) END, w.total),
        part.emitted, part.corrected, part.written_off, part.items, part.due, part.held, w.free IS NOT NULL,
-       0, coalesce(w.names::text, ''), coalesce(p.since > p.begins, false), coalesce(p.begins, w.from_at), w.lowered IS TRUE,
+       0, coalesce(w.names::text, ''),
+       EXISTS (SELECT FROM weir.earlier_lines(ARRAY[w.tenant_key], w.meter, w.destination ->> 'customer',
+                                              coalesce(part.at, greatest(w.last_at, w.billed_at)))),
+       coalesce(p.begins, w.from_at), w.lowered IS TRUE,
        part.at IS NOT NULL
   FROM steps s, weir.windows w
  CROSS JOIN LATERAL (
@@ -40,14 +43,7 @@ SELECT w.meter, w.aggregate, coalesce(w.destination, (SELECT a.address FROM weir
  CROSS JOIN LATERAL (
        WITH earlier AS MATERIALIZED (
            SELECT max(o.at) AS at, sum(o.value) AS value, count(*) AS items
-             FROM weir.address(w) a, LATERAL (
-                  SELECT (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
-                    FROM weir.outbox o
-                   WHERE o.identity = ANY (ARRAY(
-                         SELECT weir.identity(w.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane',
-                                              a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
-                           FROM generate_series(1, w.revision) n))
-                  OFFSET 0) o
+             FROM weir.window_items(w) o
             WHERE w.aggregate <> 'last' AND w.revision BETWEEN 2 AND 999999
               AND width_bucket(w.from_at, $2::timestamptz[]) < width_bucket(w.billed_at, $2)
               AND width_bucket(o.at, $2) < width_bucket(w.billed_at, $2)

@@ -64,19 +64,26 @@ func CreateInvoiceItem(c *wire.Call) *wire.Response {
 	return cmp.Or(wire.Problem(p), wire.Object(made))
 }
 
-// ListInvoiceItems serves GET /v1/invoiceitems, for those that changes of subscriptions have left pending.
+// ListInvoiceItems serves GET /v1/invoiceitems, for those that changes of subscriptions have created.
 func ListInvoiceItems(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	customer := customerFilter(c, f)
-	f.required("pending", "true")
+	created := f.within("created")
+	items := c.Books.InvoiceItems
+	if f.text("pending", "true") != "" {
+		items = c.Books.Pending
+	}
 	var all []object
 	for _, s := range slices.Backward(c.Books.Subscriptions) {
 		if !is(customer, s.Customer) {
 			continue
 		}
-		for _, l := range slices.Backward(c.Books.Pending(s)) {
+		for _, l := range slices.Backward(items(s)) {
+			if !created(l.Date) {
+				continue
+			}
 			o := object{
-				"id": l.InvoiceItem, "object": "invoiceitem", "customer": s.Customer, "invoice": nil, "pricing": nil,
+				"id": l.InvoiceItem, "object": "invoiceitem", "customer": s.Customer, "date": l.Date.Unix(), "pricing": nil,
 				"proration": l.Proration, "period": object{"start": l.Start.Unix(), "end": l.End.Unix()},
 				"parent": object{"type": "subscription_details", "subscription_details": object{"subscription": s.ID}},
 			}

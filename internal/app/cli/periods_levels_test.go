@@ -1,0 +1,131 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// repricing is a customer's period. Relays work after each of its three rounds. A round has levels,
+// keys such as @ada, and changes of price: swap keeps the item, replace doesn't, and remove and add are requests of their
+// own. A proration_behavior may follow after a colon.
+type repricing struct {
+	customer, mode, meter, rounds, lines string
+}
+
+// reprice plays all stories side by side, and checks their invoices.
+func (s *subscribed) reprice(stories []repricing) {
+	subs := map[string]stripeObject{}
+	flat := s.price("tokens")
+	for _, story := range stories {
+		subs[story.customer] = s.ask(0, http.MethodPost, "/v1/subscriptions", fmt.Sprintf(
+			"billing_mode[type]=%s&customer=cus_%s&items[0][price]=%s&items[1][price]=%s",
+			story.mode, story.customer, flat, s.price(story.meter)))
+	}
+	for round, begins := range []time.Duration{time.Hour, recently, recently + 2*time.Minute} {
+		for step := range 4 {
+			for _, story := range stories {
+				if words := strings.Fields(strings.Split(story.rounds+"||", "|")[round]); step < len(words) {
+					at := begins + time.Duration(step)*5*time.Second
+					subs[story.customer] = s.act(at, story, subs[story.customer], words[step])
+				}
+			}
+		}
+		s.sandbox.SetTime(s.zero.Add(begins + time.Minute))
+		s.run("run", "--once").wants(exitOK)
+		s.db.Exec(s.t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
+		s.run("run", "--once").wants(exitOK)
+	}
+	var want []string
+	for _, story := range stories {
+		want = append(want, story.customer+story.lines)
+	}
+	s.invoiced(strings.Join(want, " "))
+	s.run("usage", "audit").wants(exitOK)
+}
+
+func (s *subscribed) act(at time.Duration, story repricing, sub stripeObject, word string) stripeObject {
+	if level, err := strconv.Atoi(word); err == nil || word[0] == '@' {
+		s.db.Exec(s.t, `INSERT INTO weir.usage (tenant_key, meter, value, at, key) VALUES ($1, $2, $3, $4, $5)`,
+			"cus_"+story.customer, story.meter, level, s.zero.Add(at), word)
+		return sub
+	}
+	item := "items[0][id]=" + sub.Items.Data[len(sub.Items.Data)-1].ID
+	price := s.price(story.meter)
+	return s.ask(at, http.MethodPost, "/v1/subscriptions/"+sub.ID, strings.NewReplacer(
+		"swap", item+"&items[0][price]="+price,
+		"replace", item+"&items[0][deleted]=true&items[1][price]="+price,
+		"remove", item+"&items[0][deleted]=true",
+		"add", "items[0][price]="+price,
+		":", "&proration_behavior=").Replace(word))
+}
+
+// A period owes its level once, however its price changes. The line before the last is that of another meter.
+func TestPeriodOwesItsLevelOnce(t *testing.T) {
+	pgtest.Long(t)
+	s := newSubscribed(t, sandbox.Readings{})
+	s.reprice([]repricing{
+		{"same", "flexible", "disk", "8 | swap 8", "[{8} {0} {0}]"},
+		{"silent", "flexible", "disk", "8 | swap", "[{8} {0} {0}]"},
+		{"rises", "flexible", "disk", "8 | swap 11 | swap 15", "[{8} {3} {0} {4}]"},
+		{"falls", "flexible", "disk", "8 | swap 5 | swap 9", "[{8} {0} {0} {1}]"},
+		{"missed", "flexible", "disk", "8 | 11 swap", "[{8} {0} {3}]"},
+		{"replaced", "flexible", "disk", "8 | replace 11", "[{8} {0} {3}]"},
+		{"peak", "flexible", "seats", "8 | replace 11", "[{8} {0} {3}]"},
+		{"keys", "flexible", "users", "@a @b | replace @b @c", "[{2} {0} {1}]"},
+	})
+	s.run("invoices").wants(exitOK, " 0 differ")
+	s.run("explain", "cus_rises").wants(exitOK, "Billed at the earlier price")
+}
+
+func TestCountingStartsAgainAfterADroppedPart(t *testing.T) {
+	pgtest.Long(t)
+	newSubscribed(t, sandbox.Readings{}).reprice([]repricing{
+		{"classic", "classic", "disk", "8 | swap", "[{0} {8}]"},
+		{"level", "flexible", "disk", "8 | swap:none", "[{0} {8}]"},
+		{"peak", "flexible", "seats", "10 | replace:none 7", "[{0} {7}]"},
+		{"first", "flexible", "disk", "8 | swap:none | swap 11", "[{8} {0} {3}]"},
+		{"second", "flexible", "disk", "8 | swap 11 | swap:none", "[{8} {0} {3}]"},
+		{"peaks", "flexible", "seats", "8 | swap 50 | swap:none 11", "[{8} {0} {3}]"},
+		{"keys", "flexible", "users", "@a @b | swap @c @d | swap:none @a @c", "[{2} {0} {1}]"},
+		{"apart", "flexible", "disk", "8 | remove add 11", "[{8} {0} {3}]"},
+		{"pause", "flexible", "seats", "8 | remove | add 11", "[{8} {0} {3}]"},
+	})
+}
+
+func TestEarlierPartIsTakenAsBilledIfInvoicesAreUnreadable(t *testing.T) {
+	pgtest.Long(t)
+	s := newSubscribed(t, sandbox.Readings{}, "/v1/billing", "/v2", "/v1/subscriptions", "/v1/events")
+	s.reprice([]repricing{{"c", "flexible", "disk", "8 | swap:none 11", "[{0} {3}]"}})
+}
+
+// A tenant takes its level from one customer to the next, whether or not weir keeps a history of who pays.
+func TestLevelsOfTenantsThatMerge(t *testing.T) {
+	pgtest.Long(t)
+	for _, paying := range []string{"NULL", "true"} {
+		t.Run("paying is "+paying, func(t *testing.T) {
+			s := newSubscribed(t, sandbox.Readings{})
+			s.subscribe(0, "large", "classic", "disk")
+			s.subscribe(time.Hour, "shared", "classic", "disk")
+			s.subscribe(3*time.Hour, "small", "classic", "disk")
+			s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying) SELECT *, `+paying+`
+				FROM unnest('{cus_a,cus_b,cus_c,cus_d}'::text[], '{cus_large,cus_small,cus_shared,cus_shared}'::text[])`)
+			s.use(2*time.Hour, "a", "disk", 200)
+			s.use(4*time.Hour, "b", "disk", 2)
+			s.use(4*time.Hour, "c", "disk", 7)
+			s.use(5*time.Hour, "d", "disk", 30)
+			s.work()
+			s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_large' WHERE tenant_key IN ('cus_b', 'cus_d')`)
+			s.work()
+			s.invoiced("large[{232}] shared[{7}] small[{2}]")
+			s.run("invoices").wants(exitOK, "3 equal, 0 differ")
+			s.run("doctor").wants(exitOK)
+		})
+	}
+}

@@ -1,0 +1,39 @@
+-- What the earlier lines of a billing period bill for a last value. Each bills the latest item that reached it in time.
+-- If that is in doubt, the higher level counts, so the period is never billed too much. A window stands for its items
+-- if those are gone.
+CREATE OR REPLACE FUNCTION weir.billed_level(tenants text[], meter_name text, target jsonb, moment timestamp with time zone)
+ RETURNS numeric
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+ SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+DECLARE
+    during tstzrange;
+    closed timestamptz;
+    billed numeric := 0;
+BEGIN
+    FOR during, closed IN SELECT * FROM weir.earlier_lines(tenants, meter_name, target ->> 'customer', moment) LOOP
+        SELECT billed + greatest((max(possible))[2], (max(certain))[2], 0) INTO billed
+          FROM (SELECT i.*
+                  FROM weir.windows w, LATERAL (
+                       SELECT max(item) AS possible,
+                              max(item) FILTER (WHERE stamp < date_trunc('minute', upper(during))
+                                                  AND accepted_at < upper(during)) AS certain
+                         FROM (SELECT) one
+                         LEFT JOIN (weir.window_items(w) JOIN weir.deliveries USING (id)) ON true,
+                              coalesce(at, billed_at) stamp,
+                              LATERAL (SELECT ARRAY[extract(epoch FROM stamp), coalesce(value, emitted)]) v (item)
+                        WHERE stamp <@ during AND (coalesce(first_attempt_at, made) < closed) IS NOT FALSE) i
+                 WHERE hashtext(meter || destination::text) = hashtext(meter_name || target::text) AND destination = target
+                   AND aggregate || '' = 'last' AND revision > 0 AND from_at < upper(during)
+                   AND billed_at < upper(during) + interval '1 hour' -- one that a late edge has torn has items on both sides
+                   AND billed_at > coalesce(lower(during), '-infinity') - interval '1 hour' AND possible IS NOT NULL
+                 ORDER BY billed_at DESC
+                 LIMIT 5) latest; -- The series of an hour take turns to send.
+    END LOOP;
+    RETURN billed;
+END
+$function$;
