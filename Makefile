@@ -16,6 +16,8 @@ BENCHTIME ?= 1s
 # Which seeds make torture, make invoices, make shards and make chaos run. A seed decides everything in a run.
 START     ?= 1
 SEEDS     ?= 20
+# How many stories make stories plays.
+STORIES   ?= 1000000
 # How many days a seed of make year has, and at most how many lie between two runs of weir.
 DAYS      ?= 365
 EVERY     ?= 1
@@ -64,7 +66,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices year shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -159,6 +161,9 @@ torture: need-tests ## Kill, cut and freeze everything around weir, and check th
 invoices: need-tests ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -invoices $(if $(METRONOME),-metronome) -start $(START) -seeds $(SEEDS)
+
+stories: need-go ## Settle STORIES random stories in memory, from START on, and judge them in cents
+	$(GO) test -count=1 -timeout 0 -v -run Stories ./internal/core/settle -start $(START) -stories $(STORIES)
 
 year: need-tests ## Simulate sign-ups, upgrades and cancellations for which nobody may be needed, for SEEDS seeds from START on; METRONOME=1 bills there
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime

@@ -82,7 +82,7 @@ func (p *planner) openLine(ctx context.Context, s *Stored) (*settle.Opening, err
 	}
 	_, err = p.eachEntry(ctx, open.Start, ledger.OfCustomers(s.names()), func(it *ledger.Entry) {
 		within := it.Customer == s.Customer && it.Meter == s.Meter && Span{Start: open.Start, End: open.Closes}.has(it.At)
-		if within && (it.Arrived() && it.Cancel == nil || it.Value.IsNegative()) {
+		if within && (it.Arrived() && it.Cancel == nil || it.Value.IsNegative() || it.SubjectKind == CarryKind) {
 			line.Quantity = line.Quantity.Add(unitsOf(it, s.facts.Formula))
 		}
 	})

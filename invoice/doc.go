@@ -19,8 +19,8 @@
 //
 //   - Periods are matched by the minute. Usage in the minute of a bound counts for the later period, so that each item
 //     counts once. If the provider cuts elsewhere, both lines differ, and say so.
-//   - The items are read in one snapshot of each database, after the invoices. Memory grows with the lines and
-//     cancellations, not with the items.
+//   - The items are read in one snapshot of each database, after the invoices. A round holds the lines of 100
+//     customers at a time, and their items as totals.
 //   - Of several databases, the first keeps the results and enqueues what is carried. Their items are merged by identity, so
 //     that one which two of them have counts once. Without any of them, nothing is stored.
 //   - A line is not compared if weir's number may be incomplete, or if the line may lack usage on purpose.
@@ -70,60 +70,18 @@
 // the line is then not compared, unless it lacks some of weir's own items. A line without any item of weir's fails no
 // check.
 //
-// # Carrying
+// # Settling
 //
-// Carrying enqueues the usage once, as an ordinary item of the kind carry with the database's current time. The next
-// invoice bills it at that period's price and tiers, and its comparison expects it. Each tenant and set of dimensions
-// gets an item for its own usage. A meter with the formula "count" gets one item for each event. A correction that
-// missed its invoice is carried as a negative value; Stripe never bills less than 0, so a quiet period may swallow it,
-// which is then listed again.
+// A round reads, decides and writes. It compares new lines, adds up the usage without a line by term, and gives each
+// account with an open difference to settle.Decide. Before anything is carried or written off, it reads the invoice,
+// the subscriptions and the prices again. weir.terms has what the provider's events have said about each subscription.
+// docs/invoices.md says what is billed after each kind of change, and Stored.obstacles what stops a carry.
 //
-// Only usage that the provider has accepted is carried. Nothing is carried:
+// A carry is an ordinary item of the kind carry with the database's current time, so the next comparison expects it.
+// Each tenant and set of dimensions gets an item for its own usage, and a meter that counts gets one for each event.
 //
-//   - for a meter with the formula "last", or a line that shows the usage rounded to its price's units, such as
-//     thousands;
-//   - for an invoice that is void or has credit notes, which weir reads again first;
-//   - if another line bills the same meter in that period, or the usage's feature is mapped to another meter;
-//   - of a "max" or "unique" meter, if it was dropped and has started again: another line may bill the same;
-//   - if the meter may have had no price at the time. Stripe's events tell, if a relay reads them within 30 days;
-//   - if no subscription would bill it now, or within three minutes of a period's bound.
-//
-// A restore or failover can lose the record of a carry. So relays then leave earlier invoices to a person, and the
-// preview warns of that: first check whether the provider's sum for the current period exceeds what weir sent. It also
-// warns, and needs a person, if weir has no record of a feature's meter.
-//
-// # The standing policy
-//
-// A meter with a limit for write-offs has a standing policy. It governs a line if all causes arise without a fault: see
-// unreachable. It divides the difference into debts, each of one price and origin, and settle.Bound decides about each.
-// What would have cost nothing is written off as free, outside the limit. With carry_forward it carries what fits the
-// open line, but only of the origin overlooked, and usage without a line only once its period is invoiced. It waits
-// while the open line may become cheaper, may not be collected, or an invoice item is pending. It writes the rest off
-// if the line's total stays within the limit. Otherwise it writes nothing off.
-//
-//   - Of a "max" or "unique" that a price change has dropped, only what exceeds the new price's line is written off.
-//   - The write-off of a level is negative if the invoice has an earlier, higher one. So is that of a
-//     time-weighted level that was billed ahead, and fell in the line's last hour. Any other correction that can't be
-//     carried is left to a person, who owes a refund.
-//   - If a price change leaves an invoice item without a quantity, the usage that was accepted by then isn't
-//     compared. The rest is written off, since no line proves that it is missing.
-//   - Usage that weir has abandoned because its customer was deleted is still owed, until it is written off.
-//
-// Such a line fails no check until weir.invoice_lines.policy_until. That is a day after it began to differ, and moves
-// on only while a round has a reason to wait. So a policy that has stopped working hides nothing for long.
-//
-// # Exactly one line
-//
-// If two subscription items bill the same usage, the line that ends later differs, with the cause billed_twice.
-//
-// Once a day, relays look for usage that no line covers and no coming invoice will. Unless it is from a trial or a
-// pause, it is a difference with one of these causes:
-//
-//   - no_line: the subscription may have had a price for the meter, as before a price change in classic mode or a
-//     cancellation without a last invoice. A "max" or "unique" is excused if the new price's line bills as much.
-//   - draft: its invoice has been a draft for four days, or for two hours if a cancellation has stopped it.
-//   - no_price, no_subscription: weir.payer says that the application vouches for it. Otherwise such usage is stored
-//     as not compared, with its amount.
+// A line that is left to the policy fails no check until weir.invoice_lines.policy_until. That moves on only while a
+// round has a reason to wait, so a policy that has stopped working hides nothing for long.
 //
 // # Several databases
 //
@@ -186,9 +144,7 @@
 //
 //   - Unsent usage that followed a tenant to a customer who had no subscription at its time. It is stored as not
 //     compared, and fails no check. So flush before you change a tenant's customer.
-//   - Credit notes, and usage that you billed by hand. Write the difference off.
-//   - That a Stripe invoice was voided after it was compared, until weir invoices or weir invoices carry reads it
-//     again.
+//   - What a credit note is for, and usage that you billed by hand. Write the difference off.
 //   - Invoices from more than 40 days before a relay first compared any, and those on a test clock. weir invoices reads
 //     them with --since or --customer.
 //   - Usage for a period that ended more than 80 days ago. The provider refuses it, so its item waits for a person.
@@ -209,7 +165,8 @@
 //   - A line that differs takes two, once. Carrying it takes five to eight, for the preview and again for the
 //     confirmation.
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
-//     updates. With few requests left, the subscriptions are listed less often.
+//     events. With a standing policy, events are read in each round, and a change of price takes two more. With few
+//     requests left, the subscriptions are listed less often.
 //   - A key that may not read invoices is tried once in six hours.
 //
 // A line is compared again from what is stored, without a request. A round reads the items of the customers that have a

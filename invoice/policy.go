@@ -92,7 +92,8 @@ func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored,
 
 // state changes whenever a line's verdict may, apart from prices and time.
 func (s *Stored) state(p settle.Policy) string {
-	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), s.facts.Gap.Cause, s.facts.Gap.Due, s.hasFault(), p)
+	g := &s.facts.Gap
+	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.hasFault(), p)
 }
 
 func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]wait) error {
@@ -110,8 +111,8 @@ func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]w
 		if waited {
 			waits[s.ID] = w
 		}
-		rests := w.State == s.state(policy) && w.Quiet == s.Settling && r.now.Before(w.Next)
 		revised := s.facts.Line.Credited || slices.Contains(r.Updated, s.Customer)
+		rests := w.State == s.state(policy) && w.Quiet == s.Settling && r.now.Before(w.Next) && !revised
 		if verdicts[i].State == settle.Unread && !rests || s.provisional && policy.Carry && !s.Carried.IsZero() && revised {
 			unread = append(unread, s)
 		}

@@ -44,7 +44,7 @@ type facts struct {
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
-	Gap       settle.Gap      `json:",omitzero"`  // of usage without a line
+	Gap       settle.Gap      `json:",omitzero"`  // of a line, only CarriedIn
 	Missed    Span            `json:",omitzero"`  // when the usage was that a line may have missed
 	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
 }

@@ -118,6 +118,9 @@ func (t *tally) add(it *ledger.Entry) {
 	t.fractions = t.fractions || !it.Value.IsInteger()
 	if (it.Arrived() || expired(it)) && cancel == nil && k.cut.code != AtEnd {
 		t.addOverlap(it, k.usage)
+		if it.SubjectKind == CarryKind {
+			t.facts.Gap.CarriedIn = t.facts.Gap.CarriedIn.Add(it.Value)
+		}
 		if cause := t.groups[k.usage]; cause != nil {
 			cause.shares.add(it, t.formula, 1)
 			t.facts.Missed = t.facts.Missed.including(it.At)

@@ -61,7 +61,7 @@ type Meter struct {
 	// Without write_off_up_to, that is only usage of a sum, count or time_weighted that came after the invoice was
 	// finalized.
 	CarryForward bool `yaml:"carry_forward"`
-	// The largest quantity that relays write off for one invoice line, if usage couldn't reach the line and isn't
+	// The largest quantity that relays write off for one billing period, if usage couldn't reach the line and isn't
 	// carried forward. Empty: a person decides, with weir invoices late.
 	WriteOffUpTo string `yaml:"write_off_up_to"`
 }

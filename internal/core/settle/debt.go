@@ -47,8 +47,8 @@ type Decision struct {
 	Stuck      decimal.Decimal `json:"stuck,omitzero"`     // the part of it that was Debt.Stuck
 	Withdrawn  decimal.Decimal `json:"withdrawn,omitzero"` // the debt's at that time, unless Stuck is 0
 	Intent     Intent          `json:"intent,omitempty"`
-	// Discounts are those of the open line on which the policy has relied; "" if it hasn't carried anything.
-	Discounts string `json:"discounts,omitempty"`
+	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
+	Cost decimal.NullDecimal `json:"cost,omitzero"`
 }
 
 // Empty reports whether the decision changes no amount.
@@ -107,7 +107,7 @@ func (d *Debt) balance() (b balance) {
 
 // stuck adds to Stuck a credit that was carried to a line which is waived. The customer is still owed that.
 func (d *Debt) stuck() decimal.Decimal {
-	if d.CarriedIn.IsNegative() && (d.Cause.Rule().Chosen || d.Cause == Voided) {
+	if d.CarriedIn.IsNegative() && d.Cause.Rule().Effect == Bars {
 		return d.Stuck.Add(d.CarriedIn)
 	}
 	return d.Stuck
@@ -149,11 +149,15 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 		_, dearest := own.reach(decimal.Zero, one)
 		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: dearest}}}, Off: own.Off}
 	}
-	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
-	onTop := own
-	onTop.Quantity = own.Quantity.Add(d.Beside)
-	if len(own.Tiers) > 1 && amount.IsPositive() && onTop.Adds(amount).LessThan(own.Adds(amount)) {
-		return onTop
+	// Tiers begin again with each price, and the customer doesn't pay for a period's dear ones twice. Nor does what was
+	// carried to a line make a correction worth less.
+	other := own
+	other.Quantity = own.Quantity.Add(d.Beside)
+	if amount.IsNegative() {
+		other.Quantity = own.Quantity.Sub(d.CarriedIn)
+	}
+	if len(own.Tiers) > 1 && other.Adds(amount).LessThan(own.Adds(amount)) {
+		return other
 	}
 	return own
 }

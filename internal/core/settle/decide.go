@@ -185,14 +185,9 @@ func (h *hearing) record(s Split) {
 	h.made.Free = h.made.Free.Add(s.Free)
 	h.made.WrittenOff = h.made.WrittenOff.Add(s.Free)
 	h.owed = h.owed.Sub(s.Fits).Sub(s.Free)
-	if !s.Fits.IsZero() {
-		open := &h.account.Open.Quote.Line
-		open.Quantity = open.Quantity.Add(s.Fits)
-		h.made.Discounts = open.discounts()
-	}
+	open := &h.account.Open.Quote
+	open.Quantity = open.Quantity.Add(s.Fits)
 }
-
-func (l *Line) discounts() string { return fmt.Sprint(l.Off, l.MostOff, l.Allowance) }
 
 // followCorrections keeps write-offs with their usage: a correction of waived usage is waived, and so is what
 // restores it.
@@ -219,13 +214,15 @@ func (h *hearing) recall() {
 	}
 	revoked := d.Void || d.Credited
 	var back Split
-	var discounts string
+	var cost decimal.Decimal
 	for _, made := range d.Decisions {
-		if !made.At.Before(open.Start) && (made.Discounts != "" || revoked) {
+		if !made.At.Before(open.Start) && (made.Cost.Valid || revoked) {
 			back = Split{Fits: back.Fits.Sub(made.Carried), Free: back.Free.Sub(made.Free)}
-			discounts = made.Discounts
+			cost = cost.Add(made.Cost.Decimal)
 		}
 	}
+	without := open.Quote.Line
+	without.Quantity = without.Quantity.Add(back.Fits)
 	switch {
 	case back.Fits.IsZero():
 		return
@@ -233,12 +230,13 @@ func (h *hearing) recall() {
 		h.Reversed = "the invoice from which usage was carried is void or has a credit note"
 	case h.owed.Sign() == back.Fits.Sign():
 		h.Reversed = "usage that was carried has been corrected, or is billed otherwise"
-	case open.Quote.Tiers != nil && discounts != open.Quote.discounts():
-		h.Reversed = "the discounts have changed since usage was carried"
+	case without.Tiers != nil && without.AddsAtMost(back.Fits.Neg()).GreaterThan(cost):
+		h.Reversed = "the open line has other discounts or less usage, so the carry may cost more"
 	default:
 		return
 	}
 	h.record(back)
+	h.made.Cost = decimal.NewNullDecimal(cost.Neg())
 }
 
 // price records what is free, carries what fits the open line, and says what becomes of the rest.
@@ -287,10 +285,17 @@ func (h *hearing) carry(amount decimal.Decimal) string {
 	open := h.account.Open.Quote.Line
 	split := Bound(amount, own, &open)
 	h.record(split)
-	h.OwnCost = own.Adds(split.Free.Add(split.Fits))
-	h.NewCost = open.AddsAtMost(split.Fits)
-	if split.Free.Add(split.Fits).Equal(amount) {
+	rest := amount.Sub(split.Free).Sub(split.Fits)
+	if !split.Fits.IsZero() {
+		cost := open.AddsAtMost(split.Fits)
+		h.OwnCost = h.OwnCost.Add(own.Adds(amount.Sub(rest)))
+		h.NewCost = h.NewCost.Add(cost)
+		h.made.Cost = decimal.NewNullDecimal(h.made.Cost.Decimal.Add(cost))
+	}
+	if rest.IsZero() {
 		return ""
+	} else if split.Fits.IsPositive() { // the open line may have reached a cheaper tier
+		return h.carry(rest)
 	}
 	return cmp.Or(own.CoveredUnlike(open), fmt.Sprintf("it would have cost %s %s in its own period, and may cost %s %s now",
 		own.Adds(amount).Round(4), own.Currency, open.AddsAtMost(amount.Sub(split.Free)).Round(4), open.Currency))

@@ -1,18 +1,25 @@
-// Package settle decides what usage that missed its invoice may still cost. It has no database, provider or clock.
+// Package settle decides what becomes of usage that no invoice bills. It has no database, provider or clock.
 //
-// A unit doesn't cost the same on every line: prices, tiers and discounts differ. So usage moves to another line only
-// if it costs the customer no more there, whatever else is still used in that line's period.
+// An account is one customer's meter. Its debts are what a finalized line lacks, and the gaps: the usage of one term
+// that has no line. A line is named by its invoice. A gap keeps its name once something is decided about it.
 //
-//	own Line ──┐           ┌─► Free: it would have added nothing to its own line
-//	debt ──────┼─► Bound ──┼─► Fits: the open line charges no more for it
-//	open Line ─┘           └─► the rest, which nobody may bill unasked
+//	History ──Place──► cause and term ──Survey──► gaps ─┐              ┌─► decisions: free, carried, waived
+//	                                 what lines lack ───┴─► Decide ────┤
+//	                                          prices ────► (Bound)     └─► verdicts: wait, or ask a person
+//
+// Its priorities are, in this order: never overcharge; lose nothing in silence; call nobody.
 //
 // # Invariants
 //
-//   - The most that Fits can add to the open line <= what Free and Fits would have added to their own. A price that
-//     rounds to packs may exceed that by one pack for the whole line.
-//   - No unit pays for another, so a debt may be settled in any number of steps.
-//   - A credit is the mirror image: it fits if the open line gives back at least as much.
+//   - A billing period owes the aggregate of its usage once, however many terms divide it.
+//   - A debt = carried + written off + undecided. What is undecided waits for the policy or for a person.
+//   - Decisions are only added. One is reversed only if its debt shrinks, or if a carry loses its grounds before it is
+//     invoiced.
+//   - The cause decides what the policy may do: see the table in cause.go. An unknown term is never free or carried.
+//   - The most that a carry can add to the open line <= what it and the free usage would have added to their own. A
+//     price that rounds to packs may exceed that by one pack for the whole line. A credit is the mirror image.
+//   - What the customer is owed is credited or reported, and never written off.
+//   - Deciding again, with the same facts, decides nothing.
 //
-// Amounts are in the currency's smallest unit, before tax. weir reads prices only for this bound, and sets none.
+// Costs are in the currency's smallest unit, before tax. weir reads prices only for this bound, and sets none.
 package settle

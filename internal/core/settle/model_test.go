@@ -142,10 +142,11 @@ func (m *model) add(u usage) {
 
 // correct takes back some of a recent row: with its own time, or now if its period goes on.
 func (m *model) correct(now time.Time, s step) {
-	p := m.parts[int(s.M)%len(m.parts)]
-	if len(p.used) == 0 || now.Sub(p.from) > 30*day || !m.adds() || m.aggregate == "count" {
+	recent := slices.DeleteFunc(slices.Clone(m.parts), func(p *part) bool { return p.used == nil || now.Sub(p.from) > 30*day })
+	if len(recent) == 0 || !m.adds() || m.aggregate == "count" {
 		return
 	}
+	p := recent[int(s.M)%len(recent)]
 	u := &p.used[int(s.M)%len(p.used)]
 	if u.corrected {
 		return

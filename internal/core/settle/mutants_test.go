@@ -30,7 +30,7 @@ var mutants = []struct {
 // One program has all mutants, and its environment chooses one.
 func TestMutants(t *testing.T) {
 	if testing.Short() {
-		t.Skip("long: it builds the stories again")
+		t.Skip("a long test: make test-all runs it")
 	}
 	dir := t.TempDir()
 	sources := map[string]string{"mutant.go": `package settle

@@ -126,21 +126,24 @@ func (w *world) counts() (all []settle.Count) {
 	return all
 }
 
-// sent returns what the items of some time bill, and whether a credit is among them.
-func (w *world) sent(in settle.Span) (total int64, credited bool) {
+// sent returns what the items of some time bill, how much of that was carried, and whether a credit was.
+func (w *world) sent(in settle.Span) (total, carried int64, credited bool) {
 	var latest time.Time
 	for _, it := range w.items {
 		switch {
 		case !in.Has(it.At):
 		case w.Aggregate != "last":
 			total += it.Amount.IntPart()
-			credited = credited || it.Carried && it.Amount.IsNegative()
+			if it.Carried {
+				carried += it.Amount.IntPart()
+				credited = credited || it.Amount.IsNegative()
+			}
 		case it.At.After(latest):
 			total = it.Amount.IntPart()
 			latest = it.At
 		}
 	}
-	return total, credited
+	return total, carried, credited
 }
 
 // store replaces a row's findings, and keeps its decisions.
@@ -163,8 +166,8 @@ func (w *world) compare() *settle.Survey {
 	s := &settle.Survey{History: w.provider.history(), Now: w.now}
 	s.Level = w.Aggregate == "last"
 	for _, l := range w.provider.lines() {
-		total, credited := w.sent(l.Span)
-		d := settle.Debt{Lined: true, Void: l.revoked, Gap: settle.Gap{Name: l.name, Used: l.Span}}
+		total, carried, credited := w.sent(l.Span)
+		d := settle.Debt{Lined: true, Void: l.revoked, Gap: settle.Gap{Name: l.name, Used: l.Span, CarriedIn: units(carried)}}
 		d.Place = settle.Place{Cause: settle.Late, Period: l.Period, Closes: l.End}
 		d.Subscription = l.Subscription
 		follows := func(o settle.Invoiced) bool { return o.Period.Equal(l.Period) && o.Quantity.IsPositive() }
@@ -228,10 +231,11 @@ func (w *world) round() (busy bool) {
 	defer func(was time.Time) { w.now = was }(w.now)
 	w.now = w.now.Add(2 * time.Minute)
 	s := w.compare()
-	arrived, _ := w.sent(settle.Span{Start: s.Opening(w.now).Start, End: w.now})
-	busy = w.decide(s, arrived)
-	if busy && w.decide(s, arrived) {
-		w.fail("a second round decides again")
+	for n := 0; w.wrong == "" && w.decide(s); n++ { // one debt's carry changes the open line for the others
+		busy = true
+		if n == len(w.rows) {
+			w.fail("each round decides again")
+		}
 	}
 	for _, r := range w.rows {
 		busy = busy || r.state == settle.Delayed || r.state == settle.Waiting && !w.paused
@@ -239,16 +243,15 @@ func (w *world) round() (busy bool) {
 	return busy
 }
 
-// decide records what Decide has decided, and reports whether that is anything. The open line is only sure of what
-// had arrived before the round.
-func (w *world) decide(s *settle.Survey, arrived int64) (decided bool) {
+// decide records what Decide has decided, and reports whether that is anything.
+func (w *world) decide(s *settle.Survey) (decided bool) {
 	if w.rows == nil {
 		return false
 	}
 	open := s.Opening(w.now)
 	if !open.Obstacle.Refuses {
-		quantity, _ := w.sent(settle.Span{Start: open.Start, End: open.Closes})
-		open.Quote = w.quote(w.now, units(min(quantity, arrived)))
+		quantity, _, _ := w.sent(settle.Span{Start: open.Start, End: open.Closes})
+		open.Quote = w.quote(w.now, units(quantity))
 	}
 	a := settle.Account{Open: &open, Known: w.now, Counts: w.Aggregate == "count"}
 	for _, r := range w.rows {

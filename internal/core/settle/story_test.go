@@ -58,12 +58,12 @@ type step struct {
 }
 
 var (
-	aggregates = []string{"sum", "sum", "count", "time_weighted", "last", "max", "unique"}
+	aggregates = []string{"sum", "sum", "sum", "count", "time_weighted", "last", "max", "unique"}
 	choices    = []settle.Choice{"", "", settle.Waive, settle.Carry, settle.Ask}
 	waits      = []time.Duration{0, 10 * time.Minute, 10 * time.Minute, 40 * time.Minute, 3 * time.Hour, day, 3 * day}
-	acts       = strings.Fields(`use use use use use use late late late correct takeBack round round round round
-		change change unprorated lengthen reset cancel leave subscribe subscribe subscribe pause resume resume
-		finalize void person`)
+	acts       = strings.Fields(`use use use use use use late late late correct correct correct takeBack round round round
+		round change change unprorated lengthen reset cancel leave subscribe subscribe subscribe pause resume
+		resume finalize void person`)
 )
 
 func pick[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }
@@ -174,6 +174,8 @@ func (w *world) act(s step) {
 		w.record(w.now.Add(-5*time.Minute-time.Duration(s.M)*20*time.Minute), s)
 	case "correct", "takeBack":
 		w.correct(w.now.Add(-5*time.Minute), s)
+		w.count()
+		w.round() // the relay that sends it also checks the carries
 	case "round":
 		w.round()
 	case "person":
