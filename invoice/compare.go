@@ -139,7 +139,7 @@ func tallies(results []Result) (all []*tally) {
 		for _, other := range open[t.Customer] { // what another line bills isn't before this one's
 			if other.Meter == t.Meter && other.Start.Before(t.Start) && other.End.After(t.InvoiceStart) && !t.InvoiceStart.IsZero() {
 				t.InvoiceStart = other.End
-				t.credited = other.Quantity.IsPositive()
+				t.credited = true
 			}
 		}
 	}

@@ -44,10 +44,10 @@ func (s *Stored) debt() settle.Debt {
 	if d.Lined {
 		term := settle.Term{Subscription: s.Subscription, Meter: f.Line.MeterID, Price: s.Price}
 		d.Place = settle.Place{Term: term, Cause: settle.Late, Period: f.Line.period(), Closes: s.End}
-		d.Used = cmp.Or(settle.Span(f.Missed), d.Used)
+		d.Invoiced = s.Quantity
 	}
-	d.Start = cmp.Or(d.Start, d.Used.Start)
-	d.End = cmp.Or(d.End, d.Used.End)
+	d.Start = cmp.Or(d.Start, f.Missed.Start, s.Start)
+	d.End = cmp.Or(d.End, f.Missed.End, s.End)
 	if f.Divided {
 		d.Unit = f.Line.DivideBy
 	}

@@ -68,6 +68,7 @@ func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, i
 	for _, it := range items {
 		by := machine.Operator{Actor: policyActor, Reason: expiredLater}
 		switch place := history.Place(settle.Usage{At: it.At, Accepted: p.now}); {
+		case place.Cause == settle.Pause, place.Cause == settle.Trial:
 		case history.Level:
 			continue
 		case place.Cause == settle.Current:

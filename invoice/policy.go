@@ -28,19 +28,22 @@ func (k *Keeper) policy(meter string) settle.Policy {
 	return p
 }
 
-// dueAccountsSQL returns the accounts with an undecided debt, or with a decision whose grounds may have changed: its
-// line since $3, or a subscription of one of the customers $4.
+// dueAccountsSQL returns the accounts with an undecided debt, or with a decision whose grounds may have changed: one
+// of the customer's lines since $3, or a subscription of one of the customers $4.
 const dueAccountsSQL = `
 SELECT DISTINCT customer, meter
-  FROM weir.invoice_lines
+  FROM weir.invoice_lines l
  WHERE exporter = $1 AND mode = $2
-   AND (` + openSQL + ` OR review_until > now() AND (compared_at >= $3 OR customer = ANY ($4)))
+   AND (` + openSQL + ` OR review_until > now() AND (compared_at >= $3 OR customer = ANY ($4)
+        OR decisions @? '$[*].floor' AND (SELECT max(compared_at) >= $3 FROM weir.invoice_lines o
+                                           WHERE (o.exporter, o.mode, o.customer) = ($1, $2, l.customer))))
  ORDER BY 1, 2`
 
-// debtsSQL also selects the write-offs that may count towards a period's limit.
+// debtsSQL also selects the write-offs that may count towards a period's limit, and the lines that got a carry.
 const debtsSQL = `
  WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4)
-   AND (` + openSQL + ` OR review_until > now() OR written_off <> 0 AND period_end > now() - interval '15 months')
+   AND (` + openSQL + ` OR review_until > now()
+        OR (written_off <> 0 OR facts -> 'Gap' ? 'carried_in') AND period_end > now() - interval '15 months')
  ORDER BY period_start, id`
 
 // settle reads, decides and writes, one account at a time.
@@ -167,7 +170,7 @@ func (r *round) apply(ctx context.Context, p *planner, s *Stored, v *settle.Verd
 	plan := PlanWriteOff(s)
 	plan.Amount = made.Carried
 	if !made.Carried.IsZero() {
-		plan.until = open.Closes
+		plan.until = open.Closes.Add(time.Duration(made.Floor.Sign()) * recent) // see settle.Decision.Floor
 		plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
 		plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
 		if undrawn, err := p.draw(ctx, plan, p.now); err != nil || undrawn.Refuses {

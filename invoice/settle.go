@@ -117,7 +117,8 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 		return machine.Wrap("settle an invoice line", err)
 	}
 	text, _ := json.Marshal(d) // texts, a time and numbers: it can't fail
-	byHand := d.Intent == settle.BilledByHand || d.Intent == "" && s.items == nil && l.Missed().IsPositive()
+	byHand := d.Intent == settle.BilledByHand || d.Amends.IsPositive() ||
+		d.Intent == "" && s.items == nil && l.Missed().IsPositive()
 	err := change(1, settleSQL, l.ID, d.Carried, d.WrittenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried,
 		by.Actor, by.Reason, d.Free, string(text), byHand, s.until)
 	if err != nil || s.items == nil {

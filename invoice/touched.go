@@ -27,14 +27,10 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 	}
 	var mu sync.Mutex // for all that the databases' calls change
 	earliest := map[string]time.Time{}
-	lowered := map[string]bool{}
 	note := func(u *ledger.Entry) {
 		mu.Lock()
 		defer mu.Unlock()
 		earliest[u.Customer] = ledger.Earlier(cmp.Or(earliest[u.Customer], u.At), u.At)
-		if u.Value.IsNegative() { // it may put a carry into another tier
-			lowered[u.Customer] = true
-		}
 	}
 	err = r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		top, err := fetch.Value[int64](ctx, d.DB, "read the latest item",
@@ -78,10 +74,6 @@ func (r *round) touched(ctx context.Context) (customers []string, all bool, err 
 	}
 	var names []string
 	var times []time.Time
-	ids := r.Position.ids()
-	for name := range lowered {
-		r.Updated = append(r.Updated, cmp.Or(ids[name], name))
-	}
 	for name, at := range earliest {
 		names = append(names, name)
 		times = append(times, at)

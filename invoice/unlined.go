@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.
@@ -200,7 +199,7 @@ func (s *survey) add(u *unlinedUsage) {
 		}
 	}
 	a.results[g].addUnlined(it)
-	if it.SubjectKind == ledger.Window && s.meters[it.Meter].Formula == reconcile.Sum {
+	if it.SubjectKind == ledger.Window {
 		a.tenants[it.TenantKey] = true
 	}
 }

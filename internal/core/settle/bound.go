@@ -54,6 +54,16 @@ func (l Line) AddsAtMost(debt decimal.Decimal) decimal.Decimal {
 	return most.Mul(one.Sub(l.Off))
 }
 
+// floor returns the least quantity at which a debt adds no more to an open line than it does now.
+func (l Line) floor(debt decimal.Decimal) decimal.Decimal {
+	cost := l.AddsAtMost(debt)
+	now := decimal.Max(l.Quantity, decimal.Zero)
+	return now.Sub(largest(now, func(less decimal.Decimal) bool {
+		l.Quantity = now.Sub(less)
+		return l.AddsAtMost(debt).LessThanOrEqual(cost)
+	}))
+}
+
 // Split has the parts of a debt that need nobody. Both have its sign, and must be recorded together.
 type Split struct{ Free, Fits decimal.Decimal }
 

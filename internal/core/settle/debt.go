@@ -9,9 +9,10 @@ import (
 // Debt is usage that no invoice will bill: what a finalized line lacks, or a gap. It is negative if the customer is
 // owed something.
 type Debt struct {
-	Gap         // of a line, only the place, with the cause Late
-	Lined  bool // it is a line's
-	Amount decimal.Decimal
+	Gap                      // of a line, only Used, and the place with the cause Late
+	Lined    bool            // it is a line's
+	Invoiced decimal.Decimal // by that line
+	Amount   decimal.Decimal
 
 	// These are parts of Amount.
 	Missed  decimal.Decimal // the provider can bill it on another line
@@ -49,6 +50,9 @@ type Decision struct {
 	Intent     Intent          `json:"intent,omitempty"`
 	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
 	Cost decimal.NullDecimal `json:"cost,omitzero"`
+	// Floor is the other usage that the open line must keep for that. If it doesn't, Amends makes the carry a credit.
+	Floor  decimal.Decimal `json:"floor,omitzero"`
+	Amends decimal.Decimal `json:"amends,omitzero"` // a part of Free
 }
 
 // Empty reports whether the decision changes no amount.
@@ -75,6 +79,7 @@ type balance struct {
 	waived      decimal.Decimal
 	corrected   decimal.Decimal // how much more was waived before a correction
 	unclear     decimal.Decimal // written off, and perhaps billed by hand
+	amends      decimal.Decimal
 	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
 }
 
@@ -84,6 +89,7 @@ func (d *Debt) balance() (b balance) {
 	for i := range d.Decisions {
 		made := &d.Decisions[i]
 		b.owed = b.owed.Sub(made.Carried).Sub(made.WrittenOff)
+		b.amends = b.amends.Add(made.Amends)
 		if !made.Stuck.IsZero() {
 			stuck = stuck.Add(made.Stuck)
 			withdrawn = made.Withdrawn
@@ -149,15 +155,24 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 		_, dearest := own.reach(decimal.Zero, one)
 		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: dearest}}}, Off: own.Off}
 	}
-	// Tiers begin again with each price, and the customer doesn't pay for a period's dear ones twice. Nor does what was
-	// carried to a line make a correction worth less.
-	other := own
-	other.Quantity = own.Quantity.Add(d.Beside)
-	if amount.IsNegative() {
-		other.Quantity = own.Quantity.Sub(d.CarriedIn)
-	}
-	if len(own.Tiers) > 1 && other.Adds(amount).LessThan(own.Adds(amount)) {
-		return other
+	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
+	onTop := own
+	onTop.Quantity = own.Quantity.Add(d.Beside)
+	if len(own.Tiers) > 1 && onTop.Adds(amount).LessThan(own.Adds(amount)) {
+		return onTop
 	}
 	return own
+}
+
+// carriedIn adds up the decisions by which the policy, or anybody, has carried usage at some time.
+func (d *Debt) carriedIn(in Span, byAnybody bool) (sum Decision) {
+	for _, made := range d.Decisions {
+		if in.Has(made.At) && (made.Cost.Valid || byAnybody) {
+			sum.Carried = sum.Carried.Add(made.Carried)
+			sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
+			sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)
+			sum.Floor = decimal.Max(sum.Floor, made.Floor)
+		}
+	}
+	return sum
 }

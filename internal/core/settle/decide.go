@@ -115,6 +115,7 @@ func (h *hearing) decide() (State, string) {
 		return h.conclude(obstacle.Effect.Halts(), obstacle.Why)
 	}
 	h.followCorrections()
+	h.makeAmends()
 	if d.Own != nil {
 		h.recall()
 	}
@@ -185,7 +186,7 @@ func (h *hearing) record(s Split) {
 	h.made.Free = h.made.Free.Add(s.Free)
 	h.made.WrittenOff = h.made.WrittenOff.Add(s.Free)
 	h.owed = h.owed.Sub(s.Fits).Sub(s.Free)
-	open := &h.account.Open.Quote
+	open := &cmp.Or(h.account.Open, &Opening{}).Quote
 	open.Quantity = open.Quantity.Add(s.Fits)
 }
 
@@ -205,6 +206,25 @@ func (h *hearing) followCorrections() {
 	}
 }
 
+// makeAmends owes the customer each carry whose line has ended in another tier than the policy relied on.
+func (h *hearing) makeAmends() {
+	due := h.amends.Neg()
+	for i := range h.account.Debts {
+		to := &h.account.Debts[i]
+		carried := h.debt.carriedIn(to.Used, false)
+		rest := to.Invoiced.Add(to.Amount).Sub(carried.Carried)
+		if carried.Floor.GreaterThan(decimal.Max(rest, decimal.Zero)) && !to.CarriedIn.IsZero() && !to.Void &&
+			to.stuck().Equal(to.Stuck) {
+			due = due.Add(carried.Carried.Abs())
+		}
+	}
+	if due.IsPositive() {
+		h.record(Split{Free: due})
+		h.made.Amends = due
+		h.Reversed = "a correction has put usage that was carried into another tier"
+	}
+}
+
 // recall takes back what was carried to the open line, if its grounds have changed. It is then decided anew.
 func (h *hearing) recall() {
 	d := h.debt
@@ -213,14 +233,9 @@ func (h *hearing) recall() {
 		return
 	}
 	revoked := d.Void || d.Credited
-	var back Split
-	var cost decimal.Decimal
-	for _, made := range d.Decisions {
-		if !made.At.Before(open.Start) && (made.Cost.Valid || revoked) {
-			back = Split{Fits: back.Fits.Sub(made.Carried), Free: back.Free.Sub(made.Free)}
-			cost = cost.Add(made.Cost.Decimal)
-		}
-	}
+	carried := d.carriedIn(open.span(), revoked)
+	back := Split{Fits: carried.Carried.Neg(), Free: carried.Free.Neg()}
+	cost := carried.Cost.Decimal
 	without := open.Quote.Line
 	without.Quantity = without.Quantity.Add(back.Fits)
 	switch {
@@ -288,6 +303,10 @@ func (h *hearing) carry(amount decimal.Decimal) string {
 	rest := amount.Sub(split.Free).Sub(split.Fits)
 	if !split.Fits.IsZero() {
 		cost := open.AddsAtMost(split.Fits)
+		before := h.debt.carriedIn(h.account.Open.span(), false).Carried.Add(h.made.Carried).Sub(split.Fits)
+		if floor := open.floor(split.Fits); floor.IsPositive() {
+			h.made.Floor = decimal.Max(h.made.Floor, floor.Sub(before))
+		}
 		h.OwnCost = h.OwnCost.Add(own.Adds(amount.Sub(rest)))
 		h.NewCost = h.NewCost.Add(cost)
 		h.made.Cost = decimal.NewNullDecimal(h.made.Cost.Decimal.Add(cost))

@@ -110,7 +110,7 @@ func (h *History) Place(u Usage, now time.Time) Place {
 			continue
 		}
 		term := Term{Subscription: l.Subscription, Meter: h.Meter, Price: l.Price, Start: l.Start, End: l.End}
-		p := Place{Term: term, Cause: Billed, Period: l.Period, Closes: l.End}
+		p := Place{Term: term, Cause: Billed, Period: l.Period, Closes: l.End, flexible: true}
 		if !l.Void {
 			return p
 		}

@@ -16,6 +16,8 @@ type Opening struct {
 	Quote      Quote
 }
 
+func (o *Opening) span() Span { return Span{Start: o.Start, End: o.Closes} }
+
 // Opening returns the open line, without its quote.
 func (h *History) Opening(now time.Time) (o Opening) {
 	var lines int

@@ -30,9 +30,8 @@ type window struct {
 // row is a line that has differed, or a gap.
 type row struct {
 	settle.Debt
-	invoiced decimal.Decimal
-	state    settle.State
-	waived   int64 // by the policy
+	state  settle.State
+	waived int64 // by the policy
 }
 
 func (r *row) open() int64 {
@@ -147,7 +146,7 @@ func (w *world) sent(in settle.Span) (total, carried int64, credited bool) {
 }
 
 // store replaces a row's findings, and keeps its decisions.
-func (w *world) store(d settle.Debt, invoiced decimal.Decimal) {
+func (w *world) store(d settle.Debt) {
 	d.Missed = d.Amount
 	if w.Aggregate == "last" {
 		d.Obstacles = append(d.Obstacles, settle.Bars.Refuse("a level"))
@@ -156,8 +155,8 @@ func (w *world) store(d settle.Debt, invoiced decimal.Decimal) {
 		d.Decisions = w.rows[i].Decisions
 		d.LastDay = w.rows[i].LastDay
 		w.rows[i].Debt = d
-	} else if !d.Amount.IsZero() || !d.Lined {
-		w.rows = append(w.rows, &row{Debt: d, invoiced: invoiced})
+	} else if !d.Amount.IsZero() || !d.Lined || !d.CarriedIn.IsZero() {
+		w.rows = append(w.rows, &row{Debt: d})
 	}
 }
 
@@ -170,7 +169,7 @@ func (w *world) compare() *settle.Survey {
 		d := settle.Debt{Lined: true, Void: l.revoked, Gap: settle.Gap{Name: l.name, Used: l.Span, CarriedIn: units(carried)}}
 		d.Place = settle.Place{Cause: settle.Late, Period: l.Period, Closes: l.End}
 		d.Subscription = l.Subscription
-		follows := func(o settle.Invoiced) bool { return o.Period.Equal(l.Period) && o.Quantity.IsPositive() }
+		follows := func(o settle.Invoiced) bool { return o.Period.Equal(l.Period) }
 		switch {
 		case l.revoked, l.trial, total >= 0, w.Metronome:
 		case credited, slices.ContainsFunc(s.Lines, follows):
@@ -182,7 +181,8 @@ func (w *world) compare() *settle.Survey {
 		if !l.revoked && !l.trial {
 			d.Amount = units(total - l.Quantity.IntPart())
 		}
-		w.store(d, l.Quantity)
+		d.Invoiced = l.Quantity
+		w.store(d)
 		if l.Void || !l.revoked {
 			s.Lines = append(s.Lines, l.Invoiced)
 		}
@@ -204,7 +204,7 @@ func (w *world) compare() *settle.Survey {
 	}
 	for _, g := range s.Gaps {
 		if g.Cause.Rule().Owed {
-			w.store(settle.Debt{Gap: *g, Amount: g.Owed()}, decimal.Zero)
+			w.store(settle.Debt{Gap: *g, Amount: g.Owed()})
 		}
 	}
 	slices.SortStableFunc(w.rows, func(a, b *row) int { return a.Used.Start.Compare(b.Used.Start) })
@@ -251,13 +251,16 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 	open := s.Opening(w.now)
 	if !open.Obstacle.Refuses {
 		quantity, _, _ := w.sent(settle.Span{Start: open.Start, End: open.Closes})
+		if open.Start.Before(w.open().from) { // the price shows that an event is still to come
+			quantity = 0
+		}
 		open.Quote = w.quote(w.now, units(quantity))
 	}
 	a := settle.Account{Open: &open, Known: w.now, Counts: w.Aggregate == "count"}
 	for _, r := range w.rows {
 		r.Own = &settle.Quote{Unread: settle.Bars.Warn("no price")}
 		if r.Cause.Rule().Priced {
-			*r.Own = w.quote(r.Used.Start, r.invoiced)
+			*r.Own = w.quote(r.Used.Start, r.Invoiced)
 		}
 		a.Debts = append(a.Debts, r.Debt)
 	}

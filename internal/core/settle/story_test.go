@@ -174,8 +174,6 @@ func (w *world) act(s step) {
 		w.record(w.now.Add(-5*time.Minute-time.Duration(s.M)*20*time.Minute), s)
 	case "correct", "takeBack":
 		w.correct(w.now.Add(-5*time.Minute), s)
-		w.count()
-		w.round() // the relay that sends it also checks the carries
 	case "round":
 		w.round()
 	case "person":

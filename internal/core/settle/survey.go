@@ -148,6 +148,7 @@ func (s *Survey) boundBefore(at time.Time, c Cause) (bound time.Time) {
 
 // Count is a summand of how much too often some windows have counted a maximum or unique keys. It applies if any of
 // its windows is among them. What a window has sent is positive, and the seats or keys of some windows are negative.
+// For levels, each has only a time at which counting has started again.
 type Count struct {
 	Windows []time.Time
 	Amount  decimal.Decimal
@@ -178,7 +179,7 @@ func (s *Survey) Balance(counts []Count) {
 			own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
 			g.Covered = common(own, s.surplus(counts, g, gaps[:i]).Sub(s.surplus(counts, g, gaps[:i+1])))
 			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
-			if s.replaced(g) {
+			if s.replaced(g, counts) {
 				g.Covered = g.Total
 			}
 		}
@@ -224,7 +225,8 @@ func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.D
 
 // replaced reports whether a later level of the period stands in for a gap's. One that follows a flexible change may
 // only be the gain.
-func (s *Survey) replaced(g *Gap) bool {
+func (s *Survey) replaced(g *Gap, counts []Count) bool {
+	restarted := slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.End.Equal) })
 	next := s.levels[g.period()]
-	return next.At.After(g.latest) && (!g.flexible || g.Cause == Unprorated && !next.Amount.IsZero())
+	return next.At.After(g.latest) && (!g.flexible || restarted || g.Cause == Unprorated && !next.Amount.IsZero())
 }
