@@ -48,7 +48,7 @@ const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
            weir.address(billed) a,
            weir.payer(l.tenant_key, $1, l.meter, least(l.closes, l.ends) - interval '1 second') y
      WHERE (y.standing NOT IN ('free', 'unknown') AND y.customer = l.customer) IS NOT FALSE
-       AND (own OR next.first_at < l.closes OR coalesce(l.kind = 'period', l.whole) AND EXISTS (
+       AND (own OR next.first_at < l.closes OR coalesce(l.kind <> 'price', l.whole) AND EXISTS (
             SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins))
 )
 SELECT min(tenant_key), address, max(mapping_version), max(greatest(at, (w).last_at)), n, meter, max((w).last_at), true,

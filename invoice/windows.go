@@ -33,7 +33,7 @@ WITH lines AS MATERIALIZED (
       FROM lines l
      CROSS JOIN unnest(ARRAY[l.begins, l.ends]) b
       LEFT JOIN LATERAL (
-           SELECT e.at, e.kind FROM weir.edges e
+           SELECT e.at, coalesce(e.kinds ->> l.meter, e.kind) AS kind FROM weir.edges e
             WHERE e.tenant_key = l.tenant_key AND e.at >= b AND e.at < b + interval '1 minute' AND (l.meter = ANY (e.meters)) IS NOT FALSE
             ORDER BY e.at DESC
             LIMIT 1) e ON true

@@ -36,8 +36,8 @@
 // Several databases may bill to one account. A window's identity includes its database's name. Check holds the windows
 // of a name or a tenant that is in two of them; Rename and Move resolve that.
 //
-// The statements of a cut are the files in the directory sql, in this order: move, fold, tear, reopen, emit. Each runs
-// in psql. Those of time-weighted meters come in between: see levels.go.
+// The statements of a cut are the files in the directory sql, in this order: move, fold, leave, tear, reopen, emit.
+// Each runs in psql. Those of time-weighted meters come in between: see levels.go.
 //
 // # Failure
 //
@@ -107,9 +107,10 @@
 // corrected. At a learnt edge it is then billed in the later period, and the comparison of invoices reports
 // across_bound. Otherwise it is held as late_edge.
 //
-// A new price doesn't divide "max" and "unique". Once it is learnt, their gains are dated after it, since the old
-// price's line is closed. A gain of the last minutes before the change that was sent just after it is taken back, and
-// dated anew. That relies on the database's clock being less than 10 seconds ahead of the provider's.
+// A new price divides "max" and "unique" only if the provider drops the earlier usage: see weir.edges.kinds.
+// Otherwise their gains are dated after it once it is learnt, since the old price's line is closed. A gain of the last
+// minutes before the change that was sent just after it is taken back, and dated anew. That relies on the database's
+// clock being less than 10 seconds ahead of the provider's. "last" sends its level less weir.billed_level.
 //
 // # Cutovers
 //

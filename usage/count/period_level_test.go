@@ -105,3 +105,14 @@ func TestRetentionKeepsTheEarlierLinesOfALongPeriod(t *testing.T) {
 		t.Errorf("want 11 less the 8 of the first line, got %s", got)
 	}
 }
+
+func TestLaterLevelHoldsInAnAttachedTable(t *testing.T) {
+	d := newDiary(t)
+	d.Exec(t, `INSERT INTO facts (tenant_key, meter, value, at) SELECT 't', 'last', unnest('{4,2,3}'::int[]), at('9:00')`)
+	for _, state := range []string{"uncounted", "counted"} {
+		if got := text(t, d.Pool(), `SELECT total::text FROM weir.usage_so_far('t', 'last', at('9:00'))`); got != "3" {
+			t.Errorf("%s: want 3, got %s", state, got)
+		}
+		cutAll(t, d.facts)
+	}
+}

@@ -6,18 +6,12 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-var (
-	repeatSQL    = statement("repeat", variables{"meter": "$1::text"})
-	repeatMaxSQL = statement("repeat_max", variables{"meter": "$1::text"})
-)
+var repeatSQL = statement("repeat", variables{"meter": "$1::text"})
 
 // RepeatLevels has each tenant's level of a meter sent again, unless it is 0, the period of a last value
 // already has one, or the tenant's subscription has ended. The next cut sends it.
 // Any number of relays may call it at any time.
 func RepeatLevels(ctx context.Context, db machine.DB, meter string) error {
-	_, err := db.Exec(ctx, repeatMaxSQL, meter)
-	if err == nil {
-		_, err = db.Exec(ctx, repeatSQL, meter)
-	}
+	_, err := db.Exec(ctx, repeatSQL, meter)
 	return machine.Wrap("repeat the levels of "+meter, err)
 }

@@ -15,7 +15,7 @@ func TestStatementsRunInPsql(t *testing.T) {
 	insert(t, db, "t api 5 2026-03-10T12:10:00Z")
 	config := db.Pool().Config().ConnConfig
 	psql := exec.CommandContext(t.Context(), "psql", "--no-psqlrc", "--set", "ON_ERROR_STOP=1", "--single-transaction",
-		"-f", "sql/repeat.sql", "-f", "sql/repeat_max.sql", "-f", "sql/leave.sql", "-f", "sql/tear.sql", "-f", "sql/torn.sql",
+		"-f", "sql/repeat.sql", "-f", "sql/leave.sql", "-f", "sql/tear.sql", "-f", "sql/torn.sql",
 		"-f", "sql/sent.sql", "-f", "sql/divide.sql", "-f", "sql/move.sql", "-f", "sql/fold.sql", "-f", "sql/reopen.sql", "-f", "sql/emit.sql",
 		"-f", "sql/rescue.sql", "-f", "sql/wake.sql", "-f", "sql/steps.sql", "-f", "sql/accrue.sql", "-f", "sql/thin.sql", "-f", "sql/weigh.sql")
 	psql.Env = append(psql.Environ(), "PGHOST="+config.Host, "PGPORT="+strconv.Itoa(int(config.Port)), "PGUSER="+config.User,

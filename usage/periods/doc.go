@@ -48,10 +48,16 @@
 //
 // Stripe bills nothing for a period without an event, and Metronome may not. With "repeat: true", a meter of the
 // aggregate "last" or "max" sends each tenant's level again in every period, within reconcile.interval of its start.
-// That stops when the level is 0 or the subscription ends. A new price in flexible mode doesn't repeat it.
+// That stops when the level is 0 or the subscription ends.
 //
 // If a whole period passes while no relay runs or the provider can't be read, or if the key may not read subscriptions
 // and you insert no edges, a period's level can be missed. The comparison of invoices reports that as missed_level.
+//
+// # Changes of price
+//
+// If an event replaces the price of a level or peak, up to two requests find out whether an invoice item or an invoice
+// bills the old one. If none does, the edge is "dropped" for that meter, and its level is repeated. If weir can't tell,
+// a flexible change is taken as billed.
 //
 // # Several databases
 //

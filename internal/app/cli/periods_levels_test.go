@@ -84,18 +84,20 @@ func TestPeriodOwesItsLevelOnce(t *testing.T) {
 	s.run("explain", "cus_rises").wants(exitOK, "Billed at the earlier price")
 }
 
+// Here an invoice item shows one unit, and not which price it is for.
 func TestCountingStartsAgainAfterADroppedPart(t *testing.T) {
 	pgtest.Long(t)
-	newSubscribed(t, sandbox.Readings{}).reprice([]repricing{
+	newSubscribed(t, sandbox.Readings{BareInvoiceItems: true, OldEvents: true}).reprice([]repricing{
+		{"prompt", "flexible", "disk", "8 | swap:always_invoice 11", "[{1}] prompt[{0} {3}]"},
 		{"classic", "classic", "disk", "8 | swap", "[{0} {8}]"},
 		{"level", "flexible", "disk", "8 | swap:none", "[{0} {8}]"},
 		{"peak", "flexible", "seats", "10 | replace:none 7", "[{0} {7}]"},
-		{"first", "flexible", "disk", "8 | swap:none | swap 11", "[{8} {0} {3}]"},
-		{"second", "flexible", "disk", "8 | swap 11 | swap:none", "[{8} {0} {3}]"},
-		{"peaks", "flexible", "seats", "8 | swap 50 | swap:none 11", "[{8} {0} {3}]"},
-		{"keys", "flexible", "users", "@a @b | swap @c @d | swap:none @a @c", "[{2} {0} {1}]"},
-		{"apart", "flexible", "disk", "8 | remove add 11", "[{8} {0} {3}]"},
-		{"pause", "flexible", "seats", "8 | remove | add 11", "[{8} {0} {3}]"},
+		{"first", "flexible", "disk", "8 | swap:none | swap 11", "[{1} {0} {3}]"},
+		{"second", "flexible", "disk", "8 | swap 11 | swap:none", "[{1} {0} {3}]"},
+		{"peaks", "flexible", "seats", "8 | swap 50 | swap:none 11", "[{1} {0} {3}]"},
+		{"keys", "flexible", "users", "@a @b | swap @c @d | swap:none @a @c", "[{1} {0} {1}]"},
+		{"apart", "flexible", "disk", "8 | remove add 11", "[{1} {0} {3}]"},
+		{"pause", "flexible", "seats", "8 | remove | add 11", "[{1} {0} {3}]"},
 	})
 }
 
@@ -113,18 +115,21 @@ func TestLevelsOfTenantsThatMerge(t *testing.T) {
 			s := newSubscribed(t, sandbox.Readings{})
 			s.subscribe(0, "large", "classic", "disk")
 			s.subscribe(time.Hour, "shared", "classic", "disk")
-			s.subscribe(3*time.Hour, "small", "classic", "disk")
+			small := s.subscribe(3*time.Hour, "small", "classic", "disk")
 			s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying) SELECT *, `+paying+`
 				FROM unnest('{cus_a,cus_b,cus_c,cus_d}'::text[], '{cus_large,cus_small,cus_shared,cus_shared}'::text[])`)
 			s.use(2*time.Hour, "a", "disk", 200)
 			s.use(4*time.Hour, "b", "disk", 2)
 			s.use(4*time.Hour, "c", "disk", 7)
 			s.use(5*time.Hour, "d", "disk", 30)
-			s.work()
+			s.sandbox.SetTime(s.zero.Add(6 * time.Hour))
+			s.run("run", "--once").wants(exitOK, "accepted=3")
+			s.ask(recently, http.MethodDelete, "/v1/subscriptions/"+small.ID+"?invoice_now=true", "")
 			s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_large' WHERE tenant_key IN ('cus_b', 'cus_d')`)
 			s.work()
-			s.invoiced("large[{232}] shared[{7}] small[{2}]")
+			s.invoiced("small[{2}] large[{232}] shared[{7}]")
 			s.run("invoices").wants(exitOK, "3 equal, 0 differ")
+			s.run("explain", "cus_shared").wants(exitOK, "The invoice has 7, exactly what was used")
 			s.run("doctor").wants(exitOK)
 		})
 	}

@@ -41,12 +41,16 @@ WITH due AS MATERIALIZED (
 
 -- A last value depends on what is sent to its period's earlier lines, and by tenants that have left. If those are due
 -- too, it waits for the next pass.
-), queued AS MATERIALIZED (
-    SELECT *, CASE WHEN (tenant_key, meter) IN (TABLE dividing) THEN interval '10 seconds'
-                   WHEN aggregate = 'last' AND address ? 'lane' AND rank() OVER turns > 1 THEN '0' END AS wait
+), turns AS (
+    SELECT *, rank() OVER (PARTITION BY meter, address
+                               ORDER BY nullif(opens, period_begins) NULLS FIRST, address = configured) AS turn
       FROM addressed
-    WINDOW turns AS (PARTITION BY meter, CASE aggregate WHEN 'last' THEN address END
-                         ORDER BY nullif(opens, period_begins) NULLS FIRST, address = configured)
+     WHERE aggregate = 'last' AND address ? 'lane'
+     UNION ALL
+    SELECT *, 1 FROM addressed WHERE (aggregate = 'last' AND address ? 'lane') IS NOT TRUE
+), queued AS MATERIALIZED (
+    SELECT *, CASE WHEN (tenant_key, meter) IN (TABLE dividing) THEN interval '10 seconds' WHEN turn > 1 THEN '0' END AS wait
+      FROM turns
 ), postponed AS (
     UPDATE weir.windows w
        SET torn_at = CASE WHEN d.tears THEN now() ELSE w.torn_at END, next_at = now() + d.wait
